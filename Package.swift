@@ -415,7 +415,8 @@ let package = Package(
     suite("GossipTests", ["TestKit", "CatalogueSim"]),
     suite("MLSTests", ["MLS"]),
     suite("AgentTests", ["AgentTesting", "AgentSim", "AgentABI"]),
-    room("QueueSim", "Tests/QueueSim", ["Queue", "Codec", "SkillRecords", "Calls", "Seeded"]),
+    room("CallSim", "Tests/CallSim", ["Codec", "SkillRecords", "Calls", "Seeded"]),
+    room("QueueSim", "Tests/QueueSim", ["Queue", "CallSim"]),
     suite("QueueTests", ["QueueSim"]),
     suite("TasksTests", ["TestKit"]),
     suite("SidecarTests", ["Sidecar"]),
@@ -429,7 +430,7 @@ let package = Package(
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
-    program("simnodes", "Tests/simnodes", ["Calls", "Relay", "TestKit", "machine"]),
+    program("simnodes", "Tests/simnodes", ["CallSim", "Relay", "TestKit", "machine"]),
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: [

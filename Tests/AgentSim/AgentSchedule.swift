@@ -12,6 +12,8 @@ public struct AgentSchedule {
     public var faults = 0
     /// The errors that programs got, by code.
     public var errors: [String: Int] = [:]
+    /// The names of the coverage marks that the seed has reached.
+    public var marks: [String] = []
     public var violation: String?
   }
 
@@ -62,6 +64,7 @@ public struct AgentSchedule {
     }
     schedule.report.acknowledged = schedule.world.checker.acknowledged.count
     schedule.report.errors = schedule.world.errors
+    schedule.report.marks = schedule.world.marks.map(\.rawValue)
     return schedule.report
   }
 

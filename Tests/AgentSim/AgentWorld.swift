@@ -37,6 +37,7 @@ final class AgentWorld: @unchecked Sendable {
   var expected: Set<String> = ["closed"]
   /// The codes that programs have got, by count.
   private(set) var errors: [String: Int] = [:]
+  private(set) var marks: Set<ChannelMark> = []
   var trace: ((String) -> Void)?
   private(set) var now = Now(monotonic: .zero, wall: Instant.zero + .seconds(1_780_000_000))
 
@@ -119,6 +120,7 @@ final class AgentWorld: @unchecked Sendable {
     guard let run = program.run else { return }
     let epoch = run.engine.group.epoch
     try input(run.engine)
+    marks.formUnion(run.engine.group.marks)
     while run.engine.hasMoreToPublish { run.engine.advance(at: now) }
     if !run.engine.effects.isEmpty { noteCiphertexts(run.engine) }
     if run.connection.carryOut(run.engine, at: now) {

@@ -1,5 +1,5 @@
 import Base
-import Calls
+import CallSim
 import ChannelMessages
 import Codec
 import Queue
@@ -19,13 +19,14 @@ struct Deployments {
 
   init(_ world: QueueWorld) { self.world = world }
 
-  mutating func run() -> QueueWorld.Outcome {
+  /// Returns the world as the episode leaves it.
+  mutating func run() -> QueueWorld {
     world.isCalm = true
     world.failOver()
-    for _ in 0..<10 where world.outcome.violation == nil {
+    for _ in 0..<10 where world.ledger.violation == nil {
       if running.count < 2 || world.random.oneIn(4) { start() } else { disturb() }
     }
-    return world.outcome
+    return world
   }
 
   private mutating func start() {
@@ -34,9 +35,12 @@ struct Deployments {
       order.removeAll { $0 == release }
       order.append(release)
     }
-    let worker = SimWorker(id: world.random.next() | 1)
+    var options = world.ledger.releases[release.number % 2]
+    options.config.callers = release.callers
+    options.listing = release.listing(proof: world.random.bytes(8))
+    let caller = CallerProgram(share: 1, world.ledger)
+    let worker = SimWorker(WorkerProgram(options, caller: caller, world.ledger))
     worker.release = release
-    worker.engine.listing = release.listing(proof: bigEndianBytes(worker.id)).encoded()
     world.workers.append(worker)
     watch("a start", seconds: 3)
   }

@@ -1,5 +1,5 @@
 import Base
-import Calls
+import CallSim
 import ChannelMessages
 package import Queue
 import Seeded
@@ -10,33 +10,44 @@ import Seeded
 /// checks safety. In *production* the relay is healthy, but workers freeze, hang, crash on an input and are redeployed, a caller
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
-/// Every fourth seed has a third episode, `Deployments`.
+/// Calls and the two releases of workers have the options of the seed's `OptionMix`. Every fourth seed has a third episode, `Deployments`.
 package struct QueueWorld {
   package struct Outcome {
     package var calls = 0
     package var results = 0
     package var attempts = 0
     package var failovers = 0
+    package var digest: UInt64 = 0
+    /// The names of the options that were drawn.
+    package var options: Set<String> = []
     package var violation: String?
+
+    mutating func add(_ ledger: CallLedger, failovers: Int) {
+      calls += ledger.totals.calls
+      results += ledger.totals.results
+      attempts += ledger.totals.attempts
+      self.failovers += failovers
+      digest ^= ledger.totals.digest
+      options = ledger.mix.drawn
+      violation = violation ?? ledger.violation
+    }
   }
+
+  private typealias Caller = (program: CallerProgram, host: SimHost)
 
   static let name = QueueName("acme/echo")!
   static let step = Interval.milliseconds(10)
   var random: SimRandom
   var now = Now(monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
-  var outcome = Outcome()
-  let log: SimLog
+  let ledger: CallLedger
+  private let log = SimLog()
+  private var failovers = 0
   /// The last one owns the log; the others are cut off, and do not know.
   var owners: [SimOwner] = []
   var workers: [SimWorker] = []
-  var callers: [SimCaller] = []
-  /// By id.
-  var calls: [[UInt8]: SimCall] = [:]
-  /// The number of the call that each group has started last.
-  var newestOfGroup: [UInt64: Int] = [:]
-  /// The skill's limit.
-  var attempts: UInt32 = 100
-  var audit: ScheduleAudit?
+  private var callers: [Caller] = []
+  private var startedWorkers = 0
+  private var audit: ScheduleAudit?
   private var lastStream: UInt64 = 0
   private let fault: QueueFault?
   /// The faults of the episode are over.
@@ -48,34 +59,77 @@ package struct QueueWorld {
   /// Nothing makes an owner that is cut off write to its log, so it notices last of all.
   private(set) var sparesFormerOwners = false
 
-  package static func run(seed: UInt64, fault: QueueFault? = nil) -> Outcome {
-    var storm = QueueWorld(random: SimRandom(seed: seed), log: SimLog(), fault: fault)
-    storm.sparesFormerOwners = seed % 4 == 1
+  /// `trace` gets a line for each event of a call.
+  package static func run(seed: UInt64, fault: QueueFault? = nil, trace: ((String) -> Void)? = nil)
+    -> Outcome
+  {
+    let mix = OptionMix(seed: seed)
+    trace?("options: \(mix)")
+    var outcome = Outcome()
+    func episode(_ title: String, attempts: UInt32, _ run: (inout QueueWorld) -> Void) {
+      guard outcome.violation == nil else { return }
+      let ranges = Release.Ranges(
+        leaseMilliseconds: [2_000, 1_500, 3_000], slots: [3, 1, 2, 5], attempts: attempts)
+      var world = QueueWorld(
+        random: SimRandom(seed: mix.random.next()),
+        ledger: CallLedger(name, mix: mix, ranges: ranges), fault: fault)
+      trace?("\(title) with \(world.ledger.releases)")
+      world.ledger.trace = trace
+      run(&world)
+      outcome.add(world.ledger, failovers: world.failovers)
+    }
+    episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
+    episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
+    guard seed % 4 == 3 else { return outcome }
+    episode("deployments", attempts: 4) { world in
+      var deployments = Deployments(world)
+      world = deployments.run()
+    }
+    return outcome
+  }
+
+  private mutating func runStorm(seed: UInt64) {
+    sparesFormerOwners = seed % 4 == 1
+    setWorkTimes(slowOneIn: sparesFormerOwners ? 1 : 3, upTo: 8_000)
     // An owner that is cut off goes unnoticed for longest when calls are rare.
-    storm.run(calls: seed % 2 == 0 ? 40 : 6, workers: 4, tenants: ["acme", "acme", "acme"])
-    if storm.outcome.violation == nil { storm.checkSpace() }
-    var production = QueueWorld(
-      random: storm.random, outcome: storm.outcome, log: SimLog(), fault: fault)
-    production.audit = ScheduleAudit()
-    production.attempts = seed % 4 == 0 ? 1 : 4
-    production.run(calls: 30, workers: 1 + Int(seed % 3), tenants: ["acme", "acme", "globex"])
-    guard seed % 4 == 3, production.outcome.violation == nil else { return production.outcome }
-    var deployments = Deployments(
-      QueueWorld(
-        random: production.random, outcome: production.outcome, log: SimLog(), fault: fault))
-    return deployments.run()
+    run(calls: seed % 2 == 0 ? 40 : 6, workers: 4, tenants: ["acme", "acme", "acme"])
+    if ledger.violation == nil { checkSpace() }
+  }
+
+  private mutating func runProduction(workers: Int) {
+    let audit = ScheduleAudit(lease: ledger.releases.map(\.lease).max()!)
+    self.audit = audit
+    // The faults here use up a single attempt, or those that handlers have left.
+    let hasOneAttempt = ledger.excuses.attempts.upperBound == 1
+    ledger.excuses.mayLoseAttempts = { [unowned audit] call in
+      (hasOneAttempt || call.spentAttempts > 0)
+        && audit.holders(of: call).contains { !$0.wasAlwaysHealthy }
+    }
+    setWorkTimes(slowOneIn: 12, upTo: 3_000)
+    let guest = ledger.releases[0].config.callers.isEmpty ? "acme" : "globex"
+    run(calls: 30, workers: workers, tenants: ["acme", "acme", guest])
+  }
+
+  /// Some handlers take longer than a lease. A call's own `work` bounds the time of each of its handlers.
+  private func setWorkTimes(slowOneIn chance: Int, upTo milliseconds: Int) {
+    ledger.workTime = { [mix = ledger.mix] call in
+      let own = Int(call.work.nanoseconds / 1_000_000)
+      let longest = own > 0 ? own : mix.random.oneIn(chance) ? milliseconds : 100
+      return .milliseconds(Int64(mix.random.below(longest)))
+    }
   }
 
   private mutating func run(calls count: Int, workers: Int, tenants: [String]) {
     failOver()
     owners.last?.audit = audit
-    for _ in 0..<workers { startWorker() }
     for (index, tenant) in tenants.enumerated() {
-      callers.append(SimCaller(tenant, share: UInt64(index + 1), id: random.next() | 1))
+      let program = CallerProgram(share: UInt64(index + 1), ledger)
+      callers.append((program, SimHost(program, tenant: tenant)))
     }
+    for _ in 0..<workers { startWorker() }
     var left = count
     var calmSince = Instant.distantFuture
-    while outcome.violation == nil {
+    while ledger.violation == nil {
       if left > 0, random.oneIn(max(1, 1_500 / count)) {
         left -= 1
         let caller = random.pick(callers)
@@ -88,9 +142,9 @@ package struct QueueWorld {
       if !isCalm { isStormy ? disturb() : disturbProduction() }
       advance()
       guard isCalm else { continue }
-      if callers.allSatisfy(\.open.isEmpty) { return }
+      if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
-        violate("calls have no result after three calm minutes")
+        violate("\(callers.flatMap(\.program.openCalls)) are open after three calm minutes")
       }
     }
   }
@@ -109,21 +163,64 @@ package struct QueueWorld {
     }
     for worker in workers { advance(worker, ticks: ticks) }
     for caller in callers { advance(caller, ticks: ticks) }
-    if ticks { audit?.checkLiveness(at: now) }
+    if ticks {
+      audit?.checkLiveness(at: now)
+      for worker in workers { audit?.checkAttempts(at: worker) }
+    }
     if let violation = audit?.violation { violate(violation) }
-    var held: Set<Int> = []
-    var groups: Set<UInt64> = []
-    for worker in workers where worker.condition != .frozen {
-      for job in worker.jobs.values {
-        if !held.insert(job.call.number).inserted { violate("two workers hold one call") }
-        if job.call.isGrouped, !groups.insert(job.call.affinity).inserted {
-          violate("two calls of a group run at once")
-        }
-      }
+  }
+
+  private mutating func advance(_ worker: SimWorker, ticks: Bool) {
+    if worker.hasEnded, now.monotonic >= worker.until {
+      workers.removeAll { $0 === worker }
+      if worker.release == nil { startWorker() }
+      return
+    }
+    if worker.host.needsStream, worker.condition != .frozen, !isStormy || random.oneIn(10) {
+      worker.host.attach(connect(as: "acme"), at: now.monotonic)
+    }
+    worker.advance(at: now.monotonic, ticks: ticks, &random)
+  }
+
+  private mutating func advance(_ caller: Caller, ticks: Bool) {
+    let host = caller.host
+    if host.needsStream, host.tenant == "acme" || owners.last!.engine.exists, random.oneIn(10) {
+      host.attach(connect(as: host.tenant), at: now.monotonic)
+    }
+    host.advance(at: now.monotonic, ticks: ticks, &random)
+  }
+
+  /// The releases take turns.
+  private mutating func startWorker() {
+    startedWorkers += 1
+    let release = ledger.releases[startedWorkers % 2]
+    let worker = SimWorker(WorkerProgram(release, caller: callers[0].program, ledger))
+    workers.append(worker)
+    audit?.workers[worker.id] = worker
+  }
+
+  /// A keyed call is sometimes made by two callers.
+  private mutating func submit(from caller: Caller) {
+    let choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+    let call = ledger.makeCall(choices, isErratic: true, at: now.monotonic)
+    caller.program.start(call, at: now.monotonic)
+    if choices.isKeyed, !choices.isGrouped, isStormy, random.oneIn(3) {
+      random.pick(callers).program.start(call, at: now.monotonic)
     }
   }
 
-  mutating func violate(_ text: String) { outcome.violation = outcome.violation ?? text }
+  /// The poison call comes in one batch with neighbours that last long enough to die with it.
+  private func submitPoison(from caller: Caller) {
+    for isPoison in [false, false, true] {
+      let choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+      let call = ledger.makeCall(choices, at: now.monotonic)
+      call.isPoison = isPoison
+      call.work = .milliseconds(isPoison ? 100 : 3_000)
+      caller.program.start(call, at: now.monotonic)
+    }
+  }
+
+  func violate(_ text: String) { ledger.violate(text) }
 
   /// All that is left in the end is the configuration, once the results' time is over.
   private mutating func checkSpace() {
@@ -131,7 +228,7 @@ package struct QueueWorld {
     callers = []
     failOver()
     for _ in 0..<8 {
-      now.wall = now.wall + .minutes(240)
+      now.wall = now.wall + .minutes(36 * 60)
       failOver()
       for _ in 0..<150 { advance() }
     }
@@ -148,12 +245,12 @@ package struct QueueWorld {
   private mutating func disturb() {
     if sparesFormerOwners, owners.count > 1 {
       let worker = random.pick(workers)
-      if worker.jobs.isEmpty, random.oneIn(20) { worker.stream?.isBroken = true }
+      if worker.program.runningCalls.isEmpty, random.oneIn(20) { worker.stream?.isBroken = true }
       return
     }
     if random.oneIn(250) { failOver() }
     if random.oneIn(100) { random.pick(workers).stream?.isBroken = true }
-    if random.oneIn(100) { random.pick(callers).stream?.isBroken = true }
+    if random.oneIn(100) { random.pick(callers).host.stream?.isBroken = true }
     if random.oneIn(200) {
       random.pick(workers).stream?.stalledUntil =
         now.monotonic + .milliseconds(Int64(random.below(4_000)))
@@ -161,7 +258,11 @@ package struct QueueWorld {
     if random.oneIn(200) {
       afflict(random.pick([.crashed, .crashed, .crashed, .frozen, .hung, .draining]))
     }
-    if random.oneIn(300) { restartCaller(at: random.below(callers.count)) }
+    if random.oneIn(300) {
+      let caller = random.pick(callers)
+      caller.host.close()
+      caller.program.restart(at: now.monotonic)
+    }
   }
 
   private mutating func disturbProduction() {
@@ -186,9 +287,9 @@ package struct QueueWorld {
   mutating func failOver() {
     if let old = owners.last {
       old.depose(keeping: random.below(old.uncommitted.count + 1))
-      if sparesFormerOwners { for caller in callers { caller.stream?.isBroken = true } }
+      if sparesFormerOwners { for caller in callers { caller.host.stream?.isBroken = true } }
       if isCalm || !sparesFormerOwners && random.oneIn(2) { owners.removeLast().crash() }
-      outcome.failovers += 1
+      failovers += 1
     }
     do throws(Fault) {
       owners.append(try SimOwner(log, firstLease: random.next(), at: now, fault: fault))

@@ -1,4 +1,5 @@
 import Base
+import CallSim
 import ChannelMessages
 import Codec
 
@@ -28,6 +29,10 @@ final class ScheduleAudit {
   private var lastNumber = 0
   private var holders: [[UInt8]: [SimWorker]] = [:]
   private var routes: [UInt64: SimWorker] = [:]
+  /// The longer lease of the two releases.
+  private let lease: Interval
+
+  init(lease: Interval) { self.lease = lease }
 
   /// The worker of each lease that the call has had.
   func holders(of call: SimCall) -> [SimWorker] { holders[call.id] ?? [] }
@@ -58,7 +63,7 @@ final class ScheduleAudit {
     }
     holders[row.id, default: []].append(worker)
     call.neglectedAt = nil
-    if worker.condition != .healthy, now.monotonic - worker.since > SimWorker.lease {
+    if worker.condition != .healthy, now.monotonic - worker.since > worker.program.release.lease {
       violation = "a worker that has been \(worker.condition) for a whole lease gets a call"
     }
     if row.affinity != 0, let last = routes.updateValue(worker, forKey: row.affinity),
@@ -69,14 +74,23 @@ final class ScheduleAudit {
     checkTurns(after: row)
   }
 
-  /// While a call waits that any worker could take, no other tenant, and no other caller of its tenant, has two turns.
+  /// An attempt is a start of a handler, unless its worker has vanished.
+  func checkAttempts(at worker: SimWorker) {
+    for call in worker.program.runningCalls
+    where call.attempt > call.starts.count + holders(of: call).count(where: \.hasVanished) {
+      violation = "start \(call.starts.count) of \(call) is attempt \(call.attempt)"
+    }
+  }
+
+  /// While a call waits that any worker could take, no other tenant, and no other caller of its tenant, has two turns. A nested
+  /// call goes ahead of the others.
   private func checkTurns(after granted: QueueCall) {
     for call in open.values {
       let isSameTenant = call.row.tenant == granted.tenant
       if isSameTenant { call.tenantsAhead = [] }
       if isSameTenant, call.row.share == granted.share {
         call.callersAhead = []
-      } else if call.fitsAnyWorker {
+      } else if call.fitsAnyWorker, granted.parent == 0 {
         let isFirstTurn =
           isSameTenant
           ? call.callersAhead.insert(granted.share).inserted
@@ -91,7 +105,8 @@ final class ScheduleAudit {
     let leased = open.values.map(\.row).filter { $0.state == .leased }
     let free = workers.values.filter { worker in
       worker.condition == .healthy
-        && leased.count { $0.worker == worker.id } + worker.lingering.count < SimWorker.slots
+        && leased.count { $0.worker == worker.id } + worker.program.lingeringCount
+          < worker.program.release.slots
     }
     for call in open.values where call.row.state == .waiting {
       guard free.contains(where: { mayRun(call, on: $0, beside: leased, at: now) }) else {
@@ -99,7 +114,7 @@ final class ScheduleAudit {
         continue
       }
       call.neglectedAt = call.neglectedAt ?? now.monotonic
-      if now.monotonic - call.neglectedAt! > SimWorker.lease {
+      if now.monotonic - call.neglectedAt! > lease {
         violation = "a call waits for a whole lease beside a free slot"
       }
     }

@@ -1,40 +1,24 @@
 import Base
-import Calls
+import CallSim
+import Seeded
 
-/// A worker's process. Its handler echoes each piece of the request, and then names its lease.
+/// A worker of a `QueueWorld`, and its health.
 final class SimWorker {
-  struct Job {
-    let call: SimCall
-    var pieces: [[UInt8]] = []
-    var hasAll = false
-    var answered = 0
-    var nextAt: Instant
-  }
-
   enum Condition: Equatable {
     case healthy
-    /// The whole process stands still.
+    /// The whole process is stalled.
     case frozen
-    /// The program stands still, and the library goes on.
+    /// The program is stalled, and the library goes on.
     case hung
     case draining
     /// The process has ended: by a crash, or after draining.
     case crashed, stopped
   }
 
-  static let lease = Interval.seconds(2)
-  static let slots = 3
-  let id: UInt64
+  let program: WorkerProgram
+  let host: SimHost
   /// Its terms in the episode of deployments; nil in the others, where it is restarted when it ends.
   var release: SimRelease?
-  var engine: WorkerEngine
-  var stream: SimStream?
-  /// The handlers that run, by lease.
-  var jobs: [UInt64: Job] = [:]
-  /// The handlers that have lost their leases, and when they end.
-  var lingering: [UInt64: Instant] = [:]
-  /// The events that the program has not taken.
-  var untaken: [WorkerEngine.Event] = []
   private(set) var condition = Condition.healthy
   /// The start and the end of the condition.
   private(set) var since = Instant.zero
@@ -43,24 +27,39 @@ final class SimWorker {
   /// It has been frozen or has crashed, so nobody can know which of its calls have begun.
   private(set) var hasVanished = false
 
-  init(id: UInt64) {
-    self.id = id
-    let milliseconds = UInt64(Self.lease.wholeSeconds) * 1_000
-    engine = WorkerEngine(
-      QueueWorld.name, id: id, leaseMilliseconds: milliseconds, slots: Self.slots)
+  init(_ program: WorkerProgram) {
+    self.program = program
+    host = SimHost(program)
   }
 
+  var id: UInt64 { program.id }
+  var stream: SimStream? { host.stream }
   var hasEnded: Bool { condition == .crashed || condition == .stopped }
 
   func become(_ next: Condition, for milliseconds: Int = 0, at now: Instant) {
-    condition = next
+    if exchange(&condition, with: next) == .frozen { program.thaw(at: now) }
     since = now
     until = next == .healthy ? .distantFuture : now + .milliseconds(Int64(milliseconds))
     wasAlwaysHealthy = false
     if next == .frozen || next == .crashed { hasVanished = true }
-    if next == .draining { engine.drain(at: now) }
-    guard hasEnded else { return }
-    stream?.isBroken = true
-    jobs = [:]
+    program.hungSince = next == .hung ? now : nil
+    switch next {
+    case .frozen: program.freeze()
+    case .draining: program.drain(at: now)
+    case .crashed: program.crash(at: now)
+    case .healthy, .hung, .stopped: break
+    }
+    if hasEnded { host.close() }
+  }
+
+  func advance(at now: Instant, ticks: Bool, _ random: inout SimRandom) {
+    if condition == .frozen || condition == .hung, now >= until { become(.healthy, at: now) }
+    if condition == .frozen || hasEnded { return }
+    host.advance(at: now, ticks: ticks, &random)
+    if program.hasCrashed {
+      become(.crashed, for: random.below(1_000), at: now)
+    } else if program.hasExited {
+      become(.stopped, at: now)
+    }
   }
 }

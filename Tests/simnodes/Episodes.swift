@@ -97,7 +97,7 @@ final class Episodes {
     let pair = world.nodes.filter { followers.contains($0.id) }
     announce("\(pair[0].name) loses power as a follower")
     poll(.seconds(1), every: Interval(nanoseconds: 100_000)) {
-      pair[0].host?.slots?.follower.read { $0.isBusy(with: owner.id) } == true
+      pair[0].isWriting(for: owner.id)
     }
     strike(.powerOff, pair[0], for: duration(upTo: 1_000))
     world.awaitCalm()
@@ -245,6 +245,28 @@ final class Episodes {
     world.awaitCalm()
   }
 
+  /// A node comes back on a snapshot, and follows slots before any other node tells it that its disk is old.
+  func lateWitness() {
+    let node = world.random.pick(world.nodes)
+    var losses: UInt64? { node.host?.cluster?.status.dataDirectory.losses }
+    let before = losses
+    takeBackup(of: node)
+    announce("\(node.name) comes back on a snapshot, and its witnesses answer late")
+    node.kill()
+    node.loseDisk(for: .snapshot)
+    world.expect("\(node.name) has no slots") { world.newestMap.load(of: node.id).owned == 0 }
+    world.unwitnessed = node.id
+    node.start()
+    let hasFollowed = poll(.seconds(10)) {
+      losses == before && world.channels.contains { node.isMarkedInSync($0.slot) }
+    }
+    world.unwitnessed = nil
+    if hasFollowed, poll(.seconds(20), { losses != before }) {
+      world.marks.insert(.diskAcceptedLate)
+    }
+    world.awaitCalm()
+  }
+
   /// Takes a backup, and waits until the other nodes have heard of later writes: only these tell them a snapshot's age.
   private func takeBackup(of node: SimulatedNode) {
     node.takeBackup()
@@ -315,6 +337,7 @@ final class Episodes {
   // MARK: faults
 
   private func strike(_ kind: Kind, _ node: SimulatedNode, for time: Interval) {
+    if time > .seconds(8) { world.calls.allowLapses() }
     let own = node.number
     let others = world.nodes.map(\.number).filter { $0 != own }
     let outwards = others.map { (own, $0) }
@@ -334,7 +357,9 @@ final class Episodes {
     case .cutPair: during { cut([(own, other), (other, own)], $0) }
     case .cutEtcd: during { cut(withEtcd, $0) }
     case .pauseEtcd: during { machine_pause(etcdMachine, $0) }
-    case .fillDisk: during { machine_fill_disk(own, $0) }
+    case .fillDisk:
+      world.calls.allowFullDisks()
+      during { machine_fill_disk(own, $0) }
     case .setClock: world.setClock(of: node)
     case .resetConnections:
       for peer in others + [etcdMachine] where !world.random.oneIn(3) {

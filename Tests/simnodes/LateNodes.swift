@@ -35,6 +35,7 @@ struct LateNodes {
     let owner = world.owner(of: channel.slot)
     let late = world.random.pick([owner] + world.followers(of: channel.slot))
     let early = world.nodes.filter { $0 !== late }
+    let began = elapsed
     let ends = world.channels.map(\.last)
     for node in world.nodes { node.syncDisk() }
     Publisher(channel, in: world).insist(at: owner)
@@ -43,6 +44,7 @@ struct LateNodes {
     sleep(.milliseconds(50))
     if !world.isSynced {
       for (one, end) in zip(world.channels, ends) { one.allowLoss(above: end) }
+      world.calls.allowRollback(to: began)
     }
     for node in early {
       node.start()

@@ -61,6 +61,7 @@ struct PlannedStops {
   /// The node owns nothing as long as its disk is full.
   private func fillDisk(of node: SimulatedNode) {
     announce("fill the disk of \(node.name), which hands its slots over")
+    world.calls.allowFullDisks()
     machine_fill_disk(node.number, true)
     world.expect("\(node.name) gives its slots away", within: .seconds(3)) { owned(by: node) == 0 }
     if poll(.seconds(4), every: .milliseconds(20), { owned(by: node) > 0 }) {

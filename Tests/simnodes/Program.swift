@@ -1,17 +1,19 @@
 import Base
+import CallSim
 import FoundationEssentials
 import Glibc
 import machine
 
-/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions] [--verbose]`: whole nodes on simulated
+/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose]`: whole nodes on simulated
 /// machines, a process for each seed. Exit status 1: a promise was broken.
-/// `simnodes --plants` lists the planted bugs.
+/// `simnodes --plants` lists the planted bugs, and `simnodes --marks` the coverage marks.
 @main struct Program {
   var first: UInt64 = 1
   var count: UInt64 = 1
   var jobs = 1
   var plant: Plant?
   var scenario = Scenario.mixed
+  var goal: Mark?
   var isVerbose = false
 
   static func main() throws {
@@ -32,18 +34,21 @@ import machine
       case "--plant": program.plant = value { Plant(rawValue: $0) }
       case "--restores": program.scenario = .restores
       case "--regions": program.scenario = .regions
+      case "--reach": program.goal = value { Mark(rawValue: $0) }
+      case "--marks": return print(Mark.allCases.map(\.rawValue).joined(separator: "\n"))
       case "--verbose": program.isVerbose = true
       case "--plants": return print(Plant.allCases.map(\.rawValue).joined(separator: "\n"))
       default: usage("unknown option \(name)")
       }
     }
+    if program.goal != nil, program.scenario != .mixed { usage("--reach has its own scenario") }
     exit(try program.run())
   }
 
   private static func usage(_ problem: String) -> Never {
     print(problem)
     print(
-      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions] [--verbose] | --plants"
+      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose] | --plants | --marks"
     )
     exit(2)
   }
@@ -74,14 +79,21 @@ import machine
         // A trap in a node is a violation. Other signals tell of the simulator's own limits.
         exitStatus = max(exitStatus, [0, SIGILL, SIGTRAP].contains(signal) ? 1 : 2)
         let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
+        let aimed = goal.map { " --reach \($0.rawValue)" } ?? ""
         print(
-          "replay: simnodes --seed \(seed)\(planted)\(scenario == .mixed ? "" : " --\(scenario)") --verbose"
+          "replay: simnodes --seed \(seed)\(planted)\(aimed)\(scenario == .mixed ? "" : " --\(scenario)") --verbose"
         )
       }
       try? FileManager.default.removeItem(atPath: folder)
     }
-    if exitStatus == 0 { print("\(count) seeds: \(total)") }
-    return exitStatus
+    if exitStatus != 0 { return exitStatus }
+    // A planted bug counts as found only by its own violation.
+    if plant == nil, let violation = SimOption.checkAll(areIn: total.options, seeds: count) {
+      print(violation)
+      return 1
+    }
+    print("\(count) seeds: \(total)")
+    return 0
   }
 
   private func begin(_ seed: UInt64, in home: String) -> pid_t {
@@ -91,7 +103,7 @@ import machine
     // A fiber that never waits would keep the run from ending.
     alarm(600)
     let world = World(
-      seed: seed, home: home, scenario: scenario, plant: plant, isVerbose: isVerbose)
+      seed: seed, home: home, scenario: scenario, goal: goal, plant: plant, isVerbose: isVerbose)
     guard machine_run(seed, runFiber, FiberWork { world.run() }.pointer),
       let data = try? JSONEncoder().encode(world.outcome),
       (try? data.write(to: URL(filePath: world.folder + "/outcome"))) != nil
@@ -105,7 +117,7 @@ enum Scenario {
   case mixed
   /// Every episode is a restore.
   case restores
-  /// Three distant regions with callers and workers, of which one region is lost.
+  /// Three distant regions, of which one is lost.
   case regions
 }
 
@@ -115,6 +127,9 @@ struct Outcome: Codable, CustomStringConvertible {
   var delivered = 0
   var keyChanges = 0
   var calls = 0
+  var results = 0
+  /// The names of the options that calls and workers have had.
+  var options: Set<String> = []
   /// The calls that their callers have moved out of a lost lane.
   var movedCalls = 0
   var faults = 0
@@ -137,6 +152,8 @@ struct Outcome: Codable, CustomStringConvertible {
     delivered += other.delivered
     keyChanges += other.keyChanges
     calls += other.calls
+    results += other.results
+    options.formUnion(other.options)
     movedCalls += other.movedCalls
     faults += other.faults
     restores += other.restores
@@ -152,7 +169,7 @@ struct Outcome: Codable, CustomStringConvertible {
 
   var description: String {
     "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
-      + (calls > 0 ? "\(calls) calls, \(movedCalls) of them moved, " : "")
+      + "\(calls) calls, \(movedCalls) of them moved, \(results) results, "
       + "\(restores) restores, \(decisions) decisions, \(newBases) new bases, \(removals) removals, "
       + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
       + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"

@@ -1,5 +1,5 @@
 import Base
-import Digest
+import CallSim
 import Ring
 import TestKit
 import machine
@@ -13,22 +13,18 @@ final class RegionLoss {
   private static let localLimit = Interval.seconds(5)
   private let episodes: Episodes
   private unowned let world: World
-  private let ledger: CallLedger
-  private var callers: [Region: SiteCaller] = [:]
   /// The regions whose calls are held to `localLimit`.
   private var timedRegions = Set(Region.allCases)
   private var isOver = false
 
-  init(episodes: Episodes, tenant: String, in world: World) {
+  init(episodes: Episodes, in world: World) {
     self.episodes = episodes
     self.world = world
-    let log = world.name("\(tenant)//skill") { ChannelID(family: .skytale, name: $0).slot }
-    ledger = CallLedger(QueueName(log: log)!, in: world)
   }
 
   func run() {
     checkPlacement()
-    together(Region.allCases.map { region in { self.startAgents(in: region) } })
+    together(Region.allCases.map { region in { self.expectLocalCall(in: region) } })
     let callers = Region.allCases.flatMap { region in
       [{ self.makeShortCalls(from: region) }, { self.makeLongCalls(from: region) }]
     }
@@ -49,36 +45,18 @@ final class RegionLoss {
 
   // MARK: calls
 
-  private func startAgents(in region: Region) {
-    var worker: SiteWorker?
-    spawn(on: region.site) { [self] in
-      let caller = SiteCaller(in: region, ledger, world)
-      callers[region] = caller
-      worker = SiteWorker(in: region, ledger, world)
-    }
-    world.expect("the worker in \(region) serves") { worker?.isReady == true }
+  private func expectLocalCall(in region: Region) {
     world.expect("a call in \(region) needs no other region", within: .seconds(5)) {
       let began = elapsed
-      return call(from: region).worker == region && elapsed - began < Region.eu.roundTrip(to: .us)
+      return world.calls.call(from: region).starts == ["\(region)"]
+        && elapsed - began < Region.eu.roundTrip(to: .us)
     }
-  }
-
-  @discardableResult
-  private func call(from region: Region, isKeyed: Bool = false, work: Interval = .milliseconds(1))
-    -> CallLedger.Call
-  {
-    let call = ledger.makeCall(isKeyed: isKeyed, work: work)
-    callers[region]?.begin(call)
-    world.expect("call \(call.number) from \(region) has a result", within: .seconds(150)) {
-      call.isDone
-    }
-    return call
   }
 
   private func makeShortCalls(from region: Region) {
     while !isOver {
       let began = elapsed
-      let number = call(from: region).number
+      let number = world.calls.call(from: region).number
       if timedRegions.contains(region), elapsed - began > Self.localLimit {
         world.fail("call \(number) within \(region) takes \(elapsed - began)")
       }
@@ -88,7 +66,7 @@ final class RegionLoss {
 
   private func makeLongCalls(from region: Region) {
     while !isOver {
-      call(from: region, isKeyed: world.random.oneIn(3), work: episodes.duration(upTo: 6_000))
+      world.calls.call(from: region, work: episodes.duration(upTo: 6_000))
     }
   }
 
@@ -103,6 +81,7 @@ final class RegionLoss {
     let isAlone = !world.random.oneIn(4)
     sleep(episodes.duration(upTo: 1_000))
     episodes.announce("\(kind) region \(lost) for \(time)")
+    if time > .seconds(8) { world.calls.allowLapses() }
     timedRegions = timedRegions.filter { isAlone && (kind == .cut || $0 != lost) }
     together([
       { self.strike(kind, lost, for: time) },
@@ -144,7 +123,7 @@ final class RegionLoss {
         }
       }
     }
-    together(publishers + [{ self.call(from: region, isKeyed: true) }])
+    together(publishers + [{ self.world.calls.call(from: region, isKeyed: true) }])
     let wait = elapsed - began
     if wait > Self.recoveryLimit {
       world.fail("\(region) works only \(wait) after the loss of \(lost)")

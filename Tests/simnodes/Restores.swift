@@ -10,6 +10,7 @@ import Replication
 import Ring
 import Store
 import TestKit
+import machine
 
 @testable import ControlPlane
 @testable import NodeCore
@@ -20,10 +21,20 @@ import TestKit
 /// Episodes in which nodes are restored from backups. A restore may drop only messages that no node's disk has any more, and an
 /// operator's decision only those of the side that it gives up.
 final class Restores {
+  private enum Moves {
+    case atBackups, atRestore
+    /// They begin right before the first backup, and end before the next.
+    case aroundFirstBackup
+  }
+
   private unowned let world: World
   private let episodes: Episodes
   /// The last sequence of each channel that some backup, or a node that is not restored, has.
   private var floors: [String: UInt64] = [:]
+  /// When the episode's first backup began.
+  private var backedUpAt: Instant?
+  /// The highest revision of the map in any backup.
+  private var newestRevision: UInt64 = 0
 
   init(_ episodes: Episodes, in world: World) {
     self.episodes = episodes
@@ -42,26 +53,34 @@ final class Restores {
       victims.append(
         world.random.pick(world.nodes.filter { one in !victims.contains { $0 === one } }))
     }
-    restore(victims)
+    restore(victims, moves: world.random.pick([.atBackups, .atRestore, nil, nil]))
   }
 
-  /// Restores nodes that come back together; half of the time slots move at the backups or at the restore. No command follows.
-  private func restore(_ victims: [SimulatedNode]) {
+  /// The metadata's host has the older backup.
+  func restorePairInMoves() { restore(world.nodes, moves: .aroundFirstBackup) }
+
+  /// Restores nodes that come back together. No command follows.
+  private func restore(_ victims: [SimulatedNode], moves: Moves?) {
     let began = elapsed
     let drained = world.random.pick(world.nodes)
-    let movesAt = world.random.below(4)
-    if movesAt == 0 { drain(drained) }
+    if moves == .atBackups { drain(drained) }
+    if moves == .aroundFirstBackup { episodes.stage(drained, as: "draining") }
     for node in victims {
       takeBackup(of: node)
+      if moves == .aroundFirstBackup {
+        world.expect("\(drained.name) is drained") {
+          world.newestMap.load(of: drained.id).owned == 0
+        }
+      }
       world.hurry(for: .milliseconds(10))
       sleep(episodes.duration(upTo: world.random.pick([5, 300, 1_500])))
     }
     sleep(episodes.duration(upTo: 2_000))
-    if movesAt == 1 { drain(drained) }
+    if moves == .atRestore { drain(drained) }
     episodes.announce("restore \(victims.map(\.name))")
     for node in victims { node.kill() }
     // Of two replicas the second follows without a quorum.
-    if victims.count > 1 || world.nodes.count - (movesAt < 2 ? 1 : 0) < 3 {
+    if victims.count > 1 || world.nodes.count - (moves != nil ? 1 : 0) < 3 {
       sleep(.milliseconds(50))
       for node in world.nodes { noteHeads(of: node) }
       allowRollback(of: victims)
@@ -69,7 +88,9 @@ final class Restores {
       if world.isPair, victims.count == 2 { world.forgetMaps() }
     }
     for node in victims { node.loseDisk(for: .backup) }
-    if world.isPair, victims.count == 2, movesAt == 0 { startMetadataHostAlone() }
+    if world.isPair, victims.count == 2, moves == .atBackups || moves == .aroundFirstBackup {
+      startMetadataHostAlone(undraining: drained)
+    }
     together(
       victims.filter { $0.host == nil }.map { node in
         { [self] in
@@ -78,7 +99,7 @@ final class Restores {
         }
       })
     world.expect("the restored nodes serve") { victims.allSatisfy { $0.host != nil } }
-    if movesAt < 2 { episodes.stage(drained, as: "serving") }
+    if moves != nil { episodes.stage(drained, as: "serving") }
     world.awaitCalm()
     ClusterCheck(in: world).expectHealthy()
   }
@@ -174,15 +195,60 @@ final class Restores {
     expectRecovery()
   }
 
+  /// One follower's disk hangs with the only changes since the owner's backup, until the restored owner has asked for its vote.
+  /// The other follower loses its disk.
+  func loseFollowerBesideSlowVoter() {
+    let began = elapsed
+    let channel = world.random.pick(world.channels)
+    let owner = world.owner(of: channel.slot)
+    let voter = world.followers(of: channel.slot)[0]
+    let other = world.followers(of: channel.slot)[1]
+    let votes = voter.votesDuringWrites
+    for node in [other, owner] { takeBackup(of: node) }
+    machine_hang_disk(voter.number, true)
+    Publisher(channel, in: world).insist(at: owner)
+    episodes.announce("restore \(owner.name) and \(other.name), while \(voter.name) writes")
+    world.mayReportLoss = true
+    for node in [owner, other] {
+      node.kill()
+      node.loseDisk(for: .backup)
+    }
+    owner.start()
+    if poll(.seconds(5), { voter.votesDuringWrites > votes }) {
+      world.marks.insert(.voteDuringWrite)
+    }
+    machine_hang_disk(voter.number, false)
+    world.expect("\(voter.name) has written") { !voter.isWriting(for: owner.id) }
+    noteHeads(of: voter)
+    allowRollback(of: [owner, other])
+    world.rollbacks.append(began..<elapsed + .seconds(1))
+    other.start()
+    expectRecovery()
+  }
+
   // MARK: steps
 
   /// The other node's backup may have a newer map, so the restored host must use up no revision before that node answers.
-  private func startMetadataHostAlone() {
+  private func startMetadataHostAlone(undraining drained: SimulatedNode) {
     let first = world.nodes[0]
     first.start()
     world.expect("\(first.name) starts") { first.host != nil }
     let revision = first.host?.cluster?.map.value.revision
+    let hasOlderMap = revision ?? .max < newestRevision
+    if hasOlderMap, first.host?.cluster?.map.value.movingSlots.isEmpty == false {
+      world.marks.insert(.hostOnOlderMap)
+    }
     sleep(.milliseconds(2_500))
+    let change = AdminStageRingRequest(node: drained.name, state: "serving", apply: true).encoded()
+    do {
+      _ = try NodeClients(in: world).client(of: first)
+        .unary(AdminService.stageRing.path, change, timeout: .seconds(5))
+      world.fail("the restored \(first.name) accepts a change of the ring without a witness")
+    } catch {
+      if hasOlderMap, "\(error)".contains("may have a newer ring") {
+        world.marks.insert(.ringChangeOnOlderMap)
+      }
+    }
     if first.host?.cluster?.map.value.revision != revision {
       world.fail("the restored \(first.name) has changed its map without a witness")
     }
@@ -195,6 +261,8 @@ final class Restores {
 
   private func takeBackup(of node: SimulatedNode) {
     noteHeads(of: node)
+    backedUpAt = backedUpAt ?? elapsed
+    newestRevision = max(newestRevision, node.host?.cluster?.map.value.revision ?? 0)
     let heads = world.channels.map { "\($0.slot): \(head(of: $0, on: node))" }
     world.note("operator", "backup of \(node.name), with the heads \(heads)")
     node.takeBackup()
@@ -283,7 +351,7 @@ final class Restores {
     }
   }
 
-  /// Lets the channels of restored owners lose what lies above their floors.
+  /// Lets the channels of restored owners lose what lies above their floors, and their queue what came after the backups.
   private func allowRollback(of victims: [SimulatedNode]) {
     world.mayReportLoss = true
     let map = world.newestMap
@@ -291,6 +359,7 @@ final class Restores {
       let owners = [map.owner(of: channel.slot), map.move(of: channel.slot)?.target.owner]
       guard victims.contains(where: { owners.contains($0.id) }) else { continue }
       channel.allowLoss(above: floors[channel.name] ?? 0)
+      if channel.slot == world.calls.slot { world.calls.allowRollback(to: backedUpAt ?? .zero) }
     }
   }
 }

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Loop
 import Replication
 import Report
+import Ring
 import Settings
 import Store
 import machine
@@ -30,6 +31,8 @@ final class SimulatedNode: @unchecked Sendable {
   /// Counts the times that the machine fell silent without closing its connections.
   private(set) var powerCuts = 0
   private(set) var starts = 0
+  /// How often an owner has asked for a vote while this node was writing its changes.
+  var votesDuringWrites = 0
   private var endSignal = Signal()
 
   init(_ number: Int32, region: Region? = nil, in world: World) {
@@ -99,6 +102,7 @@ final class SimulatedNode: @unchecked Sendable {
       }
       var seams = NodeSeams(slotBits: World.slotBits, logSegmentBytes: 128 << 10)
       seams.bootID = "\(powerCuts)"
+      if world.goal != nil { seams.tap = Mark.tap(of: self, in: world) }
       world.plant?.apply(to: &seams, of: self, in: world)
       do throws(Fault) {
         guard
@@ -173,6 +177,17 @@ final class SimulatedNode: @unchecked Sendable {
     let isSynced = Guarded(false)
     host!.store.submit(set, synced: true) { _ in isSynced.value = true }
     world.expect("\(name) syncs its disk") { isSynced.value }
+  }
+
+  func isWriting(for owner: NodeID) -> Bool {
+    host?.slots?.follower.read { $0.isBusy(with: owner) } == true
+  }
+
+  /// Whether the slot's present owner has marked this node's replica in sync under the newest map.
+  func isMarkedInSync(_ slot: UInt16) -> Bool {
+    let map = world.newestMap
+    guard let replica = host?.slots?.follower.read({ $0.replicas[slot] }) else { return false }
+    return replica.isMarked(in: map.epoch(of: slot)) && replica.standing.layout >= map.version
   }
 
   /// Whether this node's disk replaces a lost one, and the slot has had no election since.

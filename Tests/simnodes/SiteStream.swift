@@ -18,19 +18,19 @@ final class SiteStream: GrpcClientHandler {
   /// The connections of one agent.
   final class Link {
     let loop: EventLoop
-    private let region: Region
+    private let region: Region?
     private unowned let world: World
     private var clients: [Int32: GrpcClient] = [:]
     private var node: SimulatedNode
     private var failures = 0
 
     /// On the region's site.
-    init(in region: Region, of world: World) {
+    init(in region: Region?, of world: World) {
       guard let loop = try? EventLoop.start(index: 0, name: "agent") else { world.fail("no loop") }
       self.loop = loop
       self.region = region
       self.world = world
-      node = world.random.pick(region.nodes(in: world))
+      node = world.random.pick(region?.nodes(in: world) ?? world.nodes)
     }
 
     var now: Instant { loop.now.monotonic }
@@ -49,7 +49,7 @@ final class SiteStream: GrpcClientHandler {
     fileprivate func noteFailure(of failed: GrpcClient) {
       guard failed === client else { return }
       failures += 1
-      let near = region.nodes(in: world)
+      let near = region?.nodes(in: world) ?? world.nodes
       node = world.random.pick(failures >= near.count ? world.nodes : near)
     }
   }

@@ -47,6 +47,7 @@ struct Snapshots {
     if absent != nil {
       sleep(.milliseconds(50))
       for (one, end) in zip(world.channels, ends) { one.allowLoss(above: end) }
+      world.calls.allowRollback(to: began)
       world.mayReportLoss = true
       world.rollbacks.append(began..<elapsed + .seconds(1))
     }

@@ -19,14 +19,14 @@ import machine
 @testable import ReplicationHost
 @testable import SlotStore
 
-/// One run: two to nine nodes and an etcd, agents and an operator, a few episodes of faults, and the checks.
+/// One run: two to nine nodes and an etcd, agents, callers, workers and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {
   static let slotBits = 4
   let seed: UInt64
   let home: String
   var folder: String { "\(home)/\(seed)" }
   let plant: Plant?
-  private let isVerbose: Bool
+  let isVerbose: Bool
   var random: SimRandom
   private(set) var nodes: [SimulatedNode] = []
   private(set) var channels: [ChannelLedger] = []
@@ -41,6 +41,11 @@ final class World: @unchecked Sendable {
   /// A pair whose nodes do not take a restored owner's slots without an operator.
   var isManualPair: Bool { isPair && seed % 2 == 0 }
   let scenario: Scenario
+  /// The mark that this run must reach, and those that it has reached.
+  let goal: Mark?
+  var marks: Set<Mark> = []
+  /// No node answers the proofs of this node's directory.
+  var unwitnessed: NodeID?
   var outcome = Outcome()
   /// The times from a backup to the end of its restore in which changes of keys may be lost.
   var rollbacks: [Range<Instant>] = []
@@ -50,6 +55,7 @@ final class World: @unchecked Sendable {
   var mayReportLoss = false
   private var unmarked = UnmarkedSlots()
   private(set) var keys: KeyOperator!
+  private(set) var calls: CallLoad!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
   /// Agents begin nothing new.
@@ -61,8 +67,10 @@ final class World: @unchecked Sendable {
   private var maps: [UInt64: RingMap] = [:]
   private(set) var newestMap = RingMap(slotBits: World.slotBits)
 
-  init(seed: UInt64, home: String, scenario: Scenario, plant: Plant?, isVerbose: Bool) {
+  init(seed: UInt64, home: String, scenario: Scenario, goal: Mark?, plant: Plant?, isVerbose: Bool)
+  {
     self.scenario = scenario
+    self.goal = goal
     self.seed = seed
     self.home = home
     self.plant = plant
@@ -71,12 +79,13 @@ final class World: @unchecked Sendable {
     hasDetours = random.oneIn(2)
     isSynced = random.oneIn(2)
     hasRegistry = random.oneIn(4)
-    // The deadlines of calls need clocks that agree.
+    // The time limits on calls need clocks that agree.
     hasWildClocks = random.oneIn(4) && scenario != .regions
     if scenario == .regions {
       nodes = zip(1..., Region.drawLayout(&random)).map { SimulatedNode($0, region: $1, in: self) }
     } else {
-      nodes = (1...random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])).map { SimulatedNode($0, in: self) }
+      let count = goal?.nodeCount ?? random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])
+      nodes = (1...count).map { SimulatedNode($0, in: self) }
     }
   }
 
@@ -94,13 +103,16 @@ final class World: @unchecked Sendable {
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
     let readers = channels.suffix(3).map { Reader($0, in: self) }
     keys = KeyOperator(organisation, in: self)
+    calls = CallLoad(tenant: organisation, in: self)
     for reader in readers { spawn(reader.run) }
     let skilled = (0..<(hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
     for agent in skilled { spawn(agent.run) }
     let faults = { [self] in
       let episodes = Episodes(in: self)
       if scenario == .regions {
-        RegionLoss(episodes: episodes, tenant: organisation, in: self).run()
+        RegionLoss(episodes: episodes, in: self).run()
+      } else if let goal {
+        goal.reach(by: episodes, in: self)
       } else {
         if random.oneIn(4) { episodes.plannedMoves() }
         for _ in 0..<3 { episodes.runOne() }
@@ -108,7 +120,7 @@ final class World: @unchecked Sendable {
       awaitCalm()
       isEnding = true
     }
-    together(publishers + [keys.run, faults])
+    together(publishers + [keys.run, calls.run, faults])
     for channel in channels { channel.checkArchive() }
     for reader in readers { reader.checkComplete() }
     keys.check()
@@ -144,8 +156,11 @@ final class World: @unchecked Sendable {
     outcome.handOvers = 0
   }
 
+  /// The most by which a node's clock is off.
+  var clockOffsetMilliseconds: Int { hasWildClocks ? 3_600_000 : 200 }
+
   func setClock(of node: SimulatedNode) {
-    let most = hasWildClocks ? 3_600_000 : 200
+    let most = clockOffsetMilliseconds
     machine_set_clock_offset(node.number, Int64(random.within(-most...most)) * 1_000_000)
   }
 
@@ -227,6 +242,7 @@ final class World: @unchecked Sendable {
   /// Compares the nodes' maps, counts changes of owners, and hurries agents whose slot is about to be sealed.
   private func watch() {
     sleep(.milliseconds(4))
+    calls?.check()
     for host in clusterHosts {
       let map = host.map.value
       if maps[map.revision, default: map] != map { fail("two maps have revision \(map.revision)") }
@@ -331,7 +347,7 @@ final class World: @unchecked Sendable {
           node($0).host!.store
         }
         for range in SlotRows.copied(slot) {
-          let rows = stores.map { try? $0.rows(in: range, limitBytes: .max) }
+          let rows = stores.map { try? liveRows(in: range, of: $0) }
           if rows.allSatisfy({ $0 != nil && $0 == rows[0] }) { continue }
           difference =
             "slot \(slot), \(range.table) \(range.from): \(rows.map { $0?.count ?? -1 }) rows"
@@ -341,5 +357,12 @@ final class World: @unchecked Sendable {
       return true
     }
     if !areEqual { fail("copies differ: \(difference)") }
+  }
+
+  /// A queue trims its log, and a replica that has missed the trim keeps the slot's entries of the dropped records for longer.
+  private func liveRows(in range: SlotRange, of store: Store) throws -> [Row] {
+    let rows = try store.rows(in: range, limitBytes: .max)
+    guard range.table == .slots else { return rows }
+    return try rows.filter { try store.get(.records, key: $0.value) != nil }
   }
 }

@@ -6,6 +6,8 @@ struct AgentRuns {
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 1_000
   private var plant: String?
+  /// A coverage mark. The run ends with the first seed that reaches it, and fails if none does.
+  private var goal: String?
   private var traces = false
 
   init(_ words: ArraySlice<String>) {
@@ -15,13 +17,15 @@ struct AgentRuns {
       case "--seed": seed = Main.number(rest.popFirst() ?? "", name)
       case "--seeds": seeds = max(1, Main.number(rest.popFirst() ?? "", name))
       case "--plant": plant = rest.popFirst() ?? ""
+      case "--reach": goal = rest.popFirst() ?? ""
       case "--trace": traces = true
       case "--plants":
         print(AgentSchedule.plantNames.joined(separator: "\n"))
         exit(0)
       default:
         Main.stop(
-          "usage: simulate agents [--seed N] [--seeds M] [--plant NAME | --plants] [--trace]")
+          "usage: simulate agents [--seed N] [--seeds M] [--plant NAME | --plants] [--reach MARK] [--trace]"
+        )
       }
     }
     if let plant, !AgentSchedule.plantNames.contains(plant) {
@@ -42,9 +46,15 @@ struct AgentRuns {
           "replay: swift run -c release simulate agents --seed \(n) --seeds 1 --trace\(planted)")
         exit(1)
       }
+      if let goal, report.marks.contains(goal) { return print("agents seed \(n) reaches \(goal)") }
       acknowledged += report.acknowledged
       faults += report.faults
       for code in report.errors.keys { errors[code, default: 0] += 1 }
+    }
+    if let goal {
+      print("agents: none of \(seeds) seeds from \(seed) on reaches the mark \(goal)")
+      print("find another seed: simulate agents --seeds 10000 --reach \(goal)")
+      exit(1)
     }
     let told = errors.sorted { $0.key < $1.key }.map { "\($0) \($1)" }.joined(separator: ", ")
     print("agents, \(seeds) seeds: \(acknowledged) acknowledged, \(faults) faults, 0 violations")

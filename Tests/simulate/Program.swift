@@ -5,9 +5,10 @@ import TestKit
 /// `simulate gossip [--check NAME] [--seed N] [--seeds M] [--plant NAME]`: registry and gossip.
 /// `simulate catalogue [--seed N] [--seeds M] [--plant NAME]`: the catalogue on that gossip.
 /// `simulate tasks [--seed N] [--seeds M] [--plant NAME]`: agents' daemons.
-/// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--trace]`: agents' channels.
-/// `simulate queue [--seed N] [--seeds M] [--plant NAME]`: a skill's queue.
-/// `simulate lanes [--seed N] [--seeds M] [--plant NAME]`: its lanes in three regions.
+/// `simulate agents [--seed N] [--seeds M] [--plant NAME] [--reach MARK] [--trace]`: agents' channels.
+/// `simulate queue [--seed N] [--seeds M] [--plant NAME] [--trace]`: a skill's queue.
+/// `simulate lanes [--seed N] [--seeds M] [--plant NAME] [--trace]`: its lanes in three regions.
+/// `simulate options`: checks that the simulators know every option of calls and skills.
 @main struct Main {
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
@@ -15,6 +16,7 @@ import TestKit
     if words.first == "catalogue" { return CatalogueRuns(words.dropFirst()).run() }
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
+    if words == ["options"] { return OptionCheck.run() }
     if let world = words.first, world == "queue" || world == "lanes" {
       return QueueRuns(world, words.dropFirst()).run()
     }

@@ -1,3 +1,4 @@
+import CallSim
 import Glibc
 import Queue
 import QueueSim
@@ -8,21 +9,23 @@ struct QueueRuns {
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 500
   private var plant: QueueFault?
+  private var traces = false
 
   init(_ world: String, _ words: ArraySlice<String>) {
     self.world = world
     var rest = words
     while let name = rest.popFirst() {
-      let value = rest.popFirst() ?? ""
+      let value = name == "--trace" ? "" : rest.popFirst() ?? ""
       switch name {
       case "--seed": seed = Main.number(value, name)
       case "--seeds": seeds = max(1, Main.number(value, name))
+      case "--trace": traces = true
       case "--plant":
         plant = QueueFault(rawValue: value)
         if plant == nil {
           Main.stop("plants: \(QueueFault.allCases.map(\.rawValue).joined(separator: ", "))")
         }
-      default: Main.stop("usage: simulate \(world) [--seed N] [--seeds M] [--plant NAME]")
+      default: Main.stop("usage: simulate \(world) [--seed N] [--seeds M] [--plant NAME] [--trace]")
       }
     }
   }
@@ -31,23 +34,35 @@ struct QueueRuns {
     var calls = 0
     var attempts = 0
     var failovers = 0
+    var digest: UInt64 = 0
+    var options: Set<String> = []
+    let trace: ((String) -> Void)? = traces ? { print($0) } : nil
     for n in seed..<seed + seeds {
       let outcome =
         world == "lanes"
-        ? LaneWorld.run(seed: n, fault: plant) : QueueWorld.run(seed: n, fault: plant)
+        ? LaneWorld.run(seed: n, fault: plant, trace: trace)
+        : QueueWorld.run(seed: n, fault: plant, trace: trace)
       if let violation = outcome.violation {
         print("\(world) seed \(n): \(violation)")
         print(
-          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1\(plant.map { " --plant \($0.rawValue)" } ?? "")"
+          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1 --trace\(plant.map { " --plant \($0.rawValue)" } ?? "")"
         )
         exit(1)
       }
       calls += outcome.calls
       attempts += outcome.attempts
       failovers += outcome.failovers
+      digest ^= outcome.digest
+      options.formUnion(outcome.options)
+    }
+    // A planted bug counts as found only by its own violation.
+    if plant == nil, let violation = SimOption.checkAll(areIn: options, seeds: seeds) {
+      print("\(world): \(violation)")
+      exit(1)
     }
     print(
-      "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations"
+      "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations;",
+      "digest \(String(digest, radix: 16))"
     )
   }
 }

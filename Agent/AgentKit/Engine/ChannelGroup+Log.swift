@@ -201,8 +201,11 @@ extension ChannelGroup {
     case .tooFarAhead: return .loss(.unreadable(at: cursor))
     case .wrongEpoch(let other, _) where other > epoch && position.hasGap: return .ending(.outdated)
     case .wrongEpoch(let other, _) where other > epoch && (badCommits.hasDoubtful || mayHaveForked):
+      if !badCommits.hasDoubtful { marks.insert(.forkBehindGap) }
       return .loss(.unreadable(at: cursor))
-    case .notAuthentic where position.hasGap || mayHaveForked: return .loss(.unreadable(at: cursor))
+    case .notAuthentic where position.hasGap || mayHaveForked:
+      if !position.hasGap { marks.insert(.forkBehindGap) }
+      return .loss(.unreadable(at: cursor))
     default: return nil
     }
   }
@@ -246,6 +249,7 @@ extension ChannelGroup {
     // A later generation has no commits for the epochs before it, so a stale member's is accepted there. Only a restore's gap
     // leaves a fork as the likelier cause.
     guard position.generation ?? 0 == 0 || position.missed > Limits.lossStride / 2 else {
+      if ended < position.epochAtLoss { marks.insert(.staleCommit) }
       return nil
     }
     return ended < position.epochAtLoss ? .ending(.rewound) : nil

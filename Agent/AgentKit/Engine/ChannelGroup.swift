@@ -50,6 +50,8 @@ final class ChannelGroup {
   /// A commit is due: to start the ratchet of an unreadable sender anew, to share the roster, or by the schedule.
   var needsNewKeys = false
   var faults: ChannelFaults = []
+  /// Only the simulator reads them.
+  var marks: Set<ChannelMark> = []
   /// nil until `adopt`: no member is certified or distrusted.
   var verifier: MemberVerifier?
 

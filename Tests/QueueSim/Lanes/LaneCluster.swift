@@ -1,4 +1,5 @@
 import Base
+import CallSim
 import ChannelMessages
 import Queue
 import Seeded
@@ -21,12 +22,13 @@ final class LaneCluster {
   static let step = Interval.milliseconds(20)
 
   var random: SimRandom
-  let audit: LaneAudit
+  let ledger: CallLedger
   private(set) var now = Now(
     monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
   /// No message enters or leaves this region until then.
   var cut = (region: "", until: Instant.zero)
   var isCalm = true
+  private(set) var failovers = 0
   private let mainRegion: String
   private let fault: QueueFault?
   private var logs: [QueueName: SimLog] = [:]
@@ -35,10 +37,10 @@ final class LaneCluster {
   private(set) var links: [LaneLink] = []
   private var lastStream: UInt64 = 0
 
-  init(seed: UInt64, audit: LaneAudit, fault: QueueFault?) {
+  init(seed: UInt64, ledger: CallLedger, fault: QueueFault?) {
     random = SimRandom(seed: seed)
     mainRegion = random.pick(Self.regions)
-    self.audit = audit
+    self.ledger = ledger
     self.fault = fault
     for name in [QueueWorld.name] + Self.regions.compactMap(QueueWorld.name.inLane) {
       load(name, from: SimLog())
@@ -89,7 +91,7 @@ final class LaneCluster {
     for load in loads where time >= load.frozenUntil {
       followMain(load)
       if let violation = load.owner.advance(at: now, ticks: ticks, isCalm: isCalm, &random) {
-        audit.violate(violation)
+        ledger.violate(violation)
       }
     }
   }
@@ -124,7 +126,7 @@ final class LaneCluster {
     guard let former = loads.last(where: { $0.owner.engine.name == name }) else { return }
     former.owner.depose(keeping: random.below(former.owner.uncommitted.count + 1))
     former.endsAt = endsFormer || random.oneIn(3) ? time : later(0...20_000)
-    audit.outcome.failovers += 1
+    failovers += 1
     load(name, from: replacement ?? logs[name]!)
   }
 
@@ -134,7 +136,7 @@ final class LaneCluster {
       loads.append(
         Load(try SimOwner(log, of: name, firstLease: random.next(), at: now, fault: fault)))
     } catch {
-      audit.violate("\(error)")
+      ledger.violate("\(error)")
     }
   }
 }

@@ -1,23 +1,32 @@
 import Base
+import CallSim
 package import Queue
 import Seeded
 
 /// A skill in three regions: the real engines of its main queue and lanes, and of a caller and a worker in each region.
 ///
 /// A seed checks that calls stay local and spill over. Then one region has an incident, amid random faults. Afterwards every call
-/// must end, and calls must be local again. `LaneAudit` checks safety throughout.
+/// must end, and calls must be local again. `CallLedger` checks safety throughout. The workers, and the calls amid the
+/// faults, have the options of the seed's `OptionMix`.
 package final class LaneWorld {
-  private let audit: LaneAudit
+  private typealias LaneCaller = LaneHost<CallerProgram>
+  private typealias LaneWorker = LaneHost<WorkerProgram>
+
+  private let ledger: CallLedger
   private let cluster: LaneCluster
   private let callers: [LaneCaller]
   private var workers: [LaneWorker] = []
-  private let lease: UInt64
+  private var startedWorkers = 0
   /// The caller in the region of the incident, and its lane.
   private let victim: LaneCaller
   private let lane: QueueName
 
-  package static func run(seed: UInt64, fault: QueueFault? = nil) -> QueueWorld.Outcome {
+  package static func run(seed: UInt64, fault: QueueFault? = nil, trace: ((String) -> Void)? = nil)
+    -> QueueWorld.Outcome
+  {
     let world = LaneWorld(seed: seed, fault: fault)
+    trace?("options: \(world.ledger.mix)\nreleases: \(world.ledger.releases)")
+    world.ledger.trace = trace
     let start = world.cluster.time
     world.checkLocality()
     world.checkSpillover()
@@ -32,48 +41,76 @@ package final class LaneWorld {
     world.pass(30_000, each: world.disturb)
     world.recover()
     world.checkLocality()
-    var outcome = world.audit.outcome
+    var outcome = QueueWorld.Outcome()
+    outcome.add(world.ledger, failovers: world.cluster.failovers)
     outcome.violation?.append(
       " (second \((world.cluster.time - start).wholeSeconds), incident in \(world.victim.region))")
     return outcome
   }
 
   private init(seed: UInt64, fault: QueueFault?) {
-    audit = LaneAudit(attempts: seed % 4 == 0 ? 1 : 100)
-    let cluster = LaneCluster(seed: seed, audit: audit, fault: fault)
+    let mix = OptionMix(seed: seed)
+    let ranges = Release.Ranges(
+      leaseMilliseconds: [3_000, 5_000, 10_000].shuffled(using: &mix.random), slots: [3, 2, 4])
+    let ledger = CallLedger(QueueWorld.name, mix: mix, ranges: ranges)
+    let cluster = LaneCluster(seed: seed, ledger: ledger, fault: fault)
+    self.ledger = ledger
     self.cluster = cluster
-    callers = LaneCluster.regions.map { LaneCaller(in: $0, of: cluster) }
+    callers = zip(1..., LaneCluster.regions).map {
+      LaneCaller(CallerProgram(share: $0, ledger), in: $1, of: cluster)
+    }
     victim = cluster.random.pick(callers)
     lane = QueueWorld.name.inLane(victim.region)!
-    lease = cluster.random.pick([3_000, 5_000, 10_000])
-    for region in LaneCluster.regions { restartWorker(in: region, lease: lease) }
+    // Only the first two handlers of a call take long, and only during faults.
+    ledger.workTime = { [unowned cluster] call in
+      call.starts.count <= 2 && !cluster.isCalm ? call.work : min(call.work, .seconds(2))
+    }
+    for region in LaneCluster.regions { startWorker(in: region) }
   }
+
+  private var areCallsOver: Bool { callers.allSatisfy(\.program.isIdle) }
 
   private func pass(
     _ milliseconds: Int, each step: () -> Void = {}, until isDone: () -> Bool = { false }
   ) {
     let end = cluster.time + .milliseconds(Int64(milliseconds))
-    while cluster.time < end, audit.outcome.violation == nil, !isDone() {
+    while cluster.time < end, ledger.violation == nil, !isDone() {
       step()
       cluster.advance()
       for worker in workers { worker.advance() }
+      workers.removeAll(where: \.program.hasExited)
       for caller in callers { caller.advance() }
     }
   }
 
   private func expect(within milliseconds: Int, _ what: String, _ isDone: () -> Bool) {
     pass(milliseconds, until: isDone)
-    if !isDone() { audit.violate("\(what) after \(milliseconds) ms") }
+    if !isDone() { ledger.violate("\(what) after \(milliseconds) ms") }
   }
 
   private func killWorkers(where isMeant: (LaneWorker) -> Bool) {
-    for worker in workers where isMeant(worker) { worker.crash() }
+    for worker in workers where isMeant(worker) {
+      worker.program.crash(at: cluster.time)
+      worker.breakStreams()
+    }
     workers.removeAll(where: isMeant)
   }
 
-  private func restartWorker(in region: String, lease: UInt64) {
-    killWorkers { $0.region == region }
-    workers.append(LaneWorker(in: region, lease: lease, of: cluster))
+  /// The releases take turns. `lease`: in milliseconds, in place of the release's.
+  private func startWorker(in region: String, lease: UInt64? = nil, isOld: Bool = false) {
+    startedWorkers += 1
+    var release = ledger.releases[startedWorkers % 2]
+    release.leaseMilliseconds = lease ?? release.leaseMilliseconds
+    let caller = callers.first { $0.region == region }!
+    let program = WorkerProgram(release, in: region, caller: caller.program, ledger)
+    workers.append(LaneWorker(program, in: region, isOld: isOld, of: cluster))
+  }
+
+  /// Kills or drains the region's workers, and starts another.
+  private func replaceWorkers(in region: String) {
+    if cluster.random.oneIn(2) { killWorkers { $0.region == region } }
+    for worker in workers where worker.region == region { worker.program.drain(at: cluster.time) }
+    startWorker(in: region, lease: cluster.random.pick([2_000, nil, 20_000]))
   }
 
   // MARK: a healthy cluster
@@ -82,29 +119,31 @@ package final class LaneWorld {
   private func checkLocality() {
     for round in 0..<4 {
       let calls = callers.map { $0.call(taking: 0) }
-      expect(within: 10_000, "a healthy cluster has not answered") { audit.openCalls == 0 }
+      expect(within: 10_000, "a healthy cluster has not answered") { areCallsOver }
       pass(round == 0 ? 3_000 : 300)
       if round > 0, calls.flatMap(\.starts) != LaneCluster.regions {
-        audit.violate("the calls of \(LaneCluster.regions) run in \(calls.map(\.starts))")
+        ledger.violate("the calls of \(LaneCluster.regions) run in \(calls.map(\.starts))")
       }
     }
   }
 
   private func checkSpillover() {
-    let flood = (0..<12 * LaneWorker.slots).map { _ in victim.call(taking: 2_000) }
+    let slots = workers.reduce(0) { $0 + $1.program.release.slots }
+    let flood = (0..<4 * slots).map { _ in victim.call(taking: 2_000) }
     pass(1_500)
     let keyed = victim.call(taking: 0, isKeyed: true)
     expect(within: 6_000, "the main queue starves behind a lane") { !keyed.starts.isEmpty }
-    expect(within: 15_000, "a backlog remains") { audit.openCalls == 0 }
+    expect(within: 15_000, "a backlog remains") { areCallsOver }
     if Set(flood.flatMap(\.starts)).count < 3 {
-      audit.violate("a backlog does not reach all regions")
+      ledger.violate("a backlog does not reach all regions")
     }
     pass(2_000)
     let call = victim.call(taking: 200)
     expect(within: 2_000, "a call has not started") { !call.starts.isEmpty }
     killWorkers { $0.region == victim.region }
+    let lease = ledger.releases.map(\.leaseMilliseconds).max()!
     expect(within: Int(lease) + 3_000, "a killed worker's call is open") { call.hasEnded }
-    restartWorker(in: victim.region, lease: lease)
+    startWorker(in: victim.region)
     pass(2_000)
   }
 
@@ -112,6 +151,7 @@ package final class LaneWorld {
 
   private func cutRegion() {
     cluster.isCalm = true
+    ledger.excuses.callersMayLapse = true
     cluster.cut = (victim.region, cluster.later(25_000...40_000))
     if cluster.random.oneIn(2) { cluster.failOver(lane, endsFormer: true) }
     for _ in 0..<8 {
@@ -134,7 +174,7 @@ package final class LaneWorld {
     pass(900)
     cluster.failOver(lane, to: cluster.random.pick([SimLog(), backup, replica]))
     victim.breakStreams()
-    workers.append(LaneWorker(in: victim.region, lease: lease, of: cluster))
+    startWorker(in: victim.region)
   }
 
   /// The caller's requests reach its lane late or never, while the workers go on renewing there.
@@ -155,7 +195,7 @@ package final class LaneWorld {
     victim.call(taking: 60_000)
     pass(1_000)
     victim.path.faultyUntil = cluster.later(40_000...60_000)
-    for region in LaneCluster.regions { restartWorker(in: region, lease: 40_000) }
+    for region in LaneCluster.regions { startWorker(in: region, lease: 40_000) }
     pass(cluster.random.within(5_000...14_000))
     cluster.freeze(lane, until: cluster.later(10_000...40_000))
     pass(cluster.random.below(20_000))
@@ -166,9 +206,9 @@ package final class LaneWorld {
     killWorkers { _ in true }
     pass(2_000)
     let call = victim.call(taking: 0)
-    workers.append(LaneWorker(in: victim.region, lease: lease, isOld: true, of: cluster))
+    startWorker(in: victim.region, isOld: true)
     expect(within: 20_000, "an older worker has not got a lane's call") { call.hasEnded }
-    workers += LaneCluster.regions.map { LaneWorker(in: $0, lease: lease, of: cluster) }
+    for region in LaneCluster.regions { startWorker(in: region) }
   }
 
   // MARK: random faults
@@ -176,9 +216,14 @@ package final class LaneWorld {
   private func disturb() {
     func every(seconds: Int) -> Bool { cluster.random.oneIn(seconds * 50) }
     if every(seconds: 1) {
-      let longest = cluster.random.pick([100, 100, 3_000, 40_000])
-      cluster.random.pick(callers + [victim]).call(
-        taking: cluster.random.below(longest), isKeyed: cluster.random.oneIn(5))
+      let work = cluster.random.below(cluster.random.pick([100, 100, 3_000, 40_000]))
+      let caller = cluster.random.pick(callers + [victim])
+      // Most options take a call to the main queue, so some calls have none.
+      if cluster.random.oneIn(3) {
+        caller.call(taking: work)
+      } else {
+        caller.callWithOptions(taking: work)
+      }
     }
     if every(seconds: 2), !cluster.links.isEmpty {
       cluster.random.pick(cluster.links).isGivenUp = true
@@ -187,11 +232,7 @@ package final class LaneWorld {
     if every(seconds: 60) { cluster.failOver(lane, to: SimLog()) }
     if every(seconds: 30) { cluster.failOver(lane.main, endsFormer: true) }
     if every(seconds: 30) { cluster.freeze(lane, until: cluster.later(0...40_000)) }
-    if every(seconds: 15) {
-      restartWorker(
-        in: cluster.random.pick(LaneCluster.regions),
-        lease: cluster.random.pick([2_000, lease, 20_000]))
-    }
+    if every(seconds: 12) { replaceWorkers(in: cluster.random.pick(LaneCluster.regions)) }
     if every(seconds: 10) {
       let path = cluster.random.pick(callers.map(\.path) + workers.map(\.path))
       path.lag = .milliseconds(Int64(cluster.random.below(25_000)))
@@ -205,6 +246,6 @@ package final class LaneWorld {
     killWorkers(where: \.isOld)
     // No fault lasts longer.
     pass(50_000)
-    expect(within: 180_000, "calls have no outcome") { audit.openCalls == 0 }
+    expect(within: 180_000, "calls have no outcome") { areCallsOver }
   }
 }

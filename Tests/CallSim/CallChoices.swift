@@ -1,0 +1,69 @@
+package import Base
+import Seeded
+
+/// The options of one call, and what its program does with it.
+package struct CallChoices {
+  var timeout = Interval.minutes(30)
+  package var isKeyed = false
+  var wait: Interval?
+  /// How long a reader waits for the result of a stored call; nil: until the call ends.
+  private(set) var readerWait: Interval?
+  var delay = Interval.seconds(0)
+  var affinity: UInt64 = 0
+  package internal(set) var isGrouped = false
+  /// Once the call is stored, the program tries another request under its key.
+  var isStrict = false
+  /// The handler calls its own skill, and waits for that call.
+  var nests = false
+  /// The result has a part for each piece of the request.
+  var streams = false
+  /// The program waits only until the request is stored, and fetches the result so much later.
+  var fetchesAfter: Interval?
+  /// A second reader follows the stored call.
+  var isFollowed = false
+  /// The program asks for the status while the call is open, and after its end.
+  var asksStatus = false
+  var cancelsAfter: Interval?
+  /// So long after the result, the program calls again with the same key.
+  var repeatsAfter: Interval?
+  /// The pieces of the request.
+  var pieces = 1
+
+  /// A call without further options.
+  package init(isKeyed: Bool = false) { self.isKeyed = isKeyed }
+
+  /// `share`: the caller's. No two callers have an affinity key in common.
+  package init(drawnFrom mix: OptionMix, share: UInt64) {
+    func time(upTo milliseconds: Int) -> Interval {
+      .milliseconds(
+        Int64(mix.random.within(1...mix.random.pick([100, milliseconds, milliseconds]))))
+    }
+    if mix.draws(.timeout, oneIn: 4) { timeout = time(upTo: 8_000) }
+    if mix.draws(.wait, oneIn: 4) { wait = time(upTo: 4_000) }
+    if mix.draws(.delay, oneIn: 6) { delay = time(upTo: 3_000) }
+    isGrouped = mix.draws(.group, oneIn: 3)
+    if isGrouped || mix.draws(.affinity, oneIn: 3) {
+      affinity = share * 4 + (isGrouped ? 0 : 2) + UInt64(mix.random.below(2))
+    }
+    nests = mix.draws(.parent, oneIn: 6)
+    streams = mix.draws(.stream, oneIn: 2)
+    if mix.draws(.cancel, oneIn: 6) { cancelsAfter = time(upTo: 3_000) }
+    isStrict = mix.draws(.strictKey, oneIn: 6)
+    if mix.draws(.submit, oneIn: 5) { fetchesAfter = time(upTo: 6_000) }
+    isFollowed = mix.draws(.follow, oneIn: 6)
+    asksStatus = mix.draws(.status, oneIn: 6)
+    isKeyed = mix.draws(.idempotencyKey, oneIn: 3)
+    if isKeyed, mix.random.oneIn(2) { repeatsAfter = time(upTo: 3_000) }
+    // A handle names its call by a key.
+    if isStrict || fetchesAfter != nil || isFollowed || asksStatus { isKeyed = true }
+    if mix.random.oneIn(4) { pieces = mix.random.within(2...4) }
+  }
+
+  /// Ends the program's interest in the call after this time, whatever the queue does.
+  package mutating func limitWaits(to limit: Interval) {
+    timeout = min(timeout, limit)
+    readerWait = limit
+  }
+
+  var needsMainQueue: Bool { isKeyed || affinity != 0 || delay.nanoseconds > 0 }
+}

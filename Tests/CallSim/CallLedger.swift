@@ -1,0 +1,184 @@
+package import Base
+import ChannelMessages
+import Seeded
+
+/// All calls of one skill, as its callers and handlers see them. It checks each event against the call's options, and accepts an
+/// error or a repetition only where an option or a fault explains it.
+package final class CallLedger {
+  package struct Totals {
+    package var calls = 0
+    package var results = 0
+    package var attempts = 0
+    package var moved = 0
+    /// Of all events and their times.
+    package var digest: UInt64 = 0
+  }
+
+  package let skill: QueueName
+  package let mix: OptionMix
+  package let releases: [Release]
+  package var excuses: Excuses
+  package private(set) var totals = Totals()
+  /// The first one.
+  package private(set) var violation: String?
+  /// Gets a line for each event.
+  package var trace: ((String) -> Void)?
+  /// Returns the time that the next handler of a call needs.
+  package var workTime: (SimCall) -> Interval = { $0.work }
+  private var calls: [SimCall] = []
+  private var running: [(call: SimCall, worker: WorkerProgram)] = []
+  /// The number of the call that each group has started last.
+  private var newestOfGroup: [UInt64: Int] = [:]
+
+  package init(_ skill: QueueName, mix: OptionMix, ranges: Release.Ranges) {
+    self.skill = skill
+    self.mix = mix
+    releases = Release.drawPair(of: skill, from: mix, ranges)
+    excuses = Excuses(releases)
+  }
+
+  package func violate(_ text: String) { violation = violation ?? text }
+
+  package func makeCall(_ choices: CallChoices, isErratic: Bool = false, at now: Instant) -> SimCall
+  {
+    let request = (0..<choices.pieces).map { _ in
+      mix.random.bytes(8) + [UInt8](repeating: 0, count: mix.random.below(3_000))
+    }
+    let call = SimCall(calls.count + 1, choices, request: request, at: now)
+    call.isErratic = isErratic
+    calls.append(call)
+    totals.calls += 1
+    note(call, "has \(choices)", at: now)
+    return call
+  }
+
+  /// The queue may return to any state since `time`. A call that it had stored before may run again, but must not be lost.
+  package func allowRollback(to time: Instant) {
+    for call in calls {
+      call.mayBeRolledBack = true
+      if call.acceptedAt ?? .distantFuture >= time { call.mayBeLost = true }
+    }
+  }
+
+  func note(_ call: SimCall, _ event: @autoclosure () -> String, at now: Instant) {
+    totals.digest =
+      (totals.digest ^ UInt64(call.number) ^ UInt64(now.nanoseconds)) &* 0x100_0000_01b3
+    trace?("\(now.nanoseconds / 1_000_000) ms: \(call) \(event())")
+  }
+
+  // MARK: workers
+
+  /// Returns the call whose handler starts.
+  func noteStart(_ grant: QueueResponse, by worker: WorkerProgram, at now: Instant) -> SimCall {
+    let call = calls[Int(UInt64(bigEndianBytes: grant.id.prefix(8))) - 1]
+    note(call, "starts attempt \(grant.attempt) at \(worker)", at: now)
+    if now + excuses.clockError < call.madeAt + call.choices.delay {
+      violate("\(call) starts before the end of its delay")
+    }
+    if call.madeAt + .milliseconds(Int64(grant.milliseconds)) > call.deadline + excuses.clockError {
+      violate("a handler of \(call) gets more time than the call has")
+    }
+    if !excuses.mayStartAnew(call, at: now) { checkAttempt(grant, of: call) }
+    if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
+      call.number < newestOfGroup.updateValue(call.number, forKey: call.choices.affinity) ?? 0
+    {
+      violate("\(call) runs out of its group's order")
+    }
+    call.attempt = grant.attempt
+    call.starts.append(worker.region)
+    totals.attempts += 1
+    running.append((call, worker))
+    checkHolders(at: now)
+    return call
+  }
+
+  private func checkAttempt(_ grant: QueueResponse, of call: SimCall) {
+    if call.result != nil { violate("\(call) starts after its result") }
+    if call.starts.isEmpty { return }
+    // A caller cannot know how many attempts a lost lane has made.
+    if grant.attempt <= (call.hasMoved ? 1 : call.attempt) {
+      violate("\(call) starts again as attempt \(grant.attempt)")
+    }
+    let limit = excuses.attempts.upperBound
+    if limit == 1 || grant.attempt - grant.uncounted > limit
+      || !call.hasMoved && call.spentAttempts >= limit
+    {
+      violate("\(call) starts again beyond its limit of \(limit) attempts")
+    }
+  }
+
+  /// A frozen worker holds nothing, provided that it stops its handlers as soon as it thaws.
+  func checkHolders(at now: Instant) {
+    var held: Set<Int> = []
+    var groups: Set<UInt64> = []
+    for (call, worker) in running where !worker.isFrozen && !excuses.mayStartAnew(call, at: now) {
+      if !held.insert(call.number).inserted { violate("two workers hold \(call)") }
+      if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
+        !groups.insert(call.choices.affinity).inserted
+      {
+        violate("\(call) runs beside another call of its group")
+      }
+    }
+  }
+
+  func noteStop(of call: SimCall, by worker: WorkerProgram, _ cause: String, at now: Instant) {
+    note(call, "stops at \(worker): \(cause)", at: now)
+    guard let index = running.firstIndex(where: { $0.call === call && $0.worker === worker }) else {
+      return violate("a handler of \(call) stops twice")
+    }
+    running.remove(at: index)
+  }
+
+  // MARK: callers
+
+  func noteSubmission(of call: SimCall, to lane: String?, at now: Instant) {
+    note(call, "goes to \(lane ?? "the main queue")", at: now)
+    if call.hasEnteredLane {
+      if !exchange(&call.hasMoved, with: true) { totals.moved += 1 }
+      if running.contains(where: { $0.call === call }) {
+        violate("\(call) moves while a worker holds it")
+      }
+    }
+    if lane != nil { call.hasEnteredLane = true }
+  }
+
+  func noteResult(_ pieces: [[UInt8]], of call: SimCall, at now: Instant) {
+    note(call, "has its result", at: now)
+    totals.results += 1
+    guard let result = call.returned.first(where: { $0.pieces == pieces }) else {
+      return violate("the result of \(call) is not that of one of its attempts")
+    }
+    if exchange(&call.result, with: result) ?? result != result,
+      !excuses.mayStartAnew(call, at: now)
+    {
+      violate("\(call) has two different results")
+    }
+  }
+
+  func noteFailure(_ code: String, _ reason: String, of call: SimCall, at now: Instant) {
+    note(call, "fails with \(code): \(reason)", at: now)
+    if !excuses.explain(code, of: call, at: now) {
+      violate("\(call) fails with \(code): \(reason)")
+    } else if call.result != nil, ["cancelled", "dead_letter"].contains(code),
+      call.submissions == 1, !excuses.mayStartAnew(call, at: now)
+    {
+      violate("\(call) has a result, and fails with \(code)")
+    }
+  }
+
+  /// `wasOver`: the caller had a result, or a confirmed cancellation, when it asked.
+  func noteStatus(_ status: QueueResponse, of call: SimCall, wasOver: Bool, at now: Instant) {
+    note(call, "has the stage \(status.stage)", at: now)
+    if excuses.mayStartAnew(call, at: now) { return }
+    let outcomes = (call.result.map { [$0] } ?? call.returned).map(\.outcome)
+    let isTrue =
+      switch status.stage {
+      case .unspecified: false
+      case .waiting, .delayed, .running: !wasOver
+      case .succeeded: outcomes.contains(.unspecified)
+      case .failed where status.code == "call_failed": outcomes.contains { $0 != .unspecified }
+      default: call.result == nil && excuses.explain(status.code, of: call, at: now)
+      }
+    if !isTrue { violate("\(call) has the wrong status: \(status.reason)") }
+  }
+}

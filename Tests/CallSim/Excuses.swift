@@ -1,0 +1,86 @@
+package import Base
+import ChannelMessages
+
+/// The errors and repetitions that a call's options, the releases and a simulator's faults can cause.
+package struct Excuses {
+  /// The most by which the clocks of two owners differ. Stored times are rounded to milliseconds.
+  package var clockError = Interval.milliseconds(2)
+  /// A caller may be cut off from a queue for longer than its lease.
+  package var callersMayLapse = false
+  package var disksMayFill = false
+  /// Whether faults may have used up the attempts of a call, if it has few.
+  package var mayLoseAttempts: (SimCall) -> Bool = { _ in true }
+  /// From the lower limit of the releases to the higher.
+  package let attempts: ClosedRange<UInt32>
+  private let shortestKeep: Interval
+
+  init(_ releases: [Release]) {
+    let limits = releases.map(\.config.maxAttempts)
+    attempts = limits.min()!...limits.max()!
+    shortestKeep = .seconds(Int64(releases.map(\.config.keepSeconds).min()!))
+  }
+
+  func explain(_ code: String, of call: SimCall, at now: Instant) -> Bool {
+    switch code {
+    case "deadline_exceeded": mayBeOverdue(call, at: now)
+    case "cancelled": mayBeCancelled(call)
+    case "dead_letter": mayBeDead(call)
+    case "no_free_slot": call.parent != nil
+    case "disk_full": disksMayFill
+    case "not_found": mayBeForgotten(call, at: now)
+    case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
+    case "conflict": mayBeReplacedInUpload(call)
+    case "call_lost":
+      mayBeForgotten(call, at: now) || mayBeReplacedInUpload(call) || mayLapse(call)
+        || call.hasEnteredLane && mayBeDead(call)
+    default: false
+    }
+  }
+
+  /// Whether the queue may take the call for a new one. A key starts a new call after a failure or a refusal.
+  func mayStartAnew(_ call: SimCall, at now: Instant) -> Bool {
+    if call.mayBeRolledBack || mayBeForgotten(call, at: now) { return true }
+    guard call.submissions > 1 else { return false }
+    return mayBeCancelled(call) || mayBeOverdue(call, at: now) || mayBeDead(call)
+      || call.returned.contains { $0.outcome == .refusal }
+  }
+
+  /// Whether the call surely holds its first place in its group. The group goes on as soon as the queue has ended a call, which
+  /// its worker hears later.
+  func keepsPlace(_ call: SimCall, at now: Instant) -> Bool {
+    !mayStartAnew(call, at: now) && !mayBeReplacedInUpload(call) && !mayBeCancelled(call)
+      && !mayBeOverdue(call, at: now)
+  }
+
+  /// Whether the queue may have lost the call, or have removed it at the end of its retention.
+  func mayBeForgotten(_ call: SimCall, at now: Instant) -> Bool {
+    if call.mayBeLost { return true }
+    guard call.choices.isKeyed else {
+      return now + clockError >= call.deadline + .seconds(Limits.queueGraceSeconds)
+    }
+    let end = min(
+      call.deadline, call.returnedAt ?? call.deadline, call.cancelledAt ?? call.deadline)
+    return now + clockError >= end + shortestKeep
+  }
+
+  private func mayBeOverdue(_ call: SimCall, at now: Instant) -> Bool {
+    now + clockError >= call.deadline
+  }
+
+  private func mayBeCancelled(_ call: SimCall) -> Bool { call.cancelledAt != nil || mayLapse(call) }
+
+  /// A keyed call depends on its caller only while its request is incomplete.
+  private func mayLapse(_ call: SimCall) -> Bool {
+    callersMayLapse && (!call.choices.isKeyed || call.request.count > 1 && call.acceptedAt == nil)
+  }
+
+  private func mayBeDead(_ call: SimCall) -> Bool {
+    call.isPoison || call.spentAttempts >= attempts.lowerBound
+      || attempts.lowerBound < Release.ampleAttempts && mayLoseAttempts(call)
+  }
+
+  /// A submission replaces an incomplete one with its key, even if it is the late request of a dead process.
+  private func mayBeReplacedInUpload(_ call: SimCall) -> Bool {
+    call.submissions > 1 && call.request.count > 1
+  }
+}

@@ -1,0 +1,23 @@
+package import Seeded
+
+/// The subset of the options that one seed uses, as in swarm testing: an option that is always on would hide other options' bugs.
+package final class OptionMix: CustomStringConvertible {
+  package var random: SimRandom
+  /// The names of the options that a call or a release has got.
+  package private(set) var drawn: Set<String> = []
+  private let subset: [SimOption]
+
+  /// An even seed has the options that the seed before it lacks, so that a few seeds have them all.
+  package init(seed: UInt64) {
+    var shared = SimRandom(seed: ~((seed &+ 1) / 2))
+    subset = SimOption.allCases.filter { _ in shared.oneIn(2) == (seed % 2 == 0) }
+    random = SimRandom(seed: shared.next() ^ seed)
+  }
+
+  package var description: String { subset.map(\.rawValue).joined(separator: " ") }
+
+  /// Whether the next call or release gets the option. An option of the subset is taken at its first chance.
+  func draws(_ option: SimOption, oneIn chance: Int = 1) -> Bool {
+    subset.contains(option) && (drawn.insert(option.rawValue).inserted || random.oneIn(chance))
+  }
+}

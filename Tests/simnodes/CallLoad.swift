@@ -1,0 +1,117 @@
+import Base
+import CallSim
+import Digest
+import TestKit
+
+/// The callers and the workers of one skill, with the options of the seed's `OptionMix`. Each region has one of each, and a
+/// cluster without regions has two.
+final class CallLoad {
+  private let ledger: CallLedger
+  /// The main queue shares its slot with a channel, as episodes aim at the owners of channels.
+  let slot: UInt16
+  private unowned let world: World
+  private var callers: [SiteHost<CallerProgram>] = []
+  private var workers: [SiteHost<WorkerProgram>] = []
+  private var startedWorkers = 0
+
+  /// Returns when the workers serve.
+  init(tenant: String, in world: World) {
+    self.world = world
+    let slot = world.channels[0].slot
+    self.slot = slot
+    let log = (0...).lazy.map { "\(tenant)//skill\($0)" }
+      .first { ChannelID(family: .skytale, name: $0).slot == slot }!
+    let hasRegions = world.scenario == .regions
+    // The time limits on a region's calls need free slots.
+    let ranges =
+      hasRegions
+      ? Release.Ranges(leaseMilliseconds: [10_000, 5_000], slots: [16, 8, 12])
+      : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
+    ledger = CallLedger(QueueName(log: log)!, mix: OptionMix(seed: world.seed), ranges: ranges)
+    ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
+    if world.isVerbose { ledger.trace = { [unowned world] in world.note("calls", $0) } }
+    world.note("calls", "slot \(slot), releases \(ledger.releases), options: \(ledger.mix)")
+    let regions: [Region?] = hasRegions ? Region.allCases : [nil, nil]
+    callers = zip(1..., regions).map {
+      SiteHost(CallerProgram(share: $0, ledger), in: $1, of: world)
+    }
+    workers = callers.map(startWorker)
+    world.expect("the workers serve") { workers.allSatisfy(\.program.isReady) }
+  }
+
+  /// Makes calls until the run ends, and waits for all their outcomes.
+  func run() {
+    var deploysIn = world.random.within(1...40)
+    while !world.isEnding {
+      let caller = world.random.pick(callers)
+      if caller.program.openCalls.count < 4 { callWithOptions(from: caller) }
+      deploysIn -= 1
+      // A deployment would take a region's only worker from its timed calls.
+      if deploysIn == 0, world.scenario != .regions { replaceWorker() }
+      sleep(.milliseconds(20))
+      world.rest(upTo: world.scenario == .regions ? 400 : 1_200)
+    }
+    if !poll(.seconds(150), { callers.allSatisfy(\.program.isIdle) }) {
+      world.fail("\(callers.flatMap(\.program.openCalls)) have no outcome")
+    }
+    check()
+    world.outcome.calls = ledger.totals.calls
+    world.outcome.results = ledger.totals.results
+    world.outcome.movedCalls = ledger.totals.moved
+    world.outcome.options = ledger.mix.drawn
+  }
+
+  func check() { if let violation = ledger.violation { world.fail(violation) } }
+
+  /// The queue may return to any state since `time`.
+  func allowRollback(to time: Instant) { ledger.allowRollback(to: time) }
+
+  /// A caller may be cut off from the main queue for longer than its lease.
+  func allowLapses() { ledger.excuses.callersMayLapse = true }
+
+  func allowFullDisks() { ledger.excuses.disksMayFill = true }
+
+  /// Makes a call without further options, and waits for its outcome.
+  @discardableResult
+  func call(from region: Region, isKeyed: Bool = false, work: Interval = .seconds(0)) -> SimCall {
+    let call = ledger.makeCall(CallChoices(isKeyed: isKeyed), at: elapsed)
+    start(call, work: work, from: callers[Int(region.rawValue)])
+    world.expect("\(call) from \(region) has an outcome", within: .seconds(150)) { call.hasEnded }
+    return call
+  }
+
+  private func callWithOptions(from caller: SiteHost<CallerProgram>) {
+    var choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+    // An owner whose clock is behind may hold a stored call back for hours.
+    if world.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
+    let work = world.random.below(world.random.pick([1, 1, 300, 3_000]))
+    start(
+      ledger.makeCall(choices, isErratic: true, at: elapsed), work: .milliseconds(Int64(work)),
+      from: caller)
+  }
+
+  private func start(_ call: SimCall, work: Interval, from caller: SiteHost<CallerProgram>) {
+    call.work = work
+    caller.program.start(call, at: elapsed)
+    caller.wake()
+  }
+
+  /// The releases take turns.
+  private func startWorker(beside caller: SiteHost<CallerProgram>) -> SiteHost<WorkerProgram> {
+    startedWorkers += 1
+    let program = WorkerProgram(
+      ledger.releases[startedWorkers % 2], in: caller.region.map { "\($0)" } ?? "",
+      caller: caller.program, ledger)
+    return SiteHost(program, in: caller.region, of: world)
+  }
+
+  /// Restarts the worker of one release, or completes the rollout of that release.
+  private func replaceWorker() {
+    let index = world.random.below(workers.count)
+    let old = workers[index].program
+    world.note("calls", "\(old) is replaced")
+    if world.random.oneIn(3) { old.crash(at: elapsed) } else { old.drain(at: elapsed) }
+    let new = startWorker(beside: callers[index])
+    workers[index] = new
+  }
+}
