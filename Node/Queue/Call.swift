@@ -41,7 +41,8 @@ final class Call: Hashable, Comparable {
   var sharesAt: Instant?
   /// The wall clock's lead over the monotonic clock, in milliseconds, when the times in `row` were set.
   var clockOffset: Int64?
-  /// The running handler's newest report. It enters the log when the attempt ends; until then the worker repeats it to a new owner.
+  /// The running handler's newest report. It enters the log when the attempt ends. Until then the worker repeats it to
+  /// a new owner.
   var progress: [UInt8] = []
   /// For a route: a call has used it since `AffinityRoutes` last looked for one to forget.
   var wasUsed = false

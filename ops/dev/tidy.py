@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Checks every file of the repository for what a reviewer should not have to say: trailing spaces, tabs,
-over-long lines and files, a missing last newline, leftover markers, secrets that look real."""
+over-long lines and files, a missing last newline, leftover markers, secrets that look real. Arguments limit it to those files."""
 
 import re
 import subprocess
@@ -75,7 +75,7 @@ def main() -> int:
         check=True, capture_output=True).stdout
     count = 0
     found = []
-    for path in sorted(name for name in listed.decode().split("\0") if name):
+    for path in sys.argv[1:] or sorted(name for name in listed.decode().split("\0") if name):
         if not TEXT.search(path):
             continue
         try:

@@ -9,6 +9,8 @@ The check reads spelling, not meaning:
 - An exempt name passes anywhere in the files that it is listed for, also as the name of something else.
 - It does not read comments, docstrings, tests, C or generated messages, and misses a phrase that is split between two
   literals.
+
+Arguments limit the check to those files.
 """
 
 import ast
@@ -162,10 +164,14 @@ def main() -> int:
     vocabulary = Vocabulary((ROOT / "ops/dev/words.toml").read_text())
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PRODUCT, ":!Proto/Messages"]
     found: list[str] = []
+    chosen = set(sys.argv[1:])
     for path in subprocess.check_output(command, cwd=ROOT, text=True).split("\0"):
+        if chosen and path not in chosen:
+            continue
         if path.endswith(SUFFIXES) and (ROOT / path).is_file():
             found += vocabulary.problems(path, (ROOT / path).read_text())
-    found += [f"ops/dev/words.toml: {name!r} is not needed for {place}" for name, place in sorted(vocabulary.unused)]
+    unused = [] if chosen else sorted(vocabulary.unused)
+    found += [f"ops/dev/words.toml: {name!r} is not needed for {place}" for name, place in unused]
     for problem in found:
         print(problem)
     return 1 if found else 0
