@@ -35,6 +35,20 @@ test("call, stream and submit pass their options on, and have their default dead
   }
 });
 
+test("the time that a first call waits for the agent's tenant counts towards its timeout", async () => {
+  const { caller, skill } = await served((call) => call.deadline - Date.now());
+  const options = { timeoutMs: 60_000 };
+  /** @type {Promise<unknown>[]} */
+  const results = [];
+  await stalled(async () => {
+    results.push(caller.call(skill, null, options));
+    results.push(gather(caller.stream(skill, null, options)).then(([part]) => part));
+    results.push(caller.submit(skill, null, options).then((handle) => handle.result()));
+    await sleep(1000);
+  });
+  for (const leftMs of await Promise.all(results)) assert.ok(Number(leftMs) < 59_100, `${leftMs} ms are left`);
+});
+
 test("by default a worker runs 16 handlers at a time", async () => {
   const finish = gate();
   let runs = 0;

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import { Readable } from "node:stream";
 import { HandlerError, Retry } from "posthouse";
-import { logged, served, test, until } from "./kit.mjs";
+import { logged, open, own, served, test, until } from "./kit.mjs";
+
+const frames = createRequire(createRequire(import.meta.url).resolve("posthouse"))("./frames.js");
 
 class Flaky extends Error {}
 class OutOfStock extends HandlerError {}
@@ -28,6 +31,30 @@ test("a policy has its own backoff, and a predicate that throws fails that call 
   await until(async () => (await handle.status()).state === "delayed");
   await assert.rejects(handle.result({ waitMs: 1000 }), { code: "timeout" });
   assert.equal((await handle.status()).attempt, 1);
+});
+
+test("the library gets a policy's backoff, also with a factor that is not a whole number", async () => {
+  const policies = [
+    { retry: {}, backoff: [250, 200, 30_000] },
+    { retry: { factor: 1.4, initialMs: 10, maximumMs: 70 }, backoff: [10, 140, 70] },
+    { retry: { factor: 1.5, initialMs: 60_000 }, backoff: [60_000, 150, 60_000] },
+    { retry: { factor: 1, maximumMs: 100 }, backoff: [100, 100, 100] },
+  ];
+  // Jitter and load blur the pauses too much to measure a factor.
+  const { encodeSupervise } = frames;
+  /** @type {number[][]} */
+  const sent = [];
+  frames.encodeSupervise = (/** @type {Record<string, number>} */ command) => {
+    sent.push([command.backoffInitialMs, command.backoffPercent, command.backoffMaximumMs]);
+    return encodeSupervise(command);
+  };
+  try {
+    const worker = await open("worker");
+    for (const [number, { retry }] of policies.entries()) await worker.skill(own(`policy${number}-`), () => 1, { retry }).start();
+  } finally {
+    frames.encodeSupervise = encodeSupervise;
+  }
+  assert.deepEqual(sent, policies.map(({ backoff }) => backoff));
 });
 
 test("the default policy retries a fetch whose connection breaks, and no other error", async () => {
@@ -68,6 +95,23 @@ test("a stalled stream that a handler has returned gives its slot back", async (
   assert.deepEqual(await caller.call(skill), [Buffer.from("done")]);
 });
 
+test("a stream that a handler returns after its attempt has ended is closed", async () => {
+  let isCancelled = false;
+  const readable = new Readable({ read() {} });
+  const results = [readable, new ReadableStream({ cancel: () => void (isCancelled = true) })];
+  let runs = 0;
+  const { caller, skill } = await served(async (call) => {
+    runs += 1;
+    await once(call.signal, "abort");
+    return results[call.input];
+  });
+  const handles = [await caller.submit(skill, 0), await caller.submit(skill, 1)];
+  await until(() => runs === 2);
+  for (const handle of handles) await handle.cancel();
+  await until(() => readable.destroyed);
+  await until(() => isCancelled);
+});
+
 test("an error carries its data, and keeps its text if the data cannot be sent", async () => {
   const data = [{ left: 0, text: "a\0b" }, 1n, "x".repeat(70_000)];
   const { caller, skill } = await served((call) => {
@@ -92,6 +136,29 @@ test("an AggregateError is unwrapped, and the abort of a side task is an error l
   await assert.rejects(caller.call(skill, 1), { type: "RangeError", message: /inner/ });
   await assert.rejects(caller.call(skill, 2), { code: "call_failed", type: "AbortError" });
   await assert.rejects(caller.call(skill, 3), { code: "call_failed" });
+});
+
+test("an AggregateError has the type and the data of its first error that is not retried", async () => {
+  const tea = new OutOfStock("no tea", { data: "tea" });
+  const groups = [[tea], [new Retry(1), new Flaky(), tea], [new AggregateError([tea]), new HandlerError("no", { data: 2 })]];
+  const { caller, skill } = await served((call) => {
+    throw new AggregateError(groups[call.input]);
+  }, { retry: { on: [Flaky] } });
+  for (const number of groups.keys()) await assert.rejects(caller.call(skill, number), { type: "OutOfStock", data: "tea" });
+});
+
+test("an AggregateError uses up an attempt if any of its errors does, and pauses for its longest Retry", async () => {
+  const pause = new Retry(1, { counts: false });
+  const groups = [[pause, new Flaky()], [pause, new Retry(1)], [pause, new Retry(500, { counts: false })]];
+  const { caller, skill } = await served((call) => {
+    if (call.attempt === 1) throw new AggregateError(groups[call.input]);
+    return call.attempt;
+  }, { attempts: 1, retry: { on: [Flaky] } });
+  await assert.rejects(caller.call(skill, 0), { code: "dead_letter" });
+  await assert.rejects(caller.call(skill, 1), { code: "dead_letter" });
+  const began = performance.now();
+  assert.equal(await caller.call(skill, 2), 2);
+  assert.ok(performance.now() - began > 450);
 });
 
 test("an error and the worker's log line have the call's id, and the message has not", async () => {

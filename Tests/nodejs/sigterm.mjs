@@ -16,6 +16,18 @@ test("SIGTERM also ends a program with other work or a blocked event loop, unles
   assert.match(listening, /^7/);
 });
 
+test("after SIGTERM a handler gets the grace period of serve", async () => {
+  const worker = replica(`await agent.skill(skill, async ({ signal }) => {
+      const began = performance.now();
+      process.kill(process.pid, "SIGTERM");
+      await sleep(8000, null, { signal }).catch(() => console.log("aborted after", performance.now() - began));
+    }).serve({ graceMs: 300 });`);
+  const caller = await open("caller");
+  await caller.submit(own("skill"));
+  const output = await worker.ended;
+  assert.ok(Number(/aborted after (\d+)/.exec(output)?.[1]) >= 250, output);
+});
+
 test("serve leaves SIGTERM to a program that listens for it", async () => {
   const worker = replica(`process.once("SIGTERM", () => console.log("mine"));
     await agent.skill(skill, () => agent.isHealthy).serve();`);

@@ -64,8 +64,11 @@ export function judge(thrown: unknown, policy?: RetryPolicy): Retry | Failure {
       return { text: invalid.message, code: invalid.code, errorType: "InvalidRequest", errorData: JSON.stringify(invalid.data) };
     }
     const final = errors.filter((error) => !isRetry(error) && !matches(policy, error));
-    const retry = errors.find(isRetry);
-    if (retry && final.length === 0) return retry;
+    const retries = errors.filter(isRetry);
+    if (retries.length > 0 && final.length === 0) {
+      const afterMs = retries.reduce((longest, retry) => Math.max(longest, retry.afterMs), 0);
+      return new Retry(afterMs, { counts: errors.some((error) => !isRetry(error) || error.counts) });
+    }
     const reported = final.length > 0 ? final : errors;
     const failure = {
       text: reported.map(describe).join("; "),
