@@ -136,6 +136,21 @@ struct SkillWorkerTests {
     }
   }
 
+  @Test(
+    "Of two stops, the shorter grace period holds", arguments: [[300, 90_000], [90_000, 300]])
+  func secondStop(milliseconds: [Int]) async throws {
+    try await SkillScene.run { scene in
+      try await scene.serve { _ in
+        // In a handler, `drain` returns at once.
+        for grace in milliseconds { await scene.worker.drain(grace: .milliseconds(grace)) }
+        await scene.hang("run")
+        return nil
+      }
+      _ = try await scene.caller.submit("work", Payload([]))
+      try await scene.wait(for: "run cancelled")
+    }
+  }
+
   @Test("A start hook that throws serves nothing, and health follows the relay")
   func health() async throws {
     try await SkillScene.run { scene in

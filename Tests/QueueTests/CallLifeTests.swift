@@ -105,6 +105,32 @@ struct CallLifeTests {
     #expect(rig.order == [1, 1] && rig.endings(1) == ["key_reused"])
   }
 
+  @Test(
+    "gives its key to another request only after a refusal",
+    arguments: ["running", "result", "error", "refusal"], [false, true])
+  func correctedRequest(first: String, isStrict: Bool) {
+    var rig = Rig()
+    func submit(_ request: UInt64) {
+      rig.submit(1) {
+        $0.tag = request
+        $0.digest = request
+        $0.keyed = true
+        $0.strict = isStrict
+      }
+    }
+    submit(1)
+    switch first {
+    case "result": rig.answer()
+    case "error": rig.answer { $0.outcome = .error }
+    case "refusal": rig.answer { $0.outcome = .refusal }
+    default: break
+    }
+    submit(2)
+    let isFree = first == "refusal"
+    #expect(rig.order.count == (isFree ? 2 : 1))
+    #expect(rig.endings(1).contains("key_reused") == (isStrict && !isFree))
+  }
+
   @Test("ends with its caller's lease, unless it has a key or its caller holds no lease")
   func callerLease() throws {
     var rig = Rig()

@@ -56,6 +56,21 @@ struct WorkerEngineTests {
     #expect(engine.channel.outbox.flatMap(\.progress) == [2])
   }
 
+  @Test("sends a running handler's newest report once on each stream")
+  mutating func runningReport() {
+    grant(1)
+    engine.report(progress: [1], of: 1)
+    engine.report(progress: [2], of: 1)
+    for _ in 0..<3 {
+      engine.receive(QueueResponse(kind: .config, revision: 2), at: start)
+      engine.receiveTick(at: start)
+      engine.receiveTick(at: start)
+      #expect(exchange(&engine.channel.outbox, with: []).flatMap(\.progress) == [2])
+      engine.receiveClosed()
+      engine.receiveOpened(at: start)
+    }
+  }
+
   @Test("tells a stall from a stop")
   mutating func paused() {
     engine.setStalled(true, at: start)
@@ -153,6 +168,29 @@ struct CallerEngineTests {
     #expect(submitted == (attempts == 1 ? [1] : [1, 1]))
     engine.receive(QueueResponse(kind: .ended, tag: 1, code: "conflict"), at: start)
     #expect(failures.count == 1 && failures[0].hasPrefix("call_lost"))
+  }
+
+  @Test(
+    "counts a wait from the last progress of a long request, and from the start of a short one",
+    arguments: [(1, [.max], 10), (3, [1, 2, .max], 13), (3, [1, 1, 1], 11), (3, [0], 10)]
+      as [(Int, [UInt32], Int)])
+  mutating func uploadWait(pieces: Int, storedEachSecond: [UInt32], endsAt: Int) {
+    var plan = CallPlan(id: Rig.id(1), keyID: 7, isKeyed: true, deadline: start + .seconds(60))
+    plan.wait = .seconds(10)
+    engine.begin(1, plan, at: start)
+    for piece in 1...pieces { engine.add([1], isLast: piece == pieces, to: 1) }
+    connect(revision: 2)
+    var counts = storedEachSecond[...]
+    // The relay gets a moment to say how far the call has come.
+    for second in 1...Int64(endsAt + 1) {
+      #expect(failures.isEmpty)
+      let now = start + .seconds(second)
+      if let count = counts.popFirst() {
+        engine.receive(QueueResponse(kind: .stored, tag: 1, count: count), at: now)
+      }
+      engine.receiveTick(at: now)
+    }
+    #expect(failures.first?.hasPrefix("deadline_exceeded") == true)
   }
 
   @Test("submits no call behind its cancellation")

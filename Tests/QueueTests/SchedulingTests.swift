@@ -118,6 +118,19 @@ struct SchedulingTests {
     #expect(rig.order == [1, 1, 3, 4, 5])
   }
 
+  @Test(
+    "runs the rest of a group in order, whichever of its calls are cancelled",
+    arguments: [[1], [2], [3], [8], [2, 3], [2, 1], [2, 4, 6], [2, 3, 4, 5, 6]] as [[UInt8]])
+  func cancelledInGroup(cancelled: [UInt8]) {
+    var rig = Rig(slots: 4)
+    for number: UInt8 in 1...8 { rig.submit(number, grouped) }
+    for number in cancelled { rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(number))) }
+    for number: UInt8 in 1...8 where !cancelled.contains(number) {
+      #expect(rig.order.last == number)
+      rig.answer()
+    }
+  }
+
   @Test("fails one nested call when waiting handlers hold every slot, and runs the others first")
   func deadlock() {
     var rig = Rig(slots: 2)

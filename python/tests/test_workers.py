@@ -13,6 +13,7 @@ from kit.node import poll
 from kit.package import SOON, code_of
 from kit.serving import echo
 from posthouse import Agent, BlockingAgent
+from posthouse._worker import SkillOptions
 
 
 def state(worker):
@@ -261,3 +262,15 @@ def test_a_lease_is_renewed_and_its_handler_is_cancelled_when_it_cannot_be(sandb
     with sandbox.stalled_relay():
         assert poll(6, lambda: call.is_cancelled)
     assert gate.wait_for(2).attempt == 2
+
+
+def test_a_queues_idle_life_counts_from_its_last_use(serving, show_queue):
+    # Only the queues of Skytale's tasks have this option, with a life of an hour.
+    with mock.patch("posthouse.agent_base.SkillOptions", functools.partial(SkillOptions, idle_life=2)):
+        worker = serving(echo, listed=False)
+    time.sleep(2.2)
+    assert isinstance(show_queue(), dict), "a queue with a worker is not idle"
+    last_use = time.monotonic()
+    worker.close()
+    assert poll(SOON, lambda: not isinstance(show_queue(), dict), 0.2)
+    assert time.monotonic() - last_use > 1.5
