@@ -10,7 +10,8 @@ import Seeded
 /// checks safety. In *production* the relay is healthy, but workers freeze, hang, crash on an input and are redeployed, a caller
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
-/// Calls and the two releases of workers have the options of the seed's `OptionMix`. Every fourth seed has a third episode, `Deployments`.
+/// Calls and the two releases of workers have the options of the seed's `OptionMix`.
+/// Every fourth seed has a third episode, `Deployments`.
 package struct QueueWorld {
   package struct Outcome {
     package var calls = 0

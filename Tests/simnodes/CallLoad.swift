@@ -29,6 +29,8 @@ final class CallLoad {
       : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
     ledger = CallLedger(QueueName(log: log)!, mix: OptionMix(seed: world.seed), ranges: ranges)
     ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
+    // Later handlers stay within any attempt timeout, or a call would be retried until its deadline.
+    ledger.workTime = { $0.starts.count <= 2 ? $0.work : min($0.work, .seconds(1)) }
     if world.isVerbose { ledger.trace = { [unowned world] in world.note("calls", $0) } }
     world.note("calls", "slot \(slot), releases \(ledger.releases), options: \(ledger.mix)")
     let regions: [Region?] = hasRegions ? Region.allCases : [nil, nil]

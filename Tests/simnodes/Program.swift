@@ -4,8 +4,8 @@ import FoundationEssentials
 import Glibc
 import machine
 
-/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose]`: whole nodes on simulated
-/// machines, a process for each seed. Exit status 1: a promise was broken.
+/// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose]`:
+/// whole nodes on simulated machines, a process for each seed. Exit status 1: a promise was broken.
 /// `simnodes --plants` lists the planted bugs, and `simnodes --marks` the coverage marks.
 @main struct Program {
   var first: UInt64 = 1
@@ -48,7 +48,8 @@ import machine
   private static func usage(_ problem: String) -> Never {
     print(problem)
     print(
-      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose] | --plants | --marks"
+      "usage: simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME]",
+      "[--restores | --regions | --reach MARK] [--verbose] | --plants | --marks"
     )
     exit(2)
   }

@@ -44,8 +44,9 @@ struct QueueRuns {
         : QueueWorld.run(seed: n, fault: plant, trace: trace)
       if let violation = outcome.violation {
         print("\(world) seed \(n): \(violation)")
+        let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
         print(
-          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1 --trace\(plant.map { " --plant \($0.rawValue)" } ?? "")"
+          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1 --trace\(planted)"
         )
         exit(1)
       }
