@@ -50,10 +50,11 @@ final class QueueForwarder: @unchecked Sendable {
 
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
-  @LoopBound private var streams: [ObjectIdentifier: any ForwardedStream]
+  @LoopBound private var streams: [ObjectIdentifier: (number: UInt64, stream: any ForwardedStream)]
   @LoopBound private var connections: [Connection]
   private var isTicking = false
   private var isReviewDue = false
+  private var lastNumber: UInt64 = 0
 
   init(shard: Shard) {
     self.shard = shard
@@ -61,8 +62,14 @@ final class QueueForwarder: @unchecked Sendable {
     _connections = LoopBound([], on: shard.loop)
   }
 
+  /// The dictionary's own order depends on addresses, so a simulated run would not repeat.
+  private var orderedStreams: [any ForwardedStream] {
+    streams.values.sorted { $0.number < $1.number }.map(\.stream)
+  }
+
   func watch(_ stream: any ForwardedStream) {
-    streams[ObjectIdentifier(stream)] = stream
+    lastNumber += 1
+    streams[ObjectIdentifier(stream)] = (lastNumber, stream)
     scheduleTick()
   }
 
@@ -101,7 +108,7 @@ final class QueueForwarder: @unchecked Sendable {
     if streams.isEmpty && connections.isEmpty || exchange(&isReviewDue, with: true) { return }
     shard.loop.post { [self] in
       isReviewDue = false
-      for stream in Array(streams.values) { stream.followRoute() }
+      for stream in orderedStreams { stream.followRoute() }
       // A connection that was cut may stay silent for seconds after its node is back.
       for connection in connections where connection.pipes == 0 { connection.client.close() }
       connections.removeAll { $0.pipes == 0 }
@@ -111,7 +118,7 @@ final class QueueForwarder: @unchecked Sendable {
   private func scheduleTick() {
     if streams.isEmpty || exchange(&isTicking, with: true) { return }
     shard.loop.schedule(after: Self.tickPeriod) { [self] in
-      for stream in Array(streams.values) { stream.tick() }
+      for stream in orderedStreams { stream.tick() }
       isTicking = false
       scheduleTick()
     }
