@@ -12,5 +12,6 @@ interface Process {
   execPath: string;
   stdin: unknown;
   cpuUsage(since?: CpuUsage): CpuUsage;
+  getActiveResourcesInfo(): string[];
   kill(pid: number, signal: string): void;
 }

@@ -144,3 +144,23 @@ export function posthouse(...words) {
   const { TEST_POSTHOUSE, TEST_ADMIN_SOCKET } = process.env;
   return JSON.parse(execFileSync(TEST_POSTHOUSE, [...words, "-o", "json", "--admin-socket", TEST_ADMIN_SOCKET]));
 }
+
+/** Loads a module that the package does not export. After `reload` it would be another copy's, so call it outside of tests.
+ * @param {string} name @returns {any} */
+export const internal = (name) => createRequire(createRequire(import.meta.url).resolve("posthouse"))(`./${name}.js`);
+
+const frames = internal("frames");
+
+/** Resolves to the commands that an encoder of frames.ts gets during the work. They still reach the library.
+ * @param {string} encoder @param {() => Promise<unknown>} work */
+export async function commandsOf(encoder, work) {
+  const encode = frames[encoder];
+  /** @type {Record<string, any>[]} */
+  const commands = [];
+  frames[encoder] = (/** @type {object} */ command) => {
+    commands.push(command);
+    return encode(command);
+  };
+  await work().finally(() => (frames[encoder] = encode));
+  return commands;
+}

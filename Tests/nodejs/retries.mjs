@@ -1,12 +1,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { createRequire } from "node:module";
 import { Readable } from "node:stream";
 import { HandlerError, Retry } from "posthouse";
-import { logged, open, own, served, test, until } from "./kit.mjs";
-
-const frames = createRequire(createRequire(import.meta.url).resolve("posthouse"))("./frames.js");
+import { commandsOf, logged, open, own, served, test, until } from "./kit.mjs";
 
 class Flaky extends Error {}
 class OutOfStock extends HandlerError {}
@@ -41,19 +38,11 @@ test("the library gets a policy's backoff, also with a factor that is not a whol
     { retry: { factor: 1, maximumMs: 100 }, backoff: [100, 100, 100] },
   ];
   // Jitter and load blur the pauses too much to measure a factor.
-  const { encodeSupervise } = frames;
-  /** @type {number[][]} */
-  const sent = [];
-  frames.encodeSupervise = (/** @type {Record<string, number>} */ command) => {
-    sent.push([command.backoffInitialMs, command.backoffPercent, command.backoffMaximumMs]);
-    return encodeSupervise(command);
-  };
-  try {
+  const commands = await commandsOf("encodeSupervise", async () => {
     const worker = await open("worker");
     for (const [number, { retry }] of policies.entries()) await worker.skill(own(`policy${number}-`), () => 1, { retry }).start();
-  } finally {
-    frames.encodeSupervise = encodeSupervise;
-  }
+  });
+  const sent = commands.map((command) => [command.backoffInitialMs, command.backoffPercent, command.backoffMaximumMs]);
   assert.deepEqual(sent, policies.map(({ backoff }) => backoff));
 });
 
