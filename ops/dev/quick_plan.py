@@ -107,7 +107,7 @@ def python_tests(file: str) -> set[str]:
     if file.startswith("python/posthouse/"):
         module = path.parts[2].removesuffix(".py")
         return {CROSS_SECTION} | {name for name, modules in PYTHON_TOPICS.items() if module in modules.split()}
-    if file.startswith(("python/tests/", "python/pyproject.toml", "Tests/interop/kit/")):
+    if file.startswith(("python/tests/", "pyproject.toml", "Tests/interop/kit/")):
         return {CROSS_SECTION}
     return set()
 
