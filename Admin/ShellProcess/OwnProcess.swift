@@ -42,7 +42,7 @@ package enum OwnProcess {
       if action.__sigaction_handler.sa_handler == nil { sigaddset(&watched, number) }
     }
     pthread_sigmask(SIG_BLOCK, &watched, nil)
-    _ = WorkerThread(named: "signals") { [watched] in
+    WorkerThread.detach(named: "signals") { [watched] in
       var watched = watched
       var number: Int32 = 0
       while sigwait(&watched, &number) == 0 { receive(number) }

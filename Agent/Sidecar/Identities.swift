@@ -111,7 +111,7 @@ final class Identities: @unchecked Sendable {
         .failure(GrpcError(.invalidArgument, "\(search.name.prefix(200)) names no domain")))
     }
     // The library's look-up blocks.
-    _ = WorkerThread(named: "txt") {
+    WorkerThread.detach(named: "txt") {
       do throws(SocketError) {
         let texts = try TextRecords.find("_did.\(domain)")
         let peers = texts.compactMap { text in

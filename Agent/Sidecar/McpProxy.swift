@@ -87,7 +87,9 @@ final class McpProxy: @unchecked Sendable {
   private func abandon(_ why: String) {
     log.warn("stopping the MCP server", ["why": .of(why)])
     let child = child
-    _ = WorkerThread(named: "child-end") { child?.end(milliseconds: Limits.proxyEndMilliseconds) }
+    WorkerThread.detach(named: "child-end") {
+      child?.end(milliseconds: Limits.proxyEndMilliseconds)
+    }
   }
 
   private func receiveEnd(_ how: String, _ life: Int) {

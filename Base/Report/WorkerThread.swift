@@ -15,6 +15,14 @@ public struct WorkerThread: Sendable {
     handle = made
   }
 
+  /// Starts a thread that nobody joins. Any other thread keeps its stack until `join`, also after its end.
+  public static func detach(named name: String, _ body: @escaping @Sendable () -> Void) {
+    _ = WorkerThread(named: name) {
+      pthread_detach(pthread_self())
+      body()
+    }
+  }
+
   /// Waits for the end of the thread. Call it once, from another thread.
   public func join() { pthread_join(handle, nil) }
 }

@@ -63,7 +63,7 @@ final class CurrentDatabase: Sendable {
     }
     guard let last = old else { return .failed("no database is open") }
     let closed = Signal()
-    _ = WorkerThread(named: "store-close") {
+    WorkerThread.detach(named: "store-close") {
       last.shut()
       closed.raise()
     }

@@ -85,7 +85,7 @@ final class DataDirectory: @unchecked Sendable {
     for lock: Int32, _ goOn: @escaping @Sendable (String) -> Bool
   ) -> Bool {
     let signal = Signal()
-    _ = WorkerThread(named: "lock") {
+    WorkerThread.detach(named: "lock") {
       // Signals go to other threads: nothing interrupts the call.
       if flock(lock, LOCK_EX) == 0 { signal.raise() }
     }

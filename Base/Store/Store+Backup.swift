@@ -118,7 +118,7 @@ extension Database {
         let batch = FlushBatch(self)
         batch.delete(family(.meta), Store.backupKey + [0])
         try? batch.write(synced: false)
-        _ = WorkerThread(named: "store-wake") { [self] in try? flush(.meta, wait: false) }
+        WorkerThread.detach(named: "store-wake") { [self] in try? flush(.meta, wait: false) }
       },
       late: { removeCopy(String(path.dropLast("/db".count))) },
       work: { [self] () throws(Fault) in

@@ -31,7 +31,7 @@ struct HotRestartTests {
       self.host = host
       guard drains else { return }
       let ended = ended
-      _ = WorkerThread(named: "drainer") {
+      WorkerThread.detach(named: "drainer") {
         if case .element = asked.take() { host.drain() }
         ended.put(())
       }

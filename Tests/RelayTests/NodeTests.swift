@@ -155,7 +155,7 @@ final class TestFolder {
   deinit { TestFolder.left.withLock { $0.append(path) } }
 
   private static let left: Lock<[String]> = {
-    _ = WorkerThread(named: "folders") {
+    WorkerThread.detach(named: "folders") {
       while true {
         pauseThread(.seconds(5))
         removeClosed()

@@ -48,7 +48,7 @@ struct OpeningTests {
       place = socket.endpoint
       let started = started
       let inherited = inheritance
-      _ = WorkerThread(named: "opening") {
+      WorkerThread.detach(named: "opening") {
         started.put(try? NodeHost(settings: settings, log: .silent, inheritance: inherited))
       }
     }

@@ -424,7 +424,7 @@ struct SlotMoveTests {
     guard case .tenantCreated(_, _, let key?) = made else { throw Fault(.internal, "\(made)") }
     let asked = Guarded((answers: 0, faults: [FaultCode](), isOver: false))
     let ended = Handoff<Void>()
-    _ = WorkerThread(named: "asker") {
+    WorkerThread.detach(named: "asker") {
       var number = 0
       while !asked.value.isOver {
         number += 1

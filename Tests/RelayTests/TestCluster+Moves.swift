@@ -146,7 +146,7 @@ final class MovingPublisher: @unchecked Sendable {
     let made = try node.agent()
     client = made
     call = made.bidi(ChannelService.publish.path)
-    _ = WorkerThread(named: "publisher") { [self] in
+    WorkerThread.detach(named: "publisher") { [self] in
       run(channel)
       thread.put(())
     }

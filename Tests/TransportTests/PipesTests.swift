@@ -1,4 +1,5 @@
 import Base
+import Glibc
 import Pipes
 import Report
 import Testing
@@ -24,6 +25,22 @@ import Testing
     child.end(milliseconds: 10_000)
     #expect(ended.wait(milliseconds: 10_000))
     return said.withLock { $0 }
+  }
+
+  @Test("are read by threads that free their stacks without a join")
+  func detachedThreads() throws {
+    let answer = Lock<Int32>(0)
+    let ended = Signal()
+    let events = ChildProgram.Events(
+      line: { _ in }, complaint: { _ in },
+      end: { _ in
+        // glibc refuses to detach a thread twice.
+        answer.withLock { $0 = pthread_detach(pthread_self()) }
+        ended.raise()
+      })
+    try ChildProgram(["true"], longest: 1_000, events).end(milliseconds: 10_000)
+    #expect(ended.wait(milliseconds: 10_000))
+    #expect(answer.withLock { $0 } == EINVAL)
   }
 
   @Test("speak in lines, and end when their input does")

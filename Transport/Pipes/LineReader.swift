@@ -9,7 +9,7 @@ public func readLines(
   from descriptor: Int32, named name: String, longest: Int,
   _ receive: @escaping @Sendable ([UInt8]) -> Void, end: @escaping @Sendable (String?) -> Void
 ) {
-  _ = WorkerThread(named: name) {
+  WorkerThread.detach(named: name) {
     var line: [UInt8] = []
     var buffer = [UInt8](repeating: 0, count: 64 << 10)
     while true {

@@ -18,7 +18,7 @@ public final class LineWriter: Sendable {
   /// `most`: bytes that may wait for the reader; more: it counts as gone. `closes`: the descriptor is closed after the last line.
   public init(to descriptor: Int32, named name: String, most: Int, closes: Bool = false) {
     self.most = most
-    _ = WorkerThread(named: name) { [self] in
+    WorkerThread.detach(named: name) { [self] in
       while let line = next() {
         if !writeAll(line, to: descriptor) { state.withLock { $0.isBroken = true } }
       }
