@@ -2,6 +2,7 @@ import ControlPlane
 import DataPlane
 import NodeCore
 import PeerRpc
+import Report
 import SlotStore
 import Token
 
@@ -33,7 +34,8 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
   func readUsage() throws(Fault) {
     let first = [UsageRow.kind]
     let end = [UsageRow.kind + 1]
-    let oldest = UsageRow.day(loop.now.wall) &- UInt32(Limits.usageDays)
+    // The starting thread calls this function, and only the loop may read `loop.now`.
+    let oldest = UsageRow.day(Timestamp.now()) &- UInt32(Limits.usageDays)
     try unsafe node.store.scan(.tokens, from: first, to: end) { key, value in
       if let report = unsafe UsageReport(row: [UInt8](key), [UInt8](value)), report.day >= oldest {
         note(report)
