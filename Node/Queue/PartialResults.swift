@@ -1,7 +1,7 @@
 import Base
 import ChannelMessages
 
-// What an attempt of a keyed call has shown, its pieces and its last progress report, outlasts the attempt. A call without a key
+// The pieces and the last progress report of a keyed call outlast the attempt that wrote them. A call without a key
 // has no later reader.
 
 extension Limits {

@@ -10,7 +10,7 @@ package final class CallLedger {
     package var results = 0
     package var attempts = 0
     package var moved = 0
-    /// Of all events and their times.
+    /// The digest covers all events and their times.
     package var digest: UInt64 = 0
   }
 

@@ -10,18 +10,18 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   let madeAt: Instant
   /// The time that a handler needs.
   package var work = Interval.seconds(0)
-  /// It crashes the worker that runs it.
+  /// The call crashes the worker that runs it.
   package var isPoison = false
   /// Its handlers may fail or ask for a retry, and its request may not fit a schema.
   var isErratic = false
   /// The lease whose handler waits for this call.
   var parent: (lane: String?, tag: UInt64)?
 
-  // What its callers have done and seen.
+  // These fields record what the callers have done and seen.
   /// How often a program has made it.
   var submissions = 0
   var hasEnteredLane = false
-  /// It has been submitted again after a lane.
+  /// The caller has submitted the call again after trying a lane.
   var hasMoved = false
   var acceptedAt: Instant?
   /// When it was first cancelled, or left by its caller in a way that cancels it.
@@ -32,7 +32,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   /// A caller has got an outcome, or has given the call up.
   package internal(set) var hasEnded = false
 
-  // What its workers have done.
+  // These fields record what the workers have done.
   /// The region of each worker that has started it.
   package internal(set) var starts: [String] = []
   /// The attempt that the last handler was told.
@@ -43,7 +43,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   var returned: [CallResult] = []
   var returnedAt: Instant?
 
-  // What the faults may have done.
+  // These fields record the possible effects of faults.
   var mayBeRolledBack = false
   var mayBeLost = false
 

@@ -138,7 +138,7 @@ def test_two_terminals_chat(relay, tmp_path):
 
 
 def test_posted_messages_keep_their_order_and_report_failures(relay):
-    """Messages whose sender does not wait, and an agent that is added while it is away."""
+    """Messages whose sender does not wait, and an agent that is added while it is down."""
     with SkytaleClient(**relay.agent("poster")) as poster, SkytaleClient(**relay.agent("hearer")) as hearer:
         channel = poster.create_channel("acme/team/posts")
         hearer.offer_key_packages()

@@ -440,9 +440,9 @@ public struct QueueCall: ProtoMessage {
   public var parent: UInt64 = 0
   /// `outcome`, field 29.
   public var outcome: QueueOutcome = QueueOutcome()
-  /// `partial_lease`, field 30. What a keyed call's ended attempts have shown. Version 0.3.0
-  /// ignores these fields, and may trim the pieces. the ended lease whose pieces are the call's
-  /// output; 0: none.
+  /// `partial_lease`, field 30. The output of a keyed call's ended attempts. Version 0.3.0 ignores
+  /// these fields, and may trim the pieces. the ended lease whose pieces are the call's output; 0:
+  /// none.
   public var partialLease: UInt64 = 0
   /// `partial_outputs`, field 31.
   public var partialOutputs: UInt32 = 0
