@@ -154,6 +154,7 @@ let package = Package(
       "TaskMessages", "Proto/Messages/Task", ["Codec", "RegistryMessages", "WellKnownMessages"]),
     room("TrustMessages", "Proto/Messages/Trust", ["Codec"], cold: true),
     room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
+    room("CallRules", "Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
     room("Json", "Proto/Json", ["Base"]),
     program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
 
@@ -197,7 +198,10 @@ let package = Package(
     room("Activity", "Node/Activity", ["Base", "AdminMessages"], cold: true),
     room(
       "Queue", "Node/Queue",
-      ["Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity"]),
+      [
+        "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
+        "CallRules",
+      ]),
     room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
@@ -344,7 +348,7 @@ let package = Package(
     room(
       "Credentials", "Agent/Credentials",
       ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"], cold: true),
-    room("Calls", "Agent/Calls", ["Base", "ChannelMessages"]),
+    room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [

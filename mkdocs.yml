@@ -184,6 +184,7 @@ nav:
           - Calls:
               - internals/queues.md
               - internals/queue-terms.md
+              - internals/dispatch.md
               - internals/queue-loading.md
               - internals/queue-faults.md
               - internals/lanes.md

@@ -1,4 +1,5 @@
 package import Base
+import CallRules
 package import ChannelMessages
 
 /// The calls of one caller to one skill. It chooses each call's queue, says which streams to keep, and moves the calls of a lost
@@ -110,7 +111,7 @@ package struct CallDispatcher {
     let call = offer.call
     invariant(isWaiting(call), "a call is submitted to a second queue")
     var plan = plan
-    plan.earlierAttempts = call.earlierAttempts
+    plan.earlier = call.budget
     plan.formerLane = call.formerLane
     if offer.lane == nil, call.moves == 0 {
       forget(call)
@@ -253,7 +254,8 @@ package struct CallDispatcher {
       if queue.isLost(at: now) { evacuate(queue, at: now) }
     }
     for call in blocked where isWaiting(call) && call.waitsUntil <= now {
-      fail(call, "deadline_exceeded", queues.reasonForWaiting(of: call, at: now))
+      let reason = queues.reasonForWaiting(of: call, at: now)
+      fail(call, "deadline_exceeded", reason, call.budget.starts == 0 ? .unsent : nil)
     }
     queues.effects += probes.receiveTick(at: now)
     queues.receiveTick(at: now)
@@ -324,8 +326,10 @@ package struct CallDispatcher {
       case .piece(_, let piece):
         events.append(.piece(call.tag, piece))
         if piece.last { forget(call) }
-      case .failed(_, let code, let reason):
-        fail(call, code, code == "deadline_exceeded" ? reason + call.history(in: queue) : reason)
+      case .failed(_, let code, let reason, let detail):
+        fail(
+          call, code, code == "deadline_exceeded" ? reason + call.history(in: queue) : reason,
+          detail)
       case .status, .cancelled: break
       }
     }
@@ -335,9 +339,12 @@ package struct CallDispatcher {
     if case .queue(let stream) = call.place { queues[stream] } else { nil }
   }
 
-  private mutating func fail(_ call: RoutedCall, _ code: String, _ reason: String) {
+  private mutating func fail(
+    _ call: RoutedCall, _ code: String, _ reason: String,
+    _ detail: CallerEngine.FailureDetail? = nil
+  ) {
     forget(call)
-    events.append(.failed(call.tag, code: code, reason: reason))
+    events.append(.failed(call.tag, code: code, reason: reason, detail: detail))
   }
 
   private mutating func forget(_ call: RoutedCall) {

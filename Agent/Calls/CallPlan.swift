@@ -1,4 +1,5 @@
 package import Base
+import CallRules
 import ChannelMessages
 
 /// What a caller asks of the queue for one call.
@@ -19,8 +20,12 @@ package struct CallPlan {
   package var isStrict = false
   /// The lease in the same queue whose handler waits for this call; 0: none.
   package var parent: UInt64 = 0
-  /// The attempts that the call may have had in lanes.
-  var earlierAttempts: UInt32 = 0
+  /// The caller's own limit of attempts; nil: the skill's.
+  package var attempts: UInt32?
+  /// If the main queue loses the call, as in a restore, the call fails with `call_lost` and is not submitted again.
+  package var reportsLoss = false
+  /// The attempts that the call may have had in queues that it has left.
+  var earlier = AttemptBudget()
   /// The region of the lane that the call has left.
   var formerLane: String?
 
@@ -31,17 +36,22 @@ package struct CallPlan {
     self.deadline = deadline
   }
 
-  /// The name of a feature in this plan that a node of revision 0 would ignore.
-  var newFeature: String? {
-    if affinity != 0 { return isGrouped ? "groups" : "affinity keys" }
-    if notBefore != nil { return "delayed calls" }
-    return isStrict ? "strict idempotency keys" : nil
+  var budget: AttemptBudget { earlier.lowered(to: attempts ?? .max) }
+
+  /// A feature of this plan that a node would ignore, and the first version that has it.
+  func feature(missingIn node: QueueFeatures) -> (name: String, version: String)? {
+    if attempts != nil, !node.hasLimits { return ("a call's own limit of attempts", "0.4.0") }
+    if node.hasJobs { return nil }
+    if affinity != 0 { return (isGrouped ? "groups" : "affinity keys", "0.3.0") }
+    if notBefore != nil { return ("delayed calls", "0.3.0") }
+    return isStrict ? ("strict idempotency keys", "0.3.0") : nil
   }
 
   func submission(tag: UInt64) -> QueueRequest {
-    QueueRequest(
+    var request = QueueRequest(
       kind: .submit, id: id, tag: tag, keyID: keyID, keyed: isKeyed, affinity: affinity,
-      grouped: isGrouped, strict: isStrict, parent: parent, earlierAttempts: earlierAttempts,
-      formerLane: formerLane ?? "")
+      grouped: isGrouped, strict: isStrict, parent: parent, formerLane: formerLane ?? "")
+    request.state(budget)
+    return request
   }
 }

@@ -1,4 +1,5 @@
 package import Base
+import CallRules
 package import ChannelMessages
 
 /// The calls of one caller to one queue, over any number of streams. Each call ends once: with its last piece, or `failed`.
@@ -7,6 +8,25 @@ package import ChannelMessages
 /// carries out `events` and the channel's `outbox`. Unless the engine is idle, the host calls `ping` once a second, which
 /// renews the caller's lease.
 package struct CallerEngine {
+  /// The facts about a failure that a program may act on.
+  package enum FailureDetail: Equatable {
+    /// The queue has ended the call because the caller's lease has expired.
+    case callerLapsed
+    /// The call has timed out without a queue, and no handler has seen it.
+    case unsent
+    case retryAfter(Interval)
+  }
+
+  /// A call that goes on in another submission.
+  struct Released {
+    /// The start of the program's wait.
+    let waitsSince: Instant
+    /// The pieces of the result that the program has yet to take.
+    let untaken: Int
+    let budget: AttemptBudget
+    let strictestAttempts: UInt32
+  }
+
   package enum Event {
     /// So many further pieces of the request are stored.
     case stored(UInt64, pieces: Int)
@@ -14,14 +34,14 @@ package struct CallerEngine {
     case accepted(UInt64)
     /// The next piece of the result. With index 0 after others, another attempt has begun.
     case piece(UInt64, QueuePiece)
-    case failed(UInt64, code: String, reason: String)
+    case failed(UInt64, code: String, reason: String, detail: FailureDetail? = nil)
     /// The answers to `inquire`.
     indirect case status(UInt64, QueueResponse)
     case cancelled(UInt64, wasFound: Bool)
 
     var tag: UInt64 {
       switch self {
-      case .stored(let tag, _), .accepted(let tag), .piece(let tag, _), .failed(let tag, _, _),
+      case .stored(let tag, _), .accepted(let tag), .piece(let tag, _), .failed(let tag, _, _, _),
         .status(let tag, _), .cancelled(let tag, _):
         tag
       }
@@ -30,7 +50,9 @@ package struct CallerEngine {
 
   private final class Call {
     let number: Int
-    let plan: CallPlan
+    var plan: CallPlan
+    /// The lowest limit of attempts among the workers that may have had the call.
+    var strictestAttempts = UInt32.max
     /// The program only reads the outcome of a call that was submitted before.
     var isFollowed = false
     /// The relay has the whole request.
@@ -68,8 +90,6 @@ package struct CallerEngine {
     }
   }
 
-  /// The reason with which a queue ends the calls of a silent caller. With `not_found`, no handler has seen the call.
-  static let lapsed = "the caller has not renewed its lease"
   private static let answerTime = Interval.milliseconds(500)
   /// How long an overdue call waits for a result that the relay has announced, while no piece arrives.
   private static let resultTime = Interval.seconds(5)
@@ -91,9 +111,9 @@ package struct CallerEngine {
   private var cancels = Fifo<(request: QueueRequest, stamp: UInt64)>()
   private var stamp: UInt64 = 0
   /// What the node of the present stream has said of itself. No call is sent before, as the node may lack its features.
-  private var node: (revision: UInt32, hasQueue: Bool)?
-  /// By the queue's last word, no call may start twice.
-  private var allowsOneAttempt = false
+  private var node: (features: QueueFeatures, hasQueue: Bool)?
+  /// The lowest limit of attempts among the queue's workers, by its last word.
+  private var strictestAttempts = UInt32.max
   private var heardAt = Instant.zero
   /// When the last piece of any result came.
   private var pieceAt = Instant.zero
@@ -120,7 +140,9 @@ package struct CallerEngine {
   /// `tag`: random, and not 0. `now`: when the program began to wait.
   package mutating func begin(_ tag: UInt64, _ plan: CallPlan, at now: Instant) {
     lastNumber += 1
-    calls[tag] = Call(number: lastNumber, plan, at: now)
+    let call = Call(number: lastNumber, plan, at: now)
+    call.strictestAttempts = strictestAttempts
+    calls[tag] = call
     setUnstored(true, tag, plan)
     channel.beginUpload(plan.submission(tag: tag))
     resume(tag)
@@ -132,7 +154,7 @@ package struct CallerEngine {
     // An earlier submission with the same key is stored already.
     if call.isStored { return events.append(.stored(tag, pieces: 1)) }
     // The dispatcher seals the calls of a lane again, so they need no sealed copy.
-    if isLast, call.added == 0, !isLane { call.only = data }
+    if isLast, call.added == 0, !isLane, !call.plan.reportsLoss { call.only = data }
     call.isOnePiece = isLast && call.added == 0
     call.added += 1
     call.digest = digest
@@ -178,11 +200,12 @@ package struct CallerEngine {
   }
 
   /// Ends a call without an event, as it goes on in another submission. It is cancelled, unless the queue has ended it.
-  /// Returns the start of the program's wait, and how many pieces of the result the program has yet to take.
-  mutating func release(_ tag: UInt64, hasEnded: Bool) -> (waitsSince: Instant, untaken: Int)? {
+  mutating func release(_ tag: UInt64, hasEnded: Bool) -> Released? {
     guard let call = calls[tag] else { return nil }
     if hasEnded { finish(tag) } else { abandon(tag) }
-    return (call.waitsSince, call.download.untakenCount)
+    return Released(
+      waitsSince: call.waitsSince, untaken: call.download.untakenCount, budget: call.plan.budget,
+      strictestAttempts: call.strictestAttempts)
   }
 
   /// `tag` 0: whoever has submitted it.
@@ -250,15 +273,15 @@ package struct CallerEngine {
         QueueRequest(
           kind: .follow, id: call.plan.id, tag: tag, next: call.download.next, lease: call.lease,
           bytes: bytes))
-    } else if node.revision == 0, let feature = call.plan.newFeature {
-      fail(tag, lacking: feature)
+    } else if let feature = call.plan.feature(missingIn: node.features) {
+      fail(tag, lacking: feature.name, before: feature.version)
     }
   }
 
   private mutating func ask(_ tag: UInt64) {
     guard let node, let inquiry = inquiries[tag] else { return }
     if inquiry.cancels { channel.send(QueueRequest(kind: .cancel, id: inquiry.id)) }
-    if node.revision > 0 {
+    if node.features.hasJobs {
       channel.send(QueueRequest(kind: .status, id: inquiry.id, tag: tag))
     } else if !node.hasQueue {
       events += inquiries.receive(QueueResponse(kind: .status, tag: tag))
@@ -268,7 +291,7 @@ package struct CallerEngine {
       let stamp = ping()
       inquiries[tag]?.foundAt = stamp
     } else {
-      fail(tag, lacking: "the status of calls")
+      fail(tag, lacking: "the status of calls", before: "0.3.0")
     }
   }
 
@@ -278,8 +301,8 @@ package struct CallerEngine {
     switch response.kind {
     case .config:
       let hasQueue = response.config?.identity.isEmpty == false
-      if hasQueue { allowsOneAttempt = response.config?.maxAttempts == 1 }
-      guard exchange(&node, with: (response.revision, hasQueue)) == nil else { return }
+      if let attempts = response.config?.maxAttempts, attempts > 0 { noteStrictest(attempts) }
+      guard exchange(&node, with: (QueueFeatures(of: response), hasQueue)) == nil else { return }
       for tag in tags { resume(tag) }
       for tag in inquiries.tags { ask(tag) }
     case .renewed:
@@ -293,6 +316,11 @@ package struct CallerEngine {
     case .ended: receiveEnded(response)
     default: break
     }
+  }
+
+  private mutating func noteStrictest(_ attempts: UInt32) {
+    guard attempts < exchange(&strictestAttempts, with: attempts) else { return }
+    for call in calls.values { call.strictestAttempts = min(call.strictestAttempts, attempts) }
   }
 
   private mutating func receiveStatus(_ response: QueueResponse, at now: Instant) {
@@ -351,9 +379,13 @@ package struct CallerEngine {
     let tag = response.tag
     guard let call = calls[tag] else { return }
     let isLost = response.code == "not_found" && !call.isFollowed
-    let mayHaveRun = response.reason != Self.lapsed
+    let mayHaveRun = response.endCause != .callerLapsed
+    var budget = call.plan.budget.started()
+    let next = budget.end(
+      .queueLost(mayHaveStarted: mayHaveRun), onWorkerWith: call.strictestAttempts)
     // A call that is submitted again would fall behind its successors in a group.
-    if isLost, !call.plan.isGrouped, !(mayHaveRun && allowsOneAttempt), let only = call.only {
+    if isLost, !call.plan.isGrouped, next != .lost, let only = call.only {
+      call.plan.earlier = budget
       if mayHaveRun { call.wasLost = true }
       call.isStored = false
       setUnstored(true, tag, call.plan)
@@ -364,11 +396,17 @@ package struct CallerEngine {
     }
     finish(tag)
     // The refusal alone would say that no handler has seen the call.
-    if call.wasLost, !call.isStored {
+    if call.wasLost || response.code == "overloaded" && call.plan.earlier.starts > 0, !call.isStored
+    {
       let reason = "the relay has lost the call, and refuses it again: \(response.reason)"
       return events.append(.failed(tag, code: "call_lost", reason: reason))
     }
-    events.append(.failed(tag, code: isLost ? "call_lost" : response.code, reason: response.reason))
+    var detail: FailureDetail? = response.endCause == .callerLapsed ? .callerLapsed : nil
+    if response.retryAfterMs > 0 {
+      detail = .retryAfter(.milliseconds(Int64(response.retryAfterMs)))
+    }
+    let code = isLost ? "call_lost" : response.code
+    events.append(.failed(tag, code: code, reason: response.reason, detail: detail))
   }
 
   /// Fails the calls whose time has run out. The relay is asked first, as it knows how far they have come.
@@ -385,7 +423,7 @@ package struct CallerEngine {
         fail(tag, "deadline_exceeded", lastKnown(of: call, isRelayUp: heardAt >= since))
       } else {
         call.overdueAt = now
-        if node?.revision ?? 0 > 0, call.isStored {
+        if node?.features.hasJobs == true, call.isStored {
           channel.send(QueueRequest(kind: .status, id: call.plan.id, tag: tag))
         } else if !exchange(&hasPinged, with: true) {
           ping()
@@ -424,10 +462,10 @@ package struct CallerEngine {
 
   // MARK: the end of a call
 
-  private mutating func fail(_ tag: UInt64, lacking feature: String) {
+  private mutating func fail(_ tag: UInt64, lacking feature: String, before version: String) {
     fail(
       tag, "unimplemented",
-      "the queue's node does not support \(feature): upgrade the relay to 0.3.0 or later")
+      "the queue's node does not support \(feature): upgrade the relay to \(version) or later")
   }
 
   private mutating func fail(_ tag: UInt64, _ code: String, _ reason: String) {

@@ -16,8 +16,6 @@ final class CallerQueue: CustomStringConvertible {
   var hasNamedNearest = false
   /// The configuration on the present stream.
   private(set) var config: QueueConfig?
-  /// By the last configuration on any stream.
-  private(set) var maxAttempts: UInt32 = 1
   private var isClosedLane = false
   /// Why the host cannot seal to the queue's key.
   var keyProblem: String?
@@ -126,9 +124,7 @@ final class CallerQueue: CustomStringConvertible {
     silentSince = nil
     if isLane { fences.receive(response, at: now) }
     guard response.kind == .config else { return }
-    let config = response.config ?? QueueConfig()
-    self.config = config
-    if config.maxAttempts > 0 { maxAttempts = config.maxAttempts }
+    config = response.config ?? QueueConfig()
     isClosedLane = isLane && response.lanesClosed
     keyProblem = nil
     refusedAt = nil

@@ -1,4 +1,5 @@
 import Base
+import CallRules
 import ChannelMessages
 
 /// What a `CallDispatcher` knows of a call across its submissions.
@@ -13,8 +14,8 @@ final class RoutedCall {
   enum Departure: Equatable {
     /// The lane has been silent until the caller's fences have expired.
     case unreachable
-    /// The lane has handed the call back after so many attempts, and no worker holds it.
-    case closed(attempts: UInt32)
+    /// The lane has handed the call back with this ENDED, and no worker holds it.
+    indirect case closed(QueueResponse)
     /// The caller's lease has expired before a handler saw the call.
     case unstarted
     /// The lane has lost the call, or has cancelled it at the end of the caller's lease. A worker may still hold it.
@@ -22,10 +23,9 @@ final class RoutedCall {
 
     /// nil: the response is the call's outcome.
     init?(_ ended: QueueResponse) {
-      // Only the reason tells this from an operator's cancellation.
-      let hasLapsed = ended.reason == CallerEngine.lapsed
+      let hasLapsed = ended.endCause == .callerLapsed
       switch ended.code {
-      case "lane_closed": self = .closed(attempts: ended.attempt)
+      case "lane_closed": self = .closed(ended)
       case "not_found": self = hasLapsed ? .unstarted : .dropped
       case "cancelled" where hasLapsed: self = .dropped
       default: return nil
@@ -41,7 +41,8 @@ final class RoutedCall {
   var place = Place.waiting
   private(set) var waitsSince: Instant
   private(set) var moves = 0
-  private(set) var earlierAttempts: UInt32 = 0
+  /// The attempts that the call may have had in the lanes that it has left.
+  private(set) var budget = AttemptBudget()
   /// Until then a worker may hold the last submission.
   private(set) var heldUntil = Instant.zero
   /// The region of the lane that the call has left last.
@@ -111,21 +112,29 @@ final class RoutedCall {
 
   /// Ends the submission in a lane. Returns why the call cannot be submitted again; nil: it waits for a queue.
   func leave(_ lane: CallerQueue, _ cause: Departure, at now: Instant) -> String? {
-    if let progress = lane.engine.release(submission, hasEnded: cause != .unreachable) {
-      waitsSince = progress.waitsSince
-      earlierPieces += progress.untaken
+    let released = lane.engine.release(submission, hasEnded: cause != .unreachable)
+    if let released {
+      waitsSince = released.waitsSince
+      earlierPieces += released.untaken
+      budget = released.budget
     }
+    let strictest = released?.strictestAttempts ?? 1
     place = .waiting
     moves += 1
     formerLane = lane.name.lane
     if cause != .dropped, cause != .unstarted, let formerLane { avoided.append(formerLane) }
     let what = "\(lane) \(cause == .unreachable ? "is unreachable" : "no longer has the call")"
-    if case .closed(let attempts) = cause {
-      earlierAttempts = max(earlierAttempts, min(attempts, .max / 2))
-    } else if cause != .unstarted, isComplete, lane.fences.allowsGrants(after: submittedAt) {
-      earlierAttempts += 1
-      if cause == .dropped { heldUntil = lane.fences.heldUntil(ofCallDroppedAt: now) }
-      if earlierAttempts >= lane.maxAttempts {
+    if case .closed(let ended) = cause {
+      let returned = ended.returnedBudget(queueLimit: strictest)
+      if returned.starts > budget.starts { budget = returned }
+    } else {
+      let mayHaveStarted =
+        cause != .unstarted && isComplete && lane.fences.allowsGrants(after: submittedAt)
+      if mayHaveStarted, cause == .dropped {
+        heldUntil = lane.fences.heldUntil(ofCallDroppedAt: now)
+      }
+      budget = budget.started()
+      if budget.end(.queueLost(mayHaveStarted: mayHaveStarted), onWorkerWith: strictest) == .lost {
         return
           "the outcome is unknown: \(what); the handler may have run, and the skill allows no further attempt"
       }
@@ -138,7 +147,7 @@ final class RoutedCall {
   /// The end of the text of a timeout.
   func history(in queue: CallerQueue?) -> String {
     let present = queue.flatMap { $0.isLane ? " (in \($0))" : nil } ?? ""
-    guard let formerLane, earlierAttempts > 0 else { return present }
+    guard let formerLane, budget.starts > 0 else { return present }
     return present + "; the call may have run before, in the lane of region \(formerLane)"
   }
 }

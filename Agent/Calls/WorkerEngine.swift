@@ -1,4 +1,5 @@
 package import Base
+package import CallRules
 package import ChannelMessages
 
 /// The leases of one worker in one queue, over any number of streams.
@@ -8,8 +9,10 @@ package import ChannelMessages
 /// may add events.
 package struct WorkerEngine {
   package enum Event {
-    /// A handler may start, with the first piece of its request.
+    /// A handler may start, with the first piece of its request. `leaseBudget()` has the limit that holds at this worker.
     case lease(QueueResponse)
+    /// The relay has leased a call that this worker's terms exclude, and the call has gone back.
+    case returned(reason: String)
     case piece(UInt64, QueuePiece)
     /// So many further pieces of the result are stored.
     case stored(UInt64, pieces: Int)
@@ -44,6 +47,7 @@ package struct WorkerEngine {
     let since: Instant
     var until: Instant
     let group: UInt64
+    let budget: AttemptBudget
     /// The grant, and the pieces that have come, until the handler starts.
     var grant: QueueResponse?
     var pieces: [QueuePiece] = []
@@ -56,8 +60,10 @@ package struct WorkerEngine {
     var isProgressSent = false
     var backpressure: Backpressure
 
-    init(_ grant: QueueResponse, until: Instant, at now: Instant) {
+    init(_ grant: QueueResponse, _ budget: AttemptBudget, until: Instant, at now: Instant) {
       self.grant = grant
+      self.grant?.budget = budget.message
+      self.budget = budget
       self.until = until
       since = now
       group = grant.group
@@ -73,12 +79,15 @@ package struct WorkerEngine {
   package var listing: [UInt8] = []
   /// The place of this worker's terms among those of the other replicas. With it, the worker is no newcomer after an outage.
   private var rank: UInt64 = 0
-  /// The revision of the present stream's node; nil: it has not answered yet.
-  package private(set) var revision: UInt32?
+  /// The features of the present stream's node; nil: it has not answered yet.
+  package private(set) var node: QueueFeatures?
+  private let name: QueueName
   private let open: QueueRequest
   private let duration: Interval
   private let concurrency: Int
-  private var allowsOneAttempt = false
+  /// The terms that this worker has stated to the queue, and the limit of attempts in the queue's own.
+  private var terms: WorkerTerms?
+  private var queueLimit = UInt32.max
   private var leases: [UInt64: Lease] = [:]
   /// The leases in the phase `held`, in order. May name others.
   private var held: [UInt64] = []
@@ -119,6 +128,7 @@ package struct WorkerEngine {
     // A tick may be late, and the clocks may differ in their rates.
     duration = .milliseconds(Int64(leaseMilliseconds) * 19 / 20 - 2 * Limits.queueTickMilliseconds)
     concurrency = slots
+    name = queue
   }
 
   /// After `drain`: it has no lease, and none is on its way.
@@ -169,7 +179,9 @@ package struct WorkerEngine {
   }
 
   private mutating func sendProgress(of tag: UInt64, _ lease: Lease) {
-    guard let progress = lease.progress, !lease.isProgressSent, revision ?? 0 > 0 else { return }
+    guard let progress = lease.progress, !lease.isProgressSent, node?.hasJobs == true else {
+      return
+    }
     lease.isProgressSent = true
     channel.send(QueueRequest(kind: .progress, tag: tag, progress: progress))
   }
@@ -180,10 +192,7 @@ package struct WorkerEngine {
     var request: QueueRequest =
       switch parting {
       case .unbegun: QueueRequest(kind: .release, tag: tag)
-      // A node of revision 0 would start a released call again.
-      case .interrupted where allowsOneAttempt:
-        QueueRequest(kind: .retry, tag: tag, reason: "the worker has stopped in mid-call")
-      case .interrupted: QueueRequest(kind: .release, tag: tag, begun: true)
+      case .interrupted: QueueRequest(interrupting: tag, lease.budget, at: node)
       case .retry(let reason, let pause, let counts):
         QueueRequest(
           kind: .retry, tag: tag, milliseconds: pause, reason: reason, uncounted: !counts)
@@ -204,6 +213,13 @@ package struct WorkerEngine {
     guard let lease = leases[tag], lease.phase == .running else { return giveBack(tag, .unbegun) }
     giveBack(tag, parting)
     lose(tag, lease, code: code, reason: reason, at: now)
+  }
+
+  /// Asks the queue to start no call for a time. A node of version 0.3.0 cannot be asked.
+  mutating func throttle(milliseconds: UInt64) {
+    if node?.hasLimits == true {
+      channel.send(QueueRequest(kind: .throttle, milliseconds: milliseconds))
+    }
   }
 
   /// Lets the handler run ahead of a slow reader from the next tick on.
@@ -239,7 +255,7 @@ package struct WorkerEngine {
   // MARK: the stream
 
   package mutating func receiveOpened(at now: Instant) {
-    revision = nil
+    node = nil
     joined = nil
     channel.open(with: renewal(open, at: now), tags: leases.keys.sorted())
     for (tag, lease) in sortedLeases {
@@ -261,20 +277,23 @@ package struct WorkerEngine {
   package mutating func receiveClosed() {
     channel.close()
     joined = nil
-    revision = nil
+    node = nil
   }
 
-  package mutating func configure(_ config: QueueConfig) {
-    allowsOneAttempt = config.maxAttempts == 1
-    channel.send(QueueRequest(kind: .configure, config: config, listing: listing, rank: rank))
+  /// `release`: as in `WorkerTerms`.
+  package mutating func configure(_ config: QueueConfig, release: UInt64 = 0) {
+    terms = WorkerTerms(config, release: release)
+    channel.send(
+      QueueRequest(kind: .configure, config: config, listing: listing, rank: rank, release: release)
+    )
   }
 
-  /// Shows the skill's identity to a lane, which then leases calls. The lane answers only the renewal that follows.
-  package mutating func join(identity: [UInt8], attempts: Int, at now: Instant) {
-    allowsOneAttempt = attempts == 1
-    guard channel.isOpen, !identity.isEmpty else { return }
-    channel.send(QueueRequest(kind: .configure, config: QueueConfig(identity: identity)))
-    if joined?.identity != identity { joined = (identity, renew(at: now)) }
+  /// Shows the skill's identity and this worker's terms to a lane, which then leases calls. The lane answers only the renewal
+  /// that follows.
+  package mutating func join(_ config: QueueConfig, release: UInt64 = 0, at now: Instant) {
+    guard channel.isOpen, !config.identity.isEmpty else { return }
+    configure(config, release: release)
+    if joined?.identity != config.identity { joined = (config.identity, renew(at: now)) }
   }
 
   package mutating func receive(_ response: QueueResponse, at now: Instant) {
@@ -285,7 +304,8 @@ package struct WorkerEngine {
     if let piece = response.piece { channel.noteReceived(piece) }
     switch response.kind {
     case .config:
-      revision = response.revision
+      node = QueueFeatures(of: response)
+      queueLimit = response.config?.maxAttempts ?? .max
       if joined?.identity != response.config?.identity { joined = nil }
       if response.rank != 0 { rank = response.rank }
     case .lease: accept(response, at: now)
@@ -391,14 +411,21 @@ package struct WorkerEngine {
 
   private mutating func accept(_ grant: QueueResponse, at now: Instant) {
     guard let piece = grant.piece, piece.index == 0, leases[grant.tag] == nil else { return }
-    let lease = Lease(grant, until: end(from: grant.stamp), at: now)
+    let budget = grant.leaseBudget(queueLimit: queueLimit).lowered(to: terms?.attempts ?? .max)
+    let lease = Lease(grant, budget, until: end(from: grant.stamp), at: now)
     lease.download.receive(piece)
     leases[grant.tag] = lease
     channel.beginUpload(QueueRequest(kind: .output, tag: grant.tag))
     // The queue extends the lease with the renewals that were already on their way, or reports its end before it answers them.
     // Without those renewals, a short lease from a far queue would expire first.
-    if revision ?? 0 >= 2, grant.stamp <= stamp { lease.renewedFrom = grant.stamp + 1 }
-    if activeCount + waiting.count >= slots(within: concurrency) {
+    if node?.renewsUnnamedLeases == true, grant.stamp <= stamp {
+      lease.renewedFrom = grant.stamp + 1
+    }
+    if let reason = objection(to: grant, budget) {
+      // The pause keeps the call from coming straight back.
+      giveBack(grant.tag, .retry(reason: reason, pauseMilliseconds: 1_000, counts: false))
+      events.append(.returned(reason: reason))
+    } else if activeCount + waiting.count >= slots(within: concurrency) {
       decline(grant.tag, at: now)
     } else if offer != nil {
       waiting.append(grant.tag)
@@ -406,6 +433,18 @@ package struct WorkerEngine {
       activate(grant.tag, lease)
       proceed(grant.tag, lease, at: now)
     }
+  }
+
+  /// Only a dishonest relay, or one of version 0.3.0, leases a call against the worker's terms.
+  private func objection(to grant: QueueResponse, _ budget: AttemptBudget) -> String? {
+    var call = CallSummary(guest: name.guest(grant.tenant), budget: budget)
+    _ = call.budget.end(.unopened)
+    guard let terms, let obstacle = StartRule.obstacle(to: call, in: terms) else { return nil }
+    guard obstacle == .tenant else {
+      return "this worker's limit of attempts allows no further start"
+    }
+    let tenant = isOrgName(grant.tenant) ? grant.tenant : "of the call"
+    return "the tenant \(tenant) is not among this worker's callers"
   }
 
   private mutating func decline(_ tag: UInt64, at now: Instant) {

@@ -101,6 +101,11 @@ package struct WorkerQueues {
     for queue in all { queue.engine.drain(at: now) }
   }
 
+  /// Pauses the skill in all its queues. It precedes the end of the handler's lease, so that the free slot gets no call.
+  package mutating func throttle(milliseconds: UInt64) {
+    for queue in all { queue.engine.throttle(milliseconds: milliseconds) }
+  }
+
   package mutating func releaseAll(at now: Instant) {
     for queue in all { queue.engine.releaseAll(at: now) }
   }

@@ -21,6 +21,22 @@ public struct ExactText: Hashable, Comparable, Sendable, ExpressibleByStringLite
   }
 }
 
+/// An agent's name within its tenant. Two names are equal only if their bytes are.
+public struct AgentName: Hashable, Sendable {
+  private let exact: ExactText
+
+  public init(_ text: String) { exact = ExactText(text) }
+  public var text: String { exact.text }
+}
+
+/// The idempotency key of a call. Two keys are equal only if their bytes are.
+public struct IdempotencyKey: Hashable, Sendable {
+  private let exact: ExactText
+
+  public init(_ text: String) { exact = ExactText(text) }
+  public var text: String { exact.text }
+}
+
 /// Whether two texts are the same bytes; `==` would take two encodings of the same accented letter for equal.
 @inlinable @inline(__always) public func isSameText(_ a: String, _ b: String) -> Bool {
   let isSame = unsafe a.utf8.withContiguousStorageIfAvailable { x in

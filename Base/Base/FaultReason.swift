@@ -23,6 +23,13 @@ public enum FaultReason: String, Sendable, CaseIterable {
   case ownerChanged = "owner_changed"
   case etcdSilent = "etcd_silent"
 
+  // MARK: calls
+
+  /// The queue has ended the call because its caller's lease has expired.
+  case callerLapsed = "caller_lapsed"
+  /// The call has timed out before any queue got it.
+  case callUnsent = "call_unsent"
+
   // MARK: connections
 
   /// This side refused the peer's certificate: its CA, its names or its dates.

@@ -24,7 +24,7 @@ extension Limits {
   /// Milliseconds of a lease.
   public static let queueLeaseMilliseconds: ClosedRange<UInt64> = 1_000...600_000
   /// The revision of the queue protocol that this version speaks.
-  public static let queueRevision: UInt32 = 2
+  public static let queueRevision: UInt32 = 3
   /// Milliseconds without a renewal after which a worker gets no calls; half of its lease if that is less. A worker renews five
   /// times in a lease, and at least every 2 seconds.
   public static let queueSilenceMilliseconds: Int64 = 5_000
@@ -47,13 +47,17 @@ extension Limits {
   /// Leases of one worker at a time.
   public static let queueSlots = 4_096
   public static let queueAttempts: ClosedRange<UInt32> = 1...100
+  /// Starts per second to which a skill can be limited: from about one a day. Others: `bad_request`.
+  public static let queueRates: ClosedRange<Double> = 0.000_01...100_000
+  /// Seconds for which a handler can pause its skill; a longer pause is cut.
+  public static let queueThrottleSeconds: Int64 = 3_600
   /// Milliseconds before the second attempt; each further pause is twice as long, up to the upper bound.
   public static let queueBackoffMilliseconds: ClosedRange<Int64> = 250...30_000
   /// Seconds to a call's deadline, for which a keyed result is stored, and for which a dead letter is: 7 days at most.
   public static let queueKeepSeconds: Int64 = 7 * 86_400
   /// Seconds past its deadline for which a result without an idempotency key waits for its caller.
   public static let queueGraceSeconds: Int64 = 60
-  /// Seconds to the new deadline of a dead letter that an operator retries.
+  /// Seconds to the new deadline of a retried call, unless its caller gave it longer.
   public static let queueRetrySeconds: Int64 = 3_600
   /// Keys of a queue; beyond, it rotates none until calls with old keys have ended.
   public static let queueKeys = 64

@@ -22,6 +22,7 @@ public enum CallState: String, CaseIterable, Sendable {
 
 /// The values of `AdminQueueWorker.state`, in the order in which workers are listed.
 public enum WorkerState: String, CaseIterable, Sendable {
+  case setAside = "set_aside"
   case silent, sick, joining, healthy, draining, gone
 }
 

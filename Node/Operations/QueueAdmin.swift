@@ -1,4 +1,5 @@
 import Accounts
+import Activity
 import AdminMessages
 import ChannelMessages
 import Console
@@ -219,16 +220,18 @@ struct QueueAdmin: Sendable {
     _ reply: @escaping Reply<AdminChangeQueueResponse>
   ) {
     onShard(of: request.name, home, reply) { name, host, done throws(Fault) in
+      guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty else {
+        throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
+      }
       let changes: [String: QueueEngine.Change] = [
-        "retry": .retry, "purge_dead": .purgeDead, "purge_waiting": .purgeWaiting,
+        "retry": .retry(JobSelection([.dead], id: id)),
+        "purge_dead": .purge(JobSelection([.dead], id: id)),
+        "purge_waiting": .purge(JobSelection([.waiting], id: id)),
       ]
       guard let change = changes[request.change] else {
         throw Fault(.badRequest, "no change \(request.change.prefix(40))")
       }
-      guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty else {
-        throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
-      }
-      try host.change(name, change, id: id) { count in
+      try host.change(name, change) { count in
         if case .success(0) = count, !id.isEmpty {
           return done(.failure(Fault(.notFound, "queue \(name) has no such call \(request.id)")))
         }

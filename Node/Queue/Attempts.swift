@@ -1,74 +1,69 @@
 import Base
+import CallRules
 import ChannelMessages
 
-/// How a lease has ended without a result.
-enum LeaseEnd {
-  /// No handler has seen the call.
-  case unbegun
-  /// The worker has stopped in good order, as in a deployment.
-  case interrupted
-  /// The worker has asked for another attempt. `pause`: in milliseconds; nil: the backoff.
-  case retry(String, pause: Int64?, counts: Bool)
-  /// The worker has stopped renewing. The call may have crashed it.
-  case vanished
-
+extension LeaseEnd {
+  /// The words for an end whose worker gives none.
   var reason: String {
     switch self {
-    case .unbegun: "the worker has not begun the call"
+    case .unopened: "the worker has not begun the call"
     case .interrupted: "the worker has stopped in mid-call"
-    case .retry(let reason, _, _): reason
+    case .retry: "the worker has asked for a retry"
     case .vanished: "the worker's lease has expired"
+    case .queueLost: "the call has moved from another queue"
     }
   }
 }
 
+// A call's row stores its `AttemptBudget`.
 extension QueueCall {
   /// How often a handler may have started: the number of the latest attempt.
   var starts: UInt32 { attempts &+ uncounted }
 
-  /// Whether the attempt that runs, or else the next one, is the last.
-  func isLastAttempt(of config: QueueConfig) -> Bool {
-    attempts + (state == .leased ? 0 : 1) >= config.maxAttempts
+  /// A row of version 0.3.0 has no limit of its own, and does not say why a start is uncounted.
+  func budget(under config: QueueConfig) -> AttemptBudget {
+    let hasLimit = attemptLimit != 0
+    return AttemptBudget(
+      limit: hasLimit ? attemptLimit : config.maxAttempts, counted: attempts, starts: starts,
+      wasInterrupted: hasLimit ? interrupted : uncounted > 0 && config.maxAttempts > 1)
+  }
+
+  mutating func store(_ budget: AttemptBudget) {
+    attemptLimit = budget.limit
+    attempts = budget.counted
+    uncounted = budget.starts - budget.counted
+    interrupted = budget.wasInterrupted
+  }
+
+  private var holderLimit: UInt32 { workerLimit == 0 ? .max : workerLimit }
+
+  /// The budget during the attempt that runs, or else during the next one.
+  func attempt(under config: QueueConfig) -> AttemptBudget {
+    let budget = budget(under: config)
+    return state == .leased ? budget.lowered(to: holderLimit) : budget.started()
+  }
+
+  mutating func beginAttempt(on worker: WorkerTerms, under config: QueueConfig) {
+    store(budget(under: config).started())
+    state = .leased
+    workerLimit = worker.attempts < attemptLimit ? worker.attempts : 0
   }
 
   /// Returns the leased call as it waits for its next attempt; nil: it has no attempt left.
-  func waitingAgain(after end: LeaseEnd, _ config: QueueConfig, time: Int64) -> QueueCall? {
-    invariant(
-      state == .leased && attempts > 0, "a lease ends in state \(state), attempt \(attempts)")
+  func waitingAgain(after end: LeaseEnd, _ reason: String, _ config: QueueConfig, time: Int64)
+    -> QueueCall?
+  {
+    invariant(state == .leased, "a lease ends in state \(state)")
+    let end = unbegun ? .unopened : end
+    var budget = budget(under: config)
+    guard case .wait(let pause) = budget.end(end, onWorkerWith: holderLimit) else { return nil }
     var row = self
+    row.store(budget)
     row.state = .waiting
     row.unbegun = false
-    let bounds = Limits.queueBackoffMilliseconds
-    let backoff = min(bounds.lowerBound << min(starts &- 1, 16), bounds.upperBound)
-    switch unbegun ? .unbegun : end {
-    case .unbegun:
-      row.attempts -= 1
-      return row
-    case .interrupted: row.refundAttempt()
-    case .retry(_, let pause, let counts):
-      if counts, isLastAttempt(of: config) { return nil }
-      if !counts { row.refundAttempt() }
-      row.notBeforeUnixMs = time + (pause ?? backoff)
-    case .vanished:
-      if isLastAttempt(of: config) { return nil }
-      row.losses += 1
-      row.notBeforeUnixMs = time + backoff
-    }
-    row.reason = end.reason
+    if pause > .seconds(0) { row.notBeforeUnixMs = time + pause.nanoseconds / 1_000_000 }
+    if end == .vanished { row.losses += 1 }
+    if end != .unopened { row.reason = reason }
     return row
-  }
-
-  /// Counts the attempts that a new call may have had in a lane. One attempt is always left: only the caller knows whether
-  /// the call may run again.
-  mutating func inherit(_ earlier: UInt32, _ config: QueueConfig) {
-    let earlier = min(earlier, Limits.laneEarlierAttempts)
-    attempts = min(earlier, max(config.maxAttempts, 1) - 1)
-    uncounted = earlier - attempts
-    reason = "the call has moved from another region's queue"
-  }
-
-  private mutating func refundAttempt() {
-    attempts -= 1
-    uncounted &+= 1
   }
 }

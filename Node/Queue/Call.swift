@@ -37,6 +37,15 @@ final class Call: Hashable, Comparable {
   /// The region from which it was submitted; nil: an earlier owner has stored it.
   var region: String?
   var isInGroup = false
+  var dormancy: DormantCalls.Cause?
+  /// The number of leases that the queue had granted when the call was found unlikely to finish; nil: it has time.
+  var lateSince: Int?
+  /// The releases that have refused the open call, sorted. A new owner offers the call to them again.
+  var refusedBy: [UInt64] = []
+  /// The running attempt; nil: there is none, or an earlier owner has begun it.
+  var attempt: Attempt?
+  /// The version that the worker of the latest lease has stated.
+  var holderVersion = ""
   /// A call whose worker has vanished may share a worker with other such calls from this time on.
   var sharesAt: Instant?
   /// The wall clock's lead over the monotonic clock, in milliseconds, when the times in `row` were set.
@@ -84,7 +93,6 @@ extension Now {
 extension QueueCallState {
   /// The call has no outcome yet.
   var isOpen: Bool { self == .uploading || self == .waiting || self == .leased }
-  var keepsInput: Bool { isOpen || self == .dead }
   /// The call has ended without a last piece, so the queue itself tells its readers.
   var isAborted: Bool { self == .failed || self == .dead }
 }

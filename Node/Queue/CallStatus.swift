@@ -1,9 +1,11 @@
 import Base
+import CallRules
 import ChannelMessages
 
 extension QueueResponse {
-  /// Says how far a call has come, as a stage and in words. `workers`: the queue's healthy workers.
-  init(statusOf call: Call?, workers: UInt32, at now: Now) {
+  /// Says how far a call has come, as a stage and in words. `workers`: the queue's healthy workers. `obstacle`: the
+  /// rule's answer for a waiting call.
+  init(statusOf call: Call?, workers: UInt32, obstacle: Obstacle?, at now: Now) {
     self.init(kind: .status, reason: "the queue does not have the call", workers: workers)
     guard let call else { return }
     let row = call.row
@@ -13,7 +15,7 @@ extension QueueResponse {
     case .uploading:
       stage = .waiting
       reason = "the request is incomplete"
-    case .waiting: describeWaiting(call, at: now)
+    case .waiting: describeWaiting(call, obstacle ?? .noSlot, at: now)
     case .leased:
       stage = .running
       reason = "the worker has not finished attempt \(attempt)"
@@ -32,25 +34,25 @@ extension QueueResponse {
     }
   }
 
-  private mutating func describeWaiting(_ call: Call, at now: Now) {
+  private mutating func describeWaiting(_ call: Call, _ obstacle: Obstacle, at now: Now) {
     let isDelayed = call.row.notBeforeUnixMs > call.time(now)
     stage = isDelayed ? .delayed : .waiting
     let past =
       attempt == 0
       ? "no worker has taken the call"
       : "attempt \(attempt) has ended without a result (\(call.row.reason))"
-    let obstacle =
-      if isDelayed {
+    let present =
+      if isDelayed, obstacle != .forbidden {
         attempt == 0 ? "its delay has not passed" : "the pause before the next one has not passed"
-      } else if workers == 0 {
-        "the skill has no healthy worker"
+      } else if obstacle <= .noWorker {
+        obstacle.reason(tenant: call.row.tenant)
       } else if call.ticket == nil, call.row.place != 0 {
         "an earlier call of its group has not ended"
       } else if call.ticket == nil, call.row.notBeforeUnixMs == 0 {
         "its caller has yet to confirm that it still waits"
       } else {
-        "no worker has a free slot for it"
+        obstacle.reason(tenant: call.row.tenant)
       }
-    reason = "\(past), and \(obstacle)"
+    reason = "\(past), and \(present)"
   }
 }

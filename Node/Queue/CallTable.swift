@@ -32,6 +32,8 @@ struct CallTable {
   private(set) var usage: [String: Usage] = [:]
   /// The bytes of the progress reports in all rows.
   private(set) var progressBytes = 0
+  /// The failed jobs that have their request.
+  private(set) var retainedCount = 0
   private var counts: [QueueCallState: Int] = [:]
   private var lastNumber = 0
 
@@ -52,7 +54,7 @@ struct CallTable {
     let call = calls[row.id] ?? makeCall(row.id)
     index(call, -1)
     let isNew = row.submission != call.row.submission
-    if isNew || !row.state.keepsInput { drop(.input, of: call) }
+    if isNew || !row.keepsInput { drop(.input, of: call) }
     if isNew || row.storedOutput.lease != call.row.storedOutput.lease { drop(.output, of: call) }
     log.release(call.serial.take())
     call.row = row
@@ -62,7 +64,7 @@ struct CallTable {
     }
     call.serial = serial
     log.retain(serial, for: call)
-    if let piece = entry.input {
+    if let piece = entry.input ?? entry.retained {
       add(piece, omitted: omitted.input, to: .input, of: call, serial, at: now)
     }
     if let piece = entry.output ?? entry.partial {
@@ -82,7 +84,7 @@ struct CallTable {
 
   /// Whether the call has every piece that its newest entry counts on this side.
   func isWhole(_ side: Call.Side, of call: Call) -> Bool {
-    let inputs = call.row.state.keepsInput ? call.row.inputs : 0
+    let inputs = call.row.keepsInput ? call.row.inputs : 0
     let count = side == .input ? inputs : call.row.storedOutput.count
     return call[side].count == count && !call[side].contains(nil)
   }
@@ -123,13 +125,14 @@ struct CallTable {
     counts[row.state, default: 0] += sign
     if row.state == .route { return }
     progressBytes += sign * row.progress.count
+    if row.retainsRequest { retainedCount += sign }
     func list(in set: inout Set<Call>) {
       if sign > 0 { set.insert(call) } else { set.remove(call) }
     }
     if row.parent != 0, row.state.isOpen { list(in: &nested) }
     let account = accountName(of: row.tenant)
     if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
-    if row.state.keepsInput {
+    if row.keepsInput {
       let uses = (keyUses[row.keyID] ?? 0) + sign
       keyUses[row.keyID] = uses == 0 ? nil : uses
     }

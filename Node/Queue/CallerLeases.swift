@@ -1,4 +1,5 @@
 import Base
+import CallRules
 import ChannelMessages
 
 /// The leases of callers. A call without an idempotency key ends with its caller's lease, as nobody could fetch its result.
@@ -21,10 +22,10 @@ struct CallerLeases {
 
     fileprivate init(id: UInt64) { self.id = id }
 
-    func attach(_ client: UInt64, _ open: QueueRequest) {
+    func attach(_ client: UInt64, _ open: CallerOpening) {
       self.client = client
       openedAt = open.stamp
-      renew(by: open)
+      renew(milliseconds: open.leaseMilliseconds)
     }
 
     func detach() {
@@ -34,13 +35,10 @@ struct CallerLeases {
       silentMilliseconds = 0
     }
 
-    /// Every request renews the lease.
-    func renew(by request: QueueRequest) {
+    /// Every request renews the lease. `milliseconds`: its new length.
+    func renew(milliseconds: UInt64? = nil) {
       silentMilliseconds = 0
-      guard request.kind == .open || request.kind == .renew, request.milliseconds > 0 else {
-        return
-      }
-      milliseconds = min(request.milliseconds, Limits.queueUploadLeaseMilliseconds)
+      if let milliseconds { self.milliseconds = milliseconds }
     }
   }
 

@@ -29,6 +29,7 @@ struct ClockSteps {
       row.createdUnixMs += step
       row.untilUnixMs += step
       if row.notBeforeUnixMs != 0 { row.notBeforeUnixMs += step }
+      if row.failedUnixMs != 0 { row.failedUnixMs += step }
       call.clockOffset = now.clockOffset
       rows.append(row)
     }

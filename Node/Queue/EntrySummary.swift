@@ -17,9 +17,10 @@ extension QueueSummary {
     self.init(entry: bytes, entryBytes: UInt32(bytes.count))
     guard bytes.count > Limits.queueSummaryBytes, var decoded = try? QueueEntry(decoding: bytes)
     else { return }
-    omittedInput = UInt32(decoded.input?.data.count ?? 0)
+    omittedInput = UInt32((decoded.input ?? decoded.retained)?.data.count ?? 0)
     omittedOutput = UInt32((decoded.output ?? decoded.partial)?.data.count ?? 0)
     decoded.input?.data = []
+    decoded.retained?.data = []
     decoded.output?.data = []
     decoded.partial?.data = []
     entry = decoded.encoded()

@@ -42,5 +42,5 @@ extension CallTable {
 
 extension QueueEntry {
   /// An entry has at most one piece.
-  var piece: QueuePiece? { input ?? output ?? partial }
+  var piece: QueuePiece? { input ?? output ?? partial ?? retained }
 }

@@ -65,6 +65,8 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case fenceAllowsAnyLease = "fence-allows-any-lease"
   case lostLaneTrusted = "lost-lane-trusted"
   case regionsIgnored = "regions-ignored"
+  case workerTermsIgnored = "worker-terms-ignored"
+  case limitsIgnored = "limits-ignored"
 }
 
 /// The figures of a queue.

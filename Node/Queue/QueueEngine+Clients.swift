@@ -1,4 +1,5 @@
 public import Base
+import CallRules
 public import ChannelMessages
 
 // Streams of callers and workers, and the pieces that are sent to them.
@@ -7,21 +8,25 @@ extension QueueEngine {
   public mutating func attach(
     _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now
   ) {
-    if isLane, !enterLane(id, identity, open, at: now) { return }
-    clients[id] = Client(identity: identity, knowsLanes: open.revision >= 2)
-    guard open.worker == 0 ? mayCall(identity.tenant) : identity.tenant == name.tenant else {
-      return close(id, Self.refusal(name, of: identity.tenant, isWorker: open.worker != 0))
+    let opening: Opening
+    do throws(Fault) { opening = try Opening(open) } catch { return emit(.close(id, error)) }
+    if isLane, !enterLane(id, identity, opening, open, at: now) { return }
+    let features = QueueFeatures(of: open)
+    clients[id] = Client(identity: identity, features: features)
+    let isWorker = if case .worker = opening { true } else { false }
+    guard isWorker ? identity.tenant == name.tenant : scheduler.admits(identity.tenant) else {
+      return close(id, Self.refusal(name, of: identity.tenant, isWorker: isWorker))
     }
     // The client may know of changes at a newer owner: it gets no answer before a commit proves that there is none.
     if hasLog { write(QueueEntry(), at: now) }
-    if !open.follower.isEmpty {
-      attachFollower(id, open, at: now)
-    } else if open.worker != 0 {
-      attachWorker(id, open, at: now)
-    } else {
-      attachCaller(id, open)
-      // A caller of revision 0 does not name the calls that wait for a key.
-      if !exists, open.revision == 0 {
+    switch opening {
+    case .lane(let region, let hasCallers):
+      attachFollower(id, region: region, hasCallers: hasCallers, at: now)
+    case .worker(let worker): attachWorker(id, worker, at: now)
+    case .caller(let caller):
+      attachCaller(id, caller)
+      // A caller of version 0.2.0 does not name the calls that wait for a key.
+      if !exists, !features.hasJobs {
         history.unsent.receive([], from: identity, at: now.monotonic)
       }
     }
@@ -67,20 +72,21 @@ extension QueueEngine {
         return try earlyCallers.receive(request, from: id)
       }
       try count(from: id)
-      clients[id]!.lease?.renew(by: request)
-      if isLane, let fence = request.fence { receive(fence, from: id, at: now) }
-      if let piece = request.piece { try admit(piece, from: id) }
-      switch (request.kind, worker) {
-      case (.credit, _):
-        clients[id]!.credit = min(clients[id]!.credit + request.credit, Limits.queueStreamWindow)
-        for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
-      case (_, let worker?): try receive(request, from: id, worker, at: now)
-      case (_, nil) where followers.contains(id): try receive(request, fromFollower: id, at: now)
-      case (_, nil): try receive(request, from: id, identity, at: now)
+      if let worker {
+        try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
+      } else if followers.contains(id) {
+        try receive(LaneMessage(request), from: id, at: now)
+      } else {
+        try receive(CallerMessage(request), from: id, identity, at: now)
       }
     } catch {
       close(id, error)
     }
+  }
+
+  mutating func addCredit(_ bytes: Int, of id: UInt64) {
+    clients[id]!.credit = min(clients[id]!.credit + bytes, Limits.queueStreamWindow)
+    for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
   }
 
   /// Bounds the answers that pile up while nothing is committed.
@@ -94,11 +100,8 @@ extension QueueEngine {
     }
   }
 
-  private mutating func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
-    guard piece.data.count <= Limits.queuePieceBytes + Limits.queuePieceSlack else {
-      throw Fault(
-        .tooLarge, "a piece has at most \(Limits.queuePieceBytes + Limits.queuePieceSlack) bytes")
-    }
+  /// The answer to the piece has to free its cost.
+  mutating func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
     clients[id]!.uncommitted += piece.cost
     guard clients[id]!.uncommitted <= 3 * Limits.queueStreamWindow else {
       throw Fault(.rateLimited, "the client does not wait for its pieces to be stored")
@@ -107,27 +110,26 @@ extension QueueEngine {
 
   // MARK: answers
 
-  /// Answers a request with a piece.
+  /// Answers a piece. `isAwaited`: a program waits for the confirmation, as for that of a job.
   mutating func sendStored(
-    _ count: UInt32, of request: QueueRequest, to id: UInt64, isReaderBehind: Bool = false,
-    at now: Now
+    _ count: UInt32, after piece: QueuePiece, tag: UInt64, to id: UInt64, isAwaited: Bool = false,
+    isReaderBehind: Bool = false, at now: Now
   ) {
     let response = QueueResponse(
-      kind: .stored, tag: request.tag, count: count, fence: fence(for: id, at: now),
+      kind: .stored, tag: tag, count: count, fence: fence(for: id, at: now),
       readerBehind: isReaderBehind)
-    // A program waits for the confirmation of a job, and for room in its window.
-    let mayWait = !request.keyed && request.piece?.isSmallPayload == true
-    emit(
-      mayWait ? .sendSoon(response, to: id) : .send(response, to: id),
-      frees: request.piece?.cost ?? 0)
+    // After a larger piece, the program may wait for space in its window.
+    let mayWait = !isAwaited && piece.isSmallPayload
+    emit(mayWait ? .sendSoon(response, to: id) : .send(response, to: id), frees: piece.cost)
   }
 
   mutating func sendEnded(
-    _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, attempt: UInt32 = 0,
-    frees: Int = 0
+    _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, budget: AttemptBudget? = nil,
+    cause: QueueCause = .unspecified, frees: Int = 0
   ) {
     let response = QueueResponse(
-      kind: .ended, tag: tag, attempt: attempt, code: code, reason: reason)
+      kind: .ended, tag: tag, attempt: budget?.starts ?? 0, code: code, reason: reason,
+      budget: budget?.message, cause: cause)
     emit(.send(response, to: id), frees: frees)
   }
 
@@ -137,7 +139,10 @@ extension QueueEngine {
     if client.worker == nil, !followers.contains(id) {
       shown = QueueConfig(identity: shown.identity, keys: shown.keys.suffix(1))
       for at in shown.keys.indices { shown.keys[at].wrapped = [] }
-      if client.knowsLanes { shown.maxAttempts = table.config.maxAttempts }
+      if client.features.hasLanes { shown.maxAttempts = attemptsShownToCallers }
+    } else if !client.features.hasLimits, !isLane, let own = client.worker?.terms {
+      // Such a worker knows its last attempt only from the configuration.
+      shown.maxAttempts = min(shown.maxAttempts, own.attempts)
     }
     // A replica without the skill's secret gives up if there is no worker to ask, so a stalled one counts for it.
     let workers =
@@ -145,9 +150,9 @@ extension QueueEngine {
     var response = QueueResponse(
       kind: .config, config: shown, workers: workers, revision: Limits.queueRevision,
       rank: client.worker.map { election.rank(of: $0.id) } ?? 0, fence: fence(for: id, at: now))
-    if client.knowsLanes {
+    if client.features.hasLanes {
       response.lanes = client.worker == nil ? [] : followers.lanesInUse
-      response.lanesClosed = isLane ? following.isClosed : followers.areLanesClosed
+      response.lanesClosed = isLane ? isClosedLane : followers.areLanesClosed
     }
     emit(.send(response, to: id))
   }
@@ -191,10 +196,10 @@ extension QueueEngine {
     }
   }
 
-  mutating func addCredit(_ request: QueueRequest, to call: Call, of id: UInt64) {
-    guard let at = call.cursors.firstIndex(where: { $0.client == id && $0.tag == request.tag })
+  mutating func addCredit(_ bytes: Int, to call: Call, tag: UInt64, of id: UInt64) {
+    guard let at = call.cursors.firstIndex(where: { $0.client == id && $0.tag == tag })
     else { return }
-    call.cursors[at].credit = min(call.cursors[at].credit + request.credit, Limits.queueCallWindow)
+    call.cursors[at].credit = min(call.cursors[at].credit + bytes, Limits.queueCallWindow)
     markDirty(call)
   }
 
@@ -228,8 +233,4 @@ extension QueueEngine {
       }
     }
   }
-}
-
-extension QueueRequest {
-  var credit: Int { Int(min(bytes, UInt64(Limits.queueStreamWindow) * 2)) }
 }

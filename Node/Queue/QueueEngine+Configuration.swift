@@ -1,16 +1,19 @@
-import Base
+public import Base
+import CallRules
 import ChannelMessages
 import Codec
+import Digest
 
 // The queue's keys and terms, and its reports to the catalogue.
 extension QueueEngine {
   /// The first worker sets the queue's identity. A worker with another one gets no calls, as it could not open them.
-  mutating func configure(_ request: QueueRequest, from id: UInt64, _ worker: Worker, at now: Now)
+  mutating func configure(_ stated: Declaration, from id: UInt64, _ worker: Worker, at now: Now)
     throws(Fault)
   {
-    let asked = request.config ?? QueueConfig()
+    let asked = stated.config
     if isLane {
-      worker.isConfigured = exists && asked.identity == table.config.identity
+      worker.isConfigured = false
+      if exists, asked.identity == table.config.identity { enlist(worker, stated, at: now) }
       return
     }
     let sizes =
@@ -19,16 +22,13 @@ extension QueueEngine {
       ]
     guard sizes.allSatisfy((1...256).contains), asked.keys.count <= 1,
       asked.keys.allSatisfy({ $0.endorsement.count <= Limits.queueEndorsementBytes }),
-      Limits.queueAttempts.contains(asked.maxAttempts),
-      asked.callers.count <= Limits.queueCallers,
-      asked.callers.allSatisfy({ $0 == "*" || isOrgName($0) }),
-      asked.keepSeconds <= Limits.queueKeepSeconds
+      stated.hasTerms
     else { throw Fault(.badRequest, "the queue's configuration is out of bounds") }
     let before = table.config
     guard before.identity.isEmpty ? !asked.keys.isEmpty : before.identity == asked.identity else {
       return sendConfig(to: id, at: now)
     }
-    let terms = try Terms(asked, checking: request.listing, of: name)
+    let terms = try Terms(asked, checking: stated.listing, of: name)
     let keys =
       before.keys
       + asked.keys.filter { key in
@@ -39,14 +39,43 @@ extension QueueEngine {
     if keys != before.keys, termsBudget.isSpent {
       throw Fault(.unavailable, "the configuration of \(name) changes too often: try again")
     }
-    worker.isConfigured = true
+    enlist(worker, stated, record: terms.listing?.signed?.record ?? [], at: now)
     history.unsent.noteServed()
-    election.receive(terms, claimed: request.rank, from: worker, at: now)
+    election.receive(terms, claimed: stated.rank, from: worker, at: now)
     if reviewTerms() || keys != before.keys { return writeTerms(keys: keys, at: now) }
     // The worker may have come back through another region.
     reporter.noteChange()
     reportIfDue(at: now)
     sendConfig(to: id, at: now)
+  }
+
+  /// A worker that states no release is known by its record and its version.
+  private mutating func enlist(
+    _ worker: Worker, _ stated: Declaration, record: [UInt8] = [], at now: Now
+  ) {
+    let release = stated.release ?? xxh64(record, seed: xxh64(utf8: worker.version))
+    var own = stated.hasTerms ? stated.config : table.config
+    if fault == .workerTermsIgnored { own = QueueConfig(callers: ["*"], maxAttempts: .max) }
+    scheduler.workers.configure(worker, WorkerTerms(own, release: release))
+    reviewStrictestAttempts(at: now)
+  }
+
+  /// A caller that loses this queue cannot know which worker had its call, so it has to assume the lowest limit.
+  mutating func reviewStrictestAttempts(at now: Now) {
+    let before = attemptsShownToCallers
+    strictestAttempts = scheduler.workers.cohorts.lazy.map(\.terms.attempts).min()
+    guard attemptsShownToCallers != before else { return }
+    for id in clients.keys.sorted() where clients[id]?.lease != nil { sendConfig(to: id, at: now) }
+  }
+
+  var attemptsShownToCallers: UInt32 { min(strictestAttempts ?? .max, table.config.maxAttempts) }
+
+  mutating func setPaused(_ isPaused: Bool, at now: Now) {
+    guard !isLane, exists, table.config.paused != isPaused else { return }
+    var next = table.config
+    next.paused = isPaused
+    writeConfig(configEntry(next), at: now)
+    for id in clients.keys.sorted() where followers.contains(id) { sendConfig(to: id, at: now) }
   }
 
   mutating func tickTerms(at now: Now) {
@@ -73,10 +102,10 @@ extension QueueEngine {
     }
     next.keys = keys
     let before = table.config
+    next.paused = before.paused
     let entry = configEntry(next)
     termsBudget.spend(bytes: entry.encodedSize)
-    write(entry, at: now)
-    if next.callers != before.callers || !election.hasFallenBack { dismissCallers(at: now) }
+    writeConfig(entry, at: now)
     reporter.noteChange()
     reportIfDue(at: now)
     let concernsAll = next != before
@@ -85,17 +114,38 @@ extension QueueEngine {
     }
   }
 
-  /// Cuts off the tenants that may no longer call. A fallback lets their accepted calls run, as it may last only for a restart.
-  mutating func dismissCallers(at now: Now) {
+  /// Stores a configuration, and applies its rights and limits. The jobs of a tenant that it leaves out stay stored.
+  mutating func writeConfig(_ entry: QueueEntry, at now: Now) {
+    let before = scheduler.limits.callers
+    write(entry, at: now)
+    scheduler.limits.configure(table.config)
+    guard scheduler.limits.callers != before else { return }
     for (id, client) in clients.sorted(by: { $0.key < $1.key })
-    where !mayCall(client.identity.tenant) {
+    where !scheduler.admits(client.identity.tenant) {
       close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
     }
-    if election.hasFallenBack || table.usage.keys.allSatisfy(mayCall) { return }
-    for call in table.calls.values.sorted() where call.row.state.isOpen && !mayCall(call.row.tenant)
-    {
-      fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)
+    let changed = table.usage.keys.filter { before.admits(name.guest($0)) != scheduler.admits($0) }
+    if changed.isEmpty { return }
+    let tenants = Set(changed)
+    let calls = table.calls.values.filter { $0.row.state.isOpen && tenants.contains($0.row.tenant) }
+    for call in calls.sorted() {
+      // This caller has just got `forbidden`, and nobody else can fetch the result.
+      if !call.row.keyed, call.row.caller != 0, !scheduler.admits(call.row.tenant) {
+        forbid(call, at: now)
+      } else {
+        reschedule(call, at: now)
+      }
     }
+  }
+
+  /// Ends the jobs that wait in vain for their tenant to be admitted again, as it is suspended or being deleted.
+  public mutating func dismissTenants(where isGone: (String) -> Bool, at now: Now) {
+    let calls = scheduler.dormant.forbidden.filter { isGone($0.key) }.values.joined()
+    for call in calls.sorted() { forbid(call, at: now) }
+  }
+
+  private mutating func forbid(_ call: Call, at now: Now) {
+    fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)
   }
 
   /// Drops the keys that no stored request is sealed to, but for the newest two: callers may not have heard of the newest.

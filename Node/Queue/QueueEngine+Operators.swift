@@ -1,47 +1,84 @@
+import Activity
 public import Base
 public import ChannelMessages
 
 extension QueueEngine {
-  public enum Change: Sendable {
-    /// Dead letters wait again, with all their attempts.
-    case retry
-    /// Dead letters are deleted.
-    case purgeDead
-    /// Calls that no worker has fail.
-    case purgeWaiting
+  public enum Change: Sendable, Equatable {
+    /// Failed calls wait again. Those, and the selected waiting calls, get all their attempts.
+    case retry(JobSelection)
+    /// Failed calls are deleted, and waiting calls are cancelled.
+    case purge(JobSelection)
+    /// The calls are only counted.
+    case count(JobSelection)
+    /// No call starts until `resume`. Lanes copy the pause from their main queue.
+    case pause
+    /// This also ends a handler's pause.
+    case resume
   }
 
-  /// Changes all the calls that it applies to, or the one with `id`. Answered by `changed`.
-  public mutating func change(_ change: Change, id: [UInt8], token: UInt64, at now: Now) {
-    let among =
-      !id.isEmpty
-      ? table.calls[id].map { [$0] } ?? []
-      : change == .purgeWaiting ? table.calls.values.sorted() : table.deadLetters.sorted()
-    let calls = among.filter { $0.row.state == (change == .purgeWaiting ? .waiting : .dead) }
-    for call in calls {
-      endReaders(of: call)
-      switch change {
-      case .purgeDead: remove(call, at: now)
-      case .purgeWaiting: fail(call, "cancelled", "an operator has purged the call", at: now)
-      case .retry:
-        var row = call.row
-        row.state = .waiting
-        row.uncounted = row.starts
-        row.attempts = 0
-        // Its caller has had its answer, and its group has gone on.
-        row.caller = 0
-        row.parent = 0
-        if row.place != 0 { row.place = scheduler.groups.nextPlace() }
-        row.code = ""
-        row.reason = "an operator has retried the dead letter"
-        row.dropPartialResult()
-        row.progress = []
-        row.untilUnixMs = call.time(now) + Limits.queueRetrySeconds * 1_000
-        write(row, at: now)
-        history.noteRevival(of: call, at: now)
-      }
+  /// Answered by `changed`. A pause and its end count the waiting calls.
+  public mutating func change(_ change: Change, token: UInt64, at now: Now) {
+    var count = table.count(.waiting)
+    switch change {
+    case .count(let selection): count = self.count(selection)
+    case .retry(let selection):
+      let calls = orderedCalls(in: selection)
+      count = calls.count
+      for call in calls { retry(call, at: now) }
+    case .purge(let selection):
+      let calls = orderedCalls(in: selection)
+      count = calls.count
+      for call in calls { purge(call, at: now) }
+    case .pause: setPaused(true, at: now)
+    case .resume:
+      scheduler.limits.endThrottle()
+      setPaused(false, at: now)
     }
-    emit(.changed(token: token, count: calls.count))
+    emit(.changed(token: token, count: count))
+  }
+
+  public func count(_ selection: JobSelection) -> Int { calls(in: selection).count }
+
+  private func calls(in selection: JobSelection) -> [Call] {
+    let among =
+      !selection.id.isEmpty
+      ? table.calls[selection.id].map { [$0] } ?? []
+      : selection.states == [.dead] ? Array(table.deadLetters) : Array(table.calls.values)
+    return among.filter { selection.includes($0.row) }
+  }
+
+  /// The members of a group stay in their order.
+  private func orderedCalls(in selection: JobSelection) -> [Call] {
+    calls(in: selection).sorted { ($0.row.place, $0.number) < ($1.row.place, $1.number) }
+  }
+
+  private mutating func retry(_ call: Call, at now: Now) {
+    endReaders(of: call)
+    let hasEnded = !call.row.state.isOpen
+    var row = call.retried(under: table.config, at: now)
+    // Its group has gone on.
+    if hasEnded, row.place != 0 { row.place = scheduler.groups.nextPlace() }
+    if call.row.retainsRequest { rewrites.add(call) }
+    write(row, at: now)
+    if hasEnded { history.noteRevival(of: call, at: now) }
+  }
+
+  private mutating func purge(_ call: Call, at now: Now) {
+    let reason = "an operator has purged the call"
+    if call.row.state.isOpen { return fail(call, "cancelled", reason, isRetryable: false, at: now) }
+    endReaders(of: call)
+    for cursor in call.cursors { sendEnded(cursor.tag, "cancelled", reason, to: cursor.client) }
+    unfollow(call) { _ in true }
+    remove(call, at: now)
+  }
+
+  mutating func rewriteRequests(at now: Now) {
+    while diskSpace == .enough, let (call, index) = rewrites.next(),
+      let piece = piece(index, .input, of: call)
+    {
+      write(QueueEntry(call: call.row, input: piece), at: now)
+      rewrites.noteWritten(piece)
+    }
   }
 
   public mutating func facts(at now: Now) -> QueueFacts {

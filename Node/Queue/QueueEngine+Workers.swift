@@ -1,95 +1,95 @@
 import Base
+import CallRules
 import ChannelMessages
 
 // Leases. A worker counts its lease from a stamp of its own clock that the engine had seen before it granted or renewed the
 // lease, and the engine counts from then. So the worker's lease ends first, and no two workers hold one call.
 extension QueueEngine {
-  /// The codes besides `call_failed` that a worker's sealed error can have.
-  private static let workerCodes = ["invalid_request", "too_large", "unverified_caller"]
-
   func leases(of worker: UInt64) -> [Call] { table.leases[worker]?.values.sorted() ?? [] }
 
-  mutating func attachWorker(_ id: UInt64, _ open: QueueRequest, at now: Now) {
-    guard Limits.queueLeaseMilliseconds.contains(open.milliseconds) else {
-      return close(id, Fault(.badRequest, "a lease lasts \(Limits.queueLeaseMilliseconds) ms"))
-    }
-    let worker = scheduler.workers.worker(open.worker)
+  mutating func attachWorker(_ id: UInt64, _ open: WorkerOpening, at now: Now) {
+    let worker = scheduler.workers.worker(open.id)
     // Streams may arrive in another order than they were opened in.
     let replaced = Fault(.unavailable, "the worker has opened another stream")
-    guard worker.stamp == 0 || worker.stamp < open.stamp else { return close(id, replaced) }
+    guard worker.stamp == 0 || worker.stamp < open.renewal.stamp else { return close(id, replaced) }
     if let older = worker.client { close(older, replaced) }
-    worker.attach(id, in: clients[id]!.identity.region, open)
+    worker.attach(id, in: clients[id]!.identity.region, open, clients[id]!.features)
     worker.profile = history.departed.take(worker.id) ?? worker.profile
-    worker.profile.attach(clients[id]!.identity, open, at: now.monotonic)
+    worker.profile.attach(clients[id]!.identity, open, worker.features, at: now.monotonic)
     scheduler.workers.locate(worker, roundTrip: clients[id]!.identity.roundTrip)
     fences.leaseMilliseconds = max(fences.leaseMilliseconds, worker.leaseMilliseconds)
     clients[id]!.worker = worker
-    for call in leases(of: open.worker) { call.trace.worker = worker.profile }
+    for call in leases(of: open.id) {
+      call.trace.worker = worker.profile
+      call.holderVersion = worker.version
+    }
     // A lease from an earlier stream that the worker does not name has never reached it.
-    let named = Set(open.leases)
-    for call in leases(of: open.worker)
-    where !named.contains(call.row.lease) && call.row.stamp < open.stamp {
+    let named = Set(open.renewal.leases)
+    for call in leases(of: open.id)
+    where !named.contains(call.row.lease) && call.row.stamp < open.renewal.stamp {
       // A BEGIN in the log proves otherwise: then the queue has lost the result, as in a restore.
       let hasAsked =
-        worker.revision > 0 && call.row.isLastAttempt(of: table.config) && !call.row.unbegun
-      endLease(of: call, hasAsked || fault == .unseenLeaseCounted ? .vanished : .unbegun, at: now)
+        worker.features.hasJobs && call.row.attempt(under: table.config).isSpent
+        && !call.row.unbegun
+      endLease(of: call, hasAsked || fault == .unseenLeaseCounted ? .vanished : .unopened, at: now)
     }
-    renew(open, from: id, at: now)
+    renew(open.renewal, from: id, at: now)
   }
 
-  mutating func receive(_ request: QueueRequest, from id: UInt64, _ worker: Worker, at now: Now)
+  mutating func receive(_ message: WorkerMessage, from id: UInt64, _ worker: Worker, at now: Now)
     throws(Fault)
   {
-    if request.kind == .renew { return renew(request, from: id, at: now) }
-    if request.kind == .configure {
-      return try configure(request, from: id, worker, at: now)
+    switch message {
+    case .renew(let renewal): renew(renewal, from: id, at: now)
+    case .credit(let bytes): addCredit(bytes, of: id)
+    case .configure(let stated): try configure(stated, from: id, worker, at: now)
+    case .throttle(let pause): scheduler.limits.throttle(until: now.monotonic + pause)
+    case .lease(let tag, let action, let progress):
+      var cost = 0
+      if case .output(let piece, _, _) = action {
+        try admit(piece, from: id)
+        cost = piece.cost
+      }
+      guard let call = table.leases[worker.id]?[tag] else {
+        return sendEnded(tag, "lease_lost", "the lease has ended", to: id, frees: cost)
+      }
+      if let progress { call.progress = progress }
+      receive(action, about: call, from: id, worker, at: now)
     }
-    guard let call = table.leases[worker.id]?[request.tag] else {
-      return sendEnded(
-        request.tag, "lease_lost", "the lease has ended", to: id, frees: request.piece?.cost ?? 0)
-    }
-    let reason = String(
-      decoding: request.reason.utf8.prefix(Limits.queueReasonBytes), as: UTF8.self)
-    guard request.progress.count <= Limits.queueProgressBytes else {
-      throw Fault(.tooLarge, "a progress report has at most \(Limits.queueProgressBytes) bytes")
-    }
-    // The request that ends a lease carries the handler's last report too.
-    if request.kind == .progress || !request.progress.isEmpty { call.progress = request.progress }
-    switch request.kind {
-    case .output: try output(request, of: call, from: id, at: now)
-    case .follow:
-      follow(
-        call,
-        Call.Cursor(
-          client: id, tag: request.tag, side: .input, next: Int(request.next),
-          credit: request.credit))
-    case .read: addCredit(request, to: call, of: id)
+  }
+
+  private mutating func receive(
+    _ action: LeaseAction, about call: Call, from id: UInt64, _ worker: Worker, at now: Now
+  ) {
+    let tag = call.row.lease
+    switch action {
+    case .output(let piece, let outcome, let code):
+      let count = output(piece, outcome, code: code, of: call, worker, at: now)
+      sendStored(
+        count, after: piece, tag: tag, to: id, isReaderBehind: call.isReaderBehind, at: now)
+    case .follow(let next, let credit):
+      follow(call, Call.Cursor(client: id, tag: tag, side: .input, next: next, credit: credit))
+    case .read(let credit): addCredit(credit, to: call, tag: tag, of: id)
     case .begin:
       var row = call.row
       row.unbegun = false
       write(row, holding: call.holdsUntil, at: now)
-      emit(.send(QueueResponse(kind: .begun, tag: request.tag), to: id))
+      emit(.send(QueueResponse(kind: .begun, tag: tag), to: id))
     case .progress: break
-    case .release:
-      // A worker of revision 0 does not say whether its handler has started.
-      let mayHaveBegun = request.begun || worker.revision == 0
-      endLease(
-        of: call, mayHaveBegun && fault != .deploymentRepeatsAttempt ? .interrupted : .unbegun,
-        at: now)
-    case .retry:
-      var pause = request.milliseconds > 0 ? Self.bounded(milliseconds: request.milliseconds) : nil
-      // After a fallback, workers with credentials return every call of a tenant that their terms leave out.
-      if !mayCall(call.row.tenant) {
-        pause = max(pause ?? 0, Limits.queueBackoffMilliseconds.upperBound)
+    case .end(.interrupted, _) where fault == .deploymentRepeatsAttempt:
+      endLease(of: call, .unopened, at: now)
+    case .end(let end, let reason):
+      if case .retry(_, counts: true) = end {
+        scheduler.noteAnswer(to: call, hasFailed: true, at: now.monotonic)
       }
-      endLease(of: call, .retry(reason, pause: pause, counts: !request.uncounted), at: now)
-    case .reject: fail(call, "dead_letter", reason, isDead: true, at: now)
-    default:
-      throw Fault(.badRequest, "a worker cannot send requests of kind \(request.kind.rawValue)")
+      endLease(of: call, end, reason, at: now)
+    case .reject(let reason):
+      scheduler.noteAnswer(to: call, hasFailed: true, at: now.monotonic)
+      fail(call, "dead_letter", reason, isDead: true, at: now)
     }
   }
 
-  private mutating func renew(_ request: QueueRequest, from id: UInt64, at now: Now) {
+  private mutating func renew(_ request: WorkerRenewal, from id: UInt64, at now: Now) {
     let worker = clients[id]!.worker!
     worker.renew(by: request, at: now.monotonic)
     election.receiveRenewal(from: worker)
@@ -122,18 +122,25 @@ extension QueueEngine {
     sendRenewed(worker.stamp, except: unrenewed, to: id, at: now)
   }
 
-  private mutating func output(_ request: QueueRequest, of call: Call, from id: UInt64, at now: Now)
-    throws(Fault)
-  {
-    guard let piece = request.piece else { throw Fault(.badRequest, "OUTPUT requires a piece") }
+  /// Returns how many pieces of the result are stored.
+  private mutating func output(
+    _ piece: QueuePiece, _ outcome: QueueOutcome, code: String, of call: Call, _ worker: Worker,
+    at now: Now
+  ) -> UInt32 {
+    if outcome == .refusal, piece.index == 0, scheduler.passOn(call, refusedBy: worker, in: table) {
+      worker.profile.errors += 1
+      endLease(
+        of: call, .unopened, "the worker has refused the call, and another release may accept it",
+        at: now)
+      return 0
+    }
     dropPartialResult(of: call, at: now)
     var row = call.row
     // Otherwise each piece's entry would repeat the report of an earlier attempt.
     row.progress = []
     if piece.index > row.outputs {
-      endLease(
-        of: call, .retry("the queue has lost a part of the result", pause: 0, counts: true), at: now
-      )
+      let reason = "the queue has lost a part of the result"
+      endLease(of: call, .retry(pause: .seconds(0), counts: true), reason, at: now)
     } else if piece.index == row.outputs, diskSpace == .critical,
       call.outputBytes + piece.cost > call.inputBytes + DiskSpace.resultSlackBytes
     {
@@ -148,8 +155,11 @@ extension QueueEngine {
         if piece.last {
           row.state = .done
           row.untilUnixMs = retention(of: call, at: now)
-          row.outcome = request.outcome
-          row.code = Self.workerCodes.contains(request.reason) ? request.reason : ""
+          row.outcome = outcome
+          row.code = code
+          if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
+          if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
+          scheduler.noteAnswer(to: call, hasFailed: outcome != .unspecified, at: now.monotonic)
           table.preserveAttempt(of: call, in: &row)
           unfollow(call) { $0.side == .input }
           totals.completed += 1
@@ -160,7 +170,7 @@ extension QueueEngine {
         fail(call, error.code.rawValue, error.detail, keepsOutput: false, at: now)
       }
     }
-    sendStored(row.outputs, of: request, to: id, isReaderBehind: call.isReaderBehind, at: now)
+    return row.outputs
   }
 
   /// Tells a call's worker when the caller stops or resumes reading. A result with an idempotency key is stored regardless.
@@ -194,23 +204,30 @@ extension QueueEngine {
         continue
       }
       guard let piece = piece(0, .input, of: call) else { return }
-      scheduler.noteLease(of: call, to: worker)
-      if call.row.affinity != 0 {
-        for row in scheduler.routes.assign(call.row.affinity, to: worker, in: table, at: now) {
-          write(row, at: now)
-        }
-      }
+      lastLease += 1
+      scheduler.noteLease(lastLease, of: call, to: worker, in: table, at: now.monotonic)
+      // A request that every release refuses must not move its session, so that route waits for the answer.
+      if call.refusedBy.isEmpty { route(call, to: worker, at: now) }
       grant(call, piece, to: worker, at: now)
     }
   }
 
+  private mutating func route(_ call: Call, to worker: Worker, at now: Now) {
+    guard call.row.affinity != 0 else { return }
+    for row in scheduler.routes.assign(call.row.affinity, to: worker, in: table, at: now) {
+      write(row, at: now)
+    }
+  }
+
   private mutating func grant(_ call: Call, _ piece: QueuePiece, to worker: Worker, at now: Now) {
-    guard let id = worker.client else { invariantFailure("a worker without a stream gets a lease") }
-    lastLease += 1
+    guard let id = worker.client, let terms = worker.terms else {
+      invariantFailure("a worker without a stream or terms gets a lease")
+    }
     var row = call.row
-    let isLast = row.isLastAttempt(of: table.config)
-    row.state = .leased
-    row.attempts += 1
+    row.beginAttempt(on: terms, under: table.config)
+    let budget = row.attempt(under: table.config)
+    let isLast = budget.isSpent
+    call.holderVersion = worker.version
     row.outputs = 0
     row.notBeforeUnixMs = 0
     row.lease = lastLease
@@ -218,7 +235,7 @@ extension QueueEngine {
     row.leaseMs = worker.leaseMilliseconds
     row.stamp = worker.stamp
     // A call must not become a dead letter through a worker that froze before it saw the lease.
-    row.unbegun = isLast && worker.revision > 0
+    row.unbegun = isLast && worker.features.hasJobs
     let isAlone = isLast && row.losses > 1
     if isAlone { worker.reserve(for: row.lease, at: now.monotonic) }
     let end = now.monotonic + .milliseconds(Int64(row.leaseMs))
@@ -229,7 +246,8 @@ extension QueueEngine {
       kind: .lease, tag: row.lease, piece: piece, id: row.id, keyID: row.keyID, stamp: row.stamp,
       attempt: row.starts, tenant: row.tenant, agent: row.agent,
       milliseconds: UInt64(max(row.untilUnixMs - call.time(now), 0)), uncounted: row.uncounted,
-      group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone)
+      group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
+      budget: budget.message)
     emit(.send(lease, to: id))
     if piece.last { return }
     let credit = Limits.queueCallWindow - piece.cost
@@ -237,22 +255,26 @@ extension QueueEngine {
   }
 
   /// Takes a call from its worker, for another attempt or as a dead letter.
-  mutating func endLease(of call: Call, _ end: LeaseEnd, at now: Now) {
+  mutating func endLease(of call: Call, _ end: LeaseEnd, _ stated: String? = nil, at now: Now) {
+    let reason = stated ?? end.reason
     let before = call.row
-    let next = before.waitingAgain(after: end, table.config, time: call.time(now))
-    history.noteLeaseEnd(of: call, end, next: next, &totals, at: now)
+    let next = before.waitingAgain(after: end, reason, table.config, time: call.time(now))
+    history.noteLeaseEnd(of: call, end, reason, next: next, &totals, at: now)
     guard var row = next else {
       // A fence ends before its caller's lease, and a caller that has gone must leave no dead letter.
       if unfencedCaller(of: call, lease: before.leaseMs, at: now) != nil {
         return abandon(call, at: now)
       }
-      let reason = "attempt \(before.starts) was the last: \(end.reason)"
-      return fail(call, "dead_letter", reason, isDead: true, at: now)
+      let summary = "attempt \(before.starts) was the last: \(reason)"
+      return fail(call, "dead_letter", summary, isDead: true, at: now)
     }
     table.preserveAttempt(of: call, in: &row)
+    if row.attempts == before.attempts {
+      totals.retries += 1
+      row.workerVersion = call.holderVersion
+    }
     write(row, at: now)
-    if row.attempts == before.attempts { totals.retries += 1 }
-    revoke(before, of: call, "lease_lost", end.reason)
+    revoke(before, of: call, "lease_lost", reason)
     returnIfClosed(call, at: now)
   }
 

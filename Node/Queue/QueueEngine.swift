@@ -1,4 +1,5 @@
 public import Base
+import CallRules
 public import ChannelMessages
 import Codec
 
@@ -11,7 +12,7 @@ import Codec
 public struct QueueEngine {
   struct Client {
     let identity: QueueClient
-    let knowsLanes: Bool
+    let features: QueueFeatures
     /// Bytes that may be sent to it.
     var credit = Limits.queueStreamWindow
     /// Bytes of its pieces that are not committed.
@@ -53,6 +54,11 @@ public struct QueueEngine {
   var termsBudget = TermsBudget()
   var reporter = SkillReporter()
   var callerLeases = CallerLeases()
+  var rewrites = RewrittenRequests()
+  /// The lowest limit of attempts among the workers; nil: there is no worker.
+  var strictestAttempts: UInt32?
+  /// The calls that `max_waiting` has refused.
+  var overloadedCalls: UInt64 = 0
   var deadlocks = SlotDeadlocks()
   /// Only a main queue uses this part, and only a lane the next three.
   var followers = Followers()
@@ -84,7 +90,7 @@ public struct QueueEngine {
     self.fault = fault
     isLane = name.lane != nil
     fences = Fences(random: firstLease, fault: fault)
-    scheduler = Scheduler(workers: WorkerPool(home: name.lane), fault: fault)
+    scheduler = Scheduler(name, fault: fault)
     election = TermsElection(fault: fault)
     timers = CallTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
@@ -156,6 +162,7 @@ public struct QueueEngine {
     let calls = table.calls.values.sorted {
       ($0.row.createdUnixMs, $0.number) < ($1.row.createdUnixMs, $1.number)
     }
+    scheduler.limits.configure(table.config)
     scheduler.restore(calls)
     for call in calls {
       call.clockOffset = now.clockOffset
@@ -178,11 +185,12 @@ public struct QueueEngine {
   }
 
   private mutating func checkPieces(of call: Call, at now: Now) {
-    // An owner of version 0.3.0 trims partial results.
+    // An owner of version 0.3.0 trims partial results, and the requests of failed jobs.
+    if !table.isWhole(.input, of: call) { dropRequest(of: call, at: now) }
     if !table.isWhole(.output, of: call) { dropPartialResult(of: call, at: now) }
     if table.isWhole(.input, of: call), table.isWhole(.output, of: call) { return }
     let reason = "a part of the call is missing from the queue's log"
-    fail(call, "damaged", reason, keepsOutput: false, at: now)
+    fail(call, "damaged", reason, keepsOutput: false, isRetryable: false, at: now)
   }
 
   mutating func dropPartialResult(of call: Call, at now: Now) {
@@ -267,8 +275,11 @@ public struct QueueEngine {
   private mutating func noteChange(of call: Call, holding: Instant?, at now: Now) {
     call.holdsUntil = holding
     call.sharesAt = nil
+    call.lateSince = nil
+    if !call.row.state.isOpen { call.refusedBy = [] }
     call.clockOffset = call.clockOffset ?? now.clockOffset
     if call.row.state != .leased {
+      call.attempt = nil
       call.progress = []
       call.isReaderBehind = false
     }
@@ -325,7 +336,9 @@ public struct QueueEngine {
   public mutating func receiveTick(at now: Now) {
     // Before the pool forgets a worker that has left.
     tickTerms(at: now)
-    scheduler.workers.tick()
+    scheduler.tick(table, at: now.monotonic)
+    reviewStrictestAttempts(at: now)
+    rewrites.tick()
     if isLane { tickLane(at: now) } else { reviewFollowers(at: now) }
     for call in timers.takeDue(at: now.monotonic) { expire(call, at: now) }
     for call in callerLeases.tick() { abandon(call, at: now) }
@@ -344,7 +357,9 @@ public struct QueueEngine {
   mutating func expire(_ call: Call, at now: Now) {
     if call.row.untilUnixMs <= call.time(now) {
       if call.row.state.isOpen {
-        return fail(call, "deadline_exceeded", status(of: call, at: now).reason, at: now)
+        scheduler.noteExpiry(of: call, at: now.monotonic)
+        let code = call.dormancy == .forbidden ? "forbidden" : "deadline_exceeded"
+        return fail(call, code, status(of: call, at: now).reason, at: now)
       }
       if call.cursors.isEmpty { return remove(call, at: now) }
       // A caller is still reading.
@@ -367,6 +382,7 @@ public struct QueueEngine {
       endFinishedReaders(of: call)
       reviewReader(of: call)
     }
+    rewriteRequests(at: now)
     if isCompacting { compact(at: now) }
     table.log.evict(at: now.monotonic)
     firstUntaken = table.log.next
@@ -396,6 +412,7 @@ public struct QueueEngine {
           entry.call?.progress = []
         }
         switch side {
+        case .input where call.row.retainsRequest: entry.retained = piece
         case .input: entry.input = piece
         case .output where call.row.partialLease != 0: entry.partial = piece
         case .output: entry.output = piece

@@ -1,6 +1,7 @@
 import BaseCrypto
 import ChannelMessages
 import DataPlane
+import Digest
 import Engine
 import Grpc
 import NodeCore
@@ -201,14 +202,14 @@ final class HostedQueue: @unchecked Sendable {
   }
 
   func change(
-    _ change: QueueEngine.Change, id: [UInt8], _ done: @escaping (Result<Int, Fault>) -> Void
+    _ change: QueueEngine.Change, _ done: @escaping (Result<Int, Fault>) -> Void
   ) {
-    if change == .retry, drain != nil, engine.facts(at: now).dead > 0 {
+    if case .retry(let selection) = change, drain != nil, engine.count(selection) > 0 {
       return done(.failure(Fault(.conflict, "lane \(engine.name) is closed, and has no workers")))
     }
     lastChange += 1
     changes[lastChange] = done
-    engine.change(change, id: id, token: lastChange, at: now)
+    engine.change(change, token: lastChange, at: now)
     host.mark(self)
   }
 
@@ -220,6 +221,9 @@ final class HostedQueue: @unchecked Sendable {
     updateSpace()
     if let state = shard.engine.channelState(channel.id) { indexer.forget(before: state.oldest) }
     engine.receiveTick(at: now)
+    if !shard.ended.tenants.isEmpty {
+      engine.dismissTenants(where: { shard.ended.tenants.contains(TenantID(org: $0)) }, at: now)
+    }
     host.mark(self)
     if isLane { followRing() }
     if drain != nil { return finishDrain() }

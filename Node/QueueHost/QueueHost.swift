@@ -337,9 +337,9 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   }
 
   package func change(
-    _ name: QueueName, _ change: QueueEngine.Change, id: [UInt8],
+    _ name: QueueName, _ change: QueueEngine.Change,
     _ done: @escaping (Result<Int, Fault>) -> Void
   ) throws(Fault) {
-    try served(name).change(change, id: id, done)
+    try served(name).change(change, done)
   }
 }

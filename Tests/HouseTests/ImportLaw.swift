@@ -11,6 +11,7 @@ struct ImportLaw {
     (
       "Proto/Messages", ["Base", "Codec", "RegistryMessages", "TrustMessages", "WellKnownMessages"]
     ),
+    ("Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
     ("Proto/Json", ["Base"]),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     (
@@ -32,11 +33,14 @@ struct ImportLaw {
     ("Node/Activity", ["Base", "AdminMessages"]),
     (
       "Node/Queue",
-      ["Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity"]
+      [
+        "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
+        "CallRules",
+      ]
     ),
     ("Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
     ("Agent/Credentials", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
-    ("Agent/Calls", ["Base", "ChannelMessages"]),
+    ("Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     (
       "Node/Console",
       [

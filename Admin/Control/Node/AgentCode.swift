@@ -32,6 +32,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
   case streamDiverged = "stream_diverged"
   case keyReused = "key_reused"
   case laneClosed = "lane_closed"
+  case overloaded = "overloaded"
   case noFreeSlot = "no_free_slot"
   case attemptTimeout = "attempt_timeout"
   case startFailed = "start_failed"
@@ -77,6 +78,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .streamDiverged: true
     case .keyReused: false
     case .laneClosed: true
+    case .overloaded: true
     case .noFreeSlot: false
     case .attemptTimeout: true
     case .startFailed: false
@@ -123,6 +125,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .streamDiverged: "Another attempt of the call yielded other parts than the caller has read."
     case .keyReused: "The idempotency key belongs to a call with another request."
     case .laneClosed: "The queue of the skill in one region has returned the call, and no worker holds it."
+    case .overloaded: "The backlog of the skill has reached its max_waiting, and the call was not stored."
     case .noFreeSlot: "A handler called its own skill, and every slot is held by a handler that waits."
     case .attemptTimeout: "The handler ran longer than the skill allows for one attempt."
     case .startFailed: "The start hook of a Swift worker has thrown, so its skill is not served."
@@ -169,6 +172,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .streamDiverged: "Discard the parts and call again, or make the handler repeat its output."
     case .keyReused: "Use a new key for a new request."
     case .laneClosed: "Submit the call to the main queue of the skill. The SDKs do so by themselves."
+    case .overloaded: "Call again after the time that the error states, or add workers."
     case .noFreeSlot: "Raise the skill's concurrency, add a worker, or move the inner work to another skill."
     case .attemptTimeout: "Raise the skill's attempt timeout, or make the handler finish sooner."
     case .startFailed: "Read the hook's error in the message, and fix its cause."

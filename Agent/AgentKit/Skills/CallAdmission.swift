@@ -55,10 +55,4 @@ final class CallAdmission {
     }
     return nil
   }
-
-  /// Trust in a tenant's root gives that tenant no right to call. Only the relay knows what is exported to peers.
-  func mayCall(_ tenant: String) -> Bool {
-    hub.context.settings.credential == nil || tenant == queue.tenant || !isOrgName(tenant)
-      || options.callers.contains { $0 == "*" || $0 == tenant }
-  }
 }

@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import CallRules
 internal import Calls
 internal import ChannelMessages
 internal import MLSCrypto
@@ -14,8 +15,6 @@ final class QueueLeases {
   private let admission: CallAdmission
   /// By tag.
   private var leases: [UInt64: WorkerLease] = [:]
-  /// The limit in the queue's terms.
-  private var attempts = 0
   /// The features that the node lacks, and that the log has named.
   private var missingFeatures: Set<String> = []
   private var skill: QueueName { queue.name.main }
@@ -122,7 +121,9 @@ final class QueueLeases {
   }
 
   private func noteUse(of feature: String) {
-    guard queue.engine.revision == 0, missingFeatures.insert(feature).inserted else { return }
+    guard queue.engine.node?.hasJobs == false, missingFeatures.insert(feature).inserted else {
+      return
+    }
     hub.context.link.monitor.warn(
       "the node of \(skill) does not support \(feature): upgrade the relay to 0.3.0 or later")
   }
@@ -183,10 +184,7 @@ final class QueueLeases {
 
   /// Follows the engine's `receive`.
   func note(_ response: QueueResponse) {
-    if response.kind == .config {
-      attempts = Int(response.config?.maxAttempts ?? 0)
-    } else if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag)
-    {
+    if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag) {
       let isCallOver = response.kind == .stored || response.code == "cancelled"
       admission.replays?.endLease(response.tag, in: lane, isCallOver: isCallOver)
     }
@@ -204,6 +202,8 @@ final class QueueLeases {
         let binding = grant.agent.isEmpty ? "" : " to be \(grant.agent), whose API key it uses"
         queue.engine.giveBack(grant.tag, .reject(reason: reason + binding))
       }
+    case .returned(let reason):
+      hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now)
     case .piece(let tag, let sealed):
       guard let lease = leases[tag] else { return }
       guard let piece = try? lease.request.open(sealed.data[...], isLast: sealed.last) else {
@@ -231,13 +231,6 @@ final class QueueLeases {
         try result.seal(answer), isLast: true, outcome: outcome, code: answer.failureCode,
         to: grant.tag)
     }
-    guard admission.mayCall(request.caller.tenant) else {
-      // In a deployment, another replica may admit the tenant.
-      let reason = "the tenant \(request.caller.tenant) is not among this worker's callers"
-      hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now)
-      return queue.engine.giveBack(
-        grant.tag, .retry(reason: reason, pauseMilliseconds: 1_000, counts: false))
-    }
     var attempt = grant.attempt
     let verdict = admission.replays?.begin(
       head, lease: grant.tag, in: lane, attempt: attempt, at: hub.now.wallSeconds)
@@ -251,7 +244,7 @@ final class QueueLeases {
     let milliseconds = Int64(min(grant.milliseconds, 1 << 40))
     let claim = LeaseClaim(grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds))
     if !options.isSupervised { _ = claim.begin() }
-    let lease = WorkerLease(grant, request, claim, attempts: attempts)
+    let lease = WorkerLease(grant, request, claim)
     leases[grant.tag] = lease
     hub.add(lease, of: worker)
     let affinity = head.affinity.isEmpty ? nil : head.affinity

@@ -287,7 +287,7 @@ final class SkillCaller: HubMember {
       guard let call = calls[tag], call.order.mode == .submit else { return }
       hub.emit(call.handle, .accepted)
       abandon(tag, nil)
-    case .failed(let tag, let code, let reason):
+    case .failed(let tag, let code, let reason, _):
       abandon(tag, failure(AgentError.code(fromRelay: code), reason))
     case .status(let tag, let response):
       let progress = calls[tag]?.result.open(progress: response.progress)

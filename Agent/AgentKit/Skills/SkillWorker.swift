@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import CallRules
 internal import Calls
 internal import ChannelMessages
 internal import Codec
@@ -179,7 +180,8 @@ final class SkillWorker: HubMember, QueueEnd {
     main.opener.forgetSessions(outside: keyring)
     updateSlots()
     if let error = credentialProblem { return isServing ? () : close(error) }
-    if hub.context.settings.credential != nil, queues.main.engine.revision == 0, !isServing {
+    if hub.context.settings.credential != nil, queues.main.engine.node?.hasJobs == false, !isServing
+    {
       return close(
         AgentError(
           .runtime, "unimplemented", "the node of \(queue) does not support credentials",
@@ -200,7 +202,7 @@ final class SkillWorker: HubMember, QueueEnd {
   private var needsKey: Bool {
     // A node of revision 0 drops endorsements.
     keyring.needsKey(
-      at: hub.now.wallSeconds, isEndorsementStored: queues.main.engine.revision ?? 0 > 0)
+      at: hub.now.wallSeconds, isEndorsementStored: queues.main.engine.node?.hasJobs == true)
   }
 
   private func configure() {
@@ -284,7 +286,9 @@ final class SkillWorker: HubMember, QueueEnd {
     leases(in: region)?.opener.forgetSessions(outside: keyring)
     updateSlots()
     if let error = credentialProblem, !isServing { return close(error) }
-    if fits { served.engine.join(identity: config.identity, attempts: options.attempts, at: now) }
+    let terms = QueueConfig(
+      identity: config.identity, callers: options.callers, maxAttempts: UInt32(options.attempts))
+    if fits { served.engine.join(terms, at: now) }
   }
 
   // MARK: the main queue's stream

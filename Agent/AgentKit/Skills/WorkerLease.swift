@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import CallRules
 internal import ChannelMessages
 internal import MLSCrypto
 
@@ -19,12 +20,12 @@ final class WorkerLease {
   var tag: UInt64 { claim.tag }
   var handle: Int64 { claim.handle }
 
-  init(_ grant: QueueResponse, _ opened: RequestOpener.Request, _ claim: LeaseClaim, attempts: Int)
-  {
+  init(_ grant: QueueResponse, _ opened: RequestOpener.Request, _ claim: LeaseClaim) {
     self.claim = claim
     callID = Text.hex(grant.id)
-    countedAttempts = max(Int(grant.attempt) - Int(grant.uncounted), 1)
-    isLastAttempt = countedAttempts >= attempts
+    let budget = grant.leaseBudget()
+    countedAttempts = Int(budget.counted)
+    isLastAttempt = budget.isSpent
     request = opened.chain
     bundler = ResultBundler(isEnabled: opened.head.readsBundles)
     result = PieceChain(key: Secret(opened.head.resultKey), id: grant.id)

@@ -7,8 +7,6 @@ import Queue
 import Tls
 
 extension NodeLimits {
-  /// The first revision of the queue protocol that has lanes.
-  static let laneRevision: UInt32 = 2
   /// Time without a response after which a forwarded stream gets a heartbeat. Clients give a stream up after 5 s.
   static let queueHeartbeat = Interval.milliseconds(1_500)
   /// Time for which a stream without an answer stays open after a failure, unless its route changes: when the owner cannot be

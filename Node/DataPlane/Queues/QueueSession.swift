@@ -1,3 +1,4 @@
+import CallRules
 import ChannelMessages
 import Digest
 import Engine
@@ -76,7 +77,7 @@ package final class QueueSession: Session, GrpcHandler, ForwardedStream {
     let client = QueueClient(
       tenant: principal.anonymous ? name.tenant : principal.org, agent: bound?.binding.agent ?? "",
       region: shard.ownRegion)
-    if open.revision >= NodeLimits.laneRevision, !principal.isOfPeer {
+    if QueueFeatures(of: open).hasLanes, !principal.isOfPeer {
       nearest = (name.main, "")
       sendNearest(evenIfUnchanged: name.lane != nil)
     }

@@ -1,3 +1,4 @@
+import CallRules
 import ChannelMessages
 import Engine
 import Grpc
@@ -81,7 +82,7 @@ package final class QueueStreams {
       throw Fault(.badRequest, "only a node may follow a queue")
     }
     guard let name = QueueName(queueOrLane: open.queue),
-      name.lane == nil || open.revision >= NodeLimits.laneRevision
+      name.lane == nil || QueueFeatures(of: open).hasLanes
     else { throw QueueName.fault(open.queue) }
     return (name, open)
   }

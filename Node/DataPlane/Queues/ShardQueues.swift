@@ -38,7 +38,7 @@ package protocol ShardQueues: AnyObject, Sendable {
   func calls(withID id: [UInt8]) -> [AdminCallRecord]
   /// `done` gets the number of calls, once their change is durable.
   func change(
-    _ name: QueueName, _ change: QueueEngine.Change, id: [UInt8],
+    _ name: QueueName, _ change: QueueEngine.Change,
     _ done: @escaping (Result<Int, Fault>) -> Void) throws(Fault)
 }
 

@@ -1,5 +1,6 @@
 import Activity
 import AdminMessages
+import CallRules
 import ChannelMessages
 
 /// How a call has ended. `CallOutcomes` in admin.proto describes the cases.
@@ -16,7 +17,7 @@ public enum CallOutcome: Int, CaseIterable, Sendable {
     case .dead: self = .dead
     case _ where row.code == QueueEngine.laneClosed.code: return nil
     case _ where row.code == "deadline_exceeded": self = .expired
-    case _ where row.code == "cancelled" || row.reason == QueueEngine.lapsed: self = .cancelled
+    case _ where row.code == "cancelled" || row.endCause == .callerLapsed: self = .cancelled
     default: self = .aborted
     }
   }

@@ -22,6 +22,8 @@ enum HistoryLimits {
   static let unsentSilence = Interval.seconds(3)
   /// Stored calls that a list searches, so that it cannot stall the loop; beyond, the list is marked as incomplete.
   static let scannedCalls = 20_000
+  /// Workers that are set aside, and reasons for waiting, in a queue's figures; further ones are not shown.
+  static let findings = 16
   /// Bytes of a client's texts; the rest is cut.
   static let nameBytes = 128
   static let versionBytes = 64

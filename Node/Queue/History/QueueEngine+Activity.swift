@@ -1,6 +1,7 @@
 public import Activity
 public import AdminMessages
 public import Base
+import CallRules
 import ChannelMessages
 
 // Operators' views, which join the history with the calls and workers that the queue has.
@@ -22,16 +23,41 @@ extension QueueEngine {
         }
       }
     }
+    figures.setAside = scheduler.workers.attached.filter {
+      $0.state(at: now.monotonic) == .setAside
+    }
+    .prefix(HistoryLimits.findings).map { message(of: $0, at: now) }
+    figures.paused = table.config.paused
+    figures.obstacles = obstacles(at: now)
+    figures.failedJobs = UInt64(table.retainedCount)
+    figures.overloaded = overloadedCalls
     return figures
+  }
+
+  /// The first call of a track stands for the whole track.
+  private mutating func obstacles(at now: Now) -> [AdminQueueObstacle] {
+    let forbidden = scheduler.dormant.forbidden.sorted { $0.key < $1.key }.compactMap(\.value.first)
+    var found: [AdminQueueObstacle] = []
+    for call in scheduler.firstCalls(in: table, at: now) + forbidden {
+      guard found.count < HistoryLimits.findings,
+        let obstacle = scheduler.obstacle(to: call, in: table, at: now.monotonic)
+      else { continue }
+      let message = AdminQueueObstacle(
+        kind: obstacle.rawValue, reason: obstacle.reason(tenant: call.row.tenant))
+      if !found.contains(message) { found.append(message) }
+    }
+    return found
+  }
+
+  private func message(of worker: Worker, at now: Now) -> AdminQueueWorker {
+    worker.profile.message(
+      worker.state(at: now.monotonic), running: table.leases[worker.id]?.count ?? 0,
+      lingering: worker.lingering, at: now)
   }
 
   /// A call may have several records, which `AdminQueueActivity(merging:limit:)` joins.
   public func activity(_ selection: CallSelection, at now: Now) -> AdminQueueActivity {
-    let attached = scheduler.workers.attached.map {
-      $0.profile.message(
-        $0.state(at: now.monotonic), running: table.leases[$0.id]?.count ?? 0,
-        lingering: $0.lingering, at: now)
-    }
+    let attached = scheduler.workers.attached.map { message(of: $0, at: now) }
     let gone = history.departed.recent(at: now.monotonic).map {
       $0.message(.gone, running: table.leases[$0.id]?.count ?? 0, at: now)
     }
@@ -59,12 +85,11 @@ extension QueueEngine {
       selection.includes(record(of: $0, at: now), at: now.monotonic)
         && ($0.row.state.isOpen || recorded[$0.row.id] != $0.trace.startedAt)
     }
-    let workers = workerCount(at: now)
     let newest = stored.sorted { ($0.trace.startedAt, $0.number) > ($1.trace.startedAt, $1.number) }
     for call in newest.prefix(selection.limit) {
       var record = record(of: call, at: now)
       if call.row.state.isOpen {
-        record.reason = QueueResponse(statusOf: call, workers: workers, at: now).reason
+        record.reason = status(of: call, at: now).reason
       }
       records.append(record)
     }

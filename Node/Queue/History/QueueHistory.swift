@@ -1,6 +1,7 @@
 public import Activity
 public import AdminMessages
 public import Base
+import CallRules
 import ChannelMessages
 
 /// A queue's history for operators: docs/internals/call-history.md. It is not in the log, and no decision depends on it.
@@ -68,11 +69,12 @@ public struct QueueHistory {
 
   /// Called before the row changes. `next`: the row as it will wait again; nil: the call is about to end.
   mutating func noteLeaseEnd(
-    of call: Call, _ end: LeaseEnd, next: QueueCall?, _ totals: inout Totals, at now: Now
+    of call: Call, _ end: LeaseEnd, _ reason: String, next: QueueCall?, _ totals: inout Totals,
+    at now: Now
   ) {
     switch end {
-    case .unbegun, .interrupted: add(.released, to: call, end.reason, at: now)
-    case .retry(let reason, _, let counts):
+    case .unopened, .interrupted, .queueLost: add(.released, to: call, reason, at: now)
+    case .retry(_, let counts):
       countRun(of: call, &totals, at: now)
       if counts { call.trace.worker?.errors += 1 }
       // The last attempt counts as a dead letter.
@@ -82,7 +84,7 @@ public struct QueueHistory {
       totals.lostLeases += 1
       call.trace.worker?.lostLeases += 1
       series.count(at: now) { $0.lostLeases &+= 1 }
-      add(.leaseLost, to: call, end.reason, at: now)
+      add(.leaseLost, to: call, reason, at: now)
     }
     let readyAt = max(call.instant(next?.notBeforeUnixMs ?? 0, now), now.monotonic)
     call.trace.wait(from: readyAt, at: now.monotonic)

@@ -1,7 +1,7 @@
 import Activity
 import AdminMessages
 import Base
-import ChannelMessages
+import CallRules
 
 /// A worker's profile for operators. The records of its calls share it, so it outlasts the worker.
 final class WorkerProfile {
@@ -29,12 +29,14 @@ final class WorkerProfile {
   }
   var label: String { name.isEmpty ? hexID : name }
 
-  func attach(_ client: QueueClient, _ open: QueueRequest, at now: Instant) {
-    name = open.workerName.displayable(bytes: HistoryLimits.nameBytes)
-    version = open.workerVersion.displayable(bytes: HistoryLimits.versionBytes)
+  func attach(
+    _ client: QueueClient, _ open: WorkerOpening, _ features: QueueFeatures, at now: Instant
+  ) {
+    name = open.name.displayable(bytes: HistoryLimits.nameBytes)
+    version = open.version.displayable(bytes: HistoryLimits.versionBytes)
     agent = client.agent
     region = client.region
-    reportsErrors = open.revision > 0
+    reportsErrors = features.hasJobs
     firstSeen = firstSeen ?? now
   }
 

@@ -11,7 +11,7 @@ struct Followers {
 
   /// The regions whose lanes have callers, in order.
   private(set) var lanesInUse: [String] = []
-  /// A worker cannot attach to lanes, so all calls use the main queue.
+  /// All calls use the main queue.
   private(set) var areLanesClosed = false
   /// By stream. During a lane's failover, a region can have two.
   private var lanes: [UInt64: (region: String, hasCallers: Bool)] = [:]
@@ -31,11 +31,11 @@ struct Followers {
   mutating func remove(_ id: UInt64) { lanes[id] = nil }
 
   /// Takes in the changes of lanes and workers. Returns nil if they concern nobody.
-  mutating func review(_ pool: WorkerPool, at now: Instant) -> Audience? {
+  mutating func review(_ pool: WorkerPool, closesLanes: Bool, at now: Instant) -> Audience? {
     let inUse = Set(lanes.values.filter(\.hasCallers).map(\.region)).sorted()
     var audience = Audience()
     audience.workers = exchange(&lanesInUse, with: inUse) != inUse
-    audience.callers = exchange(&areLanesClosed, with: pool.hasWorkerWithoutLanes) != areLanesClosed
+    audience.callers = exchange(&areLanesClosed, with: closesLanes) != areLanesClosed
     audience.followers = audience.callers
     let healthy = lanes.isEmpty ? 0 : pool.healthy(at: now).count
     if healthy != workerCount, now >= recountAt {

@@ -1,4 +1,5 @@
 public import Base
+import CallRules
 public import ChannelMessages
 
 /// Whether a lane needs a stream to its main queue.
@@ -45,7 +46,7 @@ struct Following {
   /// `isOrphaned`: the lane has stored calls, and the main queue no longer exists.
   mutating func receive(_ config: QueueResponse, isOrphaned: Bool) {
     isWaiting = false
-    isClosed = config.lanesClosed || config.revision < 2 || isOrphaned
+    isClosed = config.lanesClosed || !QueueFeatures(of: config).hasLanes || isOrphaned
     mainWorkers = config.workers
   }
 

@@ -15,6 +15,4 @@ extension Limits {
   static let laneFenceMilliseconds: Int64 = 2_000
   /// Milliseconds that a call waits before it goes to a farther region: the round trip, within these bounds.
   static let laneSpillMilliseconds: ClosedRange<Int64> = 10...1_000
-  /// The highest number of earlier attempts that a call brings from a lane; a higher one is cut.
-  static let laneEarlierAttempts: UInt32 = 1 << 20
 }

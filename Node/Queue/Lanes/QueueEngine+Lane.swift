@@ -1,4 +1,5 @@
 public import Base
+import CallRules
 public import ChannelMessages
 
 // A lane copies its main queue's configuration, and leases calls only under their callers' fences.
@@ -8,18 +9,21 @@ extension QueueEngine {
   /// The host keeps a lane's stream to its main queue in this state, and gives the answers to `receiveMain`.
   public var followState: FollowState { following.state }
 
+  /// A lane that cannot reach its main queue knows from its stored configuration that it must not start calls.
+  var isClosedLane: Bool { following.isClosed || isLane && table.config.needsOneQueue }
+
   // MARK: the main queue
 
-  /// Takes the main queue's CONFIG. One of a revision below 2 only closes the lane.
+  /// Takes the main queue's CONFIG. One of a node without lanes only closes the lane.
   public mutating func receiveMain(_ response: QueueResponse, at now: Now) {
     guard isLane, response.kind == .config else { return }
-    let before = (config: table.config, following: following)
+    let before = (config: table.config, following: following, isClosed: isClosedLane)
     let main = response.config ?? QueueConfig()
     // The main queue may have expired without knowing of these calls. Its next worker can still open them.
     let isOrphaned = main.identity.isEmpty && !table.calls.isEmpty
     following.receive(response, isOrphaned: isOrphaned)
-    if response.revision >= 2, !isOrphaned { adopt(main, at: now) }
-    let hasTurned = following.isClosed != before.following.isClosed
+    if QueueFeatures(of: response).hasLanes, !isOrphaned { adopt(main, at: now) }
+    let hasTurned = isClosedLane != before.isClosed
     if before.following.isWaiting || hasTurned || table.config != before.config {
       announceConfig(at: now)
     }
@@ -43,8 +47,7 @@ extension QueueEngine {
       discardRequests("the call's key has been replaced too often", at: now) { $0.keyID == key.id }
     }
     guard next != table.config else { return }
-    write(configEntry(next), at: now)
-    dismissCallers(at: now)
+    writeConfig(configEntry(next), at: now)
   }
 
   /// Ends the calls, and deletes the dead letters, that no worker could open any more.
@@ -67,7 +70,7 @@ extension QueueEngine {
 
   /// In a closed lane, gives a call that no worker holds back to its caller.
   mutating func returnIfClosed(_ call: Call, at now: Now) {
-    guard following.isClosed, call.row.caller != 0,
+    guard isClosedLane, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }
     fail(call, Self.laneClosed.code, Self.laneClosed.reason, at: now)
@@ -87,21 +90,24 @@ extension QueueEngine {
   // MARK: clients
 
   /// Returns whether the stream may attach at once. Otherwise it waits, or has been closed.
-  mutating func enterLane(_ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now)
-    -> Bool
-  {
-    guard open.revision >= 2, open.worker != 0 || open.caller != 0 else {
+  mutating func enterLane(
+    _ id: UInt64, _ identity: QueueClient, _ opening: Opening, _ open: QueueRequest, at now: Now
+  ) -> Bool {
+    var caller: CallerOpening?
+    if case .caller(let stated) = opening { caller = stated }
+    guard QueueFeatures(of: open).hasLanes, caller?.id != 0 else {
       emit(.close(id, Fault(.badRequest, "a lane requires a caller or a worker of revision 2")))
       return false
     }
-    let isCaller = open.worker == 0
-    if isCaller, let fence = open.fence, fences.hasLostEntries(since: fence) {
+    let isCaller = caller != nil
+    if let fence = caller?.fence, fences.hasLostEntries(since: fence) {
       // A worker may still hold its calls. The caller waits until its fence has expired, as for a lane that is down.
       emit(.close(id, Fault(.unavailable, "lane \(name) has lost the caller's calls")))
       return false
     }
     following.noteUse(
-      hasClients: true, hasCallers: isCaller && mayCall(identity.tenant), at: now.monotonic)
+      hasClients: true, hasCallers: isCaller && scheduler.admits(identity.tenant), at: now.monotonic
+    )
     // A worker does not wait, as its leases would run out.
     guard isCaller, following.isWaiting else { return true }
     earlyCallers.add(id, identity, open, at: now.monotonic)
@@ -138,8 +144,9 @@ extension QueueEngine {
     sendRenewed(0, to: id, at: now)
   }
 
-  mutating func receive(_ fence: QueueFence, from id: UInt64, at now: Now) {
-    guard let caller = clients[id]?.lease, fences.receive(fence, from: caller, at: now.monotonic)
+  mutating func receive(_ fence: QueueFence?, from id: UInt64, at now: Now) {
+    guard isLane, let fence, let caller = clients[id]?.lease,
+      fences.receive(fence, from: caller, at: now.monotonic)
     else { return }
     let calls = exchange(&caller.parked, with: []).sorted()
     for call in calls { reschedule(call, at: now) }

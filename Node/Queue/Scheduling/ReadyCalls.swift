@@ -14,8 +14,21 @@ struct Track: Hashable, Comparable {
   /// The only worker that may take the calls; 0: any.
   var worker: UInt64
   var kind: Kind
+  /// The cohorts whose terms exclude the calls, in order. A cohort that has come since may exclude some of them too.
+  var barred: [Int] = []
+  var refusedBy: [UInt64] = []
+  /// The calls are unlikely to finish. They run only if no other call can, and the one with the most time left goes first.
+  var isLate = false
 
-  static func < (a: Track, b: Track) -> Bool { (a.kind, a.worker) < (b.kind, b.worker) }
+  /// The rare fields are left out, as tracks are hashed several times for each call.
+  func hash(into hasher: inout Hasher) { hasher.combine(worker) }
+
+  static func < (a: Track, b: Track) -> Bool {
+    if (a.kind, a.worker) != (b.kind, b.worker) { return (a.kind, a.worker) < (b.kind, b.worker) }
+    if a.isLate != b.isLate { return b.isLate }
+    if a.barred != b.barred { return a.barred.lexicographicallyPrecedes(b.barred) }
+    return a.refusedBy.lexicographicallyPrecedes(b.refusedBy)
+  }
 }
 
 /// The calls that may run, in fair order: tenants in turn, a tenant's callers in turn, and a caller's calls by age.
@@ -30,21 +43,27 @@ struct ReadyCalls {
     fileprivate let seat: Seat
     fileprivate let seatAtWorker: Seat?
     fileprivate let since: Instant
+    /// Orders the calls of one caller in the track.
+    fileprivate let order: Instant
     let track: Track
 
     /// Orders the first calls of different tracks.
-    func isBefore(_ other: Ticket) -> Bool { rank < other.rank }
+    func isBefore(_ other: Ticket) -> Bool {
+      track.isLate == other.track.isLate ? rank < other.rank : other.track.isLate
+    }
 
-    private var rank: (tenant: Instant, kind: Int, caller: Instant, since: Instant, number: Int) {
-      (seat.tenant.servedAt, track.kind == .nested ? 0 : 1, seat.caller.servedAt, since, number)
+    private var rank: (tenant: Instant, kind: Int, caller: Instant, order: Instant, number: Int) {
+      (seat.tenant.servedAt, track.kind == .nested ? 0 : 1, seat.caller.servedAt, order, number)
     }
   }
 
-  /// Calls by age. A call that leaves keeps its entry until that entry is the first.
+  /// Calls in the order of a time. A call that leaves keeps its entry until that entry is the first.
   private final class Line {
     private var heap = DueHeap<(call: Call, ticket: Int)>()
 
-    func add(_ call: Call, _ ticket: Ticket) { heap.set(ticket.since, (call, ticket.number)) }
+    func add(_ call: Call, _ ticket: Ticket, by time: Instant) {
+      heap.set(time, (call, ticket.number))
+    }
     func removeFirst() { _ = heap.take(.distantFuture) }
 
     func first(entries: inout Int) -> Call? {
@@ -94,8 +113,12 @@ struct ReadyCalls {
     lastTicket += 1
     let age = call.time(now) &- call.row.createdUnixMs
     let since = Instant(nanoseconds: (now.monotonicMilliseconds &- age) &* 1_000_000)
+    let order =
+      track.isLate
+      ? Instant(nanoseconds: -call.instant(call.row.untilUnixMs, now).nanoseconds) : since
     call.ticket = Ticket(
-      number: lastTicket, seat: seat, seatAtWorker: seatAtWorker, since: since, track: track)
+      number: lastTicket, seat: seat, seatAtWorker: seatAtWorker, since: since, order: order,
+      track: track)
     enter(call)
   }
 
@@ -122,8 +145,8 @@ struct ReadyCalls {
     byTrack[ticket.track] = order
     let seat = ticket.seatAtWorker ?? ticket.seat
     let callers = order.value(of: seat.tenant, orMake: TurnOrder.init)
-    callers.value(of: seat.caller, orMake: Line.init).add(call, ticket)
-    all.add(call, ticket)
+    callers.value(of: seat.caller, orMake: Line.init).add(call, ticket, by: ticket.order)
+    all.add(call, ticket, by: ticket.since)
     entries += 2
   }
 

@@ -1,13 +1,36 @@
 import Base
+import CallRules
 import ChannelMessages
+import Digest
 
-/// Decides which call runs next, and on which worker. docs/internals/queues.md gives the rules and their reasons.
+/// Decides which call runs next, and on which worker. It gathers the facts for `StartRule`, and orders the calls that
+/// the rule allows. docs/internals/dispatch.md gives the reasons.
 struct Scheduler {
+  /// Releases to which one call is offered; the last one's refusal is final.
+  private static let mostRefusals = 8
+
+  private let name: QueueName
   var workers: WorkerPool
   var ready = ReadyCalls()
   var groups = CallGroups()
   var routes = AffinityRoutes()
-  let fault: QueueFault?
+  var limits = SkillLimits()
+  private(set) var dormant = DormantCalls()
+  private(set) var runTimes = RunTimes()
+  private var outliers = Outliers()
+  private var leaseCount = 0
+  private let fault: QueueFault?
+
+  init(_ name: QueueName, fault: QueueFault?) {
+    self.name = name
+    self.fault = fault
+    workers = WorkerPool(home: name.lane)
+  }
+
+  mutating func tick(_ table: CallTable, at now: Instant) {
+    workers.tick()
+    outliers.tick(workers, table, at: now)
+  }
 
   /// Takes the rows of a log that was just read.
   mutating func restore(_ calls: [Call]) {
@@ -23,43 +46,67 @@ struct Scheduler {
   /// Puts a call among the ready ones, or takes it out. Returns the time at which it has to be placed again.
   @discardableResult
   mutating func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
-    guard call.row.state == .waiting, groups.obstacle(of: call) == nil || fault == .groupsUnordered
-    else {
+    let isWaiting = call.row.state == .waiting
+    guard isWaiting, admits(call.row.tenant) else {
+      dormant.update(call, isWaiting ? .forbidden : nil)
       ready.remove(call)
       return nil
     }
-    if call.row.notBeforeUnixMs > call.time(now) {
+    let isEarly = call.row.notBeforeUnixMs > call.time(now)
+    dormant.update(call, isEarly && call.row.starts == 0 ? .delayed : nil)
+    if isEarly || groups.obstacle(of: call) != nil && fault != .groupsUnordered {
       ready.remove(call)
-      return call.instant(call.row.notBeforeUnixMs, now)
+      return isEarly ? call.instant(call.row.notBeforeUnixMs, now) : nil
     }
     if call.row.losses > 0, call.sharesAt == nil {
       call.sharesAt = now.monotonic + .seconds(Limits.queueApartSeconds)
     }
-    let name = Turn.Name(tenant: call.row.tenant, agent: call.row.agent, share: call.row.share)
+    let name = Turn.Name(
+      tenant: call.row.tenant, agent: AgentName(call.row.agent), share: call.row.share)
     let track = track(of: call, in: table, at: now.monotonic)
     ready.set(call, of: fault == .firstComeFirstServed ? Turn.Name() : name, in: track, at: now)
     return call.sharesAt.flatMap { $0 > now.monotonic ? $0 : nil }
   }
 
+  // MARK: the choice
+
   /// The first call in fair order that a worker can take. `hasCredit`: whether a stream accepts another piece.
   mutating func next(in table: CallTable, at now: Now, hasCredit: (UInt64) -> Bool) -> (
     call: Call, worker: Worker
   )? {
-    guard ready.count > 0, let oldest = ready.oldest() else { return nil }
+    // A worker may be held back from up to two callers only. They then pass their turns, so that it serves the others.
+    for _ in 0..<min(ready.callerCount, 3) {
+      var heldBack: [Call] = []
+      if let found = choose(in: table, at: now, hasCredit, &heldBack) { return found }
+      if heldBack.isEmpty { break }
+      for call in heldBack { ready.endTurn(of: call) }
+    }
+    return nil
+  }
+
+  private mutating func choose(
+    in table: CallTable, at now: Now, _ hasCredit: (UInt64) -> Bool, _ heldBack: inout [Call]
+  ) -> (call: Call, worker: Worker)? {
+    guard let oldest = ready.oldest() else { return nil }
+    let queue = condition(in: table, at: now.monotonic)
     var best: (call: Call, ticket: ReadyCalls.Ticket, worker: Worker)?
     for call in firstCalls(in: table, at: now) {
       guard let ticket = call.ticket, best.map({ ticket.isBefore($0.ticket) }) ?? true else {
         continue
       }
+      let summary = summary(of: call, in: table)
+      var passesTurn = false
       func fits(_ worker: Worker) -> Bool {
-        canTake(worker, ticket.track.kind, in: table, at: now.monotonic)
-          && worker.client.map(hasCredit) == true
+        let found = obstacle(to: call, summary, on: worker, queue, in: table, at: now.monotonic)
+        if found == .setAside, worker.record.servesOtherCallers { passesTurn = true }
+        return found == nil && worker.client.map(hasCredit) == true
       }
       let worker =
         ticket.track.worker == 0
         ? chooseWorker(for: call, oldest: oldest, at: now, where: fits)
         : workers[ticket.track.worker].flatMap { fits($0) ? $0 : nil }
       if let worker { best = (call, ticket, worker) }
+      if passesTurn { heldBack.append(call) }
     }
     return best.map { ($0.call, $0.worker) }
   }
@@ -88,18 +135,128 @@ struct Scheduler {
       .flatMap { workers.choose(in: $0, avoiding: last, where: fits) }
   }
 
-  /// Ends the turns that the answer of `next` has used.
-  mutating func noteLease(of call: Call, to worker: Worker) {
-    ready.endTurn(of: call)
-    if call.ticket?.track.worker == 0 { workers.endTurn(of: worker) }
+  // MARK: the rule
+
+  func admits(_ tenant: String) -> Bool { limits.callers.admits(name.guest(tenant)) }
+
+  /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: only its turn has not come.
+  func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
+    let summary = summary(of: call, in: table)
+    let queue = condition(in: table, at: now)
+    let healthy = workers.healthy(at: now)
+    if healthy.isEmpty {
+      return StartRule.obstacle(to: summary, on: nil, WorkerCondition(), under: queue)
+    }
+    let route = track(of: call, in: table, at: now).worker
+    let found = healthy.filter { route == 0 || $0.id == route }
+      .map { obstacle(to: call, summary, on: $0, queue, in: table, at: now) ?? .noSlot }.max()
+    let isOvertaken = call.lateSince ?? leaseCount < leaseCount
+    return found == .noSlot && isOvertaken ? .late : found
   }
 
-  /// The first call of each track. A call whose key has got a route, or has lost its worker, changes tracks here.
-  private mutating func firstCalls(in table: CallTable, at now: Now) -> [Call] {
+  private func obstacle(
+    to call: Call, _ summary: CallSummary, on worker: Worker, _ queue: QueueCondition,
+    in table: CallTable, at now: Instant
+  ) -> Obstacle? {
+    let isHealthy = fault == .silentWorkerLeased ? worker.isConfigured : worker.isHealthy(at: now)
+    let leases = table.leases[worker.id] ?? [:]
+    var condition = WorkerCondition()
+    condition.hasFreeSlot =
+      worker.hasFreeSlot(beside: leases, at: now) && hasSpace(worker, for: call, in: table)
+    if isHealthy, condition.hasFreeSlot {
+      outliers.review(
+        &condition, of: worker, leases: leases, for: summary, of: caller(of: call), in: workers,
+        at: now)
+    }
+    return StartRule.obstacle(
+      to: summary, on: isHealthy ? worker.terms : nil, condition, under: queue)
+  }
+
+  private func condition(in table: CallTable, at now: Instant) -> QueueCondition {
+    if fault == .limitsIgnored { return QueueCondition(callers: limits.callers) }
+    return limits.condition(running: table.count(.leased) + workers.lingering, at: now)
+  }
+
+  /// Refusals count only while another release is present. Otherwise the caller should get a worker's sealed refusal.
+  func summary(of call: Call, in table: CallTable) -> CallSummary {
+    var summary = CallSummary(
+      guest: name.guest(call.row.tenant), budget: call.row.budget(under: table.config),
+      refusedBy: call.refusedBy)
+    if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary) { summary.refusedBy = [] }
+    return summary
+  }
+
+  private func hasSoundWorker(for call: CallSummary) -> Bool {
+    workers.hasWorker(for: call) { !$0.record.isSetAside }
+  }
+
+  /// Another tenant counts as one caller, since it can claim any number of names.
+  private func caller(of call: Call) -> UInt64 {
+    if call.row.tenant != name.tenant {
+      return xxh64(utf8: accountName(of: call.row.tenant), seed: 1)
+    }
+    return call.row.agent.isEmpty ? call.row.share : xxh64(utf8: call.row.agent)
+  }
+
+  // MARK: attempts
+
+  /// Ends the turns that the answer of `next` has used. Called before the call's row changes.
+  mutating func noteLease(
+    _ lease: UInt64, of call: Call, to worker: Worker, in table: CallTable, at now: Instant
+  ) {
+    let attempt = Attempt(
+      call: call.number, caller: caller(of: call), lease: lease, startedAt: now,
+      isRouted: call.ticket?.track.worker != 0)
+    call.attempt = attempt
+    leaseCount += 1
+    ready.endTurn(of: call)
+    if !attempt.isRouted { workers.endTurn(of: worker) }
+    limits.noteStart(at: now)
+    outliers.noteStart(
+      attempt, of: summary(of: call, in: table), on: worker,
+      wasIdle: table.leases[worker.id] == nil,
+      in: workers)
+  }
+
+  /// Takes a worker's answer to a leased call.
+  mutating func noteAnswer(to call: Call, hasFailed: Bool, at now: Instant) {
+    guard let attempt = call.attempt, let worker = workers[call.row.worker] else { return }
+    outliers.noteEnd(attempt, hasFailed: hasFailed, on: worker, in: workers, at: now)
+    if !hasFailed { runTimes.add(now - attempt.startedAt, of: attempt.caller, at: now) }
+  }
+
+  /// The deadline of an open call has passed.
+  mutating func noteExpiry(of call: Call, at now: Instant) {
+    guard let attempt = call.attempt, workers[call.row.worker]?.isHealthy(at: now) == true else {
+      return
+    }
+    runTimes.add(cutOff: now - attempt.startedAt, of: attempt.caller, at: now)
+  }
+
+  /// Takes a worker's refusal of a leased call. Returns whether the call goes on to a worker of another release.
+  func passOn(_ call: Call, refusedBy worker: Worker, in table: CallTable) -> Bool {
+    guard let release = worker.terms?.release else { return false }
+    var summary = summary(of: call, in: table)
+    _ = summary.budget.end(.unopened)
+    summary.refusedBy = Set(call.refusedBy + [release]).sorted()
+    guard summary.refusedBy.count < Self.mostRefusals, hasSoundWorker(for: summary) else {
+      return false
+    }
+    call.refusedBy = summary.refusedBy
+    return true
+  }
+
+  // MARK: tracks
+
+  /// The first call of each track. A call changes tracks here if its eligible workers have changed, or it has become late.
+  mutating func firstCalls(in table: CallTable, at now: Now) -> [Call] {
     var calls: [Call] = []
     var hasMoved = false
     for track in ready.tracks {
       while let call = ready.first(in: track) {
+        if ready.count > 1, call.lateSince == nil, isLate(call, at: now) {
+          call.lateSince = leaseCount
+        }
         if self.track(of: call, in: table, at: now.monotonic) == track {
           calls.append(call)
           break
@@ -111,10 +268,28 @@ struct Scheduler {
     return hasMoved ? firstCalls(in: table, at: now) : calls
   }
 
+  /// A nested call is never put off, as its parent holds a slot.
+  private func isLate(_ call: Call, at now: Now) -> Bool {
+    let deadline = call.instant(call.row.untilUnixMs, now)
+    let start = call.instant(max(call.row.createdUnixMs, call.row.notBeforeUnixMs), now)
+    return call.row.parent == 0
+      && runTimes.isLate(
+        left: deadline - now.monotonic, timeout: deadline - start, of: caller(of: call))
+  }
+
   func track(of call: Call, in table: CallTable, at now: Instant) -> Track {
-    var track = Track(worker: 0, kind: call.row.parent == 0 ? .plain : .nested)
-    if let id = AffinityRoutes.worker(of: call.row.affinity, in: table),
-      workers[id]?.keepsRoutes == true, fault != .routesForgotten
+    var track = Track(
+      worker: 0, kind: call.row.parent == 0 ? .plain : .nested, refusedBy: call.refusedBy,
+      isLate: call.lateSince != nil)
+    let summary = summary(of: call, in: table)
+    let unrefused = CallSummary(guest: summary.guest, budget: summary.budget)
+    for cohort in workers.cohorts where StartRule.obstacle(to: unrefused, in: cohort.terms) != nil {
+      track.barred.append(cohort.id)
+    }
+    if let id = AffinityRoutes.worker(of: call.row.affinity, in: table), let worker = workers[id],
+      worker.isPresent, !worker.record.isSetAside(for: caller(of: call)),
+      worker.terms.flatMap({ StartRule.obstacle(to: summary, in: $0) }) == nil,
+      fault != .routesForgotten
     {
       track.worker = id
     }
@@ -124,13 +299,10 @@ struct Scheduler {
     return track
   }
 
-  private func canTake(_ worker: Worker, _ kind: Track.Kind, in table: CallTable, at now: Instant)
-    -> Bool
-  {
-    guard fault == .silentWorkerLeased ? worker.isConfigured : worker.isHealthy(at: now),
-      worker.hasFreeSlot(beside: table.leases[worker.id] ?? [:], at: now)
-    else { return false }
-    guard case .suspect(let own) = kind, let others = table.suspects[worker.id] else { return true }
+  /// Whether the calls that have lost a worker before would stay far enough apart.
+  private func hasSpace(_ worker: Worker, for call: Call, in table: CallTable) -> Bool {
+    guard case .suspect(let own) = call.ticket?.track.kind, let others = table.suspects[worker.id]
+    else { return true }
     let each = worker.slots / (others.count + 1)
     return own <= each && others.allSatisfy { slotsEach(of: $0, table.config) <= each }
   }
@@ -138,7 +310,7 @@ struct Scheduler {
   /// How thinly suspects are spread beside this one. Each loss narrows the search for the guilty call sixteenfold, and the
   /// last attempt has no other suspect beside it.
   private func slotsEach(of call: Call, _ config: QueueConfig) -> Int {
-    if call.row.isLastAttempt(of: config) || call.row.losses > 3 { return .max }
+    if call.row.attempt(under: config).isSpent || call.row.losses > 3 { return .max }
     return 1 << (4 * (Int(call.row.losses) - 1))
   }
 }

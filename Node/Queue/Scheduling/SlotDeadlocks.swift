@@ -1,4 +1,5 @@
 import Base
+import CallRules
 import ChannelMessages
 
 /// Finds the nested calls that can never run, because the handlers that wait for them hold all the slots, or their group.
@@ -43,12 +44,17 @@ struct SlotDeadlocks {
           let held = table.leases[worker.id]?.keys.count(where: blocked.contains) ?? 0
           return held >= worker.slots + worker.lingering
         }.map(\.id))
+      let isAtLimit = blocked.count(where: leases.contains) >= scheduler.limits.maxRunning ?? .max
       let rest = calls.filter { nested in
         let call = scheduler.groups.obstacle(of: nested) ?? nested
         if call.row.state == .leased { return blocked.contains(call.row.lease) }
-        guard call.ticket != nil, !jammed.isEmpty else { return false }
+        guard call.ticket != nil, !jammed.isEmpty || isAtLimit else { return false }
+        if isAtLimit { return true }
         let worker = scheduler.track(of: call, in: table, at: now).worker
-        return worker == 0 ? jammed.count == workers.count : jammed.contains(worker)
+        if worker != 0 { return jammed.contains(worker) }
+        let summary = scheduler.summary(of: call, in: table)
+        return scheduler.workers.hasWorker(for: summary) { jammed.contains($0.id) }
+          && !scheduler.workers.hasWorker(for: summary) { !jammed.contains($0.id) }
       }
       if rest.count == calls.count { return rest.filter { $0.row.state == .waiting } }
       calls = rest

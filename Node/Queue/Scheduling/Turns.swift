@@ -4,7 +4,7 @@ import Base
 final class Turn {
   struct Name: Hashable {
     var tenant = ""
-    var agent = ""
+    var agent = AgentName("")
     var share: UInt64 = 0
   }
 

@@ -1,6 +1,6 @@
 import Activity
 import Base
-import ChannelMessages
+import CallRules
 
 /// One process that serves the queue, over any number of streams.
 final class Worker {
@@ -12,7 +12,13 @@ final class Worker {
   private(set) var region = ""
   /// In a lane: the round trip to that region; zero for the lane's own.
   fileprivate var distance = Interval.seconds(0)
-  private(set) var revision: UInt32 = 0
+  private(set) var features = QueueFeatures.current
+  private(set) var version = ""
+  /// The calls that it accepts; nil: it has not said so to this engine.
+  fileprivate(set) var terms: WorkerTerms?
+  /// It has worked for the last owner.
+  fileprivate var isExpected = false
+  var record = WorkerRecord()
   fileprivate(set) var leaseMilliseconds: UInt32 = 0
   private(set) var slots = 0
   /// Further slots that return once cancelled handlers have ended.
@@ -22,10 +28,7 @@ final class Worker {
   /// The newest time of its clock.
   private(set) var stamp: UInt64 = 0
   /// It has shown the queue's identity on its present stream.
-  var isConfigured = false {
-    didSet { if isConfigured { wasConfigured = true } }
-  }
-  fileprivate var wasConfigured = false
+  var isConfigured = false
   /// It is neither draining nor stalled.
   private(set) var acceptsCalls = true
   private(set) var isDraining = false
@@ -43,8 +46,8 @@ final class Worker {
     profile = WorkerProfile(id: id)
   }
 
-  /// Calls with its affinity keys wait for it, also while it is between two streams.
-  var keepsRoutes: Bool { acceptsCalls && ticksLeft > 0 }
+  /// Calls can wait for it, also while it is between two streams.
+  var isPresent: Bool { acceptsCalls && ticksLeft > 0 }
 
   func isHealthy(at now: Instant) -> Bool { isConfigured && acceptsCalls && now < silentAt }
 
@@ -52,7 +55,8 @@ final class Worker {
   func state(at now: Instant) -> WorkerState {
     if now >= silentAt { return .silent }
     if !isConfigured { return .joining }
-    return acceptsCalls ? .healthy : isDraining ? .draining : .sick
+    if !acceptsCalls { return isDraining ? .draining : .sick }
+    return record.isSetAside ? .setAside : .healthy
   }
 
   func hasFreeSlot(beside leases: [UInt64: Call], at now: Instant) -> Bool {
@@ -60,12 +64,14 @@ final class Worker {
     return leases.count < slots
   }
 
-  func attach(_ client: UInt64, in region: String, _ open: QueueRequest) {
+  func attach(_ client: UInt64, in region: String, _ open: WorkerOpening, _ features: QueueFeatures)
+  {
     invariant(self.client == nil, "worker \(id) has two streams")
     self.client = client
     self.region = region
-    revision = open.revision
-    leaseMilliseconds = UInt32(open.milliseconds)
+    self.features = features
+    version = open.version.displayable(bytes: HistoryLimits.versionBytes)
+    leaseMilliseconds = open.leaseMilliseconds
   }
 
   func detach() {
@@ -73,14 +79,14 @@ final class Worker {
     isConfigured = false
   }
 
-  func renew(by request: QueueRequest, at now: Instant) {
-    stamp = request.stamp
-    slots = min(Int(request.slots), Limits.queueSlots)
-    lingering = Int(request.lingering)
-    busyElsewhere = min(Int(request.busyElsewhere), Limits.queueSlots)
+  func renew(by renewal: WorkerRenewal, at now: Instant) {
+    stamp = renewal.stamp
+    slots = renewal.slots
+    lingering = renewal.lingering
+    busyElsewhere = renewal.busyElsewhere
     acceptsCalls = slots + lingering + busyElsewhere > 0
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
-    isDraining = !acceptsCalls && !request.paused
+    isDraining = !acceptsCalls && !renewal.isPaused
     let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
     silentAt = now + .milliseconds(silence)
     ticksLeft = silence / Limits.queueTickMilliseconds + 1
@@ -102,23 +108,50 @@ struct WorkerPool {
   let home: String?
   /// Workers of several regions have attached.
   private(set) var spansRegions = false
+  /// A cohort is the workers with equal terms. Its id is never used again, and the ids rise.
+  private(set) var cohorts: [(id: Int, terms: WorkerTerms)] = []
+  private var lastCohort = 0
 
   init(home: String?) { self.home = home }
 
   subscript(id: UInt64) -> Worker? { byID[id] }
 
+  var count: Int { order.count }
+  var lingering: Int { order.reduce(0) { $0 + $1.lingering } }
   var attached: [Worker] { order.filter { $0.client != nil } }
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.
-  var expectsWorker: Bool { order.contains { $0.client == nil && $0.keepsRoutes } }
+  var expectsWorker: Bool { order.contains { $0.client == nil && $0.isPresent } }
 
   var longestLeaseMilliseconds: UInt32 { order.lazy.map(\.leaseMilliseconds).max() ?? 0 }
   /// A running worker of the skill cannot attach to lanes.
   var hasWorkerWithoutLanes: Bool {
-    order.contains { $0.revision < 2 && $0.wasConfigured && $0.ticksLeft > 0 }
+    order.contains { !$0.features.hasLanes && $0.terms != nil && $0.ticksLeft > 0 }
   }
 
   func healthy(at now: Instant) -> [Worker] { order.filter { $0.isHealthy(at: now) } }
+
+  /// Whether a worker that meets a condition accepts the call, or may do so once it has found this owner.
+  func hasWorker(for call: CallSummary, where isMeant: (Worker) -> Bool) -> Bool {
+    order.contains { worker in
+      let accepts = worker.terms.map { StartRule.obstacle(to: call, in: $0) == nil }
+      return worker.isPresent && accepts ?? worker.isExpected && isMeant(worker)
+    }
+  }
+
+  /// Takes the terms of a worker that has shown the queue's identity.
+  mutating func configure(_ worker: Worker, _ terms: WorkerTerms) {
+    worker.isConfigured = true
+    if exchange(&worker.terms, with: terms) == terms { return }
+    dropEmptyCohorts()
+    if cohorts.contains(where: { $0.terms == terms }) { return }
+    lastCohort += 1
+    cohorts.append((lastCohort, terms))
+  }
+
+  private mutating func dropEmptyCohorts() {
+    cohorts.removeAll { [order] cohort in !order.contains { $0.terms == cohort.terms } }
+  }
 
   mutating func worker(_ id: UInt64) -> Worker {
     if let known = byID[id] { return known }
@@ -143,6 +176,7 @@ struct WorkerPool {
   mutating func expect(_ id: UInt64, leaseMilliseconds: UInt32) {
     let time = min(Int64(leaseMilliseconds), Limits.queueSilenceMilliseconds)
     worker(id).leaseMilliseconds = leaseMilliseconds
+    worker(id).isExpected = true
     worker(id).ticksLeft = time / Limits.queueTickMilliseconds
   }
 
@@ -161,7 +195,9 @@ struct WorkerPool {
       worker.ticksLeft -= 1
       if worker.client == nil, worker.ticksLeft <= 0 { byID[worker.id] = nil }
     }
-    if order.count > byID.count { order.removeAll { byID[$0.id] == nil } }
+    guard order.count > byID.count else { return }
+    order.removeAll { byID[$0.id] == nil }
+    dropEmptyCohorts()
   }
 
   /// The nearest region with a worker that fits. A call passes a healthy worker only once it has waited for the longer way.

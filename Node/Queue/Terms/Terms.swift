@@ -6,7 +6,7 @@ import SkillRecords
 
 /// The settings that a replica asks of its queue: who may call, the limits, and the skill's listing.
 struct Terms {
-  /// Without keys.
+  /// Without the keys and the pause.
   let config: QueueConfig
   /// nil: the worker has no record, as in version 0.2.0.
   private(set) var listing: SkillListing?
@@ -16,6 +16,7 @@ struct Terms {
   init(_ config: QueueConfig, listing: SkillListing?) {
     var plain = config
     plain.keys = []
+    plain.paused = false
     self.config = plain
     self.listing = listing
     plain.callers = Set(plain.callers).sorted()

@@ -62,7 +62,6 @@ struct TermsElection {
   /// By digest, and by worker. Each replica is in the list of one candidate.
   private var candidates: [[UInt8]: Candidate] = [:]
   private var replicas: [UInt64: Replica] = [:]
-  private var formerRivals = FormerRivals()
   private var lastRank: UInt64 = 0
   private var expectedTicksLeft: Int64 = 0
   private var isReviewDue = false
@@ -74,11 +73,6 @@ struct TermsElection {
   func rank(of worker: UInt64) -> UInt64 {
     replicas[worker].flatMap { candidates[$0.digest]?.rank } ?? 0
   }
-
-  /// Newer terms than those that hold have appeared, and their replicas may come back.
-  var hasFallenBack: Bool { stored.rank < stored.lastRank }
-
-  private var fallbackDigest: [UInt8]? { hasFallenBack ? holding?.digest : nil }
 
   // MARK: the log
 
@@ -95,7 +89,6 @@ struct TermsElection {
     holding = terms
     if fault == .ranksForgotten { return stored.rank = 0 }
     lastRank = stored.lastRank
-    for digest in stored.formerRivals { formerRivals.remember(digest) }
     expectedTicksLeft = Presence.absenceTicks
     for rival in stored.rivals {
       candidates[rival.digest] = Candidate(rival.digest, rank: rival.rank, isExpected: true)
@@ -119,8 +112,6 @@ struct TermsElection {
     let appears = isNew && !candidate.isRunning || fault == .lastWorkerWins
     candidate.rank = appears ? nextRank : max(candidate.rank, min(claimed, nextRank))
     lastRank = max(lastRank, candidate.rank)
-    // An unused rank above these terms makes them a fallback, which fails no stored call.
-    if appears, wasRival(terms.digest) { lastRank += 1 }
 
     // A credential that has just come into use is likely to expire last.
     let hasNewProof = known.map { $0.proof != terms.proof } ?? isNew
@@ -138,11 +129,6 @@ struct TermsElection {
     isReviewDue = true
   }
 
-  private func wasRival(_ digest: [UInt8]) -> Bool {
-    formerRivals.digests.contains(digest) || stored.rivals.contains { $0.digest == digest }
-      || digest == fallbackDigest
-  }
-
   mutating func receiveRenewal(from worker: Worker) {
     guard worker.isConfigured, let replica = replicas[worker.id] else { return }
     update(replica) { $0.renew(by: worker) }
@@ -155,7 +141,6 @@ struct TermsElection {
 
   mutating func tick() {
     for replica in replicas.values { update(replica) { $0.tick() } }
-    if formerRivals.tick() { isReviewDue = true }
     guard expectedTicksLeft > 0 else { return }
     expectedTicksLeft -= 1
     guard expectedTicksLeft == 0 else { return }
@@ -191,7 +176,6 @@ struct TermsElection {
     }
     let before = (digest: holding?.digest, stored: stored)
     if let newest = present.first, mayHold(newest) {
-      if let leaving = fallbackDigest, leaving != newest.digest { formerRivals.remember(leaving) }
       newest.reviewProof()
       holding = newest.terms
       stored.listing = holding?.listing
@@ -200,10 +184,6 @@ struct TermsElection {
     stored.lastRank = lastRank
     stored.rivals = present.filter { $0.isRunning && $0.digest != holding?.digest }
       .prefix(Self.storedRivals).map { QueueRival(digest: $0.digest, rank: $0.rank) }
-    for rival in before.stored.rivals where !stored.rivals.contains(rival) {
-      formerRivals.remember(rival.digest)
-    }
-    stored.formerRivals = formerRivals.digests
     return holding?.digest != before.digest || stored != before.stored
   }
 

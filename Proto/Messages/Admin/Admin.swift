@@ -7975,6 +7975,12 @@ public struct AdminQueue: ProtoMessage {
   public var missing: [AdminMissingNode] = []
   /// `figures`, field 20. Absent: the node runs version 0.2.0.
   public var figures: AdminQueueFigures?
+  /// `rate`, field 21. GetQueue only, as the next two: the skill's limits; 0: none.
+  public var rate: Double = 0
+  /// `max_running`, field 22.
+  public var maxRunning: UInt32 = 0
+  /// `max_waiting`, field 23.
+  public var maxWaiting: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.Queue" }
 
@@ -7999,7 +8005,10 @@ public struct AdminQueue: ProtoMessage {
     deadLetters: [AdminDeadLetter] = [],
     lanes: [AdminQueueLane] = [],
     missing: [AdminMissingNode] = [],
-    figures: AdminQueueFigures? = nil
+    figures: AdminQueueFigures? = nil,
+    rate: Double = 0,
+    maxRunning: UInt32 = 0,
+    maxWaiting: UInt32 = 0
   ) {
     self.name = name
     self.node = node
@@ -8021,6 +8030,9 @@ public struct AdminQueue: ProtoMessage {
     self.lanes = lanes
     self.missing = missing
     self.figures = figures
+    self.rate = rate
+    self.maxRunning = maxRunning
+    self.maxWaiting = maxWaiting
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8058,6 +8070,9 @@ public struct AdminQueue: ProtoMessage {
         var value = figures ?? AdminQueueFigures()
         try r.merge(into: &value)
         figures = value
+      case 169: rate = try r.double()
+      case 176: maxRunning = try r.uint32()
+      case 184: maxWaiting = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -8085,6 +8100,9 @@ public struct AdminQueue: ProtoMessage {
     for value in lanes { n &+= 2 &+ WireSize.message(value) }
     for value in missing { n &+= 2 &+ WireSize.message(value) }
     if let value = figures { n &+= 2 &+ WireSize.message(value) }
+    if rate.bitPattern != 0 { n &+= 2 &+ WireSize.double(rate) }
+    if maxRunning != 0 { n &+= 2 &+ WireSize.uint32(maxRunning) }
+    if maxWaiting != 0 { n &+= 2 &+ WireSize.uint32(maxWaiting) }
     return n
   }
 
@@ -8169,6 +8187,18 @@ public struct AdminQueue: ProtoMessage {
       w.tag(162)
       w.message(value)
     }
+    if rate.bitPattern != 0 {
+      w.tag(169)
+      w.double(rate)
+    }
+    if maxRunning != 0 {
+      w.tag(176)
+      w.uint32(maxRunning)
+    }
+    if maxWaiting != 0 {
+      w.tag(184)
+      w.uint32(maxWaiting)
+    }
   }
 }
 
@@ -8199,6 +8229,16 @@ public struct AdminQueueFigures: ProtoMessage {
   public var unsent: UInt64 = 0
   /// `asked_unix_ns`, field 11. When a caller last asked for the unserved skill.
   public var askedUnixNs: Int64 = 0
+  /// `set_aside`, field 12. At most 16.
+  public var setAside: [AdminQueueWorker] = []
+  /// `paused`, field 13.
+  public var paused: Bool = false
+  /// `obstacles`, field 14. At most 16, and no two equal ones.
+  public var obstacles: [AdminQueueObstacle] = []
+  /// `failed_jobs`, field 15. Those that can be retried, without the dead letters.
+  public var failedJobs: UInt64 = 0
+  /// `overloaded`, field 16. Calls that `max_waiting` has refused since its node loaded the queue.
+  public var overloaded: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueFigures" }
 
@@ -8214,7 +8254,12 @@ public struct AdminQueueFigures: ProtoMessage {
     longestRunNs: Int64 = 0,
     unserved: Bool = false,
     unsent: UInt64 = 0,
-    askedUnixNs: Int64 = 0
+    askedUnixNs: Int64 = 0,
+    setAside: [AdminQueueWorker] = [],
+    paused: Bool = false,
+    obstacles: [AdminQueueObstacle] = [],
+    failedJobs: UInt64 = 0,
+    overloaded: UInt64 = 0
   ) {
     self.outcomes = outcomes
     self.waited = waited
@@ -8227,6 +8272,11 @@ public struct AdminQueueFigures: ProtoMessage {
     self.unserved = unserved
     self.unsent = unsent
     self.askedUnixNs = askedUnixNs
+    self.setAside = setAside
+    self.paused = paused
+    self.obstacles = obstacles
+    self.failedJobs = failedJobs
+    self.overloaded = overloaded
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8255,6 +8305,17 @@ public struct AdminQueueFigures: ProtoMessage {
       case 72: unserved = try r.bool()
       case 80: unsent = try r.uint64()
       case 88: askedUnixNs = try r.int64()
+      case 98:
+        var value = AdminQueueWorker()
+        try r.merge(into: &value)
+        setAside.append(value)
+      case 104: paused = try r.bool()
+      case 114:
+        var value = AdminQueueObstacle()
+        try r.merge(into: &value)
+        obstacles.append(value)
+      case 120: failedJobs = try r.uint64()
+      case 128: overloaded = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -8273,6 +8334,11 @@ public struct AdminQueueFigures: ProtoMessage {
     if unserved { n &+= 1 &+ WireSize.bool(unserved) }
     if unsent != 0 { n &+= 1 &+ WireSize.uint64(unsent) }
     if askedUnixNs != 0 { n &+= 1 &+ WireSize.int64(askedUnixNs) }
+    for value in setAside { n &+= 1 &+ WireSize.message(value) }
+    if paused { n &+= 1 &+ WireSize.bool(paused) }
+    for value in obstacles { n &+= 1 &+ WireSize.message(value) }
+    if failedJobs != 0 { n &+= 1 &+ WireSize.uint64(failedJobs) }
+    if overloaded != 0 { n &+= 2 &+ WireSize.uint64(overloaded) }
     return n
   }
 
@@ -8320,6 +8386,74 @@ public struct AdminQueueFigures: ProtoMessage {
     if askedUnixNs != 0 {
       w.tag(88)
       w.int64(askedUnixNs)
+    }
+    for value in setAside {
+      w.tag(98)
+      w.message(value)
+    }
+    if paused {
+      w.tag(104)
+      w.bool(paused)
+    }
+    for value in obstacles {
+      w.tag(114)
+      w.message(value)
+    }
+    if failedJobs != 0 {
+      w.tag(120)
+      w.uint64(failedJobs)
+    }
+    if overloaded != 0 {
+      w.tag(128)
+      w.uint64(overloaded)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueObstacle`. Why some of the waiting calls do not start.
+public struct AdminQueueObstacle: ProtoMessage {
+  /// `kind`, field 1. Forbidden, paused, throttled, rate, max_running, no_worker, tenant, attempts,
+  /// refused, set_aside, warming_up, no_slot, late.
+  public var kind: String = ""
+  /// `reason`, field 2.
+  public var reason: String = ""
+
+  public static var fullName: String { "posthouse.v1.QueueObstacle" }
+
+  public init() {}
+  public init(
+    kind: String = "",
+    reason: String = ""
+  ) {
+    self.kind = kind
+    self.reason = reason
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: kind = try r.string()
+      case 18: reason = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !kind.isEmpty { n &+= 1 &+ WireSize.string(kind) }
+    if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !kind.isEmpty {
+      w.tag(10)
+      w.string(kind)
+    }
+    if !reason.isEmpty {
+      w.tag(18)
+      w.string(reason)
     }
   }
 }
@@ -8656,7 +8790,8 @@ public struct AdminQueueWorker: ProtoMessage {
   /// `region`, field 5.
   public var region: String = ""
   /// `state`, field 6. Healthy; silent: its renewals are overdue; sick: it renews, but takes no
-  /// calls; draining; joining: it has not shown the skill's identity; gone: its stream has ended.
+  /// calls; draining; joining: it has not shown the skill's identity; gone: its stream has ended;
+  /// set_aside: it fails where other workers succeed.
   public var state: String = ""
   /// `slots`, field 7.
   public var slots: UInt32 = 0
@@ -9793,10 +9928,16 @@ public struct AdminFindCallResponse: ProtoMessage {
 public struct AdminChangeQueueRequest: ProtoMessage {
   /// `name`, field 1.
   public var name: String = ""
-  /// `change`, field 2. Retry or purge_dead (dead letters), purge_waiting.
+  /// `change`, field 2. Retry or purge_dead (dead letters), purge_waiting; pause, resume;
+  /// retry_selected, purge_selected. Only the last two accept `selection` and `dry_run`, so that a
+  /// node of version 0.3.0 refuses the request and cannot change too many calls.
   public var change: String = ""
   /// `id`, field 3. Empty: all calls that the change applies to.
   public var id: String = ""
+  /// `selection`, field 4.
+  public var selection: AdminJobSelection?
+  /// `dry_run`, field 5. Only counts the calls.
+  public var dryRun: Bool = false
 
   public static var fullName: String { "posthouse.v1.ChangeQueueRequest" }
 
@@ -9804,11 +9945,15 @@ public struct AdminChangeQueueRequest: ProtoMessage {
   public init(
     name: String = "",
     change: String = "",
-    id: String = ""
+    id: String = "",
+    selection: AdminJobSelection? = nil,
+    dryRun: Bool = false
   ) {
     self.name = name
     self.change = change
     self.id = id
+    self.selection = selection
+    self.dryRun = dryRun
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -9817,6 +9962,11 @@ public struct AdminChangeQueueRequest: ProtoMessage {
       case 10: name = try r.string()
       case 18: change = try r.string()
       case 26: id = try r.string()
+      case 34:
+        var value = selection ?? AdminJobSelection()
+        try r.merge(into: &value)
+        selection = value
+      case 40: dryRun = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -9827,6 +9977,8 @@ public struct AdminChangeQueueRequest: ProtoMessage {
     if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
     if !change.isEmpty { n &+= 1 &+ WireSize.string(change) }
     if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if let value = selection { n &+= 1 &+ WireSize.message(value) }
+    if dryRun { n &+= 1 &+ WireSize.bool(dryRun) }
     return n
   }
 
@@ -9842,6 +9994,101 @@ public struct AdminChangeQueueRequest: ProtoMessage {
     if !id.isEmpty {
       w.tag(26)
       w.string(id)
+    }
+    if let value = selection {
+      w.tag(34)
+      w.message(value)
+    }
+    if dryRun {
+      w.tag(40)
+      w.bool(dryRun)
+    }
+  }
+}
+
+/// `posthouse.v1.JobSelection`. Selects stored calls. A call must match every field that is set.
+public struct AdminJobSelection: ProtoMessage {
+  /// `states`, field 1. One or more of: dead, errored, refused, expired, aborted, waiting.
+  public var states: [String] = []
+  /// `since_unix_ns`, field 2. When the call has failed; for a waiting call, when it was submitted.
+  public var sinceUnixNs: Int64 = 0
+  /// `until_unix_ns`, field 3.
+  public var untilUnixNs: Int64 = 0
+  /// `tenant`, field 4. The caller's.
+  public var tenant: String = ""
+  /// `agent`, field 5. That the caller's key is bound to.
+  public var agent: String = ""
+  /// `worker_version`, field 6. Of the last worker at which the call has failed.
+  public var workerVersion: String = ""
+
+  public static var fullName: String { "posthouse.v1.JobSelection" }
+
+  public init() {}
+  public init(
+    states: [String] = [],
+    sinceUnixNs: Int64 = 0,
+    untilUnixNs: Int64 = 0,
+    tenant: String = "",
+    agent: String = "",
+    workerVersion: String = ""
+  ) {
+    self.states = states
+    self.sinceUnixNs = sinceUnixNs
+    self.untilUnixNs = untilUnixNs
+    self.tenant = tenant
+    self.agent = agent
+    self.workerVersion = workerVersion
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: states.append(try r.string())
+      case 16: sinceUnixNs = try r.int64()
+      case 24: untilUnixNs = try r.int64()
+      case 34: tenant = try r.string()
+      case 42: agent = try r.string()
+      case 50: workerVersion = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in states { n &+= 1 &+ WireSize.string(value) }
+    if sinceUnixNs != 0 { n &+= 1 &+ WireSize.int64(sinceUnixNs) }
+    if untilUnixNs != 0 { n &+= 1 &+ WireSize.int64(untilUnixNs) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !workerVersion.isEmpty { n &+= 1 &+ WireSize.string(workerVersion) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in states {
+      w.tag(10)
+      w.string(value)
+    }
+    if sinceUnixNs != 0 {
+      w.tag(16)
+      w.int64(sinceUnixNs)
+    }
+    if untilUnixNs != 0 {
+      w.tag(24)
+      w.int64(untilUnixNs)
+    }
+    if !tenant.isEmpty {
+      w.tag(34)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(42)
+      w.string(agent)
+    }
+    if !workerVersion.isEmpty {
+      w.tag(50)
+      w.string(workerVersion)
     }
   }
 }
@@ -10253,10 +10500,15 @@ public enum InspectionService {
   public static let findCall = MethodDescriptor(
     path: "/posthouse.v1.InspectionService/FindCall",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminChangeQueueRequest -> AdminChangeQueueResponse`. Requires the right to serve the skill.
+  public static let changeQueue = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/ChangeQueue",
+    clientStreaming: false, serverStreaming: false)
   public static let methods: [MethodDescriptor] = [
     listQueues,
     getQueue,
     getQueueActivity,
     findCall,
+    changeQueue,
   ]
 }

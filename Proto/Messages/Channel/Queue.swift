@@ -173,6 +173,15 @@ public struct QueueConfig: ProtoMessage {
   /// `idle_seconds`, field 6. Without clients and calls, after which the queue is deleted; 0:
   /// never.
   public var idleSeconds: UInt32 = 0
+  /// `rate`, field 7. Revision 3. The limits hold for all workers together; 0: none. starts per
+  /// second.
+  public var rate: Double = 0
+  /// `max_running`, field 8.
+  public var maxRunning: UInt32 = 0
+  /// `max_waiting`, field 9.
+  public var maxWaiting: UInt32 = 0
+  /// `paused`, field 10. By the skill's owner or an operator; a worker cannot set it.
+  public var paused: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueConfig" }
 
@@ -183,7 +192,11 @@ public struct QueueConfig: ProtoMessage {
     callers: [String] = [],
     maxAttempts: UInt32 = 0,
     keepSeconds: UInt32 = 0,
-    idleSeconds: UInt32 = 0
+    idleSeconds: UInt32 = 0,
+    rate: Double = 0,
+    maxRunning: UInt32 = 0,
+    maxWaiting: UInt32 = 0,
+    paused: Bool = false
   ) {
     self.identity = identity
     self.keys = keys
@@ -191,6 +204,10 @@ public struct QueueConfig: ProtoMessage {
     self.maxAttempts = maxAttempts
     self.keepSeconds = keepSeconds
     self.idleSeconds = idleSeconds
+    self.rate = rate
+    self.maxRunning = maxRunning
+    self.maxWaiting = maxWaiting
+    self.paused = paused
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -205,6 +222,10 @@ public struct QueueConfig: ProtoMessage {
       case 32: maxAttempts = try r.uint32()
       case 40: keepSeconds = try r.uint32()
       case 48: idleSeconds = try r.uint32()
+      case 57: rate = try r.double()
+      case 64: maxRunning = try r.uint32()
+      case 72: maxWaiting = try r.uint32()
+      case 80: paused = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -218,6 +239,10 @@ public struct QueueConfig: ProtoMessage {
     if maxAttempts != 0 { n &+= 1 &+ WireSize.uint32(maxAttempts) }
     if keepSeconds != 0 { n &+= 1 &+ WireSize.uint32(keepSeconds) }
     if idleSeconds != 0 { n &+= 1 &+ WireSize.uint32(idleSeconds) }
+    if rate.bitPattern != 0 { n &+= 1 &+ WireSize.double(rate) }
+    if maxRunning != 0 { n &+= 1 &+ WireSize.uint32(maxRunning) }
+    if maxWaiting != 0 { n &+= 1 &+ WireSize.uint32(maxWaiting) }
+    if paused { n &+= 1 &+ WireSize.bool(paused) }
     return n
   }
 
@@ -245,6 +270,89 @@ public struct QueueConfig: ProtoMessage {
     if idleSeconds != 0 {
       w.tag(48)
       w.uint32(idleSeconds)
+    }
+    if rate.bitPattern != 0 {
+      w.tag(57)
+      w.double(rate)
+    }
+    if maxRunning != 0 {
+      w.tag(64)
+      w.uint32(maxRunning)
+    }
+    if maxWaiting != 0 {
+      w.tag(72)
+      w.uint32(maxWaiting)
+    }
+    if paused {
+      w.tag(80)
+      w.bool(paused)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueBudget`. The attempts that one call has had, and may have.
+public struct QueueBudget: ProtoMessage {
+  /// `limit`, field 1. 0: the queue's.
+  public var limit: UInt32 = 0
+  /// `counted`, field 2. The starts that count against the limit.
+  public var counted: UInt32 = 0
+  /// `starts`, field 3.
+  public var starts: UInt32 = 0
+  /// `interrupted`, field 4. A stopping worker has cut an attempt short.
+  public var interrupted: Bool = false
+
+  public static var fullName: String { "posthouse.v1.QueueBudget" }
+
+  public init() {}
+  public init(
+    limit: UInt32 = 0,
+    counted: UInt32 = 0,
+    starts: UInt32 = 0,
+    interrupted: Bool = false
+  ) {
+    self.limit = limit
+    self.counted = counted
+    self.starts = starts
+    self.interrupted = interrupted
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: limit = try r.uint32()
+      case 16: counted = try r.uint32()
+      case 24: starts = try r.uint32()
+      case 32: interrupted = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if limit != 0 { n &+= 1 &+ WireSize.uint32(limit) }
+    if counted != 0 { n &+= 1 &+ WireSize.uint32(counted) }
+    if starts != 0 { n &+= 1 &+ WireSize.uint32(starts) }
+    if interrupted { n &+= 1 &+ WireSize.bool(interrupted) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if limit != 0 {
+      w.tag(8)
+      w.uint32(limit)
+    }
+    if counted != 0 {
+      w.tag(16)
+      w.uint32(counted)
+    }
+    if starts != 0 {
+      w.tag(24)
+      w.uint32(starts)
+    }
+    if interrupted {
+      w.tag(32)
+      w.bool(interrupted)
     }
   }
 }
@@ -625,6 +733,11 @@ public struct QueueRequest: ProtoMessage {
   /// `unsent`, field 43. A caller's RENEW in a main queue without keys: the ids of all calls that
   /// wait for the skill's first worker, or the oldest 16.
   public var unsent: [[UInt8]] = []
+  /// `budget`, field 44. Revision 3. SUBMIT: the caller's own limit, and the attempts in queues
+  /// that the call has left.
+  public var budget: QueueBudget?
+  /// `release`, field 45. CONFIGURE: equal for workers that refuse the same requests and callers.
+  public var release: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -672,7 +785,9 @@ public struct QueueRequest: ProtoMessage {
     workerName: String = "",
     workerVersion: String = "",
     formerLane: String = "",
-    unsent: [[UInt8]] = []
+    unsent: [[UInt8]] = [],
+    budget: QueueBudget? = nil,
+    release: UInt64 = 0
   ) {
     self.kind = kind
     self.queue = queue
@@ -717,6 +832,8 @@ public struct QueueRequest: ProtoMessage {
     self.workerVersion = workerVersion
     self.formerLane = formerLane
     self.unsent = unsent
+    self.budget = budget
+    self.release = release
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -778,6 +895,11 @@ public struct QueueRequest: ProtoMessage {
       case 330: workerVersion = try r.string()
       case 338: formerLane = try r.string()
       case 346: unsent.append(try r.bytes())
+      case 354:
+        var value = budget ?? QueueBudget()
+        try r.merge(into: &value)
+        budget = value
+      case 361: release = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -830,6 +952,8 @@ public struct QueueRequest: ProtoMessage {
     if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
     if !formerLane.isEmpty { n &+= 2 &+ WireSize.string(formerLane) }
     for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
+    if let value = budget { n &+= 2 &+ WireSize.message(value) }
+    if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
     return n
   }
 
@@ -1007,6 +1131,14 @@ public struct QueueRequest: ProtoMessage {
       w.tag(346)
       w.bytes(value)
     }
+    if let value = budget {
+      w.tag(354)
+      w.message(value)
+    }
+    if release != 0 {
+      w.tag(361)
+      w.fixed64(release)
+    }
   }
 }
 
@@ -1051,6 +1183,8 @@ public struct QueueRequestKind: ProtoEnum {
   @inlinable public static var progress: Self { Self(rawValue: 16) }
   /// `KIND_BEGIN`. Worker: tag. It asks to start the handler of a lease with `asks_first`.
   @inlinable public static var begin: Self { Self(rawValue: 17) }
+  /// `KIND_THROTTLE`. Revision 3. worker: milliseconds (in which the queue starts no call).
+  @inlinable public static var throttle: Self { Self(rawValue: 18) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1071,6 +1205,7 @@ public struct QueueRequestKind: ProtoEnum {
     case 15: "KIND_STATUS"
     case 16: "KIND_PROGRESS"
     case 17: "KIND_BEGIN"
+    case 18: "KIND_THROTTLE"
     default: nil
     }
   }
@@ -1142,6 +1277,12 @@ public struct QueueResponse: ProtoMessage {
   /// `reader_behind`, field 30. STORED, to a worker: the caller has a full window of unread pieces,
   /// so the handler should wait. Another STORED ends that.
   public var readerBehind: Bool = false
+  /// `budget`, field 31. Revision 3. LEASE: with this attempt. ENDED, to a caller.
+  public var budget: QueueBudget?
+  /// `cause`, field 32. ENDED.
+  public var cause: QueueCause = QueueCause()
+  /// `retry_after_ms`, field 33. ENDED with `overloaded`.
+  public var retryAfterMs: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1176,7 +1317,10 @@ public struct QueueResponse: ProtoMessage {
     lanesClosed: Bool = false,
     fence: QueueFence? = nil,
     unrenewed: [UInt64] = [],
-    readerBehind: Bool = false
+    readerBehind: Bool = false,
+    budget: QueueBudget? = nil,
+    cause: QueueCause = QueueCause(),
+    retryAfterMs: UInt32 = 0
   ) {
     self.kind = kind
     self.tag = tag
@@ -1208,6 +1352,9 @@ public struct QueueResponse: ProtoMessage {
     self.fence = fence
     self.unrenewed = unrenewed
     self.readerBehind = readerBehind
+    self.budget = budget
+    self.cause = cause
+    self.retryAfterMs = retryAfterMs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1256,6 +1403,12 @@ public struct QueueResponse: ProtoMessage {
         try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
         unrenewed += values
       case 240: readerBehind = try r.bool()
+      case 250:
+        var value = budget ?? QueueBudget()
+        try r.merge(into: &value)
+        budget = value
+      case 256: cause = QueueCause(rawValue: try r.int32())
+      case 264: retryAfterMs = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -1295,6 +1448,9 @@ public struct QueueResponse: ProtoMessage {
       n &+= 2 &+ WireSize.delimited(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
     }
     if readerBehind { n &+= 2 &+ WireSize.bool(readerBehind) }
+    if let value = budget { n &+= 2 &+ WireSize.message(value) }
+    if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
+    if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
     return n
   }
 
@@ -1420,6 +1576,18 @@ public struct QueueResponse: ProtoMessage {
       w.tag(240)
       w.bool(readerBehind)
     }
+    if let value = budget {
+      w.tag(250)
+      w.message(value)
+    }
+    if cause.rawValue != 0 {
+      w.tag(256)
+      w.int32(cause.rawValue)
+    }
+    if retryAfterMs != 0 {
+      w.tag(264)
+      w.uint32(retryAfterMs)
+    }
   }
 }
 
@@ -1462,6 +1630,24 @@ public struct QueueResponseKind: ProtoEnum {
     case 7: "KIND_STATUS"
     case 8: "KIND_BEGUN"
     case 9: "KIND_NEAREST"
+    default: nil
+    }
+  }
+}
+
+/// `posthouse.v1.QueueCause`. Tells the cases of one error code apart.
+public struct QueueCause: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `QUEUE_CAUSE_UNSPECIFIED`.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `QUEUE_CAUSE_CALLER_LAPSED`. The caller's lease has expired. With `not_found`, no handler has
+  /// seen the call.
+  @inlinable public static var callerLapsed: Self { Self(rawValue: 1) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "QUEUE_CAUSE_UNSPECIFIED"
+    case 1: "QUEUE_CAUSE_CALLER_LAPSED"
     default: nil
     }
   }
@@ -1530,7 +1716,8 @@ public enum QueueService {
   /// first request is OPEN. A client whose stream ends attaches again, and repeats what has no
   /// answer: every request is idempotent. Both sides state their revision of the protocol. A node
   /// of revision 0 (Posthouse 0.2.0) ignores the fields of revision 1, and closes the stream at one
-  /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md.
+  /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md. Revision 3 adds budgets and
+  /// limits: docs/internals/dispatch.md.
   public static let attach = MethodDescriptor(
     path: "/posthouse.v1.QueueService/Attach",
     clientStreaming: true, serverStreaming: true)

@@ -18,6 +18,8 @@ public struct QueueEntry: ProtoMessage {
   /// `partial`, field 6. A piece of a partial result that compaction has moved. Version 0.3.0 would
   /// take an `output` here for damage.
   public var partial: QueuePiece?
+  /// `retained`, field 7. The same for a piece of a failed job's request.
+  public var retained: QueuePiece?
   /// `index`, field 10. The first field of an entry that has it; it changes no state.
   public var index: QueueIndex?
 
@@ -31,6 +33,7 @@ public struct QueueEntry: ProtoMessage {
     output: QueuePiece? = nil,
     terms: [UInt8] = [],
     partial: QueuePiece? = nil,
+    retained: QueuePiece? = nil,
     index: QueueIndex? = nil
   ) {
     self.config = config
@@ -39,6 +42,7 @@ public struct QueueEntry: ProtoMessage {
     self.output = output
     self.terms = terms
     self.partial = partial
+    self.retained = retained
     self.index = index
   }
 
@@ -66,6 +70,10 @@ public struct QueueEntry: ProtoMessage {
         var value = partial ?? QueuePiece()
         try r.merge(into: &value)
         partial = value
+      case 58:
+        var value = retained ?? QueuePiece()
+        try r.merge(into: &value)
+        retained = value
       case 82:
         var value = index ?? QueueIndex()
         try r.merge(into: &value)
@@ -83,6 +91,7 @@ public struct QueueEntry: ProtoMessage {
     if let value = output { n &+= 1 &+ WireSize.message(value) }
     if !terms.isEmpty { n &+= 1 &+ WireSize.bytes(terms) }
     if let value = partial { n &+= 1 &+ WireSize.message(value) }
+    if let value = retained { n &+= 1 &+ WireSize.message(value) }
     if let value = index { n &+= 1 &+ WireSize.message(value) }
     return n
   }
@@ -112,6 +121,10 @@ public struct QueueEntry: ProtoMessage {
       w.tag(50)
       w.message(value)
     }
+    if let value = retained {
+      w.tag(58)
+      w.message(value)
+    }
     if let value = index {
       w.tag(82)
       w.message(value)
@@ -130,8 +143,7 @@ public struct QueueTerms: ProtoMessage {
   public var lastRank: UInt64 = 0
   /// `rivals`, field 4. The newest first.
   public var rivals: [QueueRival] = []
-  /// `former_rivals`, field 5. The digests of terms that have recently been rivals, the oldest
-  /// first.
+  /// `former_rivals`, field 5. Only version 0.3.0 uses it.
   public var formerRivals: [[UInt8]] = []
   /// `history`, field 6. The only field in a lane: the history of its fences.
   public var history: UInt64 = 0
@@ -448,6 +460,22 @@ public struct QueueCall: ProtoMessage {
   public var partialOutputs: UInt32 = 0
   /// `progress`, field 32. The last report of the latest attempt that has ended.
   public var progress: [UInt8] = []
+  /// `attempt_limit`, field 33. Version 0.3.0 ignores the rest too. 0: the queue's.
+  public var attemptLimit: UInt32 = 0
+  /// `worker_limit`, field 34. The `attempts` of the lease's worker, if that is lower.
+  public var workerLimit: UInt32 = 0
+  /// `interrupted`, field 35. As in QueueBudget.
+  public var interrupted: Bool = false
+  /// `cause`, field 36.
+  public var cause: QueueCause = QueueCause()
+  /// `retains_request`, field 37. The job has failed, and can be retried.
+  public var retainsRequest: Bool = false
+  /// `failed_unix_ms`, field 38.
+  public var failedUnixMs: Int64 = 0
+  /// `timeout_ms`, field 39. Of a call that has failed: the time that its caller gave it.
+  public var timeoutMs: Int64 = 0
+  /// `worker_version`, field 40. Of the last worker at which an attempt has failed.
+  public var workerVersion: String = ""
 
   public static var fullName: String { "posthouse.queue.v1.Call" }
 
@@ -484,7 +512,15 @@ public struct QueueCall: ProtoMessage {
     outcome: QueueOutcome = QueueOutcome(),
     partialLease: UInt64 = 0,
     partialOutputs: UInt32 = 0,
-    progress: [UInt8] = []
+    progress: [UInt8] = [],
+    attemptLimit: UInt32 = 0,
+    workerLimit: UInt32 = 0,
+    interrupted: Bool = false,
+    cause: QueueCause = QueueCause(),
+    retainsRequest: Bool = false,
+    failedUnixMs: Int64 = 0,
+    timeoutMs: Int64 = 0,
+    workerVersion: String = ""
   ) {
     self.id = id
     self.state = state
@@ -518,6 +554,14 @@ public struct QueueCall: ProtoMessage {
     self.partialLease = partialLease
     self.partialOutputs = partialOutputs
     self.progress = progress
+    self.attemptLimit = attemptLimit
+    self.workerLimit = workerLimit
+    self.interrupted = interrupted
+    self.cause = cause
+    self.retainsRequest = retainsRequest
+    self.failedUnixMs = failedUnixMs
+    self.timeoutMs = timeoutMs
+    self.workerVersion = workerVersion
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -555,6 +599,14 @@ public struct QueueCall: ProtoMessage {
       case 241: partialLease = try r.fixed64()
       case 248: partialOutputs = try r.uint32()
       case 258: progress = try r.bytes()
+      case 264: attemptLimit = try r.uint32()
+      case 272: workerLimit = try r.uint32()
+      case 280: interrupted = try r.bool()
+      case 288: cause = QueueCause(rawValue: try r.int32())
+      case 296: retainsRequest = try r.bool()
+      case 304: failedUnixMs = try r.int64()
+      case 312: timeoutMs = try r.int64()
+      case 322: workerVersion = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -594,6 +646,14 @@ public struct QueueCall: ProtoMessage {
     if partialLease != 0 { n &+= 2 &+ WireSize.fixed64(partialLease) }
     if partialOutputs != 0 { n &+= 2 &+ WireSize.uint32(partialOutputs) }
     if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
+    if attemptLimit != 0 { n &+= 2 &+ WireSize.uint32(attemptLimit) }
+    if workerLimit != 0 { n &+= 2 &+ WireSize.uint32(workerLimit) }
+    if interrupted { n &+= 2 &+ WireSize.bool(interrupted) }
+    if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
+    if retainsRequest { n &+= 2 &+ WireSize.bool(retainsRequest) }
+    if failedUnixMs != 0 { n &+= 2 &+ WireSize.int64(failedUnixMs) }
+    if timeoutMs != 0 { n &+= 2 &+ WireSize.int64(timeoutMs) }
+    if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
     return n
   }
 
@@ -725,6 +785,38 @@ public struct QueueCall: ProtoMessage {
     if !progress.isEmpty {
       w.tag(258)
       w.bytes(progress)
+    }
+    if attemptLimit != 0 {
+      w.tag(264)
+      w.uint32(attemptLimit)
+    }
+    if workerLimit != 0 {
+      w.tag(272)
+      w.uint32(workerLimit)
+    }
+    if interrupted {
+      w.tag(280)
+      w.bool(interrupted)
+    }
+    if cause.rawValue != 0 {
+      w.tag(288)
+      w.int32(cause.rawValue)
+    }
+    if retainsRequest {
+      w.tag(296)
+      w.bool(retainsRequest)
+    }
+    if failedUnixMs != 0 {
+      w.tag(304)
+      w.int64(failedUnixMs)
+    }
+    if timeoutMs != 0 {
+      w.tag(312)
+      w.int64(timeoutMs)
+    }
+    if !workerVersion.isEmpty {
+      w.tag(322)
+      w.string(workerVersion)
     }
   }
 }

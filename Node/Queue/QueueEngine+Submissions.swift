@@ -1,0 +1,174 @@
+import Base
+import CallRules
+import ChannelMessages
+
+// The admission and the storing of requests.
+extension QueueEngine {
+  mutating func submit(_ request: Submission, from id: UInt64, _ caller: QueueClient, at now: Now)
+    throws(Fault)
+  {
+    // Calls for which a slot is free are no backlog.
+    if isBacklogFull { dispatch(at: now) }
+    let piece = request.piece
+    let known = table.calls[request.id]
+    if let known, !caller.owns(known.row) {
+      throw Fault(.conflict, "another caller has a call with this id")
+    }
+    if request.isStrict, piece.last, let row = known?.row, row.submission != request.tag,
+      row.digest != 0, row.digest != request.digest, row.outcome != .refusal
+    {
+      let reason = "the idempotency key belongs to a call with another request"
+      return sendEnded(request.tag, "key_reused", reason, to: id, frees: piece.cost)
+    }
+    let call: Call
+    if let known, known.row.submission == request.tag {
+      call = known
+      if known.row.state == .uploading, piece.index >= known.row.inputs {
+        do throws(Fault) {
+          try add(request, to: known.row, bytes: known.inputBytes, at: now)
+        } catch {
+          fail(known, error.code.rawValue, error.detail, at: now)
+        }
+      }
+    } else if let known, [.waiting, .leased, .done].contains(known.row.state),
+      known.row.outcome != .refusal
+    {
+      // The idempotency key names an earlier submission. One that has failed, was refused or is incomplete is replaced instead.
+      call = known
+      // The digest comes with the last piece.
+      if request.isStrict, !piece.last {
+        return sendStored(
+          piece.index &+ 1, after: piece, tag: request.tag, to: id, isAwaited: request.isKeyed,
+          at: now)
+      }
+    } else {
+      guard piece.index == 0 else { throw Fault(.notFound, "the queue does not have the call") }
+      if isClosedLane {
+        let (code, reason) = Self.laneClosed
+        return sendEnded(
+          request.tag, code, reason, to: id,
+          budget: request.budget(within: table.config.maxAttempts), frees: piece.cost)
+      }
+      try admit(request, of: caller)
+      if isBacklogFull { return refuseAsOverloaded(request, from: id, at: now) }
+      if let known, known.row.state == .uploading {
+        fail(
+          known, "conflict", "another call with the idempotency key has replaced this one", at: now)
+      }
+      if let known { endReaders(of: known) }
+      let row = makeRow(request, from: id, time: known?.time(now) ?? now.unixMilliseconds)
+      call = try add(request, to: row, bytes: 0, at: now)
+      call.region = caller.region
+      totals.submitted += 1
+      history.noteSubmission(of: call, formerLane: request.formerLane, at: now)
+    }
+    sendStored(
+      call.row.state == .uploading ? call.row.inputs : .max, after: piece, tag: request.tag, to: id,
+      isAwaited: request.isKeyed, at: now)
+    watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
+  }
+
+  private mutating func makeRow(_ request: Submission, from id: UInt64, time: Int64) -> QueueCall {
+    let client = clients[id]!
+    var row = QueueCall(
+      id: request.id, tenant: client.identity.tenant, agent: client.identity.agent,
+      submission: request.tag,
+      keyID: request.keyID, keyed: request.isKeyed, createdUnixMs: time,
+      untilUnixMs: time + request.timeoutMilliseconds,
+      affinity: request.affinity)
+    // A key that is bound to an agent has one turn, whatever its streams claim.
+    if row.agent.isEmpty { row.share = client.share }
+    row.caller = client.lease?.id ?? 0
+    row.store(request.budget(within: table.config.maxAttempts))
+    if row.starts > 0 { row.reason = LeaseEnd.queueLost(mayHaveStarted: true).reason }
+    if request.isGrouped, request.affinity != 0 { row.place = scheduler.groups.nextPlace() }
+    if request.delayMilliseconds > 0 {
+      row.notBeforeUnixMs = time + request.delayMilliseconds
+    }
+    // A nested call goes ahead of others, so it has to name a real lease. That of another queue cannot be checked.
+    if request.parent != 0, row.tenant == name.tenant,
+      SlotDeadlocks.isElsewhere(request.parent)
+        || table.leases.values.contains(where: { $0[request.parent] != nil })
+    {
+      row.parent = request.parent
+    }
+    return row
+  }
+
+  private var backlog: Int {
+    table.count(.waiting) + table.count(.uploading) - scheduler.dormant.count
+  }
+
+  private var isBacklogFull: Bool {
+    table.config.maxWaiting > 0 && backlog >= table.config.maxWaiting
+  }
+
+  private mutating func refuseAsOverloaded(_ request: Submission, from id: UInt64, at now: Now) {
+    overloadedCalls += 1
+    let slots = scheduler.workers.healthy(at: now.monotonic).reduce(0) {
+      $0 + $1.slots + $1.busyElsewhere
+    }
+    let time = scheduler.limits.retryTime(
+      backlog: backlog, slots: slots, runTime: scheduler.runTimes.mean, at: now.monotonic)
+    let tenths = (time.nanoseconds + 99_999_999) / 100_000_000
+    let response = QueueResponse(
+      kind: .ended, tag: request.tag, code: "overloaded",
+      reason:
+        "the skill's backlog is full (max_waiting): try again in \(tenths / 10).\(tenths % 10) s",
+      retryAfterMs: UInt32(clamping: tenths * 100))
+    emit(.send(response, to: id), frees: request.piece.cost)
+  }
+
+  private func admit(_ request: Submission, of caller: QueueClient) throws(Fault) {
+    if isLane,
+      request.isKeyed || request.isGrouped || request.affinity != 0 || request.delayMilliseconds > 0
+    {
+      throw Fault(.badRequest, "a call with a key, a group or a delay must use the main queue")
+    }
+    guard table.config.keys.contains(where: { $0.id == request.keyID }) else {
+      throw Fault(.conflict, "the key that the call is sealed to has been replaced: call again")
+    }
+    if isFull {
+      throw Fault(.quotaExceeded, "tenant \(name.tenant) has reached its limit of stored bytes")
+    }
+    let share =
+      caller.tenant == name.tenant ? 0 : table.usage[accountName(of: caller.tenant)]?.calls ?? 0
+    guard table.calls.count < Limits.queueCalls, share < Limits.queueCalls / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.calls.count) calls")
+    }
+  }
+
+  /// Checks that a call with so many bytes on the piece's side may grow by it.
+  func admit(_ piece: QueuePiece, bytes: Int, of tenant: String) throws(Fault) {
+    guard bytes + piece.cost <= Limits.queueCallBytes else {
+      throw Fault(
+        .tooLarge, "a request, and a result, have at most \(Limits.queueCallBytes >> 20) MiB")
+    }
+    let share = tenant == name.tenant ? 0 : table.usage[accountName(of: tenant)]?.bytes ?? 0
+    guard table.log.usedBytes < Limits.queueBytes, share < Limits.queueBytes / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.log.usedBytes >> 20) MiB")
+    }
+  }
+
+  @discardableResult
+  private mutating func add(
+    _ request: Submission, to row: QueueCall, bytes: Int, at now: Now
+  )
+    throws(Fault) -> Call
+  {
+    let piece = request.piece
+    guard piece.index == row.inputs else {
+      throw Fault(.notFound, "the queue has lost a part of the request")
+    }
+    guard diskSpace == .enough else {
+      throw Fault(
+        .diskFull, "the node of queue \(name) is below disk.min_free, and stores no new calls")
+    }
+    try admit(piece, bytes: bytes, of: row.tenant)
+    var row = row
+    row.inputs += 1
+    row.state = piece.last ? .waiting : .uploading
+    row.digest = request.digest
+    return write(row, input: piece, at: now)
+  }
+}

@@ -1,0 +1,133 @@
+package import Base
+package import ChannelMessages
+
+// The requests that a queue gets, by the role of their sender. QueueWire.swift decodes them.
+
+/// The first request of a stream.
+package enum Opening {
+  case caller(CallerOpening)
+  case worker(WorkerOpening)
+  /// A lane follows its main queue.
+  case lane(region: String, hasCallers: Bool)
+}
+
+package struct CallerOpening {
+  /// Names the caller's lease; 0: its calls outlast it.
+  package let id: UInt64
+  package let share: UInt64
+  package let stamp: UInt64
+  /// nil: unchanged.
+  package let leaseMilliseconds: UInt64?
+  /// The last fence that the caller has repeated, if it has open calls.
+  package let fence: QueueFence?
+}
+
+package struct WorkerOpening {
+  package let id: UInt64
+  package let leaseMilliseconds: UInt32
+  package let name: String
+  package let version: String
+  package let renewal: WorkerRenewal
+}
+
+package enum CallerMessage {
+  /// `unsent`: the ids of the calls that wait for the skill's first worker.
+  case renew(stamp: UInt64, leaseMilliseconds: UInt64?, unsent: [[UInt8]], fence: QueueFence?)
+  case credit(bytes: Int)
+  case submit(Submission, fence: QueueFence?)
+  /// `tag`: of the caller's submission or question.
+  case call(id: [UInt8], tag: UInt64, CallAction)
+}
+
+package enum CallAction: Equatable {
+  case status
+  /// The caller has the pieces before `next` of this lease's result.
+  case follow(lease: UInt64, next: Int, credit: Int)
+  case read(credit: Int)
+  case finish, cancel, leave
+}
+
+/// One piece of a request, with the options of its call.
+package struct Submission {
+  /// The attempts in queues that the call has left.
+  enum Past {
+    case budget(AttemptBudget)
+    case starts(UInt32)
+  }
+
+  package let id: [UInt8]
+  package let tag: UInt64
+  package let piece: QueuePiece
+  package let keyID: UInt64
+  package let isKeyed: Bool
+  package let isStrict: Bool
+  package let digest: UInt64
+  package let timeoutMilliseconds: Int64
+  package let delayMilliseconds: Int64
+  /// 0: none.
+  package let affinity: UInt64
+  package let isGrouped: Bool
+  /// The lease whose handler waits for the call; 0: none.
+  package let parent: UInt64
+  package let formerLane: String
+  let past: Past
+
+  /// The call's budget in a queue with this limit.
+  package func budget(within limit: UInt32) -> AttemptBudget {
+    switch past {
+    case .budget(let budget): budget.lowered(to: limit)
+    case .starts(let starts): AttemptBudget(unsorted: starts, limit: limit)
+    }
+  }
+}
+
+package enum WorkerMessage {
+  case renew(WorkerRenewal)
+  case credit(bytes: Int)
+  case configure(Declaration)
+  /// A handler asks that no call of the skill starts for this time.
+  case throttle(Interval)
+  /// `progress`: the handler's newest sealed report; nil: unchanged.
+  case lease(UInt64, LeaseAction, progress: [UInt8]?)
+}
+
+package struct WorkerRenewal {
+  package let stamp: UInt64
+  package let leases: [UInt64]
+  package let slots: Int
+  /// Further slots that return once cancelled handlers have ended.
+  package let lingering: Int
+  /// Further slots that the skill's other queues use.
+  package let busyElsewhere: Int
+  /// The worker offers no slots, but is not stopping.
+  package let isPaused: Bool
+}
+
+/// The terms that a worker states, with its identity and at most one new key.
+package struct Declaration {
+  package let config: QueueConfig
+  /// An encoded `SkillListing`; empty: the worker has no record.
+  package let listing: [UInt8]
+  package let rank: UInt64
+  /// As in `WorkerTerms`; nil: the worker does not say.
+  package let release: UInt64?
+
+  /// A worker of version 0.3.0 shows a lane only its identity.
+  package var hasTerms: Bool { config.maxAttempts > 0 }
+}
+
+package enum LeaseAction {
+  /// `code`: of the sealed error, unless that is `call_failed`.
+  case output(QueuePiece, QueueOutcome, code: String)
+  case follow(next: Int, credit: Int)
+  case read(credit: Int)
+  case begin
+  case progress
+  /// `reason`: the worker's own words; nil: it gives none.
+  case end(LeaseEnd, reason: String?)
+  case reject(reason: String)
+}
+
+package enum LaneMessage {
+  case renew(hasCallers: Bool)
+}

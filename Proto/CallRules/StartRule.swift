@@ -1,0 +1,136 @@
+package import Base
+package import ChannelMessages
+
+/// The other tenants that may call a skill.
+package struct TenantSet: Hashable, Sendable {
+  private let names: Set<String>
+
+  /// `"*"` stands for all tenants.
+  package init(_ callers: [String]) { names = callers.contains("*") ? ["*"] : Set(callers) }
+
+  /// `guest`: the answer of `QueueName.guest`.
+  package func admits(_ guest: String?) -> Bool {
+    guard let guest else { return true }
+    return names.contains(guest) || names.contains("*")
+  }
+}
+
+extension QueueName {
+  /// Returns a caller's tenant if `callers` has to list it. The skill's own tenant needs no entry, and the node of a peer's
+  /// agent has checked the skill's exports.
+  package func guest(_ caller: String) -> String? {
+    caller == tenant || caller.utf8.contains(UInt8(ascii: "@")) ? nil : caller
+  }
+}
+
+/// The facts about a waiting call that decide whether it may start.
+package struct CallSummary: Sendable {
+  package var guest: String?
+  package var budget: AttemptBudget
+  /// The releases that have refused the call, as long as another release may still accept it.
+  package var refusedBy: [UInt64]
+
+  package init(guest: String?, budget: AttemptBudget, refusedBy: [UInt64] = []) {
+    self.guest = guest
+    self.budget = budget
+    self.refusedBy = refusedBy
+  }
+}
+
+/// The calls that a worker accepts. It states them to the main queue and to each lane.
+package struct WorkerTerms: Hashable, Sendable {
+  package var callers: TenantSet
+  package var attempts: UInt32
+  /// Equal for workers that refuse the same requests and callers. Those checks need the plaintext, which the queue lacks.
+  package var release: UInt64
+
+  package init(_ config: QueueConfig, release: UInt64 = 0) {
+    callers = TenantSet(config.callers)
+    attempts = config.maxAttempts
+    self.release = release
+  }
+}
+
+/// One worker's state, as far as it concerns one call.
+package struct WorkerCondition: Sendable {
+  package var hasFreeSlot = true
+  /// The worker's latest calls have failed, another worker may do better, and no probe is due.
+  package var isHeldBack = false
+  package var isWarmingUp = false
+
+  package init() {}
+}
+
+/// A queue's rights and limits, and how far the limits are used up.
+package struct QueueCondition: Sendable {
+  package var callers: TenantSet
+  package var isPaused = false
+  /// A handler has paused the skill, or the skill is still speeding up after such a pause.
+  package var isThrottled = false
+  package var isAtRate = false
+  package var isAtMaxRunning = false
+
+  package init(callers: TenantSet) { self.callers = callers }
+}
+
+/// Why a call does not start. The cases are in the order of their checks, so a later one is nearer to a start.
+package enum Obstacle: String, CaseIterable, Comparable, Sendable {
+  case forbidden, paused
+  case noWorker = "no_worker"
+  case tenant, attempts, refused, throttled, rate
+  case maxRunning = "max_running"
+  case noSlot = "no_slot"
+  case setAside = "set_aside"
+  case warmingUp = "warming_up"
+  case late
+
+  package static func < (a: Self, b: Self) -> Bool {
+    allCases.firstIndex(of: a)! < allCases.firstIndex(of: b)!
+  }
+
+  /// The words for a call's status, its timeout and `queue show`.
+  package func reason(tenant: String) -> String {
+    switch self {
+    case .forbidden: "the tenant \(tenant) is no longer among the skill's callers"
+    case .paused: "the queue is paused"
+    case .noWorker: "the skill has no healthy worker"
+    case .tenant: "no healthy worker has the tenant \(tenant) among its callers"
+    case .attempts: "no healthy worker's limit of attempts allows another start"
+    case .refused: "a worker has refused the call, which waits for a worker of another release"
+    case .throttled: "a handler has paused the skill"
+    case .rate: "the skill has reached its rate limit of starts per second"
+    case .maxRunning: "the skill has reached its limit of running calls (max_running)"
+    case .setAside: "the only free workers are held back, as their latest calls have failed"
+    case .warmingUp: "the only free workers have yet to finish their first call"
+    case .noSlot: "no worker has a free slot for it"
+    case .late: "the skill is overloaded, so calls with more time left go first"
+    }
+  }
+}
+
+/// The one rule for starting a call (docs/internals/dispatch.md).
+package enum StartRule {
+  /// Returns why the call may not start on a worker; nil: it may. `terms` nil: the skill has no healthy worker.
+  package static func obstacle(
+    to call: CallSummary, on terms: WorkerTerms?, _ worker: WorkerCondition,
+    under queue: QueueCondition
+  ) -> Obstacle? {
+    if !queue.callers.admits(call.guest) { return .forbidden }
+    if queue.isPaused { return .paused }
+    guard let terms else { return .noWorker }
+    if let obstacle = obstacle(to: call, in: terms) { return obstacle }
+    if queue.isThrottled { return .throttled }
+    if queue.isAtRate { return .rate }
+    if queue.isAtMaxRunning { return .maxRunning }
+    if !worker.hasFreeSlot { return .noSlot }
+    if worker.isHeldBack { return .setAside }
+    return worker.isWarmingUp ? .warmingUp : nil
+  }
+
+  /// The part of the rule that time does not change. A worker checks it again, against a dishonest or an older relay.
+  package static func obstacle(to call: CallSummary, in terms: WorkerTerms) -> Obstacle? {
+    if !terms.callers.admits(call.guest) { return .tenant }
+    if !call.budget.allowsStart(within: terms.attempts) { return .attempts }
+    return call.refusedBy.contains(terms.release) ? .refused : nil
+  }
+}
