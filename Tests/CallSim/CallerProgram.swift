@@ -162,7 +162,7 @@ package final class CallerProgram: CallProgram {
           submitted.append(tag)
         }
       case .piece(let tag, let piece): receive(piece, for: tag, at: now)
-      case .failed(let tag, let code, let reason):
+      case .failed(let tag, let code, let reason, _):
         if let request = end(tag) { receiveFailure(code, reason, of: request, at: now) }
       case .status(let tag, let status):
         guard let request = end(tag) else { break }

@@ -1,4 +1,5 @@
 package import Base
+import CallRules
 package import Calls
 package import ChannelMessages
 import Codec
@@ -41,8 +42,6 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
   private var queues: WorkerQueues
   private var effects: [CallDispatcher.Effect] = []
   private var hasConfigured = false
-  /// The limit on attempts in the last configuration of a queue.
-  private var queueAttempts: UInt32 = 1
   private var graceEndsAt: Instant?
   private var handlers: [Handler] = []
   /// The handlers that have lost their leases, and have yet to end.
@@ -115,9 +114,7 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
   package func receive(_ response: QueueResponse, on stream: StreamID, at now: Instant) {
     guard let queue = queue(of: stream) else { return }
     queues.receive(response, from: queue, at: now)
-    guard response.kind == .config else { return }
-    queueAttempts = response.config?.maxAttempts ?? queueAttempts
-    guard queue === queues.main else { return }
+    guard response.kind == .config, queue === queues.main else { return }
     if !exchange(&hasConfigured, with: true) {
       queue.engine.configure(release.config)
     } else if response.config?.keys.isEmpty == false {
@@ -170,8 +167,10 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
       case .attach(let lane): effects.append(.open(lane.stream, lane.name))
       case .detach(let lane): effects.append(.close(lane.stream))
       case .laneConfig(let lane, let config):
-        lane.engine.join(
-          identity: config.identity, attempts: Int(release.config.maxAttempts), at: now)
+        let terms = QueueConfig(
+          identity: config.identity, callers: release.config.callers,
+          maxAttempts: release.config.maxAttempts)
+        lane.engine.join(terms, at: now)
       case .ready: isReady = true
       }
     }
@@ -271,7 +270,7 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
 
   /// The handler raises an error, or asks for a retry.
   private func fail(_ handler: Handler, at now: Instant) {
-    let isLast = handler.grant.attempt - handler.grant.uncounted >= queueAttempts
+    let isLast = handler.grant.leaseBudget().isSpent
     let raises = mix.random.oneIn(2)
     if raises, isLast || release.retryMilliseconds == 0 { return finish(handler, .error, at: now) }
     let counts = raises || release.config.maxAttempts == 1 || mix.random.oneIn(2)
