@@ -17,7 +17,7 @@
 extern "C" {
 #endif
 
-#define POSTHOUSE_VERSION 7
+#define POSTHOUSE_VERSION 8
 
 /// Returns the version of the library's interface. It must be at least POSTHOUSE_VERSION.
 int32_t posthouse_version(void);
@@ -211,6 +211,10 @@ enum posthouse_command {
   ///    9 group              text     Like affinity, and the calls run one at a time, in order. Since version 7.
   ///   10 is_strict          flag     Another request under the same key fails with key_reused. Since version 7.
   ///   11 parent             integer  The lease, of any port, whose handler makes this call, or 0. Since version 7.
+  ///   12 attempts           integer  The caller's own limit of attempts, or 0. The skill's limit holds if that is lower. Since
+  ///                                  version 8.
+  ///   13 reports_loss       flag     If the main queue loses the call, it fails with call_lost and is not submitted again.
+  ///                                  Since version 8.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.
@@ -240,24 +244,29 @@ enum posthouse_command {
   /// Has the lease's call attempted again.
   ///    0 after              time     The pause before the next attempt, or 0 for the backoff.
   ///    1 is_uncounted       flag     The attempt does not count against the limit. Since version 7.
+  ///    2 pauses_skill       flag     No call of the skill starts during `after`, which is required, or for an hour if that is
+  ///                                  less. Since version 8.
   POSTHOUSE_COMMAND_RETRY = 7,
   /// Directly follows SERVE, with its handle and in the same posthouse_port_send. The program then calls
-  /// posthouse_port_begin before each handler. A lease that has begun holds its slot, also after FAILED, until the
-  /// program sends its last piece, FAIL, RETRY or END. While the program takes no events, the worker gets no calls.
-  /// Since version 7.
+  /// posthouse_port_begin before it decodes a request or starts a handler. A lease that has begun holds its slot, also
+  /// after FAILED, until the program sends its last piece, FAIL, RETRY or END. While the program takes no events, the
+  /// worker gets no calls. Since version 7.
   ///    0 backoff_initial    time     The pause before the first retry, or 0 for the queue's backoff.
   ///    1 backoff_percent    integer  Each pause as a percentage of the one before: at least 100.
   ///    2 backoff_maximum    time     The longest pause.
   ///    3 attempt_timeout    time     The time that one attempt may run, or 0 for no limit.
   ///    4 stalls_to_stderr   flag     A stall is also logged to stderr, for a program that reads its log in the stalled loop.
   ///    5 allows_unverified  flag     An agent with a credential serves unverified callers too, unless SERVE forbids it.
+  ///    6 checks             text     Describes the program's checks beside the input schema, such as a size limit. A refused
+  ///                                  call is offered to a worker with another text. Since version 8.
   POSTHOUSE_COMMAND_SUPERVISE = 8,
-  /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). Before posthouse_port_begin it is a
-  /// refusal, which is not stored as an idempotency key's result. Since version 7.
+  /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). With is_refusal, or before
+  /// posthouse_port_begin, it is a refusal, which is not stored as an idempotency key's result. Since version 7.
   ///    0 code               text     too_large, invalid_request (never retried), or empty for call_failed.
   ///    1 error_type         text     The name of the error's type.
   ///    2 error_data         text     A JSON value of at most 64 KiB, or empty.
   ///    3 is_retryable       flag     Unless this is the last attempt, the call is retried after the backoff.
+  ///    4 is_refusal         flag     The request has failed a check, and no handler has seen it. Since version 8.
   POSTHOUSE_COMMAND_FAIL = 9,
   /// Reports a lease's progress: a piece of at most 4 KiB. The newest report replaces the others. Since version 7.
   POSTHOUSE_COMMAND_PROGRESS = 10,
@@ -288,7 +297,13 @@ enum posthouse_command {
   ///    4 input_schema       text     The JSON Schema of requests, or empty.
   ///    5 output_schema      text     The JSON Schema of results, or empty.
   ///    6 is_unlisted        flag     The skill can be called, but not found. The relay gets no record.
-  POSTHOUSE_COMMAND_LIST = 14
+  POSTHOUSE_COMMAND_LIST = 14,
+  /// Limits the skill over all its workers. It directly follows SERVE, SUPERVISE or LIST, with its handle and in the
+  /// same posthouse_port_send. Since version 8.
+  ///    0 rate               text     The starts per second as a decimal number, or empty for no limit.
+  ///    1 max_running        integer  The calls that run at a time, or 0 for no limit.
+  ///    2 max_waiting        integer  The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
+  POSTHOUSE_COMMAND_LIMIT = 15
 };
 
 /// The codes of the frames that the library sends.
@@ -311,6 +326,9 @@ enum posthouse_event {
   ///    4 error_data         text     The JSON data of a handler's error, or empty. Since version 7.
   ///    5 call_id            text     The id for `posthouse queue call`, or empty if the error concerns no call. Since version
   ///                                  7.
+  ///    6 reason             text     Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call
+  ///                                  of a silent caller. call_unsent: no queue has got the call. Since version 8.
+  ///    7 retry_after        time     With overloaded: the time after which to call again. Otherwise 0. Since version 8.
   POSTHOUSE_EVENT_FAILED = 5,
   /// Answers PROBE. Ends the handle.
   ///    0 exists             flag     A worker has served the skill.
@@ -394,7 +412,8 @@ size_t posthouse_port_take(int32_t port, uint8_t **out);
 /// Calls `callback` whenever the port goes from no events to some, and at once if some wait. NULL removes it. Since version 6.
 void posthouse_port_notify(int32_t port, posthouse_callback callback, void *context);
 
-/// Claims a lease of a supervised worker, directly before its handler starts. Returns 1 if the handler may start. Returns 0 if
+/// Claims a lease of a supervised worker, directly before its request is decoded and its handler starts. Download the request
+/// first, so that a stop meanwhile costs no attempt. Returns 1 if the attempt may start. Returns 0 if
 /// the lease was lost or given back: the program drops it, and owes no command. It does not wait. Since version 7.
 int32_t posthouse_port_begin(int32_t port, int64_t lease);
 

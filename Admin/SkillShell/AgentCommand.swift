@@ -36,6 +36,9 @@ extension ShownError {
       let data = thrown.json.flatMap { try? JsonValue(document: Array($0.utf8)) }
       details = [("type", .string(thrown.type)), ("data", data ?? .null)]
     }
+    if let time = error.retryAfter {
+      details.append(("retry_after_ms", .integer(Int64(time / .milliseconds(1)))))
+    }
     let advice = [
       "invalid_request":
         "`posthouse skill show` prints the schema. --json and --bytes set the form of a request.",

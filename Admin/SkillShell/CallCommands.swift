@@ -16,6 +16,7 @@ struct CallRequest: Sendable {
     CommandOption("--delay", value: "DURATION", "The time before the call may run."),
     CommandOption("--affinity", value: "TEXT", "Calls with this text go to the same worker."),
     CommandOption("--group", value: "TEXT", "Calls with this text run one at a time, in order."),
+    CommandOption("--attempts", value: "N", "Allow fewer attempts than the skill does."),
   ]
 
   let skill: String
@@ -30,6 +31,7 @@ struct CallRequest: Sendable {
       throw Fault(.usage, "a request is --json or --bytes, not both")
     }
     skill = call.word(0)
+    let attempts = try call.number("--attempts", in: 1...Int(Limits.queueAttempts.upperBound))
     options = CallOptions(
       timeout: try call.duration("--timeout") ?? defaultTimeout,
       idempotencyKey: parsed.value("--key"),
@@ -39,7 +41,7 @@ struct CallRequest: Sendable {
       wait: try call.duration("--wait"),
       delay: try call.duration("--delay", allowsZero: true) ?? .zero,
       affinity: parsed.value("--affinity"), group: parsed.value("--group"),
-      strictKey: parsed.has("--strict-key"))
+      strictKey: parsed.has("--strict-key"), attempts: attempts.map { Int($0) })
     let kind: Payload.Kind? = parsed.has("--json") ? .json : parsed.has("--bytes") ? .bytes : nil
     payload = try Payload(Self.data(call), as: kind, source: "the request")
   }
@@ -112,7 +114,8 @@ enum SubmitCommand: AgentCommand {
         try await $0.submit(
           request.skill, request.payload, key: key, timeout: options.timeout,
           wait: options.wait ?? .seconds(60), delay: options.delay, affinity: options.affinity,
-          group: options.group, strictKey: options.strictKey, trace: options.trace)
+          group: options.group, strictKey: options.strictKey, trace: options.trace,
+          attempts: options.attempts)
       }
       call.renderer.show(job.view())
       if options.idempotencyKey == nil, call.renderer.flush() == .readerGone {

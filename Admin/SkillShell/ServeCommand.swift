@@ -32,6 +32,12 @@ enum ServeCommand: AgentCommand {
         "--max-size", value: "SIZE",
         "Of a request or a result that is not streamed. Default: 64MiB."),
       CommandOption("--concurrency", value: "N", "Commands at a time. Default: 16."),
+      CommandOption(
+        "--rate", value: "N", "Starts per second, over all workers. Default: no limit."),
+      CommandOption(
+        "--max-running", value: "N", "Calls at a time, over all workers. Default: no limit."),
+      CommandOption(
+        "--max-waiting", value: "N", "Refuse new calls while so many wait. Default: no limit."),
       CommandOption("--attempts", value: "N", "Attempts for one call. Default: 5."),
       CommandOption(
         "--attempt-timeout", value: "DURATION", "Stop a command after this time, and try again."),
@@ -113,6 +119,9 @@ enum ServeCommand: AgentCommand {
     if let count = try call.number("--attempts", in: 1...Int(Limits.queueAttempts.upperBound)) {
       options.attempts = Int(count)
     }
+    options.rate = try rate(call)
+    options.maxRunning = try call.number("--max-running", in: 1...Int(UInt32.max)).map { Int($0) }
+    options.maxWaiting = try call.number("--max-waiting", in: 1...Int(UInt32.max)).map { Int($0) }
     options.attemptTimeout = try call.duration("--attempt-timeout")
     options.lease = try call.duration("--lease") ?? options.lease
     options.keep = try call.duration("--keep", allowsZero: true) ?? options.keep
@@ -121,6 +130,14 @@ enum ServeCommand: AgentCommand {
     options.logsHandlerErrors = false
     options.retry = RetryPolicy { ($0 as? HandlerError)?.type == CommandHandler.temporaryFailure }
     return options
+  }
+
+  private static func rate(_ call: Call) throws(Fault) -> Double? {
+    guard let text = call.parsed.value("--rate") else { return nil }
+    guard let rate = Double(text), Limits.queueRates.contains(rate) else {
+      throw Fault(.usage, "--rate is 0.00001 to 100000 starts per second, not \"\(text)\"")
+    }
+    return rate
   }
 
   /// Returns the schema without its layout, so that replicas sign the same record however the file was saved.

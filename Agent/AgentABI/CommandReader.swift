@@ -25,7 +25,7 @@ enum CommandReader {
       else { throw MalformedFrame() }
       let piece = Piece(
         form: frames[at + 17], data: Array(frames[data..<end]), isLast: frames[at + 18] != 0)
-      let amends = code == .supervise || code == .list
+      let amends = code == .supervise || code == .list || code == .limit
       let amended = amends && batch.last?.handle == handle ? batch.popLast() : nil
       let fields = PortFields(frames[text..<data])
       batch.append((handle, try command(code, fields, piece, amending: amended?.command)))
@@ -49,12 +49,15 @@ enum CommandReader {
     case .list:
       guard case .serve(let queue, let options)? = previous else { throw MalformedFrame() }
       return .serve(queue, try listed(options, by: ListCommand(fields)))
+    case .limit:
+      guard case .serve(let queue, let options)? = previous else { throw MalformedFrame() }
+      return .serve(queue, limited(options, by: LimitCommand(fields)))
     case .add: return .add(piece, isError: AddCommand(fields).isError)
     case .take: return .take
     case .end: return .end(after: EndCommand(fields).grace)
     case .retry:
       let retry = RetryCommand(fields)
-      return .retry(after: retry.after, counts: !retry.isUncounted)
+      return .retry(after: retry.after, counts: !retry.isUncounted, pausesSkill: retry.pausesSkill)
     case .fail: return fail(FailCommand(fields), String(decoding: piece.data, as: UTF8.self))
     case .progress: return .progress(piece)
     case .follow:
@@ -77,9 +80,10 @@ enum CommandReader {
       timeout: call.timeout, idempotencyKey: given(call.key),
       trace: TraceContext(traceparent: call.traceparent, tracestate: call.tracestate),
       wait: given(call.wait), delay: call.delay, affinity: given(call.affinity),
-      group: given(call.group), strictKey: call.isStrict)
+      group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts))
     var order = CallOrder(options, mode(call.mode))
     order.parent = Int64(call.parent)
+    order.reportsLoss = call.reportsLoss
     return .call(call.queue, order)
   }
 
@@ -103,6 +107,7 @@ enum CommandReader {
     options.isSupervised = true
     options.allowsUnverified = command.allowsUnverified
     options.logsStallsToStderr = command.stallsToStderr
+    options.checks = command.checks
     options.attemptTimeout = given(command.attemptTimeout)
     if let initial = given(command.backoffInitial) {
       // The program matches errors itself, and says so in FAIL.
@@ -127,6 +132,15 @@ enum CommandReader {
     return options
   }
 
+  private static func limited(_ options: ServeOptions, by command: LimitCommand) -> ServeOptions {
+    var options = options
+    // The worker refuses NaN with an error that names the option.
+    options.rate = given(command.rate).map { Double($0) ?? .nan }
+    options.maxRunning = given(command.maxRunning)
+    options.maxWaiting = given(command.maxWaiting)
+    return options
+  }
+
   private static func decode<Value: Decodable>(_ json: String) throws(MalformedFrame) -> Value {
     guard let value = try? JSONDecoder().decode(Value.self, from: Data(json.utf8)) else {
       throw MalformedFrame()
@@ -136,12 +150,14 @@ enum CommandReader {
 
   private static func fail(_ fail: FailCommand, _ text: String) -> SkillCommand {
     let error = HandlerError(text, type: fail.errorType, json: given(fail.errorData))
-    if fail.code == "invalid_request" {
-      return .fail(Piece(failure: error, code: fail.code), isRetryable: false)
-    }
     let piece =
-      fail.code == "too_large" ? Piece(failure: text, code: fail.code) : Piece(failure: error)
-    return .fail(piece, isRetryable: fail.isRetryable)
+      switch fail.code {
+      case "invalid_request": Piece(failure: error, code: fail.code)
+      case "too_large": Piece(failure: text, code: fail.code)
+      default: Piece(failure: error)
+      }
+    if fail.isRefusal { return .refuse(piece) }
+    return .fail(piece, isRetryable: fail.isRetryable && fail.code != "invalid_request")
   }
 
   private static func mode(_ mode: PortMode) -> CallOrder.Mode {
@@ -153,5 +169,6 @@ enum CommandReader {
   }
 
   private static func given(_ text: String) -> String? { text.isEmpty ? nil : text }
+  private static func given(_ count: Int) -> Int? { count == 0 ? nil : count }
   private static func given(_ time: Duration) -> Duration? { time > .zero ? time : nil }
 }

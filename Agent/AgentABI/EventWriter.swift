@@ -29,7 +29,7 @@ struct EventWriter {
       let fields = FailedEvent(
         kind: error.kind.rawValue, code: error.code, remedy: error.remedy,
         errorType: error.handlerError?.type ?? "", errorData: error.handlerError?.json ?? "",
-        callId: error.callID ?? "")
+        callId: error.callID ?? "", reason: error.reasonName, retryAfter: error.retryAfter ?? .zero)
       write(fields, handle, Piece(form: 0, data: Array(error.description.utf8), isLast: true))
     case .queue(let exists, let workers):
       write(QueueEvent(exists: exists, workers: workers), handle)

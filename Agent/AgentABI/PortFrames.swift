@@ -2,7 +2,7 @@
 // swift-format-ignore-file
 
 /// The version of the C interface.
-let interfaceVersion: Int32 = 7
+let interfaceVersion: Int32 = 8
 
 /// The codes of the frames that a program sends.
 enum PortCommand: UInt8 {
@@ -21,11 +21,12 @@ enum PortCommand: UInt8 {
   /// Has the lease's call attempted again.
   case retry = 7
   /// Directly follows SERVE, with its handle and in the same posthouse_port_send. The program then calls
-  /// posthouse_port_begin before each handler. A lease that has begun holds its slot, also after FAILED, until the
-  /// program sends its last piece, FAIL, RETRY or END. While the program takes no events, the worker gets no calls.
+  /// posthouse_port_begin before it decodes a request or starts a handler. A lease that has begun holds its slot, also
+  /// after FAILED, until the program sends its last piece, FAIL, RETRY or END. While the program takes no events, the
+  /// worker gets no calls.
   case supervise = 8
-  /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). Before posthouse_port_begin it is a
-  /// refusal, which is not stored as an idempotency key's result.
+  /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). With is_refusal, or before
+  /// posthouse_port_begin, it is a refusal, which is not stored as an idempotency key's result.
   case fail = 9
   /// Reports a lease's progress: a piece of at most 4 KiB. The newest report replaces the others.
   case progress = 10
@@ -40,6 +41,9 @@ enum PortCommand: UInt8 {
   /// same posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program
   /// checks requests itself, with posthouse_schema_check.
   case list = 14
+  /// Limits the skill over all its workers. It directly follows SERVE, SUPERVISE or LIST, with its handle and in the
+  /// same posthouse_port_send.
+  case limit = 15
 }
 
 /// The codes of the frames that the library sends.
@@ -107,6 +111,10 @@ struct CallCommand {
   let isStrict: Bool
   /// The lease, of any port, whose handler makes this call, or 0.
   let parent: Int
+  /// The caller's own limit of attempts, or 0. The skill's limit holds if that is lower.
+  let attempts: Int
+  /// If the main queue loses the call, it fails with call_lost and is not submitted again.
+  let reportsLoss: Bool
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -121,6 +129,8 @@ struct CallCommand {
     group = fields.text(at: 9)
     isStrict = fields.flag(at: 10)
     parent = fields.integer(at: 11)
+    attempts = fields.integer(at: 12)
+    reportsLoss = fields.flag(at: 13)
   }
 }
 
@@ -192,10 +202,13 @@ struct RetryCommand {
   let after: Duration
   /// The attempt does not count against the limit.
   let isUncounted: Bool
+  /// No call of the skill starts during `after`, which is required, or for an hour if that is less.
+  let pausesSkill: Bool
 
   init(_ fields: PortFields) {
     after = fields.time(at: 0)
     isUncounted = fields.flag(at: 1)
+    pausesSkill = fields.flag(at: 2)
   }
 }
 
@@ -212,6 +225,9 @@ struct SuperviseCommand {
   let stallsToStderr: Bool
   /// An agent with a credential serves unverified callers too, unless SERVE forbids it.
   let allowsUnverified: Bool
+  /// Describes the program's checks beside the input schema, such as a size limit. A refused call is offered to a
+  /// worker with another text.
+  let checks: String
 
   init(_ fields: PortFields) {
     backoffInitial = fields.time(at: 0)
@@ -220,6 +236,7 @@ struct SuperviseCommand {
     attemptTimeout = fields.time(at: 3)
     stallsToStderr = fields.flag(at: 4)
     allowsUnverified = fields.flag(at: 5)
+    checks = fields.text(at: 6)
   }
 }
 
@@ -232,12 +249,15 @@ struct FailCommand {
   let errorData: String
   /// Unless this is the last attempt, the call is retried after the backoff.
   let isRetryable: Bool
+  /// The request has failed a check, and no handler has seen it.
+  let isRefusal: Bool
 
   init(_ fields: PortFields) {
     code = fields.text(at: 0)
     errorType = fields.text(at: 1)
     errorData = fields.text(at: 2)
     isRetryable = fields.flag(at: 3)
+    isRefusal = fields.flag(at: 4)
   }
 }
 
@@ -316,6 +336,21 @@ struct ListCommand {
   }
 }
 
+struct LimitCommand {
+  /// The starts per second as a decimal number, or empty for no limit.
+  let rate: String
+  /// The calls that run at a time, or 0 for no limit.
+  let maxRunning: Int
+  /// The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
+  let maxWaiting: Int
+
+  init(_ fields: PortFields) {
+    rate = fields.text(at: 0)
+    maxRunning = fields.integer(at: 1)
+    maxWaiting = fields.integer(at: 2)
+  }
+}
+
 struct PieceEvent: EventFields {
   /// The call's id with the first piece of its result, otherwise empty.
   let callId: String
@@ -351,6 +386,11 @@ struct FailedEvent: EventFields {
   let errorData: String
   /// The id for `posthouse queue call`, or empty if the error concerns no call.
   let callId: String
+  /// Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
+  /// call_unsent: no queue has got the call.
+  let reason: String
+  /// With overloaded: the time after which to call again. Otherwise 0.
+  let retryAfter: Duration
 
   static let event = PortEvent.failed
 
@@ -361,6 +401,8 @@ struct FailedEvent: EventFields {
     if fields.version >= 7 { fields.append(errorType) }
     if fields.version >= 7 { fields.append(errorData) }
     if fields.version >= 7 { fields.append(callId) }
+    if fields.version >= 8 { fields.append(reason) }
+    if fields.version >= 8 { fields.append(retryAfter) }
   }
 }
 

@@ -76,7 +76,7 @@ public actor Agent {
     _ store: AgentStore, _ identity: String
   ) throws(AgentError) -> SignatureKey {
     let names = try withStore { () throws(Fault) in try store.names(.identity) }
-    if let other = names.first, other != identity {
+    if let other = names.first, !names.map(AgentName.init).contains(AgentName(identity)) {
       throw AgentError(
         .runtime, "conflict", "\(store.directory) belongs to agent \(other)",
         remedy: "give each agent a directory of its own"

@@ -28,6 +28,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
   public var handlerError: HandlerError?
   /// The id of the call that has failed, for `posthouse queue call ID`; nil: the error concerns no call.
   public var callID: String?
+  /// With `overloaded`: the time after which the skill is likely to accept the call.
+  public var retryAfter: Duration?
 
   public init(_ kind: Kind, _ code: String, _ text: String, remedy: String = "") {
     self.kind = kind

@@ -57,7 +57,7 @@ struct LaneKeysTests {
     }
     _ = start(1, in: nil)
     _ = start(8, in: "eu")
-    memory.endLease(1, isCallOver: true)
+    memory.endLease(1, .answered)
     #expect(start(8, in: "eu") == .starts(attempt: 2))
     #expect(start(1, in: "eu") != .starts(attempt: 2))
   }

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 # fmt: off
 # The oldest library that has all of these frames.
-VERSION = 7
+VERSION = 8
 
 # Begins a call. The request's pieces follow.
 COMMAND_CALL = 1
@@ -22,11 +22,12 @@ COMMAND_END = 6
 # Has the lease's call attempted again.
 COMMAND_RETRY = 7
 # Directly follows SERVE, with its handle and in the same posthouse_port_send. The program then calls
-# posthouse_port_begin before each handler. A lease that has begun holds its slot, also after FAILED, until the program
-# sends its last piece, FAIL, RETRY or END. While the program takes no events, the worker gets no calls.
+# posthouse_port_begin before it decodes a request or starts a handler. A lease that has begun holds its slot, also
+# after FAILED, until the program sends its last piece, FAIL, RETRY or END. While the program takes no events, the
+# worker gets no calls.
 COMMAND_SUPERVISE = 8
-# Ends a lease with an error, whose message is the data (the caller gets 8 KiB). Before posthouse_port_begin it is a
-# refusal, which is not stored as an idempotency key's result.
+# Ends a lease with an error, whose message is the data (the caller gets 8 KiB). With is_refusal, or before
+# posthouse_port_begin, it is a refusal, which is not stored as an idempotency key's result.
 COMMAND_FAIL = 9
 # Reports a lease's progress: a piece of at most 4 KiB. The newest report replaces the others.
 COMMAND_PROGRESS = 10
@@ -40,6 +41,9 @@ COMMAND_CANCEL = 13
 # posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program checks
 # requests itself, with posthouse_schema_check.
 COMMAND_LIST = 14
+# Limits the skill over all its workers. It directly follows SERVE, SUPERVISE or LIST, with its handle and in the same
+# posthouse_port_send.
+COMMAND_LIMIT = 15
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -117,6 +121,10 @@ def encode_call(
     is_strict: bool = False,
     # The lease, of any port, whose handler makes this call, or 0.
     parent: int = 0,
+    # The caller's own limit of attempts, or 0. The skill's limit holds if that is lower.
+    attempts: int = 0,
+    # If the main queue loses the call, it fails with call_lost and is not submitted again.
+    reports_loss: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
     encoded = (
@@ -132,8 +140,10 @@ def encode_call(
         f"\0{group}"
         f"\0{'1' if is_strict else '0'}"
         f"\0{parent}"
+        f"\0{attempts}"
+        f"\0{'1' if reports_loss else '0'}"
     ).encode()
-    if encoded.count(0) != 11:
+    if encoded.count(0) != 13:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -223,11 +233,14 @@ def encode_retry(
     after_ms: int = 0,
     # The attempt does not count against the limit.
     is_uncounted: bool = False,
+    # No call of the skill starts during `after`, which is required, or for an hour if that is less.
+    pauses_skill: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_RETRY."""
     encoded = (
         f"{after_ms}"
         f"\0{'1' if is_uncounted else '0'}"
+        f"\0{'1' if pauses_skill else '0'}"
     ).encode()
     return encoded
 
@@ -246,6 +259,9 @@ def encode_supervise(
     stalls_to_stderr: bool = False,
     # An agent with a credential serves unverified callers too, unless SERVE forbids it.
     allows_unverified: bool = False,
+    # Describes the program's checks beside the input schema, such as a size limit. A refused call is offered to a
+    # worker with another text.
+    checks: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_SUPERVISE."""
     encoded = (
@@ -255,7 +271,10 @@ def encode_supervise(
         f"\0{attempt_timeout_ms}"
         f"\0{'1' if stalls_to_stderr else '0'}"
         f"\0{'1' if allows_unverified else '0'}"
+        f"\0{checks}"
     ).encode()
+    if encoded.count(0) != 6:
+        raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
 
@@ -269,6 +288,8 @@ def encode_fail(
     error_data: str = "",
     # Unless this is the last attempt, the call is retried after the backoff.
     is_retryable: bool = False,
+    # The request has failed a check, and no handler has seen it.
+    is_refusal: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_FAIL."""
     encoded = (
@@ -276,8 +297,9 @@ def encode_fail(
         f"\0{error_type}"
         f"\0{error_data}"
         f"\0{'1' if is_retryable else '0'}"
+        f"\0{'1' if is_refusal else '0'}"
     ).encode()
-    if encoded.count(0) != 3:
+    if encoded.count(0) != 4:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -377,6 +399,26 @@ def encode_list(
     return encoded
 
 
+def encode_limit(
+    *,
+    # The starts per second as a decimal number, or empty for no limit.
+    rate: str = "",
+    # The calls that run at a time, or 0 for no limit.
+    max_running: int = 0,
+    # The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
+    max_waiting: int = 0,
+) -> bytes:
+    """Returns the fields of COMMAND_LIMIT."""
+    encoded = (
+        f"{rate}"
+        f"\0{max_running}"
+        f"\0{max_waiting}"
+    ).encode()
+    if encoded.count(0) != 2:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
 class PieceEvent:
     """The fields of EVENT_PIECE."""
 
@@ -414,11 +456,13 @@ class FailedEvent:
         "error_type",
         "error_data",
         "call_id",
+        "reason",
+        "retry_after_ms",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 3
+        fields += ("",) * 5
         # The error's class, such as auth or transport.
         self.kind = fields[0]
         # The code for `posthouse errors lookup`.
@@ -431,6 +475,11 @@ class FailedEvent:
         self.error_data = fields[4]
         # The id for `posthouse queue call`, or empty if the error concerns no call.
         self.call_id = fields[5]
+        # Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
+        # call_unsent: no queue has got the call.
+        self.reason = fields[6]
+        # With overloaded: the time after which to call again. Otherwise 0.
+        self.retry_after_ms = int(fields[7])
 
 
 class QueueEvent:

@@ -81,11 +81,12 @@ extension Agent {
     _ skill: FoundSkill, _ request: Payload, key: String? = nil,
     timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
-    group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext()
+    group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
+    attempts: Int? = nil
   ) async throws(AgentError) -> CallHandle {
     try await submit(
       skill.nameToCall(), request, key: key, timeout: timeout, wait: wait, delay: delay,
-      affinity: affinity, group: group, strictKey: strictKey, trace: trace)
+      affinity: affinity, group: group, strictKey: strictKey, trace: trace, attempts: attempts)
   }
 }
 

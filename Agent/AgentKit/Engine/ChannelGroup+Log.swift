@@ -365,7 +365,8 @@ extension ChannelGroup {
   }
 
   private func conflict() -> LogEvent? {
-    guard !mayReplace, let creator = forerunnerCreator, creator != ownName else { return nil }
+    guard !mayReplace, let creator = forerunnerCreator, AgentName(creator) != AgentName(ownName)
+    else { return nil }
     return .ending(.taken(by: creator))
   }
 }

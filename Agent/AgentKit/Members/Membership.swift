@@ -6,7 +6,9 @@ struct MemberName: Hashable, Sendable {
   var tenant: String
   var name: String
 
-  static func == (a: Self, b: Self) -> Bool { a.tenant == b.tenant && isSameText(a.name, b.name) }
+  static func == (a: Self, b: Self) -> Bool {
+    a.tenant == b.tenant && AgentName(a.name) == AgentName(b.name)
+  }
 }
 
 /// One agent's knowledge of a channel's members: the shared roster, and which keys this agent has reason to believe.
@@ -122,12 +124,15 @@ struct Membership {
 
   /// The leaf of the member with this label, or else with this `tenant/name`.
   func leaf(of label: String) -> Int? {
-    let exact = members.filter { $1.label == label }.keys
+    let wanted = AgentName(label)
+    let exact = members.filter { AgentName($1.label) == wanted }.keys
     return exact.filter { $0 != ownLeaf }.min() ?? exact.first
-      ?? members.first { _, one in one.tenant.map { "\($0)/\(one.name)" } == label }?.key
+      ?? members.first { _, one in one.tenant.map { AgentName("\($0)/\(one.name)") } == wanted }?
+      .key
   }
 
   /// The leaves that a joiner replaces: that of its tenant and name, and that of its key.
+  /// Two Unicode spellings of a name share a seat, as members of every version reject a commit that seats both.
   func leaves(replacedBy joiner: MemberName, key: [UInt8]) -> [Int] {
     members.filter { _, one in
       one.key == key || one.name == joiner.name && one.tenant ?? home == joiner.tenant
@@ -226,7 +231,9 @@ struct Membership {
     for (index, leaf) in leaves {
       guard let entry = roster.entries[index] else { continue }
       let was = change.added.contains(index) ? nil : old.entries[index]
-      let isSame = was?.tenant == entry.tenant && change.before[index]?.name == leaf.name
+      let isSame =
+        was?.tenant == entry.tenant
+        && change.before[index].map { AgentName($0.name) } == AgentName(leaf.name)
       let stays =
         was != nil && isSame && trusted.contains(leaf.key)
         && (entry.isVerified || was?.isVerified == false)
@@ -253,7 +260,7 @@ struct Membership {
     for leaf in gone { note(old.entries[leaf]?.isLeaving == true ? .left : .removed, before[leaf]) }
     for leaf in change.remaining {
       guard let was = before[leaf], let now = members[leaf] else { continue }
-      if was.key != now.key || was.name != now.name {
+      if was.key != now.key || AgentName(was.name) != AgentName(now.name) {
         note(.keyChanged, now, "it was \(was.label) with the fingerprint \(was.fingerprint)")
       }
       if was.role != now.role { note(.roleChanged, now, "it was \(was.role)") }

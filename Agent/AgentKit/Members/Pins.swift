@@ -32,6 +32,10 @@ struct Pins: Sendable {
     try store.text(in: row(agent))?.utf8.first == 1
   }
 
+  func fingerprint(of agent: MemberName) throws(AgentError) -> String? {
+    try store.text(in: row(agent)).map { String($0.dropFirst()) }
+  }
+
   /// The names with a given fingerprint whose tenants begin with `prefix`, without that prefix.
   func given(tenantPrefix prefix: String) throws(AgentError) -> [MemberName] {
     var names: [MemberName] = []

@@ -1,10 +1,11 @@
+internal import Base
 internal import Credentials
 
 /// The standing of each member's key. A proof's signatures are checked once in a run.
 struct Standings {
   private struct Record {
     var tenant: String?
-    var name: String
+    var name: AgentName
     /// The proof in the member's leaf.
     var shown: [UInt8]?
     /// The proof that counts. No uncertified one replaces it, so a member cannot shed a credential before that is distrusted.
@@ -36,7 +37,7 @@ struct Standings {
     var next: [[UInt8]: Record] = [:]
     for (index, leaf) in leaves {
       let tenant = roster.entries[index]?.tenant
-      let known = records[leaf.key].flatMap { $0.name == leaf.name ? $0 : nil }
+      let known = records[leaf.key].flatMap { $0.name == AgentName(leaf.name) ? $0 : nil }
       if let known, known.tenant == tenant, known.shown == leaf.proof, !rejudgesAll {
         next[leaf.key] = known
         continue
@@ -51,7 +52,7 @@ struct Standings {
         }
       }
       next[leaf.key] = Record(
-        tenant: tenant, name: leaf.name, shown: leaf.proof, proof: proof,
+        tenant: tenant, name: AgentName(leaf.name), shown: leaf.proof, proof: proof,
         standing: standing)
     }
     records = next

@@ -129,7 +129,9 @@ actor TokenKeeper {
       proof = try await prove()
       issued = try await exchange(proof, calls)
     }
-    guard let name = try RelayClaims(of: issued.token).agent, agent.isEmpty || name == agent else {
+    guard let name = try RelayClaims(of: issued.token).agent,
+      agent.isEmpty || AgentName(name) == AgentName(agent)
+    else {
       throw AgentError(
         .auth, "forbidden",
         "the token is for agent \(try RelayClaims(of: issued.token).agent ?? "-"), not for \(agent)",

@@ -7,7 +7,7 @@ internal import Credentials
 extension Agent {
   /// Calls a skill, and waits for the result. The parts of a streamed one are joined.
   /// - Throws: `call_failed` with the handler's error, `timeout`, `dead_letter`, `cancelled`, `forbidden`, `key_changed`,
-  ///   `unverified_skill`, `unverified_caller`, `key_reused`, `no_free_slot`.
+  ///   `unverified_skill`, `unverified_caller`, `key_reused`, `no_free_slot`, `overloaded`.
   public func call(_ skill: String, _ request: Payload, _ options: CallOptions = CallOptions())
     async throws(AgentError) -> Payload
   {
@@ -28,12 +28,13 @@ extension Agent {
   public func submit(
     _ skill: String, _ request: Payload, key: String? = nil, timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
-    group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext()
+    group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
+    attempts: Int? = nil
   ) async throws(AgentError) -> CallHandle {
     let key = key ?? Text.hex(Random.bytes(16))
     let options = CallOptions(
       timeout: timeout, idempotencyKey: key, trace: trace, wait: wait, delay: delay,
-      affinity: affinity, group: group, strictKey: strictKey)
+      affinity: affinity, group: group, strictKey: strictKey, attempts: attempts)
     _ = try await begin(skill, request, CallOrder(options, .submit)).next()
     return handle(skill, key: key)
   }

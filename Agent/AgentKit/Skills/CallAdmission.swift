@@ -8,9 +8,10 @@ final class CallAdmission {
   var keyring: QueueKeyring
   /// Only a worker with a credential has one: a plain API key has never required clocks that agree.
   var replays: ReplayGuard?
+  var release: WorkerRelease
   private unowned let hub: SkillHub
   private let queue: QueueName
-  private let options: ServeOptions
+  private let requiresVerified: Bool
   private var now: Instant { hub.now.monotonic }
 
   init(_ queue: QueueName, _ options: ServeOptions, in hub: SkillHub) throws(AgentError) {
@@ -19,8 +20,16 @@ final class CallAdmission {
     replays = hub.context.settings.credential == nil ? nil : ReplayGuard()
     self.hub = hub
     self.queue = queue
-    self.options = options
+    requiresVerified =
+      options.requiresVerified
+      || hub.context.secrets.requiresVerifiedCallers && !options.allowsUnverified
+    release = WorkerRelease(
+      options, requiresVerified: requiresVerified,
+      hasCredential: hub.context.settings.credential != nil, hub.context.trust)
   }
+
+  /// The release as the worker states it to its queues.
+  var statedRelease: UInt64 { keyring.hash(of: release) }
 
   /// The answer to a call that no handler gets.
   func ownAnswer(to request: RequestOpener.Request) -> Piece? {
@@ -43,14 +52,11 @@ final class CallAdmission {
       // Only a replica gets the secret: an agent that is trusted as a caller may have any name.
       let isReplica =
         caller.isVerified && request.head.proof.isEmpty && caller.tenant == queue.tenant
-        && isSameText(caller.name, hub.context.settings.identity)
+        && AgentName(caller.name) == AgentName(hub.context.settings.identity)
       return isReplica && !hasCredential
         ? nil : "the worker does not trust the key of \(caller.name) as another worker of the skill"
     }
-    if let doubt = request.doubt,
-      options.requiresVerified
-        || hub.context.secrets.requiresVerifiedCallers && !options.allowsUnverified
-    {
+    if let doubt = request.doubt, requiresVerified {
       return "the worker does not trust the key of \(caller.name): \(doubt)"
     }
     return nil

@@ -18,11 +18,13 @@ public struct CallOptions: Sendable {
   public var group: String?
   /// Another request under the same idempotency key fails with `key_reused`.
   public var strictKey: Bool
+  /// This call's own limit of attempts: 1 to 100. It can only lower the skill's; nil: the skill's.
+  public var attempts: Int?
 
   public init(
     timeout: Duration = .seconds(60), idempotencyKey: String? = nil,
     trace: TraceContext = TraceContext(), wait: Duration? = nil, delay: Duration = .zero,
-    affinity: String? = nil, group: String? = nil, strictKey: Bool = false
+    affinity: String? = nil, group: String? = nil, strictKey: Bool = false, attempts: Int? = nil
   ) {
     self.timeout = timeout
     self.idempotencyKey = idempotencyKey
@@ -32,6 +34,7 @@ public struct CallOptions: Sendable {
     self.affinity = affinity
     self.group = group
     self.strictKey = strictKey
+    self.attempts = attempts
   }
 
   func check() throws(AgentError) {
@@ -42,12 +45,19 @@ public struct CallOptions: Sendable {
     try require(!strictKey || idempotencyKey != nil, "a strict key requires an idempotency key")
     try require(
       delay < .seconds(Limits.queueKeepSeconds), "a call's delay must be less than 7 days")
+    if let attempts { try require(attempts: attempts) }
   }
 }
 
 /// Throws `bad_request` with the rule that the program has broken.
 func require(_ holds: Bool, _ rule: @autoclosure () -> String) throws(AgentError) {
   if !holds { throw AgentError(.runtime, "bad_request", rule()) }
+}
+
+func require(attempts: Int) throws(AgentError) {
+  try require(
+    Limits.queueAttempts.contains(UInt32(clamping: attempts)),
+    "attempts is 1 to \(Limits.queueAttempts.upperBound)")
 }
 
 extension Duration {

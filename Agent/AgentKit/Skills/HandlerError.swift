@@ -22,14 +22,17 @@ public struct HandlerError: Error, Sendable, Equatable, CustomStringConvertible 
 
 /// A handler throws it to have its call attempted again.
 public struct Retry: Error {
-  /// At most an hour; nil: after the backoff.
+  /// At most 7 days; nil: after the backoff.
   public var after: Duration?
   /// Whether the attempt counts against `ServeOptions.attempts`.
   public var counts: Bool
+  /// No call of the skill starts during `after`, which is required, or for an hour if that is less.
+  public var pauseSkill: Bool
 
-  public init(after: Duration? = nil, counts: Bool = true) {
+  public init(after: Duration? = nil, counts: Bool = true, pauseSkill: Bool = false) {
     self.after = after
     self.counts = counts
+    self.pauseSkill = pauseSkill
   }
 }
 

@@ -50,7 +50,7 @@ package final class LeaseClaim: Sendable {
 
   var isLost: Bool { state.withLock { $0.isLost } }
 
-  /// Returns whether the handler may start.
+  /// Returns whether the attempt may start: the check of the request, and then the handler.
   package func begin() -> Bool {
     state.withLock { state in
       if state.isLost || state.begunAt != nil { return false }

@@ -39,6 +39,7 @@ final class OutgoingCall {
   }
 
   var wait: Interval? { order.options.wait?.boundedInterval }
+  var key: IdempotencyKey? { order.options.idempotencyKey.map(IdempotencyKey.init) }
   var wasSubmitted: Bool { request != nil }
 
   func scope(in skill: QueueName) -> CallDispatcher.Scope {
@@ -71,6 +72,8 @@ final class OutgoingCall {
       id: keys.id, keyID: session.keyID, isKeyed: options.idempotencyKey != nil, deadline: deadline)
     plan.wait = wait
     plan.isStrict = options.strictKey
+    plan.attempts = options.attempts.map { UInt32(clamping: $0) }
+    plan.reportsLoss = order.reportsLoss
     if options.delay > .zero { plan.notBefore = begunAt + options.delay.boundedInterval }
     if let affinity = options.group ?? options.affinity {
       plan.affinity = try context.secrets.hash(affinity: affinity, for: skill)

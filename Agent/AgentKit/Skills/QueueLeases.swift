@@ -54,7 +54,7 @@ final class QueueLeases {
     case .releaseBundle: return releaseBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)
-    case .fail(let piece, _) where lease.claim.withdraw():
+    case .fail(let piece, _) where lease.claim.withdraw(), .refuse(let piece):
       admission.replays?.withdraw(lease.tag, in: lane)
       add(piece, outcome: .refusal, to: lease)
     case .fail(_, isRetryable: true) where !lease.isLastAttempt:
@@ -62,8 +62,9 @@ final class QueueLeases {
         lease.tag, retry(of: lease, "the handler has failed with a retryable error"))
     case .fail(let piece, _): add(piece, outcome: .error, to: lease)
     case .retry where lease.claim.withdraw(): giveBack(unbegun: lease)
-    case .retry(let pause, let counts):
-      if !counts { noteUse(of: "retries that use up no attempt") }
+    case .retry(let pause, let counts, let pausesSkill):
+      if pausesSkill { noteUse(of: "pausing a skill", \.hasLimits, since: "0.4.0") }
+      if !counts { noteUse(of: "retries that use up no attempt", \.hasJobs, since: "0.3.0") }
       let reason = "the handler has asked for a retry"
       queue.engine.giveBack(lease.tag, retry(of: lease, reason, after: pause, counts: counts))
     default:
@@ -80,6 +81,7 @@ final class QueueLeases {
   }
 
   private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
+    if outcome == .error { admission.replays?.noteError(of: lease.tag, in: lane) }
     let wasHolding = lease.bundler.isHolding
     for ready in lease.bundler.add(piece, at: now) { send(ready, outcome: outcome, of: lease) }
     if lease.bundler.isHolding, !wasHolding { hub.releaseSoon(lease) }
@@ -105,7 +107,7 @@ final class QueueLeases {
         "a progress report of \(skill) is dropped: it exceeds \(AgentLimits.progressBytes) bytes"
       return hub.log.warn(.largeProgress, text, at: now)
     }
-    noteUse(of: "progress reports")
+    noteUse(of: "progress reports", \.hasJobs, since: "0.3.0")
     if let sealed = try? lease.result.seal(progress: progress) {
       queue.engine.report(progress: sealed, of: lease.tag)
     }
@@ -120,12 +122,14 @@ final class QueueLeases {
     return .retry(reason: reason, pauseMilliseconds: milliseconds, counts: counts)
   }
 
-  private func noteUse(of feature: String) {
-    guard queue.engine.node?.hasJobs == false, missingFeatures.insert(feature).inserted else {
+  /// Warns once if the node lacks a feature that the program uses.
+  func noteUse(of feature: String, _ isSupported: (QueueFeatures) -> Bool, since version: String) {
+    guard queue.engine.node.map(isSupported) == false, missingFeatures.insert(feature).inserted
+    else {
       return
     }
     hub.context.link.monitor.warn(
-      "the node of \(skill) does not support \(feature): upgrade the relay to 0.3.0 or later")
+      "the node of \(skill) does not support \(feature): upgrade the relay to \(version) or later")
   }
 
   // MARK: the end of a lease
@@ -185,8 +189,9 @@ final class QueueLeases {
   /// Follows the engine's `receive`.
   func note(_ response: QueueResponse) {
     if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag) {
-      let isCallOver = response.kind == .stored || response.code == "cancelled"
-      admission.replays?.endLease(response.tag, in: lane, isCallOver: isCallOver)
+      let unanswered: ReplayGuard.Ending = response.code == "cancelled" ? .cancelled : .returned
+      admission.replays?.endLease(
+        response.tag, in: lane, response.kind == .stored ? .answered : unanswered)
     }
   }
 

@@ -17,6 +17,12 @@ public struct ServeOptions: Sendable {
   public var isListed = true
   /// Calls that this replica works on at a time: 1 to 4,096.
   public var concurrency = 16
+  /// Attempts that start per second, over all workers and regions: 0.00001 to 100,000; nil: no limit.
+  public var rate: Double?
+  /// Calls that run at a time, over all workers and regions; nil: no limit.
+  public var maxRunning: Int?
+  /// Calls that may wait in the skill's queue, and in each lane. Further ones fail with `overloaded`; nil: no limit.
+  public var maxWaiting: Int?
   /// Other tenants that may call; `"*"`: all.
   public var callers: [String] = []
   /// Refuses callers that neither a trusted root nor `Agent.trust` verifies. An agent with a credential does so by default.
@@ -49,15 +55,24 @@ public struct ServeOptions: Sendable {
   package var logsStallsToStderr = false
   /// False for a Swift handler that logs its errors itself.
   package var logsHandlerErrors = true
+  /// Describes the program's checks of requests beside `inputSchema`, for the worker's release.
+  package var checks = ""
 
   public init() {}
+
+  var hasLimits: Bool { rate != nil || maxRunning != nil || maxWaiting != nil }
 
   func check() throws(AgentError) {
     try require(
       (1...Limits.queueSlots).contains(concurrency), "concurrency is 1 to \(Limits.queueSlots)")
+    try require(attempts: attempts)
     try require(
-      Limits.queueAttempts.contains(UInt32(clamping: attempts)),
-      "attempts is 1 to \(Limits.queueAttempts.upperBound)")
+      Limits.queueRates.contains(rate ?? 1), "rate is 0.00001 to 100000 starts per second")
+    let counts = 1...Int(UInt32.max)
+    try require(
+      counts.contains(maxRunning ?? 1), "the limit of running calls is 1 to \(counts.upperBound)")
+    try require(
+      counts.contains(maxWaiting ?? 1), "the limit of waiting calls is 1 to \(counts.upperBound)")
     try require(
       Limits.queueLeaseMilliseconds.contains(UInt64(lease.wholeMilliseconds)),
       "a lease lasts 1 second to 10 minutes")
@@ -84,7 +99,7 @@ public struct ServeOptions: Sendable {
 public struct RetryPolicy: Sendable {
   public var initial: Duration
   public var factor: Double
-  /// The relay cuts any pause to an hour.
+  /// The relay cuts any pause to 7 days.
   public var maximum: Duration
   public var matches: @Sendable (any Error) -> Bool
 

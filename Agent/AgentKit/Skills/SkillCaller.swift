@@ -51,7 +51,7 @@ final class SkillCaller: HubMember {
       let isLive = parent.addListener(tag) { [weak hub] in hub?.cancelNested(handle, tag: tag) }
       guard isLive else { throw .parentLost }
     }
-    if order.purpose == .cancel, let key = order.options.idempotencyKey { withdraw(key: key) }
+    if order.purpose == .cancel, let key = call.key { withdraw(key: key) }
     calls[tag] = call
     usedAt = now
     dispatcher.begin(
@@ -103,14 +103,14 @@ final class SkillCaller: HubMember {
   }
 
   /// Fails the calls with this key that no queue has yet: they would follow their own cancellation.
-  private func withdraw(key: String) {
-    for tag in dispatcher.waiting where calls[tag]?.order.options.idempotencyKey == key {
+  private func withdraw(key: IdempotencyKey) {
+    for tag in dispatcher.waiting where calls[tag]?.key == key {
       abandon(tag, failure("cancelled", "the caller has cancelled the call"))
     }
   }
 
   func cancel(key: String) throws(AgentError) {
-    withdraw(key: key)
+    withdraw(key: IdempotencyKey(key))
     // Before the stream opens, either may be the one.
     for name in Set([skill, resolved]) {
       dispatcher.cancel(try hub.context.secrets.keys(ofCallTo: name, key: key).id, at: now)
@@ -287,8 +287,8 @@ final class SkillCaller: HubMember {
       guard let call = calls[tag], call.order.mode == .submit else { return }
       hub.emit(call.handle, .accepted)
       abandon(tag, nil)
-    case .failed(let tag, let code, let reason, _):
-      abandon(tag, failure(AgentError.code(fromRelay: code), reason))
+    case .failed(let tag, let code, let reason, let detail):
+      abandon(tag, failure(AgentError.code(fromRelay: code), reason).with(detail))
     case .status(let tag, let response):
       let progress = calls[tag]?.result.open(progress: response.progress)
       end(tag, .status(CallStatus(response, progress: progress)))
@@ -323,4 +323,15 @@ final class SkillCaller: HubMember {
 
 extension AgentError {
   static let sealing = AgentError(.mls, "mls", "the call cannot be encrypted")
+
+  fileprivate func with(_ detail: CallerEngine.FailureDetail?) -> AgentError {
+    var error = self
+    switch detail {
+    case .callerLapsed: error.reason = .callerLapsed
+    case .unsent: error.reason = .callUnsent
+    case .retryAfter(let time): error.retryAfter = .nanoseconds(time.nanoseconds)
+    case nil: break
+    }
+    return error
+  }
 }

@@ -15,6 +15,8 @@ package struct CallOrder: Sendable {
   package var mode: Mode
   /// The handle of the lease whose handler makes the call; 0: none.
   package var parent: Int64 = 0
+  /// As in `CallPlan`.
+  package var reportsLoss = false
   var purpose = Purpose.start
   var wantsSecret = false
 
@@ -56,9 +58,11 @@ package enum SkillCommand: Sendable {
   /// Gives up a call, gives back a lease, or stops a worker after this time.
   case end(after: Duration)
   /// `after` 0: the backoff.
-  case retry(after: Duration, counts: Bool)
+  case retry(after: Duration, counts: Bool, pausesSkill: Bool)
   /// Ends a lease with a failure's piece, or with a retry if that is allowed and an attempt is left.
   case fail(Piece, isRetryable: Bool)
+  /// Ends a lease whose request has failed a check. No handler has seen it, so another release may accept it.
+  case refuse(Piece)
   case progress(Piece)
   /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds.
   case releaseBundle

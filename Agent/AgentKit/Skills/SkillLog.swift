@@ -5,6 +5,7 @@ internal import Base
 struct SkillLog {
   enum Topic {
     case silentRelay, refusal, stall, stuckHandlers, largeProgress, unusableKey, refusedCall
+    case pauseWithoutTime, handOver
   }
 
   private let context: SkillContext

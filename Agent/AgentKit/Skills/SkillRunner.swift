@@ -148,10 +148,9 @@ final class SkillRunner: Sendable {
     handlers.enter()
     let task = Task.detached { [self] in
       defer { handlers.leave() }
-      let verdict = await gate.judge(requestOn: line)
-      // A failure before `begin` is a refusal, which the relay does not store under the idempotency key.
-      if case .refused(let failure) = verdict { line.send(.fail(failure, isRetryable: false)) }
-      guard case .admitted(let handler) = verdict, claim.begin() else { return }
+      let verdict = await gate.judge(requestOn: line, claim)
+      if case .refused(let failure) = verdict { line.send(.refuse(failure)) }
+      guard case .admitted(let handler) = verdict, !claim.isLost else { return }
       await Self.$currentRouter.withValue(router) {
         await Self.$currentLease.withValue(lease) { await answer(call, with: handler, on: line) }
       }
@@ -165,7 +164,8 @@ final class SkillRunner: Sendable {
       let result = try await handler(call)
       try await line.send(result, isStreamed: result == nil, isLast: true)
     } catch let retry as Retry {
-      line.send(.retry(after: retry.after ?? .zero, counts: retry.counts))
+      line.send(
+        .retry(after: retry.after ?? .zero, counts: retry.counts, pausesSkill: retry.pauseSkill))
     } catch {
       let failure = error as? HandlerError ?? HandlerError("\(error)", type: "\(type(of: error))")
       let isRetryable = options.retry?.matches(error) == true

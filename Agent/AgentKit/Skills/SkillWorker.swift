@@ -27,6 +27,8 @@ final class SkillWorker: HubMember, QueueEnd {
   private var configuredAt: Instant?
   private var isServing = false
   private var isAskingForSecret = false
+  /// Set while the request for the secret waits for an overloaded queue.
+  private var asksAgainAt: Instant?
   /// The end of the time for running calls, once the worker is stopping.
   private var stopsAt: Instant?
   private var isStalled = false
@@ -74,7 +76,16 @@ final class SkillWorker: HubMember, QueueEnd {
   // MARK: the program
 
   func run(_ command: SkillCommand, for lease: WorkerLease) {
+    if case .retry(let time, _, pausesSkill: true) = command { pauseSkill(for: time) }
     leases(in: lease.claim.queue.lane)?.run(command, for: lease)
+  }
+
+  private func pauseSkill(for time: Duration) {
+    guard time > .zero else {
+      let text = "\(queue) is not paused: a retry that pauses its skill requires a time"
+      return hub.log.warn(.pauseWithoutTime, text, at: now)
+    }
+    queues.throttle(milliseconds: UInt64(max(time.wholeMilliseconds, 1)))
   }
 
   /// Takes no more calls. Those that still run after `grace` go to other workers.
@@ -195,8 +206,16 @@ final class SkillWorker: HubMember, QueueEnd {
   func recheck() {
     for leases in allLeases { leases.opener.forgetVerdicts() }
     if let config, admission.keyring.receive(config) { updateSlots() }
+    admission.release.noteTrustChange()
+    reviewRelease()
     queues.repeatLaneConfigs()
     hub.mark(self)
+  }
+
+  private func reviewRelease() {
+    guard admission.release.review(at: now) else { return }
+    if configuredAt != nil, credentialProblem == nil { configure() }
+    queues.repeatLaneConfigs()
   }
 
   private var needsKey: Bool {
@@ -207,11 +226,13 @@ final class SkillWorker: HubMember, QueueEnd {
 
   private func configure() {
     configuredAt = now
+    if options.hasLimits { main.noteUse(of: "a skill's limits", \.hasLimits, since: "0.4.0") }
     let key = needsKey ? try? keyring.makeKey(at: hub.now.wallSeconds) : nil
     if key != nil, let config, config.keys.count >= Limits.queueKeys {
       hub.log.warn(
         .unusableKey,
-        "\(queue) cannot get a new key while stored calls use \(Limits.queueKeys) keys: purge its dead letters",
+        "\(queue) cannot get a new key while stored calls use \(Limits.queueKeys) keys: "
+          + "retry or purge its failed jobs and dead letters (`posthouse queue purge \(queue) --failed`)",
         at: now)
     }
     guard
@@ -225,7 +246,10 @@ final class SkillWorker: HubMember, QueueEnd {
         identity: keyring.identity, keys: key.map { [$0] } ?? [],
         callers: options.callers,
         maxAttempts: UInt32(options.attempts), keepSeconds: keepSeconds,
-        idleSeconds: UInt32(clamping: options.idleLife.map { max($0.components.seconds, 1) } ?? 0)))
+        idleSeconds: UInt32(clamping: options.idleLife.map { max($0.components.seconds, 1) } ?? 0),
+        rate: options.rate ?? 0, maxRunning: UInt32(options.maxRunning ?? 0),
+        maxWaiting: UInt32(options.maxWaiting ?? 0)),
+      release: admission.statedRelease)
   }
 
   private func askForSecret(of config: QueueConfig, workers: UInt32) {
@@ -248,6 +272,11 @@ final class SkillWorker: HubMember, QueueEnd {
         receive(self.config ?? config, workers: 0)
         hub.mark(self)
       } catch {
+        // An overloaded skill needs this worker most.
+        if let pause = error.retryAfter {
+          asksAgainAt = now + min(pause.boundedInterval, .seconds(1))
+          return hub.log.warn(.handOver, "the worker waits for its secret: \(error.text)", at: now)
+        }
         close(
           context.wrongSecret(of: queue, "a running worker has not handed it over: \(error.text)"))
       }
@@ -288,7 +317,7 @@ final class SkillWorker: HubMember, QueueEnd {
     if let error = credentialProblem, !isServing { return close(error) }
     let terms = QueueConfig(
       identity: config.identity, callers: options.callers, maxAttempts: UInt32(options.attempts))
-    if fits { served.engine.join(terms, at: now) }
+    if fits { served.engine.join(terms, release: admission.statedRelease, at: now) }
   }
 
   // MARK: the main queue's stream
@@ -348,6 +377,11 @@ final class SkillWorker: HubMember, QueueEnd {
       for leases in allLeases { leases.timeOutAttempts(after: timeout) }
     }
     if let configuredAt, now - configuredAt >= .seconds(1), needsKey { configure() }
+    reviewRelease()
+    if let config, now >= asksAgainAt ?? .distantFuture {
+      asksAgainAt = nil
+      receive(config, workers: 1)
+    }
     if let stopsAt, now >= stopsAt {
       giveBackUnbegun(.workerStopping)
       queues.releaseAll(at: now)

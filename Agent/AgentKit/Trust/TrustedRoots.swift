@@ -47,6 +47,13 @@ struct TrustedRoots: Sendable {
     return tenants
   }
 
+  /// The trusted roots and the distrusted fingerprints, as lines in a fixed order.
+  func rules() throws(AgentError) -> [String] {
+    var rules = distrusted.union(try store.rows(under: "/distrusted/")).map { "distrust \($0)" }
+    for tenant in try tenants() { rules.append("root \(try root(of: tenant) ?? "") \(tenant)") }
+    return rules.sorted()
+  }
+
   /// A directory that cannot be read distrusts everything.
   func isDistrusted(_ fingerprint: String) -> Bool {
     if distrusted.contains(fingerprint) { return true }

@@ -47,11 +47,15 @@ struct RequestGate: Sendable {
   }
 
   /// Reads the whole request if there is something to check, and leaves it in the line for the handler.
+  /// The attempt begins between the download and the check, as only the check runs code of the program.
   /// Returns nil if the lease ends meanwhile.
-  func judge(requestOn line: CallLine) async -> Verdict? {
-    if schema == nil, case .payloads(let handler) = target { return .admitted(handler) }
+  func judge(requestOn line: CallLine, _ claim: LeaseClaim) async -> Verdict? {
+    if schema == nil, case .payloads(let handler) = target {
+      return claim.begin() ? .admitted(handler) : nil
+    }
     do {
       let parts = try await line.collectParts(most: Self.requestBytes)
+      guard claim.begin() else { return nil }
       let request = Payload(parts, joins: true)
       line.putBack(request)
       return judge(request)

@@ -62,6 +62,13 @@ struct QueueKeyring {
       remedy: "deploy the rotated credential, or create one with --generation \(later)")
   }
 
+  /// Returns the keyed hash by which the relay knows a release. It is never 0.
+  func hash(of release: WorkerRelease) -> UInt64 {
+    let keyed = ChannelEngine.suite.expand(
+      candidates[0].secret.secret, label: "queue release", context: release.digest)
+    return UInt64(shortening: keyed.readable(0..<keyed.count)) | 1
+  }
+
   // MARK: the queue's keys
 
   /// `lane` nil: the main queue.

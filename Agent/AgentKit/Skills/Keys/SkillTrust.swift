@@ -237,6 +237,15 @@ struct SkillTrust: Sendable {
 
   // MARK: callers
 
+  /// All that `doubt` rests on, as lines in a fixed order.
+  func rulesForCallers() throws(AgentError) -> [String] {
+    var rules = try roots.rules()
+    for agent in try pins.given(tenantPrefix: "") where !agent.tenant.hasPrefix(Self.pinPrefix) {
+      rules.append("pin \(try pins.fingerprint(of: agent) ?? "") \(agent.tenant)/\(agent.name)")
+    }
+    return rules
+  }
+
   /// Returns why the caller of a session is not verified, apart from its certificate's expiry; nil: it is verified.
   func doubt(about session: CallSession, of tenant: String) -> String? {
     let head = session.head
