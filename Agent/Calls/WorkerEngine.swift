@@ -88,6 +88,9 @@ package struct WorkerEngine {
   /// The terms that this worker has stated to the queue, and the limit of attempts in the queue's own.
   private var terms: WorkerTerms?
   private var queueLimit = UInt32.max
+  /// The queue limits the running handlers, so it needs a renewal as soon as a lease has ended under one.
+  private var isRunningLimited = false
+  private var isRenewalDue = false
   private var leases: [UInt64: Lease] = [:]
   /// The leases in the phase `held`, in order. May name others.
   private var held: [UInt64] = []
@@ -306,6 +309,7 @@ package struct WorkerEngine {
     case .config:
       node = QueueFeatures(of: response)
       queueLimit = response.config?.maxAttempts ?? .max
+      isRunningLimited = response.config?.maxRunning ?? 0 > 0
       if joined?.identity != response.config?.identity { joined = nil }
       if response.rank != 0 { rank = response.rank }
     case .lease: accept(response, at: now)
@@ -337,6 +341,7 @@ package struct WorkerEngine {
         lease.until = max(lease.until, end(from: response.stamp))
       }
     case .ended:
+      isRenewalDue = isRunningLimited
       if let lease = leases[tag], lease.phase == .running {
         lose(tag, lease, code: response.code, reason: response.reason, at: now)
       }
@@ -371,7 +376,7 @@ package struct WorkerEngine {
     }
     if !acceptsCalls { giveBackWaiting(waiting.count, at: now) }
     let isPromiseStale = promisedReturn.map { $0 != (offer?.returning ?? 0 > 0) } ?? false
-    if channel.isOpen, slots > offered || isPromiseStale { renew(at: now) }
+    if channel.isOpen, slots > offered || isPromiseStale || isRenewalDue { renew(at: now) }
     channel.flush()
   }
 
@@ -507,6 +512,7 @@ package struct WorkerEngine {
   private mutating func renewal(_ head: QueueRequest, at now: Instant) -> QueueRequest {
     stamp = max(stamp + 1, UInt64(clamping: now.nanoseconds))
     offered = slots
+    isRenewalDue = false
     silentSince = silentSince ?? now
     var request = head
     request.stamp = stamp
@@ -531,6 +537,7 @@ package struct WorkerEngine {
     _ tag: UInt64, _ lease: Lease, code: String, reason: String, at now: Instant
   ) {
     lingering[tag] = (lease.group, now)
+    isRenewalDue = isRunningLimited
     events.append(.lost(tag, code: code, reason: reason))
   }
 

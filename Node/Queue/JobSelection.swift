@@ -5,10 +5,6 @@ import ChannelMessages
 
 /// The stored calls that an operator retries or purges. A call must match every field that is set.
 public struct JobSelection: Sendable, Equatable {
-  private static let selectable: [CallState] = [
-    .dead, .errored, .refused, .expired, .aborted, .waiting,
-  ]
-
   public var states: Set<CallState>
   /// Empty: any call.
   public var id: [UInt8]
@@ -26,9 +22,9 @@ public struct JobSelection: Sendable, Equatable {
 
   /// Throws `bad_request`.
   public init(_ message: AdminJobSelection, id: [UInt8]) throws(Fault) {
-    let named = message.states.compactMap(CallState.init).filter(Self.selectable.contains)
+    let named = message.states.compactMap(CallState.init).filter(CallState.selectable.contains)
     guard !named.isEmpty, named.count == message.states.count else {
-      let known = Self.selectable.map(\.rawValue).joined(separator: ", ")
+      let known = CallState.selectable.map(\.rawValue).joined(separator: ", ")
       throw Fault(.badRequest, "a selection of calls has one or more of these states: \(known)")
     }
     self.init(Set(named), id: id)

@@ -128,6 +128,11 @@ public struct QueueFacts: Sendable, Equatable {
   /// Results and failures that are stored for their callers.
   public var finished = 0
   public var dead = 0
+  /// The jobs that can be retried, without the dead letters.
+  public var failedJobs = 0
+  public var setAsideWorkers = 0
+  /// 0 or 1 for one queue.
+  public var pausedQueues = 0
   public var bytes = 0
   public var oldestWaitingMilliseconds: Int64 = 0
   public var totals = Totals()

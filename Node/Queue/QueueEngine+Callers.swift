@@ -159,7 +159,12 @@ extension QueueEngine {
     if code != Self.laneClosed.code { totals.failed += 1 }
     let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
-    if before.state == .leased { revoke(before, of: call, code, reason) }
+    if before.state == .leased {
+      if table.config.maxRunning > 0 {
+        scheduler.workers[before.worker]?.revoked.append(before.lease)
+      }
+      revoke(before, of: call, code, reason)
+    }
     endFinishedReaders(of: call)
   }
 

@@ -87,7 +87,8 @@ extension QueueEngine {
       workers: workers.count, slots: workers.reduce(0) { $0 + $1.slots + $1.busyElsewhere },
       waiting: table.count(.waiting) + table.count(.uploading), running: table.count(.leased),
       finished: table.count(.done) + table.count(.failed), dead: table.count(.dead),
-      bytes: table.log.bytes,
+      failedJobs: table.retainedCount, setAsideWorkers: workers.count { $0.record.isSetAside },
+      pausedQueues: table.config.paused ? 1 : 0, bytes: table.log.bytes,
       oldestWaitingMilliseconds: scheduler.ready.oldest().map {
         max($0.time(now) - $0.row.createdUnixMs, 0)
       } ?? 0,

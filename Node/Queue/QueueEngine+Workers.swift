@@ -159,7 +159,10 @@ extension QueueEngine {
           row.code = code
           if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
           if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
-          scheduler.noteAnswer(to: call, hasFailed: outcome != .unspecified, at: now.monotonic)
+          // A request that several releases refuse says nothing about the last worker.
+          if outcome != .refusal || call.refusedBy.isEmpty {
+            scheduler.noteAnswer(to: call, hasFailed: outcome != .unspecified, at: now.monotonic)
+          }
           table.preserveAttempt(of: call, in: &row)
           unfollow(call) { $0.side == .input }
           totals.completed += 1

@@ -168,6 +168,8 @@ public struct QueueEngine {
       call.clockOffset = now.clockOffset
       history.noteReload(of: call, holder: scheduler.workers[call.row.worker], at: now)
       callerLeases.update(call)
+      // The last owner may not have finished writing a retried job's request.
+      if call.row.state.isOpen, call.row.keyed, call.row.failedUnixMs != 0 { rewrites.add(call) }
       if call.row.state == .leased {
         call.holdsUntil =
           now.monotonic + .milliseconds(fault == .leasesForgotten ? 0 : Int64(call.row.leaseMs))

@@ -6,21 +6,25 @@ struct FailureStreak {
   struct Comparison {
     fileprivate var successes = 0
     fileprivate var failures = 0
+    fileprivate var betterUntil = Instant.zero
 
-    var isBetter: Bool { successes > failures }
-    var failsToo: Bool { failures >= FailureStreak.doubtLength && failures > successes }
+    func isBetter(at now: Instant) -> Bool { now < betterUntil }
   }
 
-  /// From so many failures on, the worker gets only probes.
-  fileprivate static let doubtLength = 3
+  /// Fewer failures say nothing about a worker.
+  private static let fewestFailures = 3
   /// Failures of so many callers concern all callers.
   private static let witnesses = 3
   /// The chance that a sound worker has a streak by which it is set aside.
   private static let coincidence = 1e-6
   private static let longestPause: Int64 = 60
+  /// A worker stays set aside until its siblings have failed for so long, so that a burst of bad requests does not release it.
+  private static let grace = Interval.seconds(10)
 
   /// When the first of the failed attempts began.
   private let since: Instant
+  /// From so many failures on, the worker gets only probes.
+  private let doubtLength: Int
   private var length = 0
   private var callers: [UInt64] = []
   /// The numbers of the latest failed calls, so that one call counts once.
@@ -29,27 +33,36 @@ struct FailureStreak {
   private var failedAt = Instant.zero
   /// By worker.
   private(set) var siblings: [UInt64: Comparison] = [:]
-  /// The siblings' successes since `failedAt`.
+  /// The answers of undoubted siblings since `failedAt`.
   private var controls = 0
+  /// The same during the whole streak, and the failures among them.
+  private var allControls = 0
+  private var failedControls = 0
   /// The lease of the latest probe.
   var probe: UInt64?
   /// Since the streak began, or since the worker was set aside.
   private var failedProbes = 0
   private(set) var isSetAside = false
 
-  init(since: Instant) { self.since = since }
+  /// `usualRate`: the share of failures at the best worker. Where many calls fail, short streaks are common.
+  init(since: Instant, usualRate: Double) {
+    self.since = since
+    doubtLength = Self.fewestFailures + Int(8 * usualRate)
+  }
 
-  var raisesDoubt: Bool { length >= Self.doubtLength }
+  var raisesDoubt: Bool { length >= doubtLength }
+  var hasFailedProbes: Bool { isSetAside || failedProbes >= 2 }
 
   /// One or two callers may be sending bad requests, so their failures say nothing about the calls of others.
   var concernsAll: Bool { callers.count >= Self.witnesses }
 
   func concerns(_ caller: UInt64) -> Bool { concernsAll || callers.contains(caller) }
 
-  mutating func add(_ attempt: Attempt, at now: Instant) {
+  /// `hasWorked`: the worker is known to have succeeded before.
+  mutating func add(_ attempt: Attempt, hasWorked: Bool, at now: Instant) {
     let isProbe = attempt.lease == probe
     // By an affinity key, a caller can aim its bad requests at one worker.
-    let isAimed = attempt.isRouted && concerns(attempt.caller) && !isProbe
+    let isAimed = hasWorked && attempt.isRouted && concerns(attempt.caller) && !isProbe
     if !isAimed, !calls.contains(attempt.call) {
       length += 1
       calls = calls.suffix(15) + [attempt.call]
@@ -61,30 +74,35 @@ struct FailureStreak {
     controls = 0
   }
 
-  mutating func compare(_ attempt: Attempt, hasFailed: Bool, at sibling: UInt64) {
+  mutating func compare(
+    _ attempt: Attempt, hasFailed: Bool, on sibling: UInt64, isControl: Bool, at now: Instant
+  ) {
     guard concerns(attempt.caller) else { return }
     var seen = siblings[sibling] ?? Comparison()
     if seen.successes + seen.failures >= 16 {
       seen.successes /= 2
       seen.failures /= 2
     }
-    if hasFailed {
-      seen.failures += 1
-    } else {
-      seen.successes += 1
-      controls += 1
-    }
+    if hasFailed { seen.failures += 1 } else { seen.successes += 1 }
+    seen.betterUntil =
+      seen.successes > seen.failures
+      ? .distantFuture : min(seen.betterUntil, isSetAside ? now + Self.grace : now)
     siblings[sibling] = seen
+    guard isControl else { return }
+    controls += 1
+    allControls += 1
+    if hasFailed { failedControls += 1 }
   }
 
   mutating func keepSiblings(where exists: (UInt64) -> Bool) {
     if !siblings.keys.allSatisfy(exists) { siblings = siblings.filter { exists($0.key) } }
   }
 
-  /// Until the verdict, a probe also follows a number of the siblings' successes. That number grows, so that bad requests at
+  /// Until the verdict, a probe also follows a number of the siblings' answers. That number grows, so that bad requests at
   /// regular distances cannot hit every probe.
   func isProbeDue(among workers: Int, at now: Instant) -> Bool {
-    let seconds = min((isSetAside ? 10 : 1) << min(failedProbes, 6), Self.longestPause)
+    let firstPause: Int64 = isSetAside ? 10 : length < 16 ? 1 : 4
+    let seconds = min(firstPause << min(failedProbes, 6), Self.longestPause)
     return now >= failedAt + .seconds(seconds) || !isSetAside && controls >= workers + failedProbes
   }
 
@@ -96,8 +114,9 @@ struct FailureStreak {
   /// `usualRate`: the share of failures at the siblings that do better; nil: none does.
   mutating func judge(usualRate: Double?) {
     guard let usualRate else { return isSetAside = false }
-    guard !isSetAside, failedProbes >= 2, length >= Self.doubtLength + 2 else { return }
-    let chance = (0..<min(length, 64)).reduce(1.0) { product, _ in product * min(usualRate, 0.7) }
+    guard !isSetAside, hasFailedProbes, length >= doubtLength + 2 else { return }
+    let rate = min(max(usualRate, Double(failedControls) / Double(allControls + 1)), 0.7)
+    let chance = (0..<min(length, 64)).reduce(1.0) { product, _ in product * rate }
     guard chance < Self.coincidence else { return }
     isSetAside = true
     failedProbes = 0

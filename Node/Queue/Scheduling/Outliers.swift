@@ -8,6 +8,8 @@ struct Attempt {
   let caller: UInt64
   let lease: UInt64
   let startedAt: Instant
+  /// The skill's mean run time at the start; nil: unknown.
+  let usualTime: Interval?
   /// The call's affinity key has chosen the worker.
   let isRouted: Bool
 }
@@ -34,9 +36,9 @@ struct WorkerRecord {
 
 /// Outlier detection: keeps calls from a worker that fails where its siblings do not (docs/internals/dispatch.md).
 struct Outliers {
-  /// An unproven worker starts with so many calls for so long. A broken one usually fails sooner.
+  /// An unproven worker starts with so many calls for about one run, within these bounds. A broken one usually fails sooner.
   private static let warmUpCalls = 8
-  private static let warmUp = Interval.milliseconds(500)
+  private static let warmUp = Interval.milliseconds(500)...Interval.seconds(3)
 
   /// The workers that have a streak.
   private var failing: [Worker] = []
@@ -49,24 +51,37 @@ struct Outliers {
     for call: CallSummary, of caller: UInt64, in pool: WorkerPool, at now: Instant
   ) {
     if worker.record.isProven { return }
-    if let streak = worker.record.streak, isOnTrial(worker, for: call, of: caller, in: pool) {
+    if let streak = worker.record.streak,
+      isOnTrial(worker, for: call, of: caller, in: pool, at: now)
+    {
       let isProbing = streak.probe.map { leases[$0] != nil } ?? false
       condition.isHeldBack = isProbing || !streak.isProbeDue(among: pool.count, at: now)
     }
     guard leases.count >= Self.warmUpCalls, now < worker.record.warmAt ?? now else { return }
     condition.isWarmingUp = pool.hasWorker(for: call) { sibling in
-      now >= sibling.record.warmAt ?? .distantFuture && !sibling.record.isDoubted(by: caller)
+      let isEstablished = now >= sibling.record.warmAt ?? .distantFuture
+      return (isEstablished || sibling.terms?.release != worker.terms?.release)
+        && !sibling.record.isDoubted(by: caller)
     }
+  }
+
+  /// Whether a call may leave the worker of its affinity key. A worker that has never succeeded has no session worth waiting for.
+  func releasesRoute(
+    of worker: Worker, for call: CallSummary, of caller: UInt64, in pool: WorkerPool,
+    at now: Instant
+  ) -> Bool {
+    isOnTrial(worker, for: call, of: caller, in: pool, at: now)
+      && (!worker.hasWorked || worker.record.streak?.hasFailedProbes == true)
   }
 
   /// Whether the worker is in doubt, and a sibling that may do better could run the call. Of workers that all fail, none is.
   private func isOnTrial(
-    _ worker: Worker, for call: CallSummary, of caller: UInt64, in pool: WorkerPool
+    _ worker: Worker, for call: CallSummary, of caller: UInt64, in pool: WorkerPool, at now: Instant
   ) -> Bool {
     guard worker.record.isDoubted(by: caller) else { return false }
     return pool.hasWorker(for: call) { sibling in
-      let seen = worker.record.streak?.siblings[sibling.id] ?? FailureStreak.Comparison()
-      return seen.isBetter || !seen.failsToo && !sibling.record.isDoubted(by: caller)
+      worker.record.streak?.siblings[sibling.id]?.isBetter(at: now) == true
+        || !sibling.record.isDoubted(by: caller)
     }
   }
 
@@ -76,8 +91,10 @@ struct Outliers {
     _ attempt: Attempt, of call: CallSummary, on worker: Worker, wasIdle: Bool, in pool: WorkerPool
   ) {
     if worker.record.isProven { return }
-    if wasIdle { worker.record.warmAt = attempt.startedAt + Self.warmUp }
-    if isOnTrial(worker, for: call, of: attempt.caller, in: pool) {
+    let time = min(
+      max(attempt.usualTime ?? .seconds(0), Self.warmUp.lowerBound), Self.warmUp.upperBound)
+    if wasIdle { worker.record.warmAt = attempt.startedAt + time }
+    if isOnTrial(worker, for: call, of: attempt.caller, in: pool, at: attempt.startedAt) {
       worker.record.streak?.probe = attempt.lease
     }
   }
@@ -86,7 +103,9 @@ struct Outliers {
     _ attempt: Attempt, hasFailed: Bool, on worker: Worker, in pool: WorkerPool, at now: Instant
   ) {
     for other in failing where other !== worker {
-      other.record.streak?.compare(attempt, hasFailed: hasFailed, at: worker.id)
+      other.record.streak?.compare(
+        attempt, hasFailed: hasFailed, on: worker.id,
+        isControl: !worker.record.isDoubted(by: attempt.caller), at: now)
     }
     worker.record.failureRate += ((hasFailed ? 1 : 0) - worker.record.failureRate) / 64
     guard hasFailed else {
@@ -95,12 +114,14 @@ struct Outliers {
       return endStreak(of: worker)
     }
     if worker.record.streak == nil {
-      worker.record.streak = FailureStreak(since: attempt.startedAt)
+      let usualRate = pool.attached.map(\.record.failureRate).min() ?? 0
+      worker.record.streak = FailureStreak(since: attempt.startedAt, usualRate: usualRate)
       failing.append(worker)
     }
-    worker.record.streak?.add(attempt, at: now)
-    if !worker.record.isProven { worker.record.warmAt = now + Self.warmUp }
-    judge(worker, in: pool)
+    let hasWorked = worker.hasWorked
+    worker.record.streak?.add(attempt, hasWorked: hasWorked, at: now)
+    if !worker.record.isProven { worker.record.warmAt = now + Self.warmUp.lowerBound }
+    judge(worker, in: pool, at: now)
   }
 
   mutating func tick(_ pool: WorkerPool, _ table: CallTable, at now: Instant) {
@@ -111,7 +132,7 @@ struct Outliers {
       }
       if isRefuted || pool[worker.id] !== worker { endStreak(of: worker) }
       worker.record.streak?.keepSiblings { pool[$0] != nil }
-      judge(worker, in: pool)
+      judge(worker, in: pool, at: now)
     }
   }
 
@@ -119,10 +140,15 @@ struct Outliers {
     if worker.record.streak.take() != nil { failing.removeAll { $0 === worker } }
   }
 
-  private func judge(_ worker: Worker, in pool: WorkerPool) {
+  private func judge(_ worker: Worker, in pool: WorkerPool, at now: Instant) {
     guard let streak = worker.record.streak, streak.raisesDoubt else { return }
-    let better = streak.siblings.filter(\.value.isBetter).keys.compactMap { pool[$0] }
+    let better = streak.siblings.filter { $0.value.isBetter(at: now) }.keys.compactMap { pool[$0] }
     let usualRate = better.filter(\.isPresent).map(\.record.failureRate).max()
     worker.record.streak?.judge(usualRate: usualRate)
   }
+}
+
+extension Worker {
+  /// The last owner's records are lost, so its workers get the benefit of the doubt.
+  fileprivate var hasWorked: Bool { record.hasSucceeded || isExpected }
 }

@@ -182,12 +182,14 @@ struct Scheduler {
     var summary = CallSummary(
       guest: name.guest(call.row.tenant), budget: call.row.budget(under: table.config),
       refusedBy: call.refusedBy)
-    if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary) { summary.refusedBy = [] }
+    if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary, of: caller(of: call)) {
+      summary.refusedBy = []
+    }
     return summary
   }
 
-  private func hasSoundWorker(for call: CallSummary) -> Bool {
-    workers.hasWorker(for: call) { !$0.record.isSetAside }
+  private func hasSoundWorker(for call: CallSummary, of caller: UInt64) -> Bool {
+    workers.hasWorker(for: call) { !$0.record.isSetAside(for: caller) }
   }
 
   /// Another tenant counts as one caller, since it can claim any number of names.
@@ -206,6 +208,7 @@ struct Scheduler {
   ) {
     let attempt = Attempt(
       call: call.number, caller: caller(of: call), lease: lease, startedAt: now,
+      usualTime: runTimes.mean,
       isRouted: call.ticket?.track.worker != 0)
     call.attempt = attempt
     leaseCount += 1
@@ -225,10 +228,15 @@ struct Scheduler {
     if !hasFailed { runTimes.add(now - attempt.startedAt, of: attempt.caller, at: now) }
   }
 
-  /// The deadline of an open call has passed.
+  /// The deadline of an open call has passed. An attempt that has had ample time counts as a failure of its worker.
   mutating func noteExpiry(of call: Call, at now: Instant) {
     guard let attempt = call.attempt, workers[call.row.worker]?.isHealthy(at: now) == true else {
       return
+    }
+    if let usual = attempt.usualTime,
+      now - attempt.startedAt > max(Interval(nanoseconds: 3 * usual.nanoseconds), .seconds(1))
+    {
+      noteAnswer(to: call, hasFailed: true, at: now)
     }
     runTimes.add(cutOff: now - attempt.startedAt, of: attempt.caller, at: now)
   }
@@ -239,7 +247,9 @@ struct Scheduler {
     var summary = summary(of: call, in: table)
     _ = summary.budget.end(.unopened)
     summary.refusedBy = Set(call.refusedBy + [release]).sorted()
-    guard summary.refusedBy.count < Self.mostRefusals, hasSoundWorker(for: summary) else {
+    guard summary.refusedBy.count < Self.mostRefusals,
+      hasSoundWorker(for: summary, of: caller(of: call))
+    else {
       return false
     }
     call.refusedBy = summary.refusedBy
@@ -287,7 +297,8 @@ struct Scheduler {
       track.barred.append(cohort.id)
     }
     if let id = AffinityRoutes.worker(of: call.row.affinity, in: table), let worker = workers[id],
-      worker.isPresent, !worker.record.isSetAside(for: caller(of: call)),
+      worker.isPresent,
+      !outliers.releasesRoute(of: worker, for: summary, of: caller(of: call), in: workers, at: now),
       worker.terms.flatMap({ StartRule.obstacle(to: summary, in: $0) }) == nil,
       fault != .routesForgotten
     {

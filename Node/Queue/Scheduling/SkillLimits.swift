@@ -74,7 +74,8 @@ private struct Pacer {
     dueAt = max(dueAt, now + Interval(nanoseconds: -Self.tolerance)) + Interval(nanoseconds: gap)
     opensAt = dueAt
     starts.append(now)
-    let count = Int64(rate.rounded(.up))
+    // `rounded` would need libm.
+    let count = Int64(rate.nextDown) + 1
     guard starts.count == count, let oldest = starts.pop() else { return }
     opensAt = max(dueAt, oldest + max(Interval(nanoseconds: count * gap), .seconds(1)))
   }

@@ -17,8 +17,10 @@ final class Worker {
   /// The calls that it accepts; nil: it has not said so to this engine.
   fileprivate(set) var terms: WorkerTerms?
   /// It has worked for the last owner.
-  fileprivate var isExpected = false
+  fileprivate(set) var isExpected = false
   var record = WorkerRecord()
+  /// Leases whose calls have ended under their handlers, until a renewal counts those handlers as `lingering`.
+  var revoked: [UInt64] = []
   fileprivate(set) var leaseMilliseconds: UInt32 = 0
   private(set) var slots = 0
   /// Further slots that return once cancelled handlers have ended.
@@ -83,6 +85,7 @@ final class Worker {
     stamp = renewal.stamp
     slots = renewal.slots
     lingering = renewal.lingering
+    if !revoked.isEmpty { revoked = revoked.filter(Set(renewal.leases).contains) }
     busyElsewhere = renewal.busyElsewhere
     acceptsCalls = slots + lingering + busyElsewhere > 0
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
@@ -117,7 +120,10 @@ struct WorkerPool {
   subscript(id: UInt64) -> Worker? { byID[id] }
 
   var count: Int { order.count }
-  var lingering: Int { order.reduce(0) { $0 + $1.lingering } }
+  /// The handlers that may still run without a lease. Those of a silent worker would block the skill for ever.
+  var lingering: Int {
+    order.reduce(0) { $0 + ($1.ticksLeft > 0 ? $1.lingering + $1.revoked.count : 0) }
+  }
   var attached: [Worker] { order.filter { $0.client != nil } }
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.
