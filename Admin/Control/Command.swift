@@ -60,7 +60,9 @@ package final class Call {
   /// A command for the same node, as it was named on this command line: for hints.
   func again(_ command: String) -> String {
     for option in NodeTarget.options + [QueueSource.credential.name] {
-      if let value = parsed.value(option) { return "\(command) \(option) \(value)" }
+      if let value = parsed.value(option) {
+        return "\(command) \(option) \(Shown.shellWord(value))"
+      }
     }
     return command
   }

@@ -89,7 +89,7 @@ public enum ControlProgram {
     ChannelList.self, ChannelShow.self, ChannelTail.self, ChannelVerify.self, ChannelGrant.self,
     ChannelRevoke.self, ChannelRepair.self, ChannelDelete.self,
     QueueList.self, QueueShow.self, QueueWorkers.self, QueueCalls.self, QueueCallShow.self,
-    QueueRetry.self, QueuePurge.self, QueueDelete.self,
+    QueuePause.self, QueueResume.self, QueueRetry.self, QueuePurge.self, QueueDelete.self,
     BackupCreate.self, BackupRestore.self, BackupResolve.self,
     NodeList.self, NodeShow.self, NodeJoin.self, NodeDrain.self, NodeForget.self, NodeReplace.self,
     RingShow.self, RingOwner.self, RingPlanShow.self, RingDiff.self, RingStage.self, RingApply.self,

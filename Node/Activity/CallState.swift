@@ -4,6 +4,11 @@ public enum CallState: String, CaseIterable, Sendable {
   case succeeded, errored, refused, unknown, expired, cancelled, dead, aborted
   case moved, unserved
 
+  /// The states in which a failed job keeps its request.
+  public static let retryable: [Self] = [.dead, .errored, .refused, .expired, .aborted]
+  /// The states that a retry or a purge can select.
+  public static let selectable = retryable + [.waiting]
+
   public var isOpen: Bool {
     switch self {
     case .unsent, .waiting, .delayed, .running: true

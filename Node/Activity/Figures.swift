@@ -1,6 +1,9 @@
 public import AdminMessages
 
 extension AdminQueueFigures {
+  /// The protocol's bound on `setAside` and on `obstacles`.
+  private static let mostFindings = 16
+
   /// Returns the figures of two queues of one skill together.
   public func merged(with other: Self) -> Self {
     var sum = Self()
@@ -16,6 +19,12 @@ extension AdminQueueFigures {
     sum.unserved = unserved && other.unserved
     sum.unsent = unsent &+ other.unsent
     sum.askedUnixNs = max(askedUnixNs, other.askedUnixNs)
+    sum.setAside = Array((setAside + other.setAside).mergedByWorker.prefix(Self.mostFindings))
+    sum.paused = paused || other.paused
+    let further = other.obstacles.filter { !obstacles.contains($0) }
+    sum.obstacles = Array((obstacles + further).prefix(Self.mostFindings))
+    sum.failedJobs = failedJobs &+ other.failedJobs
+    sum.overloaded = overloaded &+ other.overloaded
     return sum
   }
 }

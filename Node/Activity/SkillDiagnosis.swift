@@ -6,7 +6,11 @@ public struct SkillDiagnosis: Sendable, Equatable {
   public enum Cause: String, CaseIterable, Sendable {
     case noWorker = "no_worker"
     case frozenWorker = "frozen_worker"
+    case failingWorker = "failing_worker"
     case failingHandler = "failing_handler"
+    case paused
+    case blockedCalls = "blocked_calls"
+    case atLimit = "at_limit"
     case backlog
     case slowHandler = "slow_handler"
 
@@ -15,11 +19,13 @@ public struct SkillDiagnosis: Sendable, Equatable {
 
   public struct Finding: Sendable, Equatable {
     public let cause: Cause
-    /// The evidence. It contains no user's text.
+    /// The evidence. It may contain a worker's name and version, which are a user's text.
     public let text: String
     public let advice: String
     /// False for a state that may be intended, such as a handler that takes long.
     public let isWarning: Bool
+    /// The command that follows the advice, quoted for a shell.
+    public var command: String?
   }
 
   /// The likeliest cause first.
@@ -33,8 +39,11 @@ public struct SkillDiagnosis: Sendable, Equatable {
     let delays =
       skill.waitNs > skill.runNs
       ? [skill.backlog, skill.slowHandler] : [skill.slowHandler, skill.backlog]
-    let all = [skill.frozenWorker ?? skill.noWorker, skill.failingHandler] + delays
-    findings = (all + [skill.lostLeases]).compactMap { $0 }
+    let obstacles = [
+      skill.paused, skill.frozenWorker ?? skill.noWorker, skill.failingWorker, skill.blockedCalls,
+      skill.failingHandler, skill.atLimit,
+    ]
+    findings = (obstacles + delays + [skill.lostLeases]).compactMap { $0 }
   }
 }
 
@@ -47,6 +56,11 @@ private struct Evidence {
   private static let warningFailures: UInt64 = 3
   /// A shorter backlog is a burst, which a queue is meant to absorb.
   private static let warningWait = Interval.minutes(1)
+  /// The workers or reasons that one finding names.
+  private static let mostNamed = 3
+  /// The kinds of `AdminQueueObstacle` that further workers of the same release do not remove.
+  private static let blockingKinds = ["forbidden", "tenant", "attempts", "refused"]
+  private static let limitKinds = ["throttled", "rate", "max_running"]
 
   private let queue: AdminQueue
   private let figures: AdminQueueFigures
@@ -64,6 +78,56 @@ private struct Evidence {
   }
   var runNs: Int64 { max(recent.meanRunNs, figures.longestRunNs) }
 
+  private var hasWaitedLong: Bool { waitNs >= Self.warningWait.nanoseconds }
+
+  private func obstacles(_ kinds: [String]) -> [AdminQueueObstacle] {
+    figures.obstacles.filter { kinds.contains($0.kind) }
+  }
+
+  var paused: Finding? {
+    // A lane that is cut off from its main queue stays paused.
+    guard figures.paused || !obstacles(["paused"]).isEmpty else { return nil }
+    return Finding(
+      cause: .paused, text: "the queue is paused, with \(count(queue.waiting, "call")) waiting",
+      advice: "Waiting calls still expire at their deadlines. To let them start:",
+      isWarning: queue.waiting > 0 && hasWaitedLong,
+      command: "posthouse queue resume \(queue.name)")
+  }
+
+  var failingWorker: Finding? {
+    guard let first = figures.setAside.first else { return nil }
+    let names = figures.setAside.map {
+      ($0.name.isEmpty ? $0.id : $0.name) + ($0.version.isEmpty ? "" : " of version \($0.version)")
+    }
+    let hasFailedJobs = figures.failedJobs > 0 || queue.dead > 0
+    let remedy = "Read the worker's log, and fix it or roll it back."
+    return Finding(
+      cause: .failingWorker,
+      text:
+        "the queue has set aside \(list(names)), for failing where other workers succeed",
+      advice: remedy + (hasFailedJobs ? " Then run its failed jobs again:" : ""), isWarning: true,
+      command: hasFailedJobs ? first.retryCommand(in: queue.name) : nil)
+  }
+
+  var blockedCalls: Finding? {
+    let found = obstacles(Self.blockingKinds)
+    guard !found.isEmpty else { return nil }
+    return Finding(
+      cause: .blockedCalls, text: "calls wait because \(list(found.map(\.reason)))",
+      advice: "Deploy a worker whose options accept these calls, or purge them.",
+      // The skill's owner has chosen to remove a tenant.
+      isWarning: found.contains { $0.kind != "forbidden" })
+  }
+
+  var atLimit: Finding? {
+    let found = obstacles(Self.limitKinds)
+    guard !found.isEmpty else { return nil }
+    return Finding(
+      cause: .atLimit, text: "calls wait because \(list(found.map(\.reason)))",
+      advice: "The limit holds for all workers together. Raise it, or send fewer calls.",
+      isWarning: hasWaitedLong)
+  }
+
   var noWorker: Finding? {
     guard queue.workers == 0 else { return nil }
     if figures.unserved {
@@ -77,7 +141,7 @@ private struct Evidence {
       cause: .noWorker,
       text: "no worker accepts calls, with \(count(queue.waiting, "call")) waiting",
       advice: "Start a worker, or read the log of the last one.",
-      isWarning: queue.waiting > 0 && figures.longestWaitNs > 0)
+      isWarning: queue.waiting > 0 && figures.longestWaitNs > 0 && paused == nil)
   }
 
   var frozenWorker: Finding? {
@@ -117,17 +181,22 @@ private struct Evidence {
   }
 
   var backlog: Finding? {
-    guard queue.workers > 0, queue.waiting > 0, waitNs >= CallSelection.slow.nanoseconds else {
+    guard queue.workers > 0, queue.waiting > 0, paused == nil else { return nil }
+    guard waitNs >= CallSelection.slow.nanoseconds || !obstacles(["late"]).isEmpty else {
       return nil
     }
+    let explained = obstacles(Self.blockingKinds + Self.limitKinds)
+    guard explained.isEmpty || explained.count < figures.obstacles.count else { return nil }
+    let hasUsableSlots =
+      queue.running < queue.slots && obstacles(["set_aside", "warming_up"]).isEmpty
     let slots = "\(queue.running) of \(count(queue.slots, "slot")) in use"
     return Finding(
       cause: .backlog,
       text: "calls wait for \(time(waitNs)), with \(queue.waiting) waiting and \(slots)",
-      advice: queue.running < queue.slots
+      advice: hasUsableSlots
         ? "Slots are free, so look for calls that share a group or an affinity key."
         : "Add workers, or raise their concurrency.",
-      isWarning: waitNs >= Self.warningWait.nanoseconds)
+      isWarning: hasWaitedLong)
   }
 
   var slowHandler: Finding? {
@@ -139,6 +208,11 @@ private struct Evidence {
         : "a call has been running for \(time(runNs))",
       advice: "If that is unusual for the skill, profile the handler and the services it calls.",
       isWarning: false)
+  }
+
+  private func list(_ texts: [String]) -> String {
+    let rest = texts.count > Self.mostNamed ? ["\(texts.count - Self.mostNamed) more"] : []
+    return (texts.prefix(Self.mostNamed) + rest).joined(separator: " and ")
   }
 
   private func count(_ number: some BinaryInteger, _ noun: String) -> String {

@@ -25,6 +25,8 @@ extension AdminQueue {
     sum.failed &+= second.failed
     sum.retries &+= second.retries
     if let more = second.figures { sum.figures = first.figures?.merged(with: more) ?? more }
+    // A lane's copy of the pause may be out of date.
+    if !first.node.isEmpty { sum.figures?.paused = first.figures?.paused ?? false }
     return sum
   }
 

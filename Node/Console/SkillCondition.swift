@@ -8,6 +8,7 @@ struct SkillCondition {
     var text: String
     var advice: String
     var isWarning: Bool
+    var command: String?
   }
 
   /// The title of a skill without workers that nobody calls, which is no problem.
@@ -25,7 +26,7 @@ struct SkillCondition {
     findings = SkillDiagnosis(queue).findings.map {
       Finding(
         title: Self.title(of: $0.cause, in: queue), text: $0.text, advice: $0.advice,
-        isWarning: $0.isWarning)
+        isWarning: $0.isWarning, command: $0.command)
     }
     guard queue.dead > 0 else { return }
     findings.append(

@@ -73,7 +73,7 @@ public enum SkillDocuments {
     let findings = JsonValue.rows(condition.findings) {
       [
         ("title", .string($0.title)), ("text", .string($0.text)), ("advice", .string($0.advice)),
-        ("is_warning", .bool($0.isWarning)),
+        ("is_warning", .bool($0.isWarning)), ("command", .string($0.command ?? "")),
       ]
     }
     let waiting = queue.waiting &+ (queue.figures?.unsent ?? 0)
@@ -85,6 +85,7 @@ public enum SkillDocuments {
       ("oldest_ms", .milliseconds(queue.oldestWaitingNs)), ("retries", .count(queue.retries)),
       ("dead", .count(queue.dead)), ("problem", .string(condition.problem ?? "")),
       ("findings", findings), ("recent", recent ?? .null),
+      ("failed_jobs", .count(queue.figures?.failedJobs ?? 0)),
     ])
   }
 

@@ -153,7 +153,9 @@ package struct AdminForward: Sendable {
         QueueInspector(node: node).findHere(try .init(request: asked.request), home) { give($0) }
       case AdminService.changeQueue.path:
         let request = try AdminChangeQueueRequest(request: asked.request)
-        if try isOwn(queue: request.name) { queues.changeHere(request, home) { give($0) } }
+        if try isOwn(queue: request.name) {
+          QueueChanges(node: node, actor: calls.actor).changeHere(request, home) { give($0) }
+        }
       case AdminService.getReports.path:
         // Nobody is asked further, whatever the request says.
         var request = try AdminGetReportsRequest(request: asked.request)

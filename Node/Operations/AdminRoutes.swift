@@ -48,7 +48,7 @@ package struct AdminRoutes {
     unary(server, AdminService.getQueueActivity) { QueueInspector(node: node).activity($0, $1, $2) }
     unary(server, AdminService.findCall) { QueueInspector(node: node).find($0, $1, $2) }
     audited(server, AdminService.changeQueue) {
-      QueueAdmin(node: node, actor: $0.actor).change($1, $2, $3)
+      QueueChanges(node: node, actor: $0.actor).change($1, $2, $3)
     }
     audited(server, AdminService.setLimits) { calls($0).setLimits($1, $2, $3) }
     audited(server, AdminService.deleteChannel) {

@@ -20,6 +20,7 @@ package struct InspectionRoutes: Sendable {
     route(server, InspectionService.getQueue, get)
     route(server, InspectionService.getQueueActivity, activity)
     route(server, InspectionService.findCall, find)
+    route(server, InspectionService.changeQueue, change) { $0.name }
   }
 
   // MARK: methods, on loop 0
@@ -82,13 +83,23 @@ package struct InspectionRoutes: Sendable {
     }
   }
 
+  private func change(
+    _ request: AdminChangeQueueRequest, _ scope: InspectionScope,
+    _ reply: @escaping Reply<AdminChangeQueueResponse>
+  ) throws(Fault) {
+    try scope.require(request.name)
+    QueueChanges(node: node, actor: scope.actor).change(request, home, reply)
+  }
+
   // MARK: admission
 
+  /// `ownedSkill` names the skill that must be among those of the caller's key.
   private func route<Request: ProtoMessage, Response: ProtoMessage>(
     _ server: GrpcServer, _ method: MethodDescriptor,
     _ serve:
       @escaping @Sendable (Request, InspectionScope, @escaping Reply<Response>) throws(Fault) ->
-      Void
+      Void,
+    ownedSkill: @escaping @Sendable (Request) -> String? = { _ in nil }
   ) {
     // A request has only names and an id.
     server.register(method, limits: GrpcLimits(messageBytes: 4 << 10)) { _ in
@@ -96,10 +107,11 @@ package struct InspectionRoutes: Sendable {
         let caller = Presented(from: call.peer, field: call.metadata(_:))
         home.post {
           let gate = RequestGate(tokenHost: node.tokenHost, shard: node.shards[0])
-          gate.identify(caller) { holder in
+          let request = Result { () throws(Fault) in try Request(request: bytes) }
+          gate.identify(caller, owning: (try? request.get()).flatMap(ownedSkill)) { holder in
             do throws(Fault) {
               let scope = try admit(holder.get())
-              try serve(Request(request: bytes), scope) { reply($0.map { $0.encoded() }) }
+              try serve(request.get(), scope) { reply($0.map { $0.encoded() }) }
             } catch {
               gate.noteRefusal(of: caller, error)
               reply(.failure(error))

@@ -139,29 +139,6 @@ struct QueueAdmin: Sendable {
     }
   }
 
-  func change(
-    _ request: AdminChangeQueueRequest, _ home: EventLoop,
-    _ reply: @escaping Reply<AdminChangeQueueResponse>
-  ) {
-    guard let skill = QueueName(request.name) else {
-      return reply(.failure(QueueName.fault(request.name)))
-    }
-    QueueAnswers<AdminChangeQueueResponse>.gather(from: [skill] + lanes(of: skill), at: node) {
-      name, done in
-      let part = AdminChangeQueueRequest(
-        name: name.description, change: request.change, id: request.id)
-      forward.toOwner(of: log(of: name), AdminService.changeQueue, part.encoded(), home, done) {
-        changeHere(part, home, done)
-      }
-    } then: { answers in
-      if answers.found.isEmpty { return reply(.failure(answers.fault)) }
-      let calls = answers.found.reduce(0) { $0 &+ $1.calls }
-      // A single call has been found, so the silent nodes do not matter.
-      let missing = request.id.isEmpty ? answers.missing : []
-      reply(.success(AdminChangeQueueResponse(calls: calls, missing: missing)))
-    }
-  }
-
   /// Deletes a channel. If it is the log of a main queue, the logs of its lanes follow: a lane that went first would copy the
   /// keys again.
   func deleteChannel(
@@ -204,6 +181,9 @@ struct QueueAdmin: Sendable {
       var queue = describe(view, of: host)
       queue.callers = view.config.callers
       queue.maxAttempts = view.config.maxAttempts
+      queue.rate = view.config.rate
+      queue.maxRunning = view.config.maxRunning
+      queue.maxWaiting = view.config.maxWaiting
       queue.fingerprint = Text.hex(sha256(view.config.identity))
       queue.deadLetters = letters.map {
         AdminDeadLetter(
@@ -212,37 +192,6 @@ struct QueueAdmin: Sendable {
           attempts: $0.attempts, reason: $0.reason)
       }
       done(.success(queue))
-    }
-  }
-
-  func changeHere(
-    _ request: AdminChangeQueueRequest, _ home: EventLoop,
-    _ reply: @escaping Reply<AdminChangeQueueResponse>
-  ) {
-    onShard(of: request.name, home, reply) { name, host, done throws(Fault) in
-      guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty else {
-        throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
-      }
-      let changes: [String: QueueEngine.Change] = [
-        "retry": .retry(JobSelection([.dead], id: id)),
-        "purge_dead": .purge(JobSelection([.dead], id: id)),
-        "purge_waiting": .purge(JobSelection([.waiting], id: id)),
-      ]
-      guard let change = changes[request.change] else {
-        throw Fault(.badRequest, "no change \(request.change.prefix(40))")
-      }
-      try host.change(name, change) { count in
-        if case .success(0) = count, !id.isEmpty {
-          return done(.failure(Fault(.notFound, "queue \(name) has no such call \(request.id)")))
-        }
-        if case .success = count {
-          node.audit.record(
-            AuditEntry(
-              actor: actor, action: "queue." + request.change, subject: request.name,
-              outcome: "done"))
-        }
-        done(count.map { AdminChangeQueueResponse(calls: UInt64($0)) })
-      }
     }
   }
 

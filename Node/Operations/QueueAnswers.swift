@@ -12,10 +12,15 @@ struct QueueAnswers<Response: Sendable>: Sendable {
   private(set) var missing: [AdminMissingNode] = []
   /// The reason why nothing was found: the first failure, or else the first `not_found`.
   private(set) var fault = Fault(.notFound)
+  /// The main queue's failure, if it was asked.
+  private(set) var mainFault: Fault?
+  private var missesOlderLanes = false
 
   /// Asks the queues side by side. `ask` replies on one loop, and `done` runs there.
+  /// `missesOlderLanes`: a lane whose node does not know the request counts as missing.
   static func gather(
-    from names: [QueueName], at node: any OperatedNode, ask: (QueueName, @escaping Reply) -> Void,
+    from names: [QueueName], at node: any OperatedNode, missesOlderLanes: Bool = false,
+    ask: (QueueName, @escaping Reply) -> Void,
     then done: @escaping @Sendable (Self) -> Void
   ) {
     if names.isEmpty { return done(Self()) }
@@ -25,6 +30,7 @@ struct QueueAnswers<Response: Sendable>: Sendable {
         results.change { $0[name] = result }
         guard results.value.count == names.count else { return }
         var answers = Self()
+        answers.missesOlderLanes = missesOlderLanes
         for (name, result) in results.value.sorted(by: { $0.key < $1.key }) {
           answers.add(result, of: name, at: node)
         }
@@ -36,6 +42,7 @@ struct QueueAnswers<Response: Sendable>: Sendable {
   private mutating func add(
     _ result: Result<Response, Fault>, of name: QueueName, at node: any OperatedNode
   ) {
+    if name.lane == nil { mainFault = result.fault }
     switch result {
     case .success(let response): found.append(response)
     case .failure(let error) where error.code == .notFound:
@@ -43,7 +50,9 @@ struct QueueAnswers<Response: Sendable>: Sendable {
     // A node of 0.2.0 serves no lanes, and refuses their names and newer methods.
     // The main queue reports a request that is really bad.
     case .failure(let error)
-    where [.badRequest, .unimplemented].contains(error.code) && name.lane != nil: break
+    where [.badRequest, .unimplemented].contains(error.code) && name.lane != nil
+      && !missesOlderLanes:
+      break
     case .failure(let error):
       let part = name.lane.map { "the lane in region \($0)" } ?? "the main queue"
       let isOlder = error.code == .badChannelName || error.code == .unimplemented

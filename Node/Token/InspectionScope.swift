@@ -4,6 +4,8 @@ public import Base
 /// not enough, as the history names the other callers.
 public struct InspectionScope: Sendable {
   public let tenant: String
+  /// The key's name in the audit log.
+  public let actor: String
   private let binding: KeyBinding?
 
   /// Throws `forbidden` for a guest from another cluster, and for a key that may not use queues.
@@ -15,6 +17,7 @@ public struct InspectionScope: Sendable {
       throw Fault(.forbidden, "the token lacks the scope `channels`")
     }
     tenant = principal.org
+    actor = Caller.actor(principal, binding)
     self.binding = binding
   }
 

@@ -55,7 +55,7 @@ extension Caller {
     guard key.hasUnknownSkills, !isNamed else { return }
     throw Fault(
       .forbidden,
-      "the key of a credential changes exports only after `posthouse key skills` has recorded its skills"
+      "the key of a credential changes exports and queues only after `posthouse key skills` has recorded its skills"
     )
   }
 }

@@ -64,7 +64,7 @@ public enum TokenAction: Sendable {
   /// The skills that a key may serve and export, as `ServedSkills` takes them.
   case getKeySkills(id: String)
   case setKeySkills(id: String, [String])
-  /// Like `proveTerms`, but refuses a key whose skills do not let it change the exports of `tenant/skill`.
+  /// Like `proveTerms`, but refuses a key whose skills do not let it change the exports or the queue of `tenant/skill`.
   case proveExporter(skill: String)
 
   /// Finds who is behind the bearer text, and whether it still may. For gRPC stream opens, and

@@ -269,7 +269,8 @@ components:
         stored_quota: {type: integer, description: "0 for no limit."}
     Queue:
       type: object
-      required: [name, node, workers, waiting, running, oldest_ms, retries, dead, slots, problem, findings, recent]
+      required: [name, node, workers, waiting, running, oldest_ms, retries, dead, slots, problem, findings, recent,
+        failed_jobs]
       properties:
         name: {type: string, description: "tenant/skill."}
         node: {type: string}
@@ -279,17 +280,19 @@ components:
         oldest_ms: {type: integer, description: "The age of the call that is next for a worker."}
         retries: {type: integer, description: "Since the node loaded the queue."}
         dead: {type: integer}
+        failed_jobs: {type: integer, description: "Those that can be retried, without the dead letters."}
         slots: {type: integer}
         problem: {type: string, description: "The title of the likeliest problem; empty without one."}
         findings: {type: array, items: {$ref: "#/components/schemas/Finding"}}
         recent: {oneOf: [{$ref: "#/components/schemas/Period"}, {type: "null"}], description: "Five minutes; null from 0.2.0."}
     Finding:
       type: object
-      required: [title, text, advice, is_warning]
+      required: [title, text, advice, command, is_warning]
       properties:
         title: {type: string}
         text: {type: string}
         advice: {type: string}
+        command: {type: string, description: "Follows the advice, and is quoted for a shell; empty without one."}
         is_warning: {type: boolean}
     Period:
       type: object

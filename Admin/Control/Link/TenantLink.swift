@@ -6,7 +6,13 @@ package protocol TenantLink: SendableMetatype {
   /// Connects for `body`. An error that is no `Fault` is shown, and sets the command's exit code.
   static func open(for call: Call, _ body: (any TenantLink) throws -> Void) throws(Fault)
 
+  /// Repeats the request until a node answers.
   func call<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
+  ) throws -> Response
+
+  /// Never repeats a request that may have had an effect. Throws `unavailable` if the answer is lost.
+  func callOnce<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
   ) throws -> Response
 }

@@ -15,6 +15,9 @@ enum Remedy {
     case .notFound where command == ["queue", "call"]:
       return
         "The history has only recent calls, and is lost when a queue changes its node. Try `posthouse queue show`."
+    case .notFound where command == ["queue", "retry"] || command == ["queue", "purge"]:
+      return
+        "`posthouse queue ls` lists what exists, and `posthouse queue call CALL` shows a call's state."
     case .notFound: return listing(for: command)
     case .unreachable where command.first == "credential",
       .unauthorized where command.first == "credential":

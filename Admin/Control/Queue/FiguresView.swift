@@ -46,8 +46,10 @@ struct FiguresView {
       ]
     }
     let shown = outcomes.prefix(2) + outcomes.dropFirst(2).filter { $0.count > 0 }
-    let counts = shown.map { "\($0.count) \($0.name)" } + ["\(queue.retries) retries"]
-    return [
+    var counts = shown.map { "\($0.count) \($0.name)" } + ["\(queue.retries) retries"]
+    if figures.overloaded > 0 { counts.append("\(figures.overloaded) rejected as overloaded") }
+    let reasons = figures.obstacles.map { Field("Why calls wait", $0.reason) }
+    return reasons + [
       Field("Since loading", counts.joined(separator: ", ")),
       Field("Time waiting", Self.text(waited)),
       Field("Time running", Self.text(ran)),
@@ -60,20 +62,25 @@ struct FiguresView {
 
   /// The causes, the likeliest first, and the next command to type.
   func notes(again: (String) -> String) -> [Note] {
-    var notes = diagnosis.findings.flatMap {
-      [Note("Cause: \($0.cause.title): \($0.text).", .bad), Note("  \($0.advice)")]
+    var notes: [Note] = []
+    for finding in diagnosis.findings {
+      notes.append(Note("Cause: \(finding.cause.title): \(finding.text).", .bad))
+      notes.append(Note("  \(finding.advice)"))
+      if let command = finding.command { notes.append(Note("  \(again(command))")) }
     }
     if queue.figures == nil {
       return notes + [Note("Outcomes and times are unknown: upgrade the queue's node to 0.3.0.")]
     }
     if !queue.missing.isEmpty { notes.append(Note("A part of the queue has not answered.", .bad)) }
     guard let cause = diagnosis.findings.first?.cause else {
-      return notes.isEmpty && queue.dead == 0 ? [Note("No problem found.", .good)] : notes
+      let isSound = notes.isEmpty && queue.dead == 0 && queue.figures?.failedJobs == 0
+      return isSound ? [Note("No problem found.", .good)] : notes
     }
     let command =
       switch cause {
       case _ where queue.figures?.unserved == true: "calls \(queue.name) -o wide"
-      case .noWorker, .frozenWorker, .backlog: "workers \(queue.name)"
+      case .noWorker, .frozenWorker, .failingWorker, .backlog: "workers \(queue.name)"
+      case .paused, .blockedCalls, .atLimit: "calls \(queue.name) --outcome waiting -o wide"
       case .failingHandler: "calls \(queue.name) --outcome failed"
       case .slowHandler: "calls \(queue.name) --outcome slow"
       }
@@ -121,7 +128,7 @@ struct FiguresView {
     let findings = diagnosis.findings.map {
       JsonValue.object([
         ("cause", .string($0.cause.rawValue)), ("text", .string($0.text)),
-        ("advice", .string($0.advice)),
+        ("advice", .string($0.advice)), ("command", $0.command.map(JsonValue.string) ?? .null),
       ])
     }
     let cause = findings.isEmpty && isIncomplete ? "unknown" : diagnosis.verdict
@@ -138,8 +145,16 @@ struct FiguresView {
       ("silent_workers", .count(figures.silentWorkers)),
       ("sick_workers", .count(figures.sickWorkers)), ("unserved", .bool(figures.unserved)),
       ("unsent", .unsigned(figures.unsent)), ("last_called", Shown.timeJson(figures.askedUnixNs)),
+      ("paused", .bool(figures.paused)), ("failed_jobs", .unsigned(figures.failedJobs)),
+      ("overloaded", .unsigned(figures.overloaded)),
+      ("obstacles", .array(figures.obstacles.map(Self.json))),
+      ("set_aside", .array(figures.setAside.map { WorkerView.row($0).json })),
     ]
     return verdict + details
+  }
+
+  private static func json(_ obstacle: AdminQueueObstacle) -> JsonValue {
+    .object([("kind", .string(obstacle.kind)), ("reason", .string(obstacle.reason))])
   }
 
   private static func json(_ summary: Summary) -> JsonValue {

@@ -1,32 +1,26 @@
+internal import Activity
 internal import AdminMessages
 internal import Base
 internal import Json
 internal import Settings
 
-enum QueueRetry: Command {
+enum QueuePause: Command {
   static let form = CommandForm(
-    "queue retry", "Hand a queue's dead letters, or one of them, to its workers again.",
-    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)],
-    examples: ["posthouse queue retry acme/translate"])
+    "queue pause",
+    "Start no further calls of a skill. Running calls finish, and new calls wait until their deadlines.",
+    arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
+    examples: ["posthouse queue pause acme/translate"])
 
-  static func run(_ call: Call) throws(Fault) { try call.changeQueue("retry", label: "Retried") }
+  static func run(_ call: Call) throws(Fault) { try call.setQueuePaused(true) }
 }
 
-enum QueuePurge: Command {
+enum QueueResume: Command {
   static let form = CommandForm(
-    "queue purge", "Delete a queue's dead letters, or one of them.",
-    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)],
-    options: [
-      CommandOption("--waiting", "Cancel the calls that wait for a worker instead."), Call.yes,
-    ], examples: ["posthouse queue purge acme/translate --waiting"])
+    "queue resume", "Let a paused queue start calls again. This also ends a handler's pause.",
+    arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
+    examples: ["posthouse queue resume acme/translate"])
 
-  static func run(_ call: Call) throws(Fault) {
-    let isWaiting = call.parsed.has("--waiting")
-    try call.confirm(
-      "Purging \(isWaiting ? "waiting calls" : "dead letters") of \(call.word(0))",
-      name: call.word(0))
-    try call.changeQueue(isWaiting ? "purge_waiting" : "purge_dead", label: "Purged")
-  }
+  static func run(_ call: Call) throws(Fault) { try call.setQueuePaused(false) }
 }
 
 enum QueueDelete: Command {
@@ -50,25 +44,20 @@ enum QueueDelete: Command {
 }
 
 extension Call {
-  fileprivate func changeQueue(_ change: String, label: String) throws(Fault) {
-    // An empty id, as from an unset variable, must not stand for all calls.
-    if parsed.argument(1) == "" { throw Fault(.usage, "the call's id is empty") }
-    let changed: AdminChangeQueueResponse = try link().call(
-      AdminService.changeQueue, AdminChangeQueueRequest(name: word(0), change: change, id: word(1)),
-      timeout: try timeout())
-    renderer.show(
-      .record(
-        [Field("Queue", word(0)), Field(label, "\(changed.calls)")],
-        .object([
-          JsonMember("queue", .string(word(0))), JsonMember("calls", .unsigned(changed.calls)),
-        ]), name: word(0)))
-    reportMissing(changed.missing, "perhaps not changed: the calls at")
-  }
-
-  /// Names the parts of a queue that a command has not reached.
-  func reportMissing(_ nodes: [AdminMissingNode], _ lead: String) {
-    if nodes.isEmpty { return }
-    renderer.showMissing(nodes.map { ($0.name, $0.why) }, lead)
-    outcome = .unreachable
+  fileprivate func setQueuePaused(_ isPaused: Bool) throws(Fault) {
+    let queue = word(0)
+    let kind: QueueChangeKind = isPaused ? .pause : .resume
+    try QueueSource.open(for: self) { source in
+      let changed = try source.change(AdminChangeQueueRequest(name: queue, change: kind.rawValue))
+      let fields = [
+        Field(isPaused ? "Paused" : "Resumed", queue), Field("Waiting", "\(changed.calls)"),
+      ]
+      let members: [JsonMember] = [
+        ("queue", .string(queue)), ("paused", .bool(isPaused)), ("calls", .unsigned(changed.calls)),
+      ]
+      let next = Note("To start calls again: \(again("posthouse queue resume \(queue)"))")
+      renderer.show(.record(fields, .object(members), name: queue, notes: isPaused ? [next] : []))
+      reportMissing(changed.missing, "perhaps not \(isPaused ? "paused" : "resumed"): the calls at")
+    }
   }
 }

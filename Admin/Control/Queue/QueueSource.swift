@@ -1,9 +1,10 @@
+internal import Activity
 internal import AdminMessages
 internal import Base
 internal import Codec
 internal import Settings
 
-/// Answers the commands that read queues: `AdminService` for an operator, and `InspectionService` for a tenant.
+/// Answers the commands about queues: `AdminService` for an operator, and `InspectionService` for a tenant.
 struct QueueSource {
   static let credential = CommandOption(
     "--credential-file", value: "FILE", "Ask as a tenant, with an agent's credential.")
@@ -71,6 +72,26 @@ struct QueueSource {
     try ask(AdminService.findCall, or: InspectionService.findCall, request)
   }
 
+  /// `request` must have a valid selection, if any.
+  func change(_ request: AdminChangeQueueRequest) throws -> AdminChangeQueueResponse {
+    guard QueueName(request.name) != nil else { throw QueueName.fault(request.name) }
+    do {
+      guard let tenant else {
+        return try call.link().call(AdminService.changeQueue, request, timeout: call.timeout())
+      }
+      // A repeated retry could run jobs twice, so a harmless request finds a node that answers.
+      _ = try queue(request.name)
+      return try tenant.callOnce(InspectionService.changeQueue, request, timeout: call.timeout())
+    } catch let fault as Fault {
+      let isNew = QueueChangeKind(rawValue: request.change)?.isKnownToOlderNodes == false
+      guard fault.code == .unimplemented || fault.code == .badRequest && isNew else { throw fault }
+      throw Fault(
+        .unimplemented,
+        "a node is too old for this command, and nothing was changed: "
+          + "upgrade the node that you ask, and those of queue \(request.name), to 0.4.0 or later")
+    }
+  }
+
   private func ask<Response: ProtoMessage>(
     _ method: MethodDescriptor, or tenantMethod: MethodDescriptor, _ request: some ProtoMessage
   ) throws -> Response {
@@ -85,5 +106,14 @@ struct QueueSource {
         .unimplemented, "the node has no history of workers and calls: upgrade it to 0.3.0 or later"
       )
     }
+  }
+}
+
+extension Call {
+  /// Names the parts of a queue that a command has not reached.
+  func reportMissing(_ nodes: [AdminMissingNode], _ lead: String) {
+    if nodes.isEmpty { return }
+    renderer.showMissing(nodes.map { ($0.name, $0.why) }, lead)
+    outcome = .unreachable
   }
 }

@@ -7,7 +7,8 @@ enum QueueView {
   static let columns: [Column] = [
     .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("OLDEST"),
     .right("RETRIES"),
-    .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"), .left("PROBLEM"),
+    .right("DEAD"), .wide("FAILED", right: true), .wide("SIZE", right: true), .wide("NODE"),
+    .left("PROBLEM"),
   ]
   /// Dead letters that a table names; JSON has all that the node sends.
   private static let shownLetters = 20
@@ -20,7 +21,8 @@ enum QueueView {
     let cells = [
       queue.name, "\(queue.workers)", "\(queue.waiting)", "\(queue.running)", oldest(queue),
       "\(queue.retries)",
-      "\(queue.dead)", Shown.size(queue.bytes), queue.node, FiguresView(queue).problem,
+      "\(queue.dead)", "\(queue.figures?.failedJobs ?? 0)", Shown.size(queue.bytes), queue.node,
+      FiguresView(queue).problem,
     ]
     return ViewRow(cells: cells, json: .object(members(queue)), name: queue.name)
   }
@@ -58,6 +60,7 @@ enum QueueView {
   /// `again` completes a command for the same node or credential.
   static func record(_ queue: AdminQueue, again: (String) -> String) -> View {
     let figures = FiguresView(queue)
+    let failedJobs = queue.figures?.failedJobs ?? 0
     let tenant = String(queue.name.prefix { $0 != "/" })
     let fields = [
       Field("Queue", queue.name), Field("Node", queue.node),
@@ -69,6 +72,7 @@ enum QueueView {
       Field("Waiting", "\(queue.waiting)"), Field("Oldest", oldest(queue)),
       Field("Running", "\(queue.running)"),
       Field("Stored results", "\(queue.finished)"), Field("Dead letters", "\(queue.dead)"),
+      Field("Failed jobs", "\(failedJobs)"), Field("Limits", limits(queue)),
       Field("Attempts", "at most \(queue.maxAttempts)"),
       Field("Size", Shown.size(queue.bytes)),
     ]
@@ -84,13 +88,20 @@ enum QueueView {
         .bad)
     }
     if queue.dead > 0 {
-      notes.append(Note("To run them again: posthouse queue retry \(queue.name)"))
+      notes.append(Note("To run them again: \(again("posthouse queue retry \(queue.name)"))"))
+    }
+    if failedJobs > 0 {
+      let command = again("posthouse queue retry \(queue.name) --failed")
+      notes.append(Note("To run all failed jobs again: \(command)"))
     }
     notes += figures.notes(again: again)
     let shown = queue.figures?.unserved == true ? Array(fields.prefix(2)) : fields
     let more = [
       JsonMember("callers", .array(queue.callers.map { .string($0) })),
       JsonMember("max_attempts", .unsigned(UInt64(queue.maxAttempts))),
+      JsonMember("rate", queue.rate > 0 ? .number(queue.rate) : .null),
+      JsonMember("max_running", json(limit: queue.maxRunning)),
+      JsonMember("max_waiting", json(limit: queue.maxWaiting)),
       JsonMember("fingerprint", .string(queue.fingerprint)),
       JsonMember("dead_letters", .array(queue.deadLetters.map(json))),
     ]
@@ -98,6 +109,19 @@ enum QueueView {
       shown + figures.fields + lanes, .object(members(queue) + more), name: queue.name, notes: notes
     )
   }
+
+  private static func limits(_ queue: AdminQueue) -> String {
+    var limits: [String] = []
+    if queue.rate > 0 {
+      let rate = Int(exactly: queue.rate)?.description ?? queue.rate.description
+      limits.append("rate \(rate) per second")
+    }
+    if queue.maxRunning > 0 { limits.append("max_running \(queue.maxRunning)") }
+    if queue.maxWaiting > 0 { limits.append("max_waiting \(queue.maxWaiting)") }
+    return limits.isEmpty ? "none" : Shown.list(limits)
+  }
+
+  private static func json(limit: UInt32) -> JsonValue { limit == 0 ? .null : .count(limit) }
 
   private static func json(_ lane: AdminQueueLane) -> JsonValue {
     .object([

@@ -12,4 +12,23 @@ extension Agent {
       try await finder.catalogue.ask(method, request, feature: "view of queues for tenants")
     }
   }
+
+  /// The same for a request that changes a queue. It is repeated only after `rate_limited`, which proves that it had no effect.
+  package func inspectOnce<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Duration
+  ) async throws(AgentError) -> Response {
+    if isClosed { throw .agentClosed }
+    return try await link.bounded(timeout, "changing a queue") {
+      [link] () async throws(AgentError) -> Response in
+      while !Task.isCancelled {
+        do throws(AgentError) {
+          return try await link.askOptional(method, request, metadata: [])
+        } catch {
+          guard error.code == "rate_limited" else { throw error }
+        }
+        await link.rest(.milliseconds(500), begunAt: link.moves)
+      }
+      throw .cancelled
+    }
+  }
 }

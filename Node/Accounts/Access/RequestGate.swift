@@ -46,7 +46,10 @@ package struct RequestGate: Sendable {
   private var node: NodeContext { tokenHost.node }
   private var isOpen: Bool { node.settings.auth == .open }
 
-  package func identify(_ caller: Presented, _ reply: @escaping Reply) {
+  /// With `skill`, the key's list of skills must cover it, as for an export. Only the tenant's node knows that list, so a JWT's
+  /// signature never suffices then.
+  package func identify(_ caller: Presented, owning skill: String? = nil, _ reply: @escaping Reply)
+  {
     shard.loop.assertCurrent()
     if let why = node.readiness.withheld { return reply(.failure(Fault(.unavailable, why))) }
     if caller.isTrusted { return reply(.success(nil)) }
@@ -59,14 +62,16 @@ package struct RequestGate: Sendable {
     if caller.credential.isEmpty { return reply(.failure(Fault(.unauthorized))) }
 
     // A request counts as a poll of its key: many agents may share the key.
-    let request = TokenRequest(.bearer(caller.credential, peer: caller.peer), .prove(polling: true))
+    let proof = skill.map(TokenAction.proveExporter) ?? .prove(polling: true)
+    let request = TokenRequest(.bearer(caller.credential, peer: caller.peer), proof)
+    let fallback = skill == nil ? claims : nil
     var pending: Reply? = reply
     func finish(_ answer: Result<TokenReply, Fault>) {
       guard let reply = pending.take() else { return }
-      reply(Result { () throws(Fault) in try decide(answer, claims) })
+      reply(Result { () throws(Fault) in try decide(answer, fallback) })
     }
     let timer = shard.loop.schedule(after: Self.confirmationTimeout) {
-      if let claims, suffices(claims) { finish(.failure(Fault(.unavailable))) }
+      if let fallback, suffices(fallback) { finish(.failure(Fault(.unavailable))) }
     }
     tokenHost.submit(request) { answer in
       shard.loop.cancel(timer)

@@ -4,12 +4,12 @@ import { Feed } from "./feed.js";
 import { UNKNOWN, count, duration, percent, plural } from "./format.js";
 
 /**
- * @typedef {{title: string, text: string, advice: string, is_warning: boolean}} Finding
+ * @typedef {{title: string, text: string, advice: string, command: string, is_warning: boolean}} Finding
  * @typedef {{start_ms: number, submitted: number, finished: number, errors: number, unanswered: number, retries: number,
  *   lost_leases: number, wait_mean_ms: number | null, wait_max_ms: number | null, run_mean_ms: number | null,
  *   run_max_ms: number | null}} Period
  * @typedef {{name: string, node: string, workers: number, slots: number, waiting: number, running: number, oldest_ms: number,
- *   retries: number, dead: number, problem: string, findings: Finding[], recent: Period | null}} Queue
+ *   retries: number, dead: number, failed_jobs: number, problem: string, findings: Finding[], recent: Period | null}} Queue
  * @typedef {{skills: {name: string, description: string, queue: Queue | null}[], next_page_token: string}} Results
  */
 

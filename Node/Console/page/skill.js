@@ -2,7 +2,7 @@
 import { CallList } from "./calls.js";
 import { breadcrumb, condition, heading } from "./catalogue.js";
 import { bar } from "./charts.js";
-import { advice, badge, card, html, multiline, noCard, note, table } from "./dom.js";
+import { advice, badge, card, copyable, html, multiline, noCard, note, table } from "./dom.js";
 import { Feed } from "./feed.js";
 import { UNKNOWN, count, duration, percent, plural, timeUnit } from "./format.js";
 import { plot } from "./plot.js";
@@ -30,17 +30,25 @@ const SHORTEST_PERIOD_MS = 3000;
  * In the order of the table.
  * @type {Record<string, string>}
  */
-const WORKER_TONES = { silent: "bad", sick: "bad", joining: "warning", draining: "warning", healthy: "ok", gone: "muted" };
+const WORKER_TONES = {
+  set_aside: "bad", silent: "bad", sick: "bad", joining: "warning", draining: "warning", healthy: "ok", gone: "muted",
+};
 
-/** @param {string} title @param {string} text @param {string} remedy */
-const finding = (title, text, remedy = "") =>
+/** @param {string} title @param {string} text @param {string} remedy @param {string} command */
+const finding = (title, text, remedy = "", command = "") =>
   html("div", { "data-key": title }, html("h2", {}, title), html("p", { class: "finding" }, `${text}.`),
-    html("p", { class: "advice" }, ...advice(remedy)));
+    html("p", { class: "advice" }, ...advice(remedy), ...(command ? [" ", ...copyable(command)] : [])));
+
+/** @param {import("./catalogue.js").Queue} queue */
+const failedJobs = ({ name, failed_jobs }) => (failed_jobs
+  ? html("p", { class: "advice", "data-key": "failed jobs" }, `${plural(failed_jobs, "failed job")} can run again: `,
+    ...copyable(`posthouse queue retry ${name} --failed`))
+  : "");
 
 /** @param {import("./catalogue.js").Queue} queue */
 function findings(queue) {
   const [, name] = condition(queue);
-  if (queue.findings.length) return queue.findings.map((one) => finding(one.title, one.text, one.advice));
+  if (queue.findings.length) return queue.findings.map((one) => finding(one.title, one.text, one.advice, one.command));
   if (!queue.recent) return [finding(name, "the queue's node runs an older version, which reports no outcomes or times")];
   return [finding(name, `${plural(queue.workers, "worker")}, and ${plural(queue.recent.finished, "call")} finished in the last 5 minutes`)];
 }
@@ -104,7 +112,8 @@ function workers({ workers, time_ms, queue }) {
   const headings = ["Worker", "State", "Region", "Version", ">Slots in use", ">Answered", ">Errors", ">Lost leases", ">Last seen"];
   const list = table(headings, sorted, "No worker is reported.", (worker) => [
     html("strong", { "data-key": worker.id, title: worker.id }, worker.name || worker.agent || worker.id),
-    badge(WORKER_TONES[worker.state] ?? "muted", worker.state), worker.region || UNKNOWN, worker.version || UNKNOWN,
+    badge(WORKER_TONES[worker.state] ?? "muted", worker.state.replace("_", " ")),
+    worker.region || UNKNOWN, worker.version || UNKNOWN,
     worker.state === "gone" ? UNKNOWN : [`${count(worker.running)} of ${count(worker.slots)}`, bar(worker.running / worker.slots)],
     count(worker.answered), count(worker.errors), count(worker.lost_leases), `${duration(time_ms - worker.last_seen_ms)} ago`,
   ]);
@@ -185,7 +194,7 @@ export class SkillView {
     const [tone] = condition(body && !error && body.missing.length === 0 ? body.queue : null);
     const content = status === 404
       ? [finding("no such skill", "it has no queue, and no caller has recently asked for it")]
-      : [this.#skill.statusNote(body?.missing), ...(body ? findings(body.queue) : [])];
+      : [this.#skill.statusNote(body?.missing), ...(body ? [...findings(body.queue), failedJobs(body.queue)] : [])];
     return html("section", { id: "diagnosis", class: `card ${tone}`, "aria-label": "Diagnosis" }, ...content);
   }
 }

@@ -20,7 +20,7 @@ struct SkillRows: Sendable {
     var readings: [String: Labels.Reading] = [:]
     for (name, queue) in zip(named, queues) {
       readings[name, default: Labels.Reading()].openCalls +=
-        queue.facts.waiting + queue.facts.running + queue.facts.dead
+        queue.facts.waiting + queue.facts.running + queue.facts.dead + queue.facts.pausedQueues
     }
     for (name, events) in growth.flatMap(\.bySkill) {
       readings[name.description, default: Labels.Reading()].growth += events
@@ -42,9 +42,12 @@ struct SkillRows: Sendable {
     rows[at].facts.waiting += queue.facts.waiting
     rows[at].facts.running += queue.facts.running
     rows[at].facts.dead += queue.facts.dead
-    // A lane's workers are at its main queue too.
+    rows[at].facts.failedJobs += queue.facts.failedJobs
+    rows[at].facts.setAsideWorkers += queue.facts.setAsideWorkers
+    // A lane's workers and its pause are at its main queue too.
     guard queue.name.lane == nil else { return }
     rows[at].facts.workers += queue.facts.workers
     rows[at].facts.slots += queue.facts.slots
+    rows[at].facts.pausedQueues += queue.facts.pausedQueues
   }
 }

@@ -102,6 +102,17 @@ package final class WorkMetrics: Sendable {
       $0.running
     }
     number(.gauge, "posthouse_skill_dead_letters", "The skill's dead letters") { $0.dead }
+    number(
+      .gauge, "posthouse_skill_failed_jobs",
+      "The skill's failed jobs that can be retried, without dead letters"
+    ) { $0.failedJobs }
+    number(
+      .gauge, "posthouse_skill_set_aside_workers",
+      "Workers that are set aside, counted in each queue and lane"
+    ) { $0.setAsideWorkers }
+    number(.gauge, "posthouse_skill_paused", "1 while the skill's queue is paused") {
+      $0.pausedQueues
+    }
     collect(
       .counter, "posthouse_skill_calls_total", "The skill's calls that have ended, by outcome"
     ) { row in

@@ -48,11 +48,15 @@ struct WorkSurvey: Sendable {
     for finding in SkillDiagnosis(skill).findings where finding.isWarning {
       let isServed = skill.workers > 0 || skill.waiting + skill.running == 0
       if finding.cause == .frozenWorker, isServed { continue }
-      let isFailing = finding.cause == .failingHandler
+      let isFailing = [.failingWorker, .failingHandler].contains(finding.cause)
+      // A tenant names its workers, and monitoring systems give `|` and `;` a meaning.
+      let text = Text.percentEncode(finding.text) {
+        (0x20...0x7e).contains($0) && !"|;".utf8.contains($0)
+      }
       causes[finding.cause, default: 0] += 1
       problems.append(
         WorkProblem(
-          isFailing ? .failing : .backlog, text: "\(skill.name): \(finding.text)",
+          isFailing ? .failing : .backlog, text: "\(skill.name): \(text)",
           advice: "posthouse queue show \(skill.name)",
           weight: isFailing ? skill.figures?.recent?.errors ?? 0 : skill.waiting))
     }

@@ -1,0 +1,99 @@
+internal import Activity
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+
+enum QueueRetry: Command {
+  static let form = CommandForm(
+    "queue retry",
+    "Run a queue's dead letters or failed jobs again. CALL names one job, in any failed state.",
+    arguments: JobFilter.arguments, options: JobFilter.options + [QueueSource.credential],
+    examples: [
+      "posthouse queue retry acme/translate",
+      "posthouse queue retry acme/translate --failed --since 30m --dry-run",
+      "posthouse queue retry acme/translate --failed --worker-version 2.1",
+    ])
+
+  static func run(_ call: Call) throws(Fault) {
+    let filter = try JobFilter(call)
+    try QueueSource.open(for: call) { source in
+      let changed = try retry(filter, at: source)
+      let label = filter.isDryRun ? "Would retry" : "Retried"
+      call.show(changed, of: filter, label: label, notes: hints(after: filter, at: source))
+    }
+  }
+
+  private static func retry(_ filter: JobFilter, at source: QueueSource) throws
+    -> AdminChangeQueueResponse
+  {
+    guard !filter.id.isEmpty, !filter.namesStates else { return try source.change(filter.retry) }
+    do {
+      return try source.change(filter.selecting(CallState.retryable).retry)
+    } catch let fault as Fault where fault.code == .unimplemented {
+      return try retryAtOlderNode(filter, at: source)
+    }
+  }
+
+  private static func retryAtOlderNode(_ filter: JobFilter, at source: QueueSource) throws
+    -> AdminChangeQueueResponse
+  {
+    do {
+      return try source.change(filter.retry)
+    } catch let fault as Fault where fault.code == .notFound {
+      throw Fault(.notFound, "\(fault); to retry more than dead letters, upgrade all nodes")
+    }
+  }
+
+  /// Points to the failed jobs that a retry of dead letters has left out.
+  private static func hints(after filter: JobFilter, at source: QueueSource) -> [Note] {
+    guard filter.id.isEmpty, !filter.namesStates else { return [] }
+    var others = filter.selecting(CallState.retryable.filter { $0 != .dead })
+    others.isDryRun = true
+    guard let count = try? source.change(others.retry).calls, count > 0 else { return [] }
+    let jobs = count == 1 ? "1 other failed job" : "\(count) other failed jobs"
+    return [Note("Only dead letters were selected. Add --failed to include \(jobs).")]
+  }
+}
+
+enum QueuePurge: Command {
+  static let form = CommandForm(
+    "queue purge", "Delete a queue's dead letters or failed jobs, or cancel waiting calls.",
+    arguments: JobFilter.arguments,
+    options: [JobFilter.waiting] + JobFilter.options + [QueueSource.credential, Call.yes],
+    examples: [
+      "posthouse queue purge acme/translate --waiting --caller globex",
+      "posthouse queue purge acme/translate --state refused,expired --until 2h",
+    ])
+
+  static func run(_ call: Call) throws(Fault) {
+    let filter = try JobFilter(call)
+    if !filter.isDryRun {
+      try call.confirm("Purging \(filter.summary) of \(filter.queue)", name: filter.queue)
+    }
+    try QueueSource.open(for: call) { source in
+      let changed = try source.change(filter.purge)
+      call.show(changed, of: filter, label: filter.isDryRun ? "Would purge" : "Purged")
+    }
+  }
+}
+
+extension Call {
+  fileprivate func show(
+    _ changed: AdminChangeQueueResponse, of filter: JobFilter, label: String, notes: [Note] = []
+  ) {
+    var notes = notes
+    if changed.calls == 0, filter.namesAgent {
+      notes.append(
+        Note("--caller TENANT/AGENT matches only callers whose keys are bound to that name."))
+    }
+    let fields = [Field("Queue", filter.queue), Field(label, "\(changed.calls)")]
+    let members: [JsonMember] = [
+      ("queue", .string(filter.queue)), ("calls", .unsigned(changed.calls)),
+      ("dry_run", .bool(filter.isDryRun)),
+    ]
+    renderer.show(.record(fields, .object(members), name: filter.queue, notes: notes))
+    reportMissing(
+      changed.missing, "\(filter.isDryRun ? "not counted" : "perhaps not changed"): the calls at")
+  }
+}
