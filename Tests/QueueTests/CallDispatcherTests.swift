@@ -56,7 +56,7 @@ private final class CallerHost {
   func turn() {
     while let offer = dispatcher.nextOffer(at: now) { answer(offer) }
     for event in dispatcher.takeEvents() {
-      if case .failed(_, let code, let reason) = event { failures.append("\(code): \(reason)") }
+      if case .failed(_, let code, let reason, _) = event { failures.append("\(code): \(reason)") }
       if case .stored(_, let pieces) = event { storedPieces += pieces }
     }
     dispatcher.flush(at: now)

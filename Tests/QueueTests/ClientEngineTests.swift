@@ -15,7 +15,7 @@ struct WorkerEngineTests {
   private mutating func grant(_ tag: UInt64, group: UInt64 = 0, asksFirst: Bool = false) {
     let lease = QueueResponse(
       kind: .lease, tag: tag, piece: QueuePiece(last: true), stamp: UInt64(start.nanoseconds),
-      milliseconds: 3_000, group: group, asksFirst: asksFirst)
+      tenant: "acme", milliseconds: 3_000, group: group, asksFirst: asksFirst)
     engine.receive(lease, at: start)
   }
 
@@ -142,7 +142,7 @@ struct CallerEngineTests {
   private var submitted: [UInt64] { engine.channel.outbox.filter { $0.kind == .submit }.map(\.tag) }
   private var failures: [String] {
     engine.events.compactMap {
-      if case .failed(_, let code, let reason) = $0 { "\(code): \(reason)" } else { nil }
+      if case .failed(_, let code, let reason, _) = $0 { "\(code): \(reason)" } else { nil }
     }
   }
 

@@ -16,7 +16,7 @@ struct LeaseRulesTests {
   private mutating func grant(_ tag: UInt64, _ change: (inout QueueResponse) -> Void = { _ in }) {
     var lease = QueueResponse(
       kind: .lease, tag: tag, piece: QueuePiece(last: true), stamp: UInt64(now.nanoseconds),
-      milliseconds: 60_000)
+      tenant: "acme", milliseconds: 60_000)
     change(&lease)
     engine.receive(lease, at: now)
   }
@@ -196,7 +196,7 @@ struct SubmissionRulesTests {
   }
 
   private var failures: [String] {
-    engine.events.compactMap { if case .failed(_, let code, _) = $0 { code } else { nil } }
+    engine.events.compactMap { if case .failed(_, let code, _, _) = $0 { code } else { nil } }
   }
 
   @Test("A new stream repeats calls in order, with what is left of their deadlines and delays")

@@ -153,7 +153,7 @@ extension Rig {
     rig.submit(1)
     rig.answer(.reject)
     rig.pass(milliseconds: 100)
-    rig.engine.change(.retry, id: [], token: 1, at: rig.now)
+    rig.engine.change(.retry(.dead), token: 1, at: rig.now)
     rig.settle()
     let record = try rig.record(1)
     #expect(record.events.map(\.kind) == ["submitted", "leased", "finished", "revived", "leased"])

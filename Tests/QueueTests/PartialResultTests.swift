@@ -40,7 +40,7 @@ struct PartialResultTests {
   }
 
   private mutating func change(_ change: QueueEngine.Change) {
-    rig.engine.change(change, id: [], token: 1, at: rig.now)
+    rig.engine.change(change, token: 1, at: rig.now)
     rig.settle()
   }
 
@@ -53,7 +53,7 @@ struct PartialResultTests {
     case .drain: rig.answer(.release) { $0.begun = true }
     case .purge:
       self.stop(by: .pause)
-      change(.purgeWaiting)
+      change(.purge(.waiting))
     case .lostWorker:
       rig.renewing = [:]
       rig.pass(milliseconds: 1_500)
@@ -138,13 +138,13 @@ struct PartialResultTests {
 
   @Test(
     "ends its readers when it is retried, purged or submitted again",
-    arguments: [QueueEngine.Change.retry, .purgeDead, nil])
+    arguments: [QueueEngine.Change.retry(.dead), .purge(.dead), nil])
   mutating func replaced(by action: QueueEngine.Change?) {
     stop(by: .deadLetter)
     #expect(read(credit: 1) == ["1"])
     if let action { change(action) } else { rig.submit(1) { $0.tag = 8 } }
     #expect(seen(by: lastTag) == ["1", "dead_letter"])
-    #expect(read() == (action == .purgeDead ? ["not_found"] : []))
+    #expect(read() == (action == .purge(.dead) ? ["not_found"] : []))
     #expect(rig.status(1).progress == [])
   }
 

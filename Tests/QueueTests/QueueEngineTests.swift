@@ -23,7 +23,7 @@ struct QueueEngineTests {
     rig.answer(.retry)
     #expect(rig.attempts == [1, 2, 3] && rig.endings(1) == ["dead_letter"])
     #expect(rig.engine.deadLetters(atMost: 9).map(\.attempts) == [3])
-    rig.engine.change(.retry, id: [], token: 1, at: rig.now)
+    rig.engine.change(.retry(.dead), token: 1, at: rig.now)
     rig.settle()
     #expect(rig.attempts == [1, 2, 3, 4])
   }
@@ -52,7 +52,9 @@ struct QueueEngineTests {
     #expect(rig.closed == [3: .forbidden, 5: .forbidden] && rig.sent[3] == nil)
     #expect(rig.sent[4]?.first?.config?.keys.map(\.wrapped) == [[]])
     rig.configure(callers: [])
-    #expect(rig.closed[4] == .forbidden && rig.engine.facts(at: rig.now).waiting == 0)
+    #expect(rig.closed[4] == .forbidden && rig.engine.facts(at: rig.now).waiting == 1)
+    rig.engine.dismissTenants(where: { $0 == "globex" }, at: rig.now)
+    #expect(rig.engine.facts(at: rig.now).waiting == 0)
   }
 
   @Test("shows no caller another's call")

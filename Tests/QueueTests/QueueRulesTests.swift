@@ -1,3 +1,4 @@
+import Activity
 import Base
 import ChannelMessages
 import Queue
@@ -15,8 +16,8 @@ extension Rig {
     send(1, QueueRequest(kind: kind, id: Self.id(number), tag: tag))
   }
 
-  fileprivate mutating func operate(_ change: QueueEngine.Change, on number: UInt8? = nil) {
-    engine.change(change, id: number.map(Self.id) ?? [], token: 1, at: now)
+  fileprivate mutating func operate(_ change: QueueEngine.Change) {
+    engine.change(change, token: 1, at: now)
     settle()
   }
 
@@ -276,7 +277,7 @@ struct AttemptRulesTests {
     rig.attach(3, "acme", QueueRequest(kind: .open, stamp: 1, caller: 33))
     rig.submit(1, from: 3)
     rig.answer(.reject)
-    rig.operate(.retry)
+    rig.operate(.retry(.dead))
     #expect(rig.leases.last?.response.milliseconds == 3_600_000)
     rig.answer(.retry)
     rig.pass(milliseconds: 16_000)
@@ -294,7 +295,7 @@ struct AttemptRulesTests {
       }
     }
     rig.answer(.reject)
-    rig.operate(.retry)
+    rig.operate(.retry(.dead))
     try rig.failOver()
     rig.addWorker(2, slots: 4)
     for _ in 1...2 { rig.answer() }
@@ -306,10 +307,12 @@ struct AttemptRulesTests {
     var rig = Rig()
     for number: UInt8 in 1...5 { rig.submit(number) }
     for _ in 1...2 { rig.answer(.reject) }
-    for number: UInt8 in [1, 3, 5, 9] { rig.operate(.purgeDead, on: number) }
-    rig.operate(.purgeWaiting, on: 4)
+    for number: UInt8 in [1, 3, 5, 9] {
+      rig.operate(.purge(JobSelection([.dead], id: Rig.id(number))))
+    }
+    rig.operate(.purge(JobSelection([.waiting], id: Rig.id(4))))
     #expect(rig.stages(1...5) == [.unspecified, .deadLetter, .running, .cancelled, .waiting])
-    rig.operate(.purgeWaiting)
+    rig.operate(.purge(.waiting))
     #expect(rig.stages(2...5) == [.deadLetter, .running, .cancelled, .cancelled])
   }
 

@@ -1,7 +1,13 @@
+import Activity
 import Base
 import ChannelMessages
 import Queue
 import Testing
+
+extension JobSelection {
+  static let dead = JobSelection([.dead])
+  static let waiting = JobSelection([.waiting])
+}
 
 /// An engine whose log commits at once. Client 1 is a caller, client 2 a worker. A call's request is its number.
 struct Rig {

@@ -134,7 +134,8 @@ import Testing
     #expect(rig.history == [1, 2, 1])
   }
 
-  @Test("A fallback closes a tenant's streams and runs its stored calls", arguments: [true, false])
+  @Test(
+    "A fallback closes a tenant's streams and keeps its stored calls", arguments: [true, false])
   mutating func fallbackKeepsCalls(failsOver: Bool) throws {
     rig.attach(3, "tenant2")
     rig.submit(1, from: 3) { $0.delayMs = 12_000 }
@@ -146,26 +147,19 @@ import Testing
       rig.stop(20)
     }
     rig.pass(milliseconds: 12_500)
-    #expect(rig.history == [1, 2, 1] && rig.closed[3] == .forbidden && rig.order == [1])
+    #expect(rig.history == [1, 2, 1] && rig.closed[3] == .forbidden && rig.order.isEmpty)
+    rig.start(30, release: 2)
+    #expect(rig.holders == [30] && rig.attempts == [1])
   }
 
-  @Test("After a fallback, a call that the older replica returns waits for the longest backoff")
-  mutating func fallbackBackoff() throws {
+  @Test("A call waits for a replica that admits its tenant, and blocks no other call")
+  mutating func ownTerms() {
     rig.attach(3, "tenant2")
-    rig.submit(1, from: 3) {
-      $0.delayMs = 12_000
-      $0.milliseconds = 600_000
-    }
-    rig.stop(20)
-    rig.pass(milliseconds: 12_500)
-    let lease = try #require(rig.leases.last)
-    rig.send(
-      lease.worker,
-      QueueRequest(kind: .retry, tag: lease.response.tag, milliseconds: 1_000, uncounted: true))
-    rig.pass(milliseconds: 29_000)
-    #expect(rig.order == [1])
-    rig.pass(milliseconds: 2_000)
-    #expect(rig.order == [1, 1])
+    rig.submit(1, from: 3)
+    rig.submit(2, from: 3) { $0.affinity = 9 }
+    rig.submit(3)
+    rig.answer(call: 1)
+    #expect(rig.order == [1, 3, 2] && rig.holders == [20, 10, 20])
   }
 
   @Test(
@@ -196,29 +190,18 @@ import Testing
     #expect(rig.history.last == 1 && rig.engine.facts(at: rig.now).waiting == 1)
   }
 
-  @Test("Terms that return after more than ten minutes revoke as new terms do")
-  mutating func lateReturn() {
-    rig.stop(10)
-    rig.pass(milliseconds: 601_000)
-    rig.attach(3, "tenant2")
-    rig.submit(1, from: 3) { $0.delayMs = 60_000 }
-    #expect(rig.engine.facts(at: rig.now).waiting == 1)
-    rig.start(30, release: 1)
-    #expect(rig.engine.facts(at: rig.now).waiting == 0)
-  }
-
-  @Test("Only the newest terms fail the calls of a tenant that they leave out")
+  @Test("The job of a tenant that the terms leave out ends with `forbidden` at its deadline")
   mutating func revocation() {
+    rig.attach(3, "tenant2")
+    rig.submit(1, from: 3, seconds: 5) {
+      $0.keyed = true
+      $0.delayMs = 1_000
+    }
     rig.start(30, release: 3)
-    rig.attach(3, "tenant3")
-    rig.submit(1, from: 3) { $0.delayMs = 60_000 }
-    rig.kill(20)
-    rig.kill(30)
-    rig.pass(milliseconds: 10_500)
-    rig.start(21, release: 2)
-    #expect(rig.history == [1, 2, 3, 1, 2] && rig.engine.facts(at: rig.now).waiting == 1)
-    rig.start(40, release: 4)
-    #expect(rig.engine.facts(at: rig.now).waiting == 0)
+    rig.pass(milliseconds: 4_900)
+    #expect(rig.order.isEmpty && rig.engine.facts(at: rig.now).waiting == 1)
+    rig.pass(milliseconds: 200)
+    #expect(rig.log.contains { (try? QueueEntry(decoding: $0.bytes))?.call?.code == "forbidden" })
   }
 
   @Test(

@@ -25,7 +25,7 @@ final class WorkerRig {
   }
 
   private static let step = 10
-  private static let config = QueueConfig(identity: [1])
+  private static let config = QueueConfig(identity: [1], maxAttempts: 5)
   let main = Model(oneWay: 170)
   let near = Model(oneWay: 0)
   let far = Model(oneWay: 100)
@@ -107,7 +107,7 @@ final class WorkerRig {
         worker.receiveOpened(lane, at: now)
       case .detach(let lane): model(of: lane).served = nil
       case .laneConfig(let lane, let config):
-        lane.engine.join(identity: config.identity, attempts: 5, at: now)
+        lane.engine.join(config, at: now)
       case .ready: readyAt = time
       }
     }
@@ -164,7 +164,7 @@ final class WorkerRig {
       model.leases.insert(model.lastTag)
       let lease = QueueResponse(
         kind: .lease, tag: model.lastTag, piece: QueuePiece(last: true), stamp: model.renewal.stamp,
-        milliseconds: 3_600_000, alone: model.isAlone)
+        tenant: "acme", milliseconds: 3_600_000, alone: model.isAlone)
       send(lease, from: model)
     }
   }
