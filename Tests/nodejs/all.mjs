@@ -9,6 +9,7 @@ import "./credentials.mjs";
 import "./handles.mjs";
 import "./retries.mjs";
 import "./routing.mjs";
+import "./dispatch.mjs";
 import "./lifecycle.mjs";
 import "./waits.mjs";
 import "./failures.mjs";

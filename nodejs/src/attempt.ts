@@ -15,6 +15,9 @@ import { nextTurn } from "./waiting";
 /** Bytes of a handler's error that its caller gets. */
 const FAILURE_BYTES = 8 << 10;
 const PROGRESS_BYTES = 4 << 10;
+export const MAX_INPUT = 64 << 20;
+/** After a request has taken so long to load, its handler starts only if the lease still holds. */
+const SLOW_LOAD_MS = 50;
 
 /** The handle of the lease whose handler is running. It is the parent of the calls that the handler makes. */
 export const currentLease = new AsyncLocalStorage<number>();
@@ -77,33 +80,42 @@ function bindToCall(result: unknown, call: Call): unknown {
   return result;
 }
 
-function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown): void {
-  const verdict = judge(error, skill.options.retry);
+/** `isRefusal`: the request could not be loaded, so no handler has seen it. */
+function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown, isRefusal: boolean): void {
+  const verdict = judge(error, isRefusal ? undefined : skill.options.retry);
   if (isRetry(verdict)) {
-    return lease.end(Command.Retry, encodeRetry({ afterMs: milliseconds(verdict.afterMs), isUncounted: !verdict.counts }));
+    const fields = { afterMs: milliseconds(verdict.afterMs), isUncounted: !verdict.counts, pausesSkill: verdict.pauseSkill };
+    return lease.end(Command.Retry, encodeRetry(fields));
   }
   const sequel = verdict.isRetryable && !event.isLastAttempt ? ", and will be attempted again" : "";
   // An invalid request is the caller's mistake, and must not fill the worker's log.
   const isInvalid = verdict.code === "invalid_request";
   const level = isInvalid ? "info" : "warning";
   log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel} (call id: ${event.id})`, error });
-  lease.end(Command.Fail, encodeFail(verdict), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
+  lease.end(Command.Fail, encodeFail({ ...verdict, isRefusal }), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
 }
 
 /** Resolves when the handler has really ended, which frees its slot. It does not reject. */
 export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent): Promise<void> {
   const { handler, options, schema } = skill;
-  const { maxInput = 64 << 20 } = options;
+  const { maxInput = MAX_INPUT } = options;
   const reader = schema ? new CheckedReader(lease, maxInput, schema) : new PayloadReader(lease, maxInput);
   const call = makeCall(skill, lease, event, reader);
+  let isLoaded = false;
   try {
-    if (!options.streamInput) call.input = await reader.whole(true);
+    // A call whose download is cut short uses up no attempt. Decoding and checking it belong to the attempt.
+    if (!options.streamInput) await reader.gather();
     // In a turn of its own, a handler that blocks or crashes does not hold back the results of those before it.
     await nextTurn();
     if (!lease.claim()) return;
+    const claimedAt = performance.now();
+    if (!options.streamInput) call.input = reader.value(true);
+    isLoaded = true;
+    if (performance.now() - claimedAt > SLOW_LOAD_MS) await nextTurn();
+    if (lease.isOver) return;
     await currentLease.run(event.handle, async () => sendPayload(lease, bindToCall(await handler(call), call)));
   } catch (error) {
-    if (!lease.isOver) fail(skill, lease, event, error);
+    if (!lease.isOver) fail(skill, lease, event, error, !isLoaded);
   } finally {
     lease.freeSlot();
   }

@@ -19,6 +19,7 @@ const CALL: Rules<CallOptions> = {
   strictKey: "flag",
   affinity: "word",
   group: "word",
+  attempts: "attempts",
   traceparent: "text",
   tracestate: "text",
 };
@@ -42,7 +43,7 @@ class Reply {
   }
 
   whole<Result>(): Promise<Result> {
-    return new PayloadReader(this.line).whole(false).finally(() => this.end()) as Promise<Result>;
+    return new PayloadReader(this.line).whole().finally(() => this.end()) as Promise<Result>;
   }
 
   async *parts<Part>(): AsyncIterableIterator<Part> {
@@ -113,7 +114,7 @@ export class Calls {
   }
 
   private async begin(mode: Mode, skill: string, input: unknown, options: SubmitOptions): Promise<Reply> {
-    const { signal, key, strictKey, affinity, group, traceparent, tracestate } = options;
+    const { signal, key, strictKey, affinity, group, attempts, traceparent, tracestate } = options;
     const { timeoutMs = 60_000, waitMs = Infinity, delayMs = 0 } = options;
     const began = performance.now();
     // A readable stream that fails before it is read would end the process. Its iterator throws the error later.
@@ -136,6 +137,7 @@ export class Calls {
       isStrict: strictKey,
       affinity,
       group,
+      attempts,
       traceparent,
       tracestate,
       parent: currentLease.getStore(),

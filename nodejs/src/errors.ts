@@ -15,6 +15,8 @@ export class PosthouseError extends Error {
   readonly key?: string;
   /** The id of the call that has failed, for `posthouse queue call ID`. It is also the last line of `stack`. */
   readonly callId?: string;
+  /** With the code `overloaded`: the time after which to call again. */
+  readonly retryAfterMs?: number;
 
   constructor(
     message: string,
@@ -34,15 +36,19 @@ export class Retry extends Error {
   override name = "Retry";
   /** false: the attempt is not used up, as for a rate limit. The call's deadline still holds. */
   readonly counts: boolean;
+  /** No call of the skill starts during `afterMs`, which must be positive. That pause lasts an hour at most. */
+  readonly pauseSkill: boolean;
 
   constructor(
     /** Time before the next attempt. With 0 the skill's backoff applies. */
     readonly afterMs: number = 0,
-    options: { counts?: boolean } = NONE,
+    options: { counts?: boolean; pauseSkill?: boolean } = NONE,
   ) {
     super("the call is to be attempted again");
     check(afterMs, "time", "afterMs");
-    this.counts = checkOptions(options, { counts: "flag" }).counts ?? true;
+    this.counts = checkOptions(options, { counts: "flag", pauseSkill: "flag" }).counts ?? true;
+    this.pauseSkill = options.pauseSkill ?? false;
+    if (this.pauseSkill) check(afterMs, "period", "with pauseSkill, afterMs");
     Object.defineProperty(this, RETRY, { value: true });
   }
 }

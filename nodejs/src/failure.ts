@@ -66,8 +66,11 @@ export function judge(thrown: unknown, policy?: RetryPolicy): Retry | Failure {
     const final = errors.filter((error) => !isRetry(error) && !matches(policy, error));
     const retries = errors.filter(isRetry);
     if (retries.length > 0 && final.length === 0) {
-      const afterMs = retries.reduce((longest, retry) => Math.max(longest, retry.afterMs), 0);
-      return new Retry(afterMs, { counts: errors.some((error) => !isRetry(error) || error.counts) });
+      // One call's long wait must not become the pause of the whole skill.
+      const pauses = retries.filter((retry) => retry.pauseSkill);
+      const pauseSkill = pauses.length > 0;
+      const afterMs = (pauseSkill ? pauses : retries).reduce((longest, retry) => Math.max(longest, retry.afterMs), 0);
+      return new Retry(afterMs, { counts: errors.some((error) => !isRetry(error) || error.counts), pauseSkill });
     }
     const reported = final.length > 0 ? final : errors;
     const failure = {

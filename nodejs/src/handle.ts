@@ -16,6 +16,8 @@ export interface CallOptions extends WaitOptions {
   affinity?: string;
   /** Like `affinity`, and the calls of a group also run one at a time, in order. */
   group?: string;
+  /** This call's own limit of attempts. It can only lower the skill's. */
+  attempts?: number;
   /** A W3C trace context for the handler. */
   traceparent?: string;
   /** The vendors' part of the W3C trace context. */

@@ -34,9 +34,13 @@ function isErrorFilter(value: unknown): boolean {
   return typeof value === "function" && !(value.prototype && "message" in value.prototype);
 }
 
+function isBetween(value: unknown, least: number, most: number): boolean {
+  return typeof value === "number" && value >= least && value <= most;
+}
+
 type Kind =
   | "text" | "word" | "words" | "tags" | "flag" | "count" | "time" | "period" | "factor" | "signal" | "function" | "filter"
-  | "object" | "array" | "any";
+  | "object" | "array" | "limit" | "attempts" | "rate" | "any";
 /** A kind of value, or the values that are allowed. */
 type Rule = Kind | readonly string[];
 export type Rules<T> = { readonly [name in keyof T]-?: Rule };
@@ -48,9 +52,12 @@ const KINDS: Record<Kind, [string, (value: unknown) => boolean]> = {
   tags: ["an object of strings", (value) => isRecord(value) && Object.entries(value).flat().every(isText)],
   flag: ["true or false", (value) => typeof value === "boolean"],
   count: ["a whole number, 0 or more", (value) => Number.isSafeInteger(value) && (value as number) >= 0],
+  limit: ["a whole number from 1 to 2147483647", (value) => Number.isInteger(value) && isBetween(value, 1, 2 ** 31 - 1)],
+  attempts: ["a whole number from 1 to 100", (value) => Number.isInteger(value) && isBetween(value, 1, 100)],
+  rate: ["a number from 0.00001 to 100000", (value) => isBetween(value, 0.000_01, 100_000)],
   time: ["a number of milliseconds", (value) => typeof value === "number" && !Number.isNaN(value)],
   period: ["a positive number of milliseconds", (value) => typeof value === "number" && value > 0],
-  factor: ["a number from 1 to 100", (value) => typeof value === "number" && value >= 1 && value <= 100],
+  factor: ["a number from 1 to 100", (value) => isBetween(value, 1, 100)],
   filter: ["an array of error classes, or a predicate", isErrorFilter],
   object: ["an object", isRecord],
   array: ["an array", Array.isArray],

@@ -53,8 +53,8 @@ export async function sendPayload(line: Line, value: unknown): Promise<void> {
 export class PayloadReader {
   private hasAll = false;
   protected isStreamed = false;
-  /** The parts that `whole` has gathered, and their cost. */
-  private gathered: unknown[] = [];
+  /** The parts that `gather` has read, and their cost. */
+  private gathered: [Form, Buffer][] = [];
   private heldBytes = 0;
 
   constructor(
@@ -64,13 +64,22 @@ export class PayloadReader {
 
   /** More than 4 MiB of bytes come as several parts. */
   async *parts(): AsyncGenerator<unknown, void, undefined> {
-    for (let part; (part = await this.next(false)) !== undefined; ) yield part;
+    for (let part; (part = await this.next(false)) !== undefined; ) yield this.decodePart(...part);
   }
 
-  /** The one payload, or the array of a stream's parts. `joins`: parts of bytes, or of text, become one. */
-  async whole(joins: boolean): Promise<unknown> {
+  async whole(): Promise<unknown> {
+    await this.gather();
+    return this.value(false);
+  }
+
+  /** Waits for all parts, and decodes none. */
+  async gather(): Promise<void> {
     for (let part; (part = await this.next(true)) !== undefined; ) this.gathered.push(part);
-    const parts = this.gathered;
+  }
+
+  /** Follows `gather`, once: the one payload, or the array of a stream's parts. `joins`: bytes, or texts, become one. */
+  value(joins: boolean): unknown {
+    const parts = this.gathered.splice(0).map((part) => this.decodePart(...part));
     if (parts.length > 0 && !this.isStreamed) return parts[0];
     if (joins && parts.every((part) => ArrayBuffer.isView(part))) return Buffer.concat(parts as Uint8Array[]);
     return joins && parts.every((part) => typeof part === "string") ? parts.join("") : parts;
@@ -80,8 +89,8 @@ export class PayloadReader {
     return decode(kind, data);
   }
 
-  /** Returns undefined, which no payload decodes to, at the end. */
-  private async next(gathers: boolean): Promise<unknown> {
+  /** Returns a part's kind and data, or undefined at the end. */
+  private async next(gathers: boolean): Promise<[Form, Buffer] | undefined> {
     let pieces: Buffer[] = [];
     let size = 0;
     while (!this.hasAll) {
@@ -104,7 +113,7 @@ export class PayloadReader {
       }
       if (!(form & Form.Continued) || (!gathers && kind === Form.Bytes && size >= WINDOW_BYTES)) {
         if (gathers) this.heldBytes += size + PART_COST;
-        return this.decodePart(kind, Buffer.concat(pieces));
+        return [kind, Buffer.concat(pieces)];
       }
     }
     return undefined;

@@ -44,8 +44,9 @@ function splitFrames(input: Buffer = EMPTY): Frame[] {
 }
 
 function errorOf(frame: Frame): PosthouseError {
-  const { code, remedy, errorType, errorData, callId } = parseFailed(frame.fields);
-  const error = new PosthouseError(frame.data.toString(), code, remedy);
+  const { code, remedy, reason, retryAfterMs, errorType, errorData, callId } = parseFailed(frame.fields);
+  const error = new PosthouseError(frame.data.toString(), code, remedy, reason);
+  if (retryAfterMs > 0) Object.assign(error, { retryAfterMs });
   // The message stays as it is, because programs compare it.
   if (callId) Object.assign(error, { callId, stack: `${error.stack}\n    call id: ${callId}` });
   if (errorType) Object.assign(error, { type: errorType });

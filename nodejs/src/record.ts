@@ -35,13 +35,15 @@ function exampleText(example: unknown): string {
 
 /** Returns the fields of the command LIST. */
 export function listFields(options: SkillOptions, warn: Warn): string {
-  if (options.listed === false) return encodeList({ isUnlisted: true });
+  const inputSchema = schemaText(options.inputSchema, "inputSchema");
+  // The relay gets only a keyed hash of an unlisted skill's fields, by which it tells the releases apart.
+  if (options.listed === false) return encodeList({ version: options.version, inputSchema, isUnlisted: true });
   return encodeList({
     description: fitDescription(options.description ?? "", warn),
     version: options.version,
     tags: JSON.stringify(fitTags(options.tags ?? {}, warn)),
     examples: JSON.stringify(Array.from(options.examples ?? [], exampleText)),
-    inputSchema: schemaText(options.inputSchema, "inputSchema"),
+    inputSchema,
     outputSchema: schemaText(options.outputSchema, "outputSchema"),
   });
 }

@@ -70,7 +70,7 @@ export class InputSchema {
 
 /** Reads a request that must fit a schema. It checks the JSON that was sent: written again, `1e999` would pass as `null`. */
 export class CheckedReader extends PayloadReader {
-  /** The JSON of the parts so far, while `whole` reads. */
+  /** The JSON of the parts so far, while `value` decodes them. */
   private texts?: string[];
 
   constructor(
@@ -82,9 +82,9 @@ export class CheckedReader extends PayloadReader {
   }
 
   /** Checks the request as one value, whereas `parts` checks each part. */
-  override async whole(joins: boolean): Promise<unknown> {
+  override value(joins: boolean): unknown {
     this.texts = [];
-    const value = await super.whole(joins);
+    const value = super.value(joins);
     const sent = this.texts.splice(0).join(",");
     if (ArrayBuffer.isView(value)) throw new InvalidRequest(BYTES);
     if (!this.isStreamed) this.schema.check(sent);

@@ -100,6 +100,12 @@ export interface SkillOptions {
   requiresVerified?: boolean;
   /** Handlers at a time, with those that have lost their calls and still run. Default: 16. */
   concurrency?: number;
+  /** Attempts that start per second, over all workers and regions. Default: no limit. */
+  rate?: number;
+  /** Calls that run at a time, over all workers and regions. Default: no limit. */
+  maxRunning?: number;
+  /** Calls that may wait before further ones fail with `overloaded`. Default: no limit. */
+  maxWaiting?: number;
   /** Attempts before a call is a dead letter. Default: 5. */
   attempts?: number;
   /** Time until a silent worker loses its calls. Default: 10 s. */

@@ -1,8 +1,8 @@
 // Serves one skill, from its start hook to its stop hook.
 
-import { runAttempt, Skill } from "./attempt";
+import { MAX_INPUT, runAttempt, Skill } from "./attempt";
 import { describe } from "./errors";
-import { Command, encodeEnd, encodeServe, encodeSupervise, Event, LeaseEvent, parseServing } from "./frames";
+import { Command, encodeEnd, encodeLimit, encodeServe, encodeSupervise, Event, LeaseEvent, parseServing } from "./frames";
 import { limitMilliseconds, milliseconds } from "./input";
 import { log } from "./log";
 import { Line, Port } from "./port";
@@ -25,7 +25,8 @@ function serveFields({ name, options }: Skill): string {
   });
 }
 
-function superviseFields({ retry, requiresVerified, attemptTimeoutMs = Infinity }: SkillOptions): string {
+function superviseFields(options: SkillOptions): string {
+  const { retry, requiresVerified, streamInput, maxInput = MAX_INPUT, attemptTimeoutMs = Infinity } = options;
   const { initialMs = 250, factor = 2, maximumMs = Math.max(initialMs, 30_000) } = retry ?? {};
   return encodeSupervise({
     backoffInitialMs: retry ? milliseconds(Math.min(initialMs, maximumMs)) : 0,
@@ -35,7 +36,12 @@ function superviseFields({ retry, requiresVerified, attemptTimeoutMs = Infinity 
     // The logger runs in the event loop, so it cannot report that the loop is blocked.
     stallsToStderr: true,
     allowsUnverified: requiresVerified === false,
+    checks: `${streamInput ? "parts" : "whole"} ${maxInput}`,
   });
+}
+
+function limitFields({ rate, maxRunning, maxWaiting }: SkillOptions): string {
+  return encodeLimit({ rate: rate?.toString(), maxRunning, maxWaiting });
 }
 
 export class Worker {
@@ -115,6 +121,7 @@ export class Worker {
   private async serve(announce: (fingerprint: string) => void): Promise<void> {
     this.line = this.port.begin(Command.Serve, serveFields(this.skill));
     this.line.command(Command.Supervise, superviseFields(this.skill.options));
+    this.line.command(Command.Limit, limitFields(this.skill.options));
     this.line.command(Command.List, this.skill.record);
     this.line.onLease = (lease, event) => void this.answer(lease, event);
     for (;;) {

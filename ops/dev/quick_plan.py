@@ -45,6 +45,7 @@ PYTHON_TOPICS = {
     "test_channels.py": "_channel_table _members _message _requests async_channel channel",
     "test_clients.py": "aio channels chat client skytale",
     "test_delivery.py": "_closing _consumers _inbox _inbox_state _long_poll _outbox _read_marks",
+    "test_dispatch.py": "_handler_errors _listing _worker",
     "test_input.py": "_arguments _connection _settings",
     "test_interruptions.py": "_async_wait _library",
     "test_job_agreement.py": "handle",

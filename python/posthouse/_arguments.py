@@ -16,6 +16,10 @@ _LARGEST_COUNT = 2**31 - 1
 _LARGEST_PLACE = 2**64 - 1
 # Beyond this, a double is not exact.
 _LARGEST_EXACT = 2**53
+MOST_ATTEMPTS = 100
+# Starts per second.
+_LOWEST_RATE = 0.00001
+_HIGHEST_RATE = 100_000
 
 
 def _number(value: Any, what: str) -> Any:  # noqa: ANN401 - whatever a program passes
@@ -55,6 +59,28 @@ def remaining(end: float | None) -> float | None:
 def count(value: int, what: str) -> int:
     """A number of things. Whether it is allowed is for the library and the relay to say."""
     return int(max(-1, min(_number(value, what), _LARGEST_COUNT)))
+
+
+def limit(value: int | None, what: str, most: int = _LARGEST_COUNT) -> int:
+    """A count for a field in which 0 means no limit."""
+    if value is None:
+        return 0
+    if isinstance(value, bool) or not isinstance(_number(value, what), numbers.Integral):
+        raise TypeError(f"{what} must be an int or None, not {type(value).__name__}")
+    if not 1 <= value <= most:
+        raise ValueError(f"{what} must be between 1 and {most}, or None")
+    return int(value)
+
+
+def rate(value: float | None) -> str:
+    """Starts per second, as the library reads them. Empty means no limit."""
+    if value is None:
+        return ""
+    if isinstance(value, bool):
+        raise TypeError("rate must be a number, not bool")
+    if not _LOWEST_RATE <= _number(value, "rate") <= _HIGHEST_RATE:
+        raise ValueError(f"rate must be between {_LOWEST_RATE:.5f} and {_HIGHEST_RATE} starts per second, or None")
+    return repr(float(value))
 
 
 def place(value: int) -> int:

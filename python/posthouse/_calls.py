@@ -39,6 +39,7 @@ class CallOptions:
     group: str | None = None
     strict_key: bool = False
     delay: float = 0.0
+    attempts: int | None = None
     # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
     reports_loss: bool = False
 
@@ -50,8 +51,8 @@ class CallOptions:
 
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
         is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
-        has_extras = self.delay or self.strict_key or traceparent or tracestate
-        if is_plain and not has_extras and type(self.timeout) in (int, float):
+        has_extras = self.delay or self.strict_key or self.reports_loss or traceparent or tracestate
+        if is_plain and self.attempts is None and not has_extras and type(self.timeout) in (int, float):
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
         return _frames.encode_call(
             queue=skill,
@@ -66,6 +67,8 @@ class CallOptions:
             group="" if self.group is None else _arguments.key(self.group, "group"),
             is_strict=self.strict_key,
             parent=current_lease.get(),
+            attempts=_arguments.limit(self.attempts, "attempts", _arguments.MOST_ATTEMPTS),
+            reports_loss=self.reports_loss,
         )
 
 
@@ -136,7 +139,7 @@ class Calls:
             _trace.calling(name) as trace,
             self.port.begin(_frames.COMMAND_CALL, options.fields(name, mode, *trace)) as exchange,
         ):
-            await _send_request(exchange, payload, options)
+            await _send_request(exchange, payload)
             yield exchange
 
     def collecting(
@@ -162,7 +165,7 @@ class Calls:
             _trace.calling(name) as trace,
             self.port.begin(_frames.COMMAND_CALL, options.fields(name, _frames.MODE_COLLECT, *trace)) as exchange,
         ):
-            await _send_request(exchange, payload, options)
+            await _send_request(exchange, payload)
             return Delivery(await Reader(exchange).whole(), exchange)
 
     async def stream(
@@ -227,14 +230,10 @@ def _prepare(request: Value) -> _Payload:
     return form, data, parts
 
 
-async def _send_request(exchange: Exchange, payload: _Payload, options: CallOptions) -> None:
+async def _send_request(exchange: Exchange, payload: _Payload) -> None:
     form, data, parts = payload
     if parts is not None:
         return await _send_until_failure(exchange, parts)
-    if options.reports_loss:
-        # The library submits only a request of one piece again.
-        await exchange.send(form | _frames.FORM_CONTINUED, data[:1], False)
-        data = data[1:]
     if not exchange.try_send(form, data, True):
         await exchange.send(form, data, True)
 

@@ -22,20 +22,21 @@ DATA_BYTES = 64 << 10
 _RETRIED = "a call of %s is retried after attempt %d: %s (call id: %s)"
 
 
-def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPolicy | None) -> None:
-    """Retries or fails the call. An exception group is retried only if each of its members would be."""
+def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPolicy | None, is_refusal: bool) -> None:
+    """Retries or fails the call. An exception group is retried only if each of its members would be.
+
+    ``is_refusal``: the request could not be loaded, so no handler has seen it.
+    """
     members = list(_flatten(raised))
     if invalid := next((one for one in members if isinstance(one, InvalidRequest)), None):
-        return _refuse(lease, call, invalid)
+        return _report_invalid(lease, call, invalid, is_refusal)
     retries = [one for one in members if isinstance(one, Retry)]
     errors = [one for one in members if not isinstance(one, Retry)]
     final = [one for one in errors if not _is_retried(one, policy)]
     if retries and not final:
-        after = _arguments.milliseconds(max(one.after for one in retries))
         counts = bool(errors) or any(one.counts for one in retries)
         _log_retry(call, raised, counts)
-        lease.end(_frames.COMMAND_RETRY, _frames.encode_retry(after_ms=after, is_uncounted=not counts))
-        return
+        return lease.end(_frames.COMMAND_RETRY, _retry_fields(retries, counts))
     first = (final or errors)[0]
     text = "; ".join(map(_describe, final or errors))
     if final or call.is_last_attempt:
@@ -57,6 +58,7 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
         error_type=type(first).__name__,
         error_data=data,
         is_retryable=not final,
+        is_refusal=is_refusal,
     )
     lease.end(_frames.COMMAND_FAIL, fields, text.encode(errors="replace")[:TEXT_BYTES])
 
@@ -67,6 +69,15 @@ def count_as_failed(call: Call) -> None:
     if not lease.is_error:
         lease.is_error = True
         logger.warning("a call of %s has failed: its server reports an error (call id: %s)", call.skill, call.id)
+
+
+def _retry_fields(retries: list[Retry], counts: bool) -> bytes:
+    # One call's long wait must not become the pause of the whole skill.
+    if pauses := [one.after for one in retries if one.pause_skill]:
+        after = _arguments.limit_milliseconds(max(pauses), "after")
+    else:
+        after = _arguments.milliseconds(max(one.after for one in retries))
+    return _frames.encode_retry(after_ms=after, is_uncounted=not counts, pauses_skill=bool(pauses))
 
 
 def _log_retry(call: Call, raised: BaseException, counts: bool) -> None:
@@ -85,14 +96,16 @@ def _cause(error: BaseException) -> BaseException | None:
     return error.__cause__ if error.__suppress_context__ else error.__context__
 
 
-def _refuse(lease: Exchange, call: Call, error: InvalidRequest) -> None:
+def _report_invalid(lease: Exchange, call: Call, error: InvalidRequest, is_refusal: bool) -> None:
     # The text is not logged, because a validator of the program may quote the request in it.
     logger.info("a request for %s does not fit its input schema (call id: %s)", call.skill, call.id)
     data = ""
     # The path into a deep request can be too long.
     with contextlib.suppress(ValueError):
         data = _encode_data(error)
-    fields = _frames.encode_fail(code=error.code, error_type=type(error).__name__, error_data=data)
+    fields = _frames.encode_fail(
+        code=error.code, error_type=type(error).__name__, error_data=data, is_refusal=is_refusal
+    )
     lease.end(_frames.COMMAND_FAIL, fields, str(error).encode(errors="replace")[:TEXT_BYTES])
 
 

@@ -67,7 +67,9 @@ class Listing:
     def fields(self, docstring: str, request: Shape | None, result: Shape | None) -> bytes:
         """The fields of the command LIST."""
         if not self.is_listed:
-            return UNLISTED
+            # The relay gets only a keyed hash of these, by which it tells the skill's releases apart.
+            schema = self.input_schema or self._derive_schema(request, "input")
+            return _frames.encode_list(version=self.version, input_schema=schema, is_unlisted=True)
         return _frames.encode_list(
             description=self._fit_description(docstring if self.description is None else self.description),
             version=self.version,
@@ -95,10 +97,11 @@ class Listing:
         try:
             schema = shape.document() if shape else None
             encoded = _utf8(to_json(schema, UNICODE)) if schema else b""
-            if len(encoded) > SCHEMA_BYTES:
+            if self.is_listed and len(encoded) > SCHEMA_BYTES:
                 raise ValueError(f"it has {len(encoded)} bytes, and the limit is {SCHEMA_BYTES}")
         except Exception as error:
             # A pydantic model runs the program's own code for its schema.
-            logger.warning("the catalogue omits the %s schema of the skill %s: %s", side, self.name, error)
+            if self.is_listed:
+                logger.warning("the catalogue omits the %s schema of the skill %s: %s", side, self.name, error)
             return ""
         return encoded.decode()

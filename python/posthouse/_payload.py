@@ -58,16 +58,19 @@ class Reader:
         self.exchange = exchange
         self._most = most
         self._has_all = False
-        # Bytes that `whole` has read.
+        # Bytes that `gather` has read, and the kind and data of each part.
         self.held = 0
-        self._parts: list[Value] = []
+        self._parts: list[tuple[int, bytes]] = []
         self._is_streamed = False
         # The beginning of the next part, and its bytes.
         self._pieces: list[bytes] = []
         self._size = 0
 
-    def poll(self, splits: bool = True) -> Value:
-        """The next part, ``END`` or ``PENDING``. ``splits``: more than 4 MiB of bytes come as several parts."""
+    def poll(self, gathers: bool = False) -> Value:
+        """The next part, ``END`` or ``PENDING``. More than 4 MiB of bytes come as several parts.
+
+        With ``gathers``, parts are kept for ``value`` instead, whole and not yet decoded.
+        """
         while not self._has_all:
             if not (event := self.exchange.poll()):
                 return PENDING
@@ -85,7 +88,7 @@ class Reader:
             size = self._size + len(data)
             if self.held + size > self._most:
                 raise PosthouseError(f"the request has more than {self._most} bytes", "too_large")
-            if event.form & FORM_CONTINUED and not (splits and kind == FORM_BYTES and size >= WINDOW_BYTES):
+            if event.form & FORM_CONTINUED and (gathers or kind != FORM_BYTES or size < WINDOW_BYTES):
                 self._pieces.append(data)
                 self._size = size
                 continue
@@ -93,9 +96,10 @@ class Reader:
                 data = b"".join([*self._pieces, data])
                 self._pieces = []
                 self._size = 0
-            if not splits:
-                self.held += size + 64
-            return decode(kind, data)
+            if not gathers:
+                return decode(kind, data)
+            self.held += size + 64
+            self._parts.append((kind, data))
         return END
 
     async def next(self) -> Value:
@@ -104,19 +108,29 @@ class Reader:
             await self.exchange.change()
         return part
 
-    async def whole(self, joins: bool = False) -> Value:
-        """The one payload, or the list of a stream's parts. ``joins``: parts of bytes, or of text, become one."""
-        while not self._has_all and (part := self.poll(False)) is not END:
-            if part is PENDING:
-                await self.exchange.change()
-            else:
-                self._parts.append(part)
-        if self._parts and not self._is_streamed:
-            return self._parts[0]
+    async def gather(self) -> None:
+        """Waits for all parts, and decodes none."""
+        while self.poll(gathers=True) is PENDING:
+            await self.exchange.change()
+
+    def value(self, joins: bool = False) -> Value:
+        """Follows ``gather``, once. Returns the one payload, or the list of a stream's parts.
+
+        ``joins``: parts of bytes, or of text, become one.
+        """
+        gathered = self._parts
+        self._parts = []
+        if gathered and not self._is_streamed:
+            return decode(*gathered[0])
+        parts = [decode(*part) for part in gathered]
         for kind in (bytes, str) if joins else ():
-            if all(isinstance(part, kind) for part in self._parts):
-                return kind().join(self._parts)
-        return self._parts
+            if all(isinstance(part, kind) for part in parts):
+                return kind().join(parts)
+        return parts
+
+    async def whole(self) -> Value:
+        await self.gather()
+        return self.value()
 
 
 async def send_parts(

@@ -69,6 +69,8 @@ def _parse(frames: bytes) -> list[Event]:
 def _read_error(event: Event) -> PosthouseError:
     failed = _frames.FailedEvent(event.fields)
     error = make_error(failed.kind, failed.code, event.data.decode(errors="replace"), failed.remedy)
+    error.reason = failed.reason
+    error.retry_after = failed.retry_after_ms / 1000 or None
     if error.code == "dead_letter" and not error.remedy:
         error.remedy = _DEAD_LETTER_REMEDY
     if isinstance(error, CallError):
@@ -218,7 +220,7 @@ class Exchange:
             self._forget()
 
     def claim(self) -> bool:
-        """Whether this lease's handler may start. It must start before the next await."""
+        """Whether this lease's attempt may start. It must start before the next await."""
         self._port.flush_early()
         if _library.begin_handler(self._port.number, self.handle):
             return True

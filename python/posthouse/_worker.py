@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import inspect
 import logging
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -27,6 +28,8 @@ logger = logging.getLogger("posthouse")
 CLEANUP_SECONDS = 5.0
 # Seconds for a stop hook.
 HOOK_SECONDS = 30.0
+# After a request has taken so long to load, its handler starts only if the lease still holds.
+SLOW_LOAD_SECONDS = 0.05
 # The most leases that the relay gives one worker.
 MOST_SLOTS = 4_096
 
@@ -39,6 +42,9 @@ class SkillOptions:
     """How a skill is served. ``Agent.skill`` explains the fields."""
 
     concurrency: int = 16
+    rate: float | None = None
+    max_running: int | None = None
+    max_waiting: int | None = None
     callers: Sequence[str] = ()
     requires_verified: bool | None = None
     attempts: int = 5
@@ -59,6 +65,15 @@ class SkillOptions:
         if not isinstance(self.retry, RetryPolicy | None):
             raise TypeError(f"retry must be a RetryPolicy, not {type(self.retry).__name__}")
         _arguments.interval(self.attempt_timeout, "attempt_timeout")
+        # Invalid limits raise where the skill is declared.
+        self.limit_fields()
+
+    def limit_fields(self) -> bytes:
+        return _frames.encode_limit(
+            rate=_arguments.rate(self.rate),
+            max_running=_arguments.limit(self.max_running, "max_running"),
+            max_waiting=_arguments.limit(self.max_waiting, "max_waiting"),
+        )
 
     def serve_fields(self, skill: str) -> bytes:
         concurrency = _arguments.count(self.concurrency, "concurrency")
@@ -78,14 +93,18 @@ class SkillOptions:
     def supervise_fields(self) -> bytes:
         timeout = _arguments.limit_milliseconds(self.attempt_timeout, "attempt_timeout")
         allows_unverified = self.requires_verified is False
+        checks = f"{'parts' if self.stream_input else 'whole'} {self.max_input}"
         if self.retry is None:
-            return _frames.encode_supervise(attempt_timeout_ms=timeout, allows_unverified=allows_unverified)
+            return _frames.encode_supervise(
+                attempt_timeout_ms=timeout, allows_unverified=allows_unverified, checks=checks
+            )
         return _frames.encode_supervise(
             backoff_initial_ms=_arguments.limit_milliseconds(self.retry.initial, "initial"),
             backoff_percent=round(self.retry.factor * 100),
             backoff_maximum_ms=_arguments.limit_milliseconds(self.retry.maximum, "maximum"),
             attempt_timeout_ms=timeout,
             allows_unverified=allows_unverified,
+            checks=checks,
         )
 
 
@@ -104,6 +123,7 @@ class Worker:
         self._wind_downs: list[asyncio.Task[None]] = []
         self.exchange = port.begin(_frames.COMMAND_SERVE, options.serve_fields(skill))
         self.exchange.command(_frames.COMMAND_SUPERVISE, options.supervise_fields())
+        self.exchange.command(_frames.COMMAND_LIMIT, options.limit_fields())
         if options.list_fields:
             self.exchange.command(_frames.COMMAND_LIST, options.list_fields)
         self.exchange.on_lease = self._add
@@ -191,16 +211,22 @@ class Attempt:
     async def _answer(self) -> None:
         call = self._call
         options = self._worker.options
-        # A request that cannot be read is not retried.
-        policy = None
+        is_loaded = False
         try:
+            # A call whose download is cut short uses up no attempt. Decoding and checking it belong to the attempt.
             if not options.stream_input:
-                call.input = await call._reader.whole(joins=True)
-                if options.check:
-                    call.input = options.check.load(call.input)
+                await call._reader.gather()
             if not self._lease.claim():
                 return
-            policy = options.retry
+            claimed_at = time.monotonic()
+            if not options.stream_input:
+                call.input = call._reader.value(joins=True)
+                if options.check:
+                    call.input = options.check.load(call.input)
+            is_loaded = True
+            if time.monotonic() - claimed_at > SLOW_LOAD_SECONDS:
+                # The lease may have ended meanwhile. The loop reads that news before it runs a timer.
+                await asyncio.sleep(0.001)
             current_lease.set(self._lease.handle)
             call._service = options.service
             with _trace.answering(call.skill, call.traceparent, call.tracestate):
@@ -216,7 +242,8 @@ class Attempt:
                 call.is_cancelled = True
                 raise
             if not self._lease.is_over:
-                _handler_errors.report(self._lease, call, error, policy)
+                policy = options.retry if is_loaded else None
+                _handler_errors.report(self._lease, call, error, policy, is_refusal=not is_loaded)
 
     async def _run(self) -> None:
         handler = self._worker.handler

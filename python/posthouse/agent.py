@@ -69,6 +69,7 @@ class Agent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
         result_type: TypeForm[Result] = UNTYPED,
     ) -> Result:
         """Calls a skill, and waits for its result.
@@ -82,6 +83,7 @@ class Agent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
@@ -89,11 +91,11 @@ class Agent(AgentBase):
 
         Raises:
             CallError: The handler has raised, the call is a dead letter, or the request or the result does not fit
-                its type (``invalid_request``, ``invalid_result``).
+                its type (``invalid_request``, ``invalid_result``). Or the skill's backlog is full (``overloaded``).
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
         load = _results.loader(result_type)
         return (await self._calls.deliver(skill, request, options)).load(load)
 
@@ -108,6 +110,7 @@ class Agent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
         result_type: TypeForm[Result] = UNTYPED,
     ) -> AsyncGenerator[Result, None]:
         """Calls a skill, and reads its result part by part.
@@ -121,6 +124,7 @@ class Agent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Returns:
@@ -131,7 +135,7 @@ class Agent(AgentBase):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
         return self._calls.stream(skill, request, options, _results.loader(result_type))
 
     async def submit(
@@ -146,6 +150,7 @@ class Agent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
     ) -> CallHandle:
         """Stores a call at the relay, where it goes on without this program.
 
@@ -159,16 +164,18 @@ class Agent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
 
         Returns:
             The call's handle, once the relay has stored the request.
 
         Raises:
-            CallError: With ``strict_key``, the key belongs to another request (``key_reused``).
+            CallError: With ``strict_key``, the key belongs to another request (``key_reused``). Or the skill's
+                backlog is full (``overloaded``).
             TransportError: The wait has passed. The call may be stored, so repeat it with the error's ``key``.
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay, attempts)
         return self.handle(skill, await self._calls.submit(skill, request, options))
 
     def handle(self, skill: str | FoundSkill, key: str) -> CallHandle:

@@ -203,6 +203,9 @@ class AgentBase:
         callers: str | Sequence[str] = (),
         requires_verified: bool | None = None,
         concurrency: int = SkillOptions.concurrency,
+        rate: float | None = None,
+        max_running: int | None = None,
+        max_waiting: int | None = None,
         attempts: int = SkillOptions.attempts,
         lease: float = SkillOptions.lease,
         keep: float = SkillOptions.keep,
@@ -232,6 +235,9 @@ class AgentBase:
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time.
+            rate: How many attempts start per second, over all workers and regions. None sets no limit.
+            max_running: How many calls run at a time, over all workers and regions. None sets no limit.
+            max_waiting: How many calls may wait before further ones fail with ``overloaded``. None sets no limit.
             attempts: How many attempts may fail before a call becomes a dead letter.
             lease: Seconds without a renewal before a call is redelivered.
             keep: Seconds for which the result of a call with a key is stored.
@@ -246,7 +252,8 @@ class AgentBase:
             The decorator, which returns the handler unchanged.
 
         Raises:
-            ValueError: The name is blank, a schema is not JSON, or the agent has such a skill already.
+            ValueError: The name is blank, a schema is not JSON, a limit is out of range, or the agent has such a
+                skill already.
             TypeError: A hook is not a function, ``retry`` is not a ``RetryPolicy``, or an example has no JSON form.
         """
         name = _arguments.word(name, 'the name in @agent.skill("NAME")')
@@ -264,6 +271,9 @@ class AgentBase:
         )
         options = SkillOptions(
             concurrency=concurrency,
+            rate=rate,
+            max_running=max_running,
+            max_waiting=max_waiting,
             callers=(callers,) if isinstance(callers, str) else tuple(callers),
             requires_verified=requires_verified,
             attempts=attempts,

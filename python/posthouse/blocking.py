@@ -56,6 +56,7 @@ class BlockingAgent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
         result_type: TypeForm[Result] = UNTYPED,
     ) -> Result:
         """Calls a skill, and waits for its result.
@@ -69,6 +70,7 @@ class BlockingAgent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
 
         Returns:
@@ -76,11 +78,11 @@ class BlockingAgent(AgentBase):
 
         Raises:
             CallError: The handler has raised, the call is a dead letter, or the request or the result does not fit
-                its type (``invalid_request``, ``invalid_result``).
+                its type (``invalid_request``, ``invalid_result``). Or the skill's backlog is full (``overloaded``).
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
         load = _results.loader(result_type)
         return run_blocking(self._calls.deliver(skill, request, options)).load(load)
 
@@ -95,6 +97,7 @@ class BlockingAgent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
         result_type: TypeForm[Result] = UNTYPED,
     ) -> Iterator[Result]:
         """Calls a skill, and reads its result part by part.
@@ -108,6 +111,7 @@ class BlockingAgent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
 
         Yields:
@@ -118,7 +122,7 @@ class BlockingAgent(AgentBase):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
         yield from iterate_blocking(self._calls.stream(skill, request, options, _results.loader(result_type)))
 
     def submit(
@@ -133,6 +137,7 @@ class BlockingAgent(AgentBase):
         affinity: str | None = None,
         group: str | None = None,
         strict_key: bool = False,
+        attempts: int | None = None,
     ) -> BlockingCallHandle:
         """Stores a call at the relay, where it goes on without this program.
 
@@ -146,16 +151,18 @@ class BlockingAgent(AgentBase):
             affinity: Calls with one affinity key go to the same worker while that is healthy.
             group: Calls of one group go to the same worker, and run one at a time, in order.
             strict_key: Whether it is an error if the key was used for another request.
+            attempts: This call's own limit of attempts. It can only lower the skill's.
 
         Returns:
             The call's handle, once the relay has stored the request.
 
         Raises:
-            CallError: With ``strict_key``, the key belongs to another request (``key_reused``).
+            CallError: With ``strict_key``, the key belongs to another request (``key_reused``). Or the skill's
+                backlog is full (``overloaded``).
             TransportError: The wait has passed. The call may be stored, so repeat it with the error's ``key``.
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay, attempts)
         return self.handle(skill, run_blocking(self._calls.submit(skill, request, options)))
 
     def handle(self, skill: str | FoundSkill, key: str) -> BlockingCallHandle:

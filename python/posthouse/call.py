@@ -107,12 +107,20 @@ class Retry(Exception):
     Args:
         after: Seconds before the next attempt. With 0 the skill's backoff applies.
         counts: Whether this attempt counts against the skill's ``attempts``. Pass False to wait out a rate limit.
+        pause_skill: Whether no call of the skill starts during ``after``, on any worker. That pause lasts an hour
+            at most.
+
+    Raises:
+        ValueError: ``pause_skill`` is set, and ``after`` is not a positive time.
     """
 
-    def __init__(self, after: float = 0.0, *, counts: bool = True) -> None:
+    def __init__(self, after: float = 0.0, *, counts: bool = True, pause_skill: bool = False) -> None:
         super().__init__(after)
         self.after = _arguments.seconds(after, "after")
         self.counts = counts
+        self.pause_skill = pause_skill
+        if pause_skill and not (after and self.after):
+            raise ValueError("pause_skill requires a positive time, as in Retry(2.0, pause_skill=True)")
 
 
 class HandlerError(Exception):

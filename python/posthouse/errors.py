@@ -14,11 +14,13 @@ class PosthouseError(RuntimeError):
         reason: Tells several causes of one code apart. It may be empty.
         key: The idempotency key of the call, if ``submit`` has raised the error.
         call_id: The id of the call that has failed, for ``posthouse queue call ID``. A traceback shows it.
+        retry_after: With the code ``overloaded``, the seconds after which to call again. Otherwise None.
     """
 
     reason = ""
     key: str | None = None
     call_id: str | None = None
+    retry_after: float | None = None
 
     def __init__(self, message: str, code: str = "internal", remedy: str = "") -> None:
         super().__init__(message)
@@ -106,6 +108,7 @@ _CODES: dict[str, type[PosthouseError]] = {
     "invalid_result": CallError,
     "key_reused": CallError,
     "no_free_slot": CallError,
+    "overloaded": CallError,
     "stream_diverged": CallError,
 }
 

@@ -36,9 +36,6 @@ _PAUSE_SECONDS = 0.02
 _LONGEST_PAUSE_SECONDS = 2.0
 # The errors of calls that may have reached a handler.
 _UNCERTAIN = frozenset({"timeout", "dead_letter", "call_lost", "stream_diverged", "cancelled", "closed"})
-# Only their texts tell these from other errors with the codes `timeout` and `cancelled`.
-_UNSENT = "nothing was sent to it"
-_LAPSED = "the caller has not renewed its lease"
 # Seconds that the relay has after a timeout to say whether it knows the skill.
 _PROBE_SECONDS = 1.0
 
@@ -274,14 +271,17 @@ class Errand:
         """Returns the signal that a failed call stands for, or raises the errand's error."""
         if self._signal and self._signal is not Signal.ACCEPTED:
             return self._signal
+        if error.code == "overloaded" and envelope.feed and envelope.replica:
+            # A subscription outlasts a full backlog between two of its calls.
+            return Signal.BUSY
         if self.replica and (error.code == "stream_diverged" or (envelope.feed and error.code in _UNCERTAIN)):
             return Signal.LOST
-        self._was_dropped = error.code == "call_lost" or (error.code == "cancelled" and _LAPSED in str(error))
+        self._was_dropped = error.reason == "caller_lapsed" or error.code == "call_lost"
         # A worker of 0.2.0, whose parts come without a signal, would not heed the mark of a repetition.
         if self._was_dropped and (self.replica or not self._has_part):
             self.link.was_served = True
             return Signal.LOST
-        is_uncertain = error.code in _UNCERTAIN and _UNSENT not in str(error)
+        is_uncertain = error.code in _UNCERTAIN and error.reason != "call_unsent"
         may_have_run = self.losses or is_uncertain or (self.replica and error.code != "call_failed")
         if may_have_run and not envelope.feed:
             raise OutcomeUnknown(str(error), error.code) from error

@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from ... import _arguments
 from .._commands import WEEK_SECONDS, between, word
 
 
@@ -23,9 +24,19 @@ class Options:
     callers: Sequence[str]
     allows_unverified: bool
     concurrency: int
+    rate: float | None
+    max_running: int | None
+    max_waiting: int | None
     attempt_seconds: int
     start_seconds: int
     grace_seconds: int
+
+
+def _rate(text: str) -> float:
+    try:
+        return float(_arguments.rate(float(text)))
+    except ValueError:
+        raise argparse.ArgumentTypeError("must be a number from 0.00001 to 100000") from None
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -52,6 +63,9 @@ def _parser() -> argparse.ArgumentParser:
     ]:
         add(flag, dest=field, action="store_true", help=text)
     add("--concurrency", type=between(1, 128), default=4, metavar="N", help="calls of each tool at a time (default: 4)")
+    add("--rate", type=_rate, metavar="N", help="starts of each tool per second, over all workers")
+    add("--max-running", type=between(1, 1_000_000), metavar="N", help="calls of each tool at a time, over all workers")
+    add("--max-waiting", type=between(1, 1_000_000), metavar="N", help="refuse a tool's new calls while so many wait")
     for flag, field, least, default, text in [
         ("--attempt-timeout", "attempt_seconds", 1, 300, "the time for one run of a tool"),
         ("--start-timeout", "start_seconds", 1, 60, "the time for the server to start and list its tools"),

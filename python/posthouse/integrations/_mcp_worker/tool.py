@@ -24,6 +24,14 @@ REQUEST_BYTES = 16 << 20
 REQUEUE_SECONDS = 0.25
 
 
+class ArgumentCheck(RequestCheck):
+    def load(self, request: Value) -> Value:
+        arguments = super().load({} if request is None else request)
+        if not isinstance(arguments, dict):
+            raise InvalidRequest("the arguments of a tool must be an object")
+        return arguments
+
+
 class ToolError(HandlerError):
     """The tool has failed, or the server has refused the call."""
 
@@ -66,7 +74,7 @@ class ToolSkill:
         self._options = options
         self._is_repeatable = effect_of(definition or {}) != "any"
         self._input_schema = self._usable_schema("inputSchema") or '{"type":"object"}'
-        self._check = RequestCheck(self._input_schema, None)
+        self._check = ArgumentCheck(self._input_schema, None)
 
     def _usable_schema(self, field: str) -> str:
         if (schema := (self.definition or {}).get(field)) is None:
@@ -97,21 +105,22 @@ class ToolSkill:
     def skill_options(self) -> SkillOptions:
         return SkillOptions(
             concurrency=self._options.concurrency,
+            rate=self._options.rate,
+            max_running=self._options.max_running,
+            max_waiting=self._options.max_waiting,
             callers=self._options.callers,
             requires_verified=False if self._options.allows_unverified else None,
             # With one attempt, the relay never gives a call that may have begun to a worker again.
             attempts=REPEATABLE_ATTEMPTS if self._is_repeatable else 1,
             retry=RetryPolicy(on=ServerLost),
             max_input=REQUEST_BYTES,
+            check=self._check if self.definition else None,
             list_fields=self._list_fields(self.definition) if self.definition else UNLISTED,
         )
 
     async def handle(self, call: Call[Value]) -> Value:
         if self.definition is None:
             raise ToolError("the MCP server no longer offers this tool")
-        arguments = self._check.load({} if call.input is None else call.input)
-        if not isinstance(arguments, dict):
-            raise InvalidRequest("the arguments of a tool must be an object")
         if (session := await self._server.ready_session()) is None:
             raise Retry(REQUEUE_SECONDS, counts=False)
 
@@ -119,7 +128,7 @@ class ToolSkill:
             with contextlib.suppress(ValueError, TypeError):
                 call.report_progress(progress)
 
-        params = {"name": self.definition["name"], "arguments": arguments}
+        params = {"name": self.definition["name"], "arguments": call.input}
         try:
             return _result_value(await session.call_tool(params, self._options.attempt_seconds, report))
         except RequestRefused as refusal:
