@@ -62,6 +62,7 @@ nav:
           - agents/jobs.md
           - agents/retries.md
           - agents/scheduling.md
+          - agents/overload.md
           - agents/catalogue.md
       - Deploying and testing:
           - agents/workers.md

@@ -14,7 +14,18 @@ from kit.node import ROOT, Report, _die_with_parent, poll
 from kit.package import SOON, use_package
 
 # On these pages, the first block of Python is a program, and the first block of text is its output.
-PROGRAM_PAGES = ["calls", "types", "schemas", "streams", "jobs", "retries", "scheduling", "catalogue", "debugging"]
+PROGRAM_PAGES = [
+    "calls",
+    "types",
+    "schemas",
+    "streams",
+    "jobs",
+    "retries",
+    "scheduling",
+    "overload",
+    "catalogue",
+    "debugging",
+]
 CALL_ID = re.compile(r"\b[0-9a-f]{32}\b")
 
 
