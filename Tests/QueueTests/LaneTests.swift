@@ -232,6 +232,21 @@ import Testing
     rig.answerAsMain()
     #expect(rig.closed == [1: .unavailable] && rig.configs(3).count == 1)
   }
+
+  @Test("still reveals a rollback after the log has grown past it, and has a new owner")
+  func regrownLog() throws {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    var lost = try #require(rig.fence)
+    lost.sequence = UInt64(rig.log.count + 2)
+    try rig.reload()
+    rig.openCaller(fence: lost)
+    rig.openWorker(2)
+    try rig.reload()
+    rig.openCaller(3, fence: lost)
+    #expect(rig.closed == [1: .unavailable, 3: .unavailable])
+  }
 }
 
 @Suite("A main queue with lanes") struct MainQueueTests {

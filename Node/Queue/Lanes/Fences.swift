@@ -45,6 +45,12 @@ struct Fences {
       && fault != .lostLaneTrusted
   }
 
+  /// Takes a fence that has revealed lost entries. Returns whether a new history begins: the log will grow past that fence, and
+  /// a later load must still notice the loss.
+  mutating func noteLoss(shownBy fence: QueueFence) -> Bool {
+    fence.history == history && exchange(&history, with: owner) != owner
+  }
+
   // MARK: callers
 
   /// Returns a new fence unless the caller has repeated a current one. It must be sent only once `log` is committed.

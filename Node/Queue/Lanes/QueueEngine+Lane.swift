@@ -101,6 +101,7 @@ extension QueueEngine {
     }
     let isCaller = caller != nil
     if let fence = caller?.fence, fences.hasLostEntries(since: fence) {
+      if fences.noteLoss(shownBy: fence) { write(configEntry(table.config), at: now) }
       // A worker may still hold its calls. The caller waits until its fence has expired, as for a lane that is down.
       emit(.close(id, Fault(.unavailable, "lane \(name) has lost the caller's calls")))
       return false
