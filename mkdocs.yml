@@ -124,6 +124,7 @@ nav:
       - Runbooks:
           - By symptom: operating/runbooks/README.md
           - operating/slow-calls.md
+          - operating/failed-jobs.md
           - operating/runbooks/connections.md
           - operating/runbooks/node-not-ready.md
           - operating/failures.md

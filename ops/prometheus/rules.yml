@@ -176,12 +176,12 @@ groups:
         annotations:
           summary: "queues at {{ $labels.instance }} keep calls that no attempt has answered; run posthouse queue ls"
       - alert: PosthouseCallsWithoutWorker
-        expr: posthouse_skills_with_problem{cause=~"no_worker|frozen_worker"} > 0
+        expr: posthouse_skills_with_problem{cause=~"no_worker|frozen_worker|blocked_calls"} > 0
         for: 5m
         annotations:
           summary: "calls at {{ $labels.instance }} have no worker that takes them; posthouse check names the skills"
       - alert: PosthouseSkillFailing
-        expr: posthouse_skills_with_problem{cause="failing_handler"} > 0
+        expr: posthouse_skills_with_problem{cause=~"failing_handler|failing_worker"} > 0
         for: 10m
         annotations:
           summary: "handlers of skills at {{ $labels.instance }} fail; posthouse check names the skills"
