@@ -47,6 +47,7 @@ TESTS = [
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),
     ("shell-manual", ["skill_shell.py", "--only", "manual"], (120, 120), "the lines of the page on posthouse skill"),
     ("shell-cluster", ["shell_cluster.py"], (420, 420), "posthouse skill over TLS: a frozen replica and a failover"),
+    ("queue-changes", ["queue_changes.py"], (180, 180), "queue pause, retry and purge: filters, a canary, a restart, rights"),
     ("call-causes", ["call_causes.py"], (300, 300), "posthouse queue tells five causes apart, also for a tenant"),
     ("call-causes-cluster", ["call_causes.py", "--nodes", "3"], (420, 420), "a frozen replica, seen from three nodes"),
     ("shell", ["skill_shell.py"], (300, 300), "posthouse skill: payloads, failing commands, signals, credentials"),
@@ -257,7 +258,7 @@ TESTS = [
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
-        "killloop", "powercut", "fsyncgate", "fulldisk",
+        "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 

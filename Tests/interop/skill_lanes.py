@@ -209,6 +209,25 @@ async def commands(r: Report, skill: Skill) -> None:
     r.check("a tenant's erasure covers its lanes", await soon(lambda: not skill.lane_logs()), skill.lane_logs())
 
 
+async def pause(r: Report, skill: Skill) -> None:
+    await skill.worker("eu")
+    callers = [await skill.agent("caller", region) for region in ("eu", "ap")]
+
+    def change(verb: str, *words: str) -> int:
+        return skill.nodes.json("ap", "queue", verb, skill.name, *words)["calls"]
+
+    for caller in callers:
+        await caller.call(skill.name, "warm")
+    change("pause")
+    held = asyncio.gather(*(caller.call(skill.name, "held", timeout=90) for caller in callers))
+    r.check("lanes copy a pause", await soon(lambda: skill.lanes("waiting") == {"eu": 1, "ap": 1}), skill.started)
+    r.check("a pause counts the lanes' calls", change("pause") == 2)
+    counts = [change("purge", "--waiting", "--caller", tenant, "--dry-run") for tenant in (skill.tenant, "other")]
+    r.check("a selection and a dry run reach the lanes", counts == [2, 0], counts)
+    change("resume")
+    r.check("the lanes resume", await held == ["eu", "eu"])
+
+
 async def binding(r: Report, skill: Skill) -> None:
     await skill.worker("ap")
     caller = await skill.agent("caller", "ap")
@@ -253,7 +272,7 @@ async def outage(r: Report, skill: Skill) -> None:
     r.check("a lane follows its restarted main queue", await soon(lambda: skill.lanes("workers").get("eu") == 2))
 
 
-PARTS = {part.__name__: part for part in (streams, locality, commands, binding, outage)}
+PARTS = {part.__name__: part for part in (streams, locality, commands, pause, binding, outage)}
 
 
 async def run(r: Report, nodes: Fleet, part: str) -> None:

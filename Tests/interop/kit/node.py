@@ -385,6 +385,10 @@ class Stubs:
         return cls._modules("posthouse.v1.queue")[0]
 
     @classmethod
+    def admin(cls):
+        return cls._modules("posthouse.v1.admin")[0]
+
+    @classmethod
     def catalogue(cls):
         return cls._modules("posthouse.v1.catalogue")
 
