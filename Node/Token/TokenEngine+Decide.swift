@@ -100,7 +100,7 @@ extension TokenEngine {
     case .revokeKey(let id): return try revokeKey(id, caller, at: now)
     case .getKeySkills(let id): return try keySkills(id, replacingWith: nil, caller)
     case .setKeySkills(let id, let skills): return try keySkills(id, replacingWith: skills, caller)
-    case .proveExporter(let skill):
+    case .proveExporter(let skill, _):
       try caller.requireSkill(toExport: skill)
       return try prove(caller, withTerms: true, at: now)
     case .authenticate:

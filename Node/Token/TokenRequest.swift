@@ -65,7 +65,8 @@ public enum TokenAction: Sendable {
   case getKeySkills(id: String)
   case setKeySkills(id: String, [String])
   /// Like `proveTerms`, but refuses a key whose skills do not let it change the exports or the queue of `tenant/skill`.
-  case proveExporter(skill: String)
+  /// `isStrict`: an older node, which knows no skills of keys, is not asked instead. It is not sent.
+  case proveExporter(skill: String, isStrict: Bool = false)
 
   /// Finds who is behind the bearer text, and whether it still may. For gRPC stream opens, and
   /// keyless HTTP use.

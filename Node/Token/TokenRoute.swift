@@ -147,7 +147,7 @@ extension TokenAction {
   public var fallback: TokenAction? {
     switch self {
     case .recreateTenant(let org, let withKey): .createTenant(org: org, withKey: withKey)
-    case .proveExporter: .trust(.proveTerms(false))
+    case .proveExporter(_, isStrict: false): .trust(.proveTerms(false))
     case .trust(.proveTerms(let polling)): .prove(polling: polling)
     case .claimChannel(let name, _, _): .registerChannel(name: name)
     case .releaseChannel(let name): .getChannel(name: name)

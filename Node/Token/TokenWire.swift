@@ -127,7 +127,7 @@ extension TokenAction: WireValue {
     case .checkGuests(let channel, let tenant, let agents): w.put(kind: 74, channel, tenant, agents)
     case .getKeySkills(let id): w.put(kind: 75, id)
     case .setKeySkills(let id, let skills): w.put(kind: 76, id, skills)
-    case .proveExporter(let skill): w.put(kind: 77, skill)
+    case .proveExporter(let skill, _): w.put(kind: 77, skill)
     case .trust(let request): w.put(kind: 80, request)
     }
   }
@@ -199,7 +199,7 @@ extension TokenAction: WireValue {
     case 74: try r.make(Self.checkGuests)
     case 75: try r.make(Self.getKeySkills)
     case 76: try r.make(Self.setKeySkills)
-    case 77: try r.make(Self.proveExporter)
+    case 77: try r.make { (skill: String) in Self.proveExporter(skill: skill) }
     case 80: try r.make(Self.trust)
     default: throw .malformed
     }

@@ -114,6 +114,11 @@ import Testing
     return Credential(address: address, secret: [UInt8](repeating: 9, count: 32)).text(.apiKey)
   }
 
+  @Test func anOlderNodeCannotProveTheOwnerOfAQueue() {
+    #expect(TokenAction.proveExporter(skill: "acme/a", isStrict: true).fallback == nil)
+    #expect(TokenAction.proveExporter(skill: "acme/a").fallback != nil)
+  }
+
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.

@@ -88,7 +88,7 @@ struct QueueSource {
       throw Fault(
         .unimplemented,
         "a node is too old for this command, and nothing was changed: "
-          + "upgrade the node that you ask, and those of queue \(request.name), to 0.4.0 or later")
+          + "upgrade all nodes to 0.4.0 or later")
     }
   }
 

@@ -62,7 +62,8 @@ package struct RequestGate: Sendable {
     if caller.credential.isEmpty { return reply(.failure(Fault(.unauthorized))) }
 
     // A request counts as a poll of its key: many agents may share the key.
-    let proof = skill.map(TokenAction.proveExporter) ?? .prove(polling: true)
+    let proof =
+      skill.map { TokenAction.proveExporter(skill: $0, isStrict: true) } ?? .prove(polling: true)
     let request = TokenRequest(.bearer(caller.credential, peer: caller.peer), proof)
     let fallback = skill == nil ? claims : nil
     var pending: Reply? = reply

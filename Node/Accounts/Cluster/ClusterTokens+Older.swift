@@ -11,6 +11,10 @@ extension ClusterTokens {
       send(TokenRequest(request.caller, older), of: tenant, wait, reply)
       return true
     }
+    if case .proveExporter = request.action {
+      reply(.failure(Fault(.unimplemented, "the node that has the tenant's keys must be upgraded")))
+      return true
+    }
     if case .proven(var proven) = request.caller, proven.terms != nil {
       proven.terms = nil
       send(TokenRequest(.proven(proven), request.action), of: tenant, wait, reply)
