@@ -105,7 +105,11 @@ private struct Evidence {
       cause: .failingWorker,
       text:
         "the queue has set aside \(list(names)), for failing where other workers succeed",
-      advice: remedy + (hasFailedJobs ? " Then run its failed jobs again:" : ""), isWarning: true,
+      advice: remedy
+        + (hasFailedJobs
+          ? " Then retry the jobs that have failed at any worker of its version (--dry-run counts them):"
+          : ""),
+      isWarning: true,
       command: hasFailedJobs ? first.retryCommand(in: queue.name) : nil)
   }
 

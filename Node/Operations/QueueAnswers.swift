@@ -58,7 +58,10 @@ struct QueueAnswers<Response: Sendable>: Sendable {
       let isOlder = error.code == .badChannelName || error.code == .unimplemented
       let why = isOlder ? "its node runs an older version, and must be upgraded" : "\(error)"
       let named = Fault(error.code, "\(part): \(why)")
-      if missing.isEmpty { fault = name.lane == nil ? error : named }
+      // An older node has changed nothing, but a node with another failure may have.
+      if missing.isEmpty || fault.code == .unimplemented && !isOlder {
+        fault = name.lane == nil ? error : named
+      }
       let slot = node.regions.value.id(of: ChannelName(logOf: name)).slot
       let owner = node.cluster?.map.value.owner(of: slot) ?? .none
       var row = AdminMissingNode(owner, in: node.cluster, error)

@@ -32,6 +32,7 @@ extension Call {
     next.caller = 0
     next.parent = 0
     next.code = ""
+    next.workerVersion = ""
     next.outcome = .unspecified
     next.retainsRequest = false
     next.notBeforeUnixMs = 0

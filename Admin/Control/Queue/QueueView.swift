@@ -7,7 +7,7 @@ enum QueueView {
   static let columns: [Column] = [
     .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("OLDEST"),
     .right("RETRIES"),
-    .right("DEAD"), .wide("FAILED", right: true), .wide("SIZE", right: true), .wide("NODE"),
+    .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"),
     .left("PROBLEM"),
   ]
   /// Dead letters that a table names; JSON has all that the node sends.
@@ -21,7 +21,7 @@ enum QueueView {
     let cells = [
       queue.name, "\(queue.workers)", "\(queue.waiting)", "\(queue.running)", oldest(queue),
       "\(queue.retries)",
-      "\(queue.dead)", "\(queue.figures?.failedJobs ?? 0)", Shown.size(queue.bytes), queue.node,
+      "\(queue.dead)", Shown.size(queue.bytes), queue.node,
       FiguresView(queue).problem,
     ]
     return ViewRow(cells: cells, json: .object(members(queue)), name: queue.name)
