@@ -73,6 +73,10 @@ extension QueueEngine {
       guard let call else {
         return sendEnded(tag, "not_found", "the queue does not have the call", to: id)
       }
+      // A submitter follows only a request that was stored whole, so it will not send the rest again after a restore.
+      if call.row.state == .uploading, call.row.submission == tag {
+        fail(call, "not_found", "the queue has lost a part of the request", at: now)
+      }
       watch(
         call,
         Call.Cursor(client: id, tag: tag, side: .output, lease: lease, next: next, credit: credit))

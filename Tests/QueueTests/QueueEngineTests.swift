@@ -57,6 +57,18 @@ struct QueueEngineTests {
     #expect(rig.engine.facts(at: rig.now).waiting == 0)
   }
 
+  @Test("tells a submitter at once that a restore has lost the end of its request")
+  func restoredInUpload() {
+    var rig = Rig()
+    rig.submit(1) { $0.piece?.last = false }
+    rig.attach(3, "acme")
+    rig.send(3, QueueRequest(kind: .follow, id: Rig.id(1), tag: 6))
+    #expect(rig.endings(3).isEmpty)
+    rig.attach(4, "acme")
+    rig.send(4, QueueRequest(kind: .follow, id: Rig.id(1), tag: 5))
+    #expect(rig.endings(4) == ["not_found"])
+  }
+
   @Test("shows no caller another's call")
   func ownCalls() {
     var rig = Rig(slots: 0)
