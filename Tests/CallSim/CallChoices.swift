@@ -3,7 +3,7 @@ import Seeded
 
 /// The options of one call, and what its program does with it.
 package struct CallChoices {
-  var timeout = Interval.minutes(30)
+  package var timeout = Interval.minutes(30)
   package var isKeyed = false
   var wait: Interval?
   /// How long a reader waits for the result of a stored call; nil: until the call ends.
@@ -26,6 +26,9 @@ package struct CallChoices {
   var cancelsAfter: Interval?
   /// So long after the result, the program calls again with the same key.
   var repeatsAfter: Interval?
+  /// The caller's own limit.
+  var attempts: UInt32?
+  var reportsLoss = false
   /// The pieces of the request.
   var pieces = 1
 
@@ -56,6 +59,8 @@ package struct CallChoices {
     if isKeyed, mix.random.oneIn(2) { repeatsAfter = time(upTo: 3_000) }
     // A handle names its call by a key.
     if isStrict || fetchesAfter != nil || isFollowed || asksStatus { isKeyed = true }
+    if mix.draws(.callAttempts, oneIn: 4) { attempts = mix.random.pick([1, 1, 2, 6]) }
+    reportsLoss = mix.draws(.reportsLoss, oneIn: 2)
     if mix.random.oneIn(4) { pieces = mix.random.within(2...4) }
   }
 

@@ -37,6 +37,35 @@ package final class CallLedger {
     excuses = Excuses(releases)
   }
 
+  /// Whether a call may fit the workers of only one release.
+  package var releasesDisagree: Bool {
+    excuses.attempts.count > 1
+      || releases[0].config.callers.isEmpty != releases[1].config.callers.isEmpty
+  }
+
+  /// A release that accepts every call of the other two. Its `callers` differ from theirs, so its terms are the newest.
+  package var finalRelease: Release {
+    var release = releases[0].unhindered
+    release.config.callers = ["globex", "hooli"]
+    release.config.maxAttempts = excuses.attempts.upperBound
+    return release
+  }
+
+  package func call(_ id: [UInt8]) -> SimCall {
+    calls[Int(UInt64(bigEndianBytes: id.prefix(8))) - 1]
+  }
+
+  /// An operator has retried a failed call, or has deleted it.
+  package func noteChange(of call: SimCall, isRetry: Bool, at now: Instant) {
+    note(call, isRetry ? "is retried" : "is purged", at: now)
+    if isRetry {
+      call.wasRetried = true
+    } else {
+      call.mayBeLost = true
+      call.cancelledAt = call.cancelledAt ?? now
+    }
+  }
+
   package func violate(_ text: String) { violation = violation ?? text }
 
   package func makeCall(_ choices: CallChoices, isErratic: Bool = false, at now: Instant) -> SimCall
@@ -70,19 +99,27 @@ package final class CallLedger {
 
   /// Returns the call whose handler starts.
   func noteStart(_ grant: QueueResponse, by worker: WorkerProgram, at now: Instant) -> SimCall {
-    let call = calls[Int(UInt64(bigEndianBytes: grant.id.prefix(8))) - 1]
+    let call = call(grant.id)
     note(call, "starts attempt \(grant.attempt) at \(worker)", at: now)
+    if !worker.release.config.admits(call.tenant) {
+      violate("\(call) starts at a worker that does not admit its tenant")
+    }
     if now + excuses.clockError < call.madeAt + call.choices.delay {
       violate("\(call) starts before the end of its delay")
     }
-    if call.madeAt + .milliseconds(Int64(grant.milliseconds)) > call.deadline + excuses.clockError {
+    if !call.wasRetried,
+      call.madeAt + .milliseconds(Int64(grant.milliseconds)) > call.deadline + excuses.clockError
+    {
       violate("a handler of \(call) gets more time than the call has")
     }
-    if !excuses.mayStartAnew(call, at: now) { checkAttempt(grant, of: call) }
+    if !excuses.mayStartAnew(call, at: now) { checkAttempt(grant, of: call, at: worker) }
     if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
       call.number < newestOfGroup.updateValue(call.number, forKey: call.choices.affinity) ?? 0
     {
       violate("\(call) runs out of its group's order")
+    }
+    if !worker.release.refuses(call) {
+      call.strictestAttempts = min(call.strictestAttempts, worker.release.config.maxAttempts)
     }
     call.attempt = grant.attempt
     call.starts.append(worker.region)
@@ -92,15 +129,17 @@ package final class CallLedger {
     return call
   }
 
-  private func checkAttempt(_ grant: QueueResponse, of call: SimCall) {
+  private func checkAttempt(_ grant: QueueResponse, of call: SimCall, at worker: WorkerProgram) {
     if call.result != nil { violate("\(call) starts after its result") }
-    if call.starts.isEmpty { return }
+    if call.starts.count == call.refusals { return }
     // A caller cannot know how many attempts a lost lane has made.
     if grant.attempt <= (call.hasMoved ? 1 : call.attempt) {
       violate("\(call) starts again as attempt \(grant.attempt)")
     }
-    let limit = excuses.attempts.upperBound
-    if limit == 1 || grant.attempt - grant.uncounted > limit
+    let limit = min(
+      worker.release.config.maxAttempts, call.choices.attempts ?? .max, call.strictestAttempts)
+    if limit == 1 && call.starts.count > call.refusals + call.freeRetries
+      || grant.attempt - grant.uncounted > limit
       || !call.hasMoved && call.spentAttempts >= limit
     {
       violate("\(call) starts again beyond its limit of \(limit) attempts")

@@ -17,6 +17,8 @@ package final class CallerProgram: CallProgram {
     let begunAt: Instant
     let wasOver: Bool
     var isAccepted = false
+    /// The main queue has said that it does not have the call.
+    var isLost = false
     var pieces: [[UInt8]] = []
 
     init(_ step: Step, _ call: SimCall, at now: Instant) {
@@ -29,14 +31,19 @@ package final class CallerProgram: CallProgram {
     var submits: Bool { [.start, .repeatKey, .reuseKey].contains(step) }
   }
 
+  /// It stands for the tenant of the skill.
+  package static let ownTenant = "acme"
+
   package let share: UInt64
+  package let tenant: String
   private let ledger: CallLedger
   private var dispatcher: CallDispatcher
   /// By tag.
   private var open: [UInt64: Request] = [:]
   private var planned: [(step: Step, call: SimCall, time: Instant)] = []
 
-  package init(share: UInt64, _ ledger: CallLedger) {
+  package init(share: UInt64, tenant: String = ownTenant, _ ledger: CallLedger) {
+    self.tenant = tenant
     self.share = share
     self.ledger = ledger
     dispatcher = CallDispatcher(ledger.skill, id: ledger.mix.random.next() | 1, share: share)
@@ -52,6 +59,7 @@ package final class CallerProgram: CallProgram {
 
   /// The next `flush` makes the call.
   package func start(_ call: SimCall, at now: Instant) {
+    call.tenant = tenant
     planned.append((.start, call, now))
     if let time = call.choices.cancelsAfter { cancel(call, at: now + time) }
   }
@@ -76,6 +84,9 @@ package final class CallerProgram: CallProgram {
   }
 
   package func receive(_ response: QueueResponse, on stream: StreamID, at now: Instant) {
+    if response.kind == .ended, response.code == "not_found", let request = open[response.tag] {
+      request.isLost = !request.call.hasEnteredLane
+    }
     dispatcher.receive(response, on: stream, at: now)
   }
 
@@ -87,6 +98,9 @@ package final class CallerProgram: CallProgram {
 
   package func flush(at now: Instant) -> [CallDispatcher.Effect] {
     runEvents(at: now)
+    if open.values.contains(where: { $0.isLost && $0.call.choices.reportsLoss }) {
+      ledger.violate("a lost call goes on although it has to report its loss")
+    }
     while let index = planned.firstIndex(where: { $0.time <= now }) {
       let (step, call, _) = planned.remove(at: index)
       begin(Request(step, call, at: now), at: now)
@@ -162,7 +176,8 @@ package final class CallerProgram: CallProgram {
           submitted.append(tag)
         }
       case .piece(let tag, let piece): receive(piece, for: tag, at: now)
-      case .failed(let tag, let code, let reason, _):
+      case .failed(let tag, let code, let reason, let detail):
+        if code == "overloaded", detail == nil { ledger.violate("`overloaded` states no time") }
         if let request = end(tag) { receiveFailure(code, reason, of: request, at: now) }
       case .status(let tag, let status):
         guard let request = end(tag) else { break }

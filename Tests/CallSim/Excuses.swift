@@ -13,8 +13,10 @@ package struct Excuses {
   /// From the lower limit of the releases to the higher.
   package let attempts: ClosedRange<UInt32>
   private let shortestKeep: Interval
+  private let configs: [QueueConfig]
 
   init(_ releases: [Release]) {
+    configs = releases.map(\.config)
     let limits = releases.map(\.config.maxAttempts)
     attempts = limits.min()!...limits.max()!
     shortestKeep = .seconds(Int64(releases.map(\.config.keepSeconds).min()!))
@@ -26,6 +28,8 @@ package struct Excuses {
     case "cancelled": mayBeCancelled(call)
     case "dead_letter": mayBeDead(call)
     case "no_free_slot": call.parent != nil
+    case "overloaded": configs.contains { $0.maxWaiting > 0 }
+    case "forbidden": mayBeForbidden(call)
     case "disk_full": disksMayFill
     case "not_found": mayBeForgotten(call, at: now)
     case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
@@ -33,13 +37,14 @@ package struct Excuses {
     case "call_lost":
       mayBeForgotten(call, at: now) || mayBeReplacedInUpload(call) || mayLapse(call)
         || call.hasEnteredLane && mayBeDead(call)
+        || call.hasMoved && explain("overloaded", of: call, at: now)
     default: false
     }
   }
 
   /// Whether the queue may take the call for a new one. A key starts a new call after a failure or a refusal.
   func mayStartAnew(_ call: SimCall, at now: Instant) -> Bool {
-    if call.mayBeRolledBack || mayBeForgotten(call, at: now) { return true }
+    if call.mayBeRolledBack || call.wasRetried || mayBeForgotten(call, at: now) { return true }
     guard call.submissions > 1 else { return false }
     return mayBeCancelled(call) || mayBeOverdue(call, at: now) || mayBeDead(call)
       || call.returned.contains { $0.outcome == .refusal }
@@ -69,14 +74,26 @@ package struct Excuses {
 
   private func mayBeCancelled(_ call: SimCall) -> Bool { call.cancelledAt != nil || mayLapse(call) }
 
-  /// A keyed call depends on its caller only while its request is incomplete.
+  /// A keyed call depends on its caller only while its request is incomplete, which a restore can make it again.
   private func mayLapse(_ call: SimCall) -> Bool {
-    callersMayLapse && (!call.choices.isKeyed || call.request.count > 1 && call.acceptedAt == nil)
+    if call.mayBeLost, call.request.count > 1 { return true }
+    return (callersMayLapse || mayBeForbidden(call))
+      && (!call.choices.isKeyed || call.request.count > 1 && call.acceptedAt == nil)
+  }
+
+  private func mayBeForbidden(_ call: SimCall) -> Bool {
+    configs.contains { !$0.admits(call.tenant) }
+  }
+
+  /// The lowest limit that the call can get.
+  package func fewestAttempts(of call: SimCall) -> UInt32 {
+    min(attempts.lowerBound, call.choices.attempts ?? .max)
   }
 
   private func mayBeDead(_ call: SimCall) -> Bool {
-    call.isPoison || call.spentAttempts >= attempts.lowerBound
-      || attempts.lowerBound < Release.ampleAttempts && mayLoseAttempts(call)
+    let limit = fewestAttempts(of: call)
+    return call.isPoison || call.spentAttempts >= limit
+      || limit < Release.ampleAttempts && mayLoseAttempts(call)
   }
 
   /// A submission replaces an incomplete one with its key, even if it is the late request of a dead process.

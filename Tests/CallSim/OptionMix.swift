@@ -8,16 +8,16 @@ package final class OptionMix: CustomStringConvertible {
   private let subset: [SimOption]
 
   /// An even seed has the options that the seed before it lacks, so that a few seeds have them all.
-  package init(seed: UInt64) {
+  package init(seed: UInt64, among options: [SimOption] = SimOption.allCases) {
     var shared = SimRandom(seed: ~((seed &+ 1) / 2))
-    subset = SimOption.allCases.filter { _ in shared.oneIn(2) == (seed % 2 == 0) }
+    subset = options.filter { _ in shared.oneIn(2) == (seed % 2 == 0) }
     random = SimRandom(seed: shared.next() ^ seed)
   }
 
   package var description: String { subset.map(\.rawValue).joined(separator: " ") }
 
   /// Whether the next call or release gets the option. An option of the subset is taken at its first chance.
-  func draws(_ option: SimOption, oneIn chance: Int = 1) -> Bool {
+  package func draws(_ option: SimOption, oneIn chance: Int = 1) -> Bool {
     subset.contains(option) && (drawn.insert(option.rawValue).inserted || random.oneIn(chance))
   }
 }

@@ -20,6 +20,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   // These fields record what the callers have done and seen.
   /// How often a program has made it.
   var submissions = 0
+  var tenant = ""
   var hasEnteredLane = false
   /// The caller has submitted the call again after trying a lane.
   var hasMoved = false
@@ -39,6 +40,11 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   package internal(set) var attempt: UInt32 = 0
   /// The attempts that its handlers have used up by errors, retries and timeouts.
   package internal(set) var spentAttempts = 0
+  /// The starts that no limit forbids to repeat: refusals, and retries that the handler has not counted.
+  var refusals = 0
+  var freeRetries = 0
+  /// The lowest limit among the workers whose handlers have had the call.
+  var strictestAttempts = UInt32.max
   /// The results that handlers have returned, and the time of the first.
   var returned: [CallResult] = []
   var returnedAt: Instant?
@@ -46,6 +52,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   // These fields record the possible effects of faults.
   var mayBeRolledBack = false
   var mayBeLost = false
+  /// An operator has retried the call.
+  var wasRetried = false
 
   init(_ number: Int, _ choices: CallChoices, request: [[UInt8]], at now: Instant) {
     self.number = number
@@ -72,6 +80,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
     plan.notBefore = choices.delay.nanoseconds > 0 ? begunAt + choices.delay : nil
     plan.affinity = choices.affinity
     plan.isGrouped = choices.isGrouped
+    plan.attempts = choices.attempts
+    plan.reportsLoss = choices.reportsLoss
     plan.isStrict = choices.isStrict
     if let parent { plan.parent = parent.lane == lane ? parent.tag : parent.tag | 1 << 63 }
     return plan

@@ -116,7 +116,7 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
     queues.receive(response, from: queue, at: now)
     guard response.kind == .config, queue === queues.main else { return }
     if !exchange(&hasConfigured, with: true) {
-      queue.engine.configure(release.config)
+      queue.engine.configure(release.config, release: release.checksum)
     } else if response.config?.keys.isEmpty == false {
       queues.noteConfigured(at: now)
     }
@@ -170,7 +170,7 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
         let terms = QueueConfig(
           identity: config.identity, callers: release.config.callers,
           maxAttempts: release.config.maxAttempts)
-        lane.engine.join(terms, at: now)
+        lane.engine.join(terms, release: release.checksum, at: now)
       case .ready: isReady = true
       }
     }
@@ -178,6 +178,8 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
       for event in exchange(&queue.engine.events, with: []) {
         if case .lost(let tag, let code, _) = event {
           lose(tag, in: queue, code, at: now)
+        } else if case .returned(let reason) = event {
+          ledger.violate("\(self) has to return a call: \(reason)")
         } else {
           untaken.append((queue, event))
         }
@@ -228,7 +230,7 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
       ledger.violate("a worker runs more handlers than it has slots")
     }
     let handler = Handler(call, grant, in: queue, at: now)
-    handler.nextAt = now + ledger.workTime(call)
+    if !release.isBroken { handler.nextAt = now + ledger.workTime(call) }
     handlers.append(handler)
     if let piece = grant.piece { read(piece, of: grant.tag, in: queue) }
     guard call.choices.nests, call.starts.count <= 2 else { return }
@@ -254,9 +256,13 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
     let call = handler.call
     if handler.nested?.hasEnded == false { return }
     if call.isPoison { return crash(at: now) }
-    if call.isErratic, !release.schemas.input.isEmpty, call.number % 8 == 0 {
+    if release.refuses(call) {
+      // Another release may get the same attempt.
+      call.attempt = handler.grant.attempt - 1
+      call.refusals += 1
       return finish(handler, .refusal, at: now)
     }
+    if release.isBroken { return finish(handler, .error, at: now) }
     if call.isErratic, call.starts.count <= 4, mix.random.oneIn(10) {
       return fail(handler, at: now)
     }
@@ -274,7 +280,10 @@ package final class WorkerProgram: CallProgram, CustomStringConvertible {
     let raises = mix.random.oneIn(2)
     if raises, isLast || release.retryMilliseconds == 0 { return finish(handler, .error, at: now) }
     let counts = raises || release.config.maxAttempts == 1 || mix.random.oneIn(2)
-    if counts { handler.call.spentAttempts += 1 }
+    if counts { handler.call.spentAttempts += 1 } else { handler.call.freeRetries += 1 }
+    if !raises, mix.draws(.pauseSkill, oneIn: 2) {
+      queues.throttle(milliseconds: UInt64(mix.random.within(1...2_000)))
+    }
     handler.queue.engine.giveBack(
       handler.grant.tag,
       .retry(reason: "asked", pauseMilliseconds: release.retryMilliseconds, counts: counts))

@@ -11,7 +11,7 @@ import Seeded
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
 /// Calls and the two releases of workers have the options of the seed's `OptionMix`.
-/// Every fourth seed has a third episode, `Deployments`.
+/// Three seeds in four have a third episode: `Deployments`, or one of `LoadEpisodes`.
 package struct QueueWorld {
   package struct Outcome {
     package var calls = 0
@@ -41,7 +41,12 @@ package struct QueueWorld {
   var random: SimRandom
   var now = Now(monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
   let ledger: CallLedger
-  private let log = SimLog()
+  private var log = SimLog()
+  /// The storm may restore it.
+  private var backup: (log: SimLog, time: Instant)?
+  private var admin = SimOperator()
+  /// All further workers have the ledger's `finalRelease`.
+  private var isRolloutOver = false
   private var failovers = 0
   /// The last one owns the log; the others are cut off, and do not know.
   var owners: [SimOwner] = []
@@ -81,15 +86,23 @@ package struct QueueWorld {
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
     episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
-    guard seed % 4 == 3 else { return outcome }
-    episode("deployments", attempts: 4) { world in
-      var deployments = Deployments(world)
-      world = deployments.run()
+    if seed % 4 == 3 {
+      episode("deployments", attempts: 4) { world in
+        var deployments = Deployments(world)
+        world = deployments.run()
+      }
+    } else if seed % 2 == 0 {
+      episode("load", attempts: 4) { world in
+        var load = LoadEpisodes(world)
+        if seed % 4 == 0 { load.runCanary() } else { load.runOverload() }
+        world = load.world
+      }
     }
     return outcome
   }
 
   private mutating func runStorm(seed: UInt64) {
+    failOver()
     sparesFormerOwners = seed % 4 == 1
     setWorkTimes(slowOneIn: sparesFormerOwners ? 1 : 3, upTo: 8_000)
     // An owner that is cut off goes unnoticed for longest when calls are rare.
@@ -98,16 +111,17 @@ package struct QueueWorld {
   }
 
   private mutating func runProduction(workers: Int) {
-    let audit = ScheduleAudit(lease: ledger.releases.map(\.lease).max()!)
+    failOver()
+    let audit = ScheduleAudit(ledger, owners[0].limits)
     self.audit = audit
-    // The faults here use up a single attempt, or those that handlers have left.
-    let hasOneAttempt = ledger.excuses.attempts.upperBound == 1
-    ledger.excuses.mayLoseAttempts = { [unowned audit] call in
-      (hasOneAttempt || call.spentAttempts > 0)
+    owners[0].audit = audit
+    // The faults here use up two attempts, or those that handlers have left.
+    ledger.excuses.mayLoseAttempts = { [unowned audit, excuses = ledger.excuses] call in
+      (excuses.fewestAttempts(of: call) <= 2 || call.spentAttempts > 0)
         && audit.holders(of: call).contains { !$0.wasAlwaysHealthy }
     }
     setWorkTimes(slowOneIn: 12, upTo: 3_000)
-    let guest = ledger.releases[0].config.callers.isEmpty ? "acme" : "globex"
+    let guest = ledger.releases.allSatisfy(\.config.callers.isEmpty) ? "acme" : "globex"
     run(calls: 30, workers: workers, tenants: ["acme", "acme", guest])
   }
 
@@ -121,12 +135,7 @@ package struct QueueWorld {
   }
 
   private mutating func run(calls count: Int, workers: Int, tenants: [String]) {
-    failOver()
-    owners.last?.audit = audit
-    for (index, tenant) in tenants.enumerated() {
-      let program = CallerProgram(share: UInt64(index + 1), ledger)
-      callers.append((program, SimHost(program, tenant: tenant)))
-    }
+    for tenant in tenants { addCaller(of: tenant) }
     for _ in 0..<workers { startWorker() }
     var left = count
     var calmSince = Instant.distantFuture
@@ -141,8 +150,17 @@ package struct QueueWorld {
         calmSince = now.monotonic
       }
       if !isCalm { isStormy ? disturb() : disturbProduction() }
+      if isCalm || !sparesFormerOwners {
+        admin.advance(owners.last!, ledger, isCalm: isCalm, at: now)
+      }
       advance()
       guard isCalm else { continue }
+      // Some calls may fit none of the workers that are left.
+      if now.monotonic - calmSince > .seconds(20), ledger.releasesDisagree,
+        !exchange(&isRolloutOver, with: true)
+      {
+        startWorker()
+      }
       if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
         violate("\(callers.flatMap(\.program.openCalls)) are open after three calm minutes")
@@ -191,10 +209,17 @@ package struct QueueWorld {
     host.advance(at: now.monotonic, ticks: ticks, &random)
   }
 
+  @discardableResult
+  mutating func addCaller(of tenant: String = "acme") -> CallerProgram {
+    let program = CallerProgram(share: UInt64(callers.count + 1), tenant: tenant, ledger)
+    callers.append((program, SimHost(program, tenant: tenant)))
+    return program
+  }
+
   /// The releases take turns.
   private mutating func startWorker() {
     startedWorkers += 1
-    let release = ledger.releases[startedWorkers % 2]
+    let release = isRolloutOver ? ledger.finalRelease : ledger.releases[startedWorkers % 2]
     let worker = SimWorker(WorkerProgram(release, caller: callers[0].program, ledger))
     workers.append(worker)
     audit?.workers[worker.id] = worker
@@ -250,6 +275,7 @@ package struct QueueWorld {
       return
     }
     if random.oneIn(250) { failOver() }
+    if random.oneIn(1_500), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
     if random.oneIn(100) { random.pick(workers).stream?.isBroken = true }
     if random.oneIn(100) { random.pick(callers).host.stream?.isBroken = true }
     if random.oneIn(200) {
@@ -264,6 +290,13 @@ package struct QueueWorld {
       caller.host.close()
       caller.program.restart(at: now.monotonic)
     }
+  }
+
+  private mutating func backUpOrRestore() {
+    guard let (stored, time) = backup.take() else { return backup = (log.copy(), now.monotonic) }
+    ledger.allowRollback(to: time)
+    log = stored
+    failOver()
   }
 
   private mutating func disturbProduction() {

@@ -1,7 +1,6 @@
 import Base
 import CallSim
 import ChannelMessages
-import Codec
 
 /// Checks whom a healthy relay gives which call, and when. It sees the entries that the engine writes and the true state of the
 /// workers, but nothing of the engine's scheduler.
@@ -20,6 +19,9 @@ final class ScheduleAudit {
     var fitsAnyWorker: Bool {
       row.state == .waiting && row.affinity == 0 && row.losses == 0 && row.notBeforeUnixMs == 0
     }
+
+    /// Calls with more time may overtake it.
+    var hasTightDeadline: Bool { row.untilUnixMs - row.createdUnixMs < 60_000 }
   }
 
   /// Every process that has run.
@@ -29,36 +31,38 @@ final class ScheduleAudit {
   private var lastNumber = 0
   private var holders: [[UInt8]: [SimWorker]] = [:]
   private var routes: [UInt64: SimWorker] = [:]
+  /// The routes in the log, each of which precedes the lease or the result that it is for.
+  private var storedRoutes: [UInt64: SimWorker] = [:]
+  /// By worker: the attempts that have failed since its last success.
+  private var failures: [UInt64: Int] = [:]
+  /// By call: the leases that have ended with the call, so that the queue cannot know whether a handler had started.
+  private var cutOffLeases: [[UInt8]: Int] = [:]
+  private var time = Instant.zero
+  private let limits: LimitAudit
+  private unowned let ledger: CallLedger
   /// The longer lease of the two releases.
   private let lease: Interval
 
-  init(lease: Interval) { self.lease = lease }
+  init(_ ledger: CallLedger, _ limits: LimitAudit) {
+    self.limits = limits
+    self.ledger = ledger
+    lease = ledger.releases.map(\.lease).max()!
+  }
 
   /// The worker of each lease that the call has had.
   func holders(of call: SimCall) -> [SimWorker] { holders[call.id] ?? [] }
 
-  /// Takes the entries of one turn. Its leases were granted at its end and in the order of their numbers, also those that stand
-  /// in the entry of their request.
-  func receive(_ entries: [[UInt8]], at now: Now) {
-    var grants: [QueueCall] = []
-    for var row in entries.compactMap({ (try? QueueEntry(decoding: $0))?.call }) {
-      if row.state == .leased, row.lease != open[row.id]?.row.lease {
-        grants.append(row)
-        if open[row.id] != nil { continue }
-        row.state = .waiting
-        row.lease = 0
-      }
-      receive(row, at: now)
-    }
-    for row in grants.sorted(by: { $0.lease < $1.lease }) { receive(row, at: now) }
-  }
-
-  private func receive(_ row: QueueCall, at now: Now) {
+  func receive(_ row: QueueCall, at now: Now) {
+    time = now.monotonic
+    if row.state == .route { storedRoutes[UInt64(bigEndianBytes: row.id)] = workers[row.worker] }
+    if let before = open[row.id]?.row, before.state == .leased { noteAnswer(row, to: before) }
     guard [.uploading, .waiting, .leased].contains(row.state) else { return open[row.id] = nil }
     lastNumber += 1
     let call = open[row.id] ?? OpenCall(number: lastNumber)
     open[row.id] = call
-    guard exchange(&call.row, with: row).lease != row.lease, let worker = workers[row.worker] else {
+    guard exchange(&call.row, with: row).state != .leased, row.state == .leased,
+      let worker = workers[row.worker]
+    else {
       return
     }
     holders[row.id, default: []].append(worker)
@@ -66,45 +70,101 @@ final class ScheduleAudit {
     if worker.condition != .healthy, now.monotonic - worker.since > worker.program.release.lease {
       violation = "a worker that has been \(worker.condition) for a whole lease gets a call"
     }
-    if row.affinity != 0, let last = routes.updateValue(worker, forKey: row.affinity),
-      last !== worker, last.wasAlwaysHealthy
+    if let last = routes[row.affinity], last !== worker, last.wasAlwaysHealthy,
+      isEligible(last, for: row), failures[last.id, default: 0] < 3
     {
-      violation = "an affinity key leaves a healthy worker"
+      violation = "an affinity key leaves a healthy worker with \(ledger.call(row.id))"
     }
-    checkTurns(after: row)
+    routes[row.affinity] = storedRoutes[row.affinity]
+    if row.affinity != 0, routes[row.affinity] !== worker, !mayBeRefused(row) {
+      violation = "an affinity key does not follow \(ledger.call(row.id))"
+    }
+    checkTurns(after: row, at: worker)
   }
 
-  /// An attempt is a start of a handler, unless its worker has vanished.
+  private func noteAnswer(_ row: QueueCall, to lease: QueueCall) {
+    routes[row.affinity] = storedRoutes[row.affinity]
+    if row.state == .failed { cutOffLeases[row.id, default: 0] += 1 }
+    if row.state == .done, row.outcome == .unspecified {
+      failures[lease.worker] = 0
+    } else if row.state != .leased, row.code != "cancelled", row.attempts == lease.attempts {
+      failures[lease.worker, default: 0] += 1
+    }
+  }
+
+  private func mayBeRefused(_ row: QueueCall) -> Bool {
+    holders[row.id]?.contains { $0.program.release.refuses(ledger.call(row.id)) } == true
+  }
+
+  /// Whether the worker's options allow the attempt that is next, or that the row has just begun.
+  private func isEligible(_ worker: SimWorker, for row: QueueCall) -> Bool {
+    let release = worker.program.release
+    let spent = row.attempts - (row.state == .leased ? 1 : 0)
+    if release.refuses(ledger.call(row.id)), mayBeRefused(row), hasSibling(worker) { return false }
+    return release.config.admits(row.tenant) && spent < release.config.maxAttempts
+      && !(row.interrupted && release.config.maxAttempts == 1)
+  }
+
+  private func hasSibling(_ worker: SimWorker) -> Bool {
+    workers.values.contains { $0 !== worker && maySeemPresent($0) }
+  }
+
+  /// The queue notices a worker's end within a lease.
+  private func maySeemPresent(_ worker: SimWorker) -> Bool {
+    !worker.hasEnded || time - worker.since < lease
+  }
+
+  private func mayBeHeldBack(_ worker: SimWorker) -> Bool {
+    failures[worker.id, default: 0] >= 3 && maySeemPresent(worker) && hasSibling(worker)
+  }
+
+  /// An attempt is a start of a handler, unless its worker has vanished or its lease was cut off.
   func checkAttempts(at worker: SimWorker) {
     for call in worker.program.runningCalls
-    where call.attempt > call.starts.count + holders(of: call).count(where: \.hasVanished) {
+    where call.attempt > call.starts.count + holders(of: call).count(where: \.hasVanished)
+      + cutOffLeases[call.id, default: 0]
+    {
       violation = "start \(call.starts.count) of \(call) is attempt \(call.attempt)"
     }
   }
 
   /// While a call waits that any worker could take, no other tenant, and no other caller of its tenant, has two turns. A nested
   /// call goes ahead of the others.
-  private func checkTurns(after granted: QueueCall) {
+  private func checkTurns(after granted: QueueCall, at worker: SimWorker) {
+    // A caller passes its turn at a worker that is held back from it.
+    let mayPass = workers.values.contains(where: mayBeHeldBack)
     for call in open.values {
+      guard !mayPass, !call.hasTightDeadline, limits.config.admits(call.row.tenant) else {
+        call.tenantsAhead = []
+        call.callersAhead = []
+        continue
+      }
       let isSameTenant = call.row.tenant == granted.tenant
       if isSameTenant { call.tenantsAhead = [] }
       if isSameTenant, call.row.share == granted.share {
         call.callersAhead = []
-      } else if call.fitsAnyWorker, granted.parent == 0 {
+      } else if call.fitsAnyWorker, granted.parent == 0, isEligible(worker, for: call.row) {
         let isFirstTurn =
           isSameTenant
           ? call.callersAhead.insert(granted.share).inserted
           : call.tenantsAhead.insert(granted.tenant).inserted
-        if !isFirstTurn { violation = "a tenant or a caller gets two slots while another waits" }
+        if !isFirstTurn {
+          violation = "a tenant or a caller gets two slots while \(ledger.call(call.row.id)) waits"
+        }
       }
     }
   }
 
   /// While one healthy worker has a free slot, no call that may run there waits longer than one lease.
   func checkLiveness(at now: Now) {
+    time = now.monotonic
     let leased = open.values.map(\.row).filter { $0.state == .leased }
+    let lingering = workers.values.filter { !$0.hasEnded }.reduce(0) {
+      $0 + $1.program.lingeringCount
+    }
+    let isLimited = limits.mayHoldCallsBack(lingering: lingering, at: now.monotonic)
     let free = workers.values.filter { worker in
-      worker.condition == .healthy
+      !isLimited && worker.condition == .healthy && !mayBeHeldBack(worker)
         && leased.count { $0.worker == worker.id } + worker.program.lingeringCount
           < worker.program.release.slots
     }
@@ -115,7 +175,7 @@ final class ScheduleAudit {
       }
       call.neglectedAt = call.neglectedAt ?? now.monotonic
       if now.monotonic - call.neglectedAt! > lease {
-        violation = "a call waits for a whole lease beside a free slot"
+        violation = "\(ledger.call(call.row.id)) waits for a whole lease beside a free slot"
       }
     }
   }
@@ -125,7 +185,10 @@ final class ScheduleAudit {
   ) -> Bool {
     let row = call.row
     if row.notBeforeUnixMs * 1_000_000 > now.wall.nanoseconds { return false }
-    if let routed = routes[row.affinity], routed !== worker, routed.condition == .healthy {
+    guard limits.config.admits(row.tenant), isEligible(worker, for: row) else { return false }
+    if let routed = routes[row.affinity], routed !== worker, routed.condition == .healthy,
+      isEligible(routed, for: row) || mayBeRefused(row)
+    {
       return false
     }
     if row.losses > 0, leased.contains(where: { $0.worker == worker.id && $0.losses > 0 }) {

@@ -1,5 +1,6 @@
 import Base
 import ChannelMessages
+import Codec
 import Queue
 import Seeded
 
@@ -60,10 +61,13 @@ final class SimOwner {
   var engine: QueueEngine
   var streams: [SimStream] = []
   var audit: ScheduleAudit?
+  let limits = LimitAudit()
   var reports: [SkillReport] = []
   private(set) var uncommitted = Fifo<[UInt8]>()
   /// nil: it is deposed, and commits nothing.
   private var log: SimLog?
+  /// The entries among the engine's effects that the audits have seen.
+  private var audited: [[UInt8]] = []
   private var readFrom: UInt64?
   private var stalledUntil = Instant.zero
 
@@ -74,7 +78,47 @@ final class SimOwner {
     self.log = log
     engine = QueueEngine(name, firstLease: firstLease, at: now, fault: fault)
     for (sequence, bytes) in log.entries { try engine.replay(bytes, sequence: sequence, at: now) }
+    for entry in log.entries.compactMap({ try? QueueEntry(decoding: $0.bytes) }) {
+      limits.apply(entry)
+    }
     engine.begin(at: now, nextSequence: log.last + 1)
+  }
+
+  /// Carries out an operator's command. Returns the rows that it has changed.
+  @discardableResult
+  func change(_ change: QueueEngine.Change, at now: Now) -> [QueueCall] {
+    runAudits(at: now)
+    if change == .resume { limits.endThrottle() }
+    engine.change(change, token: 0, at: now)
+    return runAudits(at: now).compactMap(\.call)
+  }
+
+  /// Gives the audits the entries of the last input. A lease that has replaced the entry of its request is sorted in by its number.
+  @discardableResult
+  private func runAudits(at now: Now) -> [QueueEntry] {
+    if engine.effects.isEmpty { return [] }
+    let written = engine.effects.compactMap {
+      if case .append(let bytes) = $0 { bytes } else { nil }
+    }
+    let seen = exchange(&audited, with: written)
+    var entries = written.dropFirst(seen.count).compactMap { try? QueueEntry(decoding: $0) }
+    for (bytes, before) in zip(written, seen) where bytes != before {
+      guard let entry = try? QueueEntry(decoding: bytes), let lease = entry.call?.lease else {
+        continue
+      }
+      // A submission is admitted after the leases that make space for it.
+      let place = entries.firstIndex {
+        guard let row = $0.call else { return false }
+        return row.state == .leased
+          ? row.lease >= lease : row.state == .waiting || row.state == .uploading
+      }
+      entries.insert(entry, at: place ?? entries.count)
+    }
+    for entry in entries {
+      limits.receive(entry, isLane: engine.name.lane != nil, at: now)
+      if let row = entry.call { audit?.receive(row, at: now) }
+    }
+    return entries
   }
 
   func depose(keeping count: Int) {
@@ -102,31 +146,33 @@ final class SimOwner {
       }
     }
     if ticks { engine.receiveTick(at: now) }
+    runAudits(at: now)
     engine.advance(at: now)
-    var written: [[UInt8]] = []
-    defer { audit?.receive(written, at: now) }
+    runAudits(at: now)
+    audited = []
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
-      case .append(let bytes):
-        uncommitted.append(bytes)
-        written.append(bytes)
+      case .append(let bytes): uncommitted.append(bytes)
       case .send(let response, let id), .sendSoon(let response, let id):
         streams.first { $0.id == id }?.responses.append(response)
       case .close(let id, let fault):
-        if fault.code != .unavailable { return "a stream is refused: \(fault)" }
-        streams.first { $0.id == id }?.isBroken = true
+        let stream = streams.first { $0.id == id }
+        let isExcluded = fault.code == .forbidden && stream?.client.tenant != engine.name.tenant
+        if fault.code != .unavailable, !isExcluded { return "a stream is refused: \(fault)" }
+        stream?.isBroken = true
       case .read(let start): readFrom = start
       case .trim(let floor): log?.trim(before: floor)
       case .report(let report): reports.append(report)
       case .changed: break
       }
     }
-    return nil
+    return limits.violation
   }
 
   private func receive(from stream: SimStream, at now: Now, _ random: inout SimRandom) {
     if stream.isBroken, random.oneIn(10) {
       engine.detach(stream.id, at: now)
+      runAudits(at: now)
       return streams.removeAll { $0 === stream }
     }
     while now.monotonic >= stream.stalledUntil, !random.oneIn(6),
@@ -136,6 +182,11 @@ final class SimOwner {
         engine.receive(request, from: stream.id, at: now)
       } else {
         engine.attach(stream.id, stream.client, request, at: now)
+      }
+      runAudits(at: now)
+      if request.kind == .throttle {
+        let end = now.monotonic + .milliseconds(Int64(request.milliseconds))
+        limits.throttle(until: end, isCertain: !stream.isBroken)
       }
     }
   }

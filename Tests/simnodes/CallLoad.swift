@@ -27,7 +27,8 @@ final class CallLoad {
       hasRegions
       ? Release.Ranges(leaseMilliseconds: [10_000, 5_000], slots: [16, 8, 12])
       : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
-    ledger = CallLedger(QueueName(log: log)!, mix: OptionMix(seed: world.seed), ranges: ranges)
+    let mix = OptionMix(seed: world.seed, among: SimOption.basic)
+    ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
     ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
     // Later handlers stay within any attempt timeout, or a call would be retried until its deadline.
     ledger.workTime = { $0.starts.count <= 2 ? $0.work : min($0.work, .seconds(1)) }

@@ -89,7 +89,9 @@ import machine
     }
     if exitStatus != 0 { return exitStatus }
     // A planted bug counts as found only by its own violation.
-    if plant == nil, let violation = SimOption.checkAll(areIn: total.options, seeds: count) {
+    if plant == nil,
+      let violation = SimOption.checkAll(SimOption.basic, areIn: total.options, seeds: count)
+    {
       print(violation)
       return 1
     }

@@ -6,7 +6,8 @@ import Glibc
 enum OptionCheck {
   static func run() {
     let offered = offeredOptions
-    let known = Set(SimOption.allCases.map(\.rawValue)).union(SimOption.exemptions.keys)
+    let drawn = Set(SimOption.allCases).subtracting(SimOption.situations)
+    let known = Set(drawn.map(\.rawValue)).union(SimOption.exemptions.keys)
     for name in offered.subtracting(known).sorted() {
       print("no simulator draws the option \(name): add it to Tests/CallSim/SimOption.swift")
     }
@@ -14,8 +15,7 @@ enum OptionCheck {
       print("the SDK has no option \(name): remove it from Tests/CallSim/SimOption.swift")
     }
     if offered != known { exit(1) }
-    print(
-      "options: \(SimOption.allCases.count) are drawn, \(SimOption.exemptions.count) are exempt")
+    print("options: \(drawn.count) are drawn, \(SimOption.exemptions.count) are exempt")
   }
 
   private static var offeredOptions: Set<String> {

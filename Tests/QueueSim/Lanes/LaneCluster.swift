@@ -50,12 +50,17 @@ final class LaneCluster {
   var time: Instant { now.monotonic }
   var ticks: Bool { time.nanoseconds % (Limits.queueTickMilliseconds * 1_000_000) == 0 }
 
+  var mainOwner: SimOwner { loads.last { $0.owner.engine.name.lane == nil }!.owner }
+
   func later(_ milliseconds: ClosedRange<Int>) -> Instant {
     time + .milliseconds(Int64(random.within(milliseconds)))
   }
 
   /// A stream to the queue's owner, or now and then to a former one. `path` applies only to lanes.
-  func connect(to name: QueueName, from region: String, path: LanePath, namesLane: Bool = true)
+  func connect(
+    to name: QueueName, from region: String, as tenant: String = "acme", path: LanePath,
+    namesLane: Bool = true
+  )
     -> LaneLink
   {
     let ownerRegion = name.lane ?? mainRegion
@@ -63,7 +68,7 @@ final class LaneCluster {
     let roundTrip: Int64 =
       region == ownerRegion ? 0 : !ends.contains("ap") ? 80 : ends.contains("us") ? 140 : 200
     lastStream += 1
-    let client = QueueClient(tenant: "acme", region: region, roundTrip: .milliseconds(roundTrip))
+    let client = QueueClient(tenant: tenant, region: region, roundTrip: .milliseconds(roundTrip))
     let stream = SimStream(id: lastStream, client: client, heardAt: time)
     let candidates = loads.filter { $0.owner.engine.name == name }
     (random.oneIn(4) ? random.pick(candidates) : candidates.last)?.owner.streams.append(stream)

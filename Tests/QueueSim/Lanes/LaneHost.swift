@@ -35,7 +35,9 @@ final class LaneHost<Program: CallProgram> {
     } else if streams[index].link.take() != nil {
       program.receiveClosed(id, at: cluster.time)
     } else if cluster.ticks {
-      streams[index].link = cluster.connect(to: name, from: region, path: path, namesLane: !isOld)
+      let tenant = (program as? CallerProgram)?.tenant ?? name.tenant
+      streams[index].link = cluster.connect(
+        to: name, from: region, as: tenant, path: path, namesLane: !isOld)
       program.receiveOpened(id, at: cluster.time)
     }
   }

@@ -1,5 +1,6 @@
 import Base
 import CallSim
+import ChannelMessages
 package import Queue
 import Seeded
 
@@ -15,6 +16,9 @@ package final class LaneWorld {
   private let ledger: CallLedger
   private let cluster: LaneCluster
   private let callers: [LaneCaller]
+  /// A caller of another tenant, if a release admits one.
+  private var guests: [LaneCaller] = []
+  private var admin = SimOperator()
   private var workers: [LaneWorker] = []
   private var startedWorkers = 0
   /// The caller in the region of the incident, and its lane.
@@ -61,6 +65,10 @@ package final class LaneWorld {
     }
     victim = cluster.random.pick(callers)
     lane = QueueWorld.name.inLane(victim.region)!
+    if ledger.releases.contains(where: { $0.config.admits("globex") }) {
+      let program = CallerProgram(share: 4, tenant: "globex", ledger)
+      guests = [LaneCaller(program, in: victim.region, of: cluster)]
+    }
     // Only the first two handlers of a call take long, and only during faults.
     ledger.workTime = { [unowned cluster] call in
       call.starts.count <= 2 && !cluster.isCalm ? call.work : min(call.work, .seconds(2))
@@ -68,7 +76,7 @@ package final class LaneWorld {
     for region in LaneCluster.regions { startWorker(in: region) }
   }
 
-  private var areCallsOver: Bool { callers.allSatisfy(\.program.isIdle) }
+  private var areCallsOver: Bool { (callers + guests).allSatisfy(\.program.isIdle) }
 
   private func pass(
     _ milliseconds: Int, each step: () -> Void = {}, until isDone: () -> Bool = { false }
@@ -79,7 +87,7 @@ package final class LaneWorld {
       cluster.advance()
       for worker in workers { worker.advance() }
       workers.removeAll(where: \.program.hasExited)
-      for caller in callers { caller.advance() }
+      for caller in callers + guests { caller.advance() }
     }
   }
 
@@ -96,10 +104,17 @@ package final class LaneWorld {
     workers.removeAll(where: isMeant)
   }
 
-  /// The releases take turns. `lease`: in milliseconds, in place of the release's.
-  private func startWorker(in region: String, lease: UInt64? = nil, isOld: Bool = false) {
+  /// The releases take turns.
+  private func nextRelease() -> Release {
     startedWorkers += 1
-    var release = ledger.releases[startedWorkers % 2]
+    return ledger.releases[startedWorkers % 2]
+  }
+
+  /// `release` nil: the next one, without the limits that close lanes. `lease`: in milliseconds, in place of the release's.
+  private func startWorker(
+    of release: Release? = nil, in region: String, lease: UInt64? = nil, isOld: Bool = false
+  ) {
+    var release = release ?? nextRelease().unhindered
     release.leaseMilliseconds = lease ?? release.leaseMilliseconds
     let caller = callers.first { $0.region == region }!
     let program = WorkerProgram(release, in: region, caller: caller.program, ledger)
@@ -110,7 +125,7 @@ package final class LaneWorld {
   private func replaceWorkers(in region: String) {
     if cluster.random.oneIn(2) { killWorkers { $0.region == region } }
     for worker in workers where worker.region == region { worker.program.drain(at: cluster.time) }
-    startWorker(in: region, lease: cluster.random.pick([2_000, nil, 20_000]))
+    startWorker(of: nextRelease(), in: region, lease: cluster.random.pick([2_000, nil, 20_000]))
   }
 
   // MARK: a healthy cluster
@@ -142,6 +157,9 @@ package final class LaneWorld {
     expect(within: 2_000, "a call has not started") { !call.starts.isEmpty }
     killWorkers { $0.region == victim.region }
     let lease = ledger.releases.map(\.leaseMilliseconds).max()!
+    if ledger.releasesDisagree, workers.allSatisfy({ $0.program.release.config.maxAttempts == 1 }) {
+      startWorker(in: victim.region)
+    }
     expect(within: Int(lease) + 3_000, "a killed worker's call is open") { call.hasEnded }
     startWorker(in: victim.region)
     pass(2_000)
@@ -215,9 +233,10 @@ package final class LaneWorld {
 
   private func disturb() {
     func every(seconds: Int) -> Bool { cluster.random.oneIn(seconds * 50) }
+    admin.advance(cluster.mainOwner, ledger, isCalm: false, at: cluster.now)
     if every(seconds: 1) {
       let work = cluster.random.below(cluster.random.pick([100, 100, 3_000, 40_000]))
-      let caller = cluster.random.pick(callers + [victim])
+      let caller = cluster.random.pick(callers + [victim] + guests)
       // Most options take a call to the main queue, so some calls have none.
       if cluster.random.oneIn(3) {
         caller.call(taking: work)
@@ -245,7 +264,14 @@ package final class LaneWorld {
     cluster.isCalm = true
     killWorkers(where: \.isOld)
     // No fault lasts longer.
-    pass(50_000)
+    pass(50_000, each: { admin.advance(cluster.mainOwner, ledger, isCalm: true, at: cluster.now) })
+    if ledger.releasesDisagree
+      || ledger.releases.contains(where: { $0.isBroken || $0.config != $0.unhindered.config })
+    {
+      for worker in workers { worker.program.drain(at: cluster.time) }
+      for region in LaneCluster.regions { startWorker(of: ledger.finalRelease, in: region) }
+      pass(10_000)
+    }
     expect(within: 180_000, "calls have no outcome") { areCallsOver }
   }
 }

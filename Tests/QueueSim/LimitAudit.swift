@@ -1,0 +1,88 @@
+import Base
+import CallSim
+import ChannelMessages
+
+/// Holds each start and each admission of one owner to the configuration in its log. It uses no code of the engine.
+final class LimitAudit {
+  private(set) var violation: String?
+  private(set) var config = QueueConfig()
+  /// The calls and routes, by id.
+  private(set) var rows: [[UInt8]: QueueCall] = [:]
+  private var running = 0
+  /// The starts under the present rate.
+  private var starts: [Instant] = []
+  /// The end of the handlers' pauses that the queue must have heard of, and of those that it may have heard of.
+  private var throttle = (certain: Instant.zero, possible: Instant.zero)
+
+  func throttle(until end: Instant, isCertain: Bool) {
+    if isCertain { throttle.certain = max(throttle.certain, end) }
+    throttle.possible = max(throttle.possible, end)
+  }
+
+  func endThrottle() { throttle = (.zero, .zero) }
+
+  /// Takes an entry without checking it.
+  func apply(_ entry: QueueEntry) {
+    if let next = entry.config, exchange(&config, with: next).rate != next.rate { starts = [] }
+    guard let row = entry.call else { return }
+    if rows[row.id]?.state == .leased { running -= 1 }
+    if row.state == .leased { running += 1 }
+    rows[row.id] = row.state == .gone ? nil : row
+  }
+
+  func receive(_ entry: QueueEntry, isLane: Bool, at now: Now) {
+    defer { apply(entry) }
+    guard let row = entry.call, row.state != .gone, row.state != .route else { return }
+    guard let before = rows[row.id], before.submission == row.submission else {
+      return checkAdmission()
+    }
+    if row.state == .leased, before.state != .leased {
+      checkStart(of: row, isLane: isLane, at: now.monotonic)
+    }
+    if before.state == .waiting || before.state == .leased {
+      if row.attemptLimit > before.attemptLimit {
+        violation = "an open call's limit of attempts rises"
+      }
+      let hasFailed = row.state == .failed && row.code != "cancelled" || row.outcome != .unspecified
+      if row.retainsRequest != (row.keyed && hasFailed) {
+        violation = "a failed job loses its request, or another call keeps its own"
+      }
+    }
+  }
+
+  /// Whether a limit of the whole skill may be the reason why no call starts.
+  func mayHoldCallsBack(lingering: Int, at now: Instant) -> Bool {
+    if config.paused || now < throttle.possible { return true }
+    if running + lingering > 0, now < throttle.possible + .seconds(4) { return true }
+    if config.maxRunning > 0, running + lingering >= config.maxRunning { return true }
+    guard config.rate > 0, let last = starts.last else { return false }
+    return now - last <= .milliseconds(Int64(1_000 / config.rate) + Limits.queueTickMilliseconds)
+  }
+
+  private func checkStart(of row: QueueCall, isLane: Bool, at now: Instant) {
+    if !config.admits(row.tenant) { violation = "a call of an excluded tenant starts" }
+    if config.paused { violation = "a call starts in a paused queue" }
+    if now < throttle.certain { violation = "a call starts during a handler's pause" }
+    if config.maxRunning > 0, running >= config.maxRunning {
+      violation = "more than \(config.maxRunning) calls run"
+    }
+    starts.removeAll { now - $0 >= .seconds(1) }
+    if config.rate > 0, Double(starts.count) >= config.rate {
+      violation = "\(starts.count + 1) calls start in a second at a rate of \(config.rate)"
+    }
+    starts.append(now)
+    if isLane, config.rate > 0 || config.maxRunning > 0 {
+      violation = "a lane starts a call that the main queue cannot count"
+    }
+  }
+
+  private func checkAdmission() {
+    guard config.maxWaiting > 0 else { return }
+    let backlog = rows.values.count { row in
+      let mayBeDelayed = row.notBeforeUnixMs != 0 && row.attempts + row.uncounted == 0
+      return row.state == .uploading
+        || row.state == .waiting && !mayBeDelayed && config.admits(row.tenant)
+    }
+    if backlog >= config.maxWaiting { violation = "a call joins a full backlog of \(backlog)" }
+  }
+}
