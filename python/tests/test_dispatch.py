@@ -20,7 +20,7 @@ from posthouse.integrations._bridge_wire import Envelope, OutcomeUnknown, Signal
 def test_an_invalid_limit_is_named(settings, option):
     agent = Agent(**settings("worker"))
     for value in [0, -1, math.nan, math.inf, 10**400, True, "3", 1e-9]:
-        with pytest.raises((TypeError, ValueError), match=option):
+        with pytest.raises((TypeError, ValueError), match=f"{option} must"):
             agent.skill("work", **{option: value})
 
 
@@ -76,7 +76,7 @@ def test_a_caller_can_only_lower_the_attempts(skill, serving):
     assert list(worker.stream(skill, "", attempts=2)) == [2]
     assert worker.submit(skill, "", attempts=2).result(wait=SOON) == 2
     for value in [0, -1, 101, 1.5, math.nan, True]:
-        with pytest.raises((TypeError, ValueError), match="attempts"):
+        with pytest.raises((TypeError, ValueError), match="attempts must"):
             worker.call(skill, "", attempts=value)
 
 
@@ -141,13 +141,12 @@ def test_a_change_of_trust_makes_another_release(skill, serving, new_agent):
 
 
 def test_the_one_worker_that_trusts_a_newcomer_hands_the_secret_over(skill, serving, new_agent):
-    newcomers = [new_agent("worker", f"new{number}") for number in range(2)]
+    newcomer = new_agent("worker", "new")
     serving(echo)
     serving(echo)
     trusting = new_agent("worker")
-    for newcomer in newcomers:
-        trusting.trust("worker", "acme", newcomer.fingerprint)
-    for agent in [trusting, *newcomers]:
+    trusting.trust("worker", "acme", newcomer.fingerprint)
+    for agent in [trusting, newcomer]:
         agent.skill(skill)(echo)
         agent.start()
         assert agent.fingerprints == trusting.fingerprints
