@@ -23,6 +23,12 @@ private struct EchoLink: TenantLink {
   ) throws -> Response {
     try Response(decoding: AdminQueue(name: method.path).encoded())
   }
+
+  func callOnce<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
+  ) throws -> Response {
+    throw Fault(.unavailable, "sent once: \(method.path)")
+  }
 }
 
 @Suite struct QueueCommandTests {
@@ -82,7 +88,7 @@ private struct EchoLink: TenantLink {
     arguments: [
       "call abc", "call acme/x", "calls a/b --outcome good", "calls a/b --limit 0",
       "calls a/b --limit 1001", "ls --credential-file f --admin-socket /s",
-      "retry a/b --credential-file f",
+      "delete a/b --credential-file f",
     ])
   func badArguments(words: String) {
     let shell = Shell()
@@ -101,6 +107,11 @@ private struct EchoLink: TenantLink {
     for (words, shell) in [
       ("workers a/b", answering(activity)), ("calls a/b", answering(activity)),
       ("call \(id)", answering(AdminFindCallResponse(calls: [call]))),
+      (
+        "show a/b",
+        answering(
+          AdminQueue(name: text, figures: .init(setAside: [.init(version: text)], failedJobs: 1)))
+      ),
       ("show a/b", answering(AdminQueue(name: text, lanes: [AdminQueueLane(region: text)]))),
     ] {
       #expect(shell.run("queue \(words) -o \(form.rawValue)") == .done)
@@ -128,5 +139,38 @@ private struct EchoLink: TenantLink {
       commands: CommandSet(client: client))
     #expect(code == (isTenant ? .done : .unreachable))
     #expect(terminal.output.contains("InspectionService/GetQueue") == isTenant)
+  }
+
+  @Test("A tenant's change is not repeated", arguments: ["retry", "pause", "resume"])
+  func sentOnce(verb: String) {
+    @Sendable func absent(_: some Any) throws(Fault) -> any AdminLink { throw Fault(.unreachable) }
+    let terminal = RecordedTerminal()
+    let client = ClientCommands("", [], skills: { _, _, _, _ in [] }, tenantLink: EchoLink.self)
+    _ = ControlProgram.run(
+      arguments: ["queue", verb, "a/b", "--credential-file", "f"], environment: [:],
+      terminal: terminal,
+      openers: LinkOpeners(socket: absent, remote: absent, offline: absent),
+      commands: CommandSet(client: client))
+    #expect(terminal.error.contains("sent once: \(InspectionService.changeQueue.path)"))
+  }
+
+  @Test("queue show has the pause, the limits, the obstacles and the failed jobs") func dispatch() {
+    let figures = AdminQueueFigures(
+      setAside: [AdminQueueWorker(name: "canary", version: "2 (x)")], paused: true,
+      obstacles: [AdminQueueObstacle(kind: "paused", reason: "its reason")], failedJobs: 7,
+      overloaded: 3)
+    let shell = answering(
+      AdminQueue(name: "a/b", node: "n1", workers: 2, figures: figures, rate: 20, maxWaiting: 9))
+    shell.run(["queue", "show", "a/b", "--admin-socket", "/a b"])
+    shell.run("queue show a/b -o jsonl")
+    for words in [
+      "rate 20 per second, max_waiting 9", "Why calls wait: its reason", "3 rejected as overloaded",
+      "canary of version 2 (x)", "posthouse queue resume a/b --admin-socket '/a b'",
+      "retry a/b --failed --worker-version '2 (x)' --admin-socket",
+      "retry a/b --failed --admin-socket",
+      #""paused":true,"failed_jobs":7,"overloaded":3"#, #""max_running":null,"max_waiting":9"#,
+    ] {
+      #expect(shell.terminal.output.contains(words))
+    }
   }
 }

@@ -84,4 +84,26 @@ struct SkillViewTests {
     #expect(record["input_schema"]?.text == "{\n  \"const\": 123456789012345678901\n}")
     #expect(record["output_schema"]?.text == "{\u{fffd}")
   }
+
+  @Test(
+    "A skill's figures join those of its lanes, and have the main queue's pause",
+    arguments: [true, false])
+  func lanes(isPaused: Bool) {
+    let worker = AdminQueueWorker(id: "1", name: "canary", version: "2; (x)", errors: 5)
+    var figures = AdminQueueFigures(
+      setAside: [worker], paused: isPaused, obstacles: [.init(kind: "no_slot")], failedJobs: 2,
+      overloaded: 3)
+    let main = AdminQueue(name: "acme/x", node: "n1", workers: 2, figures: figures)
+    figures.paused.toggle()
+    figures.obstacles.append(.init(kind: "late"))
+    let total = [queue("x", figures), main].totalsBySkill[0]
+    #expect(total.figures?.paused == isPaused)
+    #expect(total.figures?.setAside.map(\.errors) == [10])
+    #expect(total.figures?.obstacles.map(\.kind) == ["no_slot", "late"])
+    #expect(total.figures?.failedJobs == 4)
+    #expect(total.figures?.overloaded == 6)
+    let page = String(decoding: SkillDocuments.queue(total).bytes, as: UTF8.self)
+    #expect(page.contains("canary of version 2; (x)"))
+    #expect(page.contains(#"--failed --worker-version '2; (x)'""#))
+  }
 }

@@ -115,4 +115,61 @@ extension Rig {
     let queue = AdminQueue(workers: 1, waiting: 9, oldestWaitingNs: 90_000_000_000)
     #expect(SkillDiagnosis(queue).verdict == "backlog")
   }
+
+  @Test func aPausedQueueIsNoBacklog() {
+    var rig = Rig()
+    rig.engine.change(.pause, token: 1, at: rig.now)
+    rig.submit(1)
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.diagnose() == ["paused"])
+    rig.pass(milliseconds: 60_000)
+    rig.engine.detach(2, at: rig.now)
+    #expect(rig.diagnose() == ["paused!", "no worker"])
+  }
+
+  @Test(arguments: [true, false]) func aLimitIsNoBacklog(isRate: Bool) {
+    var load = LoadRig()
+    if isRate { load.config.rate = 2.3 } else { load.config.maxRunning = 1 }
+    load.addWorker(10)
+    load.submit(100)
+    load.pass(milliseconds: 2_000)
+    // The queue may be asked between two ticks.
+    load.pass(milliseconds: 1_000) { #expect($0.rig.diagnose() == ["at limit"]) }
+  }
+
+  @Test func aRemovedTenantsCallsAreBlocked() {
+    var rig = Rig()
+    rig.configure(callers: ["globex"])
+    rig.attach(3, "globex")
+    rig.submit(1)
+    rig.submit(2, from: 3) { $0.keyed = true }
+    rig.configure(callers: [])
+    rig.answer()
+    rig.pass(milliseconds: 2_000)
+    #expect(rig.diagnose() == ["blocked calls"])
+  }
+
+  @Test(arguments: ["tenant", "attempts", "refused"]) func blockedCallsHideNoBacklog(kind: String) {
+    let figures = AdminQueueFigures(longestWaitNs: 2_000_000_000, obstacles: [.init(kind: kind)])
+    var queue = AdminQueue(workers: 1, waiting: 2, figures: figures)
+    #expect(SkillDiagnosis(queue).findings.map(\.cause) == [.blockedCalls])
+    queue.figures?.obstacles.append(.init(kind: "no_slot"))
+    #expect(SkillDiagnosis(queue).findings.map(\.cause) == [.blockedCalls, .backlog])
+  }
+
+  @Test func aWorkerThatIsSetAsideIsNamedFirst() {
+    var load = LoadRig()
+    load.addWorker(10, slots: 1)
+    load.addWorker(11, slots: 4, release: 2) { _ in .init(milliseconds: 10, outcome: .error) }
+    load.submit(100)
+    load.pass(milliseconds: 3_000)
+    let figures = load.rig.engine.figures(at: load.rig.now)
+    let finding = SkillDiagnosis(AdminQueue(name: "a/b", workers: 2, figures: figures)).findings
+      .first
+    #expect(finding?.text.contains("w11 of version 2") == true)
+    #expect(
+      finding?.command
+        == "posthouse queue retry a/b --failed --worker-version '2 (posthouse 0.4.0)'")
+    #expect(load.rig.engine.facts(at: load.rig.now).setAsideWorkers == 1)
+  }
 }

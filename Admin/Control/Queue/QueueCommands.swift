@@ -49,6 +49,11 @@ extension Call {
     let kind: QueueChangeKind = isPaused ? .pause : .resume
     try QueueSource.open(for: self) { source in
       let changed = try source.change(AdminChangeQueueRequest(name: queue, change: kind.rawValue))
+      // An older node reports the lanes' success, even if the main queue does not know the request.
+      if let older = changed.missing.first(where: { $0.code == FaultCode.badRequest.rawValue }) {
+        throw Fault(
+          .unimplemented, "node \(older.name) knows no pauses: upgrade it to 0.4.0 or later")
+      }
       let fields = [
         Field(isPaused ? "Paused" : "Resumed", queue), Field("Waiting", "\(changed.calls)"),
       ]
