@@ -87,6 +87,8 @@ TESTS = [
     # Its first run builds version 0.2.0.
     ("catalogue-nodes", ["catalogue_nodes.py"], (3600, 3600), "the catalogue through restarts, a failover and a rollback"),
     ("skill-versions", ["skill_versions.py"], (3600, 3600), "agents of 0.2.0 with new ones, through a rolling upgrade"),
+    ("skill-dispatch", ["skill_dispatch.py"], (1200, 1200), "workers that differ, a canary, overload and a rate limit"),
+    ("dispatch-versions", ["dispatch_versions.py"], (3600, 3600), "agents of 0.3.0 and failed jobs: upgrade and rollback"),
     ("lane-loss", ["skill_lane_loss.py"], (600, 600), "a lane's node freezes or dies in mid-call: no overlap, one result"),
     ("lane-versions", ["skill_lane_loss.py", "--only", "versions"], (3600, 3600), "agents of 0.2.0 in a cluster with lanes"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
@@ -281,7 +283,7 @@ ALONE = {"tutorials-later", "region-calls", "region-outages", "region-upgrade",
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
-         "skill-lane-workers",
+         "skill-lane-workers", "skill-dispatch", "dispatch-versions",
          "mcp-cluster", "call-causes", "call-causes-cluster",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "helm-values", "helm-backups", "helm-worker", "helm-regions", "helm-package", "helm-podman",

@@ -43,16 +43,18 @@ class Version:
 
 
 class Peer:
-    """A process of skill_peer.py."""
+    """A process of skill_peer.py, or of the command in the option `program`."""
 
     def __init__(self, folder: pathlib.Path, role: str, options: dict[str, Any], variables: dict[str, str]) -> None:
         (folder / "home").mkdir(parents=True)
+        options = dict(options)
+        program = options.pop("program", [sys.executable, PEER])
         self._journal = folder / "journal"
         self._journal.touch()
         self._log = folder / "log"
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
-                [sys.executable, PEER, role, self._journal, json.dumps(options)],
+                [*program, role, self._journal, json.dumps(options)],
                 env=variables | {"HOME": str(folder / "home")},
                 stderr=log,
                 preexec_fn=_die_with_parent,
@@ -78,6 +80,8 @@ class Deployment:
         self.peers: list[Peer] = []
         self.authority = authority
         self.version = version
+        # Further variables of all peers.
+        self.variables: dict[str, str] = {}
         self._secret = secrets.token_hex(32)
         self.key = self.create_tenant("acme")
         nodes = json.loads(pathlib.Path(cluster.home, "cluster.json").read_text())["nodes"]
@@ -86,10 +90,10 @@ class Deployment:
     def create_tenant(self, name: str) -> str:
         return self.cluster.json("n1", "tenant", "create", name)["api_key"]
 
-    def agent(self, name: str, key: str = "", **settings: Any) -> posthouse.Agent:
+    def agent(self, name: str, key: str = "", url: str = "", **settings: Any) -> posthouse.Agent:
         """An agent of the present version in this process."""
         directory = self.folder / "agents" / name
-        url = ",".join(self.urls)
+        url = url or ",".join(self.urls)
         return posthouse.Agent(name, url, key or self.key, data_dir=directory, authority=self.authority, **settings)
 
     def start(self, role: str, version: Version | None = None, url: str = "", **options: Any) -> Peer:
@@ -101,6 +105,7 @@ class Deployment:
             "POSTHOUSE_API_KEY": self.key,
             "POSTHOUSE_AUTHORITY": self.authority,
             "POSTHOUSE_SKILL_SECRET": self._secret,
+            **self.variables,
         }
         self.peers.append(Peer(self.folder / f"{role}{len(self.peers)}", role, options, variables))
         return self.peers[-1]
