@@ -8,12 +8,12 @@ import logging
 import os
 import pathlib
 import shlex
+import socket
 import sys
 
 import grpc
 from call_causes import NOT_FOUND, REFUSED, Viewer, as_tenant
 from kit.credentials import Root
-from kit.fleet import free_port
 from kit.lazy_package import posthouse
 from kit.node import Node, Report, Stubs, arguments, bearer, dial, poll
 
@@ -21,22 +21,13 @@ QUEUE = "acme/work"
 CANARY = "2 'b'; $(x) | y"
 
 
-class FixedNode(Node):
-    """Keeps its ports over a restart."""
-
-    def command(self):
-        words = super().command()
-        for option, address in (("--grpc", self.grpc), ("--http", self.http)):
-            words[words.index(option) + 1] = address or f"127.0.0.1:{free_port()}"
-        return words
-
-
 class Scene(contextlib.ExitStack):
     def __init__(self, report, programs):
         super().__init__()
         self.report = report
         self.programs = programs
-        self.node = self.enter_context(FixedNode(programs))
+        listeners = {name: self.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("grpc", "http")}
+        self.node = self.enter_context(Node(programs, listeners=listeners))
         self.key = self.node.create_tenant("acme")
         self.root = self.root_of("acme")
         self.credential = self.root.create("worker", "--serve", "work")

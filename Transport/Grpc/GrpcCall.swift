@@ -106,7 +106,7 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
     guard takeDeadline() else { return }
     guard shard.isHolding else { return open(route.make) }
     place = shard.hold(self)
-    if let early = routes.early[path] { open(early) } else { pauseReading() }
+    if let early = routes.early[path] { open(early) } else { awaitsHandler = true }
   }
 
   /// The server holds calls back no longer.
@@ -115,7 +115,7 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
     guard isOpen, !isFinished, let route = routes.table[path] else { return }
     if handler == nil {
       open(route.make)
-      resumeReading()
+      awaitsHandler = false
       return
     }
     let made = route.make(self)

@@ -15,7 +15,10 @@ public struct GrpcLimits: Sendable {
 open class GrpcStream: HttpStream, @unchecked Sendable {
   private var deframer = Deframer()
   var messageLimit = Limits.messageBytes
-  private var isPaused = false
+  /// The server and the handler each pause reading for themselves, so that neither can end the other's pause.
+  final var awaitsHandler = false { didSet { if oldValue { deliverStashed() } } }
+  private var isPausedByHandler = false
+  private var isPaused: Bool { isPausedByHandler || awaitsHandler }
   private var isDelivering = false
   /// The peer has ended and messages before that wait for `resumeReading`.
   private(set) var endWaits = false
@@ -36,14 +39,16 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
   public final func send(_ frame: Bytes, _ filling: HoleFilling) { enqueue(frame, filling) }
 
   /// Takes no more messages; the peer is slowed once the stream's window is full.
-  public final func pauseReading() { isPaused = true }
+  public final func pauseReading() { isPausedByHandler = true }
 
   /// Goes on; messages that wait are delivered before this returns unless it is called from within
   /// `receiveMessage`.
   public final func resumeReading() {
-    guard isPaused else { return }
-    isPaused = false
-    if isDelivering || isDeaf { return }
+    if exchange(&isPausedByHandler, with: false) { deliverStashed() }
+  }
+
+  private func deliverStashed() {
+    if isPaused || isDelivering || isDeaf { return }
     var none = unsafe UnsafeRawBufferPointer(start: nil, count: 0)
     unsafe deliver(&none)
     if endWaits, !isPaused, !isDeaf {
