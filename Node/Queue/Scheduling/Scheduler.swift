@@ -148,8 +148,10 @@ struct Scheduler {
       return StartRule.obstacle(to: summary, on: nil, WorkerCondition(), under: queue)
     }
     let route = track(of: call, in: table, at: now).worker
+    // A paced call that the rule allows waits for the next tick.
+    let otherwise: Obstacle = table.config.rate > 0 ? .rate : .noSlot
     let found = healthy.filter { route == 0 || $0.id == route }
-      .map { obstacle(to: call, summary, on: $0, queue, in: table, at: now) ?? .noSlot }.max()
+      .map { obstacle(to: call, summary, on: $0, queue, in: table, at: now) ?? otherwise }.max()
     let isOvertaken = call.lateSince ?? leaseCount < leaseCount
     return found == .noSlot && isOvertaken ? .late : found
   }
