@@ -7,9 +7,8 @@ import random
 import sys
 import time
 
-from skill_peer import note
-
 import posthouse
+from skill_peer import note
 
 
 @dataclasses.dataclass
