@@ -93,7 +93,7 @@ final class SimOwner {
     return runAudits(at: now).compactMap(\.call)
   }
 
-  /// Gives the audits the entries of the last input. A lease that has replaced the entry of its request is sorted in by its number.
+  /// Gives the audits the entries of the last input. A lease that has replaced the entry of its request is placed by its number.
   @discardableResult
   private func runAudits(at now: Now) -> [QueueEntry] {
     if engine.effects.isEmpty { return [] }
