@@ -74,6 +74,9 @@ struct Scheduler {
   mutating func next(in table: CallTable, at now: Now, hasCredit: (UInt64) -> Bool) -> (
     call: Call, worker: Worker
   )? {
+    // Under a backlog all workers are full after most inputs, and then no call has to be looked at.
+    func isFree(_ worker: Worker) -> Bool { table.leases[worker.id]?.count ?? 0 < worker.slots }
+    guard ready.count > 0, workers.choose(avoiding: 0, where: isFree) != nil else { return nil }
     // A worker may be held back from up to two callers only. They then pass their turns, so that it serves the others.
     for _ in 0..<min(ready.callerCount, 3) {
       var heldBack: [Call] = []
