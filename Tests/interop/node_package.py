@@ -143,7 +143,9 @@ def test_header(p: Project) -> None:
     exported = subprocess.check_output(["nm", "-Dj", "--defined-only", p.library / "libposthouse_agent.so"], text=True)
     differ = set(exported.split()) ^ set(re.findall(r"^\w+ (posthouse_\w+)\(", header, re.M))
     p.report.check("it declares the library's functions", not differ, " ".join(differ))
-    source = "".join(path.read_text() for path in (ROOT / "Agent/AgentABI").glob("*.swift"))
+    # CommandReader.swift has the port's frames, and no methods.
+    paths = (ROOT / "Agent/AgentABI").glob("*.swift")
+    source = "".join(path.read_text() for path in paths if path.name != "CommandReader.swift")
     methods = set(re.findall(r"\w+", " ".join(re.findall(r'case ("[\w\s",]+):', source))))
     differ = methods ^ set(re.findall(r"^/// {5}(?!method)(\w+)", header, re.M))
     p.report.check("it lists the library's methods", methods and not differ, " ".join(differ))
