@@ -167,9 +167,8 @@ async def one_node(a: argparse.Namespace, r: Report, node: FixedNode, part: str)
             await ending("later", caller.call("work", "later", key="later")),
             ("later", [1, 1]),
         )
-        again = [1, 1] if part == "keys" else [1, 2]
         for name in ("small", "keyed"):
-            expect(f"the later call '{name}' is sent again", await ending(name, opened[name]), (name, again))
+            expect(f"the later call '{name}' is sent again", await ending(name, opened[name]), (name, [1, 2]))
         expect("unless it has one attempt", await ending("once", opened["once"]), ("call_lost", [1]))
         expect("a later stream continues", await opened["stream"], ["first", "stream"])
         expect("a later call of several pieces is lost", await ending("large", opened["large"]), ("call_lost", [1]))
