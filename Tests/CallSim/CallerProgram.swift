@@ -31,7 +31,7 @@ package final class CallerProgram: CallProgram {
     var submits: Bool { [.start, .repeatKey, .reuseKey].contains(step) }
   }
 
-  /// It stands for the tenant of the skill.
+  /// The name that stands for the skill's own tenant.
   package static let ownTenant = "acme"
 
   package let share: UInt64

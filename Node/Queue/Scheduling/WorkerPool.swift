@@ -14,9 +14,9 @@ final class Worker {
   fileprivate var distance = Interval.seconds(0)
   private(set) var features = QueueFeatures.current
   private(set) var version = ""
-  /// The calls that it accepts; nil: it has not said so to this engine.
+  /// The calls that the worker accepts; nil: the worker has not stated its terms to this engine.
   fileprivate(set) var terms: WorkerTerms?
-  /// It has worked for the last owner.
+  /// The worker had a lease or an affinity key at the queue's last owner.
   fileprivate(set) var isExpected = false
   var record = WorkerRecord()
   /// Leases whose calls have ended under their handlers, until a renewal counts those handlers as `lingering`.

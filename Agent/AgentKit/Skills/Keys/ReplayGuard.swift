@@ -18,7 +18,7 @@ struct ReplayGuard {
     let tag: UInt64
   }
 
-  /// What is known of one submission.
+  /// The worker's record of one submission.
   private struct Memory: Equatable {
     /// A call that has succeeded, or was cancelled.
     static let over = Memory(attempt: 1, endedThrough: .max)
