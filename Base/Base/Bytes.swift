@@ -15,9 +15,9 @@ public struct Bytes: @unchecked Sendable {
   @usableFromInline let storage: Storage
 
   /// Allocates `count` bytes and lets `fill` write all of them.
-  @inlinable public init(
-    count: Int, _ fill: (UnsafeMutableRawBufferPointer) throws -> Void
-  ) rethrows {
+  @inlinable public init<Failure>(
+    count: Int, _ fill: (UnsafeMutableRawBufferPointer) throws(Failure) -> Void
+  ) throws(Failure) {
     let made = Storage.create(minimumCapacity: count) { _ in Header(count: count, hole: 0) }
     // SAFETY: `create` makes an instance of the class it is called on.
     storage = unsafe unsafeDowncast(made, to: Storage.self)

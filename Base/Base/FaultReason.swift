@@ -43,6 +43,8 @@ public enum FaultReason: String, Sendable, CaseIterable {
   case tlsAlert = "tls_alert"
   /// TLS failed in another way, or only the peer speaks it.
   case tlsFailed = "tls_failed"
+  /// A server or a proxy has answered in HTTP/1.1, but has not switched to WebSocket.
+  case upgradeRefused = "upgrade_refused"
   /// The server is not the expected service.
   case wrongService = "wrong_service"
   /// An agent that has never connected has refused the certificates of all its addresses.

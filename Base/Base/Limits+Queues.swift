@@ -11,7 +11,7 @@ extension Limits {
   public static let queueCalls = 1_000_000
   public static let queueBytes = 16 << 30
   /// Queues of one tenant that a loop has in memory; more: `quota_exceeded`.
-  public static let queuesOfTenant = 1_024
+  public static let queuesOfTenant = 16_384
   /// Bytes of one call that are on their way to a reader, or unread there; beyond, the relay waits for credit.
   public static let queueCallWindow = 4 << 20
   /// Bytes on their way in either direction of one stream. A client that sends three times as much is disconnected.

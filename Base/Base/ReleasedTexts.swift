@@ -33,10 +33,16 @@ public enum ReleasedTexts {
   /// Whether a node that names no doubt reports that its data directory lacks writes.
   public static func reportsOldDirectory(_ held: String) -> Bool { held == oldDirectory }
 
+  /// Whether a sign-in was refused because the token does not match its issuer's keys.
+  public static func reportsIssuerKey(_ text: String) -> Bool {
+    ["the token's signature is invalid", "the token's issuer has no key", "is not that of its key"]
+      .contains { text.includes($0) }
+  }
+
   /// The cause behind one of the `not_ready_reasons` of a node that names no causes.
   public static func unreadyCause(_ reason: String) -> UnreadyCause {
     let text = reason.lowercased()
-    func has(_ parts: String...) -> Bool { parts.contains { text.firstRange(of: $0) != nil } }
+    func has(_ parts: String...) -> Bool { parts.contains { text.includes($0) } }
     if text == "starting" { return .starting }
     if text.hasPrefix("node "), has(" of cluster ") { return .stoppedMember }
     if has("disk", "no space", "quota exceeded") { return .disk }

@@ -115,3 +115,10 @@ public enum Text {
     return have < bits && held == 0 ? out : nil
   }
 }
+
+extension String {
+  /// Whether the bytes of `part` occur in this text. Embedded Swift lacks the standard library's search.
+  public func includes(_ part: String) -> Bool {
+    part.isEmpty || utf8.indices.contains { utf8[$0...].starts(with: part.utf8) }
+  }
+}

@@ -395,6 +395,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   RegionWorkers.self,
   RepairEpochRequest.self,
   RepairEpochResponse.self,
+  SessionFrame.self,
   SignedSkillRecord.self,
   SkillListing.self,
   SkillRecord.self,

@@ -2,6 +2,159 @@
 
 public import Codec
 
+/// `posthouse.v1.SessionFrame`. One message of a session, in either direction. A receiver ignores
+/// the kinds that it does not know.
+public struct SessionFrame: ProtoMessage {
+  /// `kind`, field 1.
+  public var kind: SessionFrameKind = SessionFrameKind()
+  /// `attachment`, field 2. The client counts from 1, and begins each attachment with a whole OPEN.
+  public var attachment: UInt64 = 0
+  /// `data`, field 3.
+  public var data: [UInt8] = []
+  /// `transfer`, field 4. The sender counts its large messages from 1.
+  public var transfer: UInt64 = 0
+  /// `bytes`, field 5. The data of all frames with a `transfer` that the sender of ACK has received
+  /// so far.
+  public var bytes: UInt64 = 0
+  /// `stamp`, field 6. The clock of the client's leases.
+  public var stamp: UInt64 = 0
+  /// `status`, field 7. The gRPC status with which an Attach stream would have ended.
+  public var status: UInt32 = 0
+  /// `code`, field 8. Its `posthouse-code`; empty: another node may serve the client better.
+  public var code: String = ""
+  /// `reason`, field 9.
+  public var reason: String = ""
+
+  public static var fullName: String { "posthouse.v1.SessionFrame" }
+
+  public init() {}
+  public init(
+    kind: SessionFrameKind = SessionFrameKind(),
+    attachment: UInt64 = 0,
+    data: [UInt8] = [],
+    transfer: UInt64 = 0,
+    bytes: UInt64 = 0,
+    stamp: UInt64 = 0,
+    status: UInt32 = 0,
+    code: String = "",
+    reason: String = ""
+  ) {
+    self.kind = kind
+    self.attachment = attachment
+    self.data = data
+    self.transfer = transfer
+    self.bytes = bytes
+    self.stamp = stamp
+    self.status = status
+    self.code = code
+    self.reason = reason
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: kind = SessionFrameKind(rawValue: try r.int32())
+      case 16: attachment = try r.uint64()
+      case 26: data = try r.bytes()
+      case 32: transfer = try r.uint64()
+      case 40: bytes = try r.uint64()
+      case 48: stamp = try r.uint64()
+      case 56: status = try r.uint32()
+      case 66: code = try r.string()
+      case 74: reason = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
+    if attachment != 0 { n &+= 1 &+ WireSize.uint64(attachment) }
+    if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
+    if transfer != 0 { n &+= 1 &+ WireSize.uint64(transfer) }
+    if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
+    if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
+    if status != 0 { n &+= 1 &+ WireSize.uint32(status) }
+    if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
+    if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if kind.rawValue != 0 {
+      w.tag(8)
+      w.int32(kind.rawValue)
+    }
+    if attachment != 0 {
+      w.tag(16)
+      w.uint64(attachment)
+    }
+    if !data.isEmpty {
+      w.tag(26)
+      w.bytes(data)
+    }
+    if transfer != 0 {
+      w.tag(32)
+      w.uint64(transfer)
+    }
+    if bytes != 0 {
+      w.tag(40)
+      w.uint64(bytes)
+    }
+    if stamp != 0 {
+      w.tag(48)
+      w.uint64(stamp)
+    }
+    if status != 0 {
+      w.tag(56)
+      w.uint32(status)
+    }
+    if !code.isEmpty {
+      w.tag(66)
+      w.string(code)
+    }
+    if !reason.isEmpty {
+      w.tag(74)
+      w.string(reason)
+    }
+  }
+}
+
+/// `posthouse.v1.SessionFrame.Kind`.
+public struct SessionFrameKind: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `KIND_UNSPECIFIED`.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `KIND_MESSAGE`. Attachment, data: a QueueRequest or a QueueResponse. With `transfer`: its last
+  /// fragment.
+  @inlinable public static var message: Self { Self(rawValue: 1) }
+  /// `KIND_FRAGMENT`. Attachment, transfer, data: a part of a large message, which MESSAGE
+  /// completes.
+  @inlinable public static var fragment: Self { Self(rawValue: 2) }
+  /// `KIND_ACK`. Bytes.
+  @inlinable public static var ack: Self { Self(rawValue: 3) }
+  /// `KIND_DETACH`. Attachment; the node's also: status, code, reason.
+  @inlinable public static var detach: Self { Self(rawValue: 4) }
+  /// `KIND_PING`. The client's heartbeat: stamp.
+  @inlinable public static var ping: Self { Self(rawValue: 5) }
+  /// `KIND_PONG`. Stamp.
+  @inlinable public static var pong: Self { Self(rawValue: 6) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "KIND_UNSPECIFIED"
+    case 1: "KIND_MESSAGE"
+    case 2: "KIND_FRAGMENT"
+    case 3: "KIND_ACK"
+    case 4: "KIND_DETACH"
+    case 5: "KIND_PING"
+    case 6: "KIND_PONG"
+    default: nil
+    }
+  }
+}
+
 /// `posthouse.v1.QueuePiece`. A part of a request or of a result.
 public struct QueuePiece: ProtoMessage {
   /// `index`, field 1.
@@ -738,6 +891,9 @@ public struct QueueRequest: ProtoMessage {
   public var budget: QueueBudget?
   /// `release`, field 45. CONFIGURE: equal for workers that refuse the same requests and callers.
   public var release: UInt64 = 0
+  /// `idle`, field 46. In a session. a worker's RENEW: it asks that the session's heartbeats stand
+  /// in for its further renewals.
+  public var idle: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -787,7 +943,8 @@ public struct QueueRequest: ProtoMessage {
     formerLane: String = "",
     unsent: [[UInt8]] = [],
     budget: QueueBudget? = nil,
-    release: UInt64 = 0
+    release: UInt64 = 0,
+    idle: Bool = false
   ) {
     self.kind = kind
     self.queue = queue
@@ -834,6 +991,7 @@ public struct QueueRequest: ProtoMessage {
     self.unsent = unsent
     self.budget = budget
     self.release = release
+    self.idle = idle
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -900,6 +1058,7 @@ public struct QueueRequest: ProtoMessage {
         try r.merge(into: &value)
         budget = value
       case 361: release = try r.fixed64()
+      case 368: idle = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -954,6 +1113,7 @@ public struct QueueRequest: ProtoMessage {
     for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
     if let value = budget { n &+= 2 &+ WireSize.message(value) }
     if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
+    if idle { n &+= 2 &+ WireSize.bool(idle) }
     return n
   }
 
@@ -1139,6 +1299,10 @@ public struct QueueRequest: ProtoMessage {
       w.tag(361)
       w.fixed64(release)
     }
+    if idle {
+      w.tag(368)
+      w.bool(idle)
+    }
   }
 }
 
@@ -1283,6 +1447,8 @@ public struct QueueResponse: ProtoMessage {
   public var cause: QueueCause = QueueCause()
   /// `retry_after_ms`, field 33. ENDED with `overloaded`.
   public var retryAfterMs: UInt32 = 0
+  /// `idle`, field 34. In a session. RENEWED: heartbeats stand in for the worker's renewals.
+  public var idle: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1320,7 +1486,8 @@ public struct QueueResponse: ProtoMessage {
     readerBehind: Bool = false,
     budget: QueueBudget? = nil,
     cause: QueueCause = QueueCause(),
-    retryAfterMs: UInt32 = 0
+    retryAfterMs: UInt32 = 0,
+    idle: Bool = false
   ) {
     self.kind = kind
     self.tag = tag
@@ -1355,6 +1522,7 @@ public struct QueueResponse: ProtoMessage {
     self.budget = budget
     self.cause = cause
     self.retryAfterMs = retryAfterMs
+    self.idle = idle
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1409,6 +1577,7 @@ public struct QueueResponse: ProtoMessage {
         budget = value
       case 256: cause = QueueCause(rawValue: try r.int32())
       case 264: retryAfterMs = try r.uint32()
+      case 272: idle = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1451,6 +1620,7 @@ public struct QueueResponse: ProtoMessage {
     if let value = budget { n &+= 2 &+ WireSize.message(value) }
     if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
     if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
+    if idle { n &+= 2 &+ WireSize.bool(idle) }
     return n
   }
 
@@ -1588,6 +1758,10 @@ public struct QueueResponse: ProtoMessage {
       w.tag(264)
       w.uint32(retryAfterMs)
     }
+    if idle {
+      w.tag(272)
+      w.bool(idle)
+    }
   }
 }
 
@@ -1608,7 +1782,7 @@ public struct QueueResponseKind: ProtoEnum {
   @inlinable public static var data: Self { Self(rawValue: 4) }
   /// `KIND_ENDED`. Tag, code, reason: the call has failed, or the lease is gone.
   @inlinable public static var ended: Self { Self(rawValue: 5) }
-  /// `KIND_RENEWED`. Stamp, workers.
+  /// `KIND_RENEWED`. Stamp, workers; to a worker in a session also: count (of its leases).
   @inlinable public static var renewed: Self { Self(rawValue: 6) }
   /// `KIND_STATUS`. Revision 1. tag, stage, attempt, code, reason (the stage in words), progress,
   /// workers.
@@ -1721,7 +1895,14 @@ public enum QueueService {
   public static let attach = MethodDescriptor(
     path: "/posthouse.v1.QueueService/Attach",
     clientStreaming: true, serverStreaming: true)
+  /// `stream SessionFrame -> stream SessionFrame`. Carries any number of attachments, each like one
+  /// Attach stream, under one token and with one heartbeat. From Posthouse 0.4.0:
+  /// docs/specification/session.md.
+  public static let session = MethodDescriptor(
+    path: "/posthouse.v1.QueueService/Session",
+    clientStreaming: true, serverStreaming: true)
   public static let methods: [MethodDescriptor] = [
     attach,
+    session,
   ]
 }
