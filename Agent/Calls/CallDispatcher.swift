@@ -5,8 +5,8 @@ package import ChannelMessages
 /// The calls of one caller to one skill. It chooses each call's queue, says which streams to keep, and moves the calls of a lost
 /// lane once no worker can hold them (docs/internals/lanes.md). Each call ends once: with its last piece, or `failed`.
 ///
-/// The host calls `receiveTick` ten times a second. After its inputs it answers each `nextOffer`, handles `takeEvents`, calls
-/// `flush`, and carries out `effects`.
+/// The host calls `receiveTick` ten times a second while `needsTicks`. After its inputs it answers each `nextOffer`, handles
+/// `takeEvents`, calls `flush`, and carries out `effects`.
 package struct CallDispatcher {
   package typealias StreamID = Int
 
@@ -57,7 +57,7 @@ package struct CallDispatcher {
   private var blocked: [RoutedCall] = []
   private var probes = Probes()
   private var events: [CallerEngine.Event] = []
-  private var lastNumber = 0
+  private var lastNumber: UInt64 = 0
 
   /// `id`: random, and not 0. `share`: a hash of the agent's name.
   package init(_ skill: QueueName, id: UInt64, share: UInt64) {
@@ -70,8 +70,11 @@ package struct CallDispatcher {
   }
 
   package var isIdle: Bool {
-    calls.isEmpty && probes.isEmpty && events.isEmpty && queues.all.allSatisfy(\.engine.isIdle)
+    calls.isEmpty && probes.isEmpty && events.isEmpty && queues.all.allSatisfy { $0.engine.isIdle }
   }
+
+  /// After `flush`. If false, no tick is needed until the next input, and unused streams stay open until then.
+  package var needsTicks: Bool { !isIdle || !blocked.isEmpty || queues.needsTicks }
 
   package var usesLanes: Bool { queues.usesLanes }
 
@@ -141,7 +144,7 @@ package struct CallDispatcher {
   package func isWaiting(_ tag: UInt64) -> Bool { calls[tag].map(isWaiting) ?? false }
 
   /// The tags of the calls that have no queue.
-  package var waiting: [UInt64] { (blocked + untried).filter(isWaiting).map(\.tag) }
+  package var waiting: [UInt64] { (blocked + untried).filter(isWaiting).map { $0.tag } }
 
   /// The tags of the oldest calls that wait for the skill's first worker. They cannot be sealed, so no queue has them.
   package var unsent: [UInt64] {

@@ -49,7 +49,7 @@ package struct CallerEngine {
   }
 
   private final class Call {
-    let number: Int
+    let number: UInt64
     var plan: CallPlan
     /// The lowest limit of attempts among the workers that may have had the call.
     var strictestAttempts = UInt32.max
@@ -75,7 +75,7 @@ package struct CallerEngine {
     /// When the relay first said that the call has ended.
     var endedAt: Instant?
 
-    init(number: Int, _ plan: CallPlan, at now: Instant) {
+    init(number: UInt64, _ plan: CallPlan, at now: Instant) {
       self.number = number
       self.plan = plan
       waitsSince = now
@@ -106,7 +106,7 @@ package struct CallerEngine {
   private var inquiries = Inquiries()
   /// The ids that each renewal names as waiting for the skill's first worker.
   private var unsent: [[UInt8]] = []
-  private var lastNumber = 0
+  private var lastNumber: UInt64 = 0
   /// Cancellations, each with the stamp of the first ping behind it: the answer to that ping confirms it.
   private var cancels = Fifo<(request: QueueRequest, stamp: UInt64)>()
   private var stamp: UInt64 = 0
@@ -128,12 +128,13 @@ package struct CallerEngine {
   }
 
   package var isIdle: Bool { calls.isEmpty && cancels.isEmpty && inquiries.isEmpty }
+  var needsTicks: Bool { !isIdle || !channel.deferred.isEmpty || !unsent.isEmpty }
   private var needsLongLease: Bool { channel.isBusy || !largeResults.isEmpty }
   /// The caller still holds the long lease of a transfer that is over. The next `ping` ends it.
   var hasSpareLease: Bool {
     leaseMilliseconds > Limits.queueCallerLeaseMilliseconds && !needsLongLease
   }
-  private var tags: [UInt64] { calls.sorted { $0.value.number < $1.value.number }.map(\.key) }
+  private var tags: [UInt64] { calls.sorted { $0.value.number < $1.value.number }.map { $0.key } }
 
   // MARK: the program
 

@@ -53,6 +53,8 @@ final class CallerQueue: CustomStringConvertible {
     return config?.keys.isEmpty == true ? .unserved : nil
   }
 
+  var awaitsAnswer: Bool { hasStream && silentSince != nil }
+
   func isSilent(for time: Interval = CallerLimits.silence, at now: Instant) -> Bool {
     silentSince.map { now - $0 >= time } ?? false
   }

@@ -20,6 +20,10 @@ struct CallerQueues {
 
   var main: CallerQueue { all[0] }
   var usesLanes: Bool { nearest != nil || all.count > 1 }
+  /// With lanes, a tick closes an unused stream that does not answer.
+  var needsTicks: Bool {
+    all.contains { $0.engine.needsTicks || $0.keyProblem != nil || usesLanes && $0.awaitsAnswer }
+  }
 
   subscript(id: CallDispatcher.StreamID) -> CallerQueue? { all.first { $0.id == id } }
 

@@ -30,7 +30,7 @@ struct Probes {
   {
     let exists = queue.config?.identity.isEmpty == false
     return take { $0.queue === queue && $0.stamp ?? .max <= renewed.stamp }
-      .map { .probed($0, exists: exists, workers: Int(renewed.workers)) }
+      .map { .probed($0, exists: exists, workers: Int(clamping: renewed.workers)) }
   }
 
   mutating func receiveTick(at now: Instant) -> [CallDispatcher.Effect] {
@@ -40,8 +40,8 @@ struct Probes {
 
   /// Removes probes, and returns the handles that have none left.
   private mutating func take(where isOver: (Probe) -> Bool) -> [Int64] {
-    let over = Set(open.filter(isOver).map(\.handle))
+    let over = Set(open.filter(isOver).map { $0.handle })
     open.removeAll(where: isOver)
-    return over.subtracting(open.map(\.handle)).sorted()
+    return over.subtracting(open.map { $0.handle }).sorted()
   }
 }

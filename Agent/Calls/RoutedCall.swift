@@ -34,7 +34,7 @@ final class RoutedCall {
   }
 
   let tag: UInt64
-  let number: Int
+  let number: UInt64
   let scope: CallDispatcher.Scope
   let wait: Interval?
   private let deadline: Instant
@@ -51,7 +51,7 @@ final class RoutedCall {
   private var avoided: [String] = []
   /// The present submission: its time, its size, whether it has its last piece, and how many pieces are stored.
   private var submittedAt = Instant.zero
-  private var bytes = 0
+  private var bytes: Int64 = 0
   private var isComplete = false
   private var stored = 0
   /// The pieces of the request that the program knows to be stored.
@@ -60,7 +60,8 @@ final class RoutedCall {
   private var earlierPieces = 0
 
   init(
-    _ tag: UInt64, number: Int, _ scope: CallDispatcher.Scope, deadline: Instant, wait: Interval?,
+    _ tag: UInt64, number: UInt64, _ scope: CallDispatcher.Scope, deadline: Instant,
+    wait: Interval?,
     at now: Instant
   ) {
     self.tag = tag
@@ -91,7 +92,7 @@ final class RoutedCall {
   }
 
   func notePiece(bytes count: Int, isLast: Bool) {
-    bytes += count + Limits.queuePieceCost
+    bytes += Int64(count + Limits.queuePieceCost)
     isComplete = isLast
   }
 

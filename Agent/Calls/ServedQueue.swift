@@ -12,8 +12,8 @@ package final class ServedQueue {
   var account = SharedSlots.Account()
   /// A lane's configuration on its latest stream.
   var laneConfig: QueueConfig?
-  /// When the lane was last the nearest one, or listed.
-  var wantedAt = Instant.zero
+  /// Since when the lane is neither the nearest one nor listed; nil: it is wanted.
+  var unwantedSince: Instant?
   /// The relay has refused the last stream.
   var isRefused = false
 
@@ -23,6 +23,8 @@ package final class ServedQueue {
     engine = WorkerEngine(
       name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
   }
+
+  var needsTicks: Bool { !engine.isIdle || unwantedSince != nil || !account.isSettled }
 
   func isReachable(at now: Instant) -> Bool {
     engine.channel.isOpen && engine.silence(at: now) < WorkerLimits.unreachable

@@ -27,6 +27,9 @@ struct SharedSlots {
     fileprivate var slotWait = WorkerLimits.slotWait
     fileprivate var lastTurn: UInt64 = 0
     fileprivate var reservation = Reservation()
+
+    /// Nothing in the account expires.
+    var isSettled: Bool { lowered == nil && owed == 0 && reservation.slots == 0 }
   }
 
   /// Free slots that wait for a queue's leases.

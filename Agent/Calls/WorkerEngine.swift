@@ -5,8 +5,8 @@ package import ChannelMessages
 /// The leases of one worker in one queue, over any number of streams.
 ///
 /// A lease counts from a stamp of this clock that the relay has confirmed, so it ends here before it ends there. The host calls
-/// `flush` after its inputs and `receiveTick` ten times a second, and carries out `events` and the channel's `outbox`. `flush`
-/// may add events.
+/// `flush` after its inputs and `receiveTick` ten times a second unless `isIdle`, and carries out `events` and the channel's
+/// `outbox`. `flush` may add events.
 package struct WorkerEngine {
   package enum Event {
     /// A handler may start, with the first piece of its request. `leaseBudget()` has the limit that holds at this worker.
@@ -83,7 +83,6 @@ package struct WorkerEngine {
   package private(set) var node: QueueFeatures?
   private let name: QueueName
   private let open: QueueRequest
-  private let duration: Interval
   private let concurrency: Int
   /// The terms that this worker has stated to the queue, and the limit of attempts in the queue's own.
   private var terms: WorkerTerms?
@@ -114,10 +113,8 @@ package struct WorkerEngine {
   private var joined: (identity: [UInt8], stamp: UInt64)?
   /// The time of the first renewal since the last response of the queue's owner.
   private var silentSince: Instant?
-  /// Nanoseconds of the monotonic clock; each one is above the last.
-  private var stamp: UInt64 = 0
-  /// The newest stamp that the relay has answered, and that of the first renewal after `drain`.
-  private(set) var confirmed: UInt64 = 0
+  private var renewals: Renewals
+  /// The stamp of the first renewal after `drain`.
   private var drainedAt: UInt64?
 
   /// `id`: random, and not 0.
@@ -128,16 +125,28 @@ package struct WorkerEngine {
       kind: .open, queue: queue.description, milliseconds: leaseMilliseconds, worker: id,
       revision: Limits.queueRevision, workerName: label?.name ?? "",
       workerVersion: label?.version ?? "")
-    // A tick may be late, and the clocks may differ in their rates.
-    duration = .milliseconds(Int64(leaseMilliseconds) * 19 / 20 - 2 * Limits.queueTickMilliseconds)
+    renewals = Renewals(leaseMilliseconds: leaseMilliseconds)
     concurrency = slots
     name = queue
   }
 
   /// After `drain`: it has no lease, and none is on its way.
   package var isDrained: Bool {
-    leases.isEmpty && (!channel.isOpen || confirmed >= drainedAt ?? .max)
+    leases.isEmpty && !renewals.mayHaveLeaseOnItsWay
+      && (!channel.isOpen || confirmed >= drainedAt ?? .max)
   }
+
+  /// The session's heartbeats stand in for this worker's renewals (docs/internals/idle-skills.md).
+  package var isIdle: Bool { renewals.areSuspended && wantsIdleness }
+
+  /// Further renewals would all say the same.
+  private var wantsIdleness: Bool {
+    leases.isEmpty && lingering.isEmpty && !isDraining && offer?.limit ?? concurrency == concurrency
+  }
+
+  package var renewalPause: Interval { renewals.pause }
+  var confirmed: UInt64 { renewals.confirmed }
+  private var duration: Interval { renewals.duration }
 
   /// Whether the relay has yet to confirm the end of a lease.
   package func holds(_ tag: UInt64) -> Bool { leases[tag] != nil }
@@ -239,7 +248,7 @@ package struct WorkerEngine {
   /// Takes no further calls; those under way go on.
   package mutating func drain(at now: Instant) {
     isDraining = true
-    renew(at: now)
+    let stamp: UInt64 = renew(at: now)
     drainedAt = drainedAt ?? stamp
   }
 
@@ -260,6 +269,7 @@ package struct WorkerEngine {
   package mutating func receiveOpened(at now: Instant) {
     node = nil
     joined = nil
+    renewals.endStream()
     channel.open(with: renewal(open, at: now), tags: leases.keys.sorted())
     for (tag, lease) in sortedLeases {
       lease.isProgressSent = false
@@ -279,6 +289,7 @@ package struct WorkerEngine {
 
   package mutating func receiveClosed() {
     channel.close()
+    renewals.endStream()
     joined = nil
     node = nil
   }
@@ -300,6 +311,7 @@ package struct WorkerEngine {
   }
 
   package mutating func receive(_ response: QueueResponse, at now: Instant) {
+    renewals.receive(response)
     // These come from the worker's own node, and not from the queue.
     if response.kind == .nearest || response.kind == .unspecified { return }
     silentSince = nil
@@ -334,11 +346,10 @@ package struct WorkerEngine {
         report(stored: stored.pieces, of: tag, lease, at: now)
       }
     case .renewed:
-      confirmed = response.stamp
       let unrenewed = Set(response.unrenewed)
       for (tag, lease) in leases
       where lease.renewedFrom ?? .max <= response.stamp && !unrenewed.contains(tag) {
-        lease.until = max(lease.until, end(from: response.stamp))
+        lease.until = max(lease.until, renewals.end(from: response.stamp, at: now))
       }
     case .ended:
       isRenewalDue = isRunningLimited
@@ -366,8 +377,7 @@ package struct WorkerEngine {
         sendProgress(of: tag, lease)
       }
     }
-    let pause = min(Interval(nanoseconds: duration.nanoseconds / 5), .seconds(2))
-    if channel.isOpen, now >= Instant(nanoseconds: Int64(stamp)) + pause { renew(at: now) }
+    if channel.isOpen, renewals.isDue(wantsIdleness: wantsIdleness, at: now) { renew(at: now) }
   }
 
   package mutating func flush(at now: Instant) {
@@ -417,13 +427,13 @@ package struct WorkerEngine {
   private mutating func accept(_ grant: QueueResponse, at now: Instant) {
     guard let piece = grant.piece, piece.index == 0, leases[grant.tag] == nil else { return }
     let budget = grant.leaseBudget(queueLimit: queueLimit).lowered(to: terms?.attempts ?? .max)
-    let lease = Lease(grant, budget, until: end(from: grant.stamp), at: now)
+    let lease = Lease(grant, budget, until: renewals.end(of: grant, at: now), at: now)
     lease.download.receive(piece)
     leases[grant.tag] = lease
     channel.beginUpload(QueueRequest(kind: .output, tag: grant.tag))
     // The queue extends the lease with the renewals that were already on their way, or reports its end before it answers them.
     // Without those renewals, a short lease from a far queue would expire first.
-    if node?.renewsUnnamedLeases == true, grant.stamp <= stamp {
+    if node?.renewsUnnamedLeases == true, grant.stamp < .max {
       lease.renewedFrom = grant.stamp + 1
     }
     if let reason = objection(to: grant, budget) {
@@ -506,16 +516,18 @@ package struct WorkerEngine {
   @discardableResult
   mutating func renew(at now: Instant) -> UInt64 {
     channel.send(renewal(QueueRequest(kind: .renew), at: now))
-    return stamp
+    return renewals.stamp
   }
 
   private mutating func renewal(_ head: QueueRequest, at now: Instant) -> QueueRequest {
-    stamp = max(stamp + 1, UInt64(clamping: now.nanoseconds))
+    let asksForIdleness: Bool = head.kind == .renew && wantsIdleness
+    let stamp: UInt64 = renewals.next(asksForIdleness: asksForIdleness, at: now)
     offered = slots
     isRenewalDue = false
     silentSince = silentSince ?? now
     var request = head
     request.stamp = stamp
+    request.idle = asksForIdleness
     request.slots = UInt32(clamping: slots)
     request.paused = slots == 0 && !isDraining
     request.leases = leases.keys.sorted()
@@ -527,10 +539,6 @@ package struct WorkerEngine {
     promisedReturn = request.busyElsewhere > 0 ? returning > 0 : nil
     for lease in leases.values where lease.renewedFrom == nil { lease.renewedFrom = stamp }
     return request
-  }
-
-  private func end(from known: UInt64) -> Instant {
-    Instant(nanoseconds: Int64(min(known, stamp))) + duration
   }
 
   private mutating func lose(
@@ -553,5 +561,7 @@ package struct WorkerEngine {
   private mutating func remove(_ tag: UInt64) {
     channel.endUpload(tag)
     if let lease = leases.removeValue(forKey: tag) { finish(tag, lease) }
+    // Only an answer that counts no lease ends a drain.
+    if isDraining, leases.isEmpty, renewals.mayHaveLeaseOnItsWay { isRenewalDue = true }
   }
 }

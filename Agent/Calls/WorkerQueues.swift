@@ -60,6 +60,12 @@ package struct WorkerQueues {
   /// Whether this type or one of the engines has events.
   package var hasEvents: Bool { !events.isEmpty || all.contains { !$0.engine.events.isEmpty } }
 
+  /// After `flush`. If false, the worker is idle in all its queues, and needs no tick until the next input.
+  package var needsTicks: Bool { phase != .ready || all.contains { $0.needsTicks } }
+
+  /// The longest pause between two heartbeats of the session that keeps this worker healthy while it is idle.
+  package var heartbeatPause: Interval { main.engine.renewalPause }
+
   private var ownLane: ServedQueue? { all.first { $0.name == nearest } }
 
   /// Whether the calls of the worker's own region can come, whatever the state of the main queue.
@@ -189,11 +195,13 @@ package struct WorkerQueues {
     if isDraining { return }
     for lane in all.dropFirst() {
       if lane.name == nearest || listed.contains(lane.name) {
-        lane.wantedAt = now
+        lane.unwantedSince = nil
         lane.engine.cancelDrain()
-      } else if lane.isRefused || now - lane.wantedAt >= WorkerLimits.laneGrace {
-        retire(lane, at: now)
+        continue
       }
+      let since: Instant = lane.unwantedSince ?? now
+      lane.unwantedSince = since
+      if lane.isRefused || now - since >= WorkerLimits.laneGrace { retire(lane, at: now) }
     }
     if let nearest { attach(nearest, at: now) }
     for name in listed { attach(name, at: now) }
@@ -208,7 +216,6 @@ package struct WorkerQueues {
     let lane = ServedQueue(
       name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds, slots: slots.count,
       label: label)
-    lane.wantedAt = now
     lane.engine.setStalled(isStalled, at: now)
     all.append(lane)
     for queue in all where queue.engine.offer == nil {

@@ -30,14 +30,18 @@ public struct QueueClient: Sendable, Equatable {
   public var region: String
   /// Between that node and the queue's owner.
   public var roundTrip: Interval
+  /// The agent's session, by a number that is unique on the queue's node; 0: the stream has no heartbeats.
+  public var session: UInt64
 
   public init(
-    tenant: String, agent: String = "", region: String = "", roundTrip: Interval = .seconds(0)
+    tenant: String, agent: String = "", region: String = "", roundTrip: Interval = .seconds(0),
+    session: UInt64 = 0
   ) {
     self.tenant = tenant
     self.agent = agent
     self.region = region
     self.roundTrip = roundTrip
+    self.session = session
   }
 }
 

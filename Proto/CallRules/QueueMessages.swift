@@ -101,6 +101,8 @@ package struct WorkerRenewal {
   package let busyElsewhere: Int
   /// The worker offers no slots, but is not stopping.
   package let isPaused: Bool
+  /// The worker asks that its session's heartbeats stand in for further renewals.
+  package let isIdle: Bool
 }
 
 /// The terms that a worker states, with its identity and at most one new key.

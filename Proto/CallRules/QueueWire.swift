@@ -42,7 +42,8 @@ extension Opening {
           id: open.worker, leaseMilliseconds: UInt32(open.milliseconds), name: open.workerName,
           version: open.workerVersion, renewal: WorkerRenewal(open)))
     } else {
-      throw Fault(.badRequest, "a lease lasts \(Limits.queueLeaseMilliseconds) ms")
+      let bounds: ClosedRange<UInt64> = Limits.queueLeaseMilliseconds
+      throw Fault(.badRequest, "a lease lasts \(bounds.lowerBound)...\(bounds.upperBound) ms")
     }
   }
 }
@@ -67,7 +68,8 @@ extension CallAction {
     switch request.kind {
     case .status: self = .status
     case .follow:
-      self = .follow(lease: request.lease, next: Int(request.next), credit: request.credit)
+      self = .follow(
+        lease: request.lease, next: Int(clamping: request.next), credit: request.credit)
     case .read: self = .read(credit: request.credit)
     case .finish: self = .finish
     case .cancel: self = .cancel
@@ -130,10 +132,11 @@ extension WorkerRenewal {
   fileprivate init(_ request: borrowing QueueRequest) {
     stamp = request.stamp
     leases = request.leases
-    slots = min(Int(request.slots), Limits.queueSlots)
-    lingering = Int(request.lingering)
-    busyElsewhere = min(Int(request.busyElsewhere), Limits.queueSlots)
+    slots = min(Int(clamping: request.slots), Limits.queueSlots)
+    lingering = Int(clamping: request.lingering)
+    busyElsewhere = min(Int(clamping: request.busyElsewhere), Limits.queueSlots)
     isPaused = request.paused
+    isIdle = request.idle && request.kind == .renew
   }
 }
 
@@ -166,7 +169,7 @@ extension LeaseAction {
       let code = request.reason
       let isKnown = !code.isEmpty && Self.workerCodes.contains(code)
       self = .output(piece, request.outcome, code: isKnown ? code : "")
-    case .follow: self = .follow(next: Int(request.next), credit: request.credit)
+    case .follow: self = .follow(next: Int(clamping: request.next), credit: request.credit)
     case .read: self = .read(credit: request.credit)
     case .begin: self = .begin
     case .progress: self = .progress
