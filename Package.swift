@@ -155,6 +155,7 @@ let package = Package(
     room("TrustMessages", "Proto/Messages/Trust", ["Codec"], cold: true),
     room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
     room("CallRules", "Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
+    room("SessionWire", "Proto/SessionWire", ["Base", "Codec", "ChannelMessages"]),
     room("Json", "Proto/Json", ["Base"]),
     program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
 
@@ -349,10 +350,16 @@ let package = Package(
       "Credentials", "Agent/Credentials",
       ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"], cold: true),
     room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
+    room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto"]),
+    room(
+      "CallCrypto", "Agent/CallCrypto",
+      ["AgentBase", "Report", "MLSCrypto", "Credentials", "Json", "SkillRecords"]),
+    room("CallClient", "Agent/CallClient", ["CallCrypto", "Calls", "SessionWire"]),
+    adapter("Channels", "Agent/Channels", ["CallCrypto", "MLS", "AgentStore"]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "Calls", "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
+        "CallClient", "Channels", "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
         "JsonSchema",

@@ -60,7 +60,7 @@ package final class QueueStreams {
     switch mail {
     case .response(let id, let frame): attached[id]?.receiver.receiveResponse(frame)
     case .end(let id, let fault): attached.removeValue(forKey: id)?.receiver.receiveQueueEnd(fault)
-    case .attach, .request, .detach: shard.queues.receive(mail)
+    case .attach, .request, .detach, .heartbeat: shard.queues.receive(mail)
     }
   }
 

@@ -51,6 +51,8 @@ package enum QueueMail: Sendable {
   indirect case attach(UInt64, QueueName, QueueClient, QueueRequest)
   indirect case request(UInt64, QueueRequest)
   case detach(UInt64)
+  /// A PING of a session that has attachments at the receiving loop.
+  case heartbeat(session: UInt64, stamp: UInt64)
   case response(UInt64, Bytes)
   case end(UInt64, Fault)
 }

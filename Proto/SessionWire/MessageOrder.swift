@@ -1,0 +1,116 @@
+import ChannelMessages
+import Codec
+
+/// The place of a request or a response among the waiting messages of its attachment. docs/internals/sessions.md gives the
+/// reason for each rule.
+struct MessageOrder {
+  enum Rule {
+    /// The message passes all waiting ones.
+    case passes
+    /// The message stays behind those of its call and of its group.
+    case follows
+    /// A LEASE, which follows too.
+    case grants
+    /// A worker's ENDED passes, and voids the LEASE of its call if that still waits.
+    case revokes
+    /// A CANCEL withdraws its submission. It is a barrier while another submission of the call waits.
+    case cancels
+    /// A worker's RENEWED without a count says that no LEASE is on its way, so it is a barrier while one waits.
+    case awaitsGrants
+  }
+
+  private(set) var rule: Rule = .passes
+  private(set) var tag: UInt64 = 0
+  /// A hash of the id in a caller's request; nil in other messages.
+  private var id: UInt64?
+  /// The affinity of a grouped SUBMIT.
+  private(set) var group: UInt64?
+  private var pieceIndex: UInt32?
+
+  var call: UInt64 { id ?? tag }
+
+  /// Whether the window applies. It does to all later pieces, as many small ones make a large payload too.
+  func isPaced(size: Int) -> Bool {
+    guard let pieceIndex, rule == .follows || rule == .grants else { return false }
+    return pieceIndex > 0 || size > SessionLimits.smallBytes
+  }
+
+  init(_ request: borrowing QueueRequest) {
+    tag = request.tag
+    id = unsafe request.id.withUnsafeBytes { unsafe Self.hash($0) }
+    group = request.grouped ? request.affinity : nil
+    pieceIndex = request.piece?.index
+    rule = rule(of: request.kind)
+  }
+
+  init(request: UnsafeRawBufferPointer) throws(WireError) {
+    var kind: QueueRequestKind = .unspecified
+    var affinity: UInt64 = 0
+    var isGrouped: Bool = false
+    var reader = unsafe WireReader(request)
+    while case let field = try reader.nextTag(), field != 0 {
+      switch field {
+      case 1 << 3: kind = QueueRequestKind(rawValue: try reader.int32())
+      case 3 << 3 | 2:
+        id = unsafe Self.hash(UnsafeRawBufferPointer(rebasing: request[try reader.delimited()]))
+      case 4 << 3 | 1: tag = try reader.fixed64()
+      case 5 << 3 | 2: pieceIndex = try Self.readPieceIndex(&reader)
+      case 21 << 3 | 1: affinity = try reader.fixed64()
+      case 22 << 3: isGrouped = try reader.bool()
+      default: try reader.skip(field)
+      }
+    }
+    group = isGrouped ? affinity : nil
+    rule = rule(of: kind)
+  }
+
+  init(response: UnsafeRawBufferPointer, toWorker: Bool) throws(WireError) {
+    var kind: QueueResponseKind = .unspecified
+    var count: UInt32 = 0
+    var reader = unsafe WireReader(response)
+    while case let field = try reader.nextTag(), field != 0 {
+      switch field {
+      case 1 << 3: kind = QueueResponseKind(rawValue: try reader.int32())
+      case 2 << 3 | 1: tag = try reader.fixed64()
+      case 3 << 3 | 2: pieceIndex = try Self.readPieceIndex(&reader)
+      case 4 << 3: count = try reader.uint32()
+      default: try reader.skip(field)
+      }
+    }
+    switch kind {
+    case .lease: rule = .grants
+    case .data: rule = .follows
+    case .ended: rule = toWorker ? .revokes : .follows
+    case .stored: rule = toWorker ? .passes : .follows
+    case .renewed: rule = toWorker && count == 0 ? .awaitsGrants : .passes
+    default: rule = .passes
+    }
+  }
+
+  /// The order of a message that cannot be read. Its receiver refuses it.
+  init() {}
+
+  private func rule(of kind: QueueRequestKind) -> Rule {
+    switch kind {
+    case .submit, .output, .release, .retry, .reject: .follows
+    case .cancel: .cancels
+    default: id == nil ? .passes : .follows
+    }
+  }
+
+  /// Ids are random, and two with one hash only stay in order.
+  private static func hash(_ id: UnsafeRawBufferPointer) -> UInt64? {
+    guard id.count == 16 else { return nil }
+    let high: UInt64 = unsafe id.loadUnaligned(as: UInt64.self)
+    let low: UInt64 = unsafe id.loadUnaligned(fromByteOffset: 8, as: UInt64.self)
+    return high &* 31 &+ low
+  }
+
+  private static func readPieceIndex(_ reader: inout WireReader) throws(WireError) -> UInt32 {
+    var index: UInt32 = 0
+    try reader.entry { (piece: inout WireReader, field: UInt32) throws(WireError) in
+      if field == 1 << 3 { index = try piece.uint32() } else { try piece.skip(field) }
+    }
+    return index
+  }
+}

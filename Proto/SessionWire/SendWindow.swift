@@ -1,0 +1,88 @@
+import Base
+
+/// Limits the bytes of large payloads between the two ends of a session, so that no buffer on the path holds many of them.
+///
+/// The window follows the delay, as in TCP Vegas: it aims at the bytes that the path delivers in its shortest round trip and
+/// `slack`. Only a frame with a transfer number is acknowledged, and its ACK also covers the frames before it.
+struct SendWindow {
+  /// A frame that awaits its ACK.
+  private struct Mark {
+    /// The count in that ACK.
+    let total: UInt64
+    /// The bytes of this frame, and of the unmarked ones before it.
+    let bytes: Int
+    /// The bytes that were on their way with it.
+    let load: Int
+    let sentAt: Instant
+  }
+
+  /// From 130 ms at 1 Mbit/s, to 100 MB/s over a round trip of 150 ms.
+  private static let sizes: ClosedRange<Int> = (16 << 10)...(16 << 20)
+  /// The factor by which the window grows in a round trip that shows no queue.
+  private static let growth: Int = 4
+  /// A delay that lasts this long under the smallest window belongs to the path.
+  private static let pathChangeTime: Interval = .seconds(5)
+
+  private(set) var size: Int = 32 << 10
+  private var marks = Fifo<Mark>()
+  private var total: UInt64 = 0
+  /// The sum of the marks' bytes, and the bytes since the last mark.
+  private var markedBytes: Int = 0
+  private var unmarkedBytes: Int = 0
+  /// The unmarked bytes that are recent enough to be still on their way.
+  private var burst: (bytes: Int, since: Instant) = (0, .zero)
+  /// In nanoseconds, as is `slack`.
+  private var shortestTrip: Int64?
+  private var smallestSince: Instant?
+
+  /// The time for which a small message may wait behind large ones.
+  private var slack: Int64 { max(50_000_000, (shortestTrip ?? 0) / 2) }
+
+  var isOpen: Bool { marks.isEmpty || markedBytes + unmarkedBytes < size }
+
+  /// Returns how many of a message's remaining bytes go into one frame. No tiny fragment is left over.
+  func frameBytes(of remaining: Int) -> Int { remaining <= size / 8 * 3 ? remaining : size / 4 }
+
+  /// Four ACKs for each window keep the path full.
+  func needsMark(after bytes: Int) -> Bool { unmarkedBytes + bytes >= size / 4 }
+
+  mutating func noteSent(_ bytes: Int, isMarked: Bool, at now: Instant) {
+    if (now - burst.since).nanoseconds > (shortestTrip ?? 0) + slack { burst = (0, now) }
+    burst.bytes += bytes
+    unmarkedBytes += bytes
+    guard isMarked else { return }
+    total += UInt64(bytes)
+    marks.append(
+      Mark(total: total, bytes: unmarkedBytes, load: markedBytes + burst.bytes, sentAt: now))
+    markedBytes += exchange(&unmarkedBytes, with: 0)
+    burst = (0, now)
+  }
+
+  /// Throws `bad_request`.
+  mutating func receiveAck(_ count: UInt64, at now: Instant) throws(Fault) {
+    guard count <= total else { throw Fault(.badRequest, "an ACK counts bytes that were not sent") }
+    while let mark = marks.first, mark.total <= count {
+      marks.pop()
+      markedBytes -= mark.bytes
+      adapt(to: mark, at: now)
+    }
+  }
+
+  private mutating func adapt(to mark: Mark, at now: Instant) {
+    let trip: Int64 = max((now - mark.sentAt).nanoseconds, 1)
+    if let smallestSince, now - smallestSince > Self.pathChangeTime { shortestTrip = nil }
+    let shortest: Int64 = min(shortestTrip ?? trip, trip)
+    shortestTrip = shortest
+    let delay: Int64 = trip - shortest
+    let most = Double(Self.growth)
+    let factor: Double = delay < slack / 4 ? most : Double(shortest + slack) / Double(trip)
+    let fitting = Int(Double(mark.load) * min(factor, most))
+    if delay <= slack {
+      size = max(size, min(fitting, size + (Self.growth - 1) * mark.bytes))
+    } else {
+      size = min(size, max(fitting, size - mark.bytes))
+    }
+    size = min(max(size, Self.sizes.lowerBound), Self.sizes.upperBound)
+    smallestSince = size == Self.sizes.lowerBound && delay > slack ? smallestSince ?? now : nil
+  }
+}
