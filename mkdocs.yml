@@ -158,6 +158,23 @@ nav:
           - reference/errors.md
           - reference/glossary.md
           - source/CHANGELOG.md
+  - Specification:
+      - Overview: specification/README.md
+      - specification/notation.md
+      - specification/credentials.md
+      - specification/sign-in.md
+      - specification/session.md
+      - specification/websocket.md
+      - specification/attachments.md
+      - specification/callers.md
+      - specification/workers.md
+      - specification/lanes.md
+      - specification/queue-keys.md
+      - specification/sealing.md
+      - specification/trust.md
+      - specification/errors.md
+      - specification/records.md
+      - specification/vectors.md
   - Compatibility:
       - Overview: compatibility/README.md
       - compatibility/skytale.md

@@ -11,6 +11,7 @@ CROSS_SECTION = "quick"
 PROGRAM_TESTS = {"posthoused": ["health"], "posthouse": ["health"], "agentanycastd": ["sidecar"]}
 # Files outside the targets that a suite reads, by the start of their paths.
 SUITE_INPUTS = {
+    "AgentTests": ("docs/specification/vectors.json",),
     "HouseTests": ("README.md", "LICENSE", "docs/reference/"),
     "ProtoTests": (
         "Proto/schema/",

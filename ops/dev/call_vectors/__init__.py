@@ -1,0 +1,1 @@
+"""The parts of gen_call_vectors.py. They follow docs/specification, and share no code with the product."""
