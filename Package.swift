@@ -168,6 +168,10 @@ let package = Package(
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
     adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2", "CLibssl"]),
     adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
+    room("WebSocketWire", "Transport/WebSocketWire"),
+    adapter(
+      "WebSocket", "Transport/WebSocket",
+      ["Base", "Loop", "Http", "Grpc", "WebSocketWire", "CLibssl"]),
     room("P2P", "Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic", "Http3"]),
 
@@ -250,6 +254,7 @@ let package = Package(
       [
         "Digest", "BaseCrypto", "ChannelMessages", "Tls", "Http", "Grpc", "Ownership", "Link",
         "Engine", "Queue", "Slim", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc",
+        "SessionWire",
       ]),
     room(
       "QueueHost", "Node/QueueHost",
@@ -309,7 +314,7 @@ let package = Package(
         "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
         "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
         "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
-        "Operations", "Queue", "QueueHost", "CatalogueHost", "CatalogueApi",
+        "Operations", "Queue", "QueueHost", "CatalogueHost", "CatalogueApi", "WebSocket",
       ]),
     program(
       "posthoused", "Node/posthoused",
@@ -321,7 +326,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes", "Trust", "Digest", "Credentials", "Activity",
+        "Pipes", "Trust", "Digest", "Credentials", "Activity", "WebSocket",
       ], cold: true),
     .systemLibrary(name: "CProcess", path: "Clib/CProcess"),
     adapter("ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], cold: true),
@@ -403,7 +408,7 @@ let package = Package(
     adapter("AgentSim", "Tests/AgentSim", ["AgentKit", "TestKit"], cold: true),
     suite("BaseTests", ["BaseCrypto", "Report", "Settings"]),
     suite("ProtoTests", ["TestMessages", "TestKit"], excluding: ["differential.py"]),
-    suite("TransportTests", ["Pipes", "Http3"]),
+    suite("TransportTests", ["Pipes", "Http3", "WebSocket"]),
     suite("McpTests", ["Mcp"]),
     suite("QuicTests", ["Quic"]),
     suite("P2PTests", ["P2PHost", "Seeded"]),
@@ -467,7 +472,7 @@ let package = Package(
       "fuzz", "Tests/fuzz",
       [
         "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
-        "Tasks", "Mcp", "Seeded",
+        "Tasks", "Mcp", "Seeded", "WebSocket",
       ]),
   ],
   swiftLanguageModes: [.v6],

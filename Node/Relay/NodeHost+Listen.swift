@@ -19,6 +19,7 @@ import ReplicationHost
 import SlimMessages
 import Tls
 import Token
+import WebSocket
 
 /// Everything a node listens with.
 struct Listeners {
@@ -32,6 +33,8 @@ struct Listeners {
   var agents: GrpcServer?
   var admin: GrpcServer?
   var http: HttpServer?
+  /// Serves the WebSockets that `http` accepts.
+  var webSockets: GrpcServer?
   var edge: CombinedServer?
   var quic: QuicFront?
   var registry: GrpcServer?
@@ -169,10 +172,14 @@ extension NodeHost {
       node: self, skills: catalogueApi,
       quicPort: HostPort(addresses.shown(as: settings.public).quic)?.port)
     let place = addresses.grpc.isEmpty ? addresses.grpcTls : addresses.grpc
+    let sockets: GrpcServer = GrpcServer(loops: loops, onRejected: context.onRejected)
+    registerForAgents(on: sockets, trusted: false)
+    listeners.webSockets = sockets
     let server = HttpServer(
       loops: [loops[0]],
       grpcAnswer:
         "\(ReleasedTexts.httpPort) (setting http); gRPC is served at \(place) (setting grpc)",
+      upgrader: WebSocketAcceptor(sockets, origins: webSocketOrigins, spreads: true),
       onRejected: context.onRejected
     ) { _ in front }
     if let place = settings.http {
@@ -188,6 +195,11 @@ extension NodeHost {
     if let datagrams, let agents = listeners.agents { try listenQuic(datagrams, agents, front) }
   }
 
+  /// Without authentication, any page in a user's browser could otherwise act as an agent.
+  private var webSocketOrigins: WebSocketAcceptor.Origins {
+    settings.auth == .open ? .loopback : .all
+  }
+
   /// Serves all that agents use on one port. Its server has no method or route for operators.
   private func listenEdge() throws {
     if settings.edge == nil, settings.edgeTls == nil { return }
@@ -198,7 +210,10 @@ extension NodeHost {
     if let registry { RegistryRoutes(host: registry).register(onEdge: grpc) }
     let front = EdgeFront(node: self, skills: catalogueApi, hasRegistry: registry != nil)
     let handler = ForwardingHandler(to: front, on: loops[0])
-    let server = CombinedServer(grpc, onRejected: context.onRejected) { _ in handler }
+    let server = CombinedServer(
+      grpc, upgrader: WebSocketAcceptor(grpc, origins: webSocketOrigins),
+      onRejected: context.onRejected
+    ) { _ in handler }
     listeners.edge = server
     if let place = settings.edge {
       addresses.edge = try listen("edge", place) { server.listen($0, block: settings.loopBlock) }
@@ -385,7 +400,12 @@ extension NodeHost {
     }
     server.register(QueueService.attach, limits: limits) { call in
       gate.open(call) {
-        QueueSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
+        AttachStream(id: $0, shard: $1, principal: $2, kind: .service, call: call)
+      }
+    }
+    server.register(QueueService.session, limits: limits) { call in
+      gate.open(call) {
+        AgentSession(id: $0, shard: $1, principal: $2, kind: .service, call: call)
       }
     }
     let groupCalls: [(MethodDescriptor, GroupCallSession.Method, Scopes)] = [

@@ -53,7 +53,7 @@ package struct StreamGate {
     try StreamGate.check(claims.scopes, needed)
     let now = shard.loop.now.monotonic
     let isInBudget =
-      call.path == QueueSession.path
+      QueueSession.paths.contains(call.path)
       ? shard.queueStreamBudget.take(principal.key, at: now)
       : shard.streamBudget.take(principal.key, at: now)
     guard isInBudget else {

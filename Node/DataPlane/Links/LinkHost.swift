@@ -110,6 +110,9 @@ package final class LinkHost: @unchecked Sendable {
   /// Serves the calls of peers with smaller ids. The server has loop 0 only, and mutual TLS of the cluster.
   package func register(on server: GrpcServer) {
     server.register(Self.path, limits: Self.limits) { [self] call in accept(call) }
+    server.register(QueueTrunk.path, limits: QueuePipe.limits) { [self] call in
+      TrunkPeerStream(call, on: plane.shards[0], of: self)
+    }
     server.register(QueuePipe.path, limits: QueuePipe.limits) { [self] call in
       QueuePeerStream(call, on: plane.shards[0], of: self)
     }

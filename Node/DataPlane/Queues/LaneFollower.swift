@@ -27,7 +27,10 @@ package final class LaneFollower: ForwardedStream {
   /// nil: the last stream has failed.
   private var way: Way?
   /// The time of the next attempt; nil: the stream has been answered.
-  private var reopensAt: Instant?
+  private var reopensAt: Instant? {
+    didSet { if needsTicks { shard.queueForwarder.startTicks(of: self) } }
+  }
+  var isTicked: Bool = false
   private var pauseMilliseconds = LaneFollower.pauseMilliseconds.lowerBound
   private var isClosed = false
 
@@ -97,6 +100,7 @@ package final class LaneFollower: ForwardedStream {
   // MARK: ForwardedStream
 
   var isFollower: Bool { true }
+  var needsTicks: Bool { !isClosed && reopensAt != nil }
 
   func receiveResponse(_ frame: Bytes) {
     let message = frame.array(GrpcFrame.prefixBytes..<frame.count)

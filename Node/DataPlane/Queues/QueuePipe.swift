@@ -9,8 +9,6 @@ import Queue
 final class QueuePipe: GrpcClientHandler {
   static let path = "/posthouse.cluster.v1.Cluster/Queue"
   static let limits = GrpcLimits(messageBytes: Limits.messageBytes)
-  static let (tenantField, agentField) = ("posthouse-tenant", "posthouse-agent")
-  static let regionField = "posthouse-region"
   /// Marks a lane's own stream. An agent can write any request, but no metadata between nodes.
   static let followerField = "posthouse-follower"
   /// nil: the pipe is closed.
@@ -23,27 +21,25 @@ final class QueuePipe: GrpcClientHandler {
     over connection: QueueForwarder.Connection
   ) {
     self.connection = connection
-    connection.pipes += 1
+    connection.streams += 1
     self.stream = stream
-    var metadata = [
-      (Self.tenantField, client.tenant), (Self.agentField, Text.hex(Array(client.agent.utf8))),
-      (Self.regionField, Text.hex(Array(client.region.utf8))),
-    ]
+    var metadata: [(String, String)] = client.metadata
     if stream.isFollower { metadata.append((Self.followerField, "1")) }
     call = connection.client.call(Self.path, metadata: metadata, limits: Self.limits, self)
   }
 
   var isOpen: Bool { stream != nil }
+  var queuedBytes: Int { call?.queuedBytes ?? 0 }
 
   func send(_ bytes: UnsafeRawBufferPointer) {
     call?.send(unsafe framed(bytes))
-    if call?.queuedBytes ?? 0 > Limits.queueStreamWindow { stream?.receiveCongestion(true) }
+    if queuedBytes > Limits.queueStreamWindow { stream?.receiveCongestion(true) }
   }
 
   func send(_ request: QueueRequest) { call?.send(request.framed()) }
 
   func close() {
-    if stream.take() != nil { connection.pipes -= 1 }
+    if stream.take() != nil { connection.streams -= 1 }
     call.take()?.cancel()
   }
 
@@ -59,16 +55,45 @@ final class QueuePipe: GrpcClientHandler {
     self.call = nil
     guard let stream else { return }
     close()
-    if let code = call.trailers["posthouse-code"].flatMap({ FaultCode(rawValue: $0) }) {
-      stream.receiveQueueEnd(Fault(code, String(message.trimmingPrefix(code.rawValue + ": "))))
-    } else if status == .unimplemented {
-      stream.receiveQueueEnd(
-        Fault(.unimplemented, "the node that has the queue runs a version without queues"))
-    } else {
-      stream.receiveOwnerFailure(
-        Fault(.unavailable, "the node that has the queue does not answer: \(message)"),
-        wait: NodeLimits.queueUnreachableWait)
+    // The owner may be restarting with another version.
+    if status == .unavailable { connection.trunkRefusedAt = nil }
+    let code: String? = call.trailers["posthouse-code"]
+    guard code == nil, status == .unimplemented else {
+      return stream.receiveOwnerEnd(code: code, message)
     }
+    stream.receiveQueueEnd(
+      Fault(.unimplemented, "the node that has the queue runs a version without queues"))
+  }
+}
+
+// The metadata of a pipe or a trunk.
+extension QueueClient {
+  private static let tenantField: String = "posthouse-tenant"
+  private static let agentField: String = "posthouse-agent"
+  private static let regionField: String = "posthouse-region"
+
+  var metadata: [(String, String)] {
+    [
+      (Self.tenantField, tenant), (Self.agentField, Text.hex(Array(agent.utf8))),
+      (Self.regionField, Text.hex(Array(region.utf8))),
+    ]
+  }
+
+  /// nil: the call is refused.
+  init?(statedIn call: GrpcCall, on shard: Shard, of links: LinkHost) {
+    guard let peer = call.peerNode?.node, links.endpoints.value[peer] != nil,
+      let tenant = call.metadata(Self.tenantField),
+      let agent = Text.hexDecode(call.metadata(Self.agentField) ?? "")
+    else {
+      call.refuse(.unavailable, "the caller is no known node of this cluster")
+      return nil
+    }
+    // A node of version 0.2.0 does not state its region.
+    let stated: [UInt8]? = call.metadata(Self.regionField).flatMap { Text.hexDecode($0) }
+    self.init(
+      tenant: tenant, agent: String(decoding: agent, as: UTF8.self),
+      region: stated.map { String(decoding: $0, as: UTF8.self) } ?? shard.region(of: peer) ?? "",
+      roundTrip: shard.roundTrip(to: peer))
   }
 }
 
@@ -76,27 +101,16 @@ final class QueuePipe: GrpcClientHandler {
 final class QueuePeerStream: GrpcHandler, QueueReceiver {
   private let streams: QueueStreams
   private let call: GrpcCall
-  private var client: QueueClient
+  private let client: QueueClient
   private let isFollower: Bool
   private var id: UInt64?
 
   /// nil: the call is refused.
   init?(_ call: GrpcCall, on shard: Shard, of links: LinkHost) {
-    guard let peer = call.peerNode?.node, links.endpoints.value[peer] != nil,
-      let tenant = call.metadata(QueuePipe.tenantField),
-      let agent = Text.hexDecode(call.metadata(QueuePipe.agentField) ?? "")
-    else {
-      call.refuse(.unavailable, "the caller is no known node of this cluster")
-      return nil
-    }
+    guard let stated = QueueClient(statedIn: call, on: shard, of: links) else { return nil }
     streams = shard.queueStreams
     self.call = call
-    // A node of version 0.2.0 does not state its region.
-    let stated = call.metadata(QueuePipe.regionField).flatMap { Text.hexDecode($0) }
-    client = QueueClient(
-      tenant: tenant, agent: String(decoding: agent, as: UTF8.self),
-      region: stated.map { String(decoding: $0, as: UTF8.self) } ?? shard.region(of: peer) ?? "")
-    client.roundTrip = shard.roundTrip(to: peer)
+    client = stated
     isFollower = call.metadata(QueuePipe.followerField) != nil
   }
 

@@ -29,4 +29,17 @@ struct QueueRoute: Equatable {
     if isAnswered, !current.isLinkDown { isLinkDown = false }
     return current != self
   }
+
+  /// Whether a client of the queue may fare better at another node.
+  func isCutOff(at shard: Shard) -> Bool {
+    guard let far = shard.far, !shard.isSealed else { return true }
+    let owner: NodeID = far.routes.owner(of: slot)
+    if owner == .none, far.routes.isWithheld { return true }
+    let contact: PeerContact = far.links.contact.value
+    let hasDetours: Bool = shard.node.settings.cluster?.detours == true
+    guard contact.isCutOff(from: owner, hasDetours: hasDetours) else { return false }
+    let regions = Dictionary((far.routes.map?.nodes ?? []).map { ($0.id, $0.region) }) { $1 }
+    return !contact.sharesFault(
+      withRegion: shard.ownRegion, owner: owner, regions: regions, hasDetours: hasDetours)
+  }
 }

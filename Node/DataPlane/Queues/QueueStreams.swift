@@ -14,9 +14,19 @@ protocol QueueReceiver: AnyObject {
 
 /// The streams of one loop that are attached to queues of this node.
 package final class QueueStreams {
+  private struct Client {
+    let receiver: any QueueReceiver
+    /// The loop of its queue.
+    let owner: Int
+    /// The session of a worker; 0: the client needs no heartbeats.
+    let session: UInt64
+  }
+
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
-  @LoopBound private var attached: [UInt64: (receiver: any QueueReceiver, owner: Int)]
+  @LoopBound private var attached: [UInt64: Client]
+  /// For each session with workers, their number at each loop.
+  private var workerCounts: [UInt64: [Int]] = [:]
   private var last: UInt64 = 0
 
   init(shard: Shard) {
@@ -27,14 +37,22 @@ package final class QueueStreams {
   /// The loop of a client's stream: the top byte of its number.
   package static func loop(of client: UInt64) -> Int { Int(client >> 56) }
 
+  /// Returns a number for a client or a session, which is unique on this node.
+  func nextNumber() -> UInt64 {
+    last += 1
+    return UInt64(shard.index) << 56 | last
+  }
+
   /// Returns the client's number. The receiver hears nothing before this returns.
   func attach(
     _ receiver: any QueueReceiver, to name: QueueName, as client: QueueClient, _ open: QueueRequest
   ) -> UInt64 {
-    last += 1
-    let id = UInt64(shard.index) << 56 | last
+    let id: UInt64 = nextNumber()
     let owner = shard.owner(of: shard.channel(ChannelName(logOf: name)).id)
-    attached[id] = (receiver, owner)
+    let added = Client(
+      receiver: receiver, owner: owner, session: open.worker == 0 ? 0 : client.session)
+    attached[id] = added
+    count(added, by: 1)
     send(.attach(id, name, client, open), to: owner)
     return id
   }
@@ -49,7 +67,29 @@ package final class QueueStreams {
   }
 
   func detach(_ id: UInt64) {
-    if let owner = attached.removeValue(forKey: id)?.owner { send(.detach(id), to: owner) }
+    if let owner = remove(id)?.owner { send(.detach(id), to: owner) }
+  }
+
+  /// Passes a session's PING once to each loop at which it has workers.
+  func sendHeartbeat(of session: UInt64, stamp: UInt64) {
+    for (loop, count) in (workerCounts[session] ?? []).enumerated() where count > 0 {
+      send(.heartbeat(session: session, stamp: stamp), to: loop)
+    }
+  }
+
+  private func remove(_ id: UInt64) -> Client? {
+    guard let client = attached.removeValue(forKey: id) else { return nil }
+    count(client, by: -1)
+    return client
+  }
+
+  private func count(_ client: Client, by change: Int) {
+    guard client.session != 0 else { return }
+    var counts: [Int] =
+      workerCounts.removeValue(forKey: client.session)
+      ?? Array(repeating: 0, count: shard.node.shardCount)
+    counts[client.owner] += change
+    if counts.contains(where: { $0 > 0 }) { workerCounts[client.session] = counts }
   }
 
   package func send(_ mail: QueueMail, to loop: Int) {
@@ -59,7 +99,7 @@ package final class QueueStreams {
   func receive(_ mail: QueueMail) {
     switch mail {
     case .response(let id, let frame): attached[id]?.receiver.receiveResponse(frame)
-    case .end(let id, let fault): attached.removeValue(forKey: id)?.receiver.receiveQueueEnd(fault)
+    case .end(let id, let fault): remove(id)?.receiver.receiveQueueEnd(fault)
     case .attach, .request, .detach, .heartbeat: shard.queues.receive(mail)
     }
   }

@@ -51,7 +51,7 @@ package enum QueueMail: Sendable {
   indirect case attach(UInt64, QueueName, QueueClient, QueueRequest)
   indirect case request(UInt64, QueueRequest)
   case detach(UInt64)
-  /// A PING of a session that has attachments at the receiving loop.
+  /// A PING of a session that has workers at the receiving loop.
   case heartbeat(session: UInt64, stamp: UInt64)
   case response(UInt64, Bytes)
   case end(UInt64, Fault)
@@ -65,6 +65,8 @@ extension SessionID {
 
 extension Fault {
   package static let queueMoves = Fault(.unavailable, "the queue is on its way to another node")
+  static let requestsPileUp = Fault(
+    .unavailable, "too many requests wait at this node for the queue")
 
   /// To an agent this means only that it must use another of the skill's queues.
   package static func noLane(_ name: QueueName) -> Fault {

@@ -27,15 +27,19 @@ extension Session {
 
   /// Charges a publish to the tenant's throttle. False: the stream is paused, and `takeHeld` gets the message later.
   final func passesThrottle(_ message: UnsafeRawBufferPointer) -> Bool {
-    let tenant = slowAccount ?? principal.tenant
-    let now = shard.loop.now.monotonic
-    var passes = false
-    shard.node.throttle.change { passes = $0.take(message.count, tenant, at: now) }
-    if passes { return true }
+    if chargeThrottle(of: slowAccount ?? principal.tenant, bytes: message.count) { return true }
     held = unsafe Bytes(message)
     pause(by: Session.quotaPause)
     awaitThrottle()
     return false
+  }
+
+  /// False: the message must wait, and has cost nothing.
+  final func chargeThrottle(of tenant: TenantID, bytes: Int) -> Bool {
+    let now: Instant = shard.loop.now.monotonic
+    var passes: Bool = false
+    shard.node.throttle.change { passes = $0.take(bytes, tenant, at: now) }
+    return passes
   }
 
   private func awaitThrottle() {

@@ -16,7 +16,7 @@ extension Shard {
   }
 
   /// Tells the clients of queues whose nearest lane has changed.
-  func announceLanes() { sessions.forEach { ($0 as? QueueSession)?.sendNearest() } }
+  func announceLanes() { sessions.forEach { ($0 as? QueueSession)?.announceLanes() } }
 
   /// The shortest round trip to any node of a peer's region, so that a region's workers rank alike.
   func roundTrip(to peer: NodeID) -> Interval {

@@ -10,7 +10,7 @@ package final class BoundAccess {
   let slim: SlimBinding
   /// Channels of other tenants whose grants admit the agent. `GuestWatch` ends the stream when one no longer does.
   var admitted: Set<ChannelID> = []
-  /// For an agent of a peer: the tenants whose channels and skills it uses.
+  /// For an agent of a peer: the tenants whose channels it uses.
   var hosts: Set<TenantID> = []
   /// The channel of the held message, when its grant was just found not to admit the agent. Holds for that message only.
   fileprivate var refused: ChannelID?

@@ -173,9 +173,13 @@ struct Peers {
 
   // MARK: exports
 
+  /// The query may name several skills, with spaces between them, and all must be exported.
   func mayCall(_ query: TrustCallQuery, at now: Now) -> Bool {
-    guard let guest = QualifiedName(query.tenant) else { return false }
-    return (try? peer(guest.cluster))?.exports.admits(guest.name, to: query.skill, at: now) == true
+    guard let guest = QualifiedName(query.tenant), let exports = try? peer(guest.cluster).exports
+    else { return false }
+    return query.skill.split(separator: " ", omittingEmptySubsequences: false).allSatisfy {
+      exports.admits(guest.name, to: String($0), at: now)
+    }
   }
 
   /// Revokes the exports of a deleted tenant; of one that was created again, those from before.

@@ -1,0 +1,117 @@
+import ChannelMessages
+package import Engine
+package import Grpc
+import Http
+package import NodeCore
+import Queue
+import SessionWire
+
+/// `posthouse.v1.QueueService/Session`: all attachments of an agent on one stream (docs/internals/sessions.md). No attachment
+/// pauses or ends the stream.
+package final class AgentSession: QueueSession, GrpcHandler {
+  private let server: SessionServer
+  private let number: UInt64
+  /// The streams to other nodes. May hold closed ones until the next is opened.
+  private var trunks: [QueueTrunk] = []
+  private var heardAt: Instant
+  private var silenceTimer: TimerID = .none
+
+  package override init(
+    id: SessionID, shard: Shard, principal: Principal, kind: SessionKind, call: GrpcCall
+  ) {
+    server = SessionServer(call)
+    number = shard.queueStreams.nextNumber()
+    heardAt = shard.loop.now.monotonic
+    super.init(id: id, shard: shard, principal: principal, kind: kind, call: call)
+    watchSilence()
+  }
+
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    guard call.isOpen, !call.isFinished else { return }
+    heardAt = shard.loop.now.monotonic
+    do throws(Fault) {
+      switch try unsafe server.receive(bytes) {
+      case .message(let attachment, let request): unsafe receive(request, on: attachment)
+      case .detach(let frame): attachments[frame.attachment]?.close()
+      case .ping(let stamp):
+        shard.queueStreams.sendHeartbeat(of: number, stamp: stamp)
+        for trunk in trunks { trunk.ping(stamp: stamp) }
+      case .pong, nil: break
+      }
+    } catch {
+      end(error, discarding: error.code == .stalled)
+    }
+  }
+
+  private func receive(_ request: UnsafeRawBufferPointer, on number: UInt64) {
+    guard let attachment = attachments[number] ?? admit(number) else { return }
+    // In a trunk, a larger request would end the other attachments too.
+    guard request.count <= SessionLimits.messageBytes else {
+      return attachment.end(
+        Fault(.tooLarge, "a request has at most \(SessionLimits.messageBytes) bytes"))
+    }
+    unsafe attachment.receive(request)
+  }
+
+  /// An attachment costs its key as much as an Attach stream.
+  private func admit(_ number: UInt64) -> QueueAttachment? {
+    guard server.admit(number, beside: attachments.count) else { return nil }
+    if let why = shard.node.readiness.withheld {
+      server.finish(number, asUnavailable: why)
+      return nil
+    }
+    guard principal.anonymous || shard.queueStreamBudget.take(principal.key, at: heardAt) else {
+      let fault = Fault(.rateLimited, "this key attaches to queues too fast")
+      shard.counts.streamsRefused &+= 1
+      shard.node.refusals.note(
+        "stream", from: call.peer.text, org: principal.org, "rate_limited: \(fault)", at: heardAt)
+      server.finish(number, fault)
+      return nil
+    }
+    return QueueAttachment(number: number, of: self)
+  }
+
+  private func watchSilence() {
+    let left: Interval = heardAt + NodeLimits.sessionSilence - shard.loop.now.monotonic
+    guard left > .seconds(0) else {
+      let seconds: Int64 = NodeLimits.sessionSilence.wholeSeconds
+      return end(Fault(.unavailable, "the session has sent no frame for \(seconds) s"))
+    }
+    silenceTimer = shard.loop.schedule(after: left) { [self] in watchSilence() }
+  }
+
+  // MARK: QueueSession
+
+  override var heartbeatNumber: UInt64 { number }
+
+  override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
+    server.send(frame, on: attachment.number, toWorker: attachment.isWorker)
+  }
+
+  override func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool {
+    unsafe server.send(response, on: attachment.number, toWorker: attachment.isWorker)
+  }
+
+  override func finish(_ attachment: QueueAttachment, _ fault: Fault, discarding: Bool) {
+    server.finish(attachment.number, fault, discarding: discarding)
+  }
+
+  override func finish(_ attachment: QueueAttachment, asUnavailable reason: String) {
+    server.finish(attachment.number, asUnavailable: reason)
+  }
+
+  override func trunk(as client: QueueClient, by route: QueueRoute) -> QueueTrunk? {
+    if let known = trunks.first(where: { $0.accepts(client, by: route) }) { return known }
+    guard let connection = shard.queueForwarder.trunkConnection(by: route) else { return nil }
+    trunks.removeAll { $0.isClosed }
+    trunks.append(QueueTrunk(for: client, over: connection, on: shard.loop))
+    return trunks.last
+  }
+
+  override func closeAttachments() {
+    shard.loop.cancel(exchange(&silenceTimer, with: .none))
+    server.close()
+    super.closeAttachments()
+    trunks = []
+  }
+}

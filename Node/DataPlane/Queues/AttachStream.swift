@@ -1,0 +1,38 @@
+package import Grpc
+import Http
+import NodeCore
+
+/// `posthouse.v1.QueueService/Attach`: a stream that is one attachment, and so pauses and ends with it.
+package final class AttachStream: QueueSession, GrpcHandler {
+  private var attachment: QueueAttachment?
+
+  package override func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    guard call.isOpen, !call.isFinished else { return }
+    if attachment == nil { attachment = QueueAttachment(number: 1, of: self) }
+    unsafe attachment?.receive(bytes)
+  }
+
+  override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
+    guard call.queuedBytes < QueueStreams.mostQueuedBytes else { return false }
+    call.send(frame)
+    return true
+  }
+
+  override func sendHeartbeat(on attachment: QueueAttachment) {
+    if call.queuedBytes == 0 { super.sendHeartbeat(on: attachment) }
+  }
+
+  override func finish(_ attachment: QueueAttachment, _ fault: Fault, discarding: Bool) {
+    end(fault, discarding: discarding)
+  }
+
+  override func finish(_ attachment: QueueAttachment, asUnavailable reason: String) {
+    call.finish(.unavailable, reason)
+  }
+
+  override func setBlocked(_ isBlocked: Bool, by reason: Int) {
+    if isBlocked { pause(by: reason) } else { resume(by: reason) }
+  }
+
+  override func closeAttachments() { attachment.take()?.close() }
+}

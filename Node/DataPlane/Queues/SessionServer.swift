@@ -1,0 +1,93 @@
+import ChannelMessages
+import Grpc
+import Http
+import NodeCore
+import SessionWire
+
+extension NodeLimits {
+  /// Attachments of one session: 5,000 skills with a lane in each of twelve regions. Another one gets `quota_exceeded`.
+  static let sessionAttachments: Int = 65_536
+  /// Bytes that wait for a session's window, for one of its owners, or for its throttle. Beyond, an attachment that adds to
+  /// them ends, and its client attaches again.
+  static let sessionWaitingBytes: Int = 256 << 20
+  /// Bytes of frames that the other end of a session has not read. Beyond, the session ends.
+  static let sessionUnreadBytes: Int = 64 << 20
+  /// Time without a frame after which an agent's session is closed. A proxy may keep the connection of a dead agent open.
+  static let sessionSilence: Interval = .minutes(5)
+}
+
+extension SessionWire {
+  /// Whether an attachment has more waiting messages than it may. One that has none is never the cause.
+  func isOverfull(on attachment: UInt64) -> Bool {
+    guard queuedBytes > QueueStreams.mostQueuedBytes else { return false }
+    let most: Int = queuedBytes > NodeLimits.sessionWaitingBytes ? 0 : QueueStreams.mostQueuedBytes
+    return queuedBytes(of: attachment) > most
+  }
+}
+
+/// The serving end of a session's frames, for an agent or for another node.
+final class SessionServer {
+  private let call: GrpcCall
+  private let loop: EventLoop
+  private let wire: SessionWire
+  private var highestAttachment: UInt64 = 0
+
+  init(_ call: GrpcCall) {
+    self.call = call
+    loop = call.loop
+    wire = SessionWire { call.send($0) }
+  }
+
+  /// Answers a PING before it returns it. Throws the fault that ends the session.
+  func receive(_ frame: UnsafeRawBufferPointer) throws(Fault) -> SessionWire.Event? {
+    guard call.queuedBytes < NodeLimits.sessionUnreadBytes else { throw Fault(.stalled) }
+    let event = try unsafe wire.receive(frame, at: loop.now.monotonic)
+    if case .ping(let stamp) = unsafe event { wire.pong(stamp: stamp) }
+    return unsafe event
+  }
+
+  /// Returns whether a message for an unknown attachment opens one beside `count` others. A lower number has ended.
+  func admit(_ attachment: UInt64, beside count: Int) -> Bool {
+    guard attachment > highestAttachment else { return false }
+    highestAttachment = attachment
+    if count < NodeLimits.sessionAttachments { return true }
+    let reason =
+      "a session has at most \(NodeLimits.sessionAttachments) attachments, one for each skill and lane: "
+      + "spread the skills over several agents"
+    finish(attachment, Fault(.quotaExceeded, reason))
+    return false
+  }
+
+  /// `frame`: a response with its gRPC prefix. False: the attachment must end, as its client has too much left to read.
+  func send(_ frame: Bytes, on attachment: UInt64, toWorker: Bool) -> Bool {
+    unsafe frame.withUnsafeBytes { bytes in
+      let response = unsafe UnsafeRawBufferPointer(rebasing: bytes[GrpcFrame.prefixBytes...])
+      return unsafe send(response, on: attachment, toWorker: toWorker)
+    }
+  }
+
+  func send(_ response: UnsafeRawBufferPointer, on attachment: UInt64, toWorker: Bool) -> Bool {
+    guard call.queuedBytes < NodeLimits.sessionUnreadBytes else { return false }
+    unsafe wire.send(response: response, on: attachment, toWorker: toWorker, at: loop.now.monotonic)
+    return !wire.isOverfull(on: attachment)
+  }
+
+  func finish(_ attachment: UInt64, _ fault: Fault, discarding: Bool = false) {
+    call.noteTooLarge(fault)
+    let code: String = fault.code.rawValue
+    // A fault may quote the client's input.
+    let reason = "\(code): \(fault)".utf8.prefix(Limits.grpcMessageBytes)
+    wire.finish(
+      attachment, status: UInt32(fault.code.grpc.rawValue), code: code,
+      reason: String(decoding: reason, as: UTF8.self),
+      // The client repeats its requests on a new attachment, and its leases must not wait for large pieces until then.
+      discarding: discarding || fault.code.grpc == .unavailable)
+  }
+
+  func finish(_ attachment: UInt64, asUnavailable reason: String) {
+    let status = UInt32(GrpcStatus.unavailable.rawValue)
+    wire.finish(attachment, status: status, code: "", reason: reason, discarding: true)
+  }
+
+  func close() { wire.close() }
+}

@@ -1,0 +1,92 @@
+import ChannelMessages
+import Grpc
+import NodeCore
+import Queue
+import SessionWire
+
+/// The owner's end of a `QueueTrunk`.
+final class TrunkPeerStream: GrpcHandler {
+  private final class Attachment: QueueReceiver {
+    let trunk: TrunkPeerStream
+    let number: UInt64
+    let isWorker: Bool
+
+    init(number: UInt64, isWorker: Bool, of trunk: TrunkPeerStream) {
+      self.trunk = trunk
+      self.number = number
+      self.isWorker = isWorker
+    }
+
+    func receiveResponse(_ frame: Bytes) {
+      if !trunk.server.send(frame, on: number, toWorker: isWorker) {
+        trunk.end(number, Fault(.stalled))
+      }
+    }
+
+    func receiveQueueEnd(_ fault: Fault) { trunk.end(number, fault) }
+  }
+
+  /// Shards live as long as their node.
+  @safe private unowned(unsafe) let shard: Shard
+  private let server: SessionServer
+  private let peer: NodeID
+  private var client: QueueClient
+  /// The number in `QueueStreams` of each attachment.
+  private var clients: [UInt64: UInt64] = [:]
+
+  /// nil: the call is refused.
+  init?(_ call: GrpcCall, on shard: Shard, of links: LinkHost) {
+    guard let stated = QueueClient(statedIn: call, on: shard, of: links),
+      let node = call.peerNode?.node
+    else { return nil }
+    self.shard = shard
+    server = SessionServer(call)
+    peer = node
+    client = stated
+    client.session = shard.queueStreams.nextNumber()
+  }
+
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    do throws(Fault) {
+      switch try unsafe server.receive(bytes) {
+      case .message(let number, let request): unsafe receive(request, on: number)
+      case .detach(let frame): detach(frame.attachment)
+      case .ping(let stamp): shard.queueStreams.sendHeartbeat(of: client.session, stamp: stamp)
+      case .pong, nil: break
+      }
+    } catch {
+      detachAll()
+      call.finish(error, discarding: true)
+    }
+  }
+
+  private func receive(_ request: UnsafeRawBufferPointer, on number: UInt64) {
+    do throws(Fault) {
+      if let id = clients[number] { return try unsafe shard.queueStreams.pass(request, from: id) }
+      guard server.admit(number, beside: clients.count) else { return }
+      let (name, open) = try unsafe QueueStreams.opening(request)
+      let attachment = Attachment(number: number, isWorker: open.worker != 0, of: self)
+      client.roundTrip = shard.roundTrip(to: peer)
+      clients[number] = shard.queueStreams.attach(attachment, to: name, as: client, open)
+    } catch {
+      end(number, error)
+    }
+  }
+
+  private func end(_ number: UInt64, _ fault: Fault) {
+    detach(number)
+    server.finish(number, fault)
+  }
+
+  private func detach(_ number: UInt64) {
+    if let id = clients.removeValue(forKey: number) { shard.queueStreams.detach(id) }
+  }
+
+  private func detachAll() {
+    server.close()
+    for number in clients.keys.sorted() { detach(number) }
+  }
+
+  func receiveHalfClose(on call: GrpcCall) { call.finish(.ok) }
+  func receiveClosed(on call: GrpcCall) { detachAll() }
+}
