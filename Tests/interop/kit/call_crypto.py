@@ -1,4 +1,4 @@
-"""Opens and seals requests with a queue's private key, as docs/internals/queues.md describes them."""
+"""Opens and seals requests with a queue's private key, as docs/specification/sealing.md describes them."""
 
 import dataclasses
 import hashlib

@@ -41,7 +41,8 @@ def encode(message: str, /, **values: Scalar | Sequence[Scalar]) -> bytes:
     for name in sorted(values, key=fields.__getitem__):
         number, kind = fields[name]
         given = values[name]
-        for value in filter(None, [given] if isinstance(given, Scalar) else given):
+        listed: Sequence[Scalar] = [given] if isinstance(given, (int, str, bytes)) else given
+        for value in filter(None, listed):
             if isinstance(value, int) and kind == "fixed64":
                 encoded += varint(number << 3 | 1) + value.to_bytes(8, "little")
             elif isinstance(value, int):
