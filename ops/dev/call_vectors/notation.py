@@ -42,7 +42,9 @@ def encode(message: str, /, **values: Scalar | Sequence[Scalar]) -> bytes:
         number, kind = fields[name]
         given = values[name]
         listed: Sequence[Scalar] = [given] if isinstance(given, (int, str, bytes)) else given
-        for value in filter(None, listed):
+        for value in listed:
+            if not value:
+                continue
             if isinstance(value, int) and kind == "fixed64":
                 encoded += varint(number << 3 | 1) + value.to_bytes(8, "little")
             elif isinstance(value, int):
