@@ -99,7 +99,7 @@ extension NodeHost {
   private var servers: [GrpcServer] {
     [
       listeners.agents, listeners.edge?.grpc, listeners.admin, listeners.registry,
-      listeners.cluster, listeners.replicas,
+      listeners.cluster, listeners.replicas, listeners.webSockets,
     ]
     .compactMap { $0 }
   }

@@ -33,6 +33,18 @@ struct PathAgentTests {
     #expect(problems(seen).isEmpty)
   }
 
+  @Test("A proxy without gRPC is only a warning if it passes WebSocket") func webSocket() throws {
+    var seen = try api(server: "nginx")
+    seen.webSocket = .failed("HTTP status 426")
+    #expect(problems(seen) == [.noGrpc, .noWebSocket] && PathDiagnosis(seen).carriers.isEmpty)
+    #expect(PathView(diagnoses: [PathDiagnosis(seen)]).exitCode == .failed)
+    seen.webSocket = .passed
+    #expect(problems(seen) == [.noGrpc] && PathDiagnosis(seen).carriers == [.websocket])
+    #expect(PathView(diagnoses: [PathDiagnosis(seen)]).exitCode == .done)
+    seen.call = success
+    #expect(problems(seen).isEmpty && PathDiagnosis(seen).carriers == [.http2, .websocket])
+  }
+
   @Test("At an address with both protocols, held headers are a warning and a missing route is not")
   func combined() throws {
     var seen = try api()

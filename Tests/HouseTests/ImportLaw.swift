@@ -13,6 +13,7 @@ struct ImportLaw {
     ),
     ("Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
     ("Proto/Json", ["Base"]),
+    ("Transport/WebSocketWire", []),
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     (
       "Registry/SkillSearch",
@@ -65,7 +66,7 @@ struct ImportLaw {
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",
-    "Admin/ShellProcess",
+    "Admin/ShellProcess", "Transport/WebSocket",
   ]
 
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.

@@ -31,11 +31,12 @@ internal import Tls
         == "connecting to a.test:1: refused at 10.0.0.1, 10.0.0.3; timed out at 10.0.0.2")
   }
 
-  @Test("a silent address holds the next one up for a moment only, and is aborted")
+  @Test(
+    "a silent address holds the next one up for a moment only, is aborted, and goes last next time")
   func silentAddress() throws {
     let rig = try Rig()
     let loop = rig.loops[0]
-    loop.post {
+    let dial: @Sendable () -> Void = {
       _ = AddressRace(
         host: "localhost", port: 1, on: loop,
         attempt: { address, race in
@@ -46,7 +47,10 @@ internal import Tls
           return { rig.note("abort \(address)") }
         }, failed: rig.note)
     }
+    loop.post(dial)
     #expect(poll { rig.log.withLock { $0 } == ["try 127.0.0.1", "try ::1", "abort 127.0.0.1"] })
+    loop.post(dial)
+    #expect(poll { rig.log.withLock { $0.dropFirst(3) } == ["try ::1"] })
   }
 
   @Test("a call reaches a name at its second address", arguments: ["localhost", "LocalHost."])

@@ -18,9 +18,10 @@ import Testing
     let place =
       version == .http3
       ? try old.listenQuic(keys).socket.endpoint
-      : try old.server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint
+      : try old.listen(version)
     let balancer = Balancer(keys, to: place)
-    let client = try GrpcBlockingClient(place, dialer: version == .http3 ? balancer : nil)
+    let client = try GrpcBlockingClient(
+      place, dialer: version == .http3 ? balancer : version.tcpDialer)
     let lasting = client.bidi("/t.T/Echo")
     lasting.send([1])
     #expect(try lasting.next() == [1])
@@ -32,7 +33,7 @@ import Testing
       balancer.target.withLock { $0 = next }
     } else {
       // The port is free once the old server's loop has closed it.
-      #expect(poll { (try? new.server.listen(place)) != nil })
+      #expect(poll { (try? new.listen(version, at: place)) != nil })
     }
     // Until the notice has come the client may take the old connection, whose server still answers.
     #expect(poll { (try? client.unary("/t.T/Reverse", [1, 2])) == [2, 1] && new.accepted == 1 })

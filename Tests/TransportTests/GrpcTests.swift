@@ -8,7 +8,7 @@ internal import Report
 internal import Synchronization
 import Testing
 
-@Suite("gRPC over HTTP/2 and HTTP/3", .timeLimit(.minutes(10))) struct GrpcTests {
+@Suite("gRPC over HTTP/2, HTTP/3 and WebSocket", .timeLimit(.minutes(10))) struct GrpcTests {
   private func start(
     _ version: HttpVersion, settings: HttpSettings = .init()
   ) throws -> (Rig, GrpcBlockingClient) {

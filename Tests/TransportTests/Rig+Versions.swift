@@ -6,8 +6,19 @@ internal import Loop
 internal import Quic
 import Testing
 internal import Tls
+internal import WebSocket
 
-enum HttpVersion: CaseIterable { case http2, http3 }
+enum HttpVersion: CaseIterable {
+  case http2, http3, webSocket
+
+  var tcpDialer: (any HttpDialer)? { self == .webSocket ? WebSocketDialer() : nil }
+}
+
+private final class NoPages: HttpHandler {
+  func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    responder.respond(HttpResponse(status: 404))
+  }
+}
 
 /// Writes a self-signed certificate for localhost and 127.0.0.1 in a directory of its own.
 func selfSigned(_ directory: String, _ name: String) throws -> TlsFiles {
@@ -44,9 +55,20 @@ extension Rig {
       let keys = try QuicKeys.shared.get()
       return try GrpcBlockingClient(listenQuic(keys).socket.endpoint, dialer: keys.dialer)
     }
-    let place = try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint
+    let place = try listen(version)
     endpoint = place
-    return try GrpcBlockingClient(place)
+    return try GrpcBlockingClient(place, dialer: version.tcpDialer)
+  }
+
+  /// Listens for a version that runs over TCP.
+  func listen(_ version: HttpVersion, at place: Endpoint = .tcp(host: "127.0.0.1", port: 0)) throws
+    -> Endpoint
+  {
+    guard version == .webSocket else { return try server.listen(place).endpoint }
+    let acceptor = WebSocketAcceptor(server, origins: .all, spreads: loops.count > 1)
+    let web = HttpServer(loops: [loops[0]], upgrader: acceptor) { _ in NoPages() }
+    server.adoptListener { web.drain() }
+    return try web.listen(place).endpoint
   }
 
   func listenQuic(_ keys: QuicKeys, maximumConnections: Int = 1_000) throws -> QuicListener {

@@ -12,11 +12,13 @@ package struct CombinedServer: Sendable {
 
   /// - Precondition: `grpc` has all its methods, and no listener.
   package init(
-    _ grpc: GrpcServer, onRejected: RejectionHandler? = nil, _ make: (EventLoop) -> any HttpHandler
+    _ grpc: GrpcServer, upgrader: (any HttpUpgrader)? = nil, onRejected: RejectionHandler? = nil,
+    _ make: (EventLoop) -> any HttpHandler
   ) {
     self.grpc = grpc
     web = HttpServer(
-      loops: grpc.loops, grpcCalls: { grpc.makeCall(on: $0) }, onRejected: onRejected, make)
+      loops: grpc.loops, grpcCalls: { grpc.makeCall(on: $0) }, upgrader: upgrader,
+      onRejected: onRejected, make)
     grpc.passRequests(to: web)
   }
 

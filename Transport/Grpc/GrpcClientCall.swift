@@ -30,6 +30,8 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
   public private(set) var trailers = HeaderFields()
   /// Why the call failed, where its status does not tell: the reason of the server or of the connection.
   public private(set) var reason: FaultReason?
+  /// The status of an HTTP answer that came in place of gRPC, or in place of an upgrade.
+  public private(set) var httpStatus: Int?
   public var isOver: Bool { handler == nil }
   /// True when the server has said that it did not process the call (RFC 9113 sections 6.8 and 8.7): making it again does
   /// nothing twice.
@@ -91,6 +93,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
     }
     if let refusal = httpRefusal(fields) {
       if ["200", "404"].contains(fields[":status"]) { reason = .wrongService }
+      httpStatus = fields[":status"].flatMap { Int($0) }
       end(refusal.0, refusal.1)
       return
     }
@@ -151,6 +154,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
     if endWaits { return }
     if transportLost {
       reason = session.closeCause
+      httpStatus = session.refusalStatus
       end(.unavailable, session.closeReason)
       return
     }
@@ -198,7 +202,7 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   public private(set) var hasConnected = false
 
   /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `dialer` replaces TCP, `tls` and
-  /// `proxy`: see `Http3Dialer`.
+  /// `proxy`: see `Http3Dialer` and `WebSocketDialer`.
   public init(
     loop: EventLoop, endpoint: Endpoint, tls: (@Sendable (String) -> Wire?)? = nil,
     dialer: (any HttpDialer)? = nil, proxy: HttpProxy? = nil,

@@ -333,7 +333,9 @@ final class GrpcShard: HttpOwner, @unchecked Sendable {
   }
 
   override func makeStream(on session: HttpSession) -> HttpStream {
-    web?.makeRequest(on: session.loop) ?? GrpcCall(self)
+    // Only HTTP/2 mixes calls with other requests here.
+    guard let web, session is Http2Session else { return GrpcCall(self) }
+    return web.makeRequest(on: session.loop)
   }
 
   override func receiveBreach(_ session: HttpSession, _ why: String) {

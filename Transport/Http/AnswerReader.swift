@@ -1,5 +1,5 @@
 /// Reads the answer to one request over HTTP/1.1 (RFC 9112), up to a number of bytes. Pure.
-struct AnswerReader {
+package struct AnswerReader {
   private enum State {
     case head, sized(Int), toEnd, chunkSize, chunk(Int), chunkEnd, trailers, done
   }
@@ -7,21 +7,21 @@ struct AnswerReader {
   private var state = State.head
   /// The bytes of a line, or of the head, that have come.
   private var line: [UInt8] = []
-  private(set) var answer = WebAnswer(status: 0)
+  package private(set) var answer = WebAnswer(status: 0)
   private let most: Int
   private let isHead: Bool
   private static let headBytes = 64 << 10
 
-  init(most: Int, isHead: Bool) {
+  package init(most: Int, isHead: Bool) {
     self.most = most
     self.isHead = isHead
   }
 
-  var isDone: Bool { if case .done = state { true } else { false } }
+  package var isDone: Bool { if case .done = state { true } else { false } }
   /// The answer is whole if the connection ends here.
   var isWholeAtEnd: Bool { if case .toEnd = state { true } else { isDone } }
 
-  mutating func receive(_ bytes: UnsafeRawBufferPointer) throws(WebFault) {
+  package mutating func receive(_ bytes: UnsafeRawBufferPointer) throws(WebFault) {
     var at = 0
     while at < bytes.count {
       switch state {

@@ -139,6 +139,9 @@ final class Http1Connection: ConnectionDriver {
       method: parsed.method, path: path, query: query,
       headers: parsed.fields.map { ($0.name, $0.value) }, body: parsed.body, peer: connection.peer,
       isSecure: connection.isSecure)
+    if let upgrader = shard.upgrader, path == upgrader.path {
+      return upgrade(request, by: upgrader)
+    }
     let turn = serial
     let isHead = parsed.method == "HEAD"
     shard.handler.receive(
@@ -157,6 +160,24 @@ final class Http1Connection: ConnectionDriver {
         // Only HTTP/1.0 wants to be told that the connection stays (RFC 9112 section 9.3).
         answer(response, !goesOn ? .closes : parsed.minor == 0 ? .staysAsAsked : .stays, isHead)
       })
+  }
+
+  /// Hands the connection to the driver of another protocol, or refuses the request and closes.
+  private func upgrade(_ request: HttpRequest, by upgrader: any HttpUpgrader) {
+    if let refusal = upgrader.refusal(of: request) {
+      return answer(refusal, .closes, request.method == "HEAD")
+    }
+    if hasMore || peerEnded {
+      return close(
+        with: .refusal(400, code: "bad_request", "a client must wait for the answer to its upgrade")
+      )
+    }
+    isClosing = true
+    shard.remove(self)
+    let next: ConnectionDriver = upgrader.makeDriver(for: request, on: connection)
+    connection.resumeReading()
+    connection.replaceDriver(next)
+    next.receiveOpened()
   }
 
   /// The state of the connection after an answer, and the value of the answer's `connection` field.

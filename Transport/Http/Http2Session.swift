@@ -19,8 +19,7 @@ public final class Http2Session: HttpSession {
   private var hasHeardServer = false
   private var refusal: String?
   private var timer = TimerID.none
-  private var awaitingPong = false
-  private var pingSent = Instant.zero
+  private var keepalive: Keepalive = Keepalive()
   private var lastStreamEnd = Instant.zero
   var controls: Allowance
   private static let clientMagic: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -313,7 +312,7 @@ public final class Http2Session: HttpSession {
     owner.receiveReady(self)
   }
 
-  func receivePong() { awaitingPong = false }
+  func receivePong() { keepalive.receivePong() }
 
   private func check(after: Interval) {
     timer = loop.schedule(after: after) { [unowned self] in checkLife() }
@@ -325,32 +324,13 @@ public final class Http2Session: HttpSession {
       terminate(.none)
       return
     }
-    let quiet = now - socket.lastRead
-    if awaitingPong {
-      if socket.lastRead > pingSent {
-        awaitingPong = false
-      } else {
-        // A stopped process still has a living kernel: with streams open only a long stall counts.
-        let timeout = streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
-        let written = settings.writesDeferTimeout ? socket.lastWrite : socket.lastDrain
-        let progress = max(written, pingSent)
-        if now - progress >= timeout {
-          TransportCounts.shared.keepaliveTimeouts.increment()
-          socket.close("no answer to a keepalive ping")
-          return
-        }
-        check(after: settings.keepaliveTimeout)
-        return
-      }
-    }
-    if quiet >= settings.keepalive {
+    switch keepalive.check(self, on: socket) {
+    case .wait(let pause): check(after: pause)
+    case .ping:
       nghttp2_submit_ping(handle, 0, nil)
-      awaitingPong = true
-      pingSent = now
       socket.markDirty()
       check(after: settings.keepaliveTimeout)
-    } else {
-      check(after: Interval(nanoseconds: settings.keepalive.nanoseconds - quiet.nanoseconds))
+    case .close(let reason): socket.close(reason)
     }
   }
 

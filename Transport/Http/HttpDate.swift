@@ -37,6 +37,7 @@ func reasonPhrase(_ status: Int) -> String {
   case 413: "Content Too Large"
   case 415: "Unsupported Media Type"
   case 422: "Unprocessable Content"
+  case 426: "Upgrade Required"
   case 429: "Too Many Requests"
   case 431: "Request Header Fields Too Large"
   case 500: "Internal Server Error"

@@ -17,18 +17,19 @@ public final class HttpServer: @unchecked Sendable {
 
   /// `make` is called once per loop, on the calling thread; the handler is then used on its loop only. `grpcAnswer`: the
   /// message for a gRPC call that came to the wrong port. `grpcCalls`: gRPC is served beside HTTP. `bodyBytes`: bytes of a
-  /// request's body; more: 413.
+  /// request's body; more: 413. `upgrader` serves its path in place of the handler.
   public init(
     loops: [EventLoop], grpcAnswer: String = "gRPC is not served here",
     grpcCalls: GrpcCalls? = nil, idle: HttpIdle = HttpIdle(),
-    bodyBytes: Int = Limits.httpBodyBytes, onRejected: RejectionHandler? = nil,
+    bodyBytes: Int = Limits.httpBodyBytes, upgrader: (any HttpUpgrader)? = nil,
+    onRejected: RejectionHandler? = nil,
     _ make: (EventLoop) -> any HttpHandler
   ) {
     self.loops = loops
     shards = loops.map {
       HttpShard(
         handler: make($0), grpcAnswer: grpcAnswer, grpcCalls: grpcCalls, idle: idle,
-        bodyBytes: bodyBytes, onRejected: onRejected)
+        bodyBytes: bodyBytes, upgrader: upgrader, onRejected: onRejected)
     }
     for shard in shards { shard.server = self }
   }
@@ -93,6 +94,7 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
   let grpcCalls: HttpServer.GrpcCalls?
   let idle: HttpIdle
   let bodyBytes: Int
+  let upgrader: (any HttpUpgrader)?
   private let onRejected: RejectionHandler?
   weak var server: HttpServer?
   /// The bytes in the bodies of all open `RequestStream`s of this loop.
@@ -105,7 +107,7 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
 
   init(
     handler: any HttpHandler, grpcAnswer: String, grpcCalls: HttpServer.GrpcCalls?, idle: HttpIdle,
-    bodyBytes: Int, onRejected: RejectionHandler?
+    bodyBytes: Int, upgrader: (any HttpUpgrader)?, onRejected: RejectionHandler?
   ) {
     self.grpcCalls = grpcCalls
     self.onRejected = onRejected
@@ -113,6 +115,7 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
     self.grpcAnswer = grpcAnswer
     self.idle = idle
     self.bodyBytes = bodyBytes
+    self.upgrader = upgrader
   }
 
   /// The time until an idle connection is looked at again; nil: it has to close.
@@ -379,6 +382,11 @@ final class RequestStream: HttpStream, @unchecked Sendable {
       isSecure: session.isSecure)
     dropBody()
     let isHead = method == "HEAD"
+    if path == shard.upgrader?.path {
+      return answer(
+        .refusal(426, code: "bad_request", "this path requires an upgrade over HTTP/1.1"),
+        isHead: isHead)
+    }
     shard.handler.receive(
       request, HttpResponder(loop: session.loop) { [self] in answer($0, isHead: isHead) })
   }

@@ -34,7 +34,7 @@ open class HttpOwner: @unchecked Sendable {
   open func receiveReady(_ session: HttpSession) {}
 }
 
-/// Opens a client's sessions over a transport other than TCP, always with TLS.
+/// Opens a client's sessions over another carrier than HTTP/2.
 public protocol HttpDialer: Sendable {
   /// Begins to connect, on the loop's thread. Streams may be opened at once; later failures close the session.
   func dial(
@@ -42,7 +42,7 @@ public protocol HttpDialer: Sendable {
   ) throws(SocketError) -> HttpSession
 }
 
-/// The streams of one connection, server or client. A subclass carries them: over HTTP/2, over HTTP/3, or in a test's memory.
+/// The streams of one connection, server or client. A subclass carries them: over HTTP/2, HTTP/3 or WebSocket, or in memory.
 ///
 /// Of the methods that subclasses override, only `close` may call a stream back before it returns.
 open class HttpSession {
@@ -63,6 +63,8 @@ open class HttpSession {
   public package(set) final var closeReason = ""
   /// The same for programs, where TLS or the choice of a protocol failed.
   public package(set) final var closeCause: FaultReason?
+  /// The HTTP status with which a server or a proxy has refused to upgrade the connection.
+  public package(set) final var refusalStatus: Int?
   private final var resets: Allowance
 
   public init(isServer: Bool, owner: HttpOwner, settings: HttpSettings) {

@@ -1,5 +1,5 @@
 /// Tells a client of HTTP/2 what a server is that does not begin with SETTINGS (RFC 9113 section 3.4). Pure.
-enum ServerGreeting {
+package enum ServerGreeting {
   /// Returns why a server's first bytes are not HTTP/2; nil when they may be.
   static func objection(to bytes: UnsafeRawBufferPointer) -> String? {
     // The first frame is at most 16 KiB long, so its length begins with a zero.
@@ -12,11 +12,13 @@ enum ServerGreeting {
   }
 
   /// Whether the bytes begin the record of a TLS alert (RFC 8446 section 5.1).
-  static func isTlsAlert(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.starts(with: [21, 3]) }
+  package static func isTlsAlert(_ bytes: UnsafeRawBufferPointer) -> Bool {
+    bytes.starts(with: [21, 3])
+  }
 
-  /// Returns the reason for a connection that the server closed before its SETTINGS.
-  static func earlyEnd(isSecure: Bool) -> String {
+  /// Returns the reason for a connection that the server closed before its first answer.
+  package static func earlyEnd(isSecure: Bool, version: String = "HTTP/2") -> String {
     let hint = isSecure ? "" : "; if the port requires TLS, use https://"
-    return "the peer closed the connection without answering in HTTP/2" + hint
+    return "the peer closed the connection without answering in \(version)" + hint
   }
 }

@@ -86,12 +86,9 @@ public final class WebClient: Sendable {
         let proxy = try proxies.proxy(for: address.endpoint, isSecure: address.isSecure)
         // Proxies commonly allow CONNECT to port 443 only, and forward plaintext requests themselves.
         exchange.forwarder = address.isSecure ? nil : proxy
-        _ = try Connection.dial(
-          exchange.forwarder?.endpoint ?? address.endpoint, on: loop,
-          wire: try wire(for: address, request.caCertificates),
-          driver: exchange, through: address.isSecure ? proxy : nil,
-          only: proxy == nil ? request.addressFilter : nil)
-        exchange.watch(loop)
+        exchange.start(
+          on: loop, wire: try wire(for: address, request.caCertificates),
+          through: address.isSecure ? proxy : nil, at: exchange.forwarder?.endpoint)
       } catch {
         exchange.finish(.failure(WebFault(error.description)))
       }
@@ -132,96 +129,4 @@ public final class WebClient: Sendable {
 
   /// Ends the loop; calls that are under way fail.
   public func close() { loop.withLock { $0?.stop() } }
-}
-
-/// One call on its connection.
-private final class WebExchange: ConnectionDriver {
-  private let request: WebRequest
-  private var done: WebClient.Done?
-  private var reader: AnswerReader
-  private var timer = TimerID.none
-  private var wasSent = false
-  /// The proxy that gets the request itself (RFC 9112 section 3.2.2); nil: the connection leads to the server.
-  var forwarder: HttpProxy?
-
-  init(_ request: WebRequest, _ done: @escaping WebClient.Done) {
-    self.request = request
-    self.done = done
-    reader = AnswerReader(most: request.answerBytes, isHead: request.method == "HEAD")
-  }
-
-  func watch(_ loop: EventLoop) {
-    guard done != nil else { return }
-    timer = loop.schedule(after: request.timeout) { [weak self] in
-      guard let self else { return }
-      end(.failure(WebFault(connection.timeoutReason ?? "no answer in time")))
-    }
-  }
-
-  func finish(_ result: Result<WebAnswer, WebFault>) {
-    guard let callback = done else { return }
-    done = nil
-    callback(
-      result.mapError { fault in
-        var fault = fault
-        fault.wasSent = wasSent
-        if !wasSent, let forwarder {
-          fault.description = "through the proxy \(forwarder): \(fault)"
-        }
-        return fault
-      })
-  }
-
-  private func end(_ result: Result<WebAnswer, WebFault>) {
-    connection.loop.cancel(timer)
-    if let forwarder, reader.answer.status == 407 {
-      finish(.failure(WebFault(forwarder.refusal(of: request.address.endpoint, status: 407))))
-    } else {
-      finish(result)
-    }
-    connection.close("the call is over")
-  }
-
-  override func receiveOpened() {
-    wasSent = true
-    connection.probePathOften()
-    let target = forwarder == nil ? request.address.target : request.address.description
-    var head = "\(request.method) \(target) HTTP/1.1\r\n"
-    if let credentials = forwarder?.authorization {
-      head += "proxy-authorization: \(credentials)\r\n"
-    }
-    head += "host: \(request.address.authority)\r\nconnection: close\r\n"
-    for (name, value) in request.headers where (name + value).utf8.allSatisfy({ $0 >= 0x20 }) {
-      head += "\(name): \(value)\r\n"
-    }
-    if !request.body.isEmpty || request.method == "POST" {
-      head += "content-length: \(request.body.count)\r\n"
-    }
-    connection.output.append(utf8: head + "\r\n")
-    connection.output.append(request.body)
-    connection.markDirty()
-  }
-
-  override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
-    guard done != nil else { return }
-    do throws(WebFault) {
-      try reader.receive(bytes)
-      if reader.isDone { end(.success(reader.answer)) }
-    } catch {
-      end(.failure(error))
-    }
-  }
-
-  override func receiveEnd() {
-    end(
-      reader.isWholeAtEnd
-        ? .success(reader.answer) : .failure(WebFault("the server closed the connection too soon")))
-  }
-
-  override func receiveClosed(_ reason: String) {
-    connection.loop.cancel(timer)
-    var fault = WebFault(reason)
-    fault.reason = connection.tlsFailure
-    finish(.failure(fault))
-  }
 }

@@ -49,6 +49,11 @@ public final class AddressRace {
     owner = nil
     loop.cancel(delay)
     loop.cancel(deadline)
+    if let winner, let plan {
+      for address in plan.addresses.prefix(while: { $0 != winner }) where running[address] != nil {
+        loop.silentAddresses.insert(address, port: port, at: loop.now.monotonic)
+      }
+    }
     let losers = running.filter { $0.key != winner }.values
     running = [:]
     for abort in losers { abort() }
@@ -65,7 +70,8 @@ public final class AddressRace {
     switch answer {
     case .failure(let error): fail(error.description)
     case .success(let found):
-      plan = DialPlan(found)
+      plan = DialPlan(
+        found, silent: loop.silentAddresses.addresses(port: port, at: loop.now.monotonic))
       setDeadline(Limits.connectTimeout)
       startNext()
     }

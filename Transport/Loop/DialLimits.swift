@@ -7,9 +7,13 @@ extension Limits {
   static let lookupThreads = 16
   /// Names that are looked up or wait; a further lookup fails.
   static let lookupNames = 1_024
-  /// Time until the next address of a name is tried beside a silent one (RFC 8305 section 5).
-  static let attemptDelay = Interval.milliseconds(250)
-  /// Addresses of one name that are tried. The last one starts 2 s before `connectTimeout` ends.
+  /// Time until the next address of a name is tried beside a silent one (RFC 8305 section 5). Three silent nodes of a region
+  /// cost less than half a second.
+  static let attemptDelay = Interval.milliseconds(150)
+  /// How long a loop tries a silent address last, and how many it remembers; a further one replaces the oldest.
+  static let silentAddressMemory: Interval = .seconds(60)
+  static let silentAddresses: Int = 64
+  /// Addresses of one name that are tried. The last one starts 5 s before `connectTimeout` ends.
   static let dialAddresses = 32
   /// Time to connect to any address of a name; then the dial fails.
   static let connectTimeout = Interval.seconds(Int64(headTimeoutSeconds))

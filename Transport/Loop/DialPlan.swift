@@ -7,8 +7,8 @@ public struct DialPlan: Sendable {
   private var started = 0
   private var causes: [String: String] = [:]
 
-  /// `found`: IP addresses, the preferred one first.
-  public init(_ found: [String]) {
+  /// `found`: IP addresses, the preferred one first. Those in `silent` go last.
+  public init(_ found: [String], silent: Set<String> = []) {
     var seen: Set<String> = []
     let unique = found.filter { seen.insert($0).inserted }
     let prefersV6 = unique.first?.contains(":")
@@ -18,6 +18,7 @@ public struct DialPlan: Sendable {
     while order.count < unique.count {
       order += [own.popFirst(), other.popFirst()].compactMap { $0 }
     }
+    order = order.filter { !silent.contains($0) } + order.filter { silent.contains($0) }
     addresses = Array(order.prefix(Limits.dialAddresses))
   }
 

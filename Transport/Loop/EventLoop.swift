@@ -67,6 +67,7 @@ public final class EventLoop: @unchecked Sendable {
   private static let answerNanoseconds: Int64 = 1_000_000
   private(set) var sources: [EventSource?] = []
   var routeWatcher: RouteWatcher?
+  var silentAddresses: SilentAddresses = SilentAddresses()
   private var freePlaces: [Int] = []
   /// Sources closed in this turn: events of the same batch may still name them.
   private var graveyard: [EventSource] = []

@@ -28,12 +28,13 @@ extension PathDiagnosis {
     let hasFoundGrpc = seen.trial.dropFirst().contains {
       if case .passed = $0.outcome { true } else { false }
     }
-    if proxies.isEmpty || hasFoundGrpc {
+    // Where WebSocket passes, the agent's success says nothing about gRPC.
+    if proxies.isEmpty || hasFoundGrpc && seen.webSocket != .passed {
       add("grpc", .skipped, "this is the HTTP API; to test streams, give the gRPC address as URL")
     } else {
       find(
         "grpc", .noGrpc,
-        "\(proxyName) passes the HTTP API, but not the gRPC calls that agents send to the same URL")
+        "\(proxyName) passes the HTTP API, but not gRPC over HTTP/2")
     }
   }
 

@@ -47,6 +47,7 @@ struct PathDiagnosis: Sendable {
     } else if let page = seen.route ?? seen.page {
       judgeFailure(seen.call ?? page, page: page)
     }
+    judgeCarriers()
     judgeTrial()
   }
 
@@ -72,7 +73,8 @@ struct PathDiagnosis: Sendable {
     _ probe: String, _ problem: PathProblem, _ text: String, after: Interval? = nil
   ) {
     // One address for everything is meant for `Agent`, which does not wait for response headers.
-    let isWarning = problem.isWarning || problem == .headersHeld && seen.isCombined
+    let isWarning =
+      problem.isWarning || isBypassed(problem) || problem == .headersHeld && seen.isCombined
     add(probe, isWarning ? .warning : .bad, text)
     guard !findings.contains(where: { $0.problem == problem }) else { return }
     let remedies = PathRemedy.all(for: problem, isSecure: seen.address.isSecure, isApi: isApi)

@@ -22,6 +22,11 @@ struct PathObservations: Sendable {
     var failure: (bytes: Int, reply: PathReply)?
   }
 
+  enum WebSocketOutcome: Sendable, Equatable {
+    case passed
+    case failed(String)
+  }
+
   var address: WebAddress
   var role: Role
   var contact: Contact
@@ -44,6 +49,8 @@ struct PathObservations: Sendable {
   var callAfterIdle: PathReply?
   /// An empty call of `QueueService`, which a node refuses.
   var queue: PathReply?
+  /// A unary call over WebSocket, which is tried wherever the HTTP API answers.
+  var webSocket: WebSocketOutcome?
   var trial: AgentTrial.Steps = []
 
   /// Both gRPC and the HTTP API answer at the address.

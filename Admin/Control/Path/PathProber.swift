@@ -66,6 +66,11 @@ struct PathProber {
     } else {
       observeHttp(&seen)
     }
+    if seen.page?.isFromApi == true {
+      // The request fills several WebSocket messages of the largest size.
+      seen.webSocket = client.callOverWebSocket(
+        address, HealthService.check, healthRequest(bytes: 128 << 10))
+    }
     return seen
   }
 
@@ -76,6 +81,10 @@ struct PathProber {
 
   /// Calls Health/Check with a message of `bytes` bytes: 0, or at least 8.
   func healthCall(_ address: WebAddress, bytes: Int = 0) -> PathReply {
+    client.call(address, HealthService.check, framed(healthRequest(bytes: bytes)))
+  }
+
+  private func healthRequest(bytes: Int) -> [UInt8] {
     var message: [UInt8] = []
     if bytes > 0 {
       // The padding is the unknown field 15, with its length as a varint of four bytes.
@@ -84,7 +93,7 @@ struct PathProber {
       message = [0x7a] + low + [UInt8(length >> 21)]
       message += [UInt8](repeating: 0, count: length)
     }
-    return client.call(address, HealthService.check, framed(message))
+    return message
   }
 
   private func contact(_ address: WebAddress) -> PathObservations.Contact {

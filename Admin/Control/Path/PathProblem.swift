@@ -22,10 +22,11 @@ enum PathProblem: String, Sendable, CaseIterable {
   case slowUpload = "slow_upload"
   case idleCut = "idle_cut"
   case noGrpc = "no_grpc"
+  case noWebSocket = "no_websocket"
   case agentFailed = "agent_failed"
 
   /// A warning leaves the exit code at 0.
-  var isWarning: Bool { self == .noTls13 || self == .slowUpload }
+  var isWarning: Bool { self == .noTls13 || self == .slowUpload || self == .noWebSocket }
 
   /// The remedy in words that hold for any proxy.
   var advice: String {
@@ -60,8 +61,10 @@ enum PathProblem: String, Sendable, CaseIterable {
     case .noGrpc:
       "Set edge on the node, and pass all requests to that port over HTTP/2. "
         + "If gRPC has an address of its own, give that as URL and this one as --api."
+    case .noWebSocket:
+      "Or pass WebSocket upgrades to the node's edge or HTTP port: agents then make calls and use channels without HTTP/2."
     case .agentFailed:
-      "An agent with this URL fails in the same way. The URL must lead to the node's edge listener, over HTTP/2."
+      "An agent with this URL fails in the same way. The URL must lead to the node's edge listener, over HTTP/2 or WebSocket."
     case .slowUpload: "Test again with a longer --timeout."
     case .idleCut: "Raise the proxy's time limits: a Skytale agent does not reconnect by itself."
     }

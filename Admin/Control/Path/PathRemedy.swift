@@ -20,6 +20,7 @@ struct PathRemedy: Sendable, Equatable {
     case .noHttp2ToNode, .noGrpc: http2ToNode
     case .buffering, .headersHeld: streaming(isSecure: isSecure)
     case .certificateName, .certificateExpired, .certificateUntrusted: certificate
+    case .noWebSocket: upgrades
     case .noTls13: tls13
     case .bodyLimit:
       [Self(.nginx, "server", "client_max_body_size \(isApi ? "2m" : "0");"), envoyBuffer]
@@ -79,6 +80,14 @@ struct PathRemedy: Sendable, Equatable {
       .google, "backend service (HTTP2 for a node with TLS)",
       "gcloud compute backend-services update NAME --protocol=H2C"),
     azureGateway,
+  ]
+
+  private static let upgrades: [PathRemedy] = [
+    Self(
+      .nginx, "location with proxy_pass", "proxy_http_version 1.1;",
+      "proxy_set_header Upgrade $http_upgrade;",
+      "proxy_set_header Connection upgrade;"),
+    Self(.envoy, "http_connection_manager", "upgrade_configs: [{upgrade_type: websocket}]"),
   ]
 
   private static func streaming(isSecure: Bool) -> [PathRemedy] {

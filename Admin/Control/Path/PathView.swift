@@ -74,6 +74,7 @@ struct PathView {
     return .object([
       JsonMember("url", .string(diagnosis.seen.address.origin)),
       JsonMember("proxies", .strings(diagnosis.proxies.map(\.rawValue))),
+      JsonMember("carriers", .strings(diagnosis.carriers.map(\.rawValue))),
       JsonMember("probes", .array(probes)),
       JsonMember("findings", .array(diagnosis.findings.map { json($0) })),
     ])

@@ -1,14 +1,17 @@
 internal import Base
 internal import Codec
+internal import Grpc
 internal import Http
 internal import Loop
 internal import Tls
+internal import WebSocket
 
 /// Makes the connections and requests of `posthouse path`; the calling thread waits for them.
 final class ProbeClient {
   private let loop: EventLoop
   private let web: WebClient
   private let caCertificates: [[UInt8]]
+  private let http1: TlsClientContext
   private let http2: TlsClientContext
   private let anyHttp: TlsClientContext
   private let changes = Handoff<Void>()
@@ -19,6 +22,7 @@ final class ProbeClient {
     web = WebClient(caFile: trust.caFile)
     caCertificates = trust.caCertificates
     do {
+      http1 = try TlsClientContext(trust, protocols: [.http11])
       http2 = try TlsClientContext(trust, protocols: [.h2])
       anyHttp = try TlsClientContext(trust, protocols: [.h2, .http11])
       loop = try EventLoop.start(index: 0, name: "path")
@@ -76,6 +80,21 @@ final class ProbeClient {
     stream.send(frame)
     stream.halfClose()
     return finish(stream)
+  }
+
+  func callOverWebSocket(_ address: WebAddress, _ method: MethodDescriptor, _ message: [UInt8])
+    -> PathObservations.WebSocketOutcome
+  {
+    let tls: @Sendable (String) -> Wire? = { [http1] in http1.makeWire(serverName: $0) }
+    do {
+      let client: GrpcBlockingClient = try GrpcBlockingClient(
+        address.endpoint, dialer: WebSocketDialer(tls: address.isSecure ? tls : nil))
+      defer { client.close() }
+      _ = try client.unary(method.path, message, timeout: timeout)
+      return .passed
+    } catch {
+      return .failed(PathReply.quote((error as? GrpcError)?.message ?? "\(error)"))
+    }
   }
 
   func getOverHttp2(_ address: WebAddress) -> PathReply { finish(request("GET", address, [])) }
