@@ -35,6 +35,9 @@ struct PathPlan {
     api = try parsed.value("--api").map { text throws(Fault) in
       try Self.address(text, named: "--api")
     }
+    if api != nil, !address.pathPrefix.isEmpty {
+      throw Fault(.usage, "with --api, URL is the gRPC address, which cannot have a path")
+    }
     trust = TlsTrust(caFile: parsed.value("--ca"))
     idle = try Self.duration(parsed, "--idle", least: 0) ?? .seconds(Limits.pathIdleSeconds)
     timeout = try Self.duration(parsed, "--timeout", least: 1) ?? .seconds(Limits.pathAnswerSeconds)
@@ -54,7 +57,7 @@ struct PathPlan {
   var trial: AgentTrial? {
     access.map {
       AgentTrial(
-        url: (api ?? address).origin, relay: api == nil ? nil : address.origin,
+        url: (api ?? address).url, relay: api == nil ? nil : address.origin,
         caFile: trust.caFile, access: $0, timeout: timeout)
     }
   }
@@ -82,9 +85,10 @@ struct PathPlan {
     guard text.utf8.count <= Limits.pathUrlBytes else {
       throw Fault(.usage, "\(name) is longer than \(Limits.pathUrlBytes) bytes")
     }
-    guard let address = WebAddress(text), address.target == "/" else {
+    guard let address = WebAddress(text), !address.target.contains("?") else {
       throw Fault(
-        .usage, "\(name) must be https://HOST[:PORT] or http://HOST[:PORT], without user or path")
+        .usage,
+        "\(name) must be https://HOST[:PORT][/PATH] or the same with http, without user or query")
     }
     return address
   }
@@ -124,6 +128,13 @@ struct PathPlan {
 extension WebAddress {
   /// Scheme, host and port.
   var origin: String { (isSecure ? "https://" : "http://") + authority }
+
+  /// The path under which a proxy serves the HTTP API and WebSocket, without a final slash. gRPC never has one.
+  var pathPrefix: String { target.split(separator: "/").map { "/\($0)" }.joined() }
+  var url: String { origin + pathPrefix }
+
+  /// The address of a path of the HTTP API.
+  func api(_ path: String) -> WebAddress { at(pathPrefix + path) }
 
   /// The same host and port with TLS switched on or off.
   var withOtherScheme: WebAddress {

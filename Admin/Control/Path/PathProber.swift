@@ -31,7 +31,7 @@ struct PathProber {
     guard case .apiKey(let key) = plan.credential, let page = seen.page, page.isFromApi else {
       return nil
     }
-    let address = seen.address.at("/v1/tokens")
+    let address = seen.address.api("/v1/tokens")
     let fields = [("authorization", "Bearer \(key)")]
     var reply =
       page.isHttp2
@@ -57,7 +57,7 @@ struct PathProber {
     }
     if role != .api { seen.call = healthCall(address) }
     if seen.call?.isGrpcSuccess == true {
-      if role == .either { seen.page = client.getOverHttp2(address.at(Self.unknownPath)) }
+      if role == .either { seen.page = client.getOverHttp2(address.api(Self.unknownPath)) }
       if seen.isCombined {
         seen.queue = client.call(address, QueueService.attach, QueueRequest().framed())
       }
@@ -124,7 +124,7 @@ struct PathProber {
   }
 
   private func observeHttp(_ seen: inout PathObservations) {
-    let address = seen.address.at(Self.unknownPath)
+    let address = seen.address.api(Self.unknownPath)
     let isHttp2 = seen.call?.isHttp2 == true
     if seen.role != .api {
       let method = address.at(HealthService.check.path)

@@ -40,7 +40,7 @@ struct PathView {
   private func fields(_ diagnosis: PathDiagnosis) -> [Field] {
     let proxies = diagnosis.proxies.map(\.title)
     let through = proxies.isEmpty ? "" : " through \(Shown.list(proxies))"
-    return [Field("address", diagnosis.seen.address.origin + through)]
+    return [Field("address", diagnosis.seen.address.url + through)]
       + diagnosis.lines.map { line in
         let result = line.result.rawValue
         let gap = String(repeating: " ", count: 9 - result.count)
@@ -59,7 +59,7 @@ struct PathView {
       lines += remedy.set.map { "    \($0)" } + remedy.remove.map { "    # remove: \($0)" }
     }
     if shown != finding.remedies { lines.append("-o wide adds the settings of other proxies.") }
-    let place = diagnoses.count > 1 ? " at \(diagnosis.seen.address.origin)" : ""
+    let place = diagnoses.count > 1 ? " at \(diagnosis.seen.address.url)" : ""
     let title = Note("\(finding.problem.rawValue)\(place): \(finding.text)", .bad)
     return [title] + lines.map { Note("  " + $0) } + [Note("")]
   }
@@ -72,7 +72,7 @@ struct PathView {
       ])
     }
     return .object([
-      JsonMember("url", .string(diagnosis.seen.address.origin)),
+      JsonMember("url", .string(diagnosis.seen.address.url)),
       JsonMember("proxies", .strings(diagnosis.proxies.map(\.rawValue))),
       JsonMember("carriers", .strings(diagnosis.carriers.map(\.rawValue))),
       JsonMember("probes", .array(probes)),

@@ -88,7 +88,8 @@ final class ProbeClient {
     let tls: @Sendable (String) -> Wire? = { [http1] in http1.makeWire(serverName: $0) }
     do {
       let client: GrpcBlockingClient = try GrpcBlockingClient(
-        address.endpoint, dialer: WebSocketDialer(tls: address.isSecure ? tls : nil))
+        address.endpoint,
+        dialer: WebSocketDialer(tls: address.isSecure ? tls : nil, pathPrefix: address.pathPrefix))
       defer { client.close() }
       _ = try client.unary(method.path, message, timeout: timeout)
       return .passed
