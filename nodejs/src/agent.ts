@@ -57,6 +57,8 @@ export interface ConnectionState {
   error: string;
   /** The error code of the last failure, or empty. */
   code: string;
+  /** What carries the calls. It is empty until the agent has reached a node. */
+  carrier: "" | "http2" | "http3" | "websocket";
 }
 
 /** Keeps TypeScript from inferring a type parameter, as `NoInfer` does from version 5.4. */
@@ -75,6 +77,8 @@ const LOOKUP_MS = 30_000;
 const GRACE_MS = 10_000;
 /** A skill works without the registry, so a silent one delays the start no longer than this. */
 const REGISTRY_MS = 2_000;
+/** `Health.reason` names at most so many skills. */
+const NAMED_SKILLS = 10;
 
 /**
  * An agent that calls skills, serves them, and talks in channels. A skill's name is `tenant/skill`, or `skill` in the agent's
@@ -113,11 +117,12 @@ export class Agent {
   }
 
   /**
-   * Finds the relay and opens the agent. Call `close` when you are done with the agent.
+   * Opens the agent, and looks for the relay. Call `close` when you are done with the agent. If the relay is down, the agent
+   * opens within 1.5 s and keeps trying. Only an agent without any address or credential waits, up to 30 s, for `posthouse dev`.
    *
    * @param name The agent's name, which all its worker processes share. Default: the credential's.
-   * @throws `PosthouseError` if the credential is invalid (`bad_credential`) or has expired (`credential_expired`), the token
-   *   API cannot be used, or the directory cannot be opened.
+   * @throws `PosthouseError` if the credential is invalid (`bad_credential`) or has expired (`credential_expired`), the key,
+   *   the CA or the URL's scheme is wrong, or the directory cannot be opened.
    */
   static async open(name?: string, options: AgentOptions = NONE): Promise<Agent> {
     const opened = await openAgent(name === undefined ? name : check(name, "word", "an agent's name").trim(), options);
@@ -136,6 +141,7 @@ export class Agent {
     const skills = this.server.health();
     const unserved = Object.entries(skills).filter(([, { state }]) => state !== "serving");
     const reasons = this.closing ? ["the agent is closed"] : unserved.map(([name, { reason }]) => `${name}: ${reason}`);
+    if (reasons.length > NAMED_SKILLS) reasons.splice(NAMED_SKILLS, Infinity, `and ${reasons.length - NAMED_SKILLS} more`);
     return { isHealthy: reasons.length === 0, reason: reasons.join("; "), skills };
   }
 
@@ -206,7 +212,7 @@ export class Agent {
     return this;
   }
 
-  /** Begins to serve the skills, and resolves once calls can come. If it rejects, none is served. */
+  /** Begins to serve the skills, and resolves once calls can come, also after an outage. If it rejects, none is served. */
   async start(options: WaitOptions = NONE): Promise<void> {
     const limits = this.limits(checkOptions(options, WAIT), "start");
     if (this.closing) throw closedError();
@@ -285,7 +291,7 @@ export class Agent {
   /** Pins one of a worker's `fingerprints`. Without this, the first one that the relay shows is pinned. */
   async trustSkill(skill: string, fingerprint: string, options: WaitOptions = NONE): Promise<void> {
     check(fingerprint, "word", "fingerprint");
-    const limits = this.limits(checkOptions(options, WAIT), "trustSkill");
+    const limits = new Limits(checkOptions(options, WAIT), "trustSkill", this.#opened.id, LOOKUP_MS);
     await this.request("trust_skill", { skill: await limits.wait(this.names.resolve(skill)), fingerprint });
   }
 

@@ -60,9 +60,12 @@ class Reply {
   }
 }
 
+/** Resumes a command after the lookup of the tenant, with the error if that has failed. */
+type Turn = (error: unknown) => void;
+
 export class Calls {
-  /** Set while commands wait for the name of the agent's tenant. It resolves when the last of them may be sent. */
-  private lastTurn?: Promise<void>;
+  /** Set while the agent's tenant is looked up: the waiting commands, in order. One that is given up leaves nothing behind. */
+  private turns?: Set<Turn>;
 
   constructor(
     private readonly agent: number,
@@ -98,19 +101,35 @@ export class Calls {
     const { signal, waitMs = defaultMs } = checkOptions(options, HANDLE);
     const limits = new Limits({ signal, timeoutMs: waitMs }, "the agent's tenant", this.agent);
     let queue = this.names.known(skill);
-    if (!queue || this.lastTurn) queue = await this.waitForTurn(skill, limits);
+    if (!queue || this.turns) queue = await this.waitForTurn(skill, limits);
     return this.send(code, encode({ queue, key, waitMs: limitMilliseconds(limits.remainingMs) }), signal);
   }
 
   /** Waits for the skill's full name, and for earlier commands: a group and a cancellation rely on the order. */
   private waitForTurn(skill: string, limits: Limits): Promise<string> {
-    const name = this.names.resolve(skill);
-    const turn = Promise.allSettled([name, this.lastTurn]).then(() => {});
-    const isFirst = !this.lastTurn;
-    this.lastTurn = turn;
-    // Once the tenant is known, all waiting commands are sent before the next turn of the event loop.
-    if (isFirst) void turn.then(() => setImmediate(() => (this.lastTurn = undefined)));
-    return limits.wait(turn.then(() => name));
+    const turns = (this.turns ??= this.lookUp(skill));
+    return limits.run((resolve, reject) => {
+      const turn: Turn = (error) => {
+        const name = this.names.known(skill);
+        if (name) resolve(name);
+        else reject(error);
+      };
+      turns.add(turn);
+      return () => turns.delete(turn);
+    });
+  }
+
+  private lookUp(skill: string): Set<Turn> {
+    const turns = new Set<Turn>();
+    // In a task of its own, no newer command can come between the waiting ones.
+    const resume = (error?: unknown): void => {
+      setImmediate(() => {
+        this.turns = undefined;
+        turns.forEach((turn) => turn(error));
+      });
+    };
+    this.names.resolve(skill).then(() => resume(), resume);
+    return turns;
   }
 
   private async begin(mode: Mode, skill: string, input: unknown, options: SubmitOptions): Promise<Reply> {
@@ -121,7 +140,7 @@ export class Calls {
     const emitter = input as { on?: unknown } | null | undefined;
     if (typeof emitter?.on === "function") emitter.on("error", () => {});
     let queue = this.names.known(skill);
-    if (!queue || this.lastTurn) {
+    if (!queue || this.turns) {
       input = snapshot(input);
       const limits = new Limits({ signal, timeoutMs: Math.min(timeoutMs, waitMs) }, "a call, which was not sent", this.agent);
       queue = await this.waitForTurn(skill, limits);

@@ -1,15 +1,15 @@
 // Where an agent finds its relay and its directory. The Python package has the same rules and files.
 
-import { stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import { Credential, CredentialInfo, readCredential, trustFields, TrustOptions } from "./credential";
 import { PosthouseError } from "./errors";
 import { VERSION } from "./frames";
 import { check, checkOptions, flagSetting, pathSetting, Rules, seconds, setting, WAIT, WaitOptions } from "./input";
 import { CredentialOptions, dropSignIn, hasSignIn, makeSignIn, SignIn } from "./issuer";
+import { LOCAL_URL, waitForLocalNode } from "./local";
 import { forwardEvents, log } from "./log";
 import { configuredSecret, exists, readSecret, SecretOptions, storedSecret } from "./secret";
-import { request } from "./waiting";
+import { Limits, request } from "./waiting";
 
 /** The options of `Agent.open`. An option overrides its environment variable. */
 export interface AgentOptions extends CredentialOptions, SecretOptions, TrustOptions, WaitOptions {
@@ -36,6 +36,8 @@ export interface AgentOptions extends CredentialOptions, SecretOptions, TrustOpt
   nearest?: boolean;
   /** Whether the agent tries QUIC. Default: `POSTHOUSE_AGENT_QUIC`, else true. */
   quic?: boolean;
+  /** `auto` falls back to WebSocket where HTTP/2 does not pass. Default: `POSTHOUSE_CARRIER`, else `auto`. */
+  carrier?: "auto" | "http2" | "websocket";
   /** Whether the agent's channels require verified members. Default: true. */
   requiresVerified?: boolean;
   /** Time after which the agent updates its keys in a channel. Default: a day. `Infinity`: never. */
@@ -63,6 +65,7 @@ const AGENT: Rules<AgentOptions> = {
   registration: ["open", "tenant", "private"],
   nearest: "flag",
   quic: "flag",
+  carrier: ["auto", "http2", "websocket"],
   requiresVerified: "flag",
   keyUpdateMs: "time",
 };
@@ -96,23 +99,20 @@ function stateFolder(): string | undefined {
   }
 }
 
-/** Returns the folder of `posthouse dev` if it has a credential. In a shared home, another user's file does not count. */
-async function findDevFolder(): Promise<string | undefined> {
-  try {
-    const named = setting(undefined, "XDG_STATE_HOME");
-    const folder = `${named?.startsWith("/") ? named : `${homedir()}/.local/state`}/posthouse/dev`;
-    return (await stat(`${folder}/credential`)).uid === process.geteuid() ? folder : undefined;
-  } catch {
-    return undefined;
-  }
+/** The library reads the variable too, but does not see the `process.env` of a worker thread. */
+function findCarrier(options: AgentOptions): string | undefined {
+  const carrier = setting(options.carrier, "POSTHOUSE_CARRIER")?.toLowerCase();
+  return carrier && check(carrier, AGENT.carrier, "POSTHOUSE_CARRIER");
 }
 
 async function findIdentity(name: string | undefined, options: AgentOptions): Promise<Identity> {
   const credential = await readCredential(options);
   if (credential) return { name: name ?? credential.name, credential };
   if (!name) throw new TypeError("an agent requires a name, or a credential that has one (POSTHOUSE_CREDENTIAL)");
-  const isConfigured = Object.values(findAddresses(options)).some(Boolean) || hasSignIn(options);
-  const devFolder = isConfigured ? undefined : await findDevFolder();
+  if (Object.values(findAddresses(options)).some(Boolean) || hasSignIn(options)) return { name };
+  const access = { identity: name, carrier: findCarrier(options), warns_on_stderr: false };
+  const stopForwarding = forwardEvents(name);
+  const devFolder = await waitForLocalNode(access, new Limits(options, "a local node")).finally(stopForwarding);
   if (!devFolder) return { name };
   return { name, credential: await readCredential({ credentialFile: `${devFolder}/credential` }), devFolder };
 }
@@ -186,13 +186,13 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
   if (chosenRegistration) check(chosenRegistration, AGENT.registration, "POSTHOUSE_REGISTRATION");
   const nearest = flagSetting(options.nearest, "POSTHOUSE_NEAREST");
   const quic = flagSetting(options.quic, "POSTHOUSE_AGENT_QUIC");
+  const carrier = findCarrier(options);
   const trust = trustFields(options);
-  const { url = credential?.url || "http://127.0.0.1:8080", relay, registry } = findAddresses(options);
+  const { url = credential?.url || LOCAL_URL, relay, registry } = findAddresses(options);
   const authority = pathSetting(options.authority, "POSTHOUSE_AUTHORITY");
-  const access = { ...signIn, credential: credential?.line, identity: name, authority, warns_on_stderr: false };
+  const access = { ...signIn, credential: credential?.line, identity: name, authority, carrier, warns_on_stderr: false };
   // A relay from a variable leaves the registry to the token API.
-  const isLocated = relay && (options.relay || registry);
-  const found = isLocated ? { relay } : (await request("locate", { url, ...access }, options)).fields;
+  const locate = !(relay && (options.relay || registry));
   const directory = await findDirectory(identity, options);
   const secret = devFolder ? undefined : configuredSecret(options) ?? (await storedSecret(directory, !credential));
   const skillSecret = secret && (await readSecret(secret));
@@ -204,9 +204,9 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     ...trust,
     ...secret,
     api: url,
-    relay: relay ?? found.relay,
-    registry: registry ?? setting(found.registry, "SKYTALE_REGISTRY"),
-    registry_is_located: !registry && Boolean(found.registry),
+    relay,
+    registry: locate ? registry : setting(registry, "SKYTALE_REGISTRY"),
+    locate,
     registration,
     nearest,
     quic,
@@ -214,6 +214,7 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     key_update_seconds: keyUpdateMs === Infinity ? 0 : seconds(keyUpdateMs),
   });
   try {
+    if (locate) await request("await_relay", { agent }, options);
     const { port } = (await request("open_port", { agent, version: VERSION })).fields;
     const isListed = registration !== undefined;
     return { id: agent, port, fingerprint, name, credential: credential?.info, skillSecret, isListed };

@@ -1,8 +1,13 @@
-import { check } from "./input";
+import { check, seconds } from "./input";
 import { answerOf, begin } from "./native";
+
+/** The pause between looks at the connection while a lookup waits. */
+const LOOK_MS = 250;
 
 /** Completes a skill's name with the agent's tenant. The library checks the name. */
 export class SkillNames {
+  /** Why the lookup of the tenant still waits, or empty. */
+  problem = "";
   private tenant?: string;
   private lookup?: Promise<void>;
 
@@ -22,11 +27,21 @@ export class SkillNames {
   }
 
   private async lookUpTenant(): Promise<void> {
+    const timer = setInterval(() => void this.noteProblem(), LOOK_MS);
+    (timer as unknown as { unref(): void }).unref();
     try {
-      this.tenant = (await answerOf(begin("tenant", { agent: this.agent }))).fields.tenant ?? "";
+      this.tenant = (await answerOf(begin("tenant", { agent: this.agent, timeout: seconds(Infinity) }))).fields.tenant ?? "";
     } finally {
+      clearInterval(timer);
       this.lookup = undefined;
+      this.problem = "";
     }
+  }
+
+  /** `Agent.health` cannot wait for the library, so the answer is fetched ahead. */
+  private async noteProblem(): Promise<void> {
+    const answer = await answerOf(begin("connection", { agent: this.agent })).catch(() => undefined);
+    if (this.lookup && answer) this.problem = answer.fields.error;
   }
 }
 

@@ -11,6 +11,8 @@ import { Handler, RetryPolicy, SkillHealth, SkillOptions } from "./skill";
 import { Limits } from "./waiting";
 import { Worker } from "./worker";
 
+/** The registry refuses an entry with more skills. The catalogue has them all. */
+const REGISTRY_SKILLS = 256;
 const RETRY: Rules<RetryPolicy> = { on: "filter", initialMs: "period", factor: "factor", maximumMs: "period" };
 const SKILL: Rules<SkillOptions> = {
   description: "text",
@@ -104,7 +106,7 @@ export class Server {
   /** The skills as the registry lists them. */
   listing(): object[] {
     const listed = [...this.skills].filter(([, { options }]) => options.listed !== false);
-    return listed.map(([name, { options }]) => ({
+    return listed.slice(0, REGISTRY_SKILLS).map(([name, { options }]) => ({
       id: name.split("/").pop(),
       description: options.description,
       tags: { ...options.tags, "posthouse.queue": this.names.known(name) },
@@ -113,7 +115,10 @@ export class Server {
 
   health(): Record<string, SkillHealth> {
     const reported = new Map(this.port.health().map(({ queue, ...health }) => [queue, health as SkillHealth]));
-    const unstarted: SkillHealth = { state: "stopped", reason: "the worker has not been started" };
+    const unstarted: SkillHealth =
+      this.pendingStarts.size > 0
+        ? { state: "starting", reason: this.names.problem || "the worker is starting" }
+        : { state: "stopped", reason: "the worker has not been started" };
     const entries = [...this.skills.keys()].map((skill) => {
       const name = this.names.known(skill) ?? skill;
       return [skill, this.workers.get(name)?.health(reported.get(name)) ?? unstarted];

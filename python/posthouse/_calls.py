@@ -6,13 +6,13 @@ import asyncio
 import contextlib
 import functools
 import io
+import time
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from . import _arguments, _frames, _trace
 from ._arguments import limit_milliseconds, milliseconds
-from ._connection import logging_silence
 from ._payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
 from ._port import PIECE_BYTES, Event, Exchange, Port
 from ._read_back import REQUEST
@@ -49,6 +49,10 @@ class CallOptions:
             return self.timeout
         return min(_arguments.seconds(self.timeout), _arguments.seconds(self.wait, "wait"))
 
+    def after(self, spent: float) -> CallOptions:
+        """The options of a call that has already waited so many seconds."""
+        return replace(self, timeout=_less(self.timeout, spent), wait=_less(self.wait, spent))
+
     def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
         is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
         has_extras = self.delay or self.strict_key or self.reports_loss or traceparent or tracestate
@@ -70,6 +74,10 @@ class CallOptions:
             attempts=_arguments.limit(self.attempts, "attempts", _arguments.MOST_ATTEMPTS),
             reports_loss=self.reports_loss,
         )
+
+
+def _less(limit: float | None, spent: float) -> float | None:
+    return _arguments.seconds(limit) - spent if spent and limit is not None else limit
 
 
 @functools.lru_cache(256)
@@ -108,12 +116,24 @@ class Calls:
 
     async def full_name(self, skill: str | FoundSkill, timeout: float | None = None) -> str:
         """``tenant/skill``; a name without a tenant is of the API key's."""
+        name, _ = await self._resolve(skill, timeout)
+        return name
+
+    async def _resolve(self, skill: str | FoundSkill, timeout: float | None) -> tuple[str, float]:
+        """Returns the full name, and the seconds spent on waiting for it."""
         skill = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
+        spent = 0.0
         if "/" in skill:
-            return skill
+            return skill, spent
         if self._tenant is None or self._waiting_lookups:
+            began = time.monotonic()
             await self._look_up_tenant(timeout)
-        return f"{self._tenant}/{skill}" if self._tenant else skill
+            spent = time.monotonic() - began
+        return f"{self._tenant}/{skill}" if self._tenant else skill, spent
+
+    def lookup_problem(self) -> str:
+        """Why the lookup of the tenant's name still waits, or empty. Any thread may ask."""
+        return self._requests.connection.state().error if self._waiting_lookups else ""
 
     async def _look_up_tenant(self, timeout: float | None) -> None:
         self.port.check_usable()
@@ -121,9 +141,7 @@ class Calls:
         try:
             async with asyncio.timeout(_arguments.seconds(timeout)), self._lookup:
                 if self._tenant is None:
-                    request = self._requests.request("tenant", lambda answer: str(answer.fields["tenant"]))
-                    with logging_silence(self._requests.connection.api):
-                        self._tenant = await request.run_async()
+                    self._tenant = await self._requests.tenant().run_async()
         except TimeoutError:
             raise await self._requests.connection.timed_out_async("tenant") from None
         finally:
@@ -133,7 +151,8 @@ class Calls:
     async def _begin(
         self, mode: int, skill: str | FoundSkill, request: Value, options: CallOptions
     ) -> AsyncIterator[Exchange]:
-        name = await self.full_name(skill, options.lookup_limit())
+        name, spent = await self._resolve(skill, options.lookup_limit())
+        options = options.after(spent) if spent else options
         payload = _prepare(request)
         with (
             _trace.calling(name) as trace,
@@ -159,7 +178,8 @@ class Calls:
 
     async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
         # These are the steps of `_begin`, whose asynchronous generator is a large share of a plain call's cost.
-        name = await self.full_name(skill, options.lookup_limit())
+        name, spent = await self._resolve(skill, options.lookup_limit())
+        options = options.after(spent) if spent else options
         payload = _prepare(request)
         with (
             _trace.calling(name) as trace,
@@ -193,23 +213,27 @@ class Calls:
 
     async def follow(self, mode: int, skill: str, key: str, wait: float | None) -> Exchange:
         """Begins to read the result of the call with this key. The caller ends the exchange."""
-        name = await self.full_name(skill, wait)
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
         fields = _frames.encode_follow(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"), mode=mode)
         return self.port.begin(_frames.COMMAND_FOLLOW, fields)
 
     async def status(self, skill: str, key: str, wait: float | None) -> Event:
-        name = await self.full_name(skill, wait)
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
         fields = _frames.encode_status(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
         return await self._ask(_frames.COMMAND_STATUS, fields)
 
     async def cancel(self, skill: str, key: str, wait: float | None) -> bool:
-        name = await self.full_name(skill, wait)
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
         fields = _frames.encode_cancel(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
         event = await self._ask(_frames.COMMAND_CANCEL, fields)
         return _frames.CancelledEvent(event.fields).was_found
 
     async def probe(self, skill: str, timeout: float | None) -> _frames.QueueEvent:
-        fields = _frames.encode_probe(queue=await self.full_name(skill, timeout), timeout_ms=milliseconds(timeout))
+        name, spent = await self._resolve(skill, timeout)
+        fields = _frames.encode_probe(queue=name, timeout_ms=milliseconds(_less(timeout, spent)))
         event = await self._ask(_frames.COMMAND_PROBE, fields)
         return _frames.QueueEvent(event.fields)
 

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import logging
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from typing import Literal
 
 from . import _async_wait, _library
 from ._library import Answer, Call
 from .errors import AuthError, PosthouseError, TransportError
 
-logger = logging.getLogger("posthouse")
-
-# Seconds after which a wait for the token API is logged.
-SILENCE_SECONDS = 3.0
 # Seconds to wait for the state while an error is made. The library answers from memory.
 _ASKING = 0.25
 _API_METHODS = {"create", "join", "join_added", "invite", "add_agent", "offer_packages", "tenant"}
@@ -34,6 +27,7 @@ class ConnectionState:
         error: The cause of the last failure, or empty.
         code: The error code of the last failure, or empty.
         kind: The library's kind of that error, or empty.
+        carrier: ``http2``, ``http3`` or ``websocket``. It is empty until the agent has reached a node.
     """
 
     state: Literal["idle", "connecting", "connected", "disconnected", "refused"]
@@ -41,15 +35,16 @@ class ConnectionState:
     error: str = ""
     code: str = ""
     kind: str = ""
+    carrier: str = ""
 
     @staticmethod
     def of(answer: Answer) -> ConnectionState:
-        return ConnectionState(*(answer.fields.get(name, "") for name in ("state", "address", "error", "code", "kind")))
+        return ConnectionState(*(answer.fields.get(field.name, "") for field in fields(ConnectionState)))
 
 
 @dataclass(frozen=True)
 class Connection:
-    """An agent's number in the library, and the addresses that it was given."""
+    """An agent's number in the library, and the addresses that it was given. The token API names the empty ones."""
 
     agent: int = 0
     relay: str = ""
@@ -64,7 +59,7 @@ class Connection:
             if call.wait(0):
                 return ConnectionState.of(call.answer())
         call.cancel()
-        return ConnectionState("idle", self.relay)
+        return ConnectionState("idle", self.relay or self.api)
 
     def state(self) -> ConnectionState:
         call = self._ask()
@@ -91,23 +86,10 @@ class Connection:
             text += f", last error: {now.error}"
         if what in _API_METHODS:
             text += f"; token API {self.api}"
-        if what in _REGISTRY_METHODS:
+        if what in _REGISTRY_METHODS and self.registry:
             text += f"; registry {self.registry}"
         remedy = "pass a longer timeout" if now.state == "connected" else "check the address and that the relay runs"
         return TransportError(f"{text} ({remedy})", "timeout", remedy)
-
-
-@contextlib.contextmanager
-def logging_silence(api: str, *, suggests_dev: bool = False) -> Iterator[None]:
-    """Warns if the block waits long for the token API, so that a program with a wrong URL does not hang in silence."""
-    text = "the token API at %s has not answered in %g s, and the agent keeps trying (check the url or POSTHOUSE_URL)"
-    if suggests_dev:
-        text += "; for development, run `posthouse dev`, and restart this program once it is ready"
-    timer = asyncio.get_running_loop().call_later(SILENCE_SECONDS, logger.warning, text, api, SILENCE_SECONDS)
-    try:
-        yield
-    finally:
-        timer.cancel()
 
 
 def refusal(now: ConnectionState) -> AuthError | None:

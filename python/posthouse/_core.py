@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
+from collections.abc import Iterator
 
 from . import _arguments, _closing, _consumers, _issuer, _library, _log_events
 from ._channel_table import ChannelTable
@@ -44,6 +46,16 @@ class AgentCore:
                     raise
             number += 1
             directory = os.path.join(settings.directory, "replicas", str(number))
+
+    @contextlib.contextmanager
+    def closing_on_error(self) -> Iterator[None]:
+        """Releases the directory if a later step of the opening fails."""
+        try:
+            yield
+        except BaseException as error:
+            if closing := self.begin_close(0, error):
+                closing.run()
+            raise
 
     def begin_close(self, timeout: float | None, error: BaseException | None) -> Closing | None:
         """Returns the close to run, or None if the agent was closed before. ``error`` is the exception under way."""

@@ -93,12 +93,17 @@ def find(given: _arguments.Path | None) -> CredentialSource | None:
     return None
 
 
-def find_dev() -> CredentialSource | None:
-    """The credential of ``posthouse dev``. In a shared home, another user's file does not count."""
+def dev_folder() -> str:
+    """The folder of ``posthouse dev``, which has a credential only while that command runs."""
     state = _arguments.path(None, "XDG_STATE_HOME")
     if not os.path.isabs(state):
         state = os.path.expanduser("~/.local/state")
-    file = os.path.join(state, "posthouse", "dev", "credential")
+    return os.path.join(state, "posthouse", "dev")
+
+
+def find_dev() -> CredentialSource | None:
+    """The credential of ``posthouse dev``. In a shared home, another user's file does not count."""
+    file = os.path.join(dev_folder(), "credential")
     is_own = os.path.exists(file) and os.stat(file).st_uid == os.geteuid()
     return CredentialSource(file=file, is_dev=True) if is_own else None
 

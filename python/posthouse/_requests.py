@@ -201,6 +201,14 @@ class AgentRequests:
     def key_package(self) -> Request[bytes]:
         return self.request("key_package", lambda answer: answer.data)
 
+    def await_relay(self) -> Request[None]:
+        """Waits 1.5 s at most. A relay that is down is no error, but a wrong key, certificate or scheme is."""
+        return self.request("await_relay", _nothing)
+
+    def tenant(self) -> Request[str]:
+        """The answer is empty for an agent without a key. The library waits for as long as the relay is down."""
+        return self.request("tenant", lambda answer: str(answer.fields["tenant"]), timeout=_arguments.FOREVER)
+
     def current_relay(self) -> Request[str]:
         return self.request("current_relay", lambda answer: str(answer.fields["address"]))
 

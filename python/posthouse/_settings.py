@@ -6,11 +6,8 @@ import dataclasses
 import logging
 import os
 
-from . import _arguments, _issuer, _library, _log_events
-from ._connection import Connection
+from . import _arguments, _issuer
 from ._credential import Credential, CredentialSource, find_dev
-from ._library import Answer
-from ._requests import Request
 from ._skill_secret import SkillSecret
 
 logger = logging.getLogger("posthouse")
@@ -28,9 +25,13 @@ DATA_DIR_VARIABLES = ("POSTHOUSE_DATA_DIR", "SKYTALE_DATA_DIR")
 IDENTITY_VARIABLES = ("POSTHOUSE_IDENTITY", "SKYTALE_IDENTITY")
 
 
+class AgentUrl(str):
+    """An ``api_url`` beside which the compatibility classes find their other addresses as ``Agent`` does."""
+
+
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Settings:
-    """What the library needs to open an agent. An empty ``relay`` or ``registry`` is the one on this machine.
+    """What the library needs to open an agent.
 
     ``completed`` fills in an empty ``name``, ``url`` and ``directory``. An empty directory then stands for memory."""
 
@@ -43,7 +44,8 @@ class Settings:
     directory: str = ""
     relay: str
     registry: str
-    registry_is_located: bool = False
+    # The token API names an empty `relay` or `registry`. Otherwise that is the one on this machine.
+    may_locate: bool = False
     authority: str
     registration: str = ""
     requires_verified: bool = False
@@ -53,18 +55,20 @@ class Settings:
     tells_reading: bool = True
     nearest: bool | None = None
     quic: bool | None = None
+    carrier: str | None = None
 
     @property
-    def has_addresses(self) -> bool:
-        return bool(self.relay and self.registry)
+    def must_locate(self) -> bool:
+        return self.may_locate and not (self.relay and self.registry)
 
     @property
     def is_unconfigured(self) -> bool:
-        return self.source.is_dev if self.source else self.url == API and not self.sign_in
+        """Whether nothing leads to a relay. That is never so after ``completed``."""
+        return not (self.source or self.url or self.relay or self.registry or self.sign_in)
 
     def with_dev_credential(self) -> Settings:
         """Adds the credential of ``posthouse dev``, if it exists and nothing leads to another relay."""
-        if self.source or self.url or self.relay or self.registry or self.sign_in or not (source := find_dev()):
+        if not self.is_unconfigured or not (source := find_dev()):
             return self
         return dataclasses.replace(self, source=source, skill_secret=None)
 
@@ -98,36 +102,27 @@ class Settings:
         url = self.url or credential.url or API
         return dataclasses.replace(self, credential=credential, name=name, url=url, directory=directory)
 
-    def _access_fields(self) -> dict[str, object]:
+    def access_fields(self) -> dict[str, object]:
+        """The fields that the library's methods ``agent`` and ``locate`` share."""
         return {
             **_issuer.fields(self.sign_in),
             "credential": self.credential.line if self.credential else None,
             "identity": self.name,
             "authority": self.authority or None,
+            "carrier": _arguments.optional_word(self.carrier, "carrier"),
             "warns_on_stderr": False,
         }
 
-    def locate(self) -> Request[Settings]:
-        """Asks the token API for the addresses of the relay and of the registry, and fills in the missing ones."""
-
-        def fill_in(answer: Answer) -> Settings:
-            registry = self.registry or answer.fields["registry"]
-            relay = self.relay or answer.fields["relay"]
-            is_located = self.registry_is_located or not self.registry
-            return dataclasses.replace(self, relay=relay, registry=registry, registry_is_located=is_located)
-
-        _library.check_threads()
-        _log_events.start()
-        return Request(Connection(api=self.url), "locate", {"url": self.url, **self._access_fields()}, fill_in)
-
     def addresses(self) -> dict[str, str]:
+        if self.may_locate:
+            return {"relay": self.relay, "api": self.url, "registry": self.registry}
         return {"relay": self.relay or RELAY, "api": self.url, "registry": self.registry or REGISTRY}
 
     def fields(self) -> dict[str, object]:
         """The fields of the library's method ``agent``."""
         fields: dict[str, object] = {
             **self.addresses(),
-            **self._access_fields(),
+            **self.access_fields(),
             **self.trust,
             **(self.skill_secret.fields() if self.skill_secret else {}),
             "directory": self.directory,
@@ -135,7 +130,7 @@ class Settings:
             "quic": _arguments.flag(self.quic, "POSTHOUSE_AGENT_QUIC") is not False,
             "requires_verified": bool(self.requires_verified),
             "key_update_seconds": _arguments.interval(self.key_update_interval, "key_update_interval"),
-            "registry_is_located": self.registry_is_located,
+            "locate": self.must_locate,
             "registration": self.registration or "open",
             "contact": self.contact or None,
             "nearest": _arguments.flag(self.nearest, "POSTHOUSE_NEAREST"),

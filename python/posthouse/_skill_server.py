@@ -26,6 +26,8 @@ logger = logging.getLogger("posthouse")
 
 # A skill works without the registry, so a silent one delays the start no longer than this.
 REGISTRY_SECONDS = 2.0
+# The registry refuses an entry with more skills. The catalogue has them all.
+REGISTRY_SKILLS = 256
 # The tag of a registered skill that has the name to call it by.
 QUEUE_TAG = "posthouse.queue"
 
@@ -129,13 +131,13 @@ class SkillServer:
                 await _run_hook(skill.on_start)
                 skill.is_prepared = True
                 await skill.start_service()
-        listed = []
+        listed: list[Skill] = []
         for name, skill in skills.items():
             if skill.worker and skill.worker.exchange.is_over:
                 await skill.worker.wait_until_stopped()
                 skill.worker = None
             skill.worker = skill.worker or await calls.serve(name, skill.handler, skill.options)
-            if skill.listing.is_listed:
+            if skill.listing.is_listed and len(listed) < REGISTRY_SKILLS:
                 listed.append(skill.registry_entry(skill.worker.skill))
         for worker in self._workers():
             await worker.wait_until_serving()
@@ -204,10 +206,10 @@ class SkillServer:
                     except Exception:
                         logger.exception("the stop hook of %s has failed or timed out", name)
 
-    def health(self) -> dict[str, SkillHealth]:
+    def health(self, calls: Calls | None) -> dict[str, SkillHealth]:
         """Any thread may ask, also while the event loop is blocked."""
-        workers = self._workers()
-        reports = workers[0].port.health() if workers else {}
+        reports = calls.port.health() if calls and self._workers() else {}
+        problem = calls.lookup_problem() if calls and self._starting else ""
 
         def health_of(worker: Worker | None) -> SkillHealth:
             if self._stopping:
@@ -215,7 +217,7 @@ class SkillServer:
             if worker and (report := reports.get(worker.exchange.handle)):
                 return SkillHealth(report.state, report.reason)
             if self._starting:
-                return SkillHealth("starting", "the worker has not connected yet")
+                return SkillHealth("starting", problem or "the worker has not connected yet")
             if worker and worker.exchange.error:
                 return SkillHealth("stopped", str(worker.exchange.error))
             return SkillHealth("stopped", "the skill is not being served")

@@ -137,6 +137,8 @@ class Worker:
 
     async def wait_until_serving(self) -> None:
         """Raises why the skill cannot be served."""
+        if self.serving.done():
+            return
         either: list[asyncio.Future[Any]] = [self.serving, self.ended]
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         if not self.serving.done():

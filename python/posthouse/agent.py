@@ -46,14 +46,17 @@ class Agent(AgentBase):
     """
 
     async def open(self) -> Self:
-        """Finds the relay and opens the agent's directory. A ``with`` statement does this itself.
+        """Opens the agent's directory, and looks for the relay. A ``with`` statement does this itself.
+
+        If the relay is down, the agent opens within 1.5 s and keeps trying. Only an agent without any address or
+        credential waits, up to 30 s, for ``posthouse dev``.
 
         Returns:
             This agent.
 
         Raises:
             AuthError: The credential is invalid (``bad_credential``) or has expired (``credential_expired``).
-            PosthouseError: The token API cannot be used, or the directory cannot be opened.
+            PosthouseError: The key, the CA or the URL's scheme is wrong, or the directory cannot be opened.
         """
         await self._open()
         return self
@@ -211,6 +214,8 @@ class Agent(AgentBase):
 
     async def start(self) -> None:
         """Runs the start hooks, begins to serve the skills, and returns once calls can come.
+
+        It waits for a relay that is down, and ``health`` says why meanwhile.
 
         Raises:
             PosthouseError: The relay refuses a skill, or the skill secret is wrong. No skill is served then.
@@ -450,7 +455,7 @@ class Agent(AgentBase):
         """Tells whether the agent is connected to its relay.
 
         Returns:
-            The state, the relay's address and the cause of the last failure.
+            The state, the relay's address, the carrier and the cause of the last failure.
 
         Raises:
             PosthouseError: The agent was closed.

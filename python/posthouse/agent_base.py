@@ -8,9 +8,8 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from . import _arguments, _credential, _issuer, _library, _settings, _skill_secret
+from . import _arguments, _credential, _issuer, _library, _local_node, _settings, _skill_secret
 from ._calls import Calls
-from ._connection import logging_silence
 from ._core import AgentCore
 from ._credential import CredentialInfo
 from ._issuer import IssuerToken
@@ -25,6 +24,11 @@ from .errors import PosthouseError, closed_error
 from .health import Health
 
 HandlerType = TypeVar("HandlerType", bound=Handler)
+
+# `Health.reason` names at most so many skills.
+_NAMED_SKILLS = 10
+# Seconds that `trust_skill` waits for the name of the agent's tenant.
+_TENANT_SECONDS = 30.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -58,6 +62,7 @@ class AgentBase:
         key_update_interval: float | None = KEY_UPDATE_SECONDS,
         nearest: bool | None = None,
         quic: bool | None = None,
+        carrier: str | None = None,
     ) -> None:
         """The constructor only reads the settings. The agent connects when it is opened.
 
@@ -94,6 +99,8 @@ class AgentBase:
             nearest: Whether the agent moves to the nearest node that the relay lists. Default: ``POSTHOUSE_NEAREST``,
                 else it does. With False, several addresses are an order of preference.
             quic: Whether the agent uses QUIC at the nearest node. Default: ``POSTHOUSE_AGENT_QUIC``, else True.
+            carrier: ``http2``, ``websocket``, or ``auto``, which falls back to WebSocket where HTTP/2 does not pass.
+                Default: ``POSTHOUSE_CARRIER``, else ``auto``.
 
         Raises:
             ValueError: The name is blank or missing, or a variable is invalid.
@@ -122,11 +129,12 @@ class AgentBase:
             skill_secret=_skill_secret.find(skill_secret),
             nearest=nearest,
             quic=quic,
+            carrier=carrier,
         ).with_dev_credential()
         if isinstance(credential, _credential.PinnedCredential):
             self._given = self._given.with_only(url, api_key, relay, registry)
         # An agent that gets its relay as an argument opens without the network.
-        self._must_locate = not (relay and self._given.relay) and not self._given.has_addresses
+        self._given = dataclasses.replace(self._given, may_locate=not (relay and self._given.relay))
         self._opened: _Opened | None = None
         self._is_closed = False
 
@@ -176,12 +184,14 @@ class AgentBase:
     @property
     def health(self) -> Health:
         """The state of each skill. Any thread may read it, also while the event loop is blocked."""
-        skills = self._server.health()
+        skills = self._server.health(self._opened.calls if self._opened else None)
         if self._is_closed or self._opened is None:
             reason = "the agent is not open"
         else:
-            sick = {name: one for name, one in skills.items() if one.state != "serving"}
-            reason = "; ".join(f"{name} is {one.state}: {one.reason}" for name, one in sick.items())
+            sick = [f"{name} is {one.state}: {one.reason}" for name, one in skills.items() if one.state != "serving"]
+            if len(sick) > _NAMED_SKILLS:
+                sick[_NAMED_SKILLS:] = [f"and {len(sick) - _NAMED_SKILLS} more"]
+            reason = "; ".join(sick)
         return Health(is_healthy=not reason, reason=reason, skills=skills)
 
     @property
@@ -318,20 +328,18 @@ class AgentBase:
     async def _open(self) -> None:
         if self._opened or self._is_closed:
             return
-        settings = self._settings
-        if self._must_locate:
-            with logging_silence(settings.url, suggests_dev=settings.is_unconfigured):
-                settings = await settings.locate().run_async()
-        core = AgentCore.open_replica(dataclasses.replace(settings, skill_secret=self._find_skill_secret()))
-        try:
+        if self._given.is_unconfigured:
+            await _local_node.wait(self._given)
+            self._given = self._given.with_dev_credential()
+            vars(self).pop("_settings", None)
+        core = AgentCore.open_replica(dataclasses.replace(self._settings, skill_secret=self._find_skill_secret()))
+        with core.closing_on_error():
+            if core.settings.must_locate:
+                await core.requests.await_relay().run_async()
             self._opened = _Opened(core, await Calls.open(core.requests))
-        except BaseException as error:
-            if closing := core.begin_close(0, error):
-                closing.run()
-            raise
 
     async def _trust_skill(self, skill: str | FoundSkill, fingerprint: str) -> None:
-        name = await self._calls.full_name(skill)
+        name = await self._calls.full_name(skill, _TENANT_SECONDS)
         fingerprint = _arguments.word(fingerprint, "fingerprint")
         await self._core.requests.request("trust_skill", bool, skill=name, fingerprint=fingerprint).run_async()
 

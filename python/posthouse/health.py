@@ -25,7 +25,7 @@ class Health:
 
     Attributes:
         is_healthy: Whether all skills are being served. An open agent without skills is always healthy.
-        reason: Why the agent is not healthy, or empty.
+        reason: Why the agent is not healthy, or empty. It names ten skills at most.
         skills: The health of each skill, by the name that ``Agent.skill`` was given.
     """
 

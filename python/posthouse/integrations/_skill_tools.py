@@ -204,7 +204,7 @@ async def find_skills(requests: AgentRequests, selection: Selection) -> list[Fou
     limit = default if selection.limit is None else _arguments.count(selection.limit, "limit")
     if limit < 1:
         raise ValueError("limit must be at least 1")
-    own = await requests.request("tenant", lambda answer: str(answer.fields["tenant"])).run_async(CATALOGUE_SECONDS)
+    own = await requests.tenant().run_async(CATALOGUE_SECONDS)
     found: dict[str, FoundSkill] = {}
     for pattern in selection.patterns or (None,):
         matches = await _find(requests, selection, pattern, own, limit + 1)

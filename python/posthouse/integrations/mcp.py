@@ -16,7 +16,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import ParamSpec
 
-from .. import _arguments, _credential, _issuer, _settings
+from .. import _arguments, _settings
 from ..agent import Agent
 from ..errors import PosthouseError
 from ..skytale.manager import SkytaleChannelManager
@@ -143,24 +143,9 @@ def _close_at_sigterm(manager: SkytaleChannelManager | None) -> None:
 
 def _make_manager() -> SkytaleChannelManager:
     """Reads the addresses and the key as ``Agent`` does, so ``POSTHOUSE_*`` goes before ``SKYTALE_*``."""
-    source = _credential.find(None)
-    credential = source.read() if source else None
-    name = agent_name(DEFAULT_NAME)
     key = _arguments.setting(None, *_settings.API_KEY_VARIABLES)
-    if not (url := _arguments.setting(None, "POSTHOUSE_URL")):
-        return SkytaleChannelManager(name, api_key=key)
-    found = _settings.Settings(
-        name=name,
-        url=url,
-        sign_in=_issuer.sign_in(key, has_credential=bool(source)),
-        credential=credential,
-        relay=_settings.address(None, "RELAY", url),
-        registry=_settings.address(None, "REGISTRY", url),
-        authority=_arguments.path(None, "POSTHOUSE_AUTHORITY"),
-    )
-    if not found.has_addresses:
-        found = found.locate().run()
-    return SkytaleChannelManager(name, found.relay, api_key=key, api_url=url, registry=found.registry)
+    url = _arguments.setting(None, "POSTHOUSE_URL")
+    return SkytaleChannelManager(agent_name(DEFAULT_NAME), api_key=key, api_url=url and _settings.AgentUrl(url))
 
 
 def _open_manager(options: Options) -> SkytaleChannelManager | None:

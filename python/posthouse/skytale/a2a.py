@@ -64,7 +64,7 @@ class SkytaleA2AAdapter:
 
     def _find_tenant(self, timeout: float | None) -> str:
         if self._tenant is None:
-            request = self._manager._core.requests.request("tenant", lambda answer: str(answer.fields["tenant"]))
+            request = self._manager._core.requests.tenant()
             self._tenant = request.run(timeout) or "org"
         return self._tenant
 

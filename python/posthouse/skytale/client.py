@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import sys
 from collections.abc import Mapping, Sequence
@@ -101,6 +102,7 @@ class SkytaleClient:
         registration: str | None = None,
         skill_secret: str | os.PathLike[str] | None = None,
         credential: str | os.PathLike[str] | None = None,
+        carrier: str | None = None,
     ) -> None:
         """Opens the agent's directory, or creates it.
 
@@ -133,6 +135,8 @@ class SkytaleClient:
             credential: A credential's line, or a ``pathlib.Path`` of its file. It supplies the name, the URL, the CAs
                 and the key, unless an argument or a variable does. Default: ``POSTHOUSE_CREDENTIAL`` or
                 ``POSTHOUSE_CREDENTIAL_FILE``; without an address and a key, the credential of ``posthouse dev``.
+            carrier: ``http2``, ``websocket``, or ``auto``, which falls back to WebSocket where HTTP/2 does not pass.
+                Default: ``POSTHOUSE_CARRIER``, else ``auto``.
 
         Raises:
             PosthouseError: A setting is invalid, or the directory is in use or belongs to another agent.
@@ -165,12 +169,20 @@ class SkytaleClient:
             tells_reading=tells_reading,
             nearest=nearest,
             quic=quic,
+            carrier=carrier,
         )
         directories = _settings.Directories(data_dir, "SKYTALE_DATA_DIR", "POSTHOUSE_DATA_DIR")
         settings = settings.with_dev_credential().completed(directories, may_use_memory=False)
-        if (shared_url or settings.credential) and not endpoint and not settings.has_addresses:
-            settings = settings.locate().run()
+        if isinstance(api_url, _settings.AgentUrl):
+            relay = _settings.address(endpoint, "RELAY", api_url)
+            registry = _settings.address(registry, "REGISTRY", api_url)
+            settings = dataclasses.replace(settings, relay=relay, registry=registry, may_locate=True)
+        elif (shared_url or settings.credential) and not endpoint:
+            settings = dataclasses.replace(settings, may_locate=True)
         self._core = AgentCore(settings)
+        if settings.must_locate:
+            with self._core.closing_on_error():
+                self._core.requests.await_relay().run()
         self.peer_id = self._core.peer_id
         self.fingerprint = self._core.fingerprint
         self.requires_verified = bool(requires_verified)

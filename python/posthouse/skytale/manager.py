@@ -62,6 +62,7 @@ class SkytaleChannelManager(MembershipByName):
         key_update_interval: float | None = KEY_UPDATE_SECONDS,
         registration: str | None = None,
         credential: str | os.PathLike[str] | None = None,
+        carrier: str | None = None,
     ) -> None:
         """Opens the agent's directory, or creates it.
 
@@ -91,6 +92,8 @@ class SkytaleChannelManager(MembershipByName):
             credential: A credential's line, or a ``pathlib.Path`` of its file. It supplies the name, the URL, the CAs
                 and the key, unless an argument or a variable does. Default: ``POSTHOUSE_CREDENTIAL`` or
                 ``POSTHOUSE_CREDENTIAL_FILE``; without an address and a key, the credential of ``posthouse dev``.
+            carrier: ``http2``, ``websocket``, or ``auto``, which falls back to WebSocket where HTTP/2 does not pass.
+                Default: ``POSTHOUSE_CARRIER``, else ``auto``.
 
         Raises:
             PosthouseError: A setting is invalid, or the directory is in use or belongs to another agent.
@@ -107,6 +110,7 @@ class SkytaleChannelManager(MembershipByName):
             contact=contact,
             nearest=nearest,
             quic=quic,
+            carrier=carrier,
             requires_verified=requires_verified,
             key_update_interval=key_update_interval,
             registration=registration,

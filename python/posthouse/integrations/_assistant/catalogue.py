@@ -66,7 +66,7 @@ class Catalogue:
         return [one for one in skills if any(self._selection.admits(one, pattern, own) for pattern in patterns)]
 
     async def _own_tenant(self) -> str:
-        request = (await self._access.requests()).request("tenant", lambda answer: str(answer.fields["tenant"]))
+        request = (await self._access.requests()).tenant()
         return await request.run_async(RELAY_SECONDS)
 
     async def search(self, words: str, pattern: str | None, limit: int) -> str:

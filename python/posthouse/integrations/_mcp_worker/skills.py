@@ -19,8 +19,8 @@ from .tool import ToolSkill, effect_of
 
 logger = logging.getLogger("posthouse")
 
-# Each skill is a queue, of which a tenant has 1,024.
-MOST_SKILLS = 256
+# Each skill is a queue, of which a tenant has 16,384.
+MOST_SKILLS = 5_000
 SKILL_NAME_LENGTH = 128
 
 
