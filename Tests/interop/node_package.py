@@ -6,12 +6,14 @@ bundled    the package is built in place, with the library as it is shipped; wit
 python     skills and a channel between Node.js, Python and C
 header     posthouse.h has the shipped library's functions and methods
 suite      the files that Tests/nodejs/all.mjs lists, or --files, each at a relay of its own
+websocket  the same files, or --websocket-files, over WebSocket, at relays whose listed gRPC ports are closed
 issuer     those for signing in with an issuer's token
 jemalloc   the suite with that allocator preloaded
 examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice"""
 
 import argparse
 import concurrent.futures
+import functools
 import json
 import logging
 import os
@@ -25,6 +27,7 @@ import tempfile
 from kit.issuer import AUDIENCE, Issuer
 from kit.node import ROOT, Report, arguments
 from kit.package import SOON, raised
+from kit.proxy import reserved_address
 from kit.secure_node import SecureNode
 
 # The suite mostly waits.
@@ -38,7 +41,7 @@ EXAMPLES = {
 class Project:
     """A user's folder that has the package, with a relay and a home of its own."""
 
-    def __init__(self, report: Report, folder: pathlib.Path, node: SecureNode) -> None:
+    def __init__(self, report: Report, folder: pathlib.Path, node: SecureNode, skills: int) -> None:
         self.report, self.folder, self.node = report, folder, node
         self.library = folder.parent / "node_modules/posthouse/lib"
         self.url, self.key = f"http://{node.http}", node.create_tenant("acme")
@@ -53,6 +56,7 @@ class Project:
             "TEST_ADMIN_SOCKET": node.admin,
             "TEST_TLS_URL": node.tls_url,
             "TEST_TLS_RELAY": node.tls_relay,
+            "TEST_SKILLS": str(skills),
             "TEST_AUTHORITY": node.authority,
         }
 
@@ -153,14 +157,19 @@ def test_header(p: Project) -> None:
     p.report.check("and their fields", not missing, " ".join(missing))
 
 
-def test_suite(p: Project, entry: str = "all.mjs") -> None:
-    said = p.run(f"{entry} ends by itself", "node", "--test-reporter=tap", entry)
+def test_suite(p: Project, entry: str = "all.mjs", suffix: str = "") -> None:
+    said = p.run(f"{entry} ends by itself{suffix}", "node", "--test-reporter=tap", entry)
     results = re.findall(r"^(ok|not ok) \d+ - (.*)\n((?: .*\n)*)", said, re.M)
     for verdict, title, detail in results:
-        p.report.check(title, verdict == "ok", "" if verdict == "ok" else detail[:1500])
+        p.report.check(title + suffix, verdict == "ok", "" if verdict == "ok" else detail[:1500])
     files = [entry, *re.findall(r'^import "(.*)"', (p.folder / entry).read_text(), re.M)]
     written = sum(len(re.findall(r"^test\(", (p.folder / file).read_text(), re.M)) for file in files)
     p.report.check("every test has run", len(results) == written > 0, f"{len(results)} of {written}")
+
+
+def test_websocket(p: Project, entry: str) -> None:
+    p.variables |= {"POSTHOUSE_CARRIER": "websocket", "TEST_TLS_RELAY": p.node.tls_url}
+    test_suite(p, entry, " (WebSocket)")
 
 
 def test_issuer(p: Project) -> None:
@@ -196,6 +205,7 @@ PARTS = {
     "python": test_python,
     "header": test_header,
     "suite": test_suite,
+    "websocket": test_websocket,
     "issuer": test_issuer,
     "jemalloc": test_jemalloc,
     "examples": test_examples,
@@ -205,7 +215,7 @@ PARTS = {
 def main() -> int:
     known = ["tarball", "bundled", *PARTS]
     files = re.findall(r'^import "./(.*)"', (ROOT / "Tests/nodejs/all.mjs").read_text(), re.M)
-    a = arguments(__doc__, parts=",".join(known), files=",".join(files))
+    a = arguments(__doc__, parts=",".join(known), files=",".join(files), websocket_files="", skills=300)
     chosen = a.parts.split(",")
     if unknown := set(chosen) - set(known):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(known)}")
@@ -213,15 +223,20 @@ def main() -> int:
 
     def run(part: str, *entry: str) -> None:
         folder = shutil.copytree(ROOT / "Tests/nodejs", pathlib.Path(home, "-".join([part, *entry])))
-        with SecureNode(a, folder) as node:
-            PARTS[part](Project(report, folder, node), *entry)
+        node = SecureNode(a, folder)
+        with reserved_address() as closed:
+            if part == "websocket":
+                node.extra += [f"--set=public.{listener}={closed}" for listener in ("grpc", "grpc_tls", "quic")]
+            with node:
+                PARTS[part](Project(report, folder, node, a.skills), *entry)
 
+    entries = {"suite": a.files, "websocket": a.websocket_files or a.files}
     with tempfile.TemporaryDirectory(prefix="posthouse-nodejs-") as home:
         install(report, a, pathlib.Path(home), chosen)
         for part in [part for part in PARTS if part in chosen]:
-            if part == "suite":
+            if part in entries:
                 with concurrent.futures.ThreadPoolExecutor(FILES_AT_A_TIME) as pool:
-                    list(pool.map(lambda file: run("suite", file), a.files.split(",")))
+                    list(pool.map(functools.partial(run, part), entries[part].split(",")))
             else:
                 run(part)
     return report.finish()

@@ -5,6 +5,7 @@ the rate limit of streams, and the backlog's queue answers without reading its p
 import argparse
 import asyncio
 import contextlib
+import json
 import os
 import pathlib
 import re
@@ -31,6 +32,10 @@ class FixedNode(Node):
         self.terminate(60)
         self.start()
 
+    def served_skills(self) -> int:
+        rows = json.loads(self.posthouse("queue", "ls", "-o", "json").stdout or "[]")
+        return sum(row["workers"] > 0 for row in rows)
+
     def agent(self, name: str, key: str) -> Agent:
         return Agent(name, f"http://{self.http}", key, data_dir=f"{self.home}/agents/{name}")
 
@@ -55,9 +60,7 @@ async def many_skills(report: Report, node: FixedNode, key: str) -> None:
                 worker.skill(f"s{number}")(echo)
             await worker.start()
         node.restart()
-        is_back = await asyncio.to_thread(
-            poll, 60, lambda: total("posthouse_streams_opened_total", node.metrics()) >= 1_000, 0.5
-        )
+        is_back = await asyncio.to_thread(poll, 60, lambda: node.served_skills() == 1_000, 0.5)
         caller = await stack.enter_async_context(node.agent("caller", key))
         numbers = list(range(0, 1_000, 25))
         results = await asyncio.gather(*(caller.call(f"s{number}", number, timeout=60) for number in numbers))

@@ -45,6 +45,7 @@ TESTS = [
     ("tutorials", ["tutorials.py", "--only", "first-call,worker-crash"], (300, 300), "the first two tutorials, as shown"),
     ("tutorials-later", ["tutorials.py", "--only", "private-channel,failover,regions"], (900, 900), "the other three"),
     ("dev", ["dev_node.py"], (180, 180), "posthouse dev: the README's program, restarts, taken ports, signals"),
+    ("dev-early", ["dev_early.py"], (240, 240), "programs without settings start before posthouse dev (root)"),
     ("shell-manual", ["skill_shell.py", "--only", "manual"], (120, 120), "the lines of the page on posthouse skill"),
     ("shell-cluster", ["shell_cluster.py"], (420, 420), "posthouse skill over TLS: a frozen replica and a failover"),
     ("queue-changes", ["queue_changes.py"], (180, 180), "queue pause, retry and purge: filters, a canary, a restart, rights"),
@@ -56,6 +57,7 @@ TESTS = [
     ("python", [PYTEST, "-m", "not slow", "-n", "6"], (600, 600), "the Python SDK: calls, jobs, workers, types, channels"),
     ("python-slow", [PYTEST, "-m", "slow and not alone", "-n", "2"], (1200, 1200), "its bounds, examples, tools; skytale-sdk"),
     ("python-timed", [PYTEST, "-m", "alone"], (480, 480), "Ctrl-C and timeouts end waits in time; 100 agents, 200 channels"),
+    ("python-websocket", [PYTEST, "--carrier", "websocket", "-m", "not slow", "-n", "3"], (900, 900), "the SDK over WebSocket"),
     ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
     ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
@@ -106,6 +108,8 @@ TESTS = [
     ("credential-life", ["credential_life.py"], (240, 240), "moving to credentials, rotation, other tenants, withdrawal"),
     ("credential-containers", ["credential_containers.py"], (420, 900), "read-only replicas: each key runs once (root)"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
+    ("silent-region", ["silent_region.py", "--silent", "eu"], (400, 400), "new agents list a frozen region first, over TLS"),
+    ("silent-region-timed", ["silent_region.py", "--most-delay", "1"], (900, 900), "each such region costs them 1 s at most"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
@@ -118,7 +122,9 @@ TESTS = [
     ("agent-loss", ["agent_loss.py"], (600, 600), "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"),
     ("outside", ["install_outside.py"], (900, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
     ("nodejs", ["node_package.py", "--parts", "bundled,python,header"], (180, 180), "Node.js, Python and C call each other"),
-    ("nodejs-suite", ["node_package.py", "--parts", "suite,issuer"], (480, 480), "Tests/nodejs, on the library of --bin"),
+    ("nodejs-suite", ["node_package.py", "--parts", "suite,websocket,issuer"], (900, 900), "Tests/nodejs, over both carriers"),
+    ("nodejs-many", ["node_package.py", "--parts", "suite", "--files", "reach.mjs", "--skills", "5000"], (480, 480),
+     "one agent in Node.js serves 5,000 skills"),
     ("nodejs-tarball", ["node_package.py"], (900, 900), "the Node.js package from its tarball: its suite, examples, jemalloc"),
     ("debian13", ["debian13.py"], (5400, 5400), "a build in a bare Debian 13: the demo, QUIC, the packages (root)"),
     ("arm64", ["arm64.py"], (5400, 5400), "a cross build for arm64 answers calls under qemu (root)"),
@@ -191,6 +197,8 @@ TESTS = [
     ("doors", ["doors.py"], (60, 60), "credentials with any blanks; what is too large hears code and limit on every wire"),
     ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
+    ("websocket-wire", ["websocket_wire.py"], (120, 120), "the websockets library at four listeners: frames, tokens, a drain"),
+    ("websocket-nginx", ["websocket_nginx.py"], (600, 600), "Agent behind a plain proxy_pass: TLS, a path prefix, reloads"),
     ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds"),
     ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as the manual sets them up: every client gets through"),
     ("slim-tail", ["slim_tail.py"], (120, 120), "channel tail, ls and show of SLIM groups of both families"),
@@ -260,12 +268,15 @@ TESTS = [
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
+        "python-websocket", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes",
-        "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls",
+        "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # With --core, these tests run in a short form.
 CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
+                "python-websocket": ["-m", "quick", "-n", "0"],
+                "nodejs-suite": ["--websocket-files", "calls.mjs"],
                 "queue-failover": ["--faults", "kill"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}
 
@@ -277,12 +288,12 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"tutorials-later", "region-calls", "region-outages", "region-upgrade",
+ALONE = {"silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
+HEAVY = {"silent-region", "nodejs-many", "compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
          "skill-lane-workers", "skill-dispatch", "dispatch-versions",
          "mcp-cluster", "call-causes", "call-causes-cluster",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",

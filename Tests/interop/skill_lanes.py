@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 from kit.fleet import Fleet
 from kit.node import Node, Report, Stubs, arguments, bearer, dial, poll
-from kit.queue_proxy import kind_of
+from kit.session_frames import kind_of
 from kit.source_sdk import Agent, Call, CallError, Retry
 
 # Each node has the name of its region.

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A wrong scheme or port is reported within seconds, in Python and in the shell, which uses the Swift API.
-An agent that starts before its relay waits for it.
+An agent that starts before its relay opens, and its requests wait.
 
 agent_tls.py has wrong CAs, and Tests/nodejs/settings.mjs has Node.js."""
 
@@ -11,10 +11,9 @@ import socket
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
-from kit.api_proxy import Listener, Tap
+from kit.api_proxy import Forwarder, Listener
 from kit.credentials import Root
 from kit.node import poll
 from kit.package import SOON, Case, raised, run_cases, use_package
@@ -33,18 +32,6 @@ class WebServer(Listener):
         with contextlib.suppress(OSError):
             client.recv(65536)
             client.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-
-
-class Forwarder(Tap):
-    """Closes connections until the relay is up, as a container's published port does."""
-
-    is_up = threading.Event()
-
-    def serve(self, client: socket.socket) -> None:
-        if self.is_up.is_set():
-            super().serve(client)
-        else:
-            client.close()
 
 
 class Site:
@@ -105,13 +92,14 @@ def early_start(case: Case) -> None:
     plain = case.enter_context(Forwarder(site.node.http))
     urls = [url, secure.url.replace("http", "https"), plain.url]
     site.node.kill9()
+    agents = [case.enter_context(BlockingAgent(credential=site.credential, url=one)) for one in urls]
     with concurrent.futures.ThreadPoolExecutor(len(urls)) as pool:
-        errors = pool.map(site.python, urls)
+        errors = pool.map(lambda agent: raised(agent.search), agents)
         is_logged = poll(SOON / 2, lambda: all(case.log.has(one.partition("//")[2] + ": ") for one in urls))
         case.check("each cause is logged while the agents wait", is_logged)
         plain.upstream = site.node.start().http
-        Forwarder.is_up.set()
-        case.same("and they open once the relay is up", list(errors), [""] * len(urls))
+        secure.is_up = plain.is_up = True
+        case.same("and they get answers once the relay is up", list(errors), [None] * len(urls))
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 import "./workers.mjs";
 import "./sigterm.mjs";
 import "./options.mjs";
+import "./reach.mjs";
 import "./calls.mjs";
 import "./catalogue.mjs";
 import "./channels.mjs";

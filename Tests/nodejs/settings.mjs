@@ -22,7 +22,8 @@ test("variables name the relay, the CA and the registration, and the older names
 
 test("errors name the variable, and never an older one", async () => {
   const text = `await (await Agent.open("${own("careless")}")).call("acme/any");`;
-  for (const [name, value] of [["REGISTRATION", "all"], ["NEAREST", "maybe"], ["API_KEY", ""], ["API_KEY", "sk_live_wrong"]]) {
+  const wrong = [["REGISTRATION", "all"], ["NEAREST", "maybe"], ["CARRIER", "pigeon"]];
+  for (const [name, value] of [...wrong, ["API_KEY", ""], ["API_KEY", "sk_live_wrong"]]) {
     const said = await program(text, { [`POSTHOUSE_${name}`]: value });
     assert.match(said, new RegExp(`^1 .*POSTHOUSE_${name}`, "s"));
     assert.doesNotMatch(said, /skytale/i);

@@ -1,13 +1,15 @@
 """Fixtures of the Python SDK's tests: a real node, and agents that are closed when their test ends.
 
-    .venv/bin/python -m pytest python/tests [--bin DIR] [-k NAME] [-m "not slow"] [-n 4]
+    .venv/bin/python -m pytest python/tests [--bin DIR] [-k NAME] [-m "not slow"] [-n 4] [--carrier websocket]
 
 Tests share one node, so each names its skills after the fixture `skill`, or has the marker `own_relay`.
 A test may be `async def`. `kit` is in Tests/interop: it has `poll`, `SOON`, `raised`, `code_of` and `echo`.
 """
 
+import contextlib
 import functools
 import itertools
+import os
 import pathlib
 
 import kit.serving
@@ -16,6 +18,7 @@ from gate import Gate
 from kit.bytecode import cache_bytecode
 from kit.node import ROOT
 from kit.package import Sandbox, use_programs
+from kit.proxy import reserved_address
 
 BUILT_FILES = ["posthoused", "posthouse", "libposthouse_agent.so"]
 TEST_NUMBERS = itertools.count(1)
@@ -23,12 +26,29 @@ TEST_NUMBERS = itertools.count(1)
 
 def pytest_addoption(parser):
     parser.addoption("--bin", default=str(ROOT / ".build/release"), help=f"the folder with {', '.join(BUILT_FILES)}")
+    parser.addoption("--carrier", default=os.environ.get("POSTHOUSE_CARRIER"), help="POSTHOUSE_CARRIER of all agents")
 
 
 def pytest_configure(config):
     cache_bytecode()
     # The package looks for its library when it is imported, so this precedes the collection.
     use_programs(pathlib.Path(config.getoption("bin")).resolve(), str(ROOT / "python"))
+    if carrier := config.getoption("carrier"):
+        os.environ["POSTHOUSE_CARRIER"] = carrier
+
+
+@contextlib.contextmanager
+def running_relay(settings):
+    """For WebSocket, the node lists a gRPC port that refuses connections. So no call can pass by another carrier."""
+    from posthouse.testing import Relay
+
+    if os.environ.get("POSTHOUSE_CARRIER") == "websocket":
+        with reserved_address() as closed, Relay(settings={"public.grpc": closed} | settings) as relay:
+            relay.endpoint = relay.api_url
+            yield relay
+    else:
+        with Relay(settings=settings) as relay:
+            yield relay
 
 
 @pytest.fixture(scope="session")
@@ -42,19 +62,15 @@ def programs(pytestconfig):
 
 @pytest.fixture(scope="session")
 def shared_relay(programs):
-    from posthouse.testing import Relay
-
-    with Relay() as relay:
+    with running_relay({}) as relay:
         yield relay
 
 
 @pytest.fixture
 def relay(request, programs):
     """A `posthouse.testing.Relay` with the tenant acme: the session's, unless the test has the marker `own_relay`."""
-    from posthouse.testing import Relay
-
     if marker := request.node.get_closest_marker("own_relay"):
-        with Relay(settings=dict(*marker.args)) as own:
+        with running_relay(dict(*marker.args)) as own:
             yield own
     else:
         yield request.getfixturevalue("shared_relay")

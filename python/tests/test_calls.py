@@ -92,18 +92,6 @@ def test_stored_calls_outlast_quota_and_retention_but_not_their_tenant(skill, ne
     assert cli("queue", "ls") == [], "and not listed"
 
 
-async def test_a_silent_token_api_is_logged(sandbox, skill, settings, log):
-    listeners = [sandbox.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2)]
-    first, second = (f"http://127.0.0.1:{one.getsockname()[1]}" for one in listeners)
-    async with Agent(**settings("caller", url=second, relay=second)) as caller:
-        waiting = asyncio.gather(Agent(**settings("opener", url=first)).open(), caller.call(skill))
-        for what, url in {"open()": first, "the first call": second}.items():
-            is_logged = functools.partial(log.has, f"{url} has not answered")
-            assert await asyncio.to_thread(poll, SOON, is_logged), f"{what} logs a silent token API"
-        waiting.cancel()
-        await asyncio.gather(waiting, return_exceptions=True)
-
-
 def test_bad_options_are_refused(skill, serving):
     worker = serving(echo)
     submit = functools.partial(code_of, worker.submit, skill)

@@ -51,6 +51,8 @@ def test_killing_reader_and_relay_loses_and_reorders_no_message(node):
     """100 messages while reader and relay are killed in turn: each arrives, in order."""
     key = node.create_tenant("acme")
     relay, api = f"http://{node.grpc}", f"http://{node.http}"
+    if os.environ.get("POSTHOUSE_CARRIER") == "websocket":
+        relay = api
     writer = SkytaleClient(relay, os.path.join(node.home, "writer"), b"writer", key, api)
     channel = writer.create_channel(CHANNEL)
     token = channel.invite()

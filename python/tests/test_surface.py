@@ -135,7 +135,7 @@ def test_new_and_older_variables_configure_an_agent(relay, sandbox, refusing_url
         assert fingerprint(make, environment) == first, what
     fingerprint(client, new | {"POSTHOUSE_DATA_DIR": str(home / "bob")}, "bob")
     assert (home / "bob/agent.db").exists(), "but it places a new one"
-    for name in ("REGISTRATION", "NEAREST", "AGENT_QUIC"):
+    for name in ("REGISTRATION", "NEAREST", "AGENT_QUIC", "CARRIER"):
         code = code_of(fingerprint, BlockingAgent, new | {f"POSTHOUSE_{name}": "perhaps"})
         assert code in ("ValueError", "bad_request"), f"a wrong POSTHOUSE_{name} is refused"
     for make, environment in ((BlockingAgent, old), (client, new | {"POSTHOUSE_RELAY": relay.endpoint})):

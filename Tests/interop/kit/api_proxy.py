@@ -71,6 +71,29 @@ class Tap(Listener):
             target.shutdown(socket.SHUT_WR)
 
 
+class Forwarder(Tap):
+    """Closes connections until `is_up` is set, as a container's published port does before its relay runs."""
+
+    is_up = False
+
+    def serve(self, client: socket.socket) -> None:
+        if self.is_up:
+            super().serve(client)
+        else:
+            client.close()
+
+
+class Http1Hop(Tap):
+    """Answers the preface of HTTP/2 as a proxy does that knows only HTTP/1.1."""
+
+    def serve(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            if client.recv(4, socket.MSG_PEEK | socket.MSG_WAITALL) != b"PRI ":
+                return super().serve(client)
+            client.sendall(b"HTTP/1.1 505 HTTP Version Not Supported\r\nContent-Length: 0\r\n\r\n")
+            client.shutdown(socket.SHUT_WR)
+
+
 @dataclass
 class Request:
     method: str

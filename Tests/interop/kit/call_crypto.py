@@ -9,7 +9,7 @@ import struct
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kit.node import Stubs
-from kit.queue_proxy import Message
+from kit.session_frames import Message
 
 # RFC 9180: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-128-GCM.
 KEM = b"HPKE-v1KEM\x00\x20"

@@ -12,7 +12,8 @@ from typing import Any
 from kit.credentials import Root
 from kit.node import poll
 from kit.package import SOON, Case, package_variables
-from kit.queue_proxy import Message, QueueProxy, response
+from kit.queue_proxy import QueueProxy, response
+from kit.session_frames import Message
 from kit.workload import Workload, clock_ahead
 
 # A posthouse.BlockingAgent. One behind the mock relay has its QueueProxy as `proxy`; a worker has its calls as `runs`.

@@ -15,7 +15,8 @@ from kit.call_stage import Agent, CallStage, config_of
 from kit.credentials import decode
 from kit.node import poll
 from kit.package import SOON, Case, code_of, raised
-from kit.queue_proxy import Message, kind_of, response
+from kit.queue_proxy import response
+from kit.session_frames import Message, kind_of
 
 DAY = 86_400
 # The codes that only a worker may give.
@@ -229,16 +230,33 @@ def invented_error(stage: CallStage) -> None:
     expect_errors_apart(stage, result_of)
 
 
-def invented_trailers(stage: CallStage) -> None:
+def invented_detach(stage: CallStage) -> None:
     caller = stage.caller()
 
     def result_of(code: str) -> str:
-        caller.proxy.intercept(
-            "OPEN", lambda _: caller.proxy.end_stream(grpc.StatusCode.PERMISSION_DENIED, code, DECLINED)
-        )
+        caller.proxy.intercept("OPEN", lambda _: caller.proxy.detach(grpc.StatusCode.PERMISSION_DENIED, code, DECLINED))
         return stage.call(caller)
 
     expect_errors_apart(stage, result_of, instead="unauthorized")
+
+
+def expect_trailers_apart(stage: CallStage, method: str) -> None:
+    def result_of(code: str) -> str:
+        caller = stage.caller()
+        caller.proxy.refuse("Session", grpc.StatusCode.UNIMPLEMENTED)
+        caller.proxy.refuse(method, grpc.StatusCode.PERMISSION_DENIED, code, DECLINED)
+        return stage.call(caller)
+
+    expect_errors_apart(stage, result_of, instead="unauthorized")
+
+
+def invented_trailers(stage: CallStage) -> None:
+    expect_trailers_apart(stage, "Session")
+
+
+def invented_trailers_after_downgrade(stage: CallStage) -> None:
+    """The relay claims to have no sessions, so that the agent opens a stream for the queue."""
+    expect_trailers_apart(stage, "Attach")
 
 
 def invented_sign_in_error(stage: CallStage) -> None:
@@ -363,6 +381,7 @@ def as_case(lie: Callable[[CallStage], None], has_credentials: bool) -> Callable
 BELIEVED_WITH_API_KEYS = [forged_key, forged_root, stripped_endorsement, replayed_finished, replayed_cancelled]
 BELIEVED_WITH_API_KEYS += [replayed_unconfirmed, replayed_late, forged_caller, forged_tenant, leaked_queue_key]
 WITH_OWN_CONTROL = [transplanted_endorsement, handed_over_secret, retired_key, expired_key, expired_certificate]
-WITH_OWN_CONTROL += [invented_error, invented_trailers, invented_sign_in_error, invented_status]
+WITH_OWN_CONTROL += [invented_error, invented_detach, invented_sign_in_error, invented_status]
+WITH_OWN_CONTROL += [invented_trailers, invented_trailers_after_downgrade]
 CALL_CASES = [as_case(lie, True) for lie in BELIEVED_WITH_API_KEYS + WITH_OWN_CONTROL]
 CALL_CASES += [as_case(lie, False) for lie in BELIEVED_WITH_API_KEYS]

@@ -1,24 +1,16 @@
 """A mock relay on loopback in front of a test's node. It records, rewrites and invents the messages of queues."""
 
 import concurrent.futures
-import contextlib
 import copy
-import queue
 import random
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, Self
+from typing import Self
 
 import grpc
 from kit.node import Stubs, dial, poll
 from kit.package import SOON
-
-# A message of queue.proto.
-Message = Any
-
-
-def kind_of(message: Message) -> str:
-    return message.Kind.Name(message.kind).removeprefix("KIND_")
+from kit.session_frames import Message, SessionEnd, frame, kind_of
 
 
 def response(kind: str, **fields: object) -> Message:
@@ -26,20 +18,25 @@ def response(kind: str, **fields: object) -> Message:
 
 
 class QueueProxy(grpc.GenericRpcHandler):
-    """Serves one agent with one queue. `settings` are the arguments that lead the agent here."""
+    """Serves the session of one agent with one queue. `settings` are the arguments that lead the agent here."""
 
     def __init__(self, upstream: str, registry: str) -> None:
         self._messages = Stubs.queue()
         self._node = dial(upstream.removeprefix("http://"))
-        self._threads = concurrent.futures.ThreadPoolExecutor(8)
+        self._threads = concurrent.futures.ThreadPoolExecutor(16)
         self._server = grpc.server(self._threads, [self])
         urls = [f"http://127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}" for _ in range(2)]
         self.settings = {"relay": ",".join(urls), "registry": registry, "nearest": False}
         self._sent: list[Message] = []
         self._told: list[Message] = []
         self._invented_leases: set[int] = set()
-        # That of the newest stream: responses, then a status with its text and trailers.
-        self._outbox: queue.SimpleQueue = queue.SimpleQueue()
+        # The end that faces the agent, and the number of the agent's newest attachment.
+        self._agent = SessionEnd()
+        self._attachment = 0
+        # The agent's newest reading of its lease clock.
+        self._stamp = 0
+        # By method: the status, the code and the text that end its streams.
+        self._refusals: dict[str, tuple[grpc.StatusCode, str, str]] = {}
         self._true_config: Message = None
         self._response_rules: dict[str, Callable[[Message], object]] = {}
         self._request_rules: dict[str, Callable[[Message], object]] = {}
@@ -71,7 +68,7 @@ class QueueProxy(grpc.GenericRpcHandler):
         self._request_rules[kind] = rule
 
     def rewrite_answer(self, method: str, form: Message, rule: Callable[[Message], object]) -> None:
-        """The rule changes the answers of another method than Attach in place. `form` is their class."""
+        """The rule changes the answers of another method than Session in place. `form` is their class."""
 
         def rewritten(answer: bytes) -> bytes:
             message = form.FromString(answer)
@@ -81,6 +78,7 @@ class QueueProxy(grpc.GenericRpcHandler):
         self._answer_rules[method] = rewritten
 
     def be_honest(self) -> None:
+        self._refusals = {}
         self._answer_rules = {}
         self._response_rules = {}
         self._request_rules = {}
@@ -102,10 +100,15 @@ class QueueProxy(grpc.GenericRpcHandler):
         return message
 
     def tell(self, message: Message) -> None:
-        self._outbox.put(message)
+        self._told.append(message)
+        self._agent.send_message(self._attachment, message)
 
-    def end_stream(self, status: grpc.StatusCode, code: str, text: str) -> None:
-        self._outbox.put((status, text, [("posthouse-code", code)]))
+    def detach(self, status: grpc.StatusCode, code: str, text: str) -> None:
+        self._agent.send(frame("DETACH", attachment=self._attachment, status=status.value[0], code=code, reason=text))
+
+    def refuse(self, method: str, status: grpc.StatusCode, code: str = "", text: str = "") -> None:
+        """Ends each further stream of this method with these trailers."""
+        self._refusals[method] = (status, code, text)
 
     def lease(self, submission: Message, *further: Message, stores_result: bool = True) -> Message:
         """Gives a worker the request of a SUBMIT as attempt 1, of which the node knows nothing, with further pieces.
@@ -113,7 +116,7 @@ class QueueProxy(grpc.GenericRpcHandler):
         Returns the worker's first answer."""
         tag = random.getrandbits(63) | 1
         self._invented_leases.add(tag)
-        stamp = self.sent("OPEN", "RENEW")[-1].stamp
+        stamp = self._stamp
         call = {"id": submission.id, "key_id": submission.key_id, "piece": submission.piece}
         self.tell(response("LEASE", tag=tag, stamp=stamp, attempt=1, tenant="acme", milliseconds=60_000, **call))
         for piece in further:
@@ -128,47 +131,68 @@ class QueueProxy(grpc.GenericRpcHandler):
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler:
         metadata = [pair for pair in details.invocation_metadata if pair[0] == "authorization"]
+        method = details.method.rpartition("/")[2]
 
         def forward(requests: Iterator[bytes], context: grpc.ServicerContext) -> Iterator[bytes]:
-            is_queue = details.method.endswith("QueueService/Attach")
-            outbox = queue.SimpleQueue()
-            if is_queue:
-                self._outbox = outbox
-                requests = self._pass_requests(requests)
-            call = self._node.stream_stream(details.method)(requests, metadata=metadata)
+            if method in self._refusals:
+                status, code, text = self._refusals[method]
+                context.set_trailing_metadata([("posthouse-code", code)] if code else [])
+                context.abort(status, text)
+            if method == "Attach":
+                context.abort(grpc.StatusCode.INVALID_ARGUMENT, "the mock relay reads only sessions")
+            node = SessionEnd() if method == "Session" else None
+            call = self._node.stream_stream(details.method)(node.output() if node else requests, metadata=metadata)
             context.add_callback(call.cancel)
-            if rule := self._answer_rules.get(details.method.rpartition("/")[2]):
-                return map(rule, call)
-            return self._pass_responses(call, outbox, context) if is_queue else call
+            if node:
+                return self._pass_session(requests, context, node, call)
+            rule = self._answer_rules.get(method)
+            return map(rule, call) if rule else call
 
         return grpc.stream_stream_rpc_method_handler(forward)
 
-    def _pass_requests(self, requests: Iterator[bytes]) -> Iterator[bytes]:
-        with contextlib.suppress(grpc.RpcError):
-            for request in map(self._messages.QueueRequest.FromString, requests):
-                self._sent.append(request)
-                request.leases[:] = [tag for tag in request.leases if tag not in self._invented_leases]
-                if rule := self._request_rules.get(kind_of(request)):
-                    rule(request)
-                elif request.tag not in self._invented_leases:
-                    yield request.SerializeToString()
-
-    def _pass_responses(
-        self, call: grpc.Call, outbox: queue.SimpleQueue, context: grpc.ServicerContext
+    def _pass_session(
+        self, requests: Iterator[bytes], context: grpc.ServicerContext, node: SessionEnd, call: grpc.Call
     ) -> Iterator[bytes]:
-        def read() -> None:
-            with contextlib.suppress(grpc.RpcError):
-                for message in map(self._messages.QueueResponse.FromString, call):
-                    if kind_of(message) == "CONFIG":
-                        self._true_config = message
-                    outbox.put(self._rewritten(message))
-            outbox.put((call.code(), call.details(), call.trailing_metadata()))
+        agent = self._agent = SessionEnd()
+        threading.Thread(target=self._pass_requests, args=(agent.read(requests), node), daemon=True).start()
+        threading.Thread(target=self._pass_responses, args=(node.read(call), agent), daemon=True).start()
+        yield from agent.output()
+        context.set_trailing_metadata(call.trailing_metadata() or ())
+        context.set_code(call.code())
+        context.set_details(call.details() or "")
 
-        threading.Thread(target=read, daemon=True).start()
-        while not isinstance(message := outbox.get(), tuple):
+    def _pass_requests(self, frames: Iterator[Message], node: SessionEnd) -> None:
+        # The node does not know an attachment whose OPEN was intercepted.
+        opened = set()
+        for one in frames:
+            if kind_of(one) != "MESSAGE":
+                self._stamp = max(self._stamp, one.stamp)
+                node.send(one)
+                continue
+            request = self._messages.QueueRequest.FromString(one.data)
+            kind = kind_of(request)
+            if kind == "OPEN":
+                self._attachment = one.attachment
+            if kind in ("OPEN", "RENEW"):
+                self._stamp = max(self._stamp, request.stamp)
+            self._sent.append(request)
+            request.leases[:] = [tag for tag in request.leases if tag not in self._invented_leases]
+            if rule := self._request_rules.get(kind):
+                rule(request)
+            elif request.tag not in self._invented_leases and (kind == "OPEN" or one.attachment in opened):
+                opened.add(one.attachment)
+                node.send_message(one.attachment, request)
+        node.close()
+
+    def _pass_responses(self, frames: Iterator[Message], agent: SessionEnd) -> None:
+        for one in frames:
+            if kind_of(one) != "MESSAGE":
+                agent.send(one)
+                continue
+            message = self._messages.QueueResponse.FromString(one.data)
+            if kind_of(message) == "CONFIG":
+                self._true_config = message
+            message = self._rewritten(message)
             self._told.append(message)
-            yield message.SerializeToString()
-        status, text, trailers = message
-        context.set_trailing_metadata(trailers or ())
-        context.set_code(status)
-        context.set_details(text or "")
+            agent.send_message(one.attachment, message)
+        agent.close()
