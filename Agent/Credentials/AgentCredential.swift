@@ -3,7 +3,7 @@ import Codec
 import CredentialMessages
 
 /// Everything that a workload needs, as one line of text. Descriptions show no secret.
-public struct AgentCredential: Sendable, CustomReflectable {
+public struct AgentCredential: Sendable {
   public let certificate: AgentCertificate
   /// The terms that the credential was issued with.
   public let terms: CredentialTerms
@@ -28,7 +28,7 @@ public struct AgentCredential: Sendable, CustomReflectable {
     else { throw CredentialError(misfit) }
     let terms = Self.terms(of: message, certificate)
     try terms.check(tenant: certificate.tenant)
-    try require(message.generations.map(\.number) == terms.heldGenerations, misfit)
+    try require(message.generations.map { $0.number } == terms.heldGenerations, misfit)
     for held in message.generations {
       try require(held.skillSecrets.count == certificate.skills.count, misfit)
       try require((held.skillSecrets + [held.agentSecret]).allSatisfy { $0.count == 32 }, misfit)
@@ -59,10 +59,6 @@ public struct AgentCredential: Sendable, CustomReflectable {
 
   /// The secret line for `POSTHOUSE_CREDENTIAL`.
   public var text: String { SecretText.credential.encode(message.encoded()) }
-
-  public var customMirror: Mirror {
-    Mirror(self, children: ["tenant": certificate.tenant, "agent": terms.agent])
-  }
 
   /// Returns the certificate and a signature of the statement, for `AgentCertificate(proof:of:)`.
   public func prove(_ statement: Statement) -> [UInt8] {

@@ -1,7 +1,7 @@
 import Base
 
 /// Everything that the holder of a root decides about a credential. Some fields are secret, so descriptions show only the agent.
-public struct CredentialTerms: Sendable, Equatable, CustomReflectable {
+public struct CredentialTerms: Sendable, Equatable {
   /// The agent's name, or a prefix and `*`.
   public var agent: String
   /// The skills that the agent may serve, without the tenant: names, or prefixes and `*`.
@@ -30,8 +30,6 @@ public struct CredentialTerms: Sendable, Equatable, CustomReflectable {
     self.agent = agent
     self.skills = skills
   }
-
-  public var customMirror: Mirror { Mirror(self, children: ["agent": agent]) }
 
   /// Generation 1 is always among them, as the skills' identities and the ids of calls derive from it.
   var heldGenerations: [UInt32] { Set(generations).union([1]).sorted() }

@@ -5,7 +5,7 @@ import CredentialMessages
 import Digest
 
 /// The key from which a tenant makes credentials. It stays on the tenant's own machine, and has no state beside its seed.
-public struct TenantRoot: Sendable, CustomReflectable {
+public struct TenantRoot: Sendable {
   public let tenant: String
   private let seed: [UInt8]
   private let signer: Ed25519Key
@@ -42,8 +42,6 @@ public struct TenantRoot: Sendable, CustomReflectable {
 
   /// The public value by which other tenants trust this one.
   public var fingerprint: String { Fingerprint.of(signer.publicKey) }
-
-  public var customMirror: Mirror { Mirror(self, children: ["tenant": tenant]) }
 
   /// Makes a credential. Its secrets depend only on the root, the names and the generations, so issuing the terms of an existing
   /// credential renews it. Its private key is always new: otherwise a thief could use the renewed certificate, which is public.

@@ -26,7 +26,7 @@ struct Mismatch {
     switch cause {
     case .type(let types, let found):
       let isFraction = found == .number && types.contains(.integer)
-      return "must be \(types.map(\.phrase).joined(separator: " or ")), "
+      return "must be \(types.map { $0.phrase }.joined(separator: " or ")), "
         + "not \(isFraction ? "a fraction" : found.phrase)"
     case .choice(let values):
       if values.count < 2 { return values.first.map { "must be \($0)" } ?? "is not allowed" }

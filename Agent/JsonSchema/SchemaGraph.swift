@@ -14,7 +14,7 @@ struct SchemaGraph {
 
   /// Returns a subschema that would apply itself to the same value forever (Kahn's algorithm).
   func findEndlessLoop() -> SchemaID? {
-    let edges = subschemas.map { $0.rules.flatMap(\.appliedInPlace) }
+    let edges = subschemas.map { $0.rules.flatMap { $0.appliedInPlace } }
     var incoming = [Int](repeating: 0, count: edges.count)
     for target in edges.joined() { incoming[target] += 1 }
     var free = edges.indices.filter { incoming[$0] == 0 }

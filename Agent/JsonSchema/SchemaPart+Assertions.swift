@@ -57,8 +57,8 @@ extension SchemaPart {
 
   private static func choice(_ parts: [SchemaPart]) -> Assertion {
     .choice(
-      Set(parts.map(\.value.canonicalBytes)),
-      quoted: parts.prefix(SchemaLimits.quotedChoices + 1).map(\.value.excerpt))
+      Set(parts.map { $0.value.canonicalBytes }),
+      quoted: parts.prefix(SchemaLimits.quotedChoices + 1).map { $0.value.excerpt })
   }
 
   private func bounds(

@@ -20,7 +20,7 @@ struct SchemaPart {
     var part = self
     let tokens = pointer.unicodeScalars.split(separator: "/", omittingEmptySubsequences: false)
     for token in tokens.dropFirst() {
-      let name = String(token).replacing("~1", with: "/").replacing("~0", with: "~")
+      let name = unescaped(token: String(token))
       if let member = part[name] {
         part = member
       } else if let index = Int(name), part.value.items.indices.contains(index) {
@@ -69,5 +69,14 @@ struct SchemaPart {
     } catch {
       throw self.error("is not a usable regular expression: \(error)")
     }
+  }
+}
+
+/// Reads a token of a JSON Pointer, in which `~1` is a slash and `~0` a tilde (RFC 6901 section 4).
+private func unescaped(token: String) -> String {
+  let parts = token.split(separator: "~", omittingEmptySubsequences: false)
+  return parts.dropFirst().reduce(String(parts[0])) { name, part in
+    if part.first == "1" { return name + "/" + String(part.dropFirst()) }
+    return name + "~" + String(part.dropFirst(part.first == "0" ? 1 : 0))
   }
 }

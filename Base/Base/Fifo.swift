@@ -5,7 +5,7 @@ public struct Fifo<Element>: RandomAccessCollection, MutableCollection {
   @usableFromInline var head = 0
 
   @inlinable public init() {}
-  @inlinable public init(_ elements: [Element]) { storage = elements }
+  @inlinable public init(_ elements: [Element]) { storage = elements.map { $0 } }
 
   @inlinable public var startIndex: Int { 0 }
   @inlinable public var endIndex: Int { storage.count - head }

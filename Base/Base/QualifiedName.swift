@@ -36,13 +36,3 @@ public func accountName(of tenant: String) -> String {
   guard let guest = QualifiedName(tenant), isOrgName(guest.name) else { return tenant }
   return "@" + guest.cluster
 }
-
-extension Principal {
-  /// Whether it is an agent of another cluster.
-  public var isOfPeer: Bool { org.utf8.contains(UInt8(ascii: "@")) }
-
-  /// The tenant whose usage its publish in a channel of `owner` is: the owner's, unless it has a tenant here.
-  @inlinable public func payer(in owner: TenantID) -> TenantID {
-    tenant == owner || anonymous || isOfPeer ? owner : tenant
-  }
-}
