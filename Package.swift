@@ -360,11 +360,17 @@ let package = Package(
       "CallCrypto", "Agent/CallCrypto",
       ["AgentBase", "Report", "MLSCrypto", "Credentials", "Json", "SkillRecords"]),
     room("CallClient", "Agent/CallClient", ["CallCrypto", "Calls", "SessionWire"]),
-    adapter("Channels", "Agent/Channels", ["CallCrypto", "MLS", "AgentStore"]),
+    room(
+      "RelayAccess", "Agent/RelayAccess",
+      ["AgentBase", "Report", "Json", "ChannelMessages", "GrpcMessages", "Credentials"]),
+    room("SkillLookup", "Agent/SkillLookup", ["RelayAccess", "CallCrypto"]),
+    adapter("AgentHost", "Agent/AgentHost", ["RelayAccess", "Tls", "Http3", "WebSocket"]),
+    adapter("AgentChannels", "Agent/AgentChannels", ["CallCrypto", "MLS", "AgentStore"]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "CallClient", "Channels", "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
+        "CallClient", "AgentChannels", "SkillLookup", "AgentHost",
+        "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
         "JsonSchema",
@@ -409,6 +415,7 @@ let package = Package(
     suite("BaseTests", ["BaseCrypto", "Report", "Settings"]),
     suite("ProtoTests", ["TestMessages", "TestKit"], excluding: ["differential.py"]),
     suite("TransportTests", ["Pipes", "Http3", "WebSocket"]),
+    suite("SessionTests", ["SessionWire", "Seeded"]),
     suite("McpTests", ["Mcp"]),
     suite("QuicTests", ["Quic"]),
     suite("P2PTests", ["P2PHost", "Seeded"]),
@@ -472,7 +479,7 @@ let package = Package(
       "fuzz", "Tests/fuzz",
       [
         "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
-        "Tasks", "Mcp", "Seeded", "WebSocket",
+        "Tasks", "Mcp", "Seeded", "WebSocket", "SessionWire",
       ]),
   ],
   swiftLanguageModes: [.v6],

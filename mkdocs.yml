@@ -212,6 +212,7 @@ nav:
               - internals/search.md
           - Agents:
               - internals/agents.md
+              - internals/client-core.md
               - internals/mls.md
               - internals/members.md
               - internals/credentials.md
@@ -263,3 +264,4 @@ nav:
               - decisions/0017-the-queue-owns-a-skills-record.md
               - decisions/0018-lanes.md
               - decisions/0019-one-election.md
+              - decisions/0021-websocket.md

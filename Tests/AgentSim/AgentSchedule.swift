@@ -3,6 +3,7 @@ import MLS
 import TestKit
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// One seed of the agent simulator: programs talk and change their group under a random choice of the kinds of fault, then
 /// everything heals, and every member must read, send and commit again or have been told why not.

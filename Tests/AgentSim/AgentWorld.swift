@@ -4,6 +4,7 @@ import MLS
 import TestKit
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// Programs on real channel engines and stores around one real node engine, in one thread under a seed. Every call and every
 /// message that is read goes past the `PromiseChecker`. `AgentSchedule` decides what happens; tests call the same steps by hand.

@@ -4,6 +4,7 @@ import Credentials
 import MLSCrypto
 
 @testable import AgentKit
+@testable import AgentChannels
 @testable import MLS
 
 /// What strangers and faulty members publish.

@@ -4,6 +4,8 @@ import FoundationEssentials
 import MLS
 
 @testable import AgentKit
+@testable import CallCrypto
+@testable import AgentChannels
 @testable import AgentStore
 
 /// A program with its directory: the real store, and while it runs the real engine. It stands for `Agent` and `AgentChannel`.
@@ -78,7 +80,7 @@ final class SimProgram: @unchecked Sendable {
     }
     group.adopt(
       MemberVerifier(
-        roots: TrustedRoots(settings, store), credential: settings.credential,
+        roots: TrustedRoots(settings.forCalls, store), credential: settings.credential,
         unixSeconds: now.unixSeconds))
     if isNew {
       prepare(group)

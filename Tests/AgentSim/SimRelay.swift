@@ -5,6 +5,7 @@ import Engine
 import TestKit
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// What an agent sends to the relay. Streams are numbered across all agents.
 enum RelayRequest {

@@ -130,6 +130,15 @@ struct ImportLaw {
     }
   }
 
+  @Test(
+    "The client core reaches no transport, no store and no channel",
+    arguments: ["CallClient", "RelayAccess", "SkillLookup"])
+  func clientCore(name: String) throws {
+    let reached = try Repository.targets().reached(from: name)
+    #expect(reached.contains("AgentBase"))
+    #expect(reached.isDisjoint(with: ["Loop", "AgentStore", "AgentProcess", "MLS"]))
+  }
+
   @Test("A node's hosts import only the hosts below them", arguments: hosts.indices)
   func hostTargets(index: Int) throws {
     let (name, may) = Self.hosts[index]

@@ -13,7 +13,7 @@ struct QueueRevisions {
   func onePlace() throws {
     let folders = [
       "Proto/CallRules", "Node/Queue", "Node/QueueHost", "Node/DataPlane/Queues", "Agent/Calls",
-      "Agent/AgentKit/Skills",
+      "Agent/CallClient",
     ]
     #expect(folders.allSatisfy { Repository.exists($0) })
     let readers = try folders.flatMap { Repository.files(under: $0, suffix: ".swift") }

@@ -51,7 +51,7 @@ class PortTable(unittest.TestCase):
             self.assertEqual(found, dict(enumerate(released, 1)))
 
     def test_forms_are_those_inside_the_encryption(self):
-        source = (ROOT / "Agent/AgentKit/Skills/Payload.swift").read_text()
+        source = (ROOT / "Agent/AgentBase/Values/Payload.swift").read_text()
         found = re.findall(r"(?:case|static let) (\w+?)(?:Bits)?(?:: UInt8)? = (\d\w*)", source)
         (forms,) = (enum for enum in TABLE.others if enum.name == "form")
         self.assertEqual({name: int(code, 0) for name, code in found}, {form.name: form.code for form in forms.members})

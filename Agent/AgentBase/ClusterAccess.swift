@@ -1,0 +1,39 @@
+package import Base
+
+// The boundary between the part of the core that reaches nodes, and the parts that use them. All of it runs on the loop, and no
+// method calls back before it returns.
+
+/// An agent's own cluster and its peers.
+package protocol ClusterDirectory: AnyObject, Sendable {
+  /// `cluster` nil, or its own name: the agent's own cluster. Fails with `not_found` for a name that is no peer.
+  func find(_ cluster: String?, _ done: @escaping (Result<any ClusterAccess, AgentError>) -> Void)
+}
+
+/// An agent's way into one cluster.
+package protocol ClusterAccess: AnyObject {
+  /// The cluster at which the agent is a guest; nil: its own.
+  var peer: String? { get }
+  /// Signs in, and chooses a node and a carrier. An error with `isMisconfigured` says that no address can ever work.
+  func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void)
+  /// Puts a failure into the agent's log and its `ConnectionState`.
+  func noteFailure(_ error: AgentError)
+  /// Runs the work after half to all of the pause, or as soon as the agent has moved away from the node that has failed.
+  func retry(after pause: Interval, failedAt node: (any NodeAccess)?, _ work: @escaping () -> Void)
+    -> Cancellation
+}
+
+/// The node, the carrier and the token that one `reach` has chosen.
+package protocol NodeAccess: AnyObject {
+  var address: String { get }
+  /// The stream ends when the agent moves to another node. It shares no flow control with channels.
+  func open(_ path: String, _ receiver: any RpcReceiver) -> any RpcStream
+  /// The node has answered, so the agent is connected.
+  func noteAnswer()
+  /// The node has answered the session's heartbeat, which saves a health check.
+  func noteHeartbeat(roundTrip: Interval)
+  /// The node or the way to it has failed a stream. `isSilent`: a new stream has had no answer at all, as behind a proxy that
+  /// buffers requests, so another carrier may work.
+  func noteFault(isSilent: Bool)
+  /// The node has refused the token.
+  func dropToken()
+}

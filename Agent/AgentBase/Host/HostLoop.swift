@@ -1,0 +1,27 @@
+package import Base
+
+/// The thread, the clocks and the dice that a host gives the core. All objects of one agent's core belong to one loop.
+package protocol HostLoop: AnyObject, Sendable {
+  /// Both clocks at the start of the present turn.
+  var now: Now { get }
+  /// Reads the clock of `now.monotonic`, from any thread.
+  func readClock() -> Instant
+  /// Runs the work on the loop, later and in the order of posting. Any thread may post. A closed loop drops the work.
+  func post(_ work: @escaping @Sendable () -> Void)
+  @discardableResult
+  func schedule(after pause: Interval, _ work: @escaping () -> Void) -> Cancellation
+  /// Returns an unpredictable number, for ids and jitter. Keys come from the cryptographic primitives.
+  func random() -> UInt64
+}
+
+extension HostLoop {
+  /// Returns a number from 0 to 1.
+  package func randomFraction() -> Double { Double(random() >> 11) / Double(UInt64(1) << 53) }
+}
+
+/// Stops a timer or an operation, whose callback then never runs. A late or repeated `cancel` does nothing.
+package struct Cancellation {
+  package let cancel: () -> Void
+
+  package init(_ cancel: @escaping () -> Void = {}) { self.cancel = cancel }
+}

@@ -1,0 +1,77 @@
+package import AgentBase
+import Base
+import BaseCrypto
+import MLS
+import MLSCrypto
+
+/// A removal that its target cannot prevent by taking every epoch first.
+///
+/// It does not begin like an MLS message, so the relay stores it whoever has the epoch. If its commit is of the group's epoch,
+/// members apply it. If the target has moved the epoch on, they reject the target's commits from here on, and the admin's next
+/// eviction holds. The admin then sends one without a commit: a member that still has the target has applied a commit of the
+/// target's that the admin could not, and is told so.
+package struct Eviction {
+  private static let magic: [UInt8] = [0xf0, 0xa4, 0x70, 0x68]
+  private static let label = "PosthouseEviction"
+
+  var author: Int
+  var target: Int
+  /// `Roster.additions`. While that stays the same, both leaves keep their members, so a replay hits nobody else.
+  var additions: UInt32
+  package var commit: [UInt8]
+  var signature: [UInt8] = []
+
+  private var head: [UInt8] {
+    Eviction.magic + [UInt32(author), UInt32(target), additions].flatMap { bigEndianBytes($0) }
+  }
+  package var encoded: [UInt8] { head + signature + commit }
+
+  package init(of target: Int, by group: ChannelGroup, commit: [UInt8]) throws(AgentError) {
+    author = group.ownLeaf
+    self.target = target
+    self.commit = commit
+    additions = group.membership.roster.additions
+    do throws(CryptoFault) {
+      signature = try group.mls.signatureKey.sign(Eviction.label, group.mls.id + head + commit)
+    } catch {
+      throw AgentError(.mls, "mls", "a removal cannot be signed")
+    }
+  }
+
+  /// nil: the bytes are something else.
+  package init?(_ bytes: [UInt8]) {
+    let start = 16 + SealedSignal.signatureBytes
+    guard bytes.count >= start, bytes.starts(with: Eviction.magic) else { return nil }
+    author = Int(UInt32(bigEndianBytes: bytes[4..<8]))
+    target = Int(UInt32(bigEndianBytes: bytes[8..<12]))
+    additions = UInt32(bigEndianBytes: bytes[12..<16])
+    signature = Array(bytes[16..<start])
+    commit = Array(bytes[start...])
+  }
+
+  /// The commit in an eviction; other payloads as they are.
+  static func unwrap(_ payload: [UInt8]) -> [UInt8] { Eviction(payload)?.commit ?? payload }
+
+  /// Whether an admin has signed it, and it is of these members.
+  func holds(in group: ChannelGroup) -> Bool {
+    let membership = group.membership
+    return membership.enforcesRoles && additions == membership.roster.additions
+      && membership.members[target] != nil && !membership.evicted.contains(author)
+      && author != target && isSignedByAdmin(of: group)
+  }
+
+  /// Whether it has ended the epoch before the commit that added this joiner could. The relay cannot tell, and gives out
+  /// that commit's Welcome.
+  func overtakesWelcome(of group: ChannelGroup) -> Bool {
+    guard let ended = (try? MLSMessage(decoding: commit))?.place?.epoch else { return false }
+    return ended &+ 1 == group.epoch && additions &+ 1 == group.membership.roster.additions
+      && isSignedByAdmin(of: group)
+  }
+
+  private func isSignedByAdmin(of group: ChannelGroup) -> Bool {
+    guard let admin = group.membership.members[author], admin.role == .admin,
+      let key = try? VerifyKey(ChannelEngine.suite, admin.key)
+    else { return false }
+    return key.isValid(signature, Eviction.label, group.mls.id + head + commit)
+  }
+}

@@ -1,0 +1,124 @@
+import AgentBase
+import Base
+import BaseCrypto
+import CallCrypto
+import Calls
+import ChannelMessages
+import MLSCrypto
+
+/// One call of a `SkillCaller`: its keys, and the sealing of its request for one queue at a time.
+final class OutgoingCall {
+  let handle: Int64
+  let order: CallOrder
+  let deadline: Instant
+  /// The lease whose handler has made the call.
+  let parent: LeaseClaim?
+  private let begunAt: Instant
+  /// Set by `identify`, as is `result`. They stay when the call moves, so another attempt can continue a stream.
+  private var keys: CallKeys?
+  var result: ResultReader!
+  /// The latest submission.
+  private var request: (chain: PieceChain, session: CallSession, lane: String?)?
+  private var submission = ReplayGuard.submissions(beside: Random.uint64() | 1 << 63).lowerBound
+  /// The request so far, while the call waits for a queue or may move to another.
+  var unsealed: [Piece] = []
+  /// Only a call with an idempotency key has one.
+  private(set) var digest: RequestDigest?
+  /// The program has got a piece of the result, and with it the call's id.
+  var hasDelivered = false
+
+  init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
+    self.handle = handle
+    self.order = order
+    begunAt = now
+    // A handler that is cancelled already passes nothing on, so its cleanup can make calls.
+    let claim = order.parent == 0 ? nil : LeaseClaim.find(order.parent)
+    parent = claim?.isLost == false ? claim : nil
+    let life = order.options.delay.wholeMilliseconds + order.options.timeout.wholeMilliseconds
+    let own = now + .milliseconds(min(life, Limits.queueKeepSeconds * 1_000))
+    let inherited = order.options.idempotencyKey == nil ? parent?.deadline : nil
+    deadline = order.purpose == .start ? min(own, inherited ?? own) : .distantFuture
+  }
+
+  var wait: Interval? { order.options.wait?.boundedInterval }
+  var key: IdempotencyKey? { order.options.idempotencyKey.map(IdempotencyKey.init) }
+  var wasSubmitted: Bool { request != nil }
+
+  func scope(in skill: QueueName) -> CallDispatcher.Scope {
+    guard order.purpose == .start else { return .question }
+    guard order.options.idempotencyKey == nil, order.options.group == nil,
+      order.options.affinity == nil, order.options.delay <= .zero, order.mode != .submit,
+      !order.wantsSecret
+    else { return .global }
+    guard let parent, parent.queue.main == skill else { return .local }
+    return .nested(lane: parent.queue.lane)
+  }
+
+  /// Returns the call's keys, and prepares to read its result.
+  func identify(to skill: SkillAddress, _ context: SkillContext) throws(AgentError) -> CallKeys {
+    if let keys { return keys }
+    let made = try context.secrets.keys(ofCallTo: skill, key: order.options.idempotencyKey)
+    keys = made
+    result = ResultReader(made, mayRestart: order.mode == .collect)
+    return made
+  }
+
+  /// Begins a submission, whose pieces `seal` then expects from the first on. `lane` nil: to the main queue.
+  func prepare(
+    _ tag: UInt64, for skill: SkillAddress, lane: String?, in session: CallSession,
+    _ context: SkillContext
+  ) throws(AgentError) -> CallPlan {
+    let keys = try identify(to: skill, context)
+    let options = order.options
+    var plan = CallPlan(
+      id: keys.id, keyID: session.keyID, isKeyed: options.idempotencyKey != nil, deadline: deadline)
+    plan.wait = wait
+    plan.isStrict = options.strictKey
+    plan.attempts = options.attempts.map { UInt32(clamping: $0) }
+    plan.reportsLoss = order.reportsLoss
+    if options.delay > .zero { plan.notBefore = begunAt + options.delay.boundedInterval }
+    if let affinity = options.group ?? options.affinity {
+      plan.affinity = try context.secrets.hash(affinity: affinity, for: skill)
+      plan.isGrouped = options.group != nil
+    }
+    if let parent, order.mode != .submit, parent.queue.main == skill.queue, skill.cluster == nil {
+      plan.parent = parent.awaitSelfCall(tag, in: lane)
+    }
+    let chain = PieceChain(key: session.key, id: plan.id, authentication: session.authentication)
+    if wasSubmitted { submission += 1 }
+    request = (chain, session, lane)
+    if plan.isKeyed { digest = RequestDigest(resultKey: keys.digestKey) }
+    return plan
+  }
+
+  /// Returns nil if the piece cannot be encrypted.
+  func seal(_ piece: Piece, replayWindow: Duration, at now: Now) -> [UInt8]? {
+    guard let session = request?.session else { return nil }
+    let head = request?.chain.count == 0 ? head(in: session, replayWindow, at: now) : nil
+    let prefix = head == nil ? [] : session.encapsulated
+    guard let sealed = try? request?.chain.seal(piece, head: head, after: prefix) else {
+      return nil
+    }
+    digest?.add(piece)
+    return sealed
+  }
+
+  private func head(in session: CallSession, _ replayWindow: Duration, at now: Now) -> CallHead {
+    let options = order.options
+    var head = session.head
+    head.resultKey = keys?.resultKeys[0] ?? []
+    head.wantsSecret = order.wantsSecret
+    head.traceparent = options.trace.traceparent
+    head.tracestate = options.trace.tracestate
+    head.affinity = options.group ?? options.affinity ?? ""
+    head.grouped = options.group != nil
+    head.lane = request?.lane ?? ""
+    // A process of an older version may read a result that is stored under a key.
+    head.readsBundles = options.idempotencyKey == nil
+    head.submission = submission
+    head.submittedUnix = now.wallSeconds
+    head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1
+    head.replayLimitUnix = head.deadlineUnix + replayWindow.boundedInterval.wholeSeconds
+    return head
+  }
+}

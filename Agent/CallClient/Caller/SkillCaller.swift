@@ -1,0 +1,380 @@
+import AgentBase
+import Base
+import BaseCrypto
+import CallCrypto
+import Calls
+import ChannelMessages
+
+/// The host of a `CallDispatcher`: keeps its streams, seals requests and opens results. On the agent's loop.
+/// SAFETY: other threads only post to the loop.
+final class SkillCaller: HubMember, @unchecked Sendable {
+  var seat = HubTurns.Seat()
+  private let onClose: () -> Void
+  private let hub: HubServices
+  private let skill: SkillAddress
+  /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
+  /// a stream has opened.
+  private var resolved: SkillAddress
+  private var isResolved: Bool
+  private var dispatcher: CallDispatcher
+  private var streams: [CallerStream] = []
+  /// By tag.
+  private var calls: [UInt64: OutgoingCall] = [:]
+  /// The handles of the open probes.
+  private var probes: Set<Int64> = []
+  private var sessions: SessionSource
+  private var usedAt: Instant
+  private var isClosed = false
+  /// Since when the program has waited without a response of the relay; nil: that is logged.
+  private var silentSince: Instant?
+  /// When a call first found the skill without a key, and since when calls wait for a usable key.
+  private var unservedSince: Instant?
+  private var keylessSince: Instant?
+  private var hasWarnedOfSkill = false
+  private var now: Instant { hub.now.monotonic }
+  private var lastError: AgentError? { streams.compactMap { $0.stream.lastError }.first }
+
+  init(_ skill: SkillAddress, in hub: HubServices, onClose: @escaping () -> Void) {
+    self.onClose = onClose
+    self.hub = hub
+    self.skill = skill
+    resolved = skill
+    resolved.cluster = nil
+    isResolved = skill.cluster == nil
+    usedAt = hub.now.monotonic
+    silentSince = usedAt
+    dispatcher = CallDispatcher(
+      skill.queue, id: hub.context.loop.random() | 1, share: hub.context.share)
+    sessions = SessionSource(to: skill, hub.context.settings, hub.context.trust, hub.context.signer)
+  }
+
+  // MARK: the program
+
+  func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) {
+    let tag = hub.context.loop.random() | 1
+    let call = OutgoingCall(handle, order, at: now)
+    if let parent = call.parent, order.options.idempotencyKey == nil {
+      let isLive = parent.addListener(tag) { [self, loop = hub.context.loop] in
+        loop.post { self.cancelNested(tag) }
+      }
+      guard isLive else { throw .parentLost }
+    }
+    if order.purpose == .cancel, let key = call.key { withdraw(key: key) }
+    noteUse()
+    calls[tag] = call
+    hub.handles.add(handle, .call(tag), of: self)
+    dispatcher.begin(
+      tag, call.scope(in: skill.queue), deadline: call.deadline, wait: call.wait, at: usedAt)
+    answerOffers()
+  }
+
+  private func noteUse() {
+    usedAt = now
+    if calls.isEmpty, probes.isEmpty { silentSince = usedAt }
+  }
+
+  private func cancelNested(_ tag: UInt64) {
+    guard calls[tag] != nil else { return }
+    abandon(tag, .parentLost)
+    wake()
+  }
+
+  func run(_ command: SkillCommand, for subject: HandleTable.Subject) {
+    guard case .call(let tag) = subject else { return }
+    switch command {
+    case .add(let piece, _): add(piece, to: tag)
+    case .take: take(from: tag)
+    default: abandon(tag, nil)
+    }
+  }
+
+  private func add(_ piece: Piece, to tag: UInt64) {
+    guard let call = calls[tag], call.order.purpose == .start else { return }
+    guard call.wasSubmitted, !dispatcher.isWaiting(tag) else { return call.unsealed.append(piece) }
+    let window = hub.context.settings.replayWindow
+    guard let sealed = call.seal(piece, replayWindow: window, at: hub.now) else {
+      return abandon(tag, .sealing)
+    }
+    let digest = piece.isLast ? call.digest?.value ?? 0 : 0
+    let mayMove = dispatcher.add(sealed, isLast: piece.isLast, digest: digest, to: tag)
+    if mayMove { call.unsealed.append(piece) } else { call.unsealed = [] }
+  }
+
+  private func take(from tag: UInt64) {
+    if calls[tag]?.result?.take() == true { dispatcher.take(from: tag, at: now) }
+  }
+
+  /// `error` nil: the program has given the call up.
+  private func abandon(_ tag: UInt64, _ error: AgentError?) {
+    dispatcher.abandon(tag)
+    var error = error
+    // The key may be a random one, which the program has no other way to learn.
+    if error?.code == "timeout", let order = calls[tag]?.order, order.mode == .submit,
+      calls[tag]?.wasSubmitted == true, let key = order.options.idempotencyKey
+    {
+      error?.remedy = "submit again, or cancel, with the key \(key)"
+    }
+    end(tag, error.map { .failed($0) })
+  }
+
+  private func end(_ tag: UInt64, _ event: SkillEvent?) {
+    guard let call = calls.removeValue(forKey: tag) else { return }
+    call.parent?.removeListener(tag)
+    guard case .failed(let error)? = event else { return hub.handles.end(call.handle, event) }
+    hub.handles.end(call.handle, .failed(error.ofCall(id(of: call).map { Text.hex($0) })))
+  }
+
+  /// Returns nil if the id cannot be derived from the call's idempotency key, as before the skill's cluster is known.
+  private func id(of call: OutgoingCall) -> [UInt8]? {
+    guard isResolved || call.order.options.idempotencyKey == nil else { return nil }
+    return try? call.identify(to: resolved, hub.context).id
+  }
+
+  /// Fails the calls with this key that no queue has yet: they would follow their own cancellation.
+  private func withdraw(key: IdempotencyKey) {
+    for tag in dispatcher.waiting where calls[tag]?.key == key {
+      abandon(tag, failure("cancelled", "the caller has cancelled the call"))
+    }
+  }
+
+  func cancel(key: String) throws(AgentError) {
+    withdraw(key: IdempotencyKey(key))
+    // Before the stream opens, either may be the one.
+    for name in skill == resolved ? [skill] : [skill, resolved] {
+      dispatcher.cancel(try hub.context.secrets.keys(ofCallTo: name, key: key).id, at: now)
+    }
+  }
+
+  /// Answers the handle with `queue`, once the main queue has taken all that was sent before.
+  func probe(_ handle: Int64, timeout: Duration) {
+    noteUse()
+    probes.insert(handle)
+    hub.handles.add(handle, .whole, of: self)
+    dispatcher.probe(handle, deadline: now + timeout.boundedInterval, at: now)
+  }
+
+  /// Gives up all calls, and ends the handle once their queues have heard of it.
+  func leave(_ handle: Int64) {
+    for tag in calls.keys.sorted() { abandon(tag, .agentClosed) }
+    probes.insert(handle)
+    hub.handles.add(handle, .whole, of: self)
+    dispatcher.drain(handle, deadline: now + AgentLimits.queueFarewell, at: now)
+  }
+
+  /// Checks the queues' keys again, as the program has changed whom it trusts.
+  func recheck() {
+    sessions.forget()
+    for stream in streams { stream.keyCheck.restart() }
+    dispatcher.recheckKeys()
+    wake()
+  }
+
+  // MARK: submissions
+
+  /// Submits the calls, and asks the questions, that a queue is ready for.
+  private func answerOffers() {
+    while let offer = dispatcher.nextOffer(at: now) {
+      do throws(AgentError) { try answer(offer) } catch { abandon(offer.tag, error) }
+    }
+  }
+
+  private func answer(_ offer: CallDispatcher.Offer) throws(AgentError) {
+    guard let call = calls[offer.tag], let stream = stream(offer.stream) else { throw .closed }
+    if call.order.purpose != .start {
+      let id = try call.identify(to: resolved, hub.context).id
+      if call.order.purpose == .follow { return dispatcher.follow(offer, id: id) }
+      return dispatcher.inquire(offer, id: id, cancels: call.order.purpose == .cancel)
+    }
+    let session = try sessions.session(
+      to: offer.config, of: resolved, isLane: stream.isLane, &stream.keyCheck, at: hub.now)
+    guard let session else {
+      return dispatcher.refuseKey(of: offer, reason: stream.keyCheck.obstacle?.text ?? "")
+    }
+    let plan = try call.prepare(
+      offer.tag, for: resolved, lane: offer.lane, in: session, hub.context)
+    dispatcher.submit(offer, plan, at: now)
+    for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
+  }
+
+  // MARK: the streams
+
+  private func stream(_ id: CallDispatcher.StreamID) -> CallerStream? {
+    streams.first { $0.id == id }
+  }
+
+  func receiveOpened(_ stream: CallerStream) {
+    resolved.cluster = stream.stream.peer
+    isResolved = true
+    dispatcher.receiveOpened(stream.id)
+    flush()
+    wake()
+  }
+
+  func receive(_ response: QueueResponse, on stream: CallerStream) {
+    if response.kind != .nearest, response.kind != .unspecified { silentSince = now }
+    dispatcher.receive(response, on: stream.id, at: now)
+    if response.kind == .config { answerOffers() }
+    wake()
+  }
+
+  func receiveClosed(_ stream: CallerStream, _ error: AgentError, isFinal: Bool) {
+    dispatcher.receiveClosed(stream.id, at: now)
+    wake()
+    guard isFinal else { return }
+    if !stream.isLane {
+      flush()
+      guard calls.keys.contains(where: dispatcher.isInLane) else { return close(error) }
+      for tag in calls.keys.sorted() where !dispatcher.isInLane(tag) { abandon(tag, error) }
+      for handle in probes.sorted() { endProbe(handle, .failed(error)) }
+    }
+    dispatcher.receiveRefusal(of: stream.id, at: now)
+    flush()
+  }
+
+  func close(_ error: AgentError) {
+    if isClosed { return }
+    flush()
+    isClosed = true
+    for stream in exchange(&streams, with: []) { stream.stream.close() }
+    for tag in calls.keys.sorted() { end(tag, .failed(error)) }
+    for handle in probes.sorted() { endProbe(handle, .failed(error)) }
+    hub.turns.remove(self)
+    onClose()
+  }
+
+  func wake() { hub.turns.mark(self) }
+
+  var sleepsUntil: Instant? {
+    guard calls.isEmpty, probes.isEmpty, !dispatcher.needsTicks,
+      !streams.contains(where: { $0.stream.needsTicks })
+    else { return nil }
+    return hub.now.wall + (usedAt + AgentLimits.idleQueue - now)
+  }
+
+  func tick() {
+    for stream in streams { stream.tick() }
+    if calls.isEmpty, probes.isEmpty {
+      silentSince = now
+      if dispatcher.isIdle, now - usedAt > AgentLimits.idleQueue { return close(.closed) }
+    }
+    warnOfWaiting()
+    let unsent = dispatcher.unsent.compactMap { calls[$0].flatMap(id(of:)) }
+    dispatcher.report(unsent: unsent)
+    dispatcher.receiveTick(at: now)
+    wake()
+  }
+
+  private func warnOfWaiting() {
+    let obstacle = dispatcher.obstacle
+    let keyless = keylessSince.take() ?? now
+    if case .unusableKey(let reason) = obstacle {
+      keylessSince = keyless
+      // A new key reaches the main queue and the lanes at different times.
+      if !dispatcher.usesLanes || now - keyless >= AgentLimits.unservedWarning {
+        hub.log.warn(.unusableKey, "calls wait for a new queue key: \(reason)", at: now)
+      }
+    } else if obstacle == .unserved, !hasWarnedOfSkill {
+      let since = unservedSince ?? now
+      unservedSince = since
+      if now - since >= AgentLimits.unservedWarning {
+        hasWarnedOfSkill = true
+        hub.context.warn(
+          "calls wait for the first worker of \(skill): is the skill's name right?")
+      }
+    }
+    if let since = silentSince, now - since >= AgentLimits.silenceWarning {
+      silentSince = nil
+      let cause = lastError.map { ": \($0.text)" } ?? ""
+      hub.log.warn(
+        .silentRelay, "calls of \(skill) wait: the relay does not answer\(cause)", at: now)
+    }
+  }
+
+  // MARK: events
+
+  func flush() {
+    if isClosed { return }
+    answerOffers()
+    while case let events = dispatcher.takeEvents(), !events.isEmpty {
+      for event in events { run(event) }
+    }
+    dispatcher.flush(at: now)
+    for effect in exchange(&dispatcher.effects, with: []) where !isClosed { run(effect) }
+  }
+
+  private func run(_ effect: CallDispatcher.Effect) {
+    switch effect {
+    case .open(let id, let name):
+      let stream = QueueStream(
+        hub.context.sessions, at: skill.cluster, isLane: name.lane != nil, warn: hub.warnOfOwner)
+      streams.append(CallerStream(id, isLane: name.lane != nil, stream, of: self))
+    case .close(let id):
+      stream(id)?.stream.close()
+      streams.removeAll { $0.id == id }
+    case .send(let id, let requests): stream(id)?.stream.send(requests)
+    case .probed(let handle, let exists, let workers):
+      endProbe(handle, .queue(exists: exists, workers: workers))
+    case .probeTimedOut(let handle):
+      endProbe(handle, .failed(failure("deadline_exceeded", "the relay has not answered")))
+    }
+  }
+
+  private func endProbe(_ handle: Int64, _ event: SkillEvent) {
+    if probes.remove(handle) != nil { hub.handles.end(handle, event) }
+  }
+
+  private func run(_ event: CallerEngine.Event) {
+    switch event {
+    case .stored(let tag, let pieces):
+      if let handle = calls[tag]?.handle { hub.handles.emit(handle, .stored(pieces: pieces)) }
+    case .accepted(let tag):
+      guard let call = calls[tag], call.order.mode == .submit else { return }
+      hub.handles.emit(call.handle, .accepted)
+      abandon(tag, nil)
+    case .failed(let tag, let code, let reason, let detail):
+      abandon(tag, failure(AgentError.code(fromRelay: code), reason).with(detail))
+    case .status(let tag, let response):
+      let progress = calls[tag]?.result.open(progress: response.progress)
+      end(tag, .status(CallStatus(response, progress: progress)))
+    case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
+    case .piece(let tag, let sealed):
+      guard let call = calls[tag] else { return }
+      do throws(AgentError) {
+        let (restarts, pieces) = try call.result.open(sealed)
+        if restarts { hub.handles.emit(call.handle, .restart) }
+        if pieces.isEmpty { return dispatcher.take(from: tag, at: now) }
+        for piece in pieces {
+          if piece.isFailure { throw AgentError(failure: piece.data, of: skill) }
+          let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
+          hub.handles.emit(call.handle, .piece(piece, callID: newID.map { Text.hex($0) }))
+        }
+        if sealed.last { abandon(tag, nil) }
+      } catch {
+        abandon(tag, error)
+      }
+    }
+  }
+
+  private func failure(_ code: String, _ reason: String) -> AgentError {
+    let text = "the call of \(skill) has failed: \(reason)"
+    guard code == "deadline_exceeded" else {
+      return AgentError(code == "forbidden" ? .auth : .runtime, code, text)
+    }
+    return AgentError(
+      .transport, "timeout", text + (lastError.map { "; last error: \($0.text)" } ?? ""))
+  }
+}
+
+extension AgentError {
+
+  fileprivate func with(_ detail: CallerEngine.FailureDetail?) -> AgentError {
+    var error = self
+    switch detail {
+    case .callerLapsed: error.reason = .callerLapsed
+    case .unsent: error.reason = .callUnsent
+    case .retryAfter(let time): error.retryAfter = .nanoseconds(time.nanoseconds)
+    case nil: break
+    }
+    return error
+  }
+}

@@ -1,0 +1,39 @@
+import AgentBase
+import Base
+
+/// The parts of a hub that its callers and workers use. On the agent's loop.
+final class HubServices {
+  let context: SkillContext
+  let turns: HubTurns
+  let handles: HandleTable
+  var log: SkillLog
+  var callerRules = CallerRules()
+  /// The handles of the leases that hold pieces for a bundle. A timer runs unless it is empty.
+  private var bundling: [Int64] = []
+
+  init(
+    _ context: SkillContext, sink: @escaping (Int64, SkillEvent) -> Void,
+    endBatch: @escaping () -> Void
+  ) {
+    self.context = context
+    turns = HubTurns(on: context.loop, endBatch: endBatch)
+    handles = HandleTable(turns, sink: sink)
+    log = SkillLog(context)
+  }
+
+  var id: ObjectIdentifier { ObjectIdentifier(self) }
+  var now: Now { context.loop.now }
+
+  /// One node may have the queues of thousands of skills.
+  func warnOfOwner(_ text: String) { log.warn(.silentOwner, text, at: now.monotonic) }
+
+  func releaseSoon(_ lease: WorkerLease) {
+    bundling.append(lease.handle)
+    guard bundling.count == 1 else { return }
+    context.loop.schedule(after: ResultBundler.pause) { [self] in
+      turns.batch {
+        for handle in exchange(&bundling, with: []) { handles.run(.releaseBundle, for: handle) }
+      }
+    }
+  }
+}

@@ -1,0 +1,192 @@
+import AgentBase
+import Base
+
+import class Report.Lock
+
+/// The calls and workers of one program, by handle: commands in, events out. The Swift API, the C interface and the simulators
+/// stand on it. SAFETY: any thread may use the `package` members, and all others run on the agent's loop.
+package final class SkillHub: @unchecked Sendable {
+  package let context: SkillContext
+  private let services: HubServices
+  private var callers: [SkillAddress: SkillCaller] = [:]
+  private var workers: [Int64: SkillWorker] = [:]
+  /// The number of workers whose program takes heartbeats.
+  private var supervised = 0
+  /// When the last heartbeat left, and whether the program has run since.
+  private let heartbeat = Lock((sentAt: Instant.zero, isTaken: true))
+  private var mayBeStalled = false
+  /// The name in the last call. Checking a name for each call would be wasteful.
+  private var lastCalled: (name: String, address: SkillAddress)?
+  private var ticker: Cancellation?
+  private var isClosing = false
+
+  /// `sink` and `endBatch` run on the loop. `endBatch` follows each batch of events.
+  package init(
+    _ context: SkillContext, sink: @escaping @Sendable (Int64, SkillEvent) -> Void,
+    endBatch: @escaping @Sendable () -> Void = {}
+  ) {
+    self.context = context
+    services = HubServices(context, sink: sink, endBatch: endBatch)
+  }
+
+  // A dictionary's own order would keep a simulated run from repeating.
+  private var orderedWorkers: [SkillWorker] { workers.values.sorted { $0.handle < $1.handle } }
+  private var orderedCallers: [SkillCaller] {
+    callers.sorted { $0.key.description < $1.key.description }.map { $0.value }
+  }
+
+  // MARK: commands
+
+  package func send(_ commands: [(handle: Int64, command: SkillCommand)]) {
+    context.loop.post { [self] in
+      services.turns.batch { for (handle, command) in commands { run(command, for: handle) } }
+    }
+  }
+
+  private func run(_ command: SkillCommand, for handle: Int64) {
+    if services.handles.run(command, for: handle) { return }
+    do throws(AgentError) {
+      switch command {
+      case .call(let name, let order):
+        try order.options.check()
+        try caller(of: name).begin(handle, order)
+      case .probe(let name, let key, let timeout):
+        let caller = try caller(of: name)
+        if let key { try caller.cancel(key: key) }
+        caller.probe(handle, timeout: timeout)
+      case .serve(let name, let options): try serve(QueueName(checking: name), options, handle)
+      default: break
+      }
+    } catch {
+      services.handles.refuse(handle, error)
+    }
+  }
+
+  private func caller(of name: String) throws(AgentError) -> SkillCaller {
+    if isClosing { throw .agentClosed }
+    if lastCalled?.name.utf8.elementsEqual(name.utf8) != true {
+      lastCalled = (name, try SkillAddress(checking: name))
+    }
+    let skill = lastCalled!.address
+    if let known = callers[skill] {
+      known.wake()
+      return known
+    }
+    let caller = SkillCaller(skill, in: services) { [self] in callers[skill] = nil }
+    callers[skill] = caller
+    services.turns.add(caller)
+    scheduleTick()
+    return caller
+  }
+
+  private func serve(_ queue: QueueName, _ options: ServeOptions, _ handle: Int64)
+    throws(AgentError)
+  {
+    if isClosing { throw .agentClosed }
+    reviewCallerRules()
+    let hooks = SkillWorker.Hooks(
+      askForSecret: { [self] in askForSecret(of: queue, $0) },
+      onClose: { [self, isSupervised = options.isSupervised] in
+        workers[handle] = nil
+        if isSupervised { supervised -= 1 }
+      })
+    let worker = try SkillWorker(handle, queue, options, in: services, hooks)
+    workers[handle] = worker
+    if options.isSupervised { supervised += 1 }
+    services.handles.add(handle, .whole, of: worker)
+    services.turns.add(worker)
+    worker.updateHealth()
+    scheduleTick()
+  }
+
+  private func askForSecret(
+    of queue: QueueName, _ done: @escaping (Result<[UInt8], AgentError>) -> Void
+  ) {
+    var order = CallOrder(CallOptions(timeout: AgentLimits.secretWait), .collect)
+    order.wantsSecret = true
+    let handle = services.handles.make { event in
+      if case .piece(let piece, _) = event {
+        done(.success(piece.data))
+      } else if case .failed(let error) = event {
+        done(.failure(error))
+      }
+    }
+    run(.call(queue.description, order), for: handle)
+    run(.add(Piece(form: 0, data: [], isLast: true)), for: handle)
+  }
+
+  // MARK: trust
+
+  /// The program has changed whom it trusts.
+  package func recheckTrust() {
+    context.loop.post { [self] in
+      for caller in orderedCallers { caller.recheck() }
+      for worker in orderedWorkers { worker.recheck() }
+      services.callerRules.noteTrustChange()
+      if !workers.isEmpty { reviewCallerRules() }
+    }
+  }
+
+  private func reviewCallerRules() {
+    guard services.callerRules.review(context.trust, at: context.loop.now.monotonic) else { return }
+    for worker in orderedWorkers { worker.restateRelease() }
+  }
+
+  // MARK: the program's health
+
+  /// The health of each worker, by its handle.
+  package var health: [Int64: SkillHealth] { context.health.workers(of: services.id) }
+
+  /// The program takes its events.
+  package func noteProgramRuns() { heartbeat.withLock { $0.isTaken = true } }
+
+  /// Sends the program's next heartbeat when it is due. The workers are visited only around a stall.
+  private func checkProgram() {
+    let now = context.loop.now.monotonic
+    let last = heartbeat.withLock { $0 }
+    if last.isTaken, now - last.sentAt >= AgentLimits.programHeartbeat {
+      heartbeat.withLock { $0 = (sentAt: now, isTaken: false) }
+      services.handles.emit(0, .heartbeat)
+    }
+    let silence = last.isTaken ? .seconds(0) : now - last.sentAt
+    let isLate = silence >= AgentLimits.programHeartbeat
+    guard exchange(&mayBeStalled, with: isLate) || isLate else { return }
+    for worker in orderedWorkers { worker.checkForStall(after: silence) }
+  }
+
+  /// One timer serves all members.
+  private func scheduleTick() {
+    guard ticker == nil, !services.turns.isEmpty else { return }
+    ticker = context.loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
+      if supervised > 0 { checkProgram() }
+      if !workers.isEmpty { reviewCallerRules() }
+      services.turns.tick()
+      ticker = nil
+      scheduleTick()
+    }
+  }
+
+  // MARK: the end
+
+  /// Gives up all calls and leases. `done` runs once the relay has heard of it, or after `AgentLimits.queueFarewell`.
+  package func close(_ done: @escaping @Sendable () -> Void) {
+    context.loop.post { [self] in
+      isClosing = true
+      for caller in orderedCallers {
+        caller.leave(services.handles.make { _ in })
+        caller.wake()
+      }
+      for worker in orderedWorkers { worker.stop(after: .zero) }
+      services.handles.whenEmpty { [self] in context.loop.post { self.finishClosing(done) } }
+    }
+  }
+
+  private func finishClosing(_ done: () -> Void) {
+    services.turns.batch {
+      for caller in orderedCallers { caller.close(.agentClosed) }
+      services.handles.emit(0, .stopped)
+    }
+    ticker.take()?.cancel()
+    done()
+  }
+}

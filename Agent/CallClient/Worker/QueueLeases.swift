@@ -1,0 +1,280 @@
+import AgentBase
+import Base
+import BaseCrypto
+import CallCrypto
+import CallRules
+import Calls
+import ChannelMessages
+import MLSCrypto
+
+/// The calls that a worker has from one queue or lane: opens requests, hands them to the program, and seals results. On the
+/// agent's loop.
+final class QueueLeases {
+  let queue: ServedQueue
+  var opener: RequestOpener
+  private let hub: HubServices
+  private let options: ServeOptions
+  private let admission: CallAdmission
+  /// By tag.
+  private var leases: [UInt64: WorkerLease] = [:]
+  /// The features that the node lacks, and that the log has named.
+  private var missingFeatures: Set<String> = []
+  private var orderedLeases: [WorkerLease] { leases.values.sorted { $0.tag < $1.tag } }
+  private var skill: QueueName { queue.name.main }
+  private var lane: String? { queue.name.lane }
+  private var now: Instant { hub.now.monotonic }
+
+  init(
+    _ queue: ServedQueue, _ options: ServeOptions, _ admission: CallAdmission, in hub: HubServices
+  ) {
+    self.queue = queue
+    self.hub = hub
+    self.options = options
+    self.admission = admission
+    opener = RequestOpener(
+      queue.name, hub.context.trust, requiresAuthentication: hub.context.settings.credential != nil)
+  }
+
+  var isEmpty: Bool { leases.isEmpty }
+
+  /// The handlers that have ignored their cancellation for a whole lease.
+  var stuckHandlers: Int {
+    leases.values.count { lease in
+      lease.lostAt.map { now - $0 >= options.lease.boundedInterval } ?? false
+    }
+  }
+
+  /// The handlers that wait for a call to their own skill.
+  var blockedHandlers: Int { leases.values.count { $0.claim.awaitsSelfCall } }
+
+  // MARK: the program
+
+  func run(_ command: SkillCommand, for lease: WorkerLease) {
+    // The engine ignores all of these for a lost lease.
+    switch command {
+    case .add(let piece, let isError):
+      add(
+        piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
+        to: lease)
+      if !piece.isLast { return }
+    case .releaseBundle: return releaseBundle(of: lease)
+    case .take: return queue.engine.take(from: lease.tag)
+    case .progress(let piece): return report(progress: piece, of: lease)
+    case .fail(let piece, _) where lease.claim.withdraw(), .refuse(let piece):
+      admission.replays?.withdraw(lease.tag, in: lane)
+      add(piece, outcome: .refusal, to: lease)
+    case .fail(_, isRetryable: true) where !lease.isLastAttempt:
+      queue.engine.giveBack(
+        lease.tag, retry(of: lease, "the handler has failed with a retryable error"))
+    case .fail(let piece, _): add(piece, outcome: .error, to: lease)
+    case .retry where lease.claim.withdraw(): giveBack(unbegun: lease)
+    case .retry(let pause, let counts, let pausesSkill):
+      if pausesSkill { noteUse(of: "pausing a skill", { $0.hasLimits }, since: "0.4.0") }
+      if !counts { noteUse(of: "retries that use up no attempt", { $0.hasJobs }, since: "0.3.0") }
+      let reason = "the handler has asked for a retry"
+      queue.engine.giveBack(lease.tag, retry(of: lease, reason, after: pause, counts: counts))
+    default:
+      // An unsupervised program does not say whether it has begun, and its END never costs an attempt.
+      let isUnbegun = !options.isSupervised || lease.claim.withdraw()
+      if isUnbegun {
+        giveBack(unbegun: lease)
+      } else {
+        queue.engine.giveBack(lease.tag, .interrupted)
+      }
+      lease.claim.lose()
+    }
+    forget(lease)
+  }
+
+  private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
+    if outcome == .error { admission.replays?.noteError(of: lease.tag, in: lane) }
+    let wasHolding = lease.bundler.isHolding
+    for ready in lease.bundler.add(piece, at: now) { send(ready, outcome: outcome, of: lease) }
+    if lease.bundler.isHolding, !wasHolding { hub.releaseSoon(lease) }
+  }
+
+  private func releaseBundle(of lease: WorkerLease) {
+    for bundle in lease.bundler.release(at: now) { send(bundle, outcome: .unspecified, of: lease) }
+  }
+
+  private func send(_ piece: Piece, outcome: QueueOutcome, of lease: WorkerLease) {
+    guard let sealed = try? lease.result.seal(piece) else {
+      let reason = "the worker cannot encrypt the result"
+      return queue.engine.abort(
+        lease.tag, .retry(reason: reason), code: "mls", reason: reason, at: now)
+    }
+    queue.engine.add(
+      sealed, isLast: piece.isLast, outcome: outcome, code: piece.failureCode, to: lease.tag)
+  }
+
+  private func report(progress: Piece, of lease: WorkerLease) {
+    guard progress.data.count <= AgentLimits.progressBytes else {
+      let text =
+        "a progress report of \(skill) is dropped: it exceeds \(AgentLimits.progressBytes) bytes"
+      return hub.log.warn(.largeProgress, text, at: now)
+    }
+    noteUse(of: "progress reports", { $0.hasJobs }, since: "0.3.0")
+    if let sealed = try? lease.result.seal(progress: progress) {
+      queue.engine.report(progress: sealed, of: lease.tag)
+    }
+  }
+
+  /// The relay reads the reason, so it is never the handler's own text.
+  private func retry(
+    of lease: WorkerLease, _ reason: String, after pause: Duration = .zero, counts: Bool = true
+  ) -> WorkerEngine.Parting {
+    let jitter = 1 - hub.context.loop.randomFraction() / 5
+    let backoff =
+      options.retry?.pauseMilliseconds(after: lease.countedAttempts, jitter: jitter) ?? 0
+    let milliseconds = pause > .zero ? UInt64(max(pause.wholeMilliseconds, 1)) : backoff
+    return .retry(reason: reason, pauseMilliseconds: milliseconds, counts: counts)
+  }
+
+  /// Warns once if the node lacks a feature that the program uses.
+  func noteUse(of feature: String, _ isSupported: (QueueFeatures) -> Bool, since version: String) {
+    guard queue.engine.node.map(isSupported) == false, missingFeatures.insert(feature).inserted
+    else {
+      return
+    }
+    hub.context.warn(
+      "the node of \(skill) does not support \(feature): upgrade the relay to \(version) or later")
+  }
+
+  // MARK: the end of a lease
+
+  /// Tells the program that the lease is over. A supervised handler that has begun holds its slot until it has ended.
+  private func lose(_ lease: WorkerLease, _ error: AgentError) {
+    guard lease.lostAt == nil else { return }
+    lease.lostAt = now
+    lease.claim.lose()
+    hub.handles.emit(lease.handle, .failed(error.ofCall(lease.callID)))
+    if !options.isSupervised || lease.claim.begunAt == nil { forget(lease) }
+  }
+
+  private func forget(_ lease: WorkerLease) {
+    leases[lease.tag] = nil
+    lease.claim.close()
+    queue.engine.endHandler(lease.tag)
+    hub.handles.end(lease.handle, nil)
+  }
+
+  private func giveBack(unbegun lease: WorkerLease) {
+    admission.replays?.withdraw(lease.tag, in: lane)
+    queue.engine.giveBack(lease.tag, .unbegun)
+  }
+
+  func giveBackUnbegun(_ error: AgentError) {
+    for lease in orderedLeases where lease.claim.withdraw() {
+      giveBack(unbegun: lease)
+      lose(lease, error)
+    }
+  }
+
+  func timeOutAttempts(after timeout: Duration) {
+    for lease in orderedLeases where lease.lostAt == nil {
+      guard let begunAt = lease.claim.begunAt, now - begunAt >= (timeout / 2).boundedInterval else {
+        continue
+      }
+      queue.engine.endBackpressure(of: lease.tag)
+      guard now - begunAt >= timeout.boundedInterval else { continue }
+      let reason = "the attempt has exceeded its timeout of \(timeout / .seconds(1)) seconds"
+      hub.context.warn(
+        "a handler of \(skill) is cancelled: \(reason) (call id: \(lease.callID))")
+      queue.engine.abort(
+        lease.tag, retry(of: lease, reason), code: "attempt_timeout", reason: reason, at: now)
+    }
+  }
+
+  /// Ends all leases for the program, as the worker has closed.
+  func close(_ error: AgentError) {
+    for lease in orderedLeases {
+      lose(lease, error)
+      forget(lease)
+    }
+  }
+
+  // MARK: events
+
+  /// Follows the engine's `receive`.
+  func note(_ response: QueueResponse) {
+    if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag) {
+      let unanswered: ReplayGuard.Ending = response.code == "cancelled" ? .cancelled : .returned
+      admission.replays?.endLease(
+        response.tag, in: lane, response.kind == .stored ? .answered : unanswered)
+    }
+  }
+
+  func runEvents(for worker: SkillWorker) {
+    for event in exchange(&queue.engine.events, with: []) { run(event, for: worker) }
+  }
+
+  private func run(_ event: WorkerEngine.Event, for worker: SkillWorker) {
+    switch event {
+    case .lease(let grant):
+      do throws(CryptoFault) { try begin(grant, for: worker) } catch {
+        let reason = "the worker cannot decrypt the request, or its caller is not proved"
+        let binding = grant.agent.isEmpty ? "" : " to be \(grant.agent), whose API key it uses"
+        queue.engine.giveBack(grant.tag, .reject(reason: reason + binding))
+      }
+    case .returned(let reason):
+      hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now)
+    case .piece(let tag, let sealed):
+      guard let lease = leases[tag] else { return }
+      guard let piece = try? lease.request.open(sealed.data[...], isLast: sealed.last) else {
+        let reason = "the worker cannot decrypt the request"
+        return queue.engine.abort(
+          tag, .reject(reason: reason), code: "damaged", reason: reason, at: now)
+      }
+      hub.handles.emit(lease.handle, .piece(piece))
+    case .stored(let tag, let pieces):
+      guard let lease = leases[tag] else { return }
+      hub.handles.emit(lease.handle, .stored(pieces: lease.bundler.receiveStored(pieces)))
+    case .lost(let tag, let code, let reason):
+      guard let lease = leases[tag] else { return queue.engine.endHandler(tag) }
+      lose(lease, AgentError(.runtime, code, reason))
+    }
+  }
+
+  private func begin(_ grant: QueueResponse, for worker: SkillWorker) throws(CryptoFault) {
+    let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
+    let head = request.head
+    if let answer = admission.ownAnswer(to: request) {
+      var result = PieceChain(key: Secret(head.resultKey), id: grant.id)
+      let outcome: QueueOutcome = answer.isFailure ? .refusal : .unspecified
+      return queue.engine.add(
+        try result.seal(answer), isLast: true, outcome: outcome, code: answer.failureCode,
+        to: grant.tag)
+    }
+    var attempt = grant.attempt
+    let verdict = admission.replays?.begin(
+      head, lease: grant.tag, in: lane, attempt: attempt, at: hub.now.wallSeconds)
+    switch verdict {
+    case .refused(let reason):
+      hub.log.warn(.refusedCall, "a call of \(skill) is refused: \(reason)", at: now)
+      return queue.engine.giveBack(grant.tag, .reject(reason: reason))
+    case .starts(let counted): attempt = counted
+    case nil: break
+    }
+    let milliseconds = Int64(min(grant.milliseconds, 1 << 40))
+    let claim = LeaseClaim(
+      grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds), on: hub.context.loop)
+    if !options.isSupervised { _ = claim.begin() }
+    let lease = WorkerLease(grant, request, claim)
+    leases[grant.tag] = lease
+    hub.handles.add(lease.handle, .lease(lease), of: worker)
+    let affinity = head.affinity.isEmpty ? nil : head.affinity
+    let call = CallFacts(
+      id: lease.callID, caller: request.caller, attempt: Int(clamping: attempt),
+      timeout: .milliseconds(milliseconds),
+      trace: TraceContext(traceparent: head.traceparent, tracestate: head.tracestate),
+      isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,
+      group: head.grouped ? affinity : nil)
+    hub.handles.emit(worker.handle, .call(lease.handle, call))
+    hub.handles.emit(lease.handle, .piece(request.first))
+  }
+}
+
+extension AgentError {
+  static let workerStopping = AgentError(
+    .runtime, "cancelled", "the worker is stopping")
+}

@@ -1,0 +1,34 @@
+import Base
+import BaseCrypto
+import CallCrypto
+import CallRules
+import ChannelMessages
+import MLSCrypto
+
+/// A call that a worker has handed to its program, until the handler has ended. On the agent's loop.
+final class WorkerLease {
+  let claim: LeaseClaim
+  let callID: String
+  /// The attempts that count against the limit, with this one.
+  let countedAttempts: Int
+  let isLastAttempt: Bool
+  var request: PieceChain
+  var result: PieceChain
+  var bundler: ResultBundler
+  /// When the lease ended under its handler, which still holds the slot.
+  var lostAt: Instant?
+
+  var tag: UInt64 { claim.tag }
+  var handle: Int64 { claim.handle }
+
+  init(_ grant: QueueResponse, _ opened: RequestOpener.Request, _ claim: LeaseClaim) {
+    self.claim = claim
+    callID = Text.hex(grant.id)
+    let budget = grant.leaseBudget()
+    countedAttempts = Int(clamping: budget.counted)
+    isLastAttempt = budget.isSpent
+    request = opened.chain
+    bundler = ResultBundler(isEnabled: opened.head.readsBundles)
+    result = PieceChain(key: Secret(opened.head.resultKey), id: grant.id)
+  }
+}

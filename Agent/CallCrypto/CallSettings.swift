@@ -1,0 +1,39 @@
+package import AgentBase
+package import Credentials
+package import MLSCrypto
+
+/// The part of an agent's settings that its calls depend on, checked and cleaned. `AgentSettings` explains the fields.
+package struct CallSettings: Sendable {
+  package var identity: String
+  package var workerName: String
+  /// The place of the agent's state, for messages.
+  package var directory = ""
+  package var credential: AgentCredential?
+  package var hasApiKey = false
+  package var skillSecret: String?
+  package var skillSecretOrigin = SkillSecretOrigin.configured
+  package var trustedRoots: [String: String] = [:]
+  package var distrusted: [String] = []
+  package var keyUpdateInterval: Duration? = .seconds(86_400)
+  package var replayWindow = Duration.seconds(7 * 86_400)
+  package var log: (@Sendable (AgentEvent) -> Void)?
+  /// Writes a warning past the program's log, which is missing or stalled.
+  package var warnDirectly: @Sendable (String) -> Void = { _ in }
+
+  package init(identity: String, workerName: String) {
+    self.identity = identity
+    self.workerName = workerName
+  }
+}
+
+/// Where `AgentSettings.skillSecret` comes from. Python and Node.js store a secret in a file beside the agent's directory.
+package enum SkillSecretOrigin: String, Sendable {
+  case configured, stored
+  /// This process has just made it.
+  case generated
+}
+
+extension CipherSuite {
+  /// The algorithms of calls and of an agent's key.
+  package static var calls: CipherSuite { .x25519Aes128Ed25519 }
+}

@@ -1,0 +1,112 @@
+package import AgentBase
+package import Base
+import BaseCrypto
+package import ChannelMessages
+import Credentials
+package import MLSCrypto
+
+/// The sessions of a worker's callers in one queue or lane: opens the first piece of a request, and proves who has sent it.
+package struct RequestOpener {
+  package struct Request {
+    package let head: CallHead
+    package let caller: Caller
+    /// Why the caller is not verified; nil: it is.
+    package let doubt: String?
+    package let first: Piece
+    /// Opens the further pieces.
+    package let chain: PieceChain
+  }
+  private final class Known {
+    var session: CallSession
+    /// The finding on the admitted caller, as one of this tenant. It lasts for one second, as a channel can pin a key too.
+    var verdict: (tenant: String, at: Int64, fingerprint: String, doubt: String?)?
+
+    init(_ session: CallSession) { self.session = session }
+  }
+
+  private let queue: QueueName
+  private let trust: SkillTrust
+  /// A credential verifies only the requests that are authenticated under the skill's long-term key.
+  private let requiresAuthentication: Bool
+  /// By their encapsulated keys.
+  private var sessions: [[UInt8]: Known] = [:]
+
+  package init(_ queue: QueueName, _ trust: SkillTrust, requiresAuthentication: Bool) {
+    self.requiresAuthentication = requiresAuthentication
+    self.queue = queue
+    self.trust = trust
+  }
+
+  package mutating func forgetSessions(outside keyring: QueueKeyring) {
+    let keys = keyring.keys(in: queue.lane)
+    sessions = sessions.filter { keys[$0.value.session.keyID] != nil }
+  }
+
+  package func forgetVerdicts() { for known in sessions.values { known.verdict = nil } }
+
+  package mutating func open(_ lease: QueueResponse, with keyring: QueueKeyring, at now: Int64)
+    throws(CryptoFault) -> Request
+  {
+    guard let sealed = lease.piece, let key = keyring.keys(in: queue.lane)[lease.keyID],
+      sealed.data.count > CallSession.encapsulatedBytes, isTenantName(lease.tenant)
+    else { throw .notAuthentic }
+    let known = try session(
+      Array(sealed.data.prefix(CallSession.encapsulatedBytes)), keyID: lease.keyID, key.pair)
+    let bytes = sealed.data.dropFirst(CallSession.encapsulatedBytes)
+    var chain = PieceChain(key: known.session.key, id: lease.id)
+    let whole = try chain.open(bytes, isLast: sealed.last)
+    var first = whole
+    let head = try first.takeHead()
+    // Otherwise a relay could run one request in several queues at once.
+    guard head.lane == queue.lane ?? "" else { throw .notAuthentic }
+    guard lease.agent.isEmpty || lease.agent.utf8.elementsEqual(head.agent.utf8) else {
+      throw .notAuthentic
+    }
+    if !known.session.hasAdmitted(head) {
+      known.verdict = nil
+      try known.session.admit(head, agreement: key.agreement)
+    }
+    if let authentication = known.session.authentication {
+      try chain.require(authentication: authentication, first: whole, sealed: bytes)
+    }
+    if known.verdict?.tenant != lease.tenant || known.verdict?.at != now { known.verdict = nil }
+    let verdict =
+      known.verdict ?? (
+        lease.tenant, now, Fingerprint.of(head.publicKey),
+        trust.doubt(about: known.session, of: lease.tenant)
+      )
+    known.verdict = verdict
+    let doubt =
+      verdict.doubt ?? doubt(about: head, in: known.session, at: now)
+    let caller = Caller(
+      name: head.agent, tenant: lease.tenant, fingerprint: verdict.fingerprint,
+      isVerified: doubt == nil)
+    return Request(head: head, caller: caller, doubt: doubt, first: first, chain: chain)
+  }
+
+  private mutating func session(_ encapsulated: [UInt8], keyID: UInt64, _ pair: KeyPair)
+    throws(CryptoFault) -> Known
+  {
+    if let known = sessions[encapsulated], known.session.keyID == keyID { return known }
+    let made = Known(try CallSession(encapsulated, keyID: keyID, pair, of: queue.main))
+    if sessions.count >= AgentLimits.callSessions { sessions = [:] }
+    sessions[encapsulated] = made
+    return made
+  }
+
+  /// A stored call outlives its caller's certificate, so the time of its submission counts.
+  private func doubt(about head: CallHead, in session: CallSession, at now: Int64)
+    -> String?
+  {
+    guard let certificate = session.certificate else { return nil }
+    let submitted = max(head.submittedUnix, now - AgentLimits.replayLimitSeconds)
+    if submitted > certificate.expiresUnix + CredentialLimits.clockSkewSeconds {
+      return "its credential has expired"
+    }
+    if requiresAuthentication, session.authentication == nil {
+      return
+        "its request is not authenticated, as the relay has shown it a key without the endorsement"
+    }
+    return nil
+  }
+}

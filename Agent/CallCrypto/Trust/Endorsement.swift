@@ -1,0 +1,47 @@
+package import Base
+package import ChannelMessages
+import Codec
+import CredentialMessages
+package import Credentials
+
+/// A credential's word that a queue key and an identity are those of a skill that the credential may serve.
+package struct Endorsement {
+  /// Its root may be anybody's.
+  package let certificate: AgentCertificate
+  /// Never after the certificate's expiry.
+  package let expiresUnix: Int64
+  let agreementKey: [UInt8]
+
+  /// Returns nil if the key has no endorsement, or an invalid one.
+  init?(of key: QueueKey, identity: [UInt8], in queue: QueueName) {
+    guard let message = try? EncodedEndorsement(decoding: key.endorsement),
+      let certificate = try? AgentCertificate(
+        proof: message.proof, of: Self.statement(message, key, identity, queue)),
+      certificate.tenant == queue.tenant, certificate.mayServe(queue.skill)
+    else { return nil }
+    self.certificate = certificate
+    expiresUnix = min(message.expiresUnix, certificate.expiresUnix)
+    agreementKey = message.agreementKey
+  }
+
+  /// Returns the bytes for `QueueKey.endorsement`.
+  package static func make(
+    of key: QueueKey, identity: [UInt8], in queue: QueueName, agreementKey: [UInt8],
+    expiresUnix: Int64, by credential: AgentCredential
+  ) -> [UInt8] {
+    var message = EncodedEndorsement(expiresUnix: expiresUnix, agreementKey: agreementKey)
+    message.proof = credential.prove(statement(message, key, identity, queue))
+    return message.encoded()
+  }
+
+  package func hasExpired(at unixSeconds: Int64) -> Bool {
+    unixSeconds > expiresUnix + CredentialLimits.clockSkewSeconds
+  }
+
+  private static func statement(
+    _ message: EncodedEndorsement, _ key: QueueKey, _ identity: [UInt8], _ queue: QueueName
+  ) -> Statement {
+    let expiry = bigEndianBytes(UInt64(bitPattern: message.expiresUnix))
+    return Statement(.queueKey, [key.signed(for: queue), identity, expiry, message.agreementKey])
+  }
+}
