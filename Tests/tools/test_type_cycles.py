@@ -18,3 +18,8 @@ class TypeCycles(unittest.TestCase):
 
     def test_an_extension_of_a_nested_type_closes_one_and_counts(self):
         self.assertEqual(cycles(CHAIN, "extension C.Inner {\n  func use(_ a: A) {}\n}\n"), [(10, ["A", "B", "C"])])
+
+    def test_a_folder_of_targets_is_read_target_by_target(self):
+        agent = pathlib.Path(__file__).parents[2] / "Agent"
+        self.assertIn(agent / "CallClient", tool["targets"](agent))
+        self.assertEqual(tool["targets"](agent / "CallClient"), [agent / "CallClient"])

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Lists the cycles of types in a folder of Swift sources, and fails when one is too long.
 
-  usage: ops/dev/type_cycles.py FOLDER
+  usage: ops/dev/type_cycles.py FOLDER...
 
-A type uses each top-level type of the folder that its code names. Its extensions and nested types count as part of it.
+A folder is a target, or has only targets in it. No cycle can span targets, so each is read by itself.
+A type uses each top-level type of its target that its code names. Its extensions and nested types count as part of it.
 The sources are read as text, as `swift format` lays them out.
 """
 
@@ -13,6 +14,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 CYCLE_LINES = 1_500
+# These targets are outside the client of calls. Their longer cycles may shrink, but not grow.
+LONGER_CYCLES = {"AgentChannels": 3_500, "Tasks": 2_650}
 DECLARATION = re.compile(
     r"^(?:[@\w]+ )*(class|struct|enum|protocol|actor|extension) (\w+)(?:[^\n]*\}$|.*?^\})", re.MULTILINE | re.DOTALL
 )
@@ -38,17 +41,32 @@ def cycles(types: dict[str, str]) -> list[tuple[int, list[str]]]:
     return sorted(sized, reverse=True)
 
 
-def main() -> None:
-    if len(sys.argv) != 2:
-        sys.exit(__doc__)
-    types = read_types(path.read_text(encoding="utf-8") for path in Path(sys.argv[1]).rglob("*.swift"))
-    if not types:
-        sys.exit(f"{sys.argv[1]} has no Swift types")
-    found = cycles(types)
+def targets(folder: Path) -> list[Path]:
+    """Returns the folder if Package.swift names it, or if it has sources of its own; otherwise the folders in it."""
+    manifest = (Path(__file__).resolve().parents[2] / "Package.swift").read_text(encoding="utf-8")
+    if f'"{folder.resolve().parent.name}/{folder.name}"' in manifest or any(folder.glob("*.swift")):
+        return [folder]
+    return sorted(part for part in folder.glob("*") if any(part.rglob("*.swift")))
+
+
+def check(target: Path) -> bool:
+    """Prints the cycles of a target, and returns whether all are short enough."""
+    found = cycles(read_types(path.read_text(encoding="utf-8") for path in target.rglob("*.swift")))
     for lines, names in found:
-        print(f"{lines} lines: {', '.join(names)}")
-    if found and found[0][0] > CYCLE_LINES:
-        sys.exit(f"a cycle has more than {CYCLE_LINES} lines: give the lower type a value or an event instead")
+        print(f"{target}: {lines} lines: {', '.join(names)}")
+    return all(lines <= LONGER_CYCLES.get(target.name, CYCLE_LINES) for lines, _ in found)
+
+
+def main() -> None:
+    folders = [Path(word) for word in sys.argv[1:]]
+    if not folders:
+        sys.exit(__doc__)
+    for folder in folders:
+        if not any(folder.rglob("*.swift")):
+            sys.exit(f"{folder} has no Swift types")
+    failed = [str(target) for folder in folders for target in targets(folder) if not check(target)]
+    if failed:
+        sys.exit(f"a cycle in {', '.join(failed)} is too long: give the lower type a value or an event instead")
 
 
 if __name__ == "__main__":
