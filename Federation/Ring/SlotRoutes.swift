@@ -50,11 +50,13 @@ public struct SlotRoutes: Sendable {
   }
 
   public let own: NodeID
-  public private(set) var map: RingMap?
+  public private(set) var map: RingMap? { didSet { changeCount += 1 } }
   /// This node does not take part for now: it owns no slot, whatever maps and hand-overs say.
-  public var isWithheld = false
-  private var overrides: [UInt16: SlotOverride] = [:]
-  @usableFromInline var holds: [UInt16: Asker] = [:]
+  public var isWithheld = false { didSet { changeCount += 1 } }
+  private var overrides: [UInt16: SlotOverride] = [:] { didSet { changeCount += 1 } }
+  @usableFromInline var holds: [UInt16: Asker] = [:] { didSet { changeCount += 1 } }
+  /// Rises whenever a route may have changed.
+  public private(set) var changeCount: UInt64 = 0
 
   public init(own: NodeID) { self.own = own }
 

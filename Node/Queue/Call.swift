@@ -30,7 +30,7 @@ final class Call: Hashable, Comparable {
   var cursors: [Cursor] = []
   /// The end of the lease.
   var holdsUntil: Instant?
-  /// The tick of its timer.
+  /// The tick of its latest timer, which may have fired.
   var tick: Int64?
   /// Its place among the calls that may run.
   var ticket: ReadyCalls.Ticket?

@@ -14,6 +14,8 @@ struct ClockSteps {
 
   init(at now: Now) { offset = now.clockOffset }
 
+  var isSettled: Bool { outdated.isEmpty }
+
   /// Returns the next corrected rows, which the engine must write at once.
   mutating func restamp(_ table: CallTable, at now: Now) -> [QueueCall] {
     offset = min(offset, now.clockOffset)

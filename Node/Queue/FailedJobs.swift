@@ -51,6 +51,8 @@ struct RewrittenRequests {
   private var index = 0
   private var bytesLeft = Limits.queueCallWindow
 
+  var isEmpty: Bool { calls.isEmpty }
+
   mutating func add(_ call: Call) { calls.append(call) }
   mutating func tick() { bytesLeft = Limits.queueCallWindow }
 

@@ -71,6 +71,8 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case regionsIgnored = "regions-ignored"
   case workerTermsIgnored = "worker-terms-ignored"
   case limitsIgnored = "limits-ignored"
+  case heartbeatAssumed = "heartbeat-assumed"
+  case sleepsThroughTimers = "sleeps-through-timers"
 }
 
 /// The figures of a queue.

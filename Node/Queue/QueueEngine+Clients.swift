@@ -4,15 +4,16 @@ public import ChannelMessages
 
 // Streams of callers and workers, and the pieces that are sent to them.
 extension QueueEngine {
-  /// Takes a stream with its first request. `id` is never used again.
+  /// Takes a stream with its first request. `id` is never used again. Only with a `heartbeat` can a worker become idle.
   public mutating func attach(
-    _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, at now: Now
+    _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, heartbeat: SessionHeartbeat? = nil,
+    at now: Now
   ) {
     let opening: Opening
     do throws(Fault) { opening = try Opening(open) } catch { return emit(.close(id, error)) }
     if isLane, !enterLane(id, identity, opening, open, at: now) { return }
     let features = QueueFeatures(of: open)
-    clients[id] = Client(identity: identity, features: features)
+    clients[id] = Client(identity: identity, features: features, heartbeat: heartbeat)
     let isWorker = if case .worker = opening { true } else { false }
     guard isWorker ? identity.tenant == name.tenant : scheduler.admits(identity.tenant) else {
       return close(id, Self.refusal(name, of: identity.tenant, isWorker: isWorker))
@@ -57,6 +58,7 @@ extension QueueEngine {
     guard let client = clients.removeValue(forKey: id) else { return nil }
     for call in client.calls { call.cursors.removeAll { $0.client == id } }
     if let worker = client.worker {
+      followHeartbeat(of: worker)
       worker.detach()
       history.departed.add(worker.profile)
       election.detach(worker)
@@ -157,12 +159,10 @@ extension QueueEngine {
     emit(.send(response, to: id))
   }
 
-  mutating func sendRenewed(
-    _ stamp: UInt64, except unrenewed: [UInt64] = [], to id: UInt64, at now: Now
-  ) {
+  /// Answers a caller.
+  mutating func sendRenewed(_ stamp: UInt64, to id: UInt64, at now: Now) {
     let response = QueueResponse(
-      kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now),
-      unrenewed: unrenewed)
+      kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now))
     emit(.send(response, to: id))
   }
 

@@ -91,7 +91,8 @@ extension QueueEngine {
 
   private mutating func renew(_ request: WorkerRenewal, from id: UInt64, at now: Now) {
     let worker = clients[id]!.worker!
-    worker.renew(by: request, at: now.monotonic)
+    let isIdle: Bool = request.isIdle && table.leases[worker.id] == nil
+    worker.renew(by: request, idleOn: isIdle ? clients[id]!.heartbeat : nil, at: now.monotonic)
     election.receiveRenewal(from: worker)
     for lease in request.leases.prefix(2 * Limits.queueSlots)
     where table.leases[worker.id]?[lease] == nil {
@@ -100,7 +101,7 @@ extension QueueEngine {
     extendLeases(of: worker, at: now)
   }
 
-  /// Answers the worker's newest renewal.
+  /// Answers the worker's newest renewal or heartbeat.
   mutating func extendLeases(of worker: Worker, at now: Now) {
     guard let id = worker.client else { return }
     // A lease that the worker does not name is on its way there. If it comes too late, the worker says that it has not begun.
@@ -119,7 +120,12 @@ extension QueueEngine {
     }
     // The commit proves that this node still owns the queue.
     if !held.isEmpty, fault != .renewalNotLogged { write(QueueEntry(), at: now) }
-    sendRenewed(worker.stamp, except: unrenewed, to: id, at: now)
+    worker.answeredStamp = held.isEmpty ? worker.stamp : worker.leaseStamp
+    let response = QueueResponse(
+      kind: .renewed, count: clients[id]?.heartbeat == nil ? 0 : UInt32(held.count),
+      stamp: worker.answeredStamp, workers: workerCount(at: now), unrenewed: unrenewed,
+      idle: held.isEmpty && worker.heartbeat != nil)
+    emit(.send(response, to: id))
   }
 
   /// Returns how many pieces of the result are stored.
@@ -236,7 +242,9 @@ extension QueueEngine {
     row.lease = lastLease
     row.worker = worker.id
     row.leaseMs = worker.leaseMilliseconds
+    // The row's stamp has to be below that of the worker's next OPEN, which a heartbeat's need not be.
     row.stamp = worker.stamp
+    worker.answeredStamp = worker.leaseStamp
     // A call must not become a dead letter through a worker that froze before it saw the lease.
     row.unbegun = isLast && worker.features.hasJobs
     let isAlone = isLast && row.losses > 1
@@ -246,8 +254,8 @@ extension QueueEngine {
     history.noteLease(of: call, to: worker, &totals, at: now)
     clients[id]!.credit -= piece.cost
     let lease = QueueResponse(
-      kind: .lease, tag: row.lease, piece: piece, id: row.id, keyID: row.keyID, stamp: row.stamp,
-      attempt: row.starts, tenant: row.tenant, agent: row.agent,
+      kind: .lease, tag: row.lease, piece: piece, id: row.id, keyID: row.keyID,
+      stamp: worker.leaseStamp, attempt: row.starts, tenant: row.tenant, agent: row.agent,
       milliseconds: UInt64(max(row.untilUnixMs - call.time(now), 0)), uncounted: row.uncounted,
       group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
       budget: budget.message)

@@ -13,6 +13,8 @@ public struct QueueEngine {
   struct Client {
     let identity: QueueClient
     let features: QueueFeatures
+    /// nil: the stream is no part of a session.
+    let heartbeat: SessionHeartbeat?
     /// Bytes that may be sent to it.
     var credit = Limits.queueStreamWindow
     /// Bytes of its pieces that are not committed.
@@ -41,7 +43,10 @@ public struct QueueEngine {
   /// The tenant has reached its limit of stored bytes: open calls go on, new ones are refused.
   public var isFull = false
   public var diskSpace = DiskSpace.enough {
-    didSet { if diskSpace != .critical { awaitsSpace = false } }
+    didSet {
+      if diskSpace != .critical { awaitsSpace = false }
+      if diskSpace != oldValue { compactedEnd = nil }
+    }
   }
   /// A result has not fitted on the disk. No lease is granted, as further calls would run in vain.
   var awaitsSpace = false
@@ -65,7 +70,7 @@ public struct QueueEngine {
   var following = Following()
   var earlyCallers = EarlyCallers()
   var fences: Fences
-  private var timers: CallTimers
+  private(set) var timers: TickTimers<Call>
   private var clock: ClockSteps
   var clients: [UInt64: Client] = [:]
   var lastLease: UInt64
@@ -82,6 +87,8 @@ public struct QueueEngine {
   private var firstUntaken = 0
   private var compactAt = Instant.zero
   private var isCompacting = false
+  /// The end of the committed log at the last compaction, if that has found nothing to do.
+  private var compactedEnd: Int?
 
   /// `firstLease`: random, so that no lease has the number of an earlier one, or of one in another queue.
   public init(_ name: QueueName, firstLease: UInt64, at now: Now, fault: QueueFault? = nil) {
@@ -92,7 +99,7 @@ public struct QueueEngine {
     fences = Fences(random: firstLease, fault: fault)
     scheduler = Scheduler(name, fault: fault)
     election = TermsElection(fault: fault)
-    timers = CallTimers(at: now.monotonic)
+    timers = TickTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
   }
 
@@ -119,6 +126,12 @@ public struct QueueEngine {
   }
 
   // MARK: the log
+
+  /// Whether the log has nothing left to commit, read, rewrite, trim or evict.
+  var isLogSettled: Bool {
+    compactedEnd == table.log.next && reading == nil && !table.log.hasCachedPieces
+      && rewrites.isEmpty && clock.isSettled && effects.isEmpty
+  }
 
   /// Takes the next entry of the stored log. Throws `damaged`.
   public mutating func replay(_ bytes: [UInt8], sequence: UInt64, at now: Now) throws(Fault) {
@@ -334,8 +347,9 @@ public struct QueueEngine {
     timers.setTimer(of: call, to: call.row.state == .gone ? nil : end)
   }
 
-  /// Called every `Limits.queueTickMilliseconds`.
+  /// Called every `Limits.queueTickMilliseconds`, except during a `sleep`.
   public mutating func receiveTick(at now: Now) {
+    followHeartbeats(at: now)
     // Before the pool forgets a worker that has left.
     tickTerms(at: now)
     scheduler.tick(table, at: now.monotonic)
@@ -427,6 +441,7 @@ public struct QueueEngine {
     }
     for row in rowsWithReports { write(QueueEntry(call: row), at: now) }
     isCompacting = reading != nil
+    compactedEnd = end == nil && !isCompacting ? table.log.committed : nil
     if let end { emit(.trim(before: fault == .trimsLiveEntries ? end + 2 : end)) }
   }
 }

@@ -25,6 +25,7 @@ struct QueueLog {
   private var cachedBytes = 0
 
   var next: Int { first + entries.count }
+  var hasCachedPieces: Bool { !cached.isEmpty }
 
   subscript(serial: Int) -> Entry { entries[serial - first] }
 

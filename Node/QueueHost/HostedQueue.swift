@@ -35,6 +35,8 @@ final class HostedQueue: @unchecked Sendable {
   var clients: Set<UInt64> = []
   /// `QueueHost` will call `advance` at the end of the turn.
   var isMarked = false
+  /// The calls of its history in the host's sum.
+  var countedCalls: Int = 0
   /// The effects of its load, with the first report, have been carried out.
   var isLoaded = false
   /// The catalogue's last news from this engine is `listed`.
@@ -48,7 +50,8 @@ final class HostedQueue: @unchecked Sendable {
   private var earlyBytes = 0
   /// The engine's totals at the last `takeGrowth`.
   private var takenTotals = QueueFacts.Totals()
-  private var busyAt: Instant
+  /// The first of the latest ticks at which the engine was idle.
+  private var idleSince: Instant?
   /// Operators' changes that are not durable yet.
   private var changes: [UInt64: (Result<Int, Fault>) -> Void] = [:]
   private var lastChange: UInt64 = 0
@@ -71,8 +74,7 @@ final class HostedQueue: @unchecked Sendable {
     responses = ResponseSender(on: shard)
     boundEngine = LoopBound(
       QueueEngine(name, firstLease: Random.uint64(), at: shard.loop.now), on: shard.loop)
-    busyAt = shard.loop.now.monotonic
-    phase = .waiting(until: busyAt + .seconds(Int64(Limits.publishHoldSeconds)))
+    phase = .waiting(until: shard.loop.now.monotonic + .seconds(Int64(Limits.publishHoldSeconds)))
   }
 
   var isServing: Bool { if case .serving = phase { true } else { false } }
@@ -171,21 +173,17 @@ final class HostedQueue: @unchecked Sendable {
         // The stream must not hear of its end before `attach` has returned.
         return shard.loop.post { [host, name = engine.name] in host.end(id, .noLane(name)) }
       }
-      engine.attach(id, client, open, at: now)
+      engine.attach(id, client, open, heartbeat: host.heartbeat(of: id), at: now)
     case .request(let id, let request): engine.receive(request, from: id, at: now)
     case .detach(let id): engine.detach(id, at: now)
-    case .response, .end: invariantFailure("a queue gets mail for a stream")
+    case .response, .end, .heartbeat: invariantFailure("a queue gets mail that is not for it")
     }
     host.mark(self)
   }
 
-  /// The store takes a queue's writes below `disk.min_free`, so the queue cannot wait for the node's next look at the disk.
   private func updateSpace() {
     engine.isFull = shard.engine.isFull(channel)
-    let store: Store = shard.node.store
-    engine.diskSpace = DiskSpace(
-      freeBytes: store.lastDiskFree - shard.engine.counters.pendingBytes,
-      minFreeBytes: store.options.minFreeBytes)
+    engine.diskSpace = DiskSpace(of: shard)
   }
 
   func receive(_ event: SessionEvent<ChannelRef>) {
@@ -224,16 +222,29 @@ final class HostedQueue: @unchecked Sendable {
     if !shard.ended.tenants.isEmpty {
       engine.dismissTenants(where: { shard.ended.tenants.contains(TenantID(org: $0)) }, at: now)
     }
-    host.mark(self)
     if isLane { followRing() }
+    if !isMarked { advance() }
+    guard isServing else { return }
     if drain != nil { return finishDrain() }
-    if !engine.isIdle { return busyAt = now.monotonic }
-    let life = Int64(engine.idleSeconds)
-    guard !exists || life > 0 && now.monotonic - busyAt > .seconds(life) else { return }
+    idleSince = engine.isIdle ? idleSince ?? now.monotonic : nil
+    guard let expiry, now.monotonic >= expiry else { return }
     // The catalogue may have asked whether the queue exists.
     if !exists { advance() }
     host.retireHistory(of: self)
     erase(.queueMoves)
+  }
+
+  /// When the queue is erased unless it is used.
+  private var expiry: Instant? {
+    guard let idleSince, exists else { return idleSince }
+    return engine.idleSeconds > 0 ? idleSince + .seconds(Int64(engine.idleSeconds)) : nil
+  }
+
+  /// After `tick`; nil: the queue needs the next one.
+  var sleep: QueueSleep? {
+    guard isServing, !isMarked, drain == nil, var sleep = engine.sleep(at: now) else { return nil }
+    sleep.end(by: expiry)
+    return sleep
   }
 
   private func erase(_ fault: Fault) {

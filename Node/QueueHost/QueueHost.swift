@@ -40,6 +40,12 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// Those of them that no scrape has taken yet.
   private var growth = CallGrowth()
   private var isTicking = false
+  /// It knows the queues by their places in `bySession`.
+  private var schedule: QueueSchedule
+  /// As of the last tick.
+  private var surroundings: QueueSurroundings?
+  /// The sum of the queues' `countedCalls`.
+  private var historyCalls: Int = 0
   private let historyBudget: HistoryBudget
   /// No name is both here and in `queues`.
   private var retired = RetiredHistories<ChannelRef>()
@@ -47,6 +53,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
 
   package init(shard: Shard) {
     self.shard = shard
+    schedule = QueueSchedule(at: Now(monotonic: .zero, wall: .zero))
     historyBudget = HistoryBudget(
       callsOfNode: shard.node.settings.queueHistoryCalls, loops: shard.node.shardCount)
     _queues = LoopBound([:], on: shard.loop)
@@ -101,6 +108,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     queue.engine.history = retired.take(name) ?? QueueHistory(recordsCalls: historyBudget.calls > 0)
     queues[name] = queue
     bySession[place] = queue
+    schedule.wake(place)
     dormant[name] = nil
     counts[Share(of: name), default: 0] += 1
     scheduleTick()
@@ -112,6 +120,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     guard queues[name] === queue else { return }
     queues[name] = nil
     bySession[queue.session.index] = nil
+    schedule.remove(queue.session.index)
+    historyCalls -= queue.countedCalls
     freePlaces.append(queue.session.index)
     counts[Share(of: name)] = counts[Share(of: name)].flatMap { $0 > 1 ? $0 - 1 : nil }
     pastTotals += queue.engine.totals
@@ -148,7 +158,9 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     }
     // A queue that has failed keeps its pause, and reports when it is loaded.
     if dormant[name] == nil { load(name) }
-    queues[name]?.engine.repeatReport()
+    guard let queue = queues[name] else { return }
+    queue.engine.repeatReport()
+    schedule.wake(queue.session.index)
   }
 
   package func reportWhenLoaded() {
@@ -170,6 +182,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
         let queue = known ?? make(name, shard.channel(ChannelName(logOf: name)))
         byClient[id] = queue
         queue.clients.insert(id)
+        if open.worker != 0 { schedule.attach(id, session: client.session) }
         queue.receive(mail)
         if known == nil { shard.loop.post { if self.queues[name] === queue { queue.begin() } } }
       } catch {
@@ -177,8 +190,11 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
       }
     case .request(let id, _): byClient[id]?.receive(mail)
     case .detach(let id):
+      schedule.detach(id)
       byClient[id]?.clients.remove(id)
       byClient.removeValue(forKey: id)?.receive(mail)
+    case .heartbeat(let session, let stamp):
+      schedule.receiveHeartbeat(session: session, stamp: stamp, at: shard.loop.now.monotonic)
     case .response, .end: invariantFailure("a queue gets mail for a stream")
     }
   }
@@ -206,7 +222,10 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     return queues[name]
   }
 
+  func heartbeat(of client: UInt64) -> SessionHeartbeat? { schedule.heartbeat(of: client) }
+
   func end(_ client: UInt64, _ fault: Fault) {
+    schedule.detach(client)
     byClient.removeValue(forKey: client)?.clients.remove(client)
     shard.queueStreams.send(.end(client, fault), to: QueueStreams.loop(of: client))
   }
@@ -219,8 +238,11 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
 
   package var hasWork: Bool { !marked.isEmpty }
 
+  /// Follows each input of a queue.
   func mark(_ queue: HostedQueue) {
-    if !exchange(&queue.isMarked, with: true) { marked.append(queue) }
+    if exchange(&queue.isMarked, with: true) { return }
+    marked.append(queue)
+    if queue.isServing { schedule.wake(queue.session.index) }
   }
 
   package func endTurn() { if hasWork { advance() } }
@@ -236,9 +258,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   private func scheduleTick() {
     if exchange(&isTicking, with: true) { return }
     shard.loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
-      for case let queue? in bySession {
-        if mayWrite(to: queue.channel) { queue.tick() } else { drop(queue, .queueMoves) }
-      }
+      tickQueues()
       for name in dormant.filter({ $0.value <= shard.loop.now.monotonic }).keys.sorted() {
         dormant[name] = nil
         load(name)
@@ -249,7 +269,24 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     }
   }
 
+  private func tickQueues() {
+    let present = QueueSurroundings(of: shard)
+    if exchange(&surroundings, with: present) != present { schedule.wakeAll() }
+    for place in schedule.tick(at: shard.loop.now) {
+      guard let queue = bySession[place] else { continue }
+      if mayWrite(to: queue.channel) { queue.tick() } else { drop(queue, .queueMoves) }
+      guard bySession[place] === queue else { continue }
+      countHistory(of: queue)
+      if let sleep = queue.sleep { schedule.put(place, to: sleep) }
+    }
+  }
+
   // MARK: histories
+
+  private func countHistory(of queue: HostedQueue) {
+    let calls: Int = queue.engine.history.usage.calls
+    historyCalls += calls - exchange(&queue.countedCalls, with: calls)
+  }
 
   /// Called before an idle queue is dropped. After a failure a history may tell of uncommitted entries, so it is not retained.
   func retireHistory(of queue: HostedQueue) {
@@ -265,12 +302,13 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     retired.sweep(at: now) { name, log in
       !mayWrite(to: log) || name.lane != nil && !shard.regions.hasLane(name)
     }
-    let total = queues.values.reduce(retired.callCount) { $0 + $1.engine.history.usage.calls }
-    guard total > historyBudget.calls else { return }
+    guard historyCalls + retired.callCount > historyBudget.calls else { return }
     let loaded = queues.map { (name: $0.key, usage: $0.value.engine.history.usage) }
     for (name, calls) in historyBudget.cuts(among: loaded + retired.usages) {
-      queues[name]?.engine.history.shrink(to: calls)
       retired.shrink(name, to: calls)
+      guard let queue = queues[name] else { continue }
+      queue.engine.history.shrink(to: calls)
+      countHistory(of: queue)
     }
   }
 

@@ -37,6 +37,7 @@ private final class CallerHost {
   func pass(seconds: Int) {
     for _ in 0..<2 * seconds {
       now = now + .milliseconds(500)
+      guard dispatcher.needsTicks else { continue }
       dispatcher.report(unsent: dispatcher.unsent.map { Rig.id(UInt8($0)) })
       dispatcher.receiveTick(at: now)
       turn()

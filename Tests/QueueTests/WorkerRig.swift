@@ -13,6 +13,8 @@ final class WorkerRig {
     var handlerTime = 10
     var isAlone = false
     var extendsLeases = true
+    /// The stream is a part of a session, whose heartbeats are always fresh.
+    var hasHeartbeats = false
     fileprivate(set) var served: ServedQueue?
     fileprivate(set) var requests: [QueueRequest] = []
     fileprivate(set) var renewal = QueueRequest()
@@ -68,7 +70,7 @@ final class WorkerRig {
   func pass(_ milliseconds: Int) {
     for _ in 0..<milliseconds / Self.step {
       time += Self.step
-      if time % 100 == 0 { after(0) { $0.worker.receiveTick(at: $0.now) } }
+      if time % 100 == 0, worker.needsTicks { after(0) { $0.worker.receiveTick(at: $0.now) } }
       for model in [main, near, far] { dispatch(model) }
       while let due = agenda.removeValue(forKey: time) {
         for action in due { action(self) }
@@ -142,7 +144,10 @@ final class WorkerRig {
     case .open, .renew:
       model.renewal = request
       let unrenewed = model.extendsLeases ? [] : Array(model.leases)
-      send(QueueResponse(kind: .renewed, stamp: request.stamp, unrenewed: unrenewed), from: model)
+      let isIdle = request.idle && model.hasHeartbeats && model.leases.isEmpty
+      send(
+        QueueResponse(kind: .renewed, stamp: request.stamp, unrenewed: unrenewed, idle: isIdle),
+        from: model)
     case .configure: model.isConfigured = true
     default:
       model.leases.remove(request.tag)
@@ -163,7 +168,8 @@ final class WorkerRig {
       model.lastTag += 1
       model.leases.insert(model.lastTag)
       let lease = QueueResponse(
-        kind: .lease, tag: model.lastTag, piece: QueuePiece(last: true), stamp: model.renewal.stamp,
+        kind: .lease, tag: model.lastTag, piece: QueuePiece(last: true),
+        stamp: model.hasHeartbeats ? UInt64(now.nanoseconds) : model.renewal.stamp,
         tenant: "acme", milliseconds: 3_600_000, alone: model.isAlone)
       send(lease, from: model)
     }

@@ -54,6 +54,13 @@ struct CallSeries {
     if newest < Self.periods(AdminQueuePoint.seriesLength, at: now).lowerBound { points = [] }
   }
 
+  /// When `expire` frees the memory, on the monotonic clock.
+  func expiry(at now: Now) -> Instant? {
+    guard let newest = points.last?.period else { return nil }
+    let end: Int64 = (Int64(newest) + Int64(AdminQueuePoint.seriesLength)) * Self.periodNanoseconds
+    return now.monotonic + (Instant(nanoseconds: end) - now.wall)
+  }
+
   func messages(last length: Int = AdminQueuePoint.seriesLength, at now: Now) -> [AdminQueuePoint] {
     let shown = Self.periods(length, at: now)
     return points.filter { shown.contains($0.period) }.map(Self.message)

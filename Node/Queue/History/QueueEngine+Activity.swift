@@ -50,7 +50,8 @@ extension QueueEngine {
   }
 
   private func message(of worker: Worker, at now: Now) -> AdminQueueWorker {
-    worker.profile.message(
+    if let heartbeat = worker.heartbeat { worker.profile.lastSeen = heartbeat.heardAt }
+    return worker.profile.message(
       worker.state(at: now.monotonic), running: table.leases[worker.id]?.count ?? 0,
       lingering: worker.lingering, at: now)
   }

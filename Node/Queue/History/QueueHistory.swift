@@ -135,6 +135,9 @@ public struct QueueHistory {
     }
   }
 
+  /// When `expire` has work, apart from unsent calls.
+  func expiry(at now: Now) -> Instant? { series.expiry(at: now) }
+
   // MARK: views
 
   /// The figures that need no engine.

@@ -11,7 +11,7 @@ final class WorkerProfile {
   private var agent = ""
   private var region = ""
   private var firstSeen: Instant?
-  private(set) var lastSeen = Instant.zero
+  var lastSeen = Instant.zero
   /// The last number above 0, so that a worker that takes no calls still shows its size.
   private var slots = 0
   /// A worker of revision 0 sends a handler's error like a result.

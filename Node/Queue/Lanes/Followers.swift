@@ -30,6 +30,15 @@ struct Followers {
   mutating func update(_ id: UInt64, hasCallers: Bool) { lanes[id]?.hasCallers = hasCallers }
   mutating func remove(_ id: UInt64) { lanes[id] = nil }
 
+  /// Whether the lanes have heard the present number of workers.
+  func isSettled(_ pool: WorkerPool, at now: Instant) -> Bool {
+    workerCount == countWorkers(in: pool, at: now)
+  }
+
+  private func countWorkers(in pool: WorkerPool, at now: Instant) -> Int {
+    lanes.isEmpty ? 0 : pool.healthy(at: now).count
+  }
+
   /// Takes in the changes of lanes and workers. Returns nil if they concern nobody.
   mutating func review(_ pool: WorkerPool, closesLanes: Bool, at now: Instant) -> Audience? {
     let inUse = Set(lanes.values.filter(\.hasCallers).map(\.region)).sorted()
@@ -37,7 +46,7 @@ struct Followers {
     audience.workers = exchange(&lanesInUse, with: inUse) != inUse
     audience.callers = exchange(&areLanesClosed, with: closesLanes) != areLanesClosed
     audience.followers = audience.callers
-    let healthy = lanes.isEmpty ? 0 : pool.healthy(at: now).count
+    let healthy = countWorkers(in: pool, at: now)
     if healthy != workerCount, now >= recountAt {
       workerCount = healthy
       recountAt = now + .seconds(1)

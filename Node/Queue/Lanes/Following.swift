@@ -26,21 +26,33 @@ struct Following {
   /// Calls must use the main queue.
   private(set) var isClosed = false
   private var mainWorkers: UInt32 = 0
+  /// Each lies in the distant future for as long as the lane has such clients.
   private var followsUntil = Instant.zero
   private var hasCallersUntil = Instant.zero
   /// The end of the wait for the main queue, and of that for the workers of other regions.
   private var refreshedAt = Instant.distantFuture
   private var gatheredAt = Instant.zero
 
+  mutating func noteArrival(isCaller: Bool, at now: Instant) {
+    noteUse(hasClients: true, hasCallers: isCaller || hasCallersUntil == .distantFuture, at: now)
+  }
+
   mutating func noteUse(hasClients: Bool, hasCallers: Bool, at now: Instant) {
-    let end = now + .seconds(Limits.laneLingerSeconds)
-    if hasClients || hasCallers { followsUntil = end }
+    // A client that is missing for the first time was there a tick ago.
+    let end = now + .milliseconds(Limits.laneLingerSeconds * 1_000 - Limits.queueTickMilliseconds)
+    followsUntil = hasClients || hasCallers ? .distantFuture : min(followsUntil, end)
     guard now < followsUntil else { return self = Following() }
     if state == .none { refreshedAt = now + .milliseconds(Limits.laneRefreshMilliseconds) }
-    if hasCallers, exchange(&hasCallersUntil, with: end) <= now {
+    if hasCallers, hasCallersUntil <= now {
       gatheredAt = now + .milliseconds(Limits.laneGatherMilliseconds)
     }
+    hasCallersUntil = hasCallers ? .distantFuture : min(hasCallersUntil, end)
     state = .following(hasCallers: now < hasCallersUntil)
+  }
+
+  /// When a tick has work although the lane's clients stay the same.
+  func nextChange(after now: Instant) -> Instant? {
+    [followsUntil, hasCallersUntil, refreshedAt].filter { $0 > now }.min()
   }
 
   /// `isOrphaned`: the lane has stored calls, and the main queue no longer exists.

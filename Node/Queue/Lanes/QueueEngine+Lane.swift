@@ -106,9 +106,8 @@ extension QueueEngine {
       emit(.close(id, Fault(.unavailable, "lane \(name) has lost the caller's calls")))
       return false
     }
-    following.noteUse(
-      hasClients: true, hasCallers: isCaller && scheduler.admits(identity.tenant), at: now.monotonic
-    )
+    following.noteArrival(
+      isCaller: isCaller && scheduler.admits(identity.tenant), at: now.monotonic)
     // A worker does not wait, as its leases would run out.
     guard isCaller, following.isWaiting else { return true }
     earlyCallers.add(id, identity, open, at: now.monotonic)

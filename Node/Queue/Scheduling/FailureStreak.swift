@@ -94,6 +94,10 @@ struct FailureStreak {
     if hasFailed { failedControls += 1 }
   }
 
+  func isInGrace(at now: Instant) -> Bool {
+    siblings.values.contains { $0.isBetter(at: now) && $0.betterUntil != .distantFuture }
+  }
+
   mutating func keepSiblings(where exists: (UInt64) -> Bool) {
     if !siblings.keys.allSatisfy(exists) { siblings = siblings.filter { exists($0.key) } }
   }

@@ -136,6 +136,11 @@ struct Outliers {
     }
   }
 
+  /// Whether time alone changes no verdict on a worker without leases.
+  func isSettled(at now: Instant) -> Bool {
+    !failing.contains { $0.record.streak?.isInGrace(at: now) == true }
+  }
+
   private mutating func endStreak(of worker: Worker) {
     if worker.record.streak.take() != nil { failing.removeAll { $0 === worker } }
   }

@@ -32,6 +32,8 @@ struct Scheduler {
     outliers.tick(workers, table, at: now)
   }
 
+  func isSettled(at now: Instant) -> Bool { outliers.isSettled(at: now) }
+
   /// Takes the rows of a log that was just read.
   mutating func restore(_ calls: [Call]) {
     for call in calls.filter({ $0.row.place != 0 }).sorted(by: { $0.row.place < $1.row.place }) {

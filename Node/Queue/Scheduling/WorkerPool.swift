@@ -27,8 +27,12 @@ final class Worker {
   private(set) var lingering = 0
   /// Further slots that the skill's other queues use.
   private(set) var busyElsewhere = 0
-  /// The newest time of its clock.
+  /// The time of its newest renewal, by its own clock.
   private(set) var stamp: UInt64 = 0
+  /// The stamp in the last LEASE or RENEWED.
+  var answeredStamp: UInt64 = 0
+  /// Set while the worker is idle: its session's heartbeats stand in for renewals until it renews again.
+  private(set) var heartbeat: SessionHeartbeat?
   /// It has shown the queue's identity on its present stream.
   var isConfigured = false
   /// It is neither draining nor stalled.
@@ -36,7 +40,7 @@ final class Worker {
   private(set) var isDraining = false
   /// The worker was healthy when the pool last counted.
   fileprivate var wasHealthy = false
-  /// The time by which its next renewal is overdue.
+  /// The time by which its next renewal is overdue, unless it is idle.
   private var silentAt = Instant.zero
   /// The same in ticks, which do not pass while the node itself is stalled.
   fileprivate var ticksLeft: Int64 = 0
@@ -51,11 +55,23 @@ final class Worker {
   /// Calls can wait for it, also while it is between two streams.
   var isPresent: Bool { acceptsCalls && ticksLeft > 0 }
 
-  func isHealthy(at now: Instant) -> Bool { isConfigured && acceptsCalls && now < silentAt }
+  func isHealthy(at now: Instant) -> Bool { isConfigured && acceptsCalls && !isSilent(at: now) }
+
+  func isSilent(at now: Instant) -> Bool {
+    guard let heartbeat else { return now >= silentAt }
+    return now >= heartbeat.heardAt + .milliseconds(silenceMilliseconds)
+  }
+
+  /// The newest known time of its clock, from which a lease counts.
+  var leaseStamp: UInt64 { heartbeat?.stamp ?? stamp }
+
+  fileprivate var silenceMilliseconds: Int64 {
+    min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
+  }
 
   /// Of a worker with a stream.
   func state(at now: Instant) -> WorkerState {
-    if now >= silentAt { return .silent }
+    if isSilent(at: now) { return .silent }
     if !isConfigured { return .joining }
     if !acceptsCalls { return isDraining ? .draining : .sick }
     return record.isSetAside ? .setAside : .healthy
@@ -78,10 +94,14 @@ final class Worker {
 
   func detach() {
     client = nil
+    heartbeat = nil
     isConfigured = false
   }
 
-  func renew(by renewal: WorkerRenewal, at now: Instant) {
+  func renew(by renewal: WorkerRenewal, idleOn heartbeat: SessionHeartbeat?, at now: Instant) {
+    self.heartbeat = heartbeat
+    // The session's first heartbeat may not have reached this loop yet.
+    heartbeat?.receive(stamp: renewal.stamp, at: now)
     stamp = renewal.stamp
     slots = renewal.slots
     lingering = renewal.lingering
@@ -90,9 +110,14 @@ final class Worker {
     acceptsCalls = slots + lingering + busyElsewhere > 0
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
     isDraining = !acceptsCalls && !renewal.isPaused
-    let silence = min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
-    silentAt = now + .milliseconds(silence)
-    ticksLeft = silence / Limits.queueTickMilliseconds + 1
+    silentAt = now + .milliseconds(silenceMilliseconds)
+    ticksLeft = silenceMilliseconds / Limits.queueTickMilliseconds + 1
+  }
+
+  func followHeartbeat() {
+    guard let heartbeat else { return }
+    ticksLeft = silenceMilliseconds / Limits.queueTickMilliseconds + 1 - heartbeat.silentTicks
+    profile.lastSeen = heartbeat.heardAt
   }
 
   func reserve(for lease: UInt64, at now: Instant) {
@@ -125,6 +150,7 @@ struct WorkerPool {
     order.reduce(0) { $0 + ($1.ticksLeft > 0 ? $1.lingering + $1.revoked.count : 0) }
   }
   var attached: [Worker] { order.filter { $0.client != nil } }
+  var idle: [Worker] { order.filter { $0.heartbeat != nil } }
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.
   var expectsWorker: Bool { order.contains { $0.client == nil && $0.isPresent } }
@@ -204,6 +230,22 @@ struct WorkerPool {
     guard order.count > byID.count else { return }
     order.removeAll { byID[$0.id] == nil }
     dropEmptyCohorts()
+  }
+
+  /// Returns a sleep that lasts while no worker changes its state; nil: one needs ticks, as it renews by itself or is leaving.
+  func sleep(at now: Instant) -> QueueSleep? {
+    var sleep = QueueSleep()
+    for worker in order {
+      let isSilent: Bool = worker.isSilent(at: now)
+      guard worker.client != nil, isSilent == (worker.ticksLeft <= 0) else { return nil }
+      if let session = worker.heartbeat?.session {
+        let limit: Interval = .milliseconds(worker.silenceMilliseconds)
+        sleep.alarms.append((session, isSilent ? .nextHeartbeat : .silence(limit)))
+      } else if !isSilent {
+        return nil
+      }
+    }
+    return sleep
   }
 
   /// The nearest region with a worker that fits. A call passes a healthy worker only once it has waited for the longer way.

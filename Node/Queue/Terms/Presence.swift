@@ -37,9 +37,15 @@ struct Presence {
 
   var isRunning: Bool { state == .steady || state == .unsteady }
 
-  mutating func renew(by worker: Worker) {
+  /// Whether the state lasts for as long as the worker goes on being heard, or goes on being silent.
+  func isSettled(isHeard: Bool) -> Bool {
+    guard isHeard else { return state == .absent }
+    return hasStream && silentTicks < Self.silenceTicks && returnTicksLeft == 0
+  }
+
+  mutating func renew(by worker: Worker, ticksAgo: Int64 = 0) {
     if silentTicks >= Self.silenceTicks { returnTicksLeft = Self.returnTicks }
-    silentTicks = 0
+    silentTicks = ticksAgo
     hasStream = true
     isDraining = worker.isDraining
     acceptsCalls = worker.acceptsCalls

@@ -10,6 +10,7 @@ struct TermsBudget {
   private var bytes = burstBytes
 
   var isSpent: Bool { bytes <= 0 }
+  var isFull: Bool { bytes == Self.burstBytes }
 
   mutating func spend(bytes count: Int) { bytes -= count }
 

@@ -129,9 +129,9 @@ struct TermsElection {
     isReviewDue = true
   }
 
-  mutating func receiveRenewal(from worker: Worker) {
+  mutating func receiveRenewal(from worker: Worker, ticksAgo: Int64 = 0) {
     guard worker.isConfigured, let replica = replicas[worker.id] else { return }
-    update(replica) { $0.renew(by: worker) }
+    update(replica) { $0.renew(by: worker, ticksAgo: ticksAgo) }
   }
 
   mutating func detach(_ worker: Worker) {
@@ -146,6 +146,12 @@ struct TermsElection {
     guard expectedTicksLeft == 0 else { return }
     for candidate in candidates.values { candidate.isExpected = false }
     isReviewDue = true
+  }
+
+  /// Whether ticks change nothing while the same workers are heard.
+  func isSettled(isHeard: (UInt64) -> Bool) -> Bool {
+    !isReviewDue && expectedTicksLeft == 0
+      && replicas.allSatisfy { $0.value.presence.isSettled(isHeard: isHeard($0.key)) }
   }
 
   private mutating func update(_ replica: Replica, _ change: (inout Presence) -> Void) {

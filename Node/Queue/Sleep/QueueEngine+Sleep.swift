@@ -1,0 +1,49 @@
+public import Base
+import ChannelMessages
+
+// Idle workers, and the decision that a queue needs no ticks. Each step of `receiveTick` has a condition here.
+extension QueueEngine {
+  /// Treats the latest heartbeats as renewals of the idle workers.
+  mutating func followHeartbeats(at now: Now) {
+    for worker in scheduler.workers.idle {
+      if fault == .heartbeatAssumed { worker.heartbeat?.receive(stamp: 0, at: now.monotonic) }
+      followHeartbeat(of: worker)
+      // The worker renews by itself only once its lease has arrived, which takes long for a large piece or a far queue.
+      if table.leases[worker.id] != nil, worker.leaseStamp > worker.answeredStamp {
+        extendLeases(of: worker, at: now)
+      }
+    }
+  }
+
+  /// Updates the counts of ticks, which stand still during a sleep.
+  mutating func followHeartbeat(of worker: Worker) {
+    guard let heartbeat = worker.heartbeat else { return }
+    worker.followHeartbeat()
+    election.receiveRenewal(from: worker, ticksAgo: heartbeat.silentTicks)
+  }
+
+  /// Returns for how long ticks would change nothing; nil: the next tick is needed. The host asks directly after `receiveTick`,
+  /// `advance` and their effects. Any input ends the sleep, as does a change of `diskSpace` or a step of the wall clock.
+  public func sleep(at now: Now) -> QueueSleep? {
+    let time: Instant = now.monotonic
+    guard isLogSettled, areCallsSettled, history.unsent.isEmpty, scheduler.isSettled(at: time),
+      isLane ? earlyCallers.isEmpty : areTermsSettled(at: time),
+      var sleep = scheduler.workers.sleep(at: time)
+    else { return nil }
+    if fault != .sleepsThroughTimers { sleep.end(by: timers.nextCheck) }
+    sleep.end(by: history.expiry(at: now))
+    sleep.end(by: following.nextChange(after: time))
+    return sleep
+  }
+
+  /// Whether only their timers can move the calls. Limits, probes and distances let a ready call start at any tick.
+  private var areCallsSettled: Bool {
+    table.leases.isEmpty && table.nested.isEmpty && deadlocks.isSettled && callerLeases.isSettled
+      && (scheduler.ready.count == 0 || scheduler.workers.count == 0 || table.config.paused)
+  }
+
+  private func areTermsSettled(at now: Instant) -> Bool {
+    termsBudget.isFull && reporter.isSettled && followers.isSettled(scheduler.workers, at: now)
+      && election.isSettled { scheduler.workers[$0]?.isSilent(at: now) == false }
+  }
+}
