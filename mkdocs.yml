@@ -205,6 +205,7 @@ nav:
               - internals/queue-terms.md
               - internals/dispatch.md
               - internals/queue-loading.md
+              - internals/sessions.md
               - internals/queue-faults.md
               - internals/lanes.md
               - internals/call-history.md

@@ -135,6 +135,7 @@ class Pair:
         file = self.root.save(self.credential("probe", "--serve", "posthouse-path-*"))
         code, probes = self.site.path(self.url, "--credential-file", file)
         self.same("path makes a call", (code, probes.get("call"), probes.get("search")), (0, "ok", "ok"))
+        self.same("WebSocket passes too", probes.get("websocket"), "ok")
 
         def is_clean() -> bool:
             return all(
@@ -215,11 +216,13 @@ def closed_doors(case: Case) -> None:
 
 
 def forwarded_api(case: Case) -> None:
-    """A TCP forwarder leaves no mark, so only an agent finds that it leads to the wrong port."""
+    """Behind a TCP forwarder to the HTTP port, an agent has WebSocket but no gRPC."""
     site = Site(case)
-    for port, wanted in ((site.node.http, (1, "bad")), (site.node.edge, (0, "ok"))):
+    for port, wanted in ((site.node.http, "skipped"), (site.node.edge, "ok")):
         code, probes = site.path(case.enter_context(Tap(port)).url, "--key-file", site.key_file())
-        case.same(f"path with an API key says {wanted[1]}", (code, probes.get("call")), wanted)
+        case.same(
+            f"path makes a call where gRPC is {wanted}", (code, probes["grpc"], probes["call"]), (0, wanted, "ok")
+        )
 
 
 def archive_off(case: Case) -> None:

@@ -126,7 +126,12 @@ def cases(cut: int) -> list[Case]:
         haproxy("no ALPN", "no_http2", http1, says="HAProxy does not offer HTTP/2"),
         haproxy("HTTP/1 to the node", "no_http2_to_node", "bind LISTEN proto h2", backend="server NAME NODE"),
         nginx("no HTTP/2", "no_http2", "listen LISTEN;"),
-        nginx("no HTTP/2, one address with the API", "no_http2", "listen LISTEN;", f"location /v1/ {{ {api} }}"),
+        nginx(
+            "no HTTP/2, one address with the API",
+            "no_http2 no_websocket",
+            "listen LISTEN;",
+            f"location /v1/ {{ {api} }}",
+        ),
         nginx("proxy_pass", "no_http2_to_node", to="proxy_pass http://NODE;"),
         stream("no ALPN", "no_http2", *tls, node),
         haproxy("another host", "certificate_name", certificate="other", says="for other.example, not for 127.0.0.1"),
@@ -146,8 +151,15 @@ def cases(cut: int) -> list[Case]:
         nginx("no node", "no_node", to="grpc_pass grpc://DEAD;", has_remedy=False),
         haproxy("no node", "no_node", backend="server NAME DEAD proto h2\nretries 0", has_remedy=False),
         stream("no node", "no_node", "listen LISTEN;", "proxy_pass DEAD;", has_remedy=False),
-        nginx("only the HTTP API", "no_grpc", "listen LISTEN ssl http2;", *NGINX_TLS, to=api, has_remedy=False),
-        haproxy("only the HTTP API", "no_grpc", backend="server NAME API", says="HAProxy", has_remedy=False),
+        nginx(
+            "only the HTTP API",
+            "no_grpc no_websocket",
+            "listen LISTEN ssl http2;",
+            *NGINX_TLS,
+            to=api,
+            has_remedy=False,
+        ),
+        haproxy("HTTP and WebSocket", "no_grpc", backend="server NAME API", says="HAProxy", has_remedy=False),
         nginx("a sign-in page", "not_routed", "return 302 /login;", says="/login", has_remedy=False),
     ]
 
@@ -219,11 +231,11 @@ class Trial:
             )
             text = configuration(case.program, places)
             words = [f"{case.scheme or ('https' if 'PEM' in text else 'http')}://{address}"]
-            if "API" in "".join(places.get("location", [])) and case.findings != "no_grpc":
+            if "API" in "".join(places.get("location", [])) and "no_grpc" not in case.findings:
                 words = [f"http://{self.node.grpc}", "--api", *words]
             words += self.idle if "idle" in case.title else ["--idle", "0"]
             words += ["--timeout", "4s"] if case.findings in ("buffering", "headers_held") else []
-            code = 0 if case.findings in ("", "no_tls13") else 1
+            code = 0 if case.findings in ("", "no_tls13", "no_grpc") else 1
             with running(case.program, re.sub("|".join(values), lambda word: values[word[0]], text), address):
                 return self.expect(f"{case.program}: {case.title}", case.findings, code, *words, says=case.says)
 
@@ -272,7 +284,8 @@ class Trial:
         for words in (
             [],
             [self.node.grpc],
-            [f"{url}/v1"],
+            [f"{url}/?hidden"],
+            [f"{url}/v1", "--api", api],
             [f"http://me:hidden@{self.node.grpc}"],
             [url, "--idle", "2d"],
             [url, "--timeout", "0"],
