@@ -442,7 +442,7 @@ let package = Package(
     suite("GossipTests", ["TestKit", "CatalogueSim"]),
     suite("MLSTests", ["MLS"]),
     suite("AgentTests", ["AgentTesting", "AgentSim", "AgentABI"]),
-    room("CallSim", "Tests/CallSim", ["Codec", "SkillRecords", "Calls", "Seeded"]),
+    room("CallSim", "Tests/CallSim", ["CallClient", "RelayAccess", "Seeded"]),
     room("QueueSim", "Tests/QueueSim", ["Queue", "CallSim"]),
     suite("QueueTests", ["QueueSim"]),
     suite("TasksTests", ["TestKit"]),
@@ -457,7 +457,7 @@ let package = Package(
     .target(
       name: "machine", path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
-    program("simnodes", "Tests/simnodes", ["CallSim", "Relay", "TestKit", "machine"]),
+    program("simnodes", "Tests/simnodes", ["CallSim", "AgentHost", "Relay", "TestKit", "machine"]),
     program(
       "bench", "Tests/bench", ["TestKit"], cold: true,
       excluding: [

@@ -18,12 +18,20 @@ struct SendWindow {
 
   /// From 130 ms at 1 Mbit/s, to 100 MB/s over a round trip of 150 ms.
   private static let sizes: ClosedRange<Int> = (16 << 10)...(16 << 20)
-  /// The factor by which the window grows in a round trip that shows no queue.
+  /// The window under which the shortest round trip is measured, as in BBR's ProbeRTT, and the one after the first measurement.
+  private static let probeSize: Int = 4 << 10
+  private static let startSize: Int = 32 << 10
+  /// The most by which the window grows in a round trip, and by which it exceeds the bytes that the path has carried at once.
   private static let growth: Int = 4
-  /// A delay that lasts this long under the smallest window belongs to the path.
-  private static let pathChangeTime: Interval = .seconds(5)
+  private static let headroom: Double = 8
+  /// A delay that lasts this long under the smallest window may belong to the path, which is then measured again.
+  private static let pathChangeTime: Interval = .seconds(2)
 
-  private(set) var size: Int = 32 << 10
+  private var size: Int = SendWindow.probeSize
+  /// The frames up to this count have left before the probe; nil: no probe is under way.
+  private var probesAfter: UInt64? = 0
+  /// No ACK has shown a full path yet.
+  private var isStarting: Bool = true
   private var marks = Fifo<Mark>()
   private var total: UInt64 = 0
   /// The sum of the marks' bytes, and the bytes since the last mark.
@@ -32,11 +40,11 @@ struct SendWindow {
   /// The unmarked bytes that are recent enough to be still on their way.
   private var burst: (bytes: Int, since: Instant) = (0, .zero)
   /// In nanoseconds, as is `slack`.
-  private var shortestTrip: Int64?
+  private var shortestTrip: Int64 = 0
   private var smallestSince: Instant?
 
   /// The time for which a small message may wait behind large ones.
-  private var slack: Int64 { max(50_000_000, (shortestTrip ?? 0) / 2) }
+  private var slack: Int64 { max(50_000_000, shortestTrip / 2) }
 
   var isOpen: Bool { marks.isEmpty || markedBytes + unmarkedBytes < size }
 
@@ -47,7 +55,7 @@ struct SendWindow {
   func needsMark(after bytes: Int) -> Bool { unmarkedBytes + bytes >= size / 4 }
 
   mutating func noteSent(_ bytes: Int, isMarked: Bool, at now: Instant) {
-    if (now - burst.since).nanoseconds > (shortestTrip ?? 0) + slack { burst = (0, now) }
+    if (now - burst.since).nanoseconds > shortestTrip + slack { burst = (0, now) }
     burst.bytes += bytes
     unmarkedBytes += bytes
     guard isMarked else { return }
@@ -64,25 +72,40 @@ struct SendWindow {
     while let mark = marks.first, mark.total <= count {
       marks.pop()
       markedBytes -= mark.bytes
-      adapt(to: mark, at: now)
+      let trip: Int64 = max((now - mark.sentAt).nanoseconds, 1)
+      if let probesAfter {
+        if mark.total > probesAfter { endProbe(trip: trip) }
+      } else {
+        adapt(to: mark, trip: trip, at: now)
+      }
     }
   }
 
-  private mutating func adapt(to mark: Mark, at now: Instant) {
-    let trip: Int64 = max((now - mark.sentAt).nanoseconds, 1)
-    if let smallestSince, now - smallestSince > Self.pathChangeTime { shortestTrip = nil }
-    let shortest: Int64 = min(shortestTrip ?? trip, trip)
-    shortestTrip = shortest
-    let delay: Int64 = trip - shortest
-    let most = Double(Self.growth)
-    let factor: Double = delay < slack / 4 ? most : Double(shortest + slack) / Double(trip)
-    let fitting = Int(Double(mark.load) * min(factor, most))
-    if delay <= slack {
-      size = max(size, min(fitting, size + (Self.growth - 1) * mark.bytes))
-    } else {
-      size = min(size, max(fitting, size - mark.bytes))
+  private mutating func endProbe(trip: Int64) {
+    probesAfter = nil
+    smallestSince = nil
+    shortestTrip = trip
+    size = isStarting ? Self.startSize : Self.sizes.lowerBound
+  }
+
+  private mutating func adapt(to mark: Mark, trip: Int64, at now: Instant) {
+    shortestTrip = min(shortestTrip, trip)
+    let delay: Int64 = trip - shortestTrip
+    var factor: Double = min(Double(shortestTrip + slack) / Double(trip), Self.headroom)
+    if isStarting, delay < slack / 4 { factor = Self.headroom }
+    guard delay > slack else {
+      let fitting = Int(Double(mark.load) * factor)
+      size = max(size, min(fitting, size + (Self.growth - 1) * mark.bytes, Self.sizes.upperBound))
+      smallestSince = nil
+      return
     }
-    size = min(max(size, Self.sizes.lowerBound), Self.sizes.upperBound)
-    smallestSince = size == Self.sizes.lowerBound && delay > slack ? smallestSince ?? now : nil
+    isStarting = false
+    // Over a round trip, the window shrinks by the factor.
+    size = max(size - Int(Double(mark.bytes) * (1 - factor)), Self.sizes.lowerBound)
+    smallestSince = size == Self.sizes.lowerBound ? smallestSince ?? now : nil
+    if let smallestSince, now - smallestSince > Self.pathChangeTime {
+      size = Self.probeSize
+      probesAfter = total
+    }
   }
 }

@@ -31,8 +31,8 @@ final class LinkedNodes {
   private(set) var nodes: [LinkedNode] = []
   private(set) var map: RingMap
 
-  /// The last node owns every slot. `older`: speaks the previous version of the link only. `replays`: apps that
-  /// subscribe to a group get its last messages.
+  /// The last node owns every slot. `older`: speaks the previous version of the link only, and has no trunks. `replays`: apps
+  /// that subscribe to a group get its last messages.
   init(
     _ count: Int, loops: Int = 2, settings: LinkSettings = LinkHost.linkSettings, older: Int? = nil,
     replays: Bool = true
@@ -137,6 +137,9 @@ final class LinkedNode {
       plane: host.plane, own: id, incarnation: incarnation, tls: tls, settings: linkSettings)
     server = GrpcServer(loops: [host.loops[0]], settings: .betweenNodes)
     links.register(on: server)
+    if linkSettings.versions.upperBound < LinkFrame.versions.upperBound {
+      server.register(QueueTrunk.path) { _ in nil }
+    }
     endpoint = try server.listen(
       .tcp(host: "127.0.0.1", port: 0), tls: { tls.makeServerWire() }
     ).endpoint

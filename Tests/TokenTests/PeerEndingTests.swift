@@ -184,6 +184,7 @@ struct PeerEndingTests {
       _ = try host.admin(.revokeKey(id: key.id))
       host.revokeOrphans()
       #expect(mayCall() == isLeft && mayCall("acme/lasting"))
+      #expect(mayCall("acme/lasting acme/x") == isLeft && !mayCall(""))
     }
   }
 

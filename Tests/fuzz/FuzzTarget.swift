@@ -48,7 +48,7 @@ extension FuzzTarget {
 var fuzzTargets: [any FuzzTarget.Type] {
   [
     ProtobufTarget.self, SlimTarget.self, SlimATarget.self, SlimBTarget.self, FrameTarget.self,
-    DeframerTarget.self, Http1Target.self, WebSocketTarget.self,
+    DeframerTarget.self, Http1Target.self, WebSocketTarget.self, SessionTarget.self,
     HttpTextTarget.self, JWTTarget.self, SignedJWTTarget.self, FlatJSONTarget.self,
     TrustTarget.self, CertificateTarget.self,
     CredentialTarget.self, MLSTarget.self, KeyPackageTarget.self, TomlTarget.self,

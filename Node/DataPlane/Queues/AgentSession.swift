@@ -53,7 +53,7 @@ package final class AgentSession: QueueSession, GrpcHandler {
     unsafe attachment.receive(request)
   }
 
-  /// An attachment costs its key as much as an Attach stream.
+  /// An attachment counts as a stream, in its key's budget and in the metrics.
   private func admit(_ number: UInt64) -> QueueAttachment? {
     guard server.admit(number, beside: attachments.count) else { return nil }
     if let why = shard.node.readiness.withheld {
@@ -68,6 +68,7 @@ package final class AgentSession: QueueSession, GrpcHandler {
       server.finish(number, fault)
       return nil
     }
+    shard.counts.streamsOpened &+= 1
     return QueueAttachment(number: number, of: self)
   }
 

@@ -42,7 +42,7 @@ final class QueueAttachment: TrunkUser {
   /// This attachment's part of the session's `waitingBytes`.
   private var waitingBytes: Int = 0
   private var isAnswered: Bool = false
-  /// The time of the first forwarded request since the last response or heartbeat.
+  /// The time of the first forwarded or held request since the last response or heartbeat.
   private var askedAt: Instant?
 
   /// The session holds the attachment until `close`.
@@ -62,6 +62,8 @@ final class QueueAttachment: TrunkUser {
     held.append(unsafe Bytes(request))
     heldBytes += request.count + SessionLimits.messageCost
     session.setBlocked(true, by: Session.grantPause)
+    // Without heartbeats, the agent would take this node for stalled, and move its whole session.
+    awaitResponse()
     limitWaitingBytes()
   }
 
@@ -238,7 +240,6 @@ final class QueueAttachment: TrunkUser {
         "name", from: session.call.peer.text, org: session.principal.org, "\(fault)",
         at: shard.loop.now.monotonic)
     }
-    let isForwarded: Bool = route?.target.elsewhere != nil
     guard fault == .queueMoves || isForwarded && fault.code.grpc == .unavailable else {
       return end(fault)
     }
@@ -249,6 +250,7 @@ final class QueueAttachment: TrunkUser {
 
   // MARK: the owner's faults
 
+  private var isForwarded: Bool { route?.target.elsewhere != nil }
   private var hasRouteChanged: Bool { route?.review(at: shard, isAnswered: isAnswered) ?? false }
   private var isCutOff: Bool { route?.isCutOff(at: shard) ?? true }
 
@@ -274,7 +276,7 @@ final class QueueAttachment: TrunkUser {
 
   func receiveOwnerSilence() {
     askedAt = nil
-    guard isCutOff else { return session.sendHeartbeat(on: self) }
+    guard isForwarded, isCutOff else { return session.sendHeartbeat(on: self) }
     close()
     session.finish(self, asUnavailable: "this node is cut off from the node that has the queue")
   }

@@ -74,9 +74,9 @@ final class QueueForwarder: @unchecked Sendable {
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
   @LoopBound private var streams: [ObjectIdentifier: (number: UInt64, stream: any ForwardedStream)]
-  @LoopBound private var connections: [Connection]
+  @LoopBound private(set) var connections: [Connection]
   /// The streams for the next tick, which is scheduled unless there are none.
-  private var ticked: [any ForwardedStream] = []
+  private(set) var ticked: [any ForwardedStream] = []
   private var isReviewDue = false
   private var lastNumber: UInt64 = 0
 
