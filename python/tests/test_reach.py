@@ -8,10 +8,14 @@ import time
 
 import pytest
 from kit.api_proxy import Forwarder, Http1Hop
-from kit.deployment import until
+from kit.node import poll
 from kit.package import SOON, code_of, raised
 from kit.serving import echo
 from posthouse import Agent, AuthError, SkytaleClient, TransportError
+
+
+async def until(condition, seconds):
+    return await asyncio.to_thread(poll, seconds, condition, 0.2)
 
 
 @pytest.fixture
