@@ -208,6 +208,7 @@ nav:
               - internals/sessions.md
               - internals/queue-faults.md
               - internals/lanes.md
+              - internals/idle-skills.md
               - internals/call-history.md
               - internals/catalogue.md
               - internals/search.md
