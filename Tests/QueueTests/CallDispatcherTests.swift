@@ -133,6 +133,16 @@ struct CallDispatcherTests {
     host.failures.count == 1 && words.allSatisfy { host.failures[0].firstRange(of: $0) != nil }
   }
 
+  @Test("needs ticks only until its last call is finished", arguments: ["eu", nil])
+  func ticks(nearest: String?) {
+    host.nearest = nearest
+    host.call(1)
+    finish(1, in: nearest ?? "main")
+    #expect(host.dispatcher.needsTicks)
+    host.pass(seconds: 1)
+    #expect(!host.dispatcher.needsTicks && host.sent.last?.request.kind == .finish)
+  }
+
   @Test("keeps one stream in a cluster of one region, and never moves a call")
   func oneRegion() {
     host.nearest = nil
