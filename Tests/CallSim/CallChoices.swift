@@ -8,7 +8,7 @@ package struct CallChoices {
   var wait: Interval?
   /// How long a reader waits for the result of a stored call; nil: until the call ends.
   private(set) var readerWait: Interval?
-  var delay = Interval.seconds(0)
+  package var delay = Interval.seconds(0)
   var affinity: UInt64 = 0
   package internal(set) var isGrouped = false
   /// Once the call is stored, the program tries another request under its key.
@@ -16,9 +16,9 @@ package struct CallChoices {
   /// The handler calls its own skill, and waits for that call.
   var nests = false
   /// The result has a part for each piece of the request.
-  var streams = false
+  package var streams = false
   /// The program waits only until the request is stored, and fetches the result so much later.
-  var fetchesAfter: Interval?
+  package var fetchesAfter: Interval?
   /// A second reader follows the stored call.
   var isFollowed = false
   /// The program asks for the status while the call is open, and after its end.
@@ -31,12 +31,13 @@ package struct CallChoices {
   var reportsLoss = false
   /// The pieces of the request.
   var pieces = 1
+  package var pieceBytes = 0...3_000
 
   /// A call without further options.
   package init(isKeyed: Bool = false) { self.isKeyed = isKeyed }
 
-  /// `share`: the caller's. No two callers have an affinity key in common.
-  package init(drawnFrom mix: OptionMix, share: UInt64) {
+  /// `caller`: its number. No two callers have an affinity key in common.
+  package init(drawnFrom mix: OptionMix, caller: UInt64) {
     func time(upTo milliseconds: Int) -> Interval {
       .milliseconds(
         Int64(mix.random.within(1...mix.random.pick([100, milliseconds, milliseconds]))))
@@ -46,7 +47,7 @@ package struct CallChoices {
     if mix.draws(.delay, oneIn: 6) { delay = time(upTo: 3_000) }
     isGrouped = mix.draws(.group, oneIn: 3)
     if isGrouped || mix.draws(.affinity, oneIn: 3) {
-      affinity = share * 4 + (isGrouped ? 0 : 2) + UInt64(mix.random.below(2))
+      affinity = caller * 4 + (isGrouped ? 0 : 2) + UInt64(mix.random.below(2))
     }
     nests = mix.draws(.parent, oneIn: 6)
     streams = mix.draws(.stream, oneIn: 2)
@@ -62,6 +63,7 @@ package struct CallChoices {
     if mix.draws(.callAttempts, oneIn: 4) { attempts = mix.random.pick([1, 1, 2, 6]) }
     reportsLoss = mix.draws(.reportsLoss, oneIn: 2)
     if mix.random.oneIn(4) { pieces = mix.random.within(2...4) }
+    if mix.draws(.largePayload, oneIn: 6) { pieceBytes = 0...50_000 }
   }
 
   /// Ends the program's interest in the call after this time, whatever the queue does.
@@ -69,6 +71,4 @@ package struct CallChoices {
     timeout = min(timeout, limit)
     readerWait = limit
   }
-
-  var needsMainQueue: Bool { isKeyed || affinity != 0 || delay.nanoseconds > 0 }
 }

@@ -1,4 +1,6 @@
+import AgentBase
 package import Base
+import CallClient
 import ChannelMessages
 import Seeded
 
@@ -25,7 +27,9 @@ package final class CallLedger {
   package var trace: ((String) -> Void)?
   /// Returns the time that the next handler of a call needs.
   package var workTime: (SimCall) -> Interval = { $0.work }
+  var heads: HeadReader
   private var calls: [SimCall] = []
+  private var byID: [[UInt8]: SimCall] = [:]
   private var running: [(call: SimCall, worker: WorkerProgram)] = []
   /// The number of the call that each group has started last.
   private var newestOfGroup: [UInt64: Int] = [:]
@@ -33,7 +37,8 @@ package final class CallLedger {
   package init(_ skill: QueueName, mix: OptionMix, ranges: Release.Ranges) {
     self.skill = skill
     self.mix = mix
-    releases = Release.drawPair(of: skill, from: mix, ranges)
+    heads = HeadReader(skill)
+    releases = Release.drawPair(from: mix, ranges)
     excuses = Excuses(releases)
   }
 
@@ -51,8 +56,21 @@ package final class CallLedger {
     return release
   }
 
-  package func call(_ id: [UInt8]) -> SimCall {
-    calls[Int(UInt64(bigEndianBytes: id.prefix(8))) - 1]
+  package func call(_ id: [UInt8]) -> SimCall { byID[id]! }
+
+  /// `name`: the `traceparent` that its caller has given it.
+  func call(named name: String) -> SimCall? { Int(name).map { calls[$0 - 1] } }
+
+  /// Learns the id of a call from the first piece of its request, and returns the head of that piece.
+  func identify(_ submit: QueueRequest) -> CallHead {
+    guard let head = try? heads.head(of: submit), let call = call(named: head.traceparent) else {
+      invariantFailure("the skill's secret does not open a request")
+    }
+    if ![[], submit.id].contains(exchange(&call.id, with: submit.id)) {
+      violate("\(call) has two ids")
+    }
+    byID[submit.id] = call
+    return head
   }
 
   /// An operator has retried a failed call, or has deleted it.
@@ -71,7 +89,7 @@ package final class CallLedger {
   package func makeCall(_ choices: CallChoices, isErratic: Bool = false, at now: Instant) -> SimCall
   {
     let request = (0..<choices.pieces).map { _ in
-      mix.random.bytes(8) + [UInt8](repeating: 0, count: mix.random.below(3_000))
+      mix.random.bytes(8) + [UInt8](repeating: 0, count: mix.random.within(choices.pieceBytes))
     }
     let call = SimCall(calls.count + 1, choices, request: request, at: now)
     call.isErratic = isErratic
@@ -95,12 +113,20 @@ package final class CallLedger {
     trace?("\(now.nanoseconds / 1_000_000) ms: \(call) \(event())")
   }
 
+  func noteLog(_ line: String, of process: String, at now: Instant) {
+    trace?("\(now.nanoseconds / 1_000_000) ms: \(process) logs: \(line)")
+    if line.includes(" is returned: ") { violate("\(process) logs: \(line)") }
+  }
+
   // MARK: workers
 
-  /// Returns the call whose handler starts.
-  func noteStart(_ grant: QueueResponse, by worker: WorkerProgram, at now: Instant) -> SimCall {
-    let call = call(grant.id)
-    note(call, "starts attempt \(grant.attempt) at \(worker)", at: now)
+  /// `uncounted`: the earlier attempts that do not count against the limit.
+  func noteStart(
+    of call: SimCall, _ facts: CallFacts, uncounted: UInt32, by worker: WorkerProgram,
+    at now: Instant
+  ) {
+    let attempt = UInt32(facts.attempt)
+    note(call, "starts attempt \(attempt) at \(worker)", at: now)
     if !worker.release.config.admits(call.tenant) {
       violate("\(call) starts at a worker that does not admit its tenant")
     }
@@ -108,11 +134,13 @@ package final class CallLedger {
       violate("\(call) starts before the end of its delay")
     }
     if !call.wasRetried,
-      call.madeAt + .milliseconds(Int64(grant.milliseconds)) > call.deadline + excuses.clockError
+      call.madeAt + facts.timeout.boundedInterval > call.deadline + excuses.clockError
     {
       violate("a handler of \(call) gets more time than the call has")
     }
-    if !excuses.mayStartAnew(call, at: now) { checkAttempt(grant, of: call, at: worker) }
+    if !excuses.mayStartAnew(call, at: now) {
+      checkAttempt(attempt, uncounted: uncounted, of: call, at: worker)
+    }
     if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
       call.number < newestOfGroup.updateValue(call.number, forKey: call.choices.affinity) ?? 0
     {
@@ -121,25 +149,26 @@ package final class CallLedger {
     if !worker.release.refuses(call) {
       call.strictestAttempts = min(call.strictestAttempts, worker.release.config.maxAttempts)
     }
-    call.attempt = grant.attempt
+    call.attempt = attempt
     call.starts.append(worker.region)
     totals.attempts += 1
     running.append((call, worker))
     checkHolders(at: now)
-    return call
   }
 
-  private func checkAttempt(_ grant: QueueResponse, of call: SimCall, at worker: WorkerProgram) {
+  private func checkAttempt(
+    _ attempt: UInt32, uncounted: UInt32, of call: SimCall, at worker: WorkerProgram
+  ) {
     if call.result != nil { violate("\(call) starts after its result") }
     if call.starts.count == call.refusals { return }
     // A caller cannot know how many attempts a lost lane has made.
-    if grant.attempt <= (call.hasMoved ? 1 : call.attempt) {
-      violate("\(call) starts again as attempt \(grant.attempt)")
+    if attempt <= (call.hasMoved ? 1 : call.attempt) {
+      violate("\(call) starts again as attempt \(attempt)")
     }
     let limit = min(
       worker.release.config.maxAttempts, call.choices.attempts ?? .max, call.strictestAttempts)
     if limit == 1 && call.starts.count > call.refusals + call.freeRetries
-      || grant.attempt - grant.uncounted > limit
+      || attempt - uncounted > limit
       || !call.hasMoved && call.spentAttempts >= limit
     {
       violate("\(call) starts again beyond its limit of \(limit) attempts")
@@ -181,10 +210,10 @@ package final class CallLedger {
     if lane != nil { call.hasEnteredLane = true }
   }
 
-  func noteResult(_ pieces: [[UInt8]], of call: SimCall, at now: Instant) {
+  func noteResult(_ result: CallResult, of call: SimCall, at now: Instant) {
     note(call, "has its result", at: now)
     totals.results += 1
-    guard let result = call.returned.first(where: { $0.pieces == pieces }) else {
+    guard call.returned.contains(result) else {
       return violate("the result of \(call) is not that of one of its attempts")
     }
     if exchange(&call.result, with: result) ?? result != result,
@@ -206,18 +235,19 @@ package final class CallLedger {
   }
 
   /// `wasOver`: the caller had a result, or a confirmed cancellation, when it asked.
-  func noteStatus(_ status: QueueResponse, of call: SimCall, wasOver: Bool, at now: Instant) {
-    note(call, "has the stage \(status.stage)", at: now)
+  func noteStatus(_ status: CallStatus, of call: SimCall, wasOver: Bool, at now: Instant) {
+    note(call, "has the state \(status.state)", at: now)
     if excuses.mayStartAnew(call, at: now) { return }
     let outcomes = (call.result.map { [$0] } ?? call.returned).map(\.outcome)
     let isTrue =
-      switch status.stage {
-      case .unspecified: false
+      switch status.state {
+      case .unknown: false
       case .waiting, .delayed, .running: !wasOver
       case .succeeded: outcomes.contains(.unspecified)
-      case .failed where status.code == "call_failed": outcomes.contains { $0 != .unspecified }
+      case .failed where status.code == "call_failed": outcomes.contains(.error)
+      case .failed where status.code == "invalid_request": outcomes.contains(.refusal)
       default: call.result == nil && excuses.explain(status.code, of: call, at: now)
       }
-    if !isTrue { violate("\(call) has the wrong status: \(status.reason)") }
+    if !isTrue { violate("\(call) has the wrong status: \(status.detail)") }
   }
 }

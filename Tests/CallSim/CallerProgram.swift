@@ -1,10 +1,11 @@
-package import Base
-package import Calls
-package import ChannelMessages
+import AgentBase
+import Base
+import CallClient
+import ChannelMessages
 import Seeded
 
-/// A caller's process. It does with each call what the call's `CallChoices` say.
-package final class CallerProgram: CallProgram {
+/// A program that calls one skill. It does with each call what the call's `CallChoices` say. SAFETY: a simulation has one thread.
+package final class CallerProgram: @unchecked Sendable {
   private enum Step {
     case start, follow, status, cancel
     /// The same request, or another one, under the key of a call that the queue has stored.
@@ -12,16 +13,22 @@ package final class CallerProgram: CallProgram {
   }
 
   private final class Request {
+    let handle: Int64
     let step: Step
     let call: SimCall
     let begunAt: Instant
     let wasOver: Bool
+    var pieces: [[UInt8]] = []
+
+    // These fields record what the wire has shown.
+    /// The number in the last sealed head.
+    var submission: UInt64?
     var isAccepted = false
     /// The main queue has said that it does not have the call.
     var isLost = false
-    var pieces: [[UInt8]] = []
 
-    init(_ step: Step, _ call: SimCall, at now: Instant) {
+    init(_ handle: Int64, _ step: Step, _ call: SimCall, at now: Instant) {
+      self.handle = handle
       self.step = step
       self.call = call
       begunAt = now
@@ -34,169 +41,228 @@ package final class CallerProgram: CallProgram {
   /// The name that stands for the skill's own tenant.
   package static let ownTenant = "acme"
 
-  package let share: UInt64
+  package let number: UInt64
   package let tenant: String
   private let ledger: CallLedger
-  private var dispatcher: CallDispatcher
-  /// By tag.
-  private var open: [UInt64: Request] = [:]
-  private var planned: [(step: Step, call: SimCall, time: Instant)] = []
+  private var agent: SimAgent
+  /// By handle.
+  private var open: [Int64: Request] = [:]
+  /// The calls of the steps that are not due yet, by the handles that those will have.
+  private var planned: [Int64: SimCall] = [:]
+  /// The handles, by the tags of their submissions.
+  private var handles: [UInt64: Int64] = [:]
+  private var now: Instant { agent.time }
 
-  package init(share: UInt64, tenant: String = ownTenant, _ ledger: CallLedger) {
+  package init(
+    _ number: UInt64, tenant: String = ownTenant, in agent: SimAgent, _ ledger: CallLedger
+  ) {
+    self.number = number
     self.tenant = tenant
-    self.share = share
+    self.agent = agent
     self.ledger = ledger
-    dispatcher = CallDispatcher(ledger.skill, id: ledger.mix.random.next() | 1, share: share)
+    watchAgent()
+  }
+
+  private func watchAgent() {
+    agent.tap.observers[ledger.skill] = self
+    agent.onLog = { [self] in ledger.noteLog($0, of: "caller \(number)", at: now) }
   }
 
   package var isIdle: Bool { open.isEmpty && planned.isEmpty }
 
   /// The calls that the program is not done with, in order.
   package var openCalls: [SimCall] {
-    let all = open.values.map(\.call) + planned.map(\.call)
+    let all = open.values.map(\.call) + planned.values
     return Dictionary(grouping: all, by: \.number).sorted { $0.key < $1.key }.map { $0.value[0] }
   }
 
-  /// The next `flush` makes the call.
-  package func start(_ call: SimCall, at now: Instant) {
+  /// The next turn of the agent's loop makes the call.
+  package func start(_ call: SimCall) {
     call.tenant = tenant
-    planned.append((.start, call, now))
-    if let time = call.choices.cancelsAfter { cancel(call, at: now + time) }
+    plan(.start, call)
+    if let time = call.choices.cancelsAfter { plan(.cancel, call, after: time) }
   }
 
-  func cancel(_ call: SimCall, at time: Instant) { planned.append((.cancel, call, time)) }
+  func cancel(_ call: SimCall) { plan(.cancel, call) }
 
   /// The process dies. The next one repeats the keyed calls, and forgets the others.
-  package func restart(at now: Instant) {
+  package func restart(in next: SimAgent) {
     let calls = openCalls
+    exchange(&agent, with: next).kill()
     open = [:]
-    planned = []
-    dispatcher = CallDispatcher(ledger.skill, id: ledger.mix.random.next() | 1, share: share)
+    planned = [:]
+    handles = [:]
+    watchAgent()
     for call in calls {
-      if call.choices.isKeyed { start(call, at: now) } else { giveUp(call, at: now) }
+      if call.choices.isKeyed { start(call) } else { call.giveUp(at: now) }
     }
-  }
-
-  // MARK: the host
-
-  package func receiveOpened(_ stream: StreamID, at now: Instant) {
-    dispatcher.receiveOpened(stream)
-  }
-
-  package func receive(_ response: QueueResponse, on stream: StreamID, at now: Instant) {
-    if response.kind == .ended, response.code == "not_found", let request = open[response.tag] {
-      request.isLost = !request.call.hasEnteredLane
-    }
-    dispatcher.receive(response, on: stream, at: now)
-  }
-
-  package func receiveClosed(_ stream: StreamID, at now: Instant) {
-    dispatcher.receiveClosed(stream, at: now)
-  }
-
-  package func receiveTick(at now: Instant) { dispatcher.receiveTick(at: now) }
-
-  package func flush(at now: Instant) -> [CallDispatcher.Effect] {
-    runEvents(at: now)
-    if open.values.contains(where: { $0.isLost && $0.call.choices.reportsLoss }) {
-      ledger.violate("a lost call goes on although it has to report its loss")
-    }
-    while let index = planned.firstIndex(where: { $0.time <= now }) {
-      let (step, call, _) = planned.remove(at: index)
-      begin(Request(step, call, at: now), at: now)
-    }
-    while let offer = dispatcher.nextOffer(at: now) { answer(offer, at: now) }
-    dispatcher.flush(at: now)
-    return exchange(&dispatcher.effects, with: [])
   }
 
   // MARK: requests
 
-  private func begin(_ request: Request, at now: Instant) {
-    let call = request.call
-    ledger.note(call, "gets the request \(request.step) from caller \(share)", at: now)
-    if request.step == .cancel {
-      giveUp(call, at: now)
-      for tag in open.filter({ $0.value.call === call }).keys.sorted()
-      where !call.choices.isKeyed || dispatcher.isWaiting(tag) {
-        abandon(tag)
-      }
-      guard call.choices.isKeyed else { return }
+  private func plan(_ step: Step, _ call: SimCall, after pause: Interval = .seconds(0)) {
+    let handle = agent.makeHandle()
+    planned[handle] = call
+    agent.run(after: pause) { [self] in
+      planned[handle] = nil
+      begin(Request(handle, step, call, at: now))
     }
-    let tag = ledger.mix.random.next() | 1
-    open[tag] = request
-    guard request.submits else {
-      return dispatcher.begin(
-        tag, .question, deadline: now + .minutes(30), wait: call.choices.readerWait, at: now)
-    }
-    call.submissions += 1
-    let plan = call.plan(in: nil, begunAt: now)
-    dispatcher.begin(tag, call.scope, deadline: plan.deadline, wait: plan.wait, at: now)
   }
 
-  private func answer(_ offer: CallDispatcher.Offer, at now: Instant) {
-    let request = open[offer.tag]!
+  private func begin(_ request: Request) {
     let call = request.call
-    switch request.step {
-    case .follow: dispatcher.follow(offer, id: call.id)
-    case .status, .cancel: dispatcher.inquire(offer, id: call.id, cancels: request.step == .cancel)
-    case .start, .repeatKey, .reuseKey:
-      ledger.noteSubmission(of: call, to: offer.lane, at: now)
-      dispatcher.submit(offer, call.plan(in: offer.lane, begunAt: request.begunAt), at: now)
-      // The queue tells requests apart by their digests alone.
-      let digest: UInt64 = !call.choices.isKeyed ? 0 : request.step == .reuseKey ? 2 : 1
+    ledger.note(call, "gets the request \(request.step) from caller \(number)", at: now)
+    if request.step == .cancel {
+      call.giveUp(at: now)
+      guard call.choices.isKeyed else { return abandon(call) }
+    }
+    open[request.handle] = request
+    agent.listen(to: request.handle) { [self] in receive($0, for: request) }
+    var commands = [SkillCommand.call(ledger.skill.description, order(for: request))]
+    if request.submits {
+      call.submissions += 1
+      // The same bytes are another request when they are of another kind.
+      let kind: Payload.Kind = request.step == .reuseKey ? .text : .bytes
       for (index, data) in call.request.enumerated() {
         let isLast = index == call.request.count - 1
-        dispatcher.add(data, isLast: isLast, digest: isLast ? digest : 0, to: offer.tag)
+        commands.append(
+          .add(
+            Piece(form: kind.rawValue | (isLast ? 0 : Piece.continued), data: data, isLast: isLast))
+        )
       }
+    }
+    agent.send(commands, to: request.handle)
+  }
+
+  private func order(for request: Request) -> CallOrder {
+    let call = request.call
+    let mode: CallOrder.Mode = call.choices.streams && call.number % 2 == 0 ? .stream : .collect
+    let wait = call.choices.readerWait?.duration
+    switch request.step {
+    case .follow: return CallOrder(.follow, key: call.key, wait: wait, mode: mode)
+    case .status: return CallOrder(.status, key: call.key, wait: wait)
+    case .cancel: return CallOrder(.cancel, key: call.key, wait: wait)
+    case .start, .repeatKey, .reuseKey:
+      let isJob = request.step == .start && call.choices.fetchesAfter != nil
+      var order = CallOrder(call.options, isJob ? .submit : mode)
+      order.options.trace = TraceContext(
+        traceparent: "\(call.number)", tracestate: "\(request.handle)")
+      order.parent = call.parent ?? 0
+      order.reportsLoss = call.choices.reportsLoss
+      return order
     }
   }
 
-  private func abandon(_ tag: UInt64) {
-    dispatcher.abandon(tag)
-    open[tag] = nil
+  private func abandon(_ call: SimCall) {
+    guard let handle = open.values.first(where: { $0.call === call })?.handle else { return }
+    open[handle] = nil
+    agent.listen(to: handle, nil)
+    agent.send([.end(after: .zero)], to: handle)
   }
 
-  private func giveUp(_ call: SimCall, at now: Instant) {
-    call.cancelledAt = call.cancelledAt ?? now
+  // MARK: events
+
+  private func receive(_ event: SkillEvent, for request: Request) {
+    let call = request.call
+    if open[request.handle] == nil {
+      return ledger.violate("\(call) has an event after its outcome")
+    }
+    switch event {
+    case .stored: return
+    case .restart: return request.pieces = []
+    case .piece(let piece, _) where !piece.isLast:
+      request.pieces.append(piece.data)
+      return agent.send([.take], to: request.handle)
+    case .piece(let last, _):
+      if request.pieces != call.parts {
+        ledger.violate("the result of \(call) has the wrong parts")
+      }
+      receiveResult(CallResult(mark: String(decoding: last.data, as: UTF8.self)), of: request)
+    case .failed(let error): receive(error, of: request)
+    case .accepted:
+      if !request.isAccepted {
+        ledger.violate("\(call) is accepted before the queue has stored it")
+      }
+      if let time = call.choices.fetchesAfter { plan(.follow, call, after: time) }
+    case .status(let status): ledger.noteStatus(status, of: call, wasOver: request.wasOver, at: now)
+    case .cancelled(let wasFound):
+      guard wasFound else { break }
+      call.isCancellationConfirmed = true
+      plan(.status, call)
+    case .queue, .serving, .call, .stopped, .heartbeat:
+      ledger.violate("\(call) has the event \(event)")
+    }
+    open[request.handle] = nil
+  }
+
+  private func receiveResult(_ result: CallResult, of request: Request) {
+    let call = request.call
     call.hasEnded = true
-  }
-
-  // MARK: answers
-
-  private func runEvents(at now: Instant) {
-    var submitted: [UInt64] = []
-    for event in dispatcher.takeEvents() {
-      switch event {
-      case .stored: break
-      case .accepted(let tag):
-        guard let request = open[tag], !exchange(&request.isAccepted, with: true) else { break }
-        receiveAcceptance(of: request, at: now)
-        if request.step == .start, request.call.choices.fetchesAfter != nil {
-          submitted.append(tag)
-        }
-      case .piece(let tag, let piece): receive(piece, for: tag, at: now)
-      case .failed(let tag, let code, let reason, let detail):
-        if code == "overloaded", detail == nil { ledger.violate("`overloaded` states no time") }
-        if let request = end(tag) { receiveFailure(code, reason, of: request, at: now) }
-      case .status(let tag, let status):
-        guard let request = end(tag) else { break }
-        ledger.noteStatus(status, of: request.call, wasOver: request.wasOver, at: now)
-      case .cancelled(let tag, let wasFound):
-        guard let call = end(tag)?.call, wasFound else { break }
-        call.isCancellationConfirmed = true
-        planned.append((.status, call, now))
-      }
+    ledger.noteResult(result, of: call, at: now)
+    if call.choices.asksStatus { plan(.status, call) }
+    if request.step == .start, let time = call.choices.repeatsAfter {
+      plan(.repeatKey, call, after: time)
     }
-    for tag in submitted { abandon(tag) }
   }
 
-  private func end(_ tag: UInt64) -> Request? {
-    if open[tag] == nil { ledger.violate("a call has an answer after its outcome") }
-    return open.removeValue(forKey: tag)
+  private func receive(_ error: AgentError, of request: Request) {
+    let call = request.call
+    if let mark = error.handlerError?.text {
+      let outcome: QueueOutcome = error.code == "invalid_request" ? .refusal : .error
+      return receiveResult(CallResult(mark: mark, outcome: outcome), of: request)
+    }
+    if error.code == "overloaded", error.retryAfter == nil {
+      ledger.violate("`overloaded` states no time")
+    }
+    if request.step == .reuseKey, error.code == "key_reused" { return }
+    // The core counts from the start of the loop's turn.
+    guard error.code == "timeout", request.submits, let wait = call.choices.wait,
+      now + .milliseconds(2) >= request.begunAt + wait
+    else {
+      call.hasEnded = true
+      ledger.noteFailure(error.code, error.text, of: call, at: now)
+      // A request that its caller leaves incomplete is cancelled.
+      if error.code == "timeout", !request.isAccepted { call.giveUp(at: now) }
+      return
+    }
+    ledger.note(call, "has outlasted its wait", at: now)
+    // A stored call with a key goes on, so its result must still come.
+    if call.choices.isKeyed, request.isAccepted {
+      plan(.follow, call)
+    } else {
+      call.giveUp(at: now)
+    }
+  }
+}
+
+extension CallerProgram: WireObserver {
+  func observe(_ submit: QueueRequest, to queue: QueueName) {
+    guard submit.kind == .submit, submit.piece?.index == 0 else { return }
+    let head = ledger.identify(submit)
+    guard let request = Int64(head.tracestate).flatMap({ open[$0] })
+    else { return }
+    handles[submit.tag] = request.handle
+    if request.isLost, request.call.choices.reportsLoss {
+      ledger.violate("a lost call goes on although it has to report its loss")
+    }
+    if !submit.formerLane.isEmpty { request.call.hasEnteredLane = true }
+    if exchange(&request.submission, with: head.submission) != head.submission {
+      ledger.noteSubmission(of: request.call, to: queue.lane, at: now)
+    }
   }
 
-  private func receiveAcceptance(of request: Request, at now: Instant) {
+  func observe(_ response: QueueResponse) {
+    guard let request = handles[response.tag].flatMap({ open[$0] }) else { return }
+    if response.kind == .ended, response.code == "not_found" {
+      request.isLost = !request.call.hasEnteredLane
+    } else if response.kind == .stored, response.count == .max,
+      !exchange(&request.isAccepted, with: true)
+    {
+      noteAcceptance(of: request)
+    }
+  }
+
+  private func noteAcceptance(of request: Request) {
     let call = request.call
     ledger.note(call, "is stored", at: now)
     call.acceptedAt = call.acceptedAt ?? now
@@ -204,51 +270,11 @@ package final class CallerProgram: CallProgram {
       ledger.violate("the strict key of \(call) accepts another request")
     }
     guard request.step == .start else { return }
-    func plan(_ step: Step) {
-      planned.append((step, call, now + .milliseconds(Int64(ledger.mix.random.below(1_500)))))
+    func planSoon(_ step: Step) {
+      plan(step, call, after: .milliseconds(Int64(ledger.mix.random.below(1_500))))
     }
-    if call.choices.isStrict { plan(.reuseKey) }
-    if call.choices.isFollowed { plan(.follow) }
-    if call.choices.asksStatus { plan(.status) }
-    if let time = call.choices.fetchesAfter { planned.append((.follow, call, now + time)) }
-  }
-
-  private func receive(_ piece: QueuePiece, for tag: UInt64, at now: Instant) {
-    guard let request = end(tag) else { return }
-    request.pieces = request.pieces.prefix(Int(piece.index)) + [piece.data]
-    guard piece.last else {
-      open[tag] = request
-      return dispatcher.take(from: tag, at: now)
-    }
-    let call = request.call
-    call.hasEnded = true
-    ledger.noteResult(request.pieces, of: call, at: now)
-    if call.choices.asksStatus { planned.append((.status, call, now)) }
-    if request.step == .start, let time = call.choices.repeatsAfter {
-      planned.append((.repeatKey, call, now + time))
-    }
-  }
-
-  private func receiveFailure(
-    _ code: String, _ reason: String, of request: Request, at now: Instant
-  ) {
-    let call = request.call
-    if request.step == .reuseKey, code == "key_reused" { return }
-    guard code == "deadline_exceeded", request.submits, let wait = call.choices.wait,
-      now >= request.begunAt + wait
-    else {
-      call.hasEnded = true
-      ledger.noteFailure(code, reason, of: call, at: now)
-      // A request that its caller leaves incomplete is cancelled.
-      if code == "deadline_exceeded", !request.isAccepted { giveUp(call, at: now) }
-      return
-    }
-    ledger.note(call, "has outlasted its wait", at: now)
-    // A stored call with a key goes on, so its result must still come.
-    if call.choices.isKeyed, request.isAccepted {
-      planned.append((.follow, call, now))
-    } else {
-      giveUp(call, at: now)
-    }
+    if call.choices.isStrict { planSoon(.reuseKey) }
+    if call.choices.isFollowed { planSoon(.follow) }
+    if call.choices.asksStatus { planSoon(.status) }
   }
 }

@@ -24,7 +24,7 @@ package struct Excuses {
 
   func explain(_ code: String, of call: SimCall, at now: Instant) -> Bool {
     switch code {
-    case "deadline_exceeded": mayBeOverdue(call, at: now)
+    case "timeout": mayBeOverdue(call, at: now)
     case "cancelled": mayBeCancelled(call)
     case "dead_letter": mayBeDead(call)
     case "no_free_slot": call.parent != nil

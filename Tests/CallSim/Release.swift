@@ -1,8 +1,7 @@
+import AgentBase
 package import Base
 package import ChannelMessages
-import Codec
 import Seeded
-import SkillRecords
 
 /// The options with which one version of a program serves the skill.
 package struct Release: CustomStringConvertible {
@@ -21,22 +20,21 @@ package struct Release: CustomStringConvertible {
 
   /// More than any run's faults can use up.
   package static let ampleAttempts = Limits.queueAttempts.upperBound
-  package static let key = QueueKey(id: 7, number: 1, publicKey: [1], signature: [1], wrapped: [1])
 
-  package var config = QueueConfig(identity: [1], keys: [key], keepSeconds: 3_600)
-  package var listing = SkillListing()
+  /// The terms that the queue must get from a worker of this release.
+  package var config = QueueConfig(keepSeconds: 3_600)
   package var leaseMilliseconds: UInt64
   package private(set) var slots: Int
   package var grace = Interval.milliseconds(200)
   /// The pause of its retry policy; 0: it has none.
   private(set) var retryMilliseconds: UInt64 = 0
-  private(set) var attemptTimeout: Interval?
+  package var attemptTimeout: Interval?
   /// Its own checks refuse each call whose number has this divisor.
   private var refusedDivisor: Int?
   /// Every handler raises an error at once.
   package var isBroken = false
-  private(set) var record = SkillRecord()
-  private(set) var schemas = SkillSchemas()
+  /// Only the options of the skill's record count here.
+  private var record = ServeOptions()
 
   package var lease: Interval { .milliseconds(Int64(leaseMilliseconds)) }
 
@@ -46,8 +44,32 @@ package struct Release: CustomStringConvertible {
       + (isBroken ? ", broken)" : ")")
   }
 
-  /// Equal for releases that refuse the same calls.
-  var checksum: UInt64 { UInt64(1 + schemas.input.count + 100 * (refusedDivisor ?? 0)) }
+  var options: ServeOptions {
+    var options = record
+    options.isSupervised = true
+    options.concurrency = slots
+    options.lease = lease.duration
+    options.attemptTimeout = attemptTimeout?.duration
+    options.checks = refusedDivisor.map { "no multiple of \($0)" } ?? ""
+    options.callers = config.callers
+    options.attempts = Int(config.maxAttempts)
+    options.keep = .seconds(config.keepSeconds)
+    if config.idleSeconds > 0 { options.idleLife = .seconds(config.idleSeconds) }
+    if config.rate > 0 { options.rate = config.rate }
+    if config.maxRunning > 0 { options.maxRunning = Int(config.maxRunning) }
+    if config.maxWaiting > 0 { options.maxWaiting = Int(config.maxWaiting) }
+    if retryMilliseconds > 0 {
+      options.retry = RetryPolicy(
+        initial: .milliseconds(retryMilliseconds), factor: 2, maximum: .seconds(2))
+    }
+    return options
+  }
+
+  /// Gives the release a listed record that has only this version.
+  package mutating func list(version: String) {
+    record = ServeOptions()
+    record.version = version
+  }
 
   /// The same release with sound handlers, and without limits for the whole skill.
   package var unhindered: Release {
@@ -60,7 +82,7 @@ package struct Release: CustomStringConvertible {
   }
 
   package func refuses(_ call: SimCall) -> Bool {
-    let breaksSchema = !schemas.input.isEmpty && call.number % 8 == 0
+    let breaksSchema = record.inputSchema != nil && call.number % 8 == 0
     return call.isErratic && (breaksSchema || refusedDivisor.map(call.number.isMultiple) == true)
   }
 
@@ -71,7 +93,7 @@ package struct Release: CustomStringConvertible {
   }
 
   /// Returns two releases, which differ in each option of the mix.
-  static func drawPair(of skill: QueueName, from mix: OptionMix, _ ranges: Ranges) -> [Release] {
+  static func drawPair(from mix: OptionMix, _ ranges: Ranges) -> [Release] {
     var pair = [Release(ranges), Release(ranges)]
     func draw<Value>(
       _ option: SimOption, oneIn chance: Int = 1, _ path: WritableKeyPath<Release, Value>,
@@ -82,14 +104,14 @@ package struct Release: CustomStringConvertible {
         pair[index][keyPath: path] = value
       }
     }
-    let schemas = [[], Array(#"{"type":"object"}"#.utf8)]
+    let schemas = [nil, #"{"type":"object"}"#]
     draw(.description, \.record.description, ["", "Echoes.", "Repeats its request."])
     draw(.tags, \.record.tags, [[:], ["tier": "free"], ["tier": "paid"]])
     draw(.version, \.record.version, ["", "1", "2"])
     draw(.examples, \.record.examples, [[], ["hello"]])
-    draw(.inputSchema, \.schemas.input, schemas)
-    draw(.outputSchema, \.schemas.output, schemas)
-    draw(.isListed, \.listing.unlisted, [false, true])
+    draw(.inputSchema, \.record.inputSchema, schemas)
+    draw(.outputSchema, \.record.outputSchema, schemas)
+    draw(.isListed, \.record.isListed, [false, true])
     draw(.concurrency, \.slots, ranges.slots)
     draw(.lease, \.leaseMilliseconds, ranges.leaseMilliseconds)
     draw(.keep, \.config.keepSeconds, [0, 5, 600, 3_600, 86_400])
@@ -107,17 +129,7 @@ package struct Release: CustomStringConvertible {
     draw(.maxRunning, oneIn: 2, \.config.maxRunning, [0, 2, 4])
     draw(.maxWaiting, oneIn: 2, \.config.maxWaiting, [0, 3, 12])
     draw(.canary, oneIn: 2, \.isBroken, [false, true])
-    for index in pair.indices where !pair[index].listing.unlisted { pair[index].list(as: skill) }
     return pair
-  }
-
-  private mutating func list(as skill: QueueName) {
-    record.name = skill.description
-    record.inputDigest = SkillSchemas.digest(of: schemas.input)
-    record.outputDigest = SkillSchemas.digest(of: schemas.output)
-    listing.signed = SignedSkillRecord(
-      record: record.encoded(), identity: config.identity, signature: [1])
-    listing.schemas = schemas
   }
 }
 

@@ -1,5 +1,5 @@
+import AgentBase
 package import Base
-import Calls
 import ChannelMessages
 
 /// A call, and what has really happened to it.
@@ -14,10 +14,12 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   package var isPoison = false
   /// Its handlers may fail or ask for a retry, and its request may not fit a schema.
   var isErratic = false
-  /// The lease whose handler waits for this call.
-  var parent: (lane: String?, tag: UInt64)?
+  /// The handle of the lease whose handler waits for this call.
+  var parent: Int64?
 
   // These fields record what the callers have done and seen.
+  /// Empty until its request is on the wire.
+  package internal(set) var id: [UInt8] = []
   /// How often a program has made it.
   var submissions = 0
   var tenant = ""
@@ -62,34 +64,37 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
     madeAt = now
   }
 
-  package var id: [UInt8] { bigEndianBytes(UInt64(number)) + bigEndianBytes(UInt64(number)) }
   package var description: String { "call \(number)" }
   /// That of its first submission.
   var deadline: Instant { madeAt + choices.delay + choices.timeout }
 
-  var scope: CallDispatcher.Scope {
-    if choices.needsMainQueue { return .global }
-    return parent.map { .nested(lane: $0.lane) } ?? .local
+  var key: String { "key \(number)" }
+  /// The parts of its result, before the last piece.
+  var parts: [[UInt8]] { choices.streams ? request : [] }
+
+  var options: CallOptions {
+    let affinity = choices.affinity == 0 ? nil : "\(choices.affinity)"
+    return CallOptions(
+      timeout: choices.timeout.duration, idempotencyKey: choices.isKeyed ? key : nil,
+      wait: choices.wait?.duration,
+      delay: choices.delay.duration, affinity: choices.isGrouped ? nil : affinity,
+      group: choices.isGrouped ? affinity : nil,
+      strictKey: choices.isStrict, attempts: choices.attempts.map(Int.init))
   }
 
-  func plan(in lane: String?, begunAt: Instant) -> CallPlan {
-    var plan = CallPlan(
-      id: id, keyID: Release.key.id, isKeyed: choices.isKeyed,
-      deadline: begunAt + choices.delay + choices.timeout)
-    plan.wait = choices.wait
-    plan.notBefore = choices.delay.nanoseconds > 0 ? begunAt + choices.delay : nil
-    plan.affinity = choices.affinity
-    plan.isGrouped = choices.isGrouped
-    plan.attempts = choices.attempts
-    plan.reportsLoss = choices.reportsLoss
-    plan.isStrict = choices.isStrict
-    if let parent { plan.parent = parent.lane == lane ? parent.tag : parent.tag | 1 << 63 }
-    return plan
+  func giveUp(at now: Instant) {
+    cancelledAt = cancelledAt ?? now
+    hasEnded = true
   }
 }
 
-/// All that one attempt has sent. Each piece names the attempt's lease.
+/// The end of one attempt's answer.
 struct CallResult: Equatable {
-  var pieces: [[UInt8]] = []
+  /// The last piece, or the error's text. It names the attempt's lease.
+  var mark: String
   var outcome = QueueOutcome.unspecified
+}
+
+extension Interval {
+  var duration: Duration { .nanoseconds(nanoseconds) }
 }

@@ -13,23 +13,27 @@ package enum SimOption: String, CaseIterable, Sendable {
   case rate, maxRunning, maxWaiting, checks
   // The `situations`.
   case callAttempts, unequalAttempts, unequalCallers, canary, pauseSkill, pauseQueue, retryJobs
+  case largePayload, silentAddress, webSocket, oldNode
 
   /// The cases that are no property of the SDK's option types.
-  package static let situations: [SimOption] = [
+  package static let situations = [.largePayload, .silentAddress, .webSocket] + modelledSituations
+  private static let modelledSituations: [SimOption] = [
     .callAttempts, .unequalAttempts, .unequalCallers, .canary, .pauseSkill, .pauseQueue, .retryJobs,
+    .oldNode,
   ]
-  /// The cases whose checks need the queue's log, or an operator. `simnodes` does not draw them.
-  static let ofDispatch = [.rate, .maxRunning, .maxWaiting, .checks, .reportsLoss] + situations
-  package static let basic = allCases.filter { !ofDispatch.contains($0) }
+  /// The cases that need the queue's log, an operator or a model of a node. `simnodes` does not draw them.
+  private static let modelled =
+    [.rate, .maxRunning, .maxWaiting, .checks, .reportsLoss] + modelledSituations
+  package static let basic = allCases.filter { !modelled.contains($0) }
 
-  /// The options that no engine of a caller, a queue or a worker sees, each with its reason.
+  /// The options that no seed varies, each with its reason.
   package static let exemptions = [
-    "trace": "it travels inside the encryption",
-    "wantsSecret": "it travels inside the encryption",
-    "requiresVerified": "the engines see only the refusal, which inputSchema draws",
-    "allowsUnverified": "the engines see only the refusal, which inputSchema draws",
-    "drainsOnSigterm": "the engines see a drain or a crash, and the simulators have both",
-    "onStart": "it runs before the worker has an engine",
+    "trace": "every call carries its number in it",
+    "wantsSecret": "all simulated workers have the skill's secret",
+    "requiresVerified": "it leads to a refusal, which inputSchema draws",
+    "allowsUnverified": "it avoids a refusal, which inputSchema draws",
+    "drainsOnSigterm": "the core sees a drain or a crash, and the simulators have both",
+    "onStart": "it runs before the core has the worker",
     "onStop": "it runs after the worker has closed",
     "isSupervised": "every simulated program says when its handlers end",
     "logsStallsToStderr": "it changes only the log",

@@ -1,323 +1,247 @@
-package import Base
-import CallRules
-package import Calls
-package import ChannelMessages
-import Codec
+import AgentBase
+import Base
+import ChannelMessages
 import Seeded
 
-/// A worker's process, with the options of its release.
-package final class WorkerProgram: CallProgram, CustomStringConvertible {
-  private final class Handler {
+@testable import CallClient
+
+/// A program that serves one skill with the options of its release. SAFETY: a simulation has one thread.
+package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable {
+  private final class Handler: @unchecked Sendable {
     let call: SimCall
-    let queue: ServedQueue
-    let grant: QueueResponse
-    let begunAt: Instant
-    var nextAt: Instant
+    let facts: CallFacts
+    let claim: LeaseClaim
+    let deadline: Instant
+    var isRunning = false
+    /// The time at which its work is done.
+    var readyAt = Instant.zero
     var request: [[UInt8]] = []
-    var hasWholeRequest = false
-    var result = CallResult()
+    var sentParts = 0
     var nested: SimCall?
 
-    init(_ call: SimCall, _ grant: QueueResponse, in queue: ServedQueue, at now: Instant) {
+    init(_ call: SimCall, _ facts: CallFacts, _ claim: LeaseClaim, at now: Instant) {
       self.call = call
-      self.grant = grant
-      self.queue = queue
-      begunAt = now
-      nextAt = now
+      self.facts = facts
+      self.claim = claim
+      deadline = now + facts.timeout.boundedInterval
     }
+
+    /// The text by which a caller knows the result of this attempt.
+    var mark: String { "lease \(claim.tag)" }
   }
 
   package let release: Release
   package let region: String
-  /// The program is stalled since then, and the library goes on.
-  package var hungSince: Instant?
+  package let description: String
+  /// Its id in the main queue; 0: it has not attached yet.
+  package private(set) var id: UInt64 = 0
   package private(set) var isReady = false
   /// The process has crashed, or has stopped after its drain.
   package private(set) var hasExited = false
   package private(set) var hasCrashed = false
+  /// The handlers that have lost their leases, and have yet to end.
+  package private(set) var lingeringCount = 0
   private(set) var isFrozen = false
   private let ledger: CallLedger
+  private let agent: SimAgent
+  private let handle: Int64
   /// Makes the nested calls.
-  private let caller: CallerProgram
-  private var queues: WorkerQueues
-  private var effects: [CallDispatcher.Effect] = []
-  private var hasConfigured = false
-  private var graceEndsAt: Instant?
+  private let caller: CallerProgram?
   private var handlers: [Handler] = []
-  /// The handlers that have lost their leases, and have yet to end.
-  private var lingering: [(queue: ServedQueue, tag: UInt64, until: Instant)] = []
-  /// The events that the program has not taken.
-  private var untaken: [(queue: ServedQueue, event: WorkerEngine.Event)] = []
+  /// By lease: the earlier attempts that do not count, as the wire has shown them.
+  private var uncounted: [UInt64: UInt32] = [:]
+  private var mix: OptionMix { ledger.mix }
+  private var now: Instant { agent.time }
 
   package init(
-    _ release: Release, in region: String = "", caller: CallerProgram, _ ledger: CallLedger
+    _ release: Release, in agent: SimAgent, region: String = "", caller: CallerProgram? = nil,
+    _ ledger: CallLedger
   ) {
     self.release = release
+    self.agent = agent
     self.region = region
     self.caller = caller
     self.ledger = ledger
-    queues = WorkerQueues(
-      ledger.skill, id: ledger.mix.random.next() | 1, leaseMilliseconds: release.leaseMilliseconds,
-      slots: release.slots, label: WorkerLabel(name: "worker", skillVersion: release.record.version)
-    )
-    queues.main.engine.listing = release.listing.encoded()
-    effects.append(.open(queues.main.stream, ledger.skill))
+    description = "worker \(region)\(ledger.mix.random.below(10_000))"
+    handle = agent.makeHandle()
+    agent.tap.observers[ledger.skill] = self
+    agent.onLog = { [self] in ledger.noteLog($0, of: description, at: now) }
+    agent.listen(to: handle) { [self] in receive($0) }
+    agent.send([.serve(ledger.skill.description, release.options)], to: handle)
   }
 
-  /// Its id in the main queue.
-  package var id: UInt64 { queues.main.id }
-  package var description: String { "worker \(region)\(id % 10_000)" }
   package var runningCalls: [SimCall] { handlers.map(\.call) }
-  package var lingeringCount: Int { lingering.count }
-  private var mix: OptionMix { ledger.mix }
 
   /// Stops as on SIGTERM.
-  package func drain(at now: Instant) {
-    graceEndsAt = now + release.grace
-    queues.drain(at: now)
-  }
+  package func drain() { agent.send([.end(after: release.grace.duration)], to: handle) }
 
-  /// The next `flush` closes the streams.
-  package func crash(at now: Instant) {
-    for handler in handlers { stop(handler, "crash", at: now) }
+  package func crash() {
+    for handler in handlers { stop(handler, "crash") }
     hasCrashed = true
     exit()
   }
 
-  /// The host gives the process no input until it thaws.
-  package func freeze() { isFrozen = true }
+  /// The simulator stops the agent's loop.
+  package func noteFreeze() { isFrozen = true }
 
-  package func thaw(at now: Instant) {
-    receiveTick(at: now)
-    takeEvents(at: now)
-    isFrozen = false
-    ledger.checkHolders(at: now)
+  /// The loop has had its first turn after a freeze.
+  package func noteThaw() {
+    if exchange(&isFrozen, with: false) { ledger.checkHolders(at: now) }
   }
 
   private func exit() {
     hasExited = true
-    effects += queues.all.map { .close($0.stream) }
+    agent.kill()
   }
 
-  // MARK: the host
+  // MARK: events
 
-  private func queue(of stream: StreamID) -> ServedQueue? {
-    queues.all.first { $0.stream == stream }
-  }
-
-  package func receiveOpened(_ stream: StreamID, at now: Instant) {
-    guard let queue = queue(of: stream) else { return }
-    if queue === queues.main { hasConfigured = false }
-    queues.receiveOpened(queue, at: now)
-  }
-
-  package func receive(_ response: QueueResponse, on stream: StreamID, at now: Instant) {
-    guard let queue = queue(of: stream) else { return }
-    queues.receive(response, from: queue, at: now)
-    guard response.kind == .config, queue === queues.main else { return }
-    if !exchange(&hasConfigured, with: true) {
-      queue.engine.configure(release.config, release: release.checksum)
-    } else if response.config?.keys.isEmpty == false {
-      queues.noteConfigured(at: now)
-    }
-  }
-
-  package func receiveClosed(_ stream: StreamID, at now: Instant) {
-    if let queue = queue(of: stream) { queues.receiveClosed(queue) }
-  }
-
-  package func receiveTick(at now: Instant) {
-    for queue in queues.all {
-      queue.blockedHandlers = handlers.count { $0.queue === queue && $0.nested?.hasEnded == false }
-    }
-    queues.receiveTick(at: now)
-    if let graceEndsAt, now >= graceEndsAt { queues.releaseAll(at: now) }
-    guard let timeout = release.attemptTimeout else { return }
-    for handler in handlers where now - handler.begunAt >= timeout {
-      handler.queue.engine.abort(
-        handler.grant.tag, .retry(reason: "timeout", pauseMilliseconds: release.retryMilliseconds),
-        code: "attempt_timeout", reason: "timeout", at: now)
-    }
-  }
-
-  package func flush(at now: Instant) -> [CallDispatcher.Effect] {
-    while !hasExited {
-      takeEvents(at: now)
-      runProgram(at: now)
-      queues.flush(at: now)
-      if !queues.hasEvents { break }
-    }
-    for queue in queues.all where !hasExited && !queue.engine.channel.outbox.isEmpty {
-      effects.append(.send(queue.stream, exchange(&queue.engine.channel.outbox, with: [])))
-    }
-    if !hasExited, graceEndsAt != nil, handlers.isEmpty, hasConfigured,
-      queues.main.engine.channel.isOpen, queues.isDrained(at: now)
-    {
+  private func receive(_ event: SkillEvent) {
+    switch event {
+    case .serving: isReady = true
+    case .call(let lease, let facts):
+      guard let call = ledger.call(named: facts.trace.traceparent),
+        let claim = LeaseClaim.find(lease)
+      else {
+        return ledger.violate("\(self) gets a call that nobody has made")
+      }
+      let handler = Handler(call, facts, claim, at: now)
+      agent.listen(to: lease) { [self] in receive($0, for: handler) }
+      agent.whenRunning { [self] in if claim.begin() { start(handler) } }
+    case .stopped:
+      if !handlers.isEmpty { ledger.violate("\(self) stops without cancelling its handlers") }
       exit()
-    }
-    return exchange(&effects, with: [])
-  }
-
-  // MARK: the library
-
-  private func takeEvents(at now: Instant) {
-    guard queues.hasEvents else { return }
-    for event in exchange(&queues.events, with: []) {
-      switch event {
-      case .attach(let lane): effects.append(.open(lane.stream, lane.name))
-      case .detach(let lane): effects.append(.close(lane.stream))
-      case .laneConfig(let lane, let config):
-        let terms = QueueConfig(
-          identity: config.identity, callers: release.config.callers,
-          maxAttempts: release.config.maxAttempts)
-        lane.engine.join(terms, release: release.checksum, at: now)
-      case .ready: isReady = true
-      }
-    }
-    for queue in queues.all {
-      for event in exchange(&queue.engine.events, with: []) {
-        if case .lost(let tag, let code, _) = event {
-          lose(tag, in: queue, code, at: now)
-        } else if case .returned(let reason) = event {
-          ledger.violate("\(self) has to return a call: \(reason)")
-        } else {
-          untaken.append((queue, event))
-        }
-      }
+    default: ledger.violate("\(self) has the event \(event)")
     }
   }
 
-  private func lose(_ tag: UInt64, in queue: ServedQueue, _ code: String, at now: Instant) {
-    untaken.removeAll { $0.queue === queue && $0.event.grant?.tag == tag }
-    lingering.append((queue, tag, now + .milliseconds(Int64(mix.random.below(500)))))
-    guard let handler = handler(of: tag, in: queue) else { return }
-    if code == "attempt_timeout" { handler.call.spentAttempts += 1 }
-    stop(handler, code, at: now)
-  }
-
-  // MARK: the program
-
-  private func runProgram(at now: Instant) {
-    let isStalled = now - (hungSince ?? now) > .seconds(1)
-    queues.setStalled(isStalled, at: now)
-    if isStalled {
-      for (queue, event) in untaken {
-        if let grant = event.grant { queue.engine.giveBack(grant.tag, .unbegun) }
-      }
-      untaken.removeAll { $0.event.grant != nil }
-    }
-    if hungSince != nil { return }
-    for (queue, event) in exchange(&untaken, with: []) {
-      if let grant = event.grant { start(grant, in: queue, at: now) }
-      if case .piece(let tag, let piece) = event { read(piece, of: tag, in: queue) }
-    }
-    while let index = lingering.firstIndex(where: { $0.until <= now }) {
-      let (queue, tag, _) = lingering.remove(at: index)
-      queue.engine.endHandler(tag)
-    }
-    for handler in handlers where !hasExited && handler.hasWholeRequest && handler.nextAt <= now {
-      advance(handler, at: now)
+  private func receive(_ event: SkillEvent, for handler: Handler) {
+    switch event {
+    case .piece(let piece, _): agent.whenRunning { [self] in read(piece, in: handler) }
+    case .stored: break
+    case .failed(let error): if handler.isRunning { cancel(handler, error.code) }
+    default: ledger.violate("a handler of \(handler.call) has the event \(event)")
     }
   }
 
-  private func handler(of tag: UInt64, in queue: ServedQueue) -> Handler? {
-    handlers.first { $0.queue === queue && $0.grant.tag == tag }
-  }
+  // MARK: handlers
 
-  private func start(_ grant: QueueResponse, in queue: ServedQueue, at now: Instant) {
-    let call = ledger.noteStart(grant, by: self, at: now)
-    if handlers.count + lingering.count >= release.slots {
+  private func start(_ handler: Handler) {
+    let call = handler.call
+    ledger.noteStart(
+      of: call, handler.facts, uncounted: uncounted[handler.claim.tag] ?? 0, by: self, at: now)
+    if handlers.count + lingeringCount >= release.slots {
       ledger.violate("a worker runs more handlers than it has slots")
     }
-    let handler = Handler(call, grant, in: queue, at: now)
-    if !release.isBroken { handler.nextAt = now + ledger.workTime(call) }
+    handler.isRunning = true
+    handler.readyAt = release.isBroken ? now : now + ledger.workTime(call)
     handlers.append(handler)
-    if let piece = grant.piece { read(piece, of: grant.tag, in: queue) }
-    guard call.choices.nests, call.starts.count <= 2 else { return }
+    guard let caller, call.choices.nests, call.starts.count <= 2 else { return }
     var choices = CallChoices()
-    choices.timeout = min(.milliseconds(Int64(grant.milliseconds)), call.choices.timeout)
+    choices.timeout = min(handler.deadline - now, call.choices.timeout)
     let nested = ledger.makeCall(choices, at: now)
-    nested.parent = (queue.name.lane, grant.tag)
+    nested.parent = handler.claim.handle
     handler.nested = nested
-    caller.start(nested, at: now)
+    caller.start(nested)
   }
 
-  private func read(_ piece: QueuePiece, of tag: UInt64, in queue: ServedQueue) {
-    guard let handler = handler(of: tag, in: queue) else { return }
+  private func read(_ piece: Piece, in handler: Handler) {
+    guard handler.isRunning else { return }
     handler.request.append(piece.data)
-    handler.hasWholeRequest = piece.last
-    queue.engine.take(from: tag)
-    if piece.last, handler.request != handler.call.request {
+    agent.send([.take], to: handler.claim.handle)
+    guard piece.isLast else { return }
+    if handler.request != handler.call.request {
       ledger.violate("a handler of \(handler.call) reads another request")
     }
+    resume(handler, after: handler.readyAt - now)
   }
 
-  private func advance(_ handler: Handler, at now: Instant) {
+  private func resume(_ handler: Handler, after pause: Interval) {
+    agent.run(after: pause) { [self] in if handler.isRunning { advance(handler) } }
+  }
+
+  private func advance(_ handler: Handler) {
     let call = handler.call
-    if handler.nested?.hasEnded == false { return }
-    if call.isPoison { return crash(at: now) }
+    if handler.nested?.hasEnded == false { return resume(handler, after: .milliseconds(50)) }
+    if call.isPoison { return crash() }
     if release.refuses(call) {
       // Another release may get the same attempt.
-      call.attempt = handler.grant.attempt - 1
+      call.attempt = UInt32(handler.facts.attempt - 1)
       call.refusals += 1
-      return finish(handler, .refusal, at: now)
+      return finish(
+        handler, .refusal, .refuse(Piece(failure: handler.mark, code: "invalid_request")))
     }
-    if release.isBroken { return finish(handler, .error, at: now) }
+    if release.isBroken { return raise(in: handler, isRetryable: false) }
     if call.isErratic, call.starts.count <= 4, mix.random.oneIn(10) {
-      return fail(handler, at: now)
+      return mix.random.oneIn(2)
+        ? raise(in: handler, isRetryable: release.retryMilliseconds > 0) : retry(handler)
     }
-    let sent = handler.result.pieces.count
-    guard call.choices.streams, sent < call.request.count else {
-      return finish(handler, .unspecified, at: now)
+    let form = Payload.Kind.bytes.rawValue | (call.choices.streams ? Piece.streamed : 0)
+    guard let part = call.parts.dropFirst(handler.sentParts).first else {
+      return finish(
+        handler, .unspecified, .add(Piece(form: form, data: Array(handler.mark.utf8), isLast: true))
+      )
     }
-    send(call.request[sent], isLast: false, of: handler)
-    handler.nextAt = now + .milliseconds(Int64(mix.random.below(100)))
+    handler.sentParts += 1
+    agent.send([.add(Piece(form: form, data: part, isLast: false))], to: handler.claim.handle)
+    // Parts without a pause leave in a bundle.
+    resume(handler, after: .milliseconds(Int64(mix.random.below(mix.random.pick([1, 100, 100])))))
   }
 
-  /// The handler raises an error, or asks for a retry.
-  private func fail(_ handler: Handler, at now: Instant) {
-    let isLast = handler.grant.leaseBudget().isSpent
-    let raises = mix.random.oneIn(2)
-    if raises, isLast || release.retryMilliseconds == 0 { return finish(handler, .error, at: now) }
-    let counts = raises || release.config.maxAttempts == 1 || mix.random.oneIn(2)
+  private func raise(in handler: Handler, isRetryable: Bool) {
+    let command = SkillCommand.fail(
+      Piece(failure: HandlerError(handler.mark)), isRetryable: isRetryable)
+    guard isRetryable, !handler.facts.isLastAttempt else { return finish(handler, .error, command) }
+    handler.call.spentAttempts += 1
+    stop(handler, "retryable error")
+    agent.send([command], to: handler.claim.handle)
+  }
+
+  private func retry(_ handler: Handler) {
+    let counts = release.config.maxAttempts == 1 || mix.random.oneIn(2)
     if counts { handler.call.spentAttempts += 1 } else { handler.call.freeRetries += 1 }
-    if !raises, mix.draws(.pauseSkill, oneIn: 2) {
-      queues.throttle(milliseconds: UInt64(mix.random.within(1...2_000)))
-    }
-    handler.queue.engine.giveBack(
-      handler.grant.tag,
-      .retry(reason: "asked", pauseMilliseconds: release.retryMilliseconds, counts: counts))
-    stop(handler, "retry", at: now)
+    let pausesSkill = mix.draws(.pauseSkill, oneIn: 2)
+    let pause = Duration.milliseconds(pausesSkill ? mix.random.within(1...2_000) : 0)
+    stop(handler, "retry")
+    agent.send(
+      [.retry(after: pause, counts: counts, pausesSkill: pausesSkill)], to: handler.claim.handle)
   }
 
-  private func finish(_ handler: Handler, _ outcome: QueueOutcome, at now: Instant) {
-    handler.result.outcome = outcome
-    send([], isLast: true, of: handler)
-    handler.call.returned.append(handler.result)
+  private func finish(_ handler: Handler, _ outcome: QueueOutcome, _ command: SkillCommand) {
+    handler.call.returned.append(CallResult(mark: handler.mark, outcome: outcome))
     handler.call.returnedAt = handler.call.returnedAt ?? now
-    stop(handler, outcome == .unspecified ? "result" : "error or refusal", at: now)
+    stop(handler, outcome == .unspecified ? "result" : "error or refusal")
+    agent.send([command], to: handler.claim.handle)
   }
 
-  private func send(_ data: [UInt8], isLast: Bool, of handler: Handler) {
-    let tag = handler.grant.tag
-    let piece = data + bigEndianBytes(tag)
-    handler.result.pieces.append(piece)
-    handler.queue.engine.add(piece, isLast: isLast, outcome: handler.result.outcome, to: tag)
+  /// The handler has lost its lease, and takes a moment to end.
+  private func cancel(_ handler: Handler, _ code: String) {
+    if code == "attempt_timeout" { handler.call.spentAttempts += 1 }
+    stop(handler, code)
+    lingeringCount += 1
+    agent.run(after: .milliseconds(Int64(mix.random.below(500)))) { [self] in
+      lingeringCount -= 1
+      agent.send([.end(after: .zero)], to: handler.claim.handle)
+    }
   }
 
-  private func stop(_ handler: Handler, _ cause: String, at now: Instant) {
+  private func stop(_ handler: Handler, _ cause: String) {
+    handler.isRunning = false
     handlers.removeAll { $0 === handler }
     ledger.noteStop(of: handler.call, by: self, cause, at: now)
-    if let nested = handler.nested, !nested.hasEnded { caller.cancel(nested, at: now) }
+    guard let nested = handler.nested, !nested.hasEnded else { return }
+    nested.giveUp(at: now)
+    caller?.cancel(nested)
   }
 }
 
-extension ServedQueue {
-  fileprivate var stream: CallDispatcher.StreamID { Int(truncatingIfNeeded: id) }
-}
+extension WorkerProgram: WireObserver {
+  func observe(_ request: QueueRequest, to queue: QueueName) {
+    if request.kind == .open, queue.lane == nil { id = request.worker }
+    for key in request.config?.keys ?? [] { ledger.heads.add(key) }
+  }
 
-extension WorkerEngine.Event {
-  fileprivate var grant: QueueResponse? {
-    if case .lease(let grant) = self { grant } else { nil }
+  func observe(_ response: QueueResponse) {
+    if response.kind == .lease { uncounted[response.tag] = response.uncounted }
   }
 }

@@ -1,7 +1,6 @@
 import Base
 import CallSim
 import ChannelMessages
-import Codec
 import Queue
 import Seeded
 
@@ -9,7 +8,7 @@ import Seeded
 ///
 /// After each event, the reports must reach the release that the manual's rule names, in time and by no detour.
 struct Deployments {
-  private var world: QueueWorld
+  private let world: QueueWorld
   /// The releases in the order of their last appearance.
   private var order: [SimRelease] = []
   /// The last report.
@@ -19,14 +18,12 @@ struct Deployments {
 
   init(_ world: QueueWorld) { self.world = world }
 
-  /// Returns the world as the episode leaves it.
-  mutating func run() -> QueueWorld {
+  mutating func run() {
     world.isCalm = true
     world.failOver()
     for _ in 0..<10 where world.ledger.violation == nil {
       if running.count < 2 || world.random.oneIn(4) { start() } else { disturb() }
     }
-    return world
   }
 
   private mutating func start() {
@@ -37,11 +34,8 @@ struct Deployments {
     }
     var options = world.ledger.releases[release.number % 2]
     options.config.callers = release.callers
-    options.listing = release.listing(proof: world.random.bytes(8))
-    let caller = CallerProgram(share: 1, world.ledger)
-    let worker = SimWorker(WorkerProgram(options, caller: caller, world.ledger))
-    worker.release = release
-    world.workers.append(worker)
+    options.list(version: "\(release.number)")
+    world.startWorker(of: options).release = release
     watch("a start", seconds: 3)
   }
 
@@ -50,7 +44,7 @@ struct Deployments {
     let one = world.random.pick(all)
     switch world.random.below(7) {
     case 0:
-      for worker in all { worker.stream?.isBroken = true }
+      for worker in all { world.disconnect(worker.process) }
       watch("a reconnection", seconds: 3)
     case 1:
       world.failOver()

@@ -5,7 +5,7 @@ import Seeded
 
 /// Episodes with many equal calls and a healthy relay, so that the number of answers can be held to a bound.
 struct LoadEpisodes {
-  private(set) var world: QueueWorld
+  private let world: QueueWorld
   private var callers: [CallerProgram] = []
   private var release: Release
   private var time: Instant { world.now.monotonic }
@@ -14,9 +14,9 @@ struct LoadEpisodes {
     self.world = world
     release = world.ledger.releases[0].unhindered
     release.config.keepSeconds = 3_600
-    self.world.isCalm = true
-    self.world.failOver()
-    for _ in 0..<self.world.random.within(1...3) { callers.append(self.world.addCaller()) }
+    world.isCalm = true
+    world.failOver()
+    for _ in 0..<world.random.within(1...3) { callers.append(world.addCaller()) }
   }
 
   /// Beside three sound workers, a canary that fails at once costs few jobs, and one retry completes those.
@@ -45,7 +45,7 @@ struct LoadEpisodes {
   }
 
   /// At two to ten times its capacity, a skill spends its slots on calls that meet their tight deadlines.
-  mutating func runOverload() {
+  func runOverload() {
     startWorker()
     pass(steps: 100)
     let work = 200 * (1 + release.slots)
@@ -68,22 +68,21 @@ struct LoadEpisodes {
   }
 
   @discardableResult
-  private mutating func startWorker() -> SimWorker {
-    let worker = SimWorker(WorkerProgram(release, caller: callers[0], world.ledger))
-    world.workers.append(worker)
+  private func startWorker() -> SimWorker {
+    let worker = world.startWorker(of: release)
     for _ in 0..<500 where !worker.program.isReady { world.advance() }
     return worker
   }
 
-  private mutating func call(_ choices: CallChoices, work milliseconds: Int) {
+  private func call(_ choices: CallChoices, work milliseconds: Int) {
     let call = world.ledger.makeCall(choices, at: time)
     call.work = .milliseconds(Int64(milliseconds))
-    world.random.pick(callers).start(call, at: time)
+    world.random.pick(callers).start(call)
   }
 
-  private mutating func pass(steps: Int) { for _ in 0..<steps { world.advance() } }
+  private func pass(steps: Int) { for _ in 0..<steps { world.advance() } }
 
-  private mutating func awaitCalls() {
+  private func awaitCalls() {
     for _ in 0..<6_000 where !callers.allSatisfy(\.isIdle) { world.advance() }
     if !callers.allSatisfy(\.isIdle) { world.violate("calls are open after a minute") }
   }

@@ -4,15 +4,15 @@ import ChannelMessages
 package import Queue
 import Seeded
 
-/// A queue's real engine, and real callers and workers, on a simulated log and network. Each seed has two episodes.
+/// A queue's real engine, and programs on the SDK's core, on a simulated log and network. Each seed has three episodes.
 ///
 /// In the *storm*, owners crash and are cut off while they still run, streams break and stall, and workers and callers die. It
 /// checks safety. In *production* the relay is healthy, but workers freeze, hang, crash on an input and are redeployed, a caller
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
 /// Calls and the two releases of workers have the options of the seed's `OptionMix`.
-/// Three seeds in four have a third episode: `Deployments`, or one of `LoadEpisodes`.
-package struct QueueWorld {
+/// A third episode is `Deployments`, one of `LoadEpisodes`, or an `IdleWorld`.
+package final class QueueWorld {
   package struct Outcome {
     package var calls = 0
     package var results = 0
@@ -34,12 +34,13 @@ package struct QueueWorld {
     }
   }
 
-  private typealias Caller = (program: CallerProgram, host: SimHost)
+  private typealias Caller = (program: CallerProgram, process: SimProcess, name: String)
 
   static let name = QueueName("acme/echo")!
   static let step = Interval.milliseconds(10)
   var random: SimRandom
-  var now = Now(monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
+  private let network: SimNetwork
+  var now: Now { network.now }
   let ledger: CallLedger
   private var log = SimLog()
   /// The storm may restore it.
@@ -54,7 +55,6 @@ package struct QueueWorld {
   private var callers: [Caller] = []
   private var startedWorkers = 0
   private var audit: ScheduleAudit?
-  private var lastStream: UInt64 = 0
   private let fault: QueueFault?
   /// The faults of the episode are over.
   var isCalm = false
@@ -65,6 +65,14 @@ package struct QueueWorld {
   /// Nothing makes an owner that is cut off write to its log, so it notices last of all.
   private(set) var sparesFormerOwners = false
 
+  private init(_ ledger: CallLedger, fault: QueueFault?) {
+    self.ledger = ledger
+    self.fault = fault
+    random = SimRandom(seed: ledger.mix.random.next())
+    network = SimNetwork(ledger.mix)
+    network.route = { [unowned self] _, client, _ in network.link(client, to: pickOwner()) }
+  }
+
   /// `trace` gets a line for each event of a call.
   package static func run(seed: UInt64, fault: QueueFault? = nil, trace: ((String) -> Void)? = nil)
     -> Outcome
@@ -72,16 +80,15 @@ package struct QueueWorld {
     let mix = OptionMix(seed: seed)
     trace?("options: \(mix)")
     var outcome = Outcome()
-    func episode(_ title: String, attempts: UInt32, _ run: (inout QueueWorld) -> Void) {
+    func episode(_ title: String, attempts: UInt32, _ run: (QueueWorld) -> Void) {
       guard outcome.violation == nil else { return }
       let ranges = Release.Ranges(
         leaseMilliseconds: [2_000, 1_500, 3_000], slots: [3, 1, 2, 5], attempts: attempts)
-      var world = QueueWorld(
-        random: SimRandom(seed: mix.random.next()),
-        ledger: CallLedger(name, mix: mix, ranges: ranges), fault: fault)
+      let world = QueueWorld(CallLedger(name, mix: mix, ranges: ranges), fault: fault)
       trace?("\(title) with \(world.ledger.releases)")
       world.ledger.trace = trace
-      run(&world)
+      run(world)
+      world.endProcesses()
       outcome.add(world.ledger, failovers: world.failovers)
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
@@ -89,19 +96,20 @@ package struct QueueWorld {
     if seed % 4 == 3 {
       episode("deployments", attempts: 4) { world in
         var deployments = Deployments(world)
-        world = deployments.run()
+        deployments.run()
       }
     } else if seed % 2 == 0 {
       episode("load", attempts: 4) { world in
         var load = LoadEpisodes(world)
         if seed % 4 == 0 { load.runCanary() } else { load.runOverload() }
-        world = load.world
       }
+    } else if outcome.violation == nil {
+      IdleWorld(mix, fault: fault, trace: trace).run(addingTo: &outcome)
     }
     return outcome
   }
 
-  private mutating func runStorm(seed: UInt64) {
+  private func runStorm(seed: UInt64) {
     failOver()
     sparesFormerOwners = seed % 4 == 1
     setWorkTimes(slowOneIn: sparesFormerOwners ? 1 : 3, upTo: 8_000)
@@ -110,7 +118,7 @@ package struct QueueWorld {
     if ledger.violation == nil { checkSpace() }
   }
 
-  private mutating func runProduction(workers: Int) {
+  private func runProduction(workers: Int) {
     failOver()
     let audit = ScheduleAudit(ledger, owners[0].limits)
     self.audit = audit
@@ -134,9 +142,11 @@ package struct QueueWorld {
     }
   }
 
-  private mutating func run(calls count: Int, workers: Int, tenants: [String]) {
-    for tenant in tenants { addCaller(of: tenant) }
+  private func run(calls count: Int, workers: Int, tenants: [String]) {
+    for tenant in tenants { addCaller(of: tenant, isReplica: isStormy && callers.count == 1) }
     for _ in 0..<workers { startWorker() }
+    // Another tenant is refused until the skill exists.
+    for _ in 0..<300 where !isStormy && !owners[0].engine.exists { advance() }
     var left = count
     var calmSince = Instant.distantFuture
     while ledger.violation == nil {
@@ -168,9 +178,10 @@ package struct QueueWorld {
     }
   }
 
-  mutating func advance() {
-    now = Now(monotonic: now.monotonic + Self.step, wall: now.wall + Self.step)
-    let ticks = now.monotonic.nanoseconds % (Limits.queueTickMilliseconds * 1_000_000) == 0
+  func advance() {
+    network.beginStep(of: Self.step)
+    let ticks = network.ticks
+    for link in network.links { link.carryRequests(at: now.monotonic) }
     for owner in owners {
       if let violation = owner.advance(at: now, ticks: ticks, isCalm: isCalm || !isStormy, &random)
       {
@@ -180,8 +191,11 @@ package struct QueueWorld {
     if owners.count > 1, random.oneIn(isCalm && !sparesFormerOwners ? 20 : 400) {
       owners.removeFirst().crash()
     }
-    for worker in workers { advance(worker, ticks: ticks) }
-    for caller in callers { advance(caller, ticks: ticks) }
+    for link in network.links where !link.stream.responses.isEmpty && !random.oneIn(3) {
+      link.carryResponses(most: random.within(1...link.stream.responses.count), at: now.monotonic)
+    }
+    network.advanceProcesses()
+    for worker in workers { review(worker) }
     if ticks {
       audit?.checkLiveness(at: now)
       for worker in workers { audit?.checkAttempts(at: worker) }
@@ -189,72 +203,77 @@ package struct QueueWorld {
     if let violation = audit?.violation { violate(violation) }
   }
 
-  private mutating func advance(_ worker: SimWorker, ticks: Bool) {
+  private func review(_ worker: SimWorker) {
     if worker.hasEnded, now.monotonic >= worker.until {
       workers.removeAll { $0 === worker }
       if worker.release == nil { startWorker() }
       return
     }
-    if worker.host.needsStream, worker.condition != .frozen, !isStormy || random.oneIn(10) {
-      worker.host.attach(connect(as: "acme"), at: now.monotonic)
-    }
-    worker.advance(at: now.monotonic, ticks: ticks, &random)
+    if worker.id != 0 { audit?.workers[worker.id] = worker }
+    worker.review(at: now.monotonic, &random)
   }
 
-  private mutating func advance(_ caller: Caller, ticks: Bool) {
-    let host = caller.host
-    if host.needsStream, host.tenant == "acme" || owners.last!.engine.exists, random.oneIn(10) {
-      host.attach(connect(as: host.tenant), at: now.monotonic)
-    }
-    host.advance(at: now.monotonic, ticks: ticks, &random)
-  }
-
+  /// A replica has the name of the first caller, and so its idempotency keys.
   @discardableResult
-  mutating func addCaller(of tenant: String = "acme") -> CallerProgram {
-    let program = CallerProgram(share: UInt64(callers.count + 1), tenant: tenant, ledger)
-    callers.append((program, SimHost(program, tenant: tenant)))
+  func addCaller(of tenant: String = "acme", isReplica: Bool = false) -> CallerProgram {
+    let number = UInt64(callers.count + 1)
+    let name = "caller\(isReplica ? 1 : number)"
+    let process = network.startProcess(name, of: tenant)
+    let program = CallerProgram(number, tenant: tenant, in: process.agent, ledger)
+    callers.append((program, process, name))
     return program
   }
 
-  /// The releases take turns.
-  private mutating func startWorker() {
-    startedWorkers += 1
-    let release = isRolloutOver ? ledger.finalRelease : ledger.releases[startedWorkers % 2]
-    let worker = SimWorker(WorkerProgram(release, caller: callers[0].program, ledger))
+  @discardableResult
+  func startWorker(of release: Release) -> SimWorker {
+    let process = network.startProcess("worker")
+    let program = WorkerProgram(release, in: process.agent, caller: callers.first?.program, ledger)
+    let worker = SimWorker(program, in: process)
     workers.append(worker)
-    audit?.workers[worker.id] = worker
+    return worker
+  }
+
+  private func endProcesses() {
+    for worker in exchange(&workers, with: []) { worker.program.crash() }
+    callers = []
+    if let violation = network.shutDown() { violate(violation) }
+  }
+
+  /// The releases take turns.
+  private func startWorker() {
+    startedWorkers += 1
+    startWorker(of: isRolloutOver ? ledger.finalRelease : ledger.releases[startedWorkers % 2])
   }
 
   /// A keyed call is sometimes made by two callers.
-  private mutating func submit(from caller: Caller) {
-    let choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+  private func submit(from caller: Caller) {
+    let choices = CallChoices(drawnFrom: ledger.mix, caller: caller.program.number)
     let call = ledger.makeCall(choices, isErratic: true, at: now.monotonic)
-    caller.program.start(call, at: now.monotonic)
+    caller.program.start(call)
     if choices.isKeyed, !choices.isGrouped, isStormy, random.oneIn(3) {
-      random.pick(callers).program.start(call, at: now.monotonic)
+      random.pick(callers.filter { $0.name == caller.name }).program.start(call)
     }
   }
 
   /// The poison call comes in one batch with neighbours that last long enough to die with it.
   private func submitPoison(from caller: Caller) {
     for isPoison in [false, false, true] {
-      let choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+      let choices = CallChoices(drawnFrom: ledger.mix, caller: caller.program.number)
       let call = ledger.makeCall(choices, at: now.monotonic)
       call.isPoison = isPoison
       call.work = .milliseconds(isPoison ? 100 : 3_000)
-      caller.program.start(call, at: now.monotonic)
+      caller.program.start(call)
     }
   }
 
   func violate(_ text: String) { ledger.violate(text) }
 
   /// All that is left in the end is the configuration, once the results' time is over.
-  private mutating func checkSpace() {
-    workers = []
-    callers = []
+  private func checkSpace() {
+    endProcesses()
     failOver()
     for _ in 0..<8 {
-      now.wall = now.wall + .minutes(36 * 60)
+      network.now.wall = now.wall + .minutes(36 * 60)
       failOver()
       for _ in 0..<150 { advance() }
     }
@@ -268,49 +287,58 @@ package struct QueueWorld {
 
   // MARK: faults
 
-  private mutating func disturb() {
+  private func disturb() {
     if sparesFormerOwners, owners.count > 1 {
       let worker = random.pick(workers)
-      if worker.program.runningCalls.isEmpty, random.oneIn(20) { worker.stream?.isBroken = true }
+      if worker.program.runningCalls.isEmpty, random.oneIn(20) { worker.process.breakLinks() }
       return
     }
     if random.oneIn(250) { failOver() }
     if random.oneIn(1_500), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
-    if random.oneIn(100) { random.pick(workers).stream?.isBroken = true }
-    if random.oneIn(100) { random.pick(callers).host.stream?.isBroken = true }
-    if random.oneIn(200) {
-      random.pick(workers).stream?.stalledUntil =
-        now.monotonic + .milliseconds(Int64(random.below(4_000)))
-    }
+    if random.oneIn(100) { disconnect(random.pick(workers).process) }
+    if random.oneIn(100) { disconnect(random.pick(callers).process) }
+    if random.oneIn(200) { stall(random.pick(workers).process) }
     if random.oneIn(200) {
       afflict(random.pick([.crashed, .crashed, .crashed, .frozen, .hung, .draining]))
     }
     if random.oneIn(300) {
-      let caller = random.pick(callers)
-      caller.host.close()
-      caller.program.restart(at: now.monotonic)
+      let index = random.below(callers.count)
+      callers[index].process = network.startProcess(callers[index].name)
+      callers[index].program.restart(in: callers[index].process.agent)
     }
   }
 
-  private mutating func backUpOrRestore() {
+  /// The fault lies before the process's node, or behind it.
+  func disconnect(_ process: SimProcess) {
+    if random.oneIn(2) { process.resetConnections() } else { process.breakLinks() }
+  }
+
+  private func stall(_ process: SimProcess) {
+    let end =
+      now.monotonic + .milliseconds(Int64(random.below(random.pick([4_000, 4_000, 9_000]))))
+    if random.oneIn(2) { return process.stalledUntil = end }
+    for link in process.links { link.stream.stalledUntil = end }
+  }
+
+  private func backUpOrRestore() {
     guard let (stored, time) = backup.take() else { return backup = (log.copy(), now.monotonic) }
     ledger.allowRollback(to: time)
     log = stored
     failOver()
   }
 
-  private mutating func disturbProduction() {
-    if random.oneIn(100) { random.pick(workers).stream?.isBroken = true }
+  private func disturbProduction() {
+    if random.oneIn(100) { disconnect(random.pick(workers).process) }
     if random.oneIn(500) { afflict(random.pick([.hung, .draining, .draining])) }
     if random.oneIn(800), !exchange(&hasFrozen, with: true) { afflict(.frozen) }
-    if random.oneIn(1_500) { now.wall = now.wall + .minutes(60) }
+    if random.oneIn(1_500) { network.now.wall = now.wall + .minutes(60) }
     if random.oneIn(500), !exchange(&hasFlooded, with: true) {
       let flooder = random.pick(callers)
       for _ in 0..<30 { submit(from: flooder) }
     }
   }
 
-  private mutating func afflict(_ condition: SimWorker.Condition) {
+  private func afflict(_ condition: SimWorker.Condition) {
     let worker = random.pick(workers)
     guard worker.condition == .healthy else { return }
     let longest = condition == .frozen || condition == .hung ? 8_000 : 500
@@ -318,27 +346,23 @@ package struct QueueWorld {
   }
 
   /// A new owner reads what is committed, and any prefix of what is not.
-  mutating func failOver() {
+  func failOver() {
     if let old = owners.last {
       old.depose(keeping: random.below(old.uncommitted.count + 1))
-      if sparesFormerOwners { for caller in callers { caller.host.stream?.isBroken = true } }
+      if sparesFormerOwners { for caller in callers { caller.process.breakLinks() } }
       if isCalm || !sparesFormerOwners && random.oneIn(2) { owners.removeLast().crash() }
       failovers += 1
     }
     do throws(Fault) {
       owners.append(try SimOwner(log, firstLease: random.next(), at: now, fault: fault))
+      owners.last?.checksSleep = random.oneIn(2)
     } catch {
       violate("\(error)")
     }
   }
 
-  /// A stream to the owner, or now and then to one that is cut off.
-  mutating func connect(as tenant: String) -> SimStream {
-    lastStream += 1
-    let stream = SimStream(
-      id: lastStream, client: QueueClient(tenant: tenant), heardAt: now.monotonic)
-    let reachesOwner = isCalm || sparesFormerOwners || !random.oneIn(4)
-    (reachesOwner ? owners.last : random.pick(owners))?.streams.append(stream)
-    return stream
+  /// The owner, or now and then one that is cut off.
+  private func pickOwner() -> SimOwner {
+    isCalm || sparesFormerOwners || !random.oneIn(4) ? owners.last! : random.pick(owners)
   }
 }

@@ -31,28 +31,24 @@ final class SimLog {
 
 /// A client's stream: ordered in both directions, and either end may hear of its break first.
 final class SimStream {
-  let id: UInt64
-  let client: QueueClient
-  var requests = Fifo<QueueRequest>()
-  var responses = Fifo<QueueResponse>()
-  var isAttached = false
-  var isBroken = false
-  var stalledUntil = Instant.zero
-  var heardAt: Instant
-
-  init(id: UInt64, client: QueueClient, heardAt: Instant) {
-    self.client = client
-    self.id = id
-    self.heardAt = heardAt
+  enum Input {
+    indirect case request(QueueRequest)
+    /// A PING of the client's session.
+    case heartbeat(stamp: UInt64)
   }
 
-  /// The responses that reach the client now; nil: the client gives the stream up.
-  func takeResponses(at now: Instant, _ random: inout SimRandom) -> [QueueResponse]? {
-    if now - heardAt > .seconds(5) { isBroken = true }
-    if isBroken { return nil }
-    if now < stalledUntil || responses.isEmpty || random.oneIn(3) { return [] }
-    heardAt = now
-    return (0..<random.within(1...responses.count)).compactMap { _ in responses.pop() }
+  let id: UInt64
+  let client: QueueClient
+  var inputs = Fifo<Input>()
+  var responses = Fifo<QueueResponse>()
+  var isBroken = false
+  var stalledUntil = Instant.zero
+  /// The error with which the queue has closed the stream.
+  var refusal: Fault?
+
+  init(id: UInt64, client: QueueClient) {
+    self.client = client
+    self.id = id
   }
 }
 
@@ -68,6 +64,10 @@ final class SimOwner {
   private var log: SimLog?
   /// The entries among the engine's effects that the audits have seen.
   private var audited: [[UInt8]] = []
+  /// A sleeping engine gets its ticks anyway, and they must have no effect.
+  var checksSleep = false
+  /// It has one queue, with the number 0.
+  private var schedule: QueueSchedule
   private var readFrom: UInt64?
   private var stalledUntil = Instant.zero
 
@@ -76,6 +76,8 @@ final class SimOwner {
     fault: QueueFault?
   ) throws(Fault) {
     self.log = log
+    schedule = QueueSchedule(at: now)
+    schedule.wake(0)
     engine = QueueEngine(name, firstLease: firstLease, at: now, fault: fault)
     for (sequence, bytes) in log.entries { try engine.replay(bytes, sequence: sequence, at: now) }
     for entry in log.entries.compactMap({ try? QueueEntry(decoding: $0.bytes) }) {
@@ -84,11 +86,20 @@ final class SimOwner {
     engine.begin(at: now, nextSequence: log.last + 1)
   }
 
+  var isAsleep: Bool { schedule.isAsleep(0) }
+
+  /// Gives a lane a response of its main queue.
+  func receiveMain(_ response: QueueResponse, at now: Now) {
+    schedule.wake(0)
+    engine.receiveMain(response, at: now)
+  }
+
   /// Carries out an operator's command. Returns the rows that it has changed.
   @discardableResult
   func change(_ change: QueueEngine.Change, at now: Now) -> [QueueCall] {
     runAudits(at: now)
     if change == .resume { limits.endThrottle() }
+    schedule.wake(0)
     engine.change(change, token: 0, at: now)
     return runAudits(at: now).compactMap(\.call)
   }
@@ -136,19 +147,30 @@ final class SimOwner {
     }
     if let log, now.monotonic >= stalledUntil, !random.oneIn(3) {
       while !random.oneIn(30), let bytes = uncommitted.pop() {
+        schedule.wake(0)
         engine.receiveCommit(sequence: log.append(bytes))
       }
       if let start = readFrom.take() {
+        schedule.wake(0)
         let found = log.entries.drop { $0.sequence < start }.prefix(random.within(1...8))
         do throws(Fault) { try engine.receiveRead(Array(found), at: now) } catch {
           return "\(error)"
         }
       }
     }
+    if ticks { _ = schedule.tick(at: now) }
+    if isAsleep, !(ticks && checksSleep) { return nil }
     if ticks { engine.receiveTick(at: now) }
     runAudits(at: now)
     engine.advance(at: now)
     runAudits(at: now)
+    if isAsleep { return engine.effects.isEmpty ? nil : "a queue sleeps although it has work" }
+    if let violation = runEffects() { return violation }
+    if ticks, let sleep = engine.sleep(at: now) { schedule.put(0, to: sleep) }
+    return nil
+  }
+
+  private func runEffects() -> String? {
     audited = []
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
@@ -160,6 +182,7 @@ final class SimOwner {
         let isExcluded = fault.code == .forbidden && stream?.client.tenant != engine.name.tenant
         if fault.code != .unavailable, !isExcluded { return "a stream is refused: \(fault)" }
         stream?.isBroken = true
+        stream?.refusal = fault
       case .read(let start): readFrom = start
       case .trim(let floor): log?.trim(before: floor)
       case .report(let report): reports.append(report)
@@ -171,23 +194,34 @@ final class SimOwner {
 
   private func receive(from stream: SimStream, at now: Now, _ random: inout SimRandom) {
     if stream.isBroken, random.oneIn(10) {
+      schedule.wake(0)
+      schedule.detach(stream.id)
       engine.detach(stream.id, at: now)
       runAudits(at: now)
       return streams.removeAll { $0 === stream }
     }
-    while now.monotonic >= stream.stalledUntil, !random.oneIn(6),
-      let request = stream.requests.pop()
-    {
-      if exchange(&stream.isAttached, with: true) {
-        engine.receive(request, from: stream.id, at: now)
-      } else {
-        engine.attach(stream.id, stream.client, request, at: now)
+    while !stream.inputs.isEmpty, now.monotonic >= stream.stalledUntil, !random.oneIn(6) {
+      switch stream.inputs.pop()! {
+      case .request(let request): receive(request, from: stream, at: now)
+      case .heartbeat(let stamp):
+        schedule.receiveHeartbeat(session: stream.client.session, stamp: stamp, at: now.monotonic)
       }
-      runAudits(at: now)
-      if request.kind == .throttle {
-        let end = now.monotonic + .milliseconds(Int64(request.milliseconds))
-        limits.throttle(until: end, isCertain: !stream.isBroken)
-      }
+    }
+  }
+
+  private func receive(_ request: QueueRequest, from stream: SimStream, at now: Now) {
+    schedule.wake(0)
+    if request.kind == .open {
+      if request.worker != 0 { schedule.attach(stream.id, session: stream.client.session) }
+      engine.attach(
+        stream.id, stream.client, request, heartbeat: schedule.heartbeat(of: stream.id), at: now)
+    } else {
+      engine.receive(request, from: stream.id, at: now)
+    }
+    runAudits(at: now)
+    if request.kind == .throttle {
+      let end = now.monotonic + .milliseconds(Int64(request.milliseconds))
+      limits.throttle(until: end, isCertain: !stream.isBroken)
     }
   }
 }

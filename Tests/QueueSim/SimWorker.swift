@@ -16,7 +16,7 @@ final class SimWorker {
   }
 
   let program: WorkerProgram
-  let host: SimHost
+  let process: SimProcess
   /// Its terms in the episode of deployments; nil in the others, where it is restarted when it ends.
   var release: SimRelease?
   private(set) var condition = Condition.healthy
@@ -27,35 +27,35 @@ final class SimWorker {
   /// It has been frozen or has crashed, so nobody can know which of its calls have begun.
   private(set) var hasVanished = false
 
-  init(_ program: WorkerProgram) {
+  init(_ program: WorkerProgram, in process: SimProcess) {
     self.program = program
-    host = SimHost(program)
+    self.process = process
   }
 
   var id: UInt64 { program.id }
-  var stream: SimStream? { host.stream }
   var hasEnded: Bool { condition == .crashed || condition == .stopped }
 
   func become(_ next: Condition, for milliseconds: Int = 0, at now: Instant) {
-    if exchange(&condition, with: next) == .frozen { program.thaw(at: now) }
+    condition = next
     since = now
     until = next == .healthy ? .distantFuture : now + .milliseconds(Int64(milliseconds))
     wasAlwaysHealthy = false
     if next == .frozen || next == .crashed { hasVanished = true }
-    program.hungSince = next == .hung ? now : nil
+    process.isFrozen = next == .frozen
+    process.agent?.setHung(next == .hung)
     switch next {
-    case .frozen: program.freeze()
-    case .draining: program.drain(at: now)
-    case .crashed: program.crash(at: now)
+    case .frozen: program.noteFreeze()
+    case .draining: program.drain()
+    case .crashed: program.crash()
     case .healthy, .hung, .stopped: break
     }
-    if hasEnded { host.close() }
   }
 
-  func advance(at now: Instant, ticks: Bool, _ random: inout SimRandom) {
+  /// Follows each step of the process.
+  func review(at now: Instant, _ random: inout SimRandom) {
+    if hasEnded { return }
+    if condition != .frozen { program.noteThaw() }
     if condition == .frozen || condition == .hung, now >= until { become(.healthy, at: now) }
-    if condition == .frozen || hasEnded { return }
-    host.advance(at: now, ticks: ticks, &random)
     if program.hasCrashed {
       become(.crashed, for: random.below(1_000), at: now)
     } else if program.hasExited {

@@ -10,8 +10,11 @@ final class CallLoad {
   /// The main queue shares its slot with a channel, as episodes aim at the owners of channels.
   let slot: UInt16
   private unowned let world: World
-  private var callers: [SiteHost<CallerProgram>] = []
-  private var workers: [SiteHost<WorkerProgram>] = []
+  private let site: AgentSite
+  /// Those of the callers, and of the workers.
+  private let regions: [Region?]
+  private var callers: [CallerProgram] = []
+  private var workers: [WorkerProgram] = []
   private var startedWorkers = 0
 
   /// Returns when the workers serve.
@@ -28,18 +31,19 @@ final class CallLoad {
       ? Release.Ranges(leaseMilliseconds: [10_000, 5_000], slots: [16, 8, 12])
       : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
     let mix = OptionMix(seed: world.seed, among: SimOption.basic)
+    site = AgentSite(tenant: tenant, mix, in: world)
+    regions = hasRegions ? Region.allCases : [nil, nil]
     ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
     ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
     // Later handlers stay within any attempt timeout, or a call would be retried until its deadline.
     ledger.workTime = { $0.starts.count <= 2 ? $0.work : min($0.work, .seconds(1)) }
     if world.isVerbose { ledger.trace = { [unowned world] in world.note("calls", $0) } }
     world.note("calls", "slot \(slot), releases \(ledger.releases), options: \(ledger.mix)")
-    let regions: [Region?] = hasRegions ? Region.allCases : [nil, nil]
     callers = zip(1..., regions).map {
-      SiteHost(CallerProgram(share: $0, ledger), in: $1, of: world)
+      CallerProgram($0, in: site.startAgent("caller\($0)", in: $1), ledger)
     }
-    workers = callers.map(startWorker)
-    world.expect("the workers serve") { workers.allSatisfy(\.program.isReady) }
+    workers = callers.indices.map(startWorker)
+    world.expect("the workers serve") { workers.allSatisfy(\.isReady) }
   }
 
   /// Makes calls until the run ends, and waits for all their outcomes.
@@ -47,15 +51,15 @@ final class CallLoad {
     var deploysIn = world.random.within(1...40)
     while !world.isEnding {
       let caller = world.random.pick(callers)
-      if caller.program.openCalls.count < 4 { callWithOptions(from: caller) }
+      if caller.openCalls.count < 4 { callWithOptions(from: caller) }
       deploysIn -= 1
       // A deployment would take a region's only worker from its timed calls.
       if deploysIn == 0, world.scenario != .regions { replaceWorker() }
       sleep(.milliseconds(20))
       world.rest(upTo: world.scenario == .regions ? 400 : 1_200)
     }
-    if !poll(.seconds(150), { callers.allSatisfy(\.program.isIdle) }) {
-      world.fail("\(callers.flatMap(\.program.openCalls)) have no outcome")
+    if !poll(.seconds(150), { callers.allSatisfy(\.isIdle) }) {
+      world.fail("\(callers.flatMap(\.openCalls)) have no outcome")
     }
     check()
     world.outcome.calls = ledger.totals.calls
@@ -83,8 +87,8 @@ final class CallLoad {
     return call
   }
 
-  private func callWithOptions(from caller: SiteHost<CallerProgram>) {
-    var choices = CallChoices(drawnFrom: ledger.mix, share: caller.program.share)
+  private func callWithOptions(from caller: CallerProgram) {
+    var choices = CallChoices(drawnFrom: ledger.mix, caller: caller.number)
     // An owner whose clock is behind may hold a stored call back for hours.
     if world.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
     let work = world.random.below(world.random.pick([1, 1, 300, 3_000]))
@@ -93,28 +97,26 @@ final class CallLoad {
       from: caller)
   }
 
-  private func start(_ call: SimCall, work: Interval, from caller: SiteHost<CallerProgram>) {
+  private func start(_ call: SimCall, work: Interval, from caller: CallerProgram) {
     call.work = work
-    caller.program.start(call, at: elapsed)
-    caller.wake()
+    caller.start(call)
   }
 
   /// The releases take turns.
-  private func startWorker(beside caller: SiteHost<CallerProgram>) -> SiteHost<WorkerProgram> {
+  private func startWorker(besideCaller index: Int) -> WorkerProgram {
     startedWorkers += 1
-    let program = WorkerProgram(
-      ledger.releases[startedWorkers % 2], in: caller.region.map { "\($0)" } ?? "",
-      caller: caller.program, ledger)
-    return SiteHost(program, in: caller.region, of: world)
+    return WorkerProgram(
+      ledger.releases[startedWorkers % 2], in: site.startAgent("worker", in: regions[index]),
+      region: regions[index].map { "\($0)" } ?? "", caller: callers[index], ledger)
   }
 
   /// Restarts the worker of one release, or completes the rollout of that release.
   private func replaceWorker() {
     let index = world.random.below(workers.count)
-    let old = workers[index].program
+    let old = workers[index]
     world.note("calls", "\(old) is replaced")
-    if world.random.oneIn(3) { old.crash(at: elapsed) } else { old.drain(at: elapsed) }
-    let new = startWorker(beside: callers[index])
+    if world.random.oneIn(3) { old.crash() } else { old.drain() }
+    let new = startWorker(besideCaller: index)
     workers[index] = new
   }
 }

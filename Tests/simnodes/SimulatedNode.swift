@@ -18,6 +18,8 @@ import machine
 /// A machine that runs the product's `NodeHost`.
 final class SimulatedNode: @unchecked Sendable {
   static let most = 9
+  static let agentPort: UInt16 = 5_000
+  static let httpPort: UInt16 = 8_000
   let number: Int32
   let region: Region?
   private unowned let world: World
@@ -43,8 +45,9 @@ final class SimulatedNode: @unchecked Sendable {
 
   var name: String { "n\(number)" }
   var id: NodeID { NodeID(UInt64(number)) }
-  var agentEndpoint: Endpoint { .tcp(host: "127.0.0.\(number)", port: 5_000) }
-  var registryEndpoint: Endpoint { .tcp(host: "127.0.0.\(number)", port: 6_000) }
+  var address: String { "127.0.0.\(number)" }
+  var agentEndpoint: Endpoint { .tcp(host: address, port: Self.agentPort) }
+  var registryEndpoint: Endpoint { .tcp(host: address, port: 6_000) }
   private var clusterAddress: String { "127.0.0.\(number):7000" }
   private var data: String { "\(world.folder)/\(name)" }
   private var backup: String { data + "-backup" }
@@ -79,7 +82,8 @@ final class SimulatedNode: @unchecked Sendable {
       + (world.isManualPair ? ["cluster.failover_after=0s"] : [])
     if let region { settings += ["cluster.region=\(region)", "cluster.profile=wan"] }
     return [
-      "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http", "off",
+      "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http",
+      "\(address):\(Self.httpPort)",
       "--registry", world.hasRegistry ? "\(registryEndpoint)" : "off", "--auth", "open",
       "--admin-socket", "/tmp/\(name).sock", "--cluster",
       clusterAddress, "--cert-dir", "\(world.home)/certs-\(name)", "--zone", name,

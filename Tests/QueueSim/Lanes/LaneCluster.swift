@@ -12,7 +12,7 @@ final class LaneCluster {
     var frozenUntil = Instant.zero
     /// When a former owner notices that it is one.
     var endsAt = Instant.distantFuture
-    var link: LaneLink?
+    var link: QueueLink?
     var followState = FollowState.none
 
     init(_ owner: SimOwner) { self.owner = owner }
@@ -23,8 +23,7 @@ final class LaneCluster {
 
   var random: SimRandom
   let ledger: CallLedger
-  private(set) var now = Now(
-    monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
+  let network: SimNetwork
   /// No message enters or leaves this region until then.
   var cut = (region: "", until: Instant.zero)
   var isCalm = true
@@ -34,21 +33,23 @@ final class LaneCluster {
   private var logs: [QueueName: SimLog] = [:]
   /// The last load of each name owns its log.
   private var loads: [Load] = []
-  private(set) var links: [LaneLink] = []
-  private var lastStream: UInt64 = 0
 
   init(seed: UInt64, ledger: CallLedger, fault: QueueFault?) {
     random = SimRandom(seed: seed)
     mainRegion = random.pick(Self.regions)
     self.ledger = ledger
     self.fault = fault
+    network = SimNetwork(ledger.mix)
+    network.route = { [unowned self] name, client, process in
+      connect(client, to: name, path: name.lane == nil ? LanePath() : process.lanePath)
+    }
     for name in [QueueWorld.name] + Self.regions.compactMap(QueueWorld.name.inLane) {
       load(name, from: SimLog())
     }
   }
 
   var time: Instant { now.monotonic }
-  var ticks: Bool { time.nanoseconds % (Limits.queueTickMilliseconds * 1_000_000) == 0 }
+  var now: Now { network.now }
 
   var mainOwner: SimOwner { loads.last { $0.owner.engine.name.lane == nil }!.owner }
 
@@ -56,37 +57,30 @@ final class LaneCluster {
     time + .milliseconds(Int64(random.within(milliseconds)))
   }
 
-  /// A stream to the queue's owner, or now and then to a former one. `path` applies only to lanes.
-  func connect(
-    to name: QueueName, from region: String, as tenant: String = "acme", path: LanePath,
-    namesLane: Bool = true
-  )
-    -> LaneLink
+  /// A link to the queue's owner, or now and then to a former one.
+  private func connect(_ client: QueueClient, to name: QueueName, path: LanePath = LanePath())
+    -> QueueLink
   {
+    let region = client.region
     let ownerRegion = name.lane ?? mainRegion
     let ends = [region, ownerRegion]
     let roundTrip: Int64 =
       region == ownerRegion ? 0 : !ends.contains("ap") ? 80 : ends.contains("us") ? 140 : 200
-    lastStream += 1
-    let client = QueueClient(tenant: tenant, region: region, roundTrip: .milliseconds(roundTrip))
-    let stream = SimStream(id: lastStream, client: client, heardAt: time)
+    var client = client
+    client.roundTrip = .milliseconds(roundTrip)
     let candidates = loads.filter { $0.owner.engine.name == name }
-    (random.oneIn(4) ? random.pick(candidates) : candidates.last)?.owner.streams.append(stream)
-    let link = LaneLink(
-      stream, ownerRegion: ownerRegion, path: name.lane == nil ? LanePath() : path,
-      greeting: namesLane ? [QueueResponse(kind: .nearest, lane: region)] : [])
-    links.append(link)
-    return link
+    let load = random.oneIn(4) ? random.pick(candidates) : candidates.last!
+    return network.link(client, to: load.owner, in: ownerRegion, over: path)
   }
 
   func advance() {
-    now = Now(monotonic: time + Self.step, wall: now.wall + Self.step)
-    links.removeAll { $0.stream.isBroken }
-    for link in links
+    network.beginStep(of: Self.step)
+    for link in network.links
     where time >= cut.until
       || (link.ownerRegion == cut.region) == (link.stream.client.region == cut.region)
     {
-      link.carry(at: time)
+      link.carryRequests(at: time)
+      link.carryResponses(at: time)
     }
     for load in loads where time >= load.endsAt {
       load.owner.crash()
@@ -95,10 +89,12 @@ final class LaneCluster {
     loads.removeAll { time >= $0.endsAt }
     for load in loads where time >= load.frozenUntil {
       followMain(load)
-      if let violation = load.owner.advance(at: now, ticks: ticks, isCalm: isCalm, &random) {
+      if let violation = load.owner.advance(at: now, ticks: network.ticks, isCalm: isCalm, &random)
+      {
         ledger.violate(violation)
       }
     }
+    network.advanceProcesses()
   }
 
   private func followMain(_ load: Load) {
@@ -111,9 +107,9 @@ final class LaneCluster {
       if hasChanged, let renewal = state.request(.renew, of: name) {
         load.link?.send(renewal, at: time)
       }
-      for response in responses { load.owner.engine.receiveMain(response, at: now) }
+      for response in responses { load.owner.receiveMain(response, at: now) }
     } else if let open = state.request(.open, of: name) {
-      load.link = connect(to: name.main, from: region, path: LanePath(), namesLane: false)
+      load.link = connect(QueueClient(tenant: name.tenant, region: region), to: name.main)
       load.link?.send(open, at: time)
     }
   }

@@ -4,14 +4,13 @@ import ChannelMessages
 package import Queue
 import Seeded
 
-/// A skill in three regions: the real engines of its main queue and lanes, and of a caller and a worker in each region.
+/// A skill in three regions: the real engines of its main queue and lanes, and a caller and a worker in each region.
 ///
 /// A seed checks that calls stay local and spill over. Then one region has an incident, amid random faults. Afterwards every call
 /// must end, and calls must be local again. `CallLedger` checks safety throughout. The workers, and the calls amid the
 /// faults, have the options of the seed's `OptionMix`.
 package final class LaneWorld {
-  private typealias LaneCaller = LaneHost<CallerProgram>
-  private typealias LaneWorker = LaneHost<WorkerProgram>
+  private typealias LaneWorker = (program: WorkerProgram, process: SimProcess, region: String)
 
   private let ledger: CallLedger
   private let cluster: LaneCluster
@@ -45,10 +44,13 @@ package final class LaneWorld {
     world.pass(30_000, each: world.disturb)
     world.recover()
     world.checkLocality()
+    let seconds = (world.cluster.time - start).wholeSeconds
+    world.killWorkers { _ in true }
+    if let violation = world.cluster.network.shutDown() { world.ledger.violate(violation) }
     var outcome = QueueWorld.Outcome()
     outcome.add(world.ledger, failovers: world.cluster.failovers)
     outcome.violation?.append(
-      " (second \((world.cluster.time - start).wholeSeconds), incident in \(world.victim.region))")
+      " (second \(seconds), incident in \(world.victim.region))")
     return outcome
   }
 
@@ -61,13 +63,12 @@ package final class LaneWorld {
     self.ledger = ledger
     self.cluster = cluster
     callers = zip(1..., LaneCluster.regions).map {
-      LaneCaller(CallerProgram(share: $0, ledger), in: $1, of: cluster)
+      LaneCaller($0, in: $1, cluster)
     }
     victim = cluster.random.pick(callers)
     lane = QueueWorld.name.inLane(victim.region)!
     if ledger.releases.contains(where: { $0.config.admits("globex") }) {
-      let program = CallerProgram(share: 4, tenant: "globex", ledger)
-      guests = [LaneCaller(program, in: victim.region, of: cluster)]
+      guests = [LaneCaller(4, of: "globex", in: victim.region, cluster)]
     }
     // Only the first two handlers of a call take long, and only during faults.
     ledger.workTime = { [unowned cluster] call in
@@ -85,9 +86,7 @@ package final class LaneWorld {
     while cluster.time < end, ledger.violation == nil, !isDone() {
       step()
       cluster.advance()
-      for worker in workers { worker.advance() }
       workers.removeAll(where: \.program.hasExited)
-      for caller in callers + guests { caller.advance() }
     }
   }
 
@@ -97,10 +96,7 @@ package final class LaneWorld {
   }
 
   private func killWorkers(where isMeant: (LaneWorker) -> Bool) {
-    for worker in workers where isMeant(worker) {
-      worker.program.crash(at: cluster.time)
-      worker.breakStreams()
-    }
+    for worker in workers where isMeant(worker) { worker.program.crash() }
     workers.removeAll(where: isMeant)
   }
 
@@ -117,14 +113,18 @@ package final class LaneWorld {
     var release = release ?? nextRelease().unhindered
     release.leaseMilliseconds = lease ?? release.leaseMilliseconds
     let caller = callers.first { $0.region == region }!
-    let program = WorkerProgram(release, in: region, caller: caller.program, ledger)
-    workers.append(LaneWorker(program, in: region, isOld: isOld, of: cluster))
+    let process = cluster.network.startProcess("worker", in: region)
+    process.predatesLanes = isOld
+    if isOld { process.hasSessions = false }
+    let program = WorkerProgram(
+      release, in: process.agent, region: region, caller: caller.program, ledger)
+    workers.append((program, process, region))
   }
 
   /// Kills or drains the region's workers, and starts another.
   private func replaceWorkers(in region: String) {
     if cluster.random.oneIn(2) { killWorkers { $0.region == region } }
-    for worker in workers where worker.region == region { worker.program.drain(at: cluster.time) }
+    for worker in workers where worker.region == region { worker.program.drain() }
     startWorker(of: nextRelease(), in: region, lease: cluster.random.pick([2_000, nil, 20_000]))
   }
 
@@ -191,7 +191,7 @@ package final class LaneWorld {
     victim.call(taking: 40_000)
     pass(900)
     cluster.failOver(lane, to: cluster.random.pick([SimLog(), backup, replica]))
-    victim.breakStreams()
+    victim.process.resetConnections()
     startWorker(in: victim.region)
   }
 
@@ -244,8 +244,11 @@ package final class LaneWorld {
         caller.callWithOptions(taking: work)
       }
     }
-    if every(seconds: 2), !cluster.links.isEmpty {
-      cluster.random.pick(cluster.links).isGivenUp = true
+    if every(seconds: 2), !cluster.network.links.isEmpty {
+      cluster.random.pick(cluster.network.links).isGivenUp = true
+    }
+    if every(seconds: 8) {
+      cluster.random.pick(callers.map(\.process) + workers.map(\.process)).resetConnections()
     }
     if every(seconds: 15) { cluster.failOver(lane) }
     if every(seconds: 60) { cluster.failOver(lane, to: SimLog()) }
@@ -253,7 +256,7 @@ package final class LaneWorld {
     if every(seconds: 30) { cluster.freeze(lane, until: cluster.later(0...40_000)) }
     if every(seconds: 12) { replaceWorkers(in: cluster.random.pick(LaneCluster.regions)) }
     if every(seconds: 10) {
-      let path = cluster.random.pick(callers.map(\.path) + workers.map(\.path))
+      let path = cluster.random.pick(callers.map(\.path) + workers.map(\.process.lanePath))
       path.lag = .milliseconds(Int64(cluster.random.below(25_000)))
       path.deafFrom = cluster.later(0...20_000)
       path.faultyUntil = cluster.later(0...40_000)
@@ -262,13 +265,13 @@ package final class LaneWorld {
 
   private func recover() {
     cluster.isCalm = true
-    killWorkers(where: \.isOld)
+    killWorkers(where: \.process.predatesLanes)
     // No fault lasts longer.
     pass(50_000, each: { admin.advance(cluster.mainOwner, ledger, isCalm: true, at: cluster.now) })
     if ledger.releasesDisagree
       || ledger.releases.contains(where: { $0.isBroken || $0.config != $0.unhindered.config })
     {
-      for worker in workers { worker.program.drain(at: cluster.time) }
+      for worker in workers { worker.program.drain() }
       for region in LaneCluster.regions { startWorker(of: ledger.finalRelease, in: region) }
       pass(10_000)
     }

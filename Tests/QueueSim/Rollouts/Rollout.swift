@@ -21,12 +21,14 @@ package struct Rollout: Sendable, CustomStringConvertible {
     package var violation: String?
   }
 
+  static let key = QueueKey(id: 7, number: 1, publicKey: [1], signature: [1], wrapped: [1])
+
   /// Each release has 1 or 3 attempts, and at least one admits the tenant.
   package static let all: [Rollout] = {
     let releases = [UInt32(1), 3].flatMap { attempts in
       [[], ["globex"]].map {
         QueueConfig(
-          identity: [1], keys: [Release.key], callers: $0, maxAttempts: attempts, keepSeconds: 60)
+          identity: [1], keys: [key], callers: $0, maxAttempts: attempts, keepSeconds: 60)
       }
     }
     return releases.flatMap { old in releases.map { [old, $0] } }

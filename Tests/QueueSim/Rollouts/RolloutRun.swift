@@ -166,7 +166,7 @@ final class RolloutRun {
   private func call(_ id: [UInt8], as tenant: String) -> RolloutBench.Caller {
     let caller = bench.startCaller(of: tenant)
     var plan = CallPlan(
-      id: id, keyID: Release.key.id, isKeyed: isJob, deadline: time + .minutes(30))
+      id: id, keyID: Rollout.key.id, isKeyed: isJob, deadline: time + .minutes(30))
     plan.affinity = rollout.hasAffinity ? 9 : 0
     caller.engine.begin(5, plan, at: time)
     caller.engine.add([], isLast: true, to: 5)

@@ -1,0 +1,72 @@
+import AdminMessages
+import AgentBase
+import AgentHost
+import Base
+import CSys
+import CallSim
+import Grpc
+import Loop
+import RelayAccess
+import TestKit
+import machine
+
+/// Starts agents of one tenant on the SDK's native host. They get an API key and the URLs of the nodes, and find the rest.
+struct AgentSite {
+  private final class Platform: SimPlatform {
+    private let agentLoop: AgentLoop
+    let network: any HostNetwork
+
+    init(_ eventLoop: EventLoop) {
+      agentLoop = AgentLoop(eventLoop)
+      network = AgentNetwork(eventLoop, proxies: .direct)
+    }
+
+    var loop: any HostLoop { agentLoop }
+    var time: Instant { elapsed }
+    func exit() { agentLoop.close {} }
+  }
+
+  /// This machine listens on a node's ports, and no packet reaches it.
+  private static let silentMachine = etcdMachine - 1
+  private static let silentHost = "127.0.0.\(silentMachine)"
+
+  private let key: String
+  private let mix: OptionMix
+  private unowned let world: World
+
+  init(tenant: String, _ mix: OptionMix, in world: World) {
+    self.mix = mix
+    self.world = world
+    let made: AdminCreateKeyResponse? = try? NodeClients(in: world).any().unary(
+      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
+    guard let made else { world.fail("a cluster at rest makes no key") }
+    key = made.apiKey
+    for machine in 0..<Self.silentMachine { machine_cut(machine, Self.silentMachine, true) }
+    spawn(on: Self.silentMachine) {
+      var bound: UInt16 = 0
+      for port in [SimulatedNode.agentPort, SimulatedNode.httpPort] {
+        _ = sys_listen_tcp(Self.silentHost, port, &bound)
+      }
+    }
+  }
+
+  /// The nodes of the agent's own region come first.
+  func startAgent(_ name: String, in region: Region?) -> SimAgent {
+    let nodes = world.nodes.shuffled(using: &world.random)
+    var hosts = (nodes.filter { $0.region == region } + nodes.filter { $0.region != region }).map(
+      \.address)
+    if mix.draws(.silentAddress, oneIn: 2) { hosts.insert(Self.silentHost, at: 0) }
+    var access = AccessSettings(
+      identity: name, apis: hosts.map { "http://\($0):\(SimulatedNode.httpPort)" })
+    access.signIn = .apiKey(key)
+    if mix.draws(.webSocket, oneIn: 2) { access.carrier = .websocket }
+    world.note("calls", "\(name) starts with \(hosts) and the carrier \(access.carrier)")
+    var agent: SimAgent?
+    spawn(on: region?.site ?? agentMachine) {
+      guard let loop = try? EventLoop.start(index: 0, name: "agent") else { world.fail("no loop") }
+      agent = SimAgent(access, on: Platform(loop))
+    }
+    world.expect("an agent starts") { agent != nil }
+    return agent!
+  }
+}
