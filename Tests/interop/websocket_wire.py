@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A node's WebSocket against the `websockets` library: handshakes, framing, services, tokens, and draining."""
 
+import contextlib
 import http.client
 import ssl
 import struct
@@ -159,6 +160,13 @@ def framing(case: Case) -> None:
         client = Client(case, node.http)
         client.socket.send(message)
         case.same(f"a bad message of {len(message)} bytes", client.close_code(), code)
+    for what, send in (("pongs", "pong"), ("unknown envelopes", "send")):
+        client = Client(case, node.http)
+        client.call(CHECK)
+        with contextlib.suppress(ConnectionClosed):
+            for _ in range(20_000):
+                getattr(client.socket, send)(client.envelope(99))
+        case.same(f"a flood of {what} is cut", client.close_code(), 1008)
 
 
 if __name__ == "__main__":

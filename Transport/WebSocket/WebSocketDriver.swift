@@ -73,6 +73,7 @@ final class WebSocketDriver: ConnectionDriver {
     if !isOpen { receiveAnswer(&input) }
     do throws(WebSocketFault) {
       while isOpen, let (opcode, payload) = try reader.next(&input) {
+        if opcode.isControl { try session.countOverhead("control frames") }
         switch opcode {
         case .ping: sendControl(.pong, Array(payload))
         case .pong: keepalive.receivePong()

@@ -158,7 +158,7 @@ final class WebSocketSession: HttpSession {
       call.stream.deliverEnd()
       if !isServer { end(call, .none) }
     case (.reset, let call?):
-      try countReset()
+      try countOverhead("resets")
       end(call, StreamError(envelope.number))
     case (.window, let call?):
       call.window.grant(envelope.number)
@@ -167,6 +167,7 @@ final class WebSocketSession: HttpSession {
       if window.credit == 0 { forEachStream { if $0.queuedBytes > 0 { resume($0) } } }
       window.grant(envelope.number)
     case (.goaway, _) where !isServer: receiveGoaway(after: envelope.call)
+    case (.unknown, _), (.goaway, _): try countOverhead("unknown envelopes")
     default: break
     }
   }
@@ -181,7 +182,7 @@ final class WebSocketSession: HttpSession {
     if lastID == 0 { driver.startKeepalive() }
     lastID = id
     guard isUsable, calls.count < settings.maximumStreams else {
-      try countReset()
+      try countOverhead("resets")
       return driver.send(CallEnvelope(.reset, call: id, number: StreamError.refusedStream.code))
     }
     let stream: HttpStream = owner.makeStream(on: self)
@@ -219,6 +220,7 @@ final class WebSocketSession: HttpSession {
   private func receiveData(_ body: UnsafeRawBufferPointer, for stream: HttpStream?)
     throws(WebSocketFault)
   {
+    if body.isEmpty { try countOverhead("empty envelopes") }
     heldBytes += body.count
     guard let stream else { return release(body.count) }
     if stream.isRemoteEnded { throw WebSocketFault("data follows the end of a call") }
@@ -228,8 +230,9 @@ final class WebSocketSession: HttpSession {
     stream.deliverData(body)
   }
 
-  private func countReset() throws(WebSocketFault) {
-    if !allowsReset() { throw WebSocketFault("a flood of resets", code: .policyViolation) }
+  /// Counts a frame that advances no call. All such frames share the allowance of resets.
+  func countOverhead(_ what: String) throws(WebSocketFault) {
+    if !allowsReset() { throw WebSocketFault("a flood of \(what)", code: .policyViolation) }
   }
 
   // MARK: ending
