@@ -32,14 +32,15 @@ int32_t posthouse_version(void);
 ///
 ///     method            fields                                          answer
 ///     locate            url [api_key] [authority] [identity]            relay, registry
-///     agent             relay, api, identity, directory [api_key]       agent, peer_id, directory, fingerprint
+///     agent             api, identity, directory [relay] [api_key]      agent, peer_id, directory, fingerprint
 ///                       [authority] [registry] [contact] [nearest]
 ///                       [quic] [tells_reading] [skill_secret]
 ///                       [requires_verified] [key_update_seconds]
 ///                       [registration]: open, tenant or private
 ///                       [trusted_roots] [distrusted] [replay_window]
 ///                       [skill_secret_file] [skill_secret_origin]
-///                       [warns_on_stderr]
+///                       [warns_on_stderr] [locate]
+///                       [carrier]: auto, http2 or websocket
 ///     credential        credential or credential_file                   tenant, agent, identity, skills, fingerprint,
 ///                                                                       root_fingerprint, generation, expires, url,
 ///                                                                       signs_in, DATA: the secret line
@@ -53,9 +54,14 @@ int32_t posthouse_version(void);
 /// program's choice, which `token_requests` gives back as `source`.
 ///
 /// Since version 7 both take a `credential` (its line) or a `credential_file`. Every other field is then optional, and wins over
-/// the credential. Without a `relay`, `agent` asks the token API for it. Without a `directory` the state is in memory, and
+/// the credential. Without a `directory` the state is in memory, and
 /// channels are refused. In the answer of `credential`, `agent` may be a pattern, and `identity` is then empty; `expires` is
 /// Unix time; `signs_in` says whether it has an API key or names a token's file.
+///
+/// `locate` waits up to 30 seconds for the relay. To open an agent while the relay may be down, call `agent` without a `relay`.
+/// It asks the token API, and fails if an answer proves a wrong key, certificate or address. If no server answers, it succeeds
+/// within two seconds with a warning, and calls wait for the relay. With the flag `locate`, `agent` returns at once and finds a
+/// missing `relay` or `registry` later; `await_relay` then does that check. `carrier` defaults to POSTHOUSE_CARRIER.
 ///
 /// `trusted_roots` is "TENANT=FINGERPRINT,...", and `distrusted` is "FINGERPRINT,...". A program that makes up the
 /// `skill_secret` itself sets `skill_secret_origin` to "generated", and to "stored" in later runs. Without `warns_on_stderr`,
@@ -63,9 +69,10 @@ int32_t posthouse_version(void);
 ///
 /// With the field `agent`:
 ///
-///     connection                                                        state, address, error, code, kind
+///     connection                                                        state, address, error, code, kind, carrier
+///     await_relay
 ///     current_relay                                                     address
-///     tenant                                                            tenant
+///     tenant            [timeout]: 30 seconds by default                tenant
 ///     channels                                                          channels
 ///     create            name [replace]                                  channel, name
 ///     open              name                                            channel, name

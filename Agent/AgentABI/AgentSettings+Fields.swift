@@ -8,6 +8,11 @@ extension AgentSettings {
       directory: "", authority: fields.text("authority"))
     credential = try AgentCredential.read(fields)
     issuerToken = try tokens.issuerToken(fields, tenant: credential?.certificate.tenant)
+    guard let text = try fields.optional("carrier") else { return }
+    guard let choice = CarrierChoice(rawValue: text) else {
+      throw AgentError(.runtime, "bad_request", "carrier is auto, http2 or websocket")
+    }
+    carrier = choice
   }
 
   /// Returns a field that only an agent with a credential may leave out.
@@ -18,7 +23,7 @@ extension AgentSettings {
 
   /// Reads the other fields of the method `agent`.
   mutating func read(_ fields: CallFields) throws(AgentError) {
-    relay = try text("relay", in: fields)
+    relay = try fields.optional("relay") ?? ""
     api = try text("api", in: fields)
     identity = try text("identity", in: fields)
     directory = try text("directory", in: fields)

@@ -42,7 +42,7 @@ actor Objects {
       SkillPort.close(Int32(clamping: fields.id("port")))
       return Answer()
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
-      "welcome", "key_package", "close_agent",
+      "welcome", "key_package", "close_agent", "await_relay",
       "register", "unregister", "current_relay", "trust", "open_port", "tenant", "trust_skill",
       "trust_tenant", "distrust", "discover", "search", "describe", "next_offer", "accept",
       "decline":
@@ -70,14 +70,20 @@ actor Objects {
     var settings = try AgentSettings(signingInBy: fields, tokens)
     try settings.read(fields)
     settings.log = makeLog(for: settings, fields)
-    if settings.credential != nil, settings.relays.isEmpty {
-      settings = try await settings.located()
-    }
-    if let registry = fields.text("registry") {
+    let locatesLater = try fields.optionalFlag("locate") ?? false
+    if locatesLater { settings.replacesLocalRegistry = true }
+    if let registry = fields.text("registry"), !(locatesLater && registry.isEmpty) {
+      settings.replacesLocalRegistry = false
       settings.registry = registry
       settings.locatedRegistry = fields.flag("registry_is_located") == true ? registry : nil
     }
     let agent = try Agent(settings)
+    do throws(AgentError) {
+      if settings.relays.isEmpty, !locatesLater { try await agent.awaitRelay() }
+    } catch {
+      await agent.close()
+      throw error
+    }
     last += 1
     agents[last] = agent
     offers[last] = OfferReader(agent)
@@ -105,12 +111,16 @@ actor Objects {
       return keep(channel)
     case "channels":
       return Answer(["channels": .array(try await agent.storedChannels().map { .string($0) })])
+    case "await_relay":
+      try await agent.awaitRelay()
+      return Answer()
     case "connection":
       let state = agent.connection
       return Answer([
         "state": .string(state.status.rawValue), "address": .string(state.address),
         "error": .string(state.error?.description ?? ""), "code": .string(state.error?.code ?? ""),
         "kind": .string(state.error?.kind.rawValue ?? ""),
+        "carrier": .string(state.carrier?.rawValue ?? ""),
       ])
     case "join":
       return keep(
@@ -131,7 +141,12 @@ actor Objects {
       return Answer()
     case "open_port":
       return try await SkillPort.open(for: agent, version: fields.integer("version") ?? 6)
-    case "tenant": return Answer(["tenant": .string(try await agent.tenant() ?? "")])
+    case "tenant":
+      let tenant =
+        if let timeout = fields.givenTimeout { try await agent.tenant(timeout: timeout) } else {
+          try await agent.tenant()
+        }
+      return Answer(["tenant": .string(tenant ?? "")])
     case "trust_skill":
       try await agent.trust(
         skill: try fields.required("skill"), fingerprint: try fields.required("fingerprint"))

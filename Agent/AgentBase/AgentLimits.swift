@@ -2,6 +2,10 @@ package import Base
 
 /// Bounds of an agent: each with its unit, and what happens when it is hit.
 package enum AgentLimits {
+  /// The pause of a channel's background work after a failure: the first, and the longest after more failures in a row.
+  package static let shortestRest = Duration.seconds(1)
+  package static let longestRest = Duration.seconds(60)
+
   /// With several addresses, a connection that says nothing for so long is asked whether it lives, and given up when it does
   /// not answer for as long again. With one address `AccessLimits.soleSilence` applies.
   package static let silence = Interval.seconds(5)

@@ -103,7 +103,7 @@ extension Agent {
     let home = QualifiedName(invitation)
     let token = home?.name ?? invitation
     // An invitation goes to no other cluster than its own.
-    if let cluster = home?.cluster, try await links.link(to: cluster) !== link {
+    if let cluster = home?.cluster, try await links.link(to: cluster).peer != link.peer {
       throw AgentError(
         .runtime, "bad_request", "the invitation is for a channel at \(cluster)",
         remedy: "join \(QualifiedName(given)?.name ?? given)@\(cluster)")

@@ -14,7 +14,7 @@ extension Agent {
     _ skills: [Skill], description: String = "", timeout: Duration = .seconds(30)
   ) async throws(AgentError) {
     let request = try await prepareRegistration(skills, description: description)
-    try await within(timeout, "registering at \(settings.registry)") {
+    try await within(timeout, "registering at \(registry.name)") {
       [registry] () async throws(AgentError) in
       try await registry.register(request)
     }
@@ -31,7 +31,10 @@ extension Agent {
     let place = settings.contact.map { "\($0)/\(peerID)" }
     let request = AnycastRegisterSkillsRequest(
       peerID: peerID,
-      skills: skills.map { self.skills.claims.proving($0.message(contact: place), of: peerID) },
+      skills: skills.map {
+        QueueClaims(identity: self.skills.identity(ofServed:))
+          .proving($0.message(contact: place), of: peerID)
+      },
       agentName: settings.identity, agentDescription: description)
     await contact?.begin()
     await prepareRegistry()
@@ -54,7 +57,8 @@ extension Agent {
     }
     do throws(AgentError) {
       try await first.result(
-        within: LookupLimits.registryWait, "registering at \(settings.registry)")
+        within: registry.isBehindProxy() ? .zero : LookupLimits.registryWait,
+        "registering at \(registry.name)")
     } catch {
       guard error.kind == .transport else { throw error }
       settings.log?(
@@ -66,7 +70,7 @@ extension Agent {
   /// - Throws: `unavailable` when no registry answers, `timeout`.
   public func unregister(timeout: Duration = .seconds(30)) async throws(AgentError) {
     let registry = registry
-    try await within(timeout, "unregistering at \(settings.registry)") {
+    try await within(timeout, "unregistering at \(registry.name)") {
       () async throws(AgentError) in
       try await registry.unregister()
     }
@@ -86,7 +90,7 @@ extension Agent {
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
     await prepareRegistry()
     let found = try await link.bounded(
-      timeout, "discovering \(skill) (registry: \(settings.registry))"
+      timeout, "discovering \(skill) (registry: \(registry.name))"
     ) {
       [finder] () async throws(AgentError) in
       try await finder.discover(request, timeout: timeout) { try? await self.tenant() }

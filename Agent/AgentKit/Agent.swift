@@ -1,3 +1,4 @@
+internal import AgentHost
 internal import AgentStore
 internal import Base
 internal import BaseCrypto
@@ -33,11 +34,10 @@ public actor Agent {
   var supplier: Task<Void, Never>?
   /// Erases used keys, and has the channels update theirs.
   private var upkeep: Task<Void, Never>?
-  private let expiryWatch: ExpiryWatch?
   /// SHA-256 of the key that signs this agent's messages in all its channels, in hexadecimal: `Member.fingerprint` for others.
   public nonisolated let fingerprint: String
 
-  /// Opens the agent's directory, or makes it. Nothing is sent before a channel is opened.
+  /// Opens the agent's directory, or makes it. Nothing is sent before the first call, so the relay may be down.
   /// - Throws: `conflict` when another process uses the directory or another agent owns it, `bad_request` for an address or a
   ///   name that is none; `bad_credential`, `credential_expired`.
   public init(_ settings: AgentSettings) throws(AgentError) {
@@ -53,19 +53,21 @@ public actor Agent {
     self.store = store
     do throws(AgentError) {
       let key = try Agent.loadKey(store, settings.identity)
-      let link = try RelayLink(settings)
+      let link = try RelayLink(settings, store: store)
       let registry = try RegistryLink(settings, key, beside: link)
       signatureKey = key
       self.link = link
       self.registry = registry
-      links = ClusterLinks(link, settings, store)
-      roots = TrustedRoots(settings, store)
-      skills = SkillContext(links, settings, key, store)
-      finder = SkillFinder(skills, registry)
+      links = ClusterLinks(link, store)
+      roots = TrustedRoots(settings.forCalls, store)
+      skills = SkillContext(settings.forCalls, key, store, links, on: link.loop)
+      finder = SkillFinder(skills, links, registry)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
       if let warning = settings.plaintextWarning { link.monitor.warn(warning) }
-      expiryWatch = settings.credential.map { ExpiryWatch($0.certificate, link.monitor) }
+      if let certificate = settings.credential?.certificate {
+        link.cluster.watchExpiry(of: certificate, at: Int64(Wall.seconds))
+      }
     } catch {
       store.end()
       throw error
@@ -104,11 +106,21 @@ public actor Agent {
   /// Whether the relay is reached, and the last cause if it is not.
   public nonisolated var connection: ConnectionState { link.connection }
 
+  /// Locates the relay if it is up, and logs a warning if it is not.
+  /// - Throws: the mistake in the agent's settings that a server's answer proves.
+  package func awaitRelay() async throws(AgentError) {
+    do throws(AgentError) {
+      _ = try await link.loop.ask(closed: .agentClosed) { [link] in link.cluster.locateIfUp($0) }
+    } catch {
+      throw settings.suggestingDev(error)
+    }
+  }
+
   /// Pins another agent's key as verified, for the channels that this one joins or adds it to from now on.
   /// - Throws: `bad_request` for a fingerprint or a tenant that is none.
   public func trust(_ name: String, tenant: String, fingerprint: String) throws(AgentError) {
     let agent = MemberName(tenant: try AgentChannel.checked(tenant: tenant), name: name)
-    let fingerprint = try Member.fingerprint(pasted: fingerprint)
+    let fingerprint = try Fingerprint.read(pasted: fingerprint)
     let wasDistrusted = roots.isDistrusted(fingerprint)
     try roots.endDistrust(of: fingerprint)
     if wasDistrusted { Task { await recheckMembers() } }
@@ -264,7 +276,6 @@ public actor Agent {
     await registry.close()
     supplier?.cancel()
     upkeep?.cancel()
-    expiryWatch?.cancel()
     await contact?.close()
     let end = ContinuousClock.now + timeout
     var failure: AgentError?
@@ -274,7 +285,7 @@ public actor Agent {
       failure = failure ?? error
     }
     channels = [:]
-    links.close()
+    link.close()
     store.end()
     return failure
   }

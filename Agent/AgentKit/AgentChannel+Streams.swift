@@ -140,34 +140,3 @@ extension AgentChannel {
     if !Task.isCancelled { step { engine.receiveRepair(failure, at: $0) } }
   }
 }
-
-extension LogEntry {
-  /// nil: no log has such a sequence.
-  fileprivate init?(_ response: ReadResponse) {
-    guard (1...Limits.maxSequence).contains(response.sequence) else { return nil }
-    self.init(
-      sequence: response.sequence, payload: response.payload, producer: response.producerID,
-      number: response.producerSequence, voids: response.voidCommit,
-      commitEpoch: response.mlsKind == .commit ? response.mlsEpoch : nil,
-      generation: response.generation)
-  }
-}
-
-extension PublishAnswer {
-  init(_ response: PublishResponse) {
-    self.init(number: response.producerSequence, outcome: .success(response.sequence))
-    guard let refusal = response.refusal, !refusal.code.isEmpty else { return }
-    winner = refusal.winningSequence
-    outcome = .failure(AgentError(refusal: refusal.code, refusal.message))
-  }
-}
-
-extension AgentError {
-  /// The relay's refusal of one request.
-  init(refusal code: String, _ text: String) {
-    let fault = FaultCode(rawValue: code)
-    self.init(
-      fault?.http == 401 || fault?.http == 403 ? .auth : .runtime, code, text,
-      remedy: fault.map(AgentError.remedy) ?? "")
-  }
-}

@@ -1,37 +1,3 @@
-/// A message of another agent, decrypted.
-public struct AgentMessage: Sendable, Equatable {
-  /// Its place in the channel.
-  public var sequence: UInt64
-  /// The sender's name in this channel: `Member.label`.
-  public var sender: String
-  public var data: [UInt8]
-  /// The sender when the message was read from the log; nil: an older version has stored the message.
-  public var member: Member?
-
-  fileprivate func qualified(at peer: String?) -> AgentMessage {
-    peer == nil
-      ? self
-      : AgentMessage(
-        sequence: sequence, sender: sender, data: data, member: member?.qualified(at: peer))
-  }
-}
-
-// An inbox stores a loss in order among its messages: as a message with the top bit of its sequence set, and the error's text.
-extension AgentMessage {
-  private static let lossBit: UInt64 = 1 << 63
-
-  init(loss: AgentError, at sequence: UInt64) {
-    self.init(sequence: sequence | AgentMessage.lossBit, sender: "", data: Array(loss.text.utf8))
-  }
-
-  /// Stands for a message that the program has dealt with, in a row whose later ones are unread.
-  static let erased = AgentMessage(sequence: 0, sender: "", data: [])
-
-  var isLoss: Bool { sequence & AgentMessage.lossBit != 0 }
-  var position: UInt64 { sequence & ~AgentMessage.lossBit }
-  var loss: AgentError? { isLoss ? .messagesLost(String(decoding: data, as: UTF8.self)) : nil }
-}
-
 /// A channel's messages in order, each once. A message counts as read when the next one is asked for, or when the channel is
 /// closed with `handled`; until then it comes again after a restart.
 ///

@@ -3,7 +3,7 @@ public import Credentials
 internal import FoundationEssentials
 
 extension AgentSettings {
-  /// Settings that take all they can from a credential; `located()` then finds the relay. Channels require verified members.
+  /// Settings that take all they can from a credential; the agent finds the relay by itself. Channels require verified members.
   /// - Parameters:
   ///   - identity: the agent's name; nil: the credential's, which must be no pattern.
   ///   - directory: the agent's state; nil: it is in memory, and the agent has no channels.

@@ -4,7 +4,8 @@ internal import FoundationEssentials
 
 extension AgentSettings {
   /// Settings from the `POSTHOUSE_*` variables (docs/reference/variables.md). Without `POSTHOUSE_RELAY` the token API is
-  /// asked for the relay's ports, as by `locate`. Channels require verified members.
+  /// asked for the relay's ports, as by `locate`. If it is down or silent, this returns within two seconds with a warning and
+  /// without `relays`, and the agent asks again at its first call. Channels require verified members.
   ///
   /// An argument wins over a variable, and a variable over the credential. Without a variable for an address, a key or a
   /// credential, the agent uses the credential of `posthouse dev` if there is one.
@@ -12,18 +13,20 @@ extension AgentSettings {
   ///   - identity: the agent's name; nil: `POSTHOUSE_IDENTITY`, else the credential's.
   ///   - directory: the agent's state; nil: `POSTHOUSE_DATA_DIR`, else with a credential in memory.
   ///   - environment: the variables; nil: those of the process.
-  /// - Throws: `bad_request`, which names the variable that is missing or invalid; the errors of `located`.
+  /// - Throws: `bad_request`, which names the variable that is missing or invalid; the errors of `located` that a server's
+  ///   answer proves.
   public static func fromEnvironment(
     identity: String? = nil, directory: String? = nil, environment: [String: String]? = nil
   ) async throws(AgentError) -> AgentSettings {
     try await fromEnvironment(
-      identity: identity, directory: directory, environment: environment, log: nil)
+      identity: identity, directory: directory, environment: environment, log: nil, mayBeDown: true)
   }
 
-  /// The same with a `log`, which also gets the warnings while the relay is located.
+  /// The same with a `log`, which also gets the warnings while the relay is located. Unless it `mayBeDown`, this waits as
+  /// `located` does.
   package static func fromEnvironment(
     identity: String?, directory: String?, environment: [String: String]?,
-    log: (@Sendable (AgentEvent) -> Void)?
+    log: (@Sendable (AgentEvent) -> Void)?, mayBeDown: Bool = false
   ) async throws(AgentError) -> AgentSettings {
     let variables = AgentVariables(environment ?? ProcessInfo.processInfo.environment)
     if variables.hasBlankCredential {
@@ -58,10 +61,15 @@ extension AgentSettings {
       throw settings.suggestingDev(AgentVariables.invalid("DATA_DIR", "the agent's directory"))
     }
     if settings.relays.isEmpty {
-      let found = try await settings.located()
+      let found = try await settings.located(mayBeDown: mayBeDown)
+      settings.location = found.location
       settings.relays = found.relays
       settings.registry = found.registry
-      if variables["REGISTRY"] == nil { settings.locatedRegistry = found.registry }
+      if variables["REGISTRY"] == nil {
+        settings.locatedRegistry = found.locatedRegistry
+      } else {
+        settings.replacesLocalRegistry = false
+      }
     }
     settings.registry = variables["REGISTRY"] ?? settings.registry
     return settings
@@ -76,6 +84,7 @@ extension AgentSettings {
     workerName = variables["WORKER_NAME"]
     nearest = try variables.flag("NEAREST")
     quic = try variables.flag("AGENT_QUIC") ?? true
+    carrier = try variables.carrier()
     try addTrust(roots: variables["TRUSTED_ROOTS"], distrusted: variables["DISTRUSTED"])
     if let text = variables["CALL_REPLAY_WINDOW"] {
       guard let seconds = Double(text), abs(seconds) < 1e9 else {
@@ -138,6 +147,14 @@ struct AgentVariables {
     case "false", "0": false
     default: throw Self.invalid(name, "true or false")
     }
+  }
+
+  func carrier() throws(AgentError) -> CarrierChoice? {
+    guard let text = self["CARRIER"] else { return nil }
+    guard let choice = CarrierChoice(rawValue: text.lowercased()) else {
+      throw Self.invalid("CARRIER", "auto, http2 or websocket")
+    }
+    return choice
   }
 
   static func invalid(_ name: String, _ expected: String) -> AgentError {

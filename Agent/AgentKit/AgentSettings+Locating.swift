@@ -1,5 +1,5 @@
 internal import Base
-internal import Loop
+internal import FoundationEssentials
 internal import MLSCrypto
 
 extension AgentSettings {
@@ -21,62 +21,71 @@ extension AgentSettings {
   /// Returns these settings with the `relays` and the `registry` that the token API names.
   /// - Throws: `unreachable` when no token API answers, `unauthorized`, `bad_credential`, `credential_expired`.
   public func located() async throws(AgentError) -> AgentSettings {
+    try await located(mayBeDown: false)
+  }
+
+  /// `mayBeDown`: without an answer, `relays` stay empty and the agent locates them later.
+  func located(mayBeDown: Bool) async throws(AgentError) -> AgentSettings {
     CryptoLibrary.prepare()
     var settings = try cleaned()
-    settings.relays = settings.apis
+    settings.relays = []
+    settings.location = nil
     let link = try RelayLink(settings)
     defer { link.close() }
     do throws(AgentError) {
-      let found = try await link.api.ports(of: settings.apis)
-      // An address that no node lists is a proxy's, which must carry gRPC too.
-      settings.relays = zip(settings.apis, found).map { $1.relay ?? $0 }
-      let registries = found.map(\.registry).filter { $0 != Self.noRegistry }
-      settings.registry = registries.isEmpty ? Self.noRegistry : registries.joined(separator: ",")
-      settings.locatedRegistry = settings.registry
+      settings.location = try await link.loop.ask { [cluster = link.cluster] done in
+        mayBeDown ? cluster.locateIfUp(done) : cluster.locate { done($0.map { $0 }) }
+      }
     } catch {
       throw settings.suggestingDev(error)
     }
+    guard let found = settings.location else { return settings }
+    settings.relays = found.relays
+    settings.registry =
+      found.registries.isEmpty ? Self.noRegistry : found.registries.joined(separator: ",")
+    settings.locatedRegistry = settings.registry
     return settings
   }
 
-  /// Adds `posthouse dev` to the remedy for an agent without any settings, or with that command's credential.
-  func suggestingDev(_ error: AgentError) -> AgentError {
+  var locatesRegistry: Bool {
+    registry == Self.localRegistry && replacesLocalRegistry ?? relays.isEmpty
+  }
+
+  var pinnedCAs: PinnedCAs? {
+    if let authority { return .file(authority) }
+    return credential?.terms.authorityPem.map { .pem($0) }
+  }
+
+  /// The part of cleaned settings that leads the core to the relay.
+  func forAccess(on loop: any HostLoop) throws(AgentError) -> AccessSettings {
+    var access = AccessSettings(identity: identity, apis: apis)
+    access.relays = relays
+    access.location = location
+    if let apiKey { access.signIn = .apiKey(apiKey) }
+    if let issuerToken { access.signIn = .exchange(issuerToken.source(on: loop)) }
+    access.ca = pinnedCAs
+    access.nearest = nearest
+    access.usesQuic = quic
+    access.carrier =
+      if let carrier { carrier } else {
+        try AgentVariables(ProcessInfo.processInfo.environment).carrier() ?? .auto
+      }
+    access.advice = devAdvice.map { "; " + $0 } ?? ""
+    access.log = logOrStandardError
+    return access
+  }
+
+  /// Set for an agent without any settings, or with the credential of `posthouse dev`.
+  private var devAdvice: String? {
     let isBare = api == Self.localApi && apiKey == nil && issuerToken == nil && credential == nil
     let isDev = credential?.certificate.tenant == "dev" && credential?.terms.agent == "*"
-    guard isBare || isDev else { return error }
+    return isBare || isDev ? "for development, run `posthouse dev`" : nil
+  }
+
+  func suggestingDev(_ error: AgentError) -> AgentError {
+    guard let devAdvice, !error.remedy.hasSuffix(devAdvice) else { return error }
     var advised = error
-    advised.remedy += (error.remedy.isEmpty ? "" : "; ") + "for development, run `posthouse dev`"
+    advised.remedy += (error.remedy.isEmpty ? "" : "; ") + devAdvice
     return advised
-  }
-
-  /// Returns the relay and the registry that belong to an address of the token API.
-  static func ports(of api: ServiceAddress, in list: RelayList) -> (
-    relay: String?, registry: String
-  ) {
-    guard let edge = list.edge else { return ports(of: api, among: list.relays) }
-    let same = (api.isSecure ? "https://" : "http://") + api.endpoint.description
-    return (same, edge.registry ? same : noRegistry)
-  }
-
-  /// The host stays the one that the program named, whatever the list says: it gets the agent's credentials.
-  static func ports(of api: ServiceAddress, among nodes: [RelayList.Node]) -> (
-    relay: String?, registry: String
-  ) {
-    func port(_ listed: String?) -> UInt16? {
-      if case .tcp(_, let port)? = listed.flatMap({ Endpoint($0) }) { port } else { nil }
-    }
-    func address(_ port: UInt16, isSecure: Bool) -> String {
-      (isSecure ? "https://" : "http://") + Endpoint.tcp(host: api.host, port: port).description
-    }
-    let same = nodes.filter { port(api.isSecure ? $0.httpTls : $0.http) == api.port }
-    let node =
-      same.first { (api.isSecure ? $0.httpTls : $0.http) == api.endpoint.description } ?? same.first
-    let relay = port(api.isSecure ? node?.grpcTls : node?.grpc).map {
-      address($0, isSecure: api.isSecure)
-    }
-    // A node that lists its other ports has no registry. Of one that lists none yet, only the default is known.
-    let known = node ?? nodes.first { $0.grpc != nil || $0.grpcTls != nil }
-    let registry = known == nil ? 50_052 : port(known?.registry)
-    return (relay, registry.map { address($0, isSecure: false) } ?? noRegistry)
   }
 }

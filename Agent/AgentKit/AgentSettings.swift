@@ -5,8 +5,11 @@ internal import FoundationEssentials
 /// Where an agent's relay is, who the agent is, and where it keeps its state.
 public struct AgentSettings: Sendable {
   /// gRPC addresses of the relay's nodes: `https://HOST:PORT`; `http://` for a relay on this machine.
-  /// The agent starts at the first that answers, and moves to the nearest node; see `nearest`.
+  /// The agent races them, and later moves to the nearest node; see `nearest`. Empty: the agent asks the token API for them at
+  /// its first call, and for the registry too unless that is given.
   public var relays: [String]
+  /// The origin of `relays`, if the token API has named them.
+  var location: RelayLocation?
   /// Addresses of the token API, used in the same way.
   public var apis: [String]
   /// nil: the relay takes agents without one (`--auth open`).
@@ -30,6 +33,8 @@ public struct AgentSettings: Sendable {
   public var registry = AgentSettings.localRegistry
   /// The registry that the token API has named. Unlike one that the program has given, it may be behind a firewall.
   package var locatedRegistry: String?
+  /// Whether the token API is to name a registry in place of the default one; nil: only together with `relays`.
+  package var replacesLocalRegistry: Bool?
   /// Whose the agent's entry in the registry is. All but `open` send the agent's JWT to the registry, whose port has no TLS.
   public var registration = Registration.open
   /// `org/namespace` under which agents that find this one by a skill can ask it into their channels: the requests come in the
@@ -42,6 +47,8 @@ public struct AgentSettings: Sendable {
   public var nearest: Bool?
   /// Whether an agent that measures its nodes uses QUIC in place of TLS over TCP, where a node offers it and UDP gets through.
   public var quic = true
+  /// The protocols that the agent may use to reach its relay; nil: `POSTHOUSE_CARRIER`, else `auto`.
+  public var carrier: CarrierChoice?
   /// Whether the channels that this agent creates require verified members. It then joins only such channels, and only by a
   /// Welcome that proves an invitation's secret or is signed by a key that `Agent.trust` was given.
   public var requiresVerified = false
@@ -109,7 +116,7 @@ public struct AgentSettings: Sendable {
       identity: identity, directory: directory, authority: authority, stateKey: stateKey)
   }
 
-  /// For a relay of several nodes. `relays` and `apis` may differ in number; neither may be empty.
+  /// For a relay of several nodes. `relays` and `apis` may differ in number.
   public init(
     relays: [String], apis: [String], apiKey: String? = nil, identity: String, directory: String,
     authority: String? = nil, stateKey: Secret? = nil
@@ -190,16 +197,5 @@ extension AgentSettings: CustomReflectable {
     Mirror(
       self,
       children: ["identity": identity, "apis": apis, "relays": relays, "directory": directory])
-  }
-}
-
-extension StringProtocol {
-  /// Without whitespace and byte order marks at both ends.
-  var trimmed: String {
-    func isBlank(_ scalar: Unicode.Scalar) -> Bool {
-      scalar.properties.isWhitespace || scalar == "\u{feff}" || scalar == "\u{200b}"
-    }
-    let inner = unicodeScalars.drop(while: isBlank).reversed().drop(while: isBlank).reversed()
-    return String(String.UnicodeScalarView(inner))
   }
 }

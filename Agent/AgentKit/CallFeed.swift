@@ -1,12 +1,10 @@
+internal import AgentHost
 internal import Base
-internal import Grpc
-internal import Http
-internal import Loop
 
 internal import class Report.Lock
 
 /// Messages of a gRPC call, for a task that takes them one after the other. The call is slowed while many wait.
-final class CallFeed: GrpcClientHandler, @unchecked Sendable {
+final class CallFeed: RpcReceiver, @unchecked Sendable {
   private struct State {
     var waiting: [[UInt8]] = []
     var bytes = 0
@@ -18,41 +16,36 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   }
   private let state = Lock(State())
   private let loop: AgentLoop
-  /// Hears of the first sign of the relay (true), and of an end that the relay or the way to it is to blame for (false).
-  private let judge: @Sendable (Bool) -> Void
-  /// Set on the loop.
-  private var call: GrpcClientCall?
-  private var isAnswered = false
-  /// How long a request may wait for its answer; nil: requests are not answered one by one, or there is no other relay to ask.
-  private let timeout: Interval?
-  /// A healthy node may lack the method.
-  private let isOptional: Bool
+  private let node: ReachedNode
+  /// Each request has an answer, which must come within the node's `answerTimeout`.
+  private let isAnswered: Bool
+  // These are touched on the loop only.
+  private var call: (any HostStream)?
+  private var hasBegun = false
+  private var hasHeardNode = false
   private var unanswered = 0
-  private var timer = TimerID.none
+  private var timer = Cancellation()
+  private var firstAnswerTimer = Cancellation()
   /// Messages and bytes that may wait for the taker before the call is paused.
   private static let most = 256
   private static let mostBytes = 1 << 20
 
-  init(
-    loop: AgentLoop, timeout: Interval? = nil, isOptional: Bool = false,
-    judge: @escaping @Sendable (Bool) -> Void = { _ in }
-  ) {
-    self.loop = loop
-    self.timeout = timeout
-    self.isOptional = isOptional
-    self.judge = judge
-  }
-
   /// Begins the call on the loop.
-  func begin(_ make: @escaping @Sendable () -> GrpcClientCall) {
+  init(_ path: String, at node: ReachedNode, isAnswered: Bool, on loop: AgentLoop) {
+    self.loop = loop
+    self.node = node
+    self.isAnswered = isAnswered
     let dropped = WhenDropped { [self] in
-      if call != nil { return }
+      if hasBegun { return }
       wake { state in
         state.isOver = true
         state.end = .closed
       }
     }
-    loop.post { [self] in withExtendedLifetime(dropped) { call = make() } }
+    loop.post { [self] in
+      withExtendedLifetime(dropped) { hasBegun = true }
+      call = node.openForChannel(path, self)
+    }
   }
 
   /// `frame`: a message with its prefix.
@@ -68,16 +61,24 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
   }
 
   private func expectAnswer() {
-    guard let timeout, call?.isOver == false else { return }
-    timer = loop.events.schedule(after: timeout) { [weak self] in
-      self?.judge(false)
-      self?.call?.cancel()
+    guard isAnswered, call != nil else { return }
+    if !hasHeardNode {
+      firstAnswerTimer = loop.schedule(after: AgentLimits.silence, node.doubtStreams)
     }
+    guard let timeout = node.answerTimeout else { return }
+    timer = loop.schedule(after: timeout) { [self] in
+      abort(RpcEnd(.deadlineExceeded, "the node does not answer"))
+    }
+  }
+
+  private func abort(_ end: RpcEnd) {
+    call?.cancel()
+    receiveEnd(end)
   }
 
   func halfClose() { loop.post { [self] in call?.halfClose() } }
 
-  func cancel() { loop.post { [self] in call?.cancel() } }
+  func cancel() { loop.post { [self] in abort(RpcEnd(.cancelled, "cancelled here")) } }
 
   var hasMessages: Bool { state.withLock { !$0.waiting.isEmpty } }
 
@@ -123,18 +124,13 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
     taker?.resume()
   }
 
-  func receiveHeaders(on call: GrpcClientCall) { noteAnswer() }
-
-  private func noteAnswer() {
-    if isAnswered { return }
-    isAnswered = true
-    judge(true)
-  }
-
-  func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    noteAnswer()
+  func receiveMessage(_ bytes: UnsafeRawBufferPointer) {
+    if !exchange(&hasHeardNode, with: true) {
+      firstAnswerTimer.cancelAndClear()
+      node.noteSignOfLife()
+    }
     unanswered -= 1
-    loop.events.cancel(timer)
+    timer.cancelAndClear()
     if unanswered > 0 { expectAnswer() }
     let message = [UInt8](bytes)
     var pauses = false
@@ -145,53 +141,24 @@ final class CallFeed: GrpcClientHandler, @unchecked Sendable {
       pauses = isFull && !state.isPaused
       if pauses { state.isPaused = true }
     }
-    if pauses { call.pauseReading() }
+    if pauses { call?.pauseReading() }
   }
 
-  func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
-    loop.events.cancel(timer)
-    switch status {
-    case .unimplemented where isOptional && call.reason != .httpPort: break
-    case .unavailable, .deadlineExceeded, .unknown, .internal, .unimplemented: judge(false)
-    default: break
-    }
-    let error =
-      status == .ok ? nil : CallFeed.error(status, message, of: call)
+  func receiveEnd(_ end: RpcEnd) {
+    guard let call = call.take() else { return }
+    timer.cancelAndClear()
+    firstAnswerTimer.cancelAndClear()
+    if end.blamesNode { node.noteFault(isSilent: false) }
+    let error = end.status == .ok ? nil : end.error
     let logEnd = LogEnd(
-      head: call.trailers["posthouse-head"].flatMap { UInt64($0) }.map {
+      head: call.trailer("posthouse-head").flatMap { UInt64($0) }.map {
         min($0, Limits.maxSequence)
       },
-      isArchived: call.trailers["posthouse-archive"] != "off")
+      isArchived: call.trailer("posthouse-archive") != "off")
     wake { state in
       state.isOver = true
       state.end = error
       state.logEnd = logEnd
-    }
-  }
-
-  /// The error of a call that has ended with this status.
-  static func error(_ status: GrpcStatus, _ message: String, of call: GrpcClientCall) -> AgentError
-  {
-    let reason = call.reason ?? (status == .unimplemented ? .wrongService : nil)
-    return error(status, message, call.trailers["posthouse-code"]).because(reason)
-  }
-
-  /// `code`: a row of the error catalogue, when the server named one.
-  static func error(_ status: GrpcStatus, _ message: String, _ code: String?) -> AgentError {
-    let fault = code.flatMap { FaultCode(rawValue: $0) }
-    let text = "\(status): \(message)"
-    switch status {
-    case .unauthenticated, .permissionDenied:
-      let fault = fault ?? .unauthorized
-      return AgentError(.auth, fault.rawValue, text, remedy: AgentError.remedy(fault))
-    case .invalidArgument, .notFound, .resourceExhausted, .failedPrecondition, .outOfRange,
-      .alreadyExists, .dataLoss:
-      let fault =
-        fault
-        ?? (status == .notFound
-          ? .notFound : status == .resourceExhausted ? .rateLimited : .badRequest)
-      return AgentError(.runtime, fault.rawValue, text, remedy: AgentError.remedy(fault))
-    default: return AgentError(.transport, "unavailable", text)
     }
   }
 }

@@ -1,3 +1,4 @@
+internal import AgentHost
 internal import Base
 internal import BaseCrypto
 internal import Codec
@@ -9,8 +10,6 @@ internal import P2P
 package import RegistryMessages
 internal import WellKnownMessages
 
-internal import class Report.Lock
-
 /// An agent at the registry of skills (`agentanycast.v1`): what it registered is kept alive by heartbeats. Each call is signed
 /// with the agent's key, so that nobody else can speak for it.
 package actor RegistryLink {
@@ -19,26 +18,13 @@ package actor RegistryLink {
   /// Gives a tenant's JWT that is in date.
   package typealias TokenSource = @Sendable () async throws(AgentError) -> String
 
-  private final class Connection: Sendable {
-    let client: GrpcClient
-    /// Set for an edge listener, which admits no call without a token.
-    let admission: TokenSource?
-
-    init(_ client: GrpcClient, admission: TokenSource?) {
-      self.client = client
-      self.admission = admission
-    }
-  }
-
   package nonisolated let peerID: String
+  /// The registry's addresses, for the texts of errors.
+  nonisolated let name: String
   private let loop: AgentLoop
-  /// Empty if the registry is off.
-  private let clients: Lock<FollowingAddresses<Connection>>
-  /// Knows the agent's present node; nil: the agent does not move.
-  private let finder: RelayFinder?
-  /// The token API has named the registry, so every node of its cluster has the same one.
-  private let isLocated: Bool
-  private var followedVersion = 0
+  private let access: RegistryAccess
+  /// nil: the agent has no relay.
+  private let link: RelayLink?
   private let sign: Signer
   private var lastTime: Int64 = 0
   private var registered: AnycastRegisterSkillsRequest?
@@ -53,19 +39,13 @@ package actor RegistryLink {
   private(set) var isExpected: Bool
 
   init(_ settings: AgentSettings, _ key: SignatureKey, beside link: RelayLink) throws(AgentError) {
-    let isLocated = settings.registry == settings.locatedRegistry
-    let admission: @Sendable (ServicePlace) -> TokenSource? = { place in
-      // The token goes only where the agent signs in anyway. A located registry has TLS only at an edge listener.
-      let isEdge = link.apiAddresses.contains(place.address) || isLocated && place.isSecure
-      guard isEdge, link.api.hasKey else { return nil }
-      return { () async throws(AgentError) in try await link.token() }
-    }
+    let isLazy = settings.locatesRegistry
+    let isLocated = isLazy || settings.registry == settings.locatedRegistry
     try self.init(
-      AgentSettings.addresses(settings.registry), ca: settings.pinnedCAs,
+      isLazy ? nil : AgentSettings.addresses(settings.registry), ca: settings.pinnedCAs,
       peerID: PeerName.make(key.publicKey),
-      isExpected: ![AgentSettings.localRegistry, settings.locatedRegistry].contains(
-        settings.registry), isLocated: isLocated,
-      finder: link.finder, admission: admission, on: link.loop
+      isExpected: !isLocated && settings.registry != AgentSettings.localRegistry,
+      isLocated: isLocated, beside: link, on: link.loop.events
     ) { text throws(AgentError) in
       do throws(CryptoFault) {
         return try key.sign("", text)
@@ -82,32 +62,33 @@ package actor RegistryLink {
   ) throws(AgentError) {
     try self.init(
       addresses, ca: ca.map { .file($0) }, peerID: peerID, isExpected: true,
-      on: AgentLoop(loop),
+      on: loop,
       sign: sign)
   }
 
+  /// `addresses` nil: the token API names them.
   private init(
-    _ addresses: [String], ca: PinnedCAs?, peerID: String, isExpected: Bool,
-    isLocated: Bool = false, finder: RelayFinder? = nil,
-    admission: @escaping @Sendable (ServicePlace) -> TokenSource? = { _ in nil },
-    on loop: AgentLoop,
+    _ addresses: [String]?, ca: PinnedCAs?, peerID: String, isExpected: Bool,
+    isLocated: Bool = false, beside link: RelayLink? = nil, on events: EventLoop,
     sign: @escaping Signer
   ) throws(AgentError) {
-    let texts = addresses.map(ServiceAddress.url(ofRegistry:))
-    let isOff = addresses == [AgentSettings.noRegistry]
-    let places = isOff ? [] : try ServicePlace.list(texts, "registry", pinned: ca)
-    self.loop = loop
+    if addresses == [] { throw .noAddress(of: "registry") }
+    loop = AgentLoop(events)
+    name = addresses?.joined(separator: ",") ?? "the relay's registry"
+    self.link = link
     self.sign = sign
     self.isExpected = isExpected
     self.peerID = peerID
-    self.finder = finder
-    self.isLocated = isLocated
-    clients = Lock(
-      FollowingAddresses(places) { [events = loop.events] place, count in
-        let client = place.makeClient(on: events, of: count)
-        client.closesWhenIdleFor = AgentLimits.registryIdle
-        return Connection(client, admission: admission(place))
-      })
+    access = try RegistryAccess(
+      addresses == [AgentSettings.noRegistry] ? [] : addresses, ca: ca, isLocated: isLocated,
+      beside: link?.cluster, loop: loop, network: link?.core.network ?? AgentNetwork(events))
+  }
+
+  deinit { loop.close { [access] in access.close() } }
+
+  /// As `RegistryAccess.isBehindProxy`.
+  func isBehindProxy() async throws(AgentError) -> Bool {
+    try await loop.ask { [loop, access] done in loop.soon { done(.success(access.isBehindProxy)) } }
   }
 
   // MARK: calls
@@ -196,12 +177,12 @@ package actor RegistryLink {
     isClosed = true
     attempts?.cancel()
     heart?.cancel()
-    disconnect()
+    loop.close { [access] in access.close() }
   }
 
   /// Closes the connections. The next call, or the retry of an open one, connects again.
   package nonisolated func disconnect() {
-    loop.post { [clients] in for one in clients.withLock({ $0.all }) { one.client.close() } }
+    loop.post { [access] in access.disconnect() }
   }
 
   // MARK: heartbeats
@@ -248,53 +229,32 @@ package actor RegistryLink {
   private func call<Request: ProtoMessage, Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: Request
   ) async throws(AgentError) -> Response {
-    if clients.withLock({ $0.all.isEmpty }) { throw .registryOff }
     let bytes = request.encoded()
     var tries = 0
     while true {
       tries += 1
-      followAgent()
-      let connection = clients.withLock { $0.pick(at: .now) }
-      let bearer = try await credentials(for: connection)
-      let wellness = Lock(true)
-      let feed = CallFeed(loop: loop) { isWell in wellness.withLock { $0 = isWell } }
-      let proof = try prove(method.path, bytes)
-      feed.begin {
-        connection.client.ask(
-          method.path, framed(bytes), metadata: [("posthouse-proof", proof)] + bearer,
-          timeout: .seconds(AgentLimits.registrySeconds), feed)
-      }
+      let found = try await loop.ask { [access] in access.find($0) }
+      let metadata =
+        try await credentials(for: found) + [("posthouse-proof", prove(method.path, bytes))]
+      // The request is posted without a suspension, so that proofs leave in the order of their times.
       do throws(AgentError) {
-        guard let answer = try await feed.next()?.first, let read = try? Response(decoding: answer)
-        else { throw AgentError(.transport, "internal", "an answer that cannot be read") }
-        clients.withLock { $0.note(connection, isWell: true, at: .now) }
+        let response: Response = try await loop.ask { [access] done in
+          access.ask(method.path, framed(bytes), metadata: metadata, at: found, done)
+        }
         isExpected = true
-        return read
+        return response
       } catch {
-        let isWell = wellness.withLock { $0 }
-        clients.withLock { $0.note(connection, isWell: isWell, at: .now) }
-        if isWell || tries > clients.withLock({ $0.all.count }) || Task.isCancelled { throw error }
+        if error.kind != .transport || tries > found.addressCount { throw error }
       }
     }
   }
 
-  private func credentials(for connection: Connection) async throws(AgentError) -> [(
-    String, String
-  )] {
-    if let token { return RelayLink.metadata(bearing: try await token()) }
-    guard let admission = try await connection.admission?() else { return [] }
-    return [("posthouse-admission", "Bearer \(admission)")]
-  }
-
-  /// Prefers the registry of the agent's present node. One that the program has given may be another cluster's, and stays.
-  private func followAgent() {
-    guard let finder else { return }
-    if isLocated { loop.post { finder.beginSearch() } }
-    let (place, version) = finder.registry
-    guard exchange(&followedVersion, with: version) != version, let place,
-      let old = clients.withLock({ [isLocated] in $0.follow(place, mayAdd: isLocated) })
-    else { return }
-    loop.post { old.client.close() }
+  private func credentials(for found: RegistryAccess.Found) async throws(AgentError)
+    -> [(String, String)]
+  {
+    if let token { return SignIn.metadata(bearing: try await token()) }
+    guard found.isEdge, let link, link.api.hasKey else { return [] }
+    return [("posthouse-admission", "Bearer \(try await link.token())")]
   }
 
   /// `Node/RegistryHost/PeerProofs.swift` says what is signed. Each time is later than the one before.
@@ -304,12 +264,6 @@ package actor RegistryLink {
     let text = "posthouse registry 1\n\(path)\n\(peerID)\n\(lastTime)\n\(digest)\n"
     return "\(lastTime).\(Text.hex(try sign(Array(text.utf8))))"
   }
-}
-
-extension AgentError {
-  static let registryOff = AgentError(
-    .transport, "unavailable", "the registry is off",
-    remedy: "set POSTHOUSE_REGISTRY, or ask the relay's operator to set registry.listen")
 }
 
 /// libp2p's name for an Ed25519 key.

@@ -1,33 +1,20 @@
+internal import AgentHost
+internal import AgentStore
 internal import Base
 internal import FoundationEssentials
 
 /// The token API, as agents use it: channels, invites, joins, and JWTs for streams. `TokenCalls` carries and repeats the calls.
 final class TokenApi: Sendable {
   private let calls: TokenCalls
+  private let loop: AgentLoop
 
-  init(loop: AgentLoop, places: [ServicePlace], _ signIn: SignIn) {
-    calls = TokenCalls(loop: loop, places: places, signIn)
+  init(_ calls: TokenCalls, on loop: AgentLoop) {
+    self.calls = calls
+    self.loop = loop
   }
-
-  /// On the loop.
-  func close() { calls.close() }
-
-  /// Prefers the token API of the agent's present node.
-  func follow(_ place: ServicePlace) { calls.follow(place) }
 
   /// Whether the agent has any credential.
-  var hasKey: Bool { if case .anonymous = calls.signIn { false } else { true } }
-  var site: PeerSite? { calls.site }
-
-  /// The cause of the latest failed attempt, with the address; nil after an answer. An attempt fails when no token API answers
-  /// it, or the answer is "not now" (`rate_limited`, 502, 503, 504). Any other refusal is an answer.
-  var lastFailure: AgentError? { calls.lastFailure }
-
-  /// Called with each failure as in `lastFailure`, and with nil at the first answer after one; on the calling task.
-  var observer: (@Sendable (AgentError?) -> Void)? {
-    get { calls.observer }
-    set { calls.observer = newValue }
-  }
+  var hasKey: Bool { calls.hasKey }
 
   // MARK: calls
 
@@ -55,23 +42,8 @@ final class TokenApi: Sendable {
   }
 
   /// A JWT for streams.
-  func token() async throws(AgentError) -> String { try await calls.keeper.token(calls) }
-  func dropToken(_ refused: String? = nil) async { await calls.keeper.drop(refused) }
-  func doubtToken() async { await calls.keeper.doubt() }
-  func relays() async throws(AgentError) -> RelayList {
-    try await ask("GET", "/v1/relays", String?.none)
-  }
-  /// The ports that belong to each of these addresses of the token API. Waits a moment for nodes that are listed without any.
-  func ports(of urls: [String]) async throws(AgentError) -> [(relay: String?, registry: String)] {
-    let end = ContinuousClock.now + TokenApiLimits.addressWait
-    while true {
-      let list = try await relays()
-      let found = try urls.map { url throws(AgentError) in
-        AgentSettings.ports(of: try ServiceAddress(url), in: list)
-      }
-      if list.isComplete || found.allSatisfy({ $0.relay != nil }) || .now >= end { return found }
-      try await TokenCalls.sleep(until: .now + TokenApiLimits.addressWait / 20)
-    }
+  func token() async throws(AgentError) -> String {
+    try await loop.ask { [calls] in calls.keeper.token($0) }
   }
   /// Notes the channel under the key's org. Without a key there is none, and a relay that takes such agents wants no note.
   func register(_ channel: String) async throws(AgentError) {
@@ -86,32 +58,9 @@ final class TokenApi: Sendable {
 
   // MARK: peer clusters
 
-  struct Assertion: Decodable {
-    var token: String
-    var tenant: String
-    var urls: [String]
-    var authority: String
-  }
-  private struct MaybePeers: Decodable {
-    var list: PeerList?
-    init(from decoder: any Decoder) { list = try? PeerList(from: decoder) }
-  }
-
-  func assertion(for agent: String, to peer: String) async throws(AgentError) -> Assertion {
-    try await ask("POST", "/v1/assertions", ["peer": peer, "agent": agent])
-  }
-
   /// The list is empty without a credential, and at an older relay.
   func peers(withSkill skill: String = "") async throws(AgentError) -> PeerList {
-    if !hasKey { return PeerList() }
-    var call = TokenCall("GET", "/v1/peers?skill=\(Text.urlComponent(skill))")
-    call.answerStatus = 404
-    do throws(AgentError) {
-      return try await (calls.ask(call) as MaybePeers).list ?? PeerList()
-    } catch {
-      guard error.code == "unimplemented" else { throw error }
-      return PeerList()
-    }
+    try await loop.ask { [calls] in calls.peers(withSkill: skill, $0) }
   }
 
   // MARK: the creator of a channel
@@ -146,7 +95,7 @@ final class TokenApi: Sendable {
       "POST", "/v1/channels", ClaimBody(name: channel, creator: creator, replace: replacing))
     call.answerStatus = 409
     do throws(AgentError) {
-      let found: Registration = try await calls.ask(call)
+      let found: Registration = try await ask(call)
       return switch found.claim {
       case "granted": .granted
       case "taken": .taken(by: found.creator ?? found.tenant)
@@ -166,7 +115,7 @@ final class TokenApi: Sendable {
     if !hasKey { return }
     var call = TokenCall("DELETE", "/v1/channels/\(Text.urlComponent(channel))/creator")
     call.answerStatus = 404
-    let _: JSONValue = try await calls.ask(call)
+    let _: JSONValue = try await ask(call)
   }
 
   // MARK: joins
@@ -183,12 +132,12 @@ final class TokenApi: Sendable {
     // Each join spends a use of the invitation, also one whose answer is lost.
     call.isIdempotent = false
     call.notFoundRemedy = Self.invitationRemedy
-    return try await calls.ask(call)
+    return try await ask(call)
   }
   private static let invitationRemedy = "ask a member of the channel for a new invitation"
 
   func joinState(_ request: String) async throws(AgentError) -> JoinState {
-    try await calls.ask(welcomeCall(request))
+    try await ask(welcomeCall(request))
   }
   private func welcome(_ request: String, _ welcome: [UInt8]) async throws(AgentError) {
     let _: JSONValue = try await ask(
@@ -206,7 +155,7 @@ final class TokenApi: Sendable {
   }
 
   /// Waits for join requests and leases up to `TokenApiLimits.joinBatch` of them. An empty list comes after about
-  /// `TokenApiLimits.waitSeconds`, and never before `TokenApiLimits.requestsPause`: a plain loop is right with any relay.
+  /// `AccessLimits.waitSeconds`, and never before `TokenApiLimits.requestsPause`: a plain loop is right with any relay.
   /// `mayLease` is asked once requests wait.
   func awaitJoinRequests(
     _ channel: String, mayLease: @Sendable () async -> Bool = { true }
@@ -215,21 +164,21 @@ final class TokenApi: Sendable {
     // The parked call leases nothing: it outlives this agent at the relay, and must not hide a request from the next run.
     var watch = pendingCall(channel, limit: 0)
     watch.waits = true
-    var answer: JoinRequests = try await calls.ask(watch)
+    var answer: JoinRequests = try await ask(watch)
     var found = answer.requests
     if let available = answer.available, available > 0, await mayLease() {
-      answer = try await calls.ask(pendingCall(channel, limit: TokenApiLimits.joinBatch))
+      answer = try await ask(pendingCall(channel, limit: TokenApiLimits.joinBatch))
       found = answer.requests
     }
     // An older relay gives one request per call.
     while answer.available == nil, !found.isEmpty, found.count < TokenApiLimits.joinBatch {
-      answer = try await calls.ask(pendingCall(channel, limit: 1))
+      answer = try await ask(pendingCall(channel, limit: 1))
       guard let next = answer.requests.first, !found.contains(where: { $0.id == next.id }) else {
         break
       }
       found.append(next)
     }
-    if found.isEmpty { try await TokenCalls.sleep(until: began + TokenApiLimits.requestsPause) }
+    if found.isEmpty { try await sleep(until: began + TokenApiLimits.requestsPause) }
     return found
   }
 
@@ -239,9 +188,9 @@ final class TokenApi: Sendable {
     let began = ContinuousClock.now
     var call = welcomeCall(request)
     call.waits = true
-    let state: JoinState = try await calls.ask(call)
+    let state: JoinState = try await ask(call)
     if state.status != "completed" {
-      try await TokenCalls.sleep(until: began + TokenApiLimits.welcomePause)
+      try await sleep(until: began + TokenApiLimits.welcomePause)
     }
     return state
   }
@@ -298,7 +247,7 @@ final class TokenApi: Sendable {
     call.olderRelayError = AgentError(
       .runtime, "not_found", "the relay cannot grant \(channel) to one agent",
       remedy: "upgrade the relay, or give the guest an invitation")
-    let _: JSONValue = try await calls.ask(call)
+    let _: JSONValue = try await ask(call)
   }
 
   /// The tenants that have a grant.
@@ -314,7 +263,7 @@ final class TokenApi: Sendable {
     if !hasKey { return }
     var call = TokenCall("DELETE", grantPath(channel, guest))
     call.answerStatus = 404
-    let _: JSONValue = try await calls.ask(call)
+    let _: JSONValue = try await ask(call)
   }
 
   // MARK: the directory of agents
@@ -346,7 +295,7 @@ final class TokenApi: Sendable {
       "POST", place(name), KeyPackages(keyPackages: packages.map { StandardBase64.encode($0) }))
   }
   func withdrawPackages(of name: String) async throws(AgentError) {
-    let _: JSONValue = try await calls.ask(TokenCall("DELETE", place(name)))
+    let _: JSONValue = try await ask(TokenCall("DELETE", place(name)))
   }
   /// A key package that nobody else gets.
   func take(from name: String, tenant: String?) async throws(AgentError) -> [UInt8] {
@@ -367,10 +316,35 @@ final class TokenApi: Sendable {
 
   // MARK: JSON
 
-  private func ask<Answer: Decodable>(
+  private func ask<Answer: Decodable & Sendable>(
     _ method: String, _ path: String, _ body: (some Encodable)?
   ) async throws(AgentError) -> Answer {
-    try await calls.ask(TokenCall(method, path, body))
+    try await ask(TokenCall(method, path, body))
+  }
+
+  private func ask<Answer: Decodable & Sendable>(_ call: TokenCall) async throws(AgentError)
+    -> Answer
+  {
+    AgentStep.pass(.tell("\(call.method) \(call.path)"))
+    return try await loop.ask { [calls] done in
+      let decoder = JSONDecoder()
+      decoder.keyDecodingStrategy = .convertFromSnakeCase
+      return calls.ask(call, reading: { try? decoder.decode(Answer.self, from: Data($0)) }, done)
+    }
+  }
+
+  /// - Throws: `cancelled`.
+  private func sleep(until end: ContinuousClock.Instant) async throws(AgentError) {
+    try? await Task.sleep(until: end)
+    if Task.isCancelled { throw .cancelled }
+  }
+}
+
+extension TokenCall {
+  fileprivate init(_ method: String, _ path: String, _ body: (some Encodable)?) {
+    let encoder = JSONEncoder()
+    encoder.keyEncodingStrategy = .convertToSnakeCase
+    self.init(method, path, body: body.flatMap { try? [UInt8](encoder.encode($0)) } ?? [])
   }
 }
 

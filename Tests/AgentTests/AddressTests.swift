@@ -1,3 +1,4 @@
+import AgentHost
 import AgentTesting
 import Glibc
 import Testing
@@ -6,29 +7,6 @@ import Testing
 
 @Suite("Several addresses of a relay", .timeLimit(.minutes(10)), .serialized)
 struct AddressTests {
-  @Test(
-    "The first that answers is used, the next when it fails, and none is come back to in a hurry")
-  func choice() {
-    let start = ContinuousClock.now
-    var choice = AddressChoice(count: 3)
-    #expect(choice.pick(at: start) == 0)
-    choice.noteFailure(of: 0, at: start)
-    choice.noteFailure(of: 0, at: start)
-    #expect(choice.pick(at: start) == 1)
-    choice.noteAnswer(of: 1)
-    // It stays where it works, though the first one has rested.
-    #expect(choice.pick(at: start + .seconds(100)) == 1)
-    choice.noteFailure(of: 1, at: start + .seconds(100))
-    #expect(choice.pick(at: start + .seconds(100)) == 0)
-    // The second failure in a row costs two seconds.
-    choice.noteFailure(of: 0, at: start + .seconds(100))
-    #expect(choice.pick(at: start + .seconds(100)) == 2)
-    choice.noteFailure(of: 2, at: start + .seconds(100))
-    let turns = (0..<6).map { choice.pick(at: start + .seconds(100) + .milliseconds($0)) }
-    #expect(turns == [1, 0, 2, 1, 0, 2], "all rest: each in its turn")
-    #expect(choice.pick(at: start + .milliseconds(101_500)) == 2, "it has rested")
-  }
-
   @Test("Addresses stand in a list or in one text")
   func settings() throws {
     let folder = try Folder()
@@ -38,8 +16,39 @@ struct AddressTests {
     #expect(settings.relay == "http://a:1,http://b:2")
     settings.api = "http://d:4"
     #expect(settings.apis == ["http://d:4"])
-    settings.relays = []
+    settings.apis = []
     #expect { _ = try Agent(settings) } throws: { ($0 as? AgentError)?.code == "bad_request" }
+  }
+
+  @Test("An agent opens while its relay is down, and locates it at its first call")
+  func lateRelay() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    let given = relay.settings("alice")
+    relay.stop()
+    let variables = ["POSTHOUSE_URL": given.api, "POSTHOUSE_API_KEY": given.apiKey ?? ""]
+    let alice = try await Agent(
+      .fromEnvironment(identity: "alice", directory: given.directory, environment: variables))
+    async let page = alice.search()
+    try relay.restart()
+    #expect(try await page.skills.isEmpty)
+    try await alice.register([Skill("sum")])
+    await alice.close()
+  }
+
+  @Test("An agent that is dropped without close ends its thread")
+  func dropped() async throws {
+    let relay = try LocalRelay()
+    defer { relay.end() }
+    weak var loop: AnyObject?
+    do {
+      let alice = try relay.agent("alice")
+      loop = await alice.link.loop.events
+      _ = try await alice.discover("sum")
+    }
+    let end = ContinuousClock.now + .seconds(30)
+    while loop != nil, .now < end { try await Task.sleep(for: .milliseconds(10)) }
+    #expect(loop == nil)
   }
 
   @Test("An agent whose first address is dead works by the next one")

@@ -4,7 +4,9 @@ import Digest
 import FoundationEssentials
 import Testing
 
+@testable import AgentChannels
 @testable import AgentKit
+@testable import RelayAccess
 
 @Suite("Settings with a credential", .timeLimit(.minutes(10)))
 final class CredentialSettingsTests {

@@ -6,6 +6,8 @@ import RegistryMessages
 import Testing
 
 @testable import AgentKit
+@testable import RelayAccess
+@testable import SkillLookup
 
 @Suite("The answer of discover", .timeLimit(.minutes(10)))
 struct DiscoveryTests {
@@ -18,18 +20,18 @@ struct DiscoveryTests {
   }
 
   private func listed(_ name: String, workers: Int = 1, isVerified: Bool = false) throws
-    -> DiscoveryMerge.Listed
+    -> ListedSkill
   {
     var found = FoundSkill(
       name: name, tenant: try SkillAddress(checking: name).tenant, skill: "work")
     found.isVerified = isVerified
     found.regions = ["": workers]
-    return DiscoveryMerge.Listed(entry: CatalogueEntry(name: name), found: found)
+    return ListedSkill(entry: CatalogueEntry(name: name), found: found)
   }
 
   /// Returns the peer id and the name to call of each result.
   private func merged(
-    _ listed: [DiscoveryMerge.Listed]?, _ registered: [AnycastSkillRegistration],
+    _ listed: [ListedSkill]?, _ registered: [AnycastSkillRegistration],
     exported: [String] = []
   ) -> [String] {
     DiscoveryMerge(skill: "work", tags: [:], ownTenant: "acme", listed: listed)
@@ -49,7 +51,7 @@ struct DiscoveryTests {
 
   @Test("A skill comes once, and a refused one not at all")
   func once() throws {
-    let refused = DiscoveryMerge.Listed(entry: CatalogueEntry(name: "bad/work@east"), found: nil)
+    let refused = ListedSkill(entry: CatalogueEntry(name: "bad/work@east"), found: nil)
     let all = try [
       listed("idle/work", workers: 0), listed("acme/work@east"), listed("old/work"),
       listed("acme/work"), refused,
@@ -67,9 +69,9 @@ struct DiscoveryTests {
   func claims() throws {
     let worker = try CallParty(nil)
     let details = try worker.details()
-    let known = [DiscoveryMerge.Listed(entry: details.entry!, found: try worker.read(details))]
-    let claims = QueueClaims()
-    claims.noteServing(CallParty.skill.queue, as: worker.keyring.signer)
+    let known = [ListedSkill(entry: details.entry!, found: try worker.read(details))]
+    let claims = QueueClaims { [signer = worker.keyring.signer] in $0 == "acme/work" ? signer : nil
+    }
     let proved = claims.proving(info("work", queue: "acme/work"), of: "a")
     #expect(
       merged(known, [agent("copy", proved), agent("a", proved)]) == ["a:acme/work", "copy:"])
@@ -175,7 +177,9 @@ struct DiscoveryTests {
   func noRegistry() throws {
     let node = RelayList.Node(grpc: "relay:1", http: "relay:2")
     for url in ["http://relay:2", "https://proxy:3"] {
-      #expect(try AgentSettings.ports(of: ServiceAddress(url), among: [node]).registry == "off")
+      #expect(
+        try RelayLocation(of: [ServicePlace(url)], in: RelayList(relays: [node])).registries.isEmpty
+      )
     }
   }
 

@@ -1,7 +1,8 @@
+import AgentBase
 import Base
 import Testing
 
-@testable import AgentKit
+@testable import RelayAccess
 
 @Suite("An agent outside the cluster")
 struct EdgeTests {
@@ -17,15 +18,15 @@ struct EdgeTests {
 
   @Test("The URL of an edge listener is also the relay and the registry", arguments: [true, false])
   func oneAddress(hasRegistry: Bool) throws {
-    let found = AgentSettings.ports(
-      of: try ServiceAddress("https://relay.example"), in: list([], hasRegistry: hasRegistry))
-    #expect(found.relay == "https://relay.example:443")
-    #expect(found.registry == (hasRegistry ? found.relay : "off"))
+    let found = RelayLocation(
+      of: [try ServicePlace("https://relay.example")], in: list([], hasRegistry: hasRegistry))
+    #expect(found.relays == ["https://relay.example:443"])
+    #expect(found.registries == (hasRegistry ? found.relays : []))
   }
 
   @Test("Each entry point has all services at one address, and no other port is dialled")
   func entryPoints() throws {
-    let place = try ServicePlace("https://relay.example", pinned: nil)
+    let place = try ServicePlace("https://relay.example")
     let policy = RelayPolicy(relays: [place], apis: [place])
     #expect(policy.targets(in: list([])).map(\.route.address) == [place.address])
     let targets = policy.targets(in: list(["eu.example:443", "us.example:9443"]))
@@ -39,7 +40,7 @@ struct EdgeTests {
   func early(reason: FaultReason?) {
     #expect(AddressMistake(failure(reason)) == nil)
     for isSecure in [true, false] {
-      let other = HttpFailure(error: failure(reason), wasSent: false)
+      let other = HttpFailure("", reason: reason, wasSent: false)
       #expect(AddressMistake(otherScheme: .failure(other), isSecure: isSecure) == nil)
     }
   }
@@ -47,7 +48,7 @@ struct EdgeTests {
   @Test("An answer with the other scheme proves a mistake, but one in HTTP/1 does not")
   func otherScheme() {
     func judge(_ reason: FaultReason, isSecure: Bool) -> AddressMistake? {
-      let other = HttpFailure(error: failure(reason), wasSent: false)
+      let other = HttpFailure("", reason: reason, wasSent: false)
       return AddressMistake(otherScheme: .failure(other), isSecure: isSecure)
     }
     let answer = HttpAnswer(status: 405, body: [])

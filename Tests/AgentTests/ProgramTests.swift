@@ -4,6 +4,7 @@ import Report
 import Testing
 
 @testable import AgentKit
+@testable import RelayAccess
 
 /// What ordinary programs do with agents, at a real node in this process.
 @Suite("Agents in ordinary programs", .timeLimit(.minutes(1)), .serialized)
@@ -125,7 +126,9 @@ struct ProgramTests {
     #expect(alice.connection.status == .idle)
     let channel = try await alice.create(Self.channel)
     try await channel.send([1])
-    #expect(alice.connection == ConnectionState(status: .connected, address: settings.relay))
+    #expect(
+      alice.connection
+        == ConnectionState(status: .connected, address: settings.relay, carrier: .http2))
     relay.stop()
     await #expect { try await channel.send([2], timeout: .seconds(1)) } throws: {
       "\($0)".contains(settings.relay) && "\($0)".contains("refused")

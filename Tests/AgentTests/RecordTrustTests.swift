@@ -4,6 +4,8 @@ import Codec
 import Testing
 
 @testable import AgentKit
+@testable import CallCrypto
+@testable import SkillLookup
 
 extension CallParty {
   /// What an honest relay shows of this worker.

@@ -2,7 +2,7 @@ import Base
 import DataPlane
 import Testing
 
-@testable import AgentKit
+@testable import RelayAccess
 
 /// Runs a `RelayChoice` against a simulated network and clock. Times are milliseconds.
 private struct Network {

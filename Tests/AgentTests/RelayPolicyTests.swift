@@ -1,6 +1,6 @@
 import Testing
 
-@testable import AgentKit
+@testable import RelayAccess
 
 @Suite("Listed addresses that may get credentials")
 struct RelayPolicyTests {
@@ -17,8 +17,8 @@ struct RelayPolicyTests {
     in nodes: [RelayList.Node]
   ) throws -> [RelayTarget] {
     let policy = RelayPolicy(
-      relays: try ServicePlace.list(relays, "relay", pinned: nil),
-      apis: [try ServicePlace(api, pinned: nil)], trustsNetwork: trusts)
+      relays: try relays.map(ServicePlace.init),
+      apis: [try ServicePlace(api)], trustsNetwork: trusts)
     return Array(policy.targets(in: RelayList(relays: nodes)).dropFirst(relays.count))
   }
 
@@ -83,41 +83,18 @@ struct RelayPolicyTests {
     nodes[1].registry = "0.0.0.0:5"
     nodes[2].registry = "elsewhere.example:6"
     let policy = RelayPolicy(
-      relays: try ServicePlace.list(
-        ["http://192.0.2.1:1", "http://192.0.2.2:1"], "relay", pinned: nil),
-      apis: [try ServicePlace("http://192.0.2.1:3", pinned: nil)])
+      relays: try ["http://192.0.2.1:1", "http://192.0.2.2:1"].map(ServicePlace.init),
+      apis: [try ServicePlace("http://192.0.2.1:3")])
     let targets = policy.targets(in: RelayList(relays: nodes))
     #expect(targets.map(\.api?.authority) == ["192.0.2.1:3", "192.0.2.2:3", "192.0.2.3:3"])
     #expect(targets.map(\.registry?.authority) == [nil, "192.0.2.2:5", "192.0.2.3:6"])
-  }
-
-  @Test(
-    "A service follows the agent, and returns after a failure only to an address that has answered")
-  func following() throws {
-    final class Connection: Sendable {}
-    let named = try ServicePlace("http://named.example", pinned: nil)
-    let near = try ServicePlace("http://near.example", pinned: nil)
-    var addresses = FollowingAddresses([named]) { _, _ in Connection() }
-    let now = ContinuousClock.now
-    _ = addresses.follow(near, mayAdd: false)
-    #expect(addresses.all.count == 1)
-    for hasAnswered in [false, true] {
-      _ = addresses.follow(near)
-      let first = addresses.pick(at: now)
-      if hasAnswered { addresses.note(first, isWell: true, at: now) }
-      addresses.note(first, isWell: false, at: now)
-      let picked = [first, addresses.pick(at: now), addresses.pick(at: now + .seconds(60))]
-      #expect(picked.map { $0 === addresses.all[1] } == [true, false, hasAnswered])
-    }
-    let replaced = addresses.follow(named)
-    #expect(replaced != nil && addresses.all.count == 1)
   }
 
   @Test("A long list is cut, and keeps every region")
   func long() throws {
     let nodes = (1...50).map { node("192.0.2.\($0)", region: $0 < 50 ? "eu" : "us") }
     let addresses = try listed("https://relay.example", in: nodes).map(\.route.address)
-    #expect(addresses.count == AgentLimits.listedRelays)
+    #expect(addresses.count == AccessLimits.listedRelays)
     #expect(addresses.contains("https://192.0.2.50:2"))
   }
 }

@@ -1,10 +1,13 @@
+import AgentBase
 import Base
 import Grpc
 import Http
 import Loop
 import Testing
 
+@testable import AgentHost
 @testable import AgentKit
+@testable import RelayAccess
 
 @Suite("The way to a service", .timeLimit(.minutes(2)))
 struct ServicePlaceTests {
@@ -18,7 +21,7 @@ struct ServicePlaceTests {
       ("http://my_relay:5", "http://my_relay:5", ""),
     ])
   func accepted(text: String, address: String, prefix: String) throws {
-    let place = try ServicePlace(text, pinned: nil, proxies: .direct)
+    let place = try ServicePlace(text)
     #expect(place.address == address && place.prefix == prefix)
   }
 
@@ -41,12 +44,35 @@ struct ServicePlaceTests {
     arguments: [("relay.example", "", 3), ("relay.example", "example", 0), ("localhost", "", 2)])
   func proxied(host: String, exempt: String, proxiedCount: Int) throws {
     let rules = ProxyRules { ["HTTPS_PROXY": "proxy.example:1", "NO_PROXY": exempt][$0] }
-    let place = try ServicePlace("https://\(host)", pinned: nil, proxies: rules)
+    let loop = try EventLoop.start(index: 0, name: "test")
+    defer { loop.stop() }
+    let network = AgentNetwork(loop, proxies: rules)
+    let place = try ServicePlace("https://\(host)", pinned: nil, on: network)
     let nodes = (1...2).map { RelayList.Node(grpcTls: "192.0.2.\($0):2", quic: "192.0.2.\($0):3") }
     let targets = RelayPolicy(relays: [place], apis: [place]).targets(in: RelayList(relays: nodes))
     let proxied = targets.filter { $0.place.proxy != nil }
     #expect(proxied.count == proxiedCount && proxied.allSatisfy { $0.route.quic == nil })
     #expect(targets.count == 6 - proxiedCount)
+  }
+
+  @Test(
+    "The core and the C library agree on what an IP address is",
+    arguments: [
+      "::", "::1", "1::", ":1", "1:", ":::", "1::2::3", "1:2:3:4:5:6:7:8", "1:2:3:4:5:6:7",
+      "1:2:3:4::5:6:7:8",
+      "::ffff:127.0.0.1", "0:0::1", "::12345", "::+1", "::g", "127.0.0.2", "1.2.3", "1.2.3.256",
+      "0.0.0.0",
+      "127.example", "a.LocalHost.", ":",
+    ])
+  func numeric(host: String) throws {
+    let endpoint = try #require(HostAndPort("[\(host)]:1"))
+    #expect(endpoint.isNumeric == HostName.isAddress(host))
+    #expect((endpoint.isLoopback || endpoint.isWildcard) == HostName.isLoopback(host))
+  }
+
+  private func dial(_ address: String) throws -> DialSettings {
+    DialSettings(
+      place: try ServicePlace(address), carrier: .http2, timeouts: ConnectionTimeouts(addresses: 1))
   }
 
   @Test("Long polls beyond a connection's streams starve no call") func longPolls() throws {
@@ -55,11 +81,12 @@ struct ServicePlaceTests {
     defer { loop.stop() }
     let server = HttpServer(loops: [loop]) { _ in Barrier(301) }
     let address = "http://\(try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)"
-    let client = HttpClient(loop: loop, place: try ServicePlace(address, pinned: nil))
+    let client = Http2Requests(try dial(address), on: loop)
     let statuses = Handoff<Int>()
     loop.post {
+      loop.schedule(after: .seconds(20), client.close)
       for _ in 0..<301 {
-        client.call("GET", "/", headers: [], body: [], timeout: .seconds(20)) {
+        _ = client.send(ApiRequest(path: "/")) {
           statuses.put((try? $0.get())?.status ?? 0)
         }
       }
@@ -78,7 +105,7 @@ struct ServicePlaceTests {
       reply(.success([UInt8](repeating: 0, count: 2 * Limits.streamWindowBytes)))
     }
     let address = "http://\(try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)"
-    let client = try ServicePlace(address, pinned: nil).makeClient(on: loop, of: 1)
+    let client = try dial(address).makeGrpcClient(on: loop)
     let ends = Handoff<GrpcStatus>()
     loop.post {
       for _ in 0..<8 { client.ask("/t.T/Large", framed([1]), Reader(ends)).pauseReading() }

@@ -1,4 +1,6 @@
+import AgentHost
 import AgentTesting
+import Base
 import Http
 import Loop
 import Testing
@@ -6,19 +8,17 @@ import Testing
 import class Report.Lock
 
 @testable import AgentKit
+@testable import RelayAccess
 
 private let keyPackage: [UInt8] = [0, 1, 0, 5, 9]
 
 /// Runs the body with a client of the token API at these settings.
-private func withApi(_ settings: AgentSettings, _ body: (TokenApi) async throws -> Void)
+private func withApi(_ settings: AgentSettings, _ body: (TokenApi, RelayLink) async throws -> Void)
   async throws
 {
-  let loop = try AgentLoop(settings)
-  let api = TokenApi(
-    loop: loop, places: try ServicePlace.list(settings.apis, "API", pinned: nil),
-    SignIn(settings))
-  defer { loop.close { api.close() } }
-  try await body(api)
+  let link = try RelayLink(settings)
+  defer { link.close() }
+  try await body(link.api, link)
 }
 
 private func failure(of work: () async throws -> Void) async -> AgentError? {
@@ -50,6 +50,7 @@ private final class ScriptedApi: HttpHandler, @unchecked Sendable {
   }
 
   func receive(_ request: HttpRequest, _ responder: HttpResponder) {
+    if request.path == "/v1/" { return responder.respond(HttpResponse(status: 404)) }
     requests.withLock { $0.append("\(request.method) \(request.path)") }
     if answers.isEmpty { return open.append(responder) }
     let (status, body) = answers.removeFirst()
@@ -69,15 +70,15 @@ struct TokenApiTests {
       (200, #"{"token":"first","expires_in":1}"#), (200, #"{"token":"second","expires_in":7200}"#),
     ])
     defer { server.end() }
-    try await withApi(server.settings) { api in
+    try await withApi(server.settings) { api, link in
       #expect(try await api.token() == "first")
       while server.requests.withLock({ $0.count }) < 2 {
         try await Task.sleep(for: .milliseconds(10))
       }
-      await api.dropToken("first")
+      link.loop.post { link.cluster.api.keeper.drop("first") }
       #expect(try await api.token() == "second")
-      await api.dropToken("first")
-      await api.doubtToken()
+      link.loop.post { link.cluster.api.keeper.drop("first") }
+      link.loop.post { link.cluster.api.keeper.doubt() }
       #expect(try await api.token() == "second")
     }
   }
@@ -86,7 +87,7 @@ struct TokenApiTests {
   func joins() async throws {
     let relay = try LocalRelay()
     defer { relay.end() }
-    try await withApi(relay.settings("alice")) { api in
+    try await withApi(relay.settings("alice")) { api, link in
       for tail in [
         "my room", "c++", "r&d=1", "#a?b", "100%", "caf\u{e9}", "\u{301}x", "../..", "a\nb",
       ] {
@@ -120,7 +121,7 @@ struct TokenApiTests {
   func many() async throws {
     let relay = try LocalRelay()
     defer { relay.end() }
-    try await withApi(relay.settings("alice")) { api in
+    try await withApi(relay.settings("alice")) { api, link in
       let began = ContinuousClock.now
       let waits = (0..<200).map { number in
         Task { try await api.awaitJoinRequests("acme/team/\(number)") }
@@ -134,24 +135,27 @@ struct TokenApiTests {
       }
       _ = try await api.token()
       #expect(
-        began.duration(to: .now) < .seconds(TokenApiLimits.waitSeconds - 5)
-          && api.lastFailure == nil)
+        began.duration(to: .now) < .seconds(AccessLimits.waitSeconds - 5)
+          && link.connection.error == nil)
     }
   }
 
-  @Test("A used budget is waited out, and the observer hears of each failure and of the recovery")
+  @Test("A used budget is waited out, and logged once")
   func limited() async throws {
     let script = try ScriptedApi(
       Array(repeating: (429, Self.refusal("rate_limited")), count: 5) + [(200, "{}"), (200, "{}")])
     defer { script.end() }
-    try await withApi(script.settings) { api in
-      let heard = Lock<[String?]>([])
-      api.observer = { error in heard.withLock { $0.append(error?.code) } }
+    let heard = Lock<[AgentEvent]>([])
+    var settings = script.settings
+    settings.log = { event in heard.withLock { $0.append(event) } }
+    try await withApi(settings) { api, link in
       for _ in 0..<2 { try await api.register("acme/a/b") }
-      #expect(heard.withLock { $0 } == Array(repeating: "rate_limited", count: 5) + [nil])
+      #expect(heard.withLock { $0.count { $0.level == .warning } } == 1)
+      #expect(link.connection.error == nil && script.requests.withLock { $0.count } == 7)
     }
-    #expect(TokenCall.backoff(1, retryAfter: 1, jitter: 1) == TokenApiLimits.shortestBackoff)
-    #expect(TokenCall.backoff(999, retryAfter: 1, jitter: 0) == TokenApiLimits.longestBackoff / 2)
+    #expect(TokenCall.backoff(1, retryAfter: 1, jitter: 1) == .milliseconds(20))
+    #expect(TokenCall.backoff(999, retryAfter: 1, jitter: 0) == .milliseconds(500))
+    #expect(TokenCall.backoff(1, retryAfter: .max, jitter: 0) > .seconds(30))
     #expect(TokenCall.backoff(1, retryAfter: 5, jitter: 0) > .seconds(5))
   }
 
@@ -168,21 +172,23 @@ struct TokenApiTests {
   func refused(status: Int, body: String, kind: AgentError.Kind, words: String) async throws {
     let script = try ScriptedApi([(status, body)])
     defer { script.end() }
-    try await withApi(script.settings) { api in
+    try await withApi(script.settings) { api, link in
       let error = try #require(await failure { _ = try await api.token() })
       #expect(error.kind == kind && error.description.contains(words), "\(error)")
       #expect(
-        (api.lastFailure != nil) == (kind == .transport)
+        (link.connection.error != nil) == (kind == .transport)
           && script.requests.withLock { $0.count } == 1)
     }
   }
 
   @Test("A refusal's reason counts, and its text does not")
-  func reasons() {
+  func reasons() throws {
+    let place = try ServicePlace("http://relay")
     func code(_ text: String, reason: String) -> String? {
       let body = Array(Self.refusal("rate_limited", text).utf8)
       let outcome: TokenCall.Outcome<JSONValue> = TokenCall("GET", "/").outcome(
-        of: .success(HttpAnswer(status: 429, body: body, reason: reason)), from: "relay")
+        of: .success(HttpAnswer(status: 429, body: body, reason: reason)), from: place,
+        reading: { _ in nil })
       return if case .refused(let error) = outcome { error.code } else { nil }
     }
     #expect(code("reworded", reason: "failed_authentications") == "unauthorized")
@@ -207,7 +213,7 @@ struct TokenApiTests {
       (200, #"{"status":"pending"}"#), none,
     ])
     defer { script.end() }
-    try await withApi(script.settings) { api in
+    try await withApi(script.settings) { api, link in
       for _ in 0..<2 {
         #expect(try await api.claim("acme/a/b", creator: "x", replacing: false) == .unrecorded)
       }

@@ -34,7 +34,7 @@ struct VariablesTests {
 
   @Test(
     "An error names the variable",
-    arguments: ["NEAREST", "AGENT_QUIC", "REGISTRATION", "CALL_REPLAY_WINDOW"])
+    arguments: ["NEAREST", "CARRIER", "AGENT_QUIC", "REGISTRATION", "CALL_REPLAY_WINDOW"])
   func invalid(name: String) async {
     let error = await #expect(throws: AgentError.self) {
       try await read(["POSTHOUSE_" + name: "maybe"])

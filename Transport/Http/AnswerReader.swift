@@ -1,3 +1,4 @@
+internal import Base
 /// Reads the answer to one request over HTTP/1.1 (RFC 9112), up to a number of bytes. Pure.
 package struct AnswerReader {
   private enum State {
@@ -80,7 +81,11 @@ package struct AnswerReader {
     let words = (lines.first ?? "").split(separator: " ", maxSplits: 2)
     guard words.count >= 2, words[0].hasPrefix("HTTP/1."), let status = Int(words[1]),
       (100...599).contains(status)
-    else { throw WebFault("the server does not speak HTTP/1.1") }
+    else {
+      var fault = WebFault("the server does not speak HTTP/1.1")
+      fault.reason = .noSharedProtocol
+      throw fault
+    }
     answer.headers = []
     for line in lines.dropFirst() {
       guard let colon = line.firstIndex(of: ":") else { continue }

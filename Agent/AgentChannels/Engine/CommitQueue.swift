@@ -14,10 +14,12 @@ package struct CommitQueue {
     var losses = 0
 
     package init(
-      change: GroupChange, done: (@Sendable (Result<PendingCommit?, AgentError>) -> Void)? = nil,
+      change: GroupChange, isWanted: @escaping @Sendable () -> Bool = { true },
+      done: (@Sendable (Result<PendingCommit?, AgentError>) -> Void)? = nil,
       blocks: Int = 0, losses: Int = 0
     ) {
       self.change = change
+      self.isWanted = isWanted
       self.done = done
       self.blocks = blocks
       self.losses = losses

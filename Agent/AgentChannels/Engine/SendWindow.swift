@@ -17,11 +17,13 @@ package struct Outgoing: Sendable {
   package let done: @Sendable (Result<Receipt, AgentError>) -> Void
 
   package init(
-    content: Content, durability: Durability = Durability.written,
+    content: Content, durability: Durability = .written,
+    isWanted: @escaping @Sendable () -> Bool = { true },
     done: @escaping @Sendable (Result<Receipt, AgentError>) -> Void
   ) {
     self.content = content
     self.durability = durability
+    self.isWanted = isWanted
     self.done = done
   }
 

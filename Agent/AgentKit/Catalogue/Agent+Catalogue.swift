@@ -1,5 +1,6 @@
 internal import Base
 internal import ChannelMessages
+internal import SkillLookup
 
 /// The catalogue: an agent finds the skills that it may call.
 extension Agent {
@@ -30,7 +31,7 @@ extension Agent {
     if !ids.isEmpty { await prepareRegistry() }
     return try await link.bounded(timeout, "searching the catalogue") {
       [finder] () async throws(AgentError) in
-      var page = try await finder.catalogue.search(query)
+      var page = try await finder.ask { $0.search(query, $1) }
       if !ids.isEmpty {
         page.skills += try await finder.registeredAgents(
           withIDs: ids, tags: tags, limit: Int(query.limit))
@@ -48,7 +49,9 @@ extension Agent {
     if isClosed { throw .agentClosed }
     return try await link.bounded(timeout, "describing \(skill)") {
       [finder] () async throws(AgentError) in
-      try await finder.catalogue.describe(SkillAddress(checking: try await self.queueName(skill)))
+      try await self.awaitTenant(for: skill)
+      let address = try SkillAddress(checking: try await self.queueName(skill))
+      return try await finder.ask { $0.describe(address, $1) }
     }
   }
 

@@ -1,4 +1,5 @@
 package import Codec
+internal import SkillLookup
 
 extension Agent {
   /// Calls a method of the relay's `InspectionService` for `posthouse queue`. The command brings the messages, so that the
@@ -9,7 +10,7 @@ extension Agent {
     if isClosed { throw .agentClosed }
     return try await link.bounded(timeout, "inspecting queues") {
       [finder] () async throws(AgentError) in
-      try await finder.catalogue.ask(method, request, feature: "view of queues for tenants")
+      try await finder.ask { $0.ask(method, request, feature: "view of queues for tenants", $1) }
     }
   }
 
@@ -22,7 +23,7 @@ extension Agent {
       [link] () async throws(AgentError) -> Response in
       while !Task.isCancelled {
         do throws(AgentError) {
-          return try await link.askOptional(method, request, metadata: [])
+          return try await link.askOptional(method, request)
         } catch {
           guard error.code == "rate_limited" else { throw error }
         }

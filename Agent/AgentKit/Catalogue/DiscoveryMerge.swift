@@ -1,15 +1,10 @@
 internal import Base
 internal import ChannelMessages
 internal import RegistryMessages
+internal import SkillLookup
 
 /// Makes the answer of `discover` from those of the catalogue, the registry and the token API.
 struct DiscoveryMerge {
-  struct Listed: Sendable {
-    let entry: CatalogueEntry
-    /// nil: this agent refuses the record.
-    let found: FoundSkill?
-  }
-
   /// The order of the answer.
   private enum Rank: Comparable {
     case ownTenant, verified
@@ -28,7 +23,7 @@ struct DiscoveryMerge {
   let tags: [String: String]
   let ownTenant: String?
   /// nil: the catalogue has not answered.
-  let listed: [Listed]?
+  let listed: [ListedSkill]?
 
   func agents(registered: [AnycastSkillRegistration], exported: [FoundAgent]) -> [FoundAgent] {
     let byName = Dictionary((listed ?? []).map { ($0.entry.name, $0) }) { first, _ in first }
@@ -66,7 +61,7 @@ struct DiscoveryMerge {
   }
 
   /// Puts the matched skill first, and removes each `posthouse.queue` that is known to be false.
-  private func judge(_ given: AnycastSkillRegistration, _ byName: [String: Listed]) -> Ranked {
+  private func judge(_ given: AnycastSkillRegistration, _ byName: [String: ListedSkill]) -> Ranked {
     var registration = given
     guard let index = given.indexOfSkill(skill, tags: tags) else {
       registration.skills = given.skills.map(\.withoutQueue)
@@ -85,7 +80,7 @@ struct DiscoveryMerge {
   }
 
   /// Returns nil if the skill names a queue that is not its own.
-  private func rank(of skill: AnycastSkillInfo, by peerID: String, _ byName: [String: Listed])
+  private func rank(of skill: AnycastSkillInfo, by peerID: String, _ byName: [String: ListedSkill])
     -> Rank?
   {
     if skill.tags[Skill.queueTag] == nil { return .registered }

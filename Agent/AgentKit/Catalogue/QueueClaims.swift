@@ -3,23 +3,17 @@ internal import Codec
 internal import MLSCrypto
 internal import RegistryMessages
 
-internal import class Report.Lock
-
 /// Proves that an agent of the registry serves the queue in its tag `posthouse.queue`. Anybody can write that tag, so the
 /// queue's identity signs the agent's peer id and the skill's text.
-final class QueueClaims: Sendable {
+struct QueueClaims: Sendable {
   private static let label = "posthouse registration"
-  /// The identities of the queues that this agent has served, by name.
-  private let identities = Lock<[String: SignatureKey]>([:])
-
-  func noteServing(_ queue: QueueName, as identity: SignatureKey) {
-    identities.withLock { $0[queue.description] = identity }
-  }
+  /// Returns the identity of a queue that this agent has served.
+  let identity: @Sendable (_ queue: String) -> SignatureKey?
 
   /// Adds the proof, if this agent serves the queue. One tag stays free for the registry, which adds the owner.
   func proving(_ skill: AnycastSkillInfo, of peerID: String) -> AnycastSkillInfo {
     guard skill.tags.count + 2 <= Limits.registryTags, let queue = skill.tags[Skill.queueTag],
-      let identity = identities.withLock({ $0[queue] }),
+      let identity = identity(queue),
       let signature = try? identity.sign(Self.label, Self.content(skill, peerID))
     else { return skill }
     var proved = skill

@@ -1,5 +1,6 @@
 internal import Base
 internal import RegistryMessages
+internal import SkillLookup
 
 internal import class Report.Lock
 
@@ -9,7 +10,7 @@ final class SkillFinder: Sendable {
   /// The questions of one `discover`.
   struct Sources: Sendable {
     var ownTenant: @Sendable () async -> String?
-    var listed: @Sendable () async throws(AgentError) -> [DiscoveryMerge.Listed]
+    var listed: @Sendable () async throws(AgentError) -> [ListedSkill]
     var registered: @Sendable () async throws(AgentError) -> [AnycastSkillRegistration]
     var exported: @Sendable () async -> [FoundAgent]
   }
@@ -20,16 +21,24 @@ final class SkillFinder: Sendable {
     var silentUntil = ContinuousClock.now
   }
 
-  let catalogue: CatalogueClient
+  private let catalogue: SkillCatalogue
   private let links: ClusterLinks
   private let registry: RegistryLink
   /// The sources whose last question has failed.
   private let outages = Lock<[Source: Outage]>([:])
 
-  init(_ context: SkillContext, _ registry: RegistryLink) {
-    links = context.links
+  init(_ context: SkillContext, _ links: ClusterLinks, _ registry: RegistryLink) {
+    self.links = links
     self.registry = registry
-    catalogue = CatalogueClient(context)
+    catalogue = SkillCatalogue(context.settings, context.trust, links.home.core.clusters)
+  }
+
+  /// Puts a question to the catalogue. It waits out an outage until its task is cancelled.
+  func ask<Value: Sendable>(
+    _ question:
+      @escaping @Sendable (SkillCatalogue, @escaping ResultCallback<Value>) -> Cancellation
+  ) async throws(AgentError) -> Value {
+    try await links.home.loop.ask(closed: .agentClosed) { [catalogue] in question(catalogue, $0) }
   }
 
   /// Fails if no source answers, if the registry refuses the request, or if an outage may be why nothing is found.
@@ -41,9 +50,9 @@ final class SkillFinder: Sendable {
     let skill = request.skillID
     let sources = Sources(
       ownTenant: ownTenant,
-      listed: { [catalogue] () async throws(AgentError) in
+      listed: { [self] () async throws(AgentError) in
         // The registry accepts ids that no queue can have.
-        QueueName(tenant: "a", skill: skill) == nil ? [] : try await catalogue.namesakes(skill)
+        QueueName(tenant: "a", skill: skill) == nil ? [] : try await ask { $0.namesakes(skill, $1) }
       },
       registered: { [registry] () async throws(AgentError) in try await registry.find(request) },
       exported: { [links] in await links.exportedSkills(skill, within: timeout / 3) })
@@ -55,7 +64,7 @@ final class SkillFinder: Sendable {
   {
     let tenant = Lock<String?>(nil)
     let answered = Race<Void>()
-    let listing = Question(answered) { () async throws(AgentError) -> [DiscoveryMerge.Listed] in
+    let listing = Question(answered) { () async throws(AgentError) -> [ListedSkill] in
       let own = await sources.ownTenant()
       tenant.withLock { $0 = own }
       return try await sources.listed()

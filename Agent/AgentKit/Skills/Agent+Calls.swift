@@ -57,8 +57,8 @@ extension Agent {
     order.parent = SkillRunner.currentLease
     if knownTenant == nil, link.api.hasKey, !skill.contains("/") {
       let wait = (order.options.wait ?? order.options.timeout).boundedInterval
-      _ = try await within(.nanoseconds(wait.nanoseconds), "signing in to call \(skill)") {
-        () async throws(AgentError) in try await self.tenant()
+      try await link.bounded(.nanoseconds(wait.nanoseconds), "signing in to call \(skill)") {
+        () async throws(AgentError) in try await self.awaitTenant(for: skill)
       }
     }
     return router.begin(.call(try await queueName(skill), order))
@@ -85,7 +85,19 @@ extension Agent {
     handler: @escaping @Sendable (SkillCall) async throws -> Payload?
   ) async throws(AgentError) {
     let gate = try RequestGate(options, handler)
-    try await SkillRunner(skill, options, router, gate).run(for: self, onServing: onServing)
+    try await run(skill, options, gate, onServing: onServing)
+  }
+
+  func run(
+    _ skill: String, _ options: ServeOptions, _ gate: RequestGate,
+    onServing: @Sendable (String) -> Void
+  ) async throws(AgentError) {
+    let naming: SkillRunner.Naming = { () async throws(AgentError) in
+      try await self.awaitTenant(for: skill)
+      return try await self.queueName(skill)
+    }
+    try await SkillRunner(skill, options, router, gate).run(
+      on: self, naming: naming, onServing: onServing)
   }
 
   /// Ends every `serve`, and waits for that. The workers take no more calls, and running ones get `grace` to finish.
@@ -121,6 +133,28 @@ extension Agent {
     knownTenant = knownTenant ?? settings.credential?.certificate.tenant
     if knownTenant == nil, link.api.hasKey { knownTenant = try await link.tenant() }
     return knownTenant
+  }
+
+  /// The same, but it waits out an outage of the token API for so long.
+  package func tenant(timeout: Duration) async throws(AgentError) -> String? {
+    try await link.bounded(timeout, "signing in") { () async throws(AgentError) in
+      try await self.awaitTenant(for: "")
+    }
+    return knownTenant
+  }
+
+  /// Learns the tenant if the skill's name lacks it. It waits out an outage until the task is cancelled.
+  func awaitTenant(for skill: String) async throws(AgentError) {
+    while !skill.contains("/") {
+      do throws(AgentError) {
+        _ = try await tenant()
+        return
+      } catch {
+        // The monitor has the error only if the token API is out of reach.
+        guard error.isRetriable, error == link.connection.error else { throw error }
+      }
+      await link.rest(.seconds(1), begunAt: link.moves)
+    }
   }
 
   func queueName(_ skill: String) async throws(AgentError) -> String {

@@ -1,5 +1,3 @@
-internal import ChannelMessages
-
 /// A call with an idempotency key. None of its methods starts the call. Any agent with the name and the credential or skill
 /// secret of the one that has made the call can use it.
 public struct CallHandle: Sendable {
@@ -40,44 +38,5 @@ public struct CallHandle: Sendable {
     _ purpose: CallOrder.Purpose, _ mode: CallOrder.Mode = .collect, wait: Duration?
   ) async throws(AgentError) -> CallLine {
     try await agent.begin(skill, CallOrder(purpose, key: key, wait: wait, mode: mode))
-  }
-}
-
-/// How far a call has come. All but `progress` is the relay's word.
-public struct CallStatus: Sendable, Equatable {
-  public enum State: String, Sendable {
-    /// The call was never stored, or is no longer.
-    case unknown
-    /// By its caller, or before a retry.
-    case delayed
-    case waiting, running, succeeded, failed, cancelled
-    case deadLetter = "dead_letter"
-  }
-  public var state: State
-  /// The number of attempts so far.
-  public var attempt: Int
-  /// The newest report of the latest attempt, also after that attempt has ended.
-  public var progress: Payload?
-  /// The state in words.
-  public var detail: String
-  /// The error code of a call that has failed; otherwise empty.
-  public var code: String
-
-  init(_ response: QueueResponse, progress: Payload?) {
-    state =
-      switch response.stage {
-      case .waiting: .waiting
-      case .delayed: .delayed
-      case .running: .running
-      case .succeeded: .succeeded
-      case .failed: .failed
-      case .cancelled: .cancelled
-      case .deadLetter: .deadLetter
-      default: .unknown
-      }
-    attempt = Int(response.attempt)
-    self.progress = progress
-    detail = response.reason
-    code = response.code == "deadline_exceeded" ? "timeout" : response.code
   }
 }

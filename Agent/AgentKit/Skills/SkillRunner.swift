@@ -6,6 +6,8 @@ internal import class Report.Lock
 /// One `Agent.serve`: runs the hooks, and the handler in a task for each call.
 final class SkillRunner: Sendable {
   typealias Handler = @Sendable (SkillCall) async throws -> Payload?
+  /// Returns the name of the skill's queue, for which the agent may have to sign in.
+  typealias Naming = @Sendable () async throws(AgentError) -> String
 
   private struct State {
     var starting: Task<String, any Error>?
@@ -42,7 +44,9 @@ final class SkillRunner: Sendable {
   }
 
   /// It is isolated, so that a later `drain` finds the runner.
-  func run(for agent: isolated Agent, onServing: @Sendable (String) -> Void)
+  func run(
+    on agent: isolated any Actor, naming: @escaping Naming, onServing: @Sendable (String) -> Void
+  )
     async throws(AgentError)
   {
     try options.check()
@@ -57,7 +61,7 @@ final class SkillRunner: Sendable {
     defer { TerminationSignal.removeListener(self) }
     // A task of its own, so that it cleans up after a cancellation too.
     let (fingerprints, announce) = AsyncStream.makeStream(of: String.self)
-    let work = Task { await self.work(for: agent, announce) }
+    let work = Task { await self.work(naming, announce) }
     for await fingerprint in fingerprints { onServing(fingerprint) }
     if Task.isCancelled { stop(after: .zero) }
     if let failure = await work.value { throw failure }
@@ -73,11 +77,11 @@ final class SkillRunner: Sendable {
     starting?.cancel()
   }
 
-  private func work(for agent: Agent, _ announce: AsyncStream<String>.Continuation) async
+  private func work(_ naming: @escaping Naming, _ announce: AsyncStream<String>.Continuation) async
     -> AgentError?
   {
     defer { announce.finish() }
-    let starting = Task { try await prepare(for: agent) }
+    let starting = Task { try await prepare(naming) }
     let isStopping = state.withLock { state in
       state.starting = starting
       return state.isStopping
@@ -94,10 +98,8 @@ final class SkillRunner: Sendable {
   }
 
   /// Signs in and runs the start hook. Returns the queue's name.
-  private func prepare(for agent: Agent) async throws(AgentError) -> String {
-    let queue = try await within(nil, "signing in") { [skill] () async throws(AgentError) in
-      try await agent.queueName(skill)
-    }
+  private func prepare(_ naming: @escaping Naming) async throws(AgentError) -> String {
+    let queue = try await within(nil, "signing in", naming)
     router.hub.context.health.setWithoutWorker(queue, .starting, "the worker is starting")
     do {
       try await Self.$currentRouter.withValue(router) { try await options.onStart?() }
@@ -136,7 +138,7 @@ final class SkillRunner: Sendable {
 
   private func cleanUp() async {
     if await !handlers.wait(within: AgentLimits.handlerCleanup) {
-      router.hub.context.link.monitor.warn(
+      router.hub.context.warn(
         "handlers of \(skill) still run \(AgentLimits.handlerCleanup) after their cancellation")
     }
     await Self.$currentRouter.withValue(router) { _ = await options.onStop?() }
@@ -172,7 +174,7 @@ final class SkillRunner: Sendable {
       if options.logsHandlerErrors, !Task.isCancelled {
         let sequel = isRetryable && !call.isLastAttempt ? ", and will be attempted again" : ""
         // The error's text is left out, because it may quote the request.
-        router.hub.context.link.monitor.warn(
+        router.hub.context.warn(
           "a call of \(skill) has failed with \(failure.type)\(sequel) (call id: \(call.id))")
       }
       line.send(.fail(Piece(failure: failure), isRetryable: isRetryable))

@@ -27,7 +27,7 @@ extension Agent {
     handler: @escaping @Sendable (Input, SkillCall) async throws -> Output
   ) async throws(AgentError) {
     let gate = try RequestGate(options, typed: handler)
-    try await SkillRunner(skill, options, router, gate).run(for: self, onServing: onServing)
+    try await run(skill, options, gate, onServing: onServing)
   }
 }
 

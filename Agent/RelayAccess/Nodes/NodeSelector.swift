@@ -1,0 +1,216 @@
+internal import AgentBase
+internal import Base
+
+/// Selects the node and the carrier for an agent's calls in one cluster.
+///
+/// A race of the named addresses finds the first node. From then on `RelayChoice` moves an agent that seeks the nearest node, and
+/// races only choose the carrier. Any other agent races its addresses again after each failure.
+final class NodeSelector {
+  let policy: RelayPolicy
+  /// Hears of the node in use after each move and each list, so that sign-in and the registry can follow.
+  var onTarget: ((RelayTarget) -> Void)?
+  var onMove: (() -> Void)?
+  /// The credential of the probes of streams.
+  var metadata: [(String, String)] = []
+
+  private let loop: any HostLoop
+  private let monitor: ConnectionMonitor
+  private let finder: WayFinder
+  /// nil: the named addresses are an order of preference, or the selector is closed.
+  private var choice: RelayChoice?
+  private var targets: [RelayTarget]
+  /// The last winner; nil before the first.
+  private(set) var way: Way?
+  /// A stream has had no answer, so a health check does not prove a way.
+  private var triesStreams = false
+  private var survey: NodeSurvey?
+  private var heartbeat = Cancellation()
+  private var timer = Cancellation()
+
+  init(
+    _ policy: RelayPolicy, seeksNearest: Bool, leads: [String], _ monitor: ConnectionMonitor,
+    on loop: any HostLoop
+  ) {
+    let named = policy.named
+    self.policy = policy
+    self.monitor = monitor
+    self.loop = loop
+    targets = named
+    choice = seeksNearest ? RelayChoice(named: named.map { $0.route }) : nil
+    finder = WayFinder(
+      named.map { policy.entrance(to: $0, of: named.count) }, keepsOrder: !seeksNearest, on: loop)
+    finder.leads = leads
+    finder.probe = { [self] in probe($0, $1) }
+    finder.onWin = { [self] in receiveWinner($0, replacing: $1) }
+    finder.onSilence = { [self] in monitor.receiveFailure(finder.entrances[0].ways[0].silence) }
+    advanceSoon()
+  }
+
+  /// `error`: what the waiting calls hear; nil: nothing.
+  func close(_ error: AgentError? = nil) {
+    choice = nil
+    onTarget = nil
+    onMove = nil
+    timer.cancelAndClear()
+    heartbeat.cancelAndClear()
+    survey.take()?.close()
+    finder.close(error)
+  }
+
+  // MARK: calls
+
+  func find(_ done: @escaping (Result<Way, LostRace>) -> Void) -> Cancellation { finder.find(done) }
+
+  func noteAnswer(on way: Way) { finder.noteAnswer(on: way) }
+
+  func noteHeartbeat(on way: Way, roundTrip: Interval) {
+    if way === self.way { choice?.receivePong(after: roundTrip, at: now) }
+  }
+
+  /// Notes a failed call, unless the agent has moved since the call began.
+  func noteFault(on way: Way, isSilent: Bool) {
+    guard way === self.way else { return }
+    if isSilent { triesStreams = true }
+    finder.noteFailure(on: way)
+    choice?.receiveCallFailure(at: now)
+    advanceSoon()
+  }
+
+  /// Checks once whether the way buffers streams, without blaming the node.
+  func doubtStreams(on way: Way) {
+    guard way === self.way, way.carrier == .http2, !exchange(&triesStreams, with: true) else {
+      return
+    }
+    finder.doubt(way)
+    _ = finder.find { _ in }
+  }
+
+  func receive(_ list: RelayList) {
+    guard let route = choice?.current else { return }
+    let listed = policy.targets(in: list)
+    targets = listed + targets.filter { $0.route == route }.prefix(1)
+    if way != nil, let present = target(route) { onTarget?(present) }
+    var effects: [RelayChoice.Effect] = []
+    choice?.receiveRoutes(listed.map { $0.route }, isComplete: list.isComplete, into: &effects)
+    advance(after: effects)
+  }
+
+  // MARK: races
+
+  private var now: Instant { loop.now.monotonic }
+
+  private func target(_ route: RelayRoute) -> RelayTarget? { targets.first { $0.route == route } }
+
+  private func probe(_ way: Way, _ done: @escaping (ProbeVerdict) -> Void) -> Cancellation {
+    var second = Cancellation()
+    // Where the agent has needed WebSocket, a proxy that refuses the health check passes no gRPC at all.
+    let mayBeFiltered = choice?.current.isNamed != false && self.way?.carrier != .websocket
+    let first = HealthCheck.run(on: way, mayBeFiltered: mayBeFiltered) { [self] verdict in
+      guard triesStreams, verdict.isServing, way.carrier == .http2 else { return done(verdict) }
+      second = HealthCheck.tryStream(on: way, metadata: metadata, done)
+    }
+    return Cancellation {
+      first.cancel()
+      second.cancel()
+    }
+  }
+
+  private func receiveWinner(_ winner: Way, replacing replaced: Way?) {
+    let before = exchange(&way, with: winner)
+    monitor.receiveWay(
+      winner, isFallback: finder.entrance(of: winner)?.ways[0].carrier != winner.carrier)
+    if before === winner { return }
+    replaced?.disconnect()
+    // Calls follow to a better carrier, and away from one that buffers them. Other calls may still end well where they are.
+    if finder.entrance(of: winner)?.has(before) == true, winner.carrier == .http2 || triesStreams {
+      before?.disconnect()
+    }
+    if choice != nil, finder.entrances.count > 1 {
+      finder.keepWinnerOnly()
+      let route = RelayRoute(relay: finder.entrances[0].place.address, isNamed: true)
+      choice?.receiveWinner(route, at: now)
+    }
+    if let present = choice.flatMap({ target($0.current) }) { onTarget?(present) }
+    if before != nil { choice?.restartHeartbeats(at: now) }
+    advanceSoon()
+    onMove?()
+  }
+
+  // MARK: the effects of the choice
+
+  private func advanceSoon() { wake(at: now) }
+
+  private func wake(at deadline: Instant?) {
+    timer.cancelAndClear()
+    guard let deadline, choice != nil else { return }
+    timer = loop.schedule(after: max(deadline, now) - now) { [self] in advance() }
+  }
+
+  private func advance(after earlier: [RelayChoice.Effect] = []) {
+    var effects = earlier
+    var ended: [NodeSurvey] = []
+    choice?.advance(to: now, into: &effects)
+    for effect in effects {
+      switch effect {
+      case .heartbeat: sendHeartbeat()
+      case .askFitness: askFitness()
+      case .beginSurvey(let routes): beginSurvey(of: routes)
+      case .endSurvey: if let survey = survey.take() { ended.append(survey) }
+      case .move(let route): move(to: route, measuredBy: ended.last)
+      }
+    }
+    for survey in ended { survey.close() }
+    wake(at: choice?.deadline)
+  }
+
+  private func sendHeartbeat() {
+    func receive(isServing: Bool) {
+      choice?.receiveHeartbeat(isServing: isServing, at: now)
+      advanceSoon()
+    }
+    heartbeat.cancelAndClear()
+    heartbeat = finder.find { [self] result in
+      guard case .success(let way) = result else { return receive(isServing: false) }
+      heartbeat = HealthCheck.run(on: way, mayBeFiltered: choice?.current.isNamed == true) {
+        receive(isServing: $0.isServing)
+      }
+    }
+  }
+
+  private func askFitness() {
+    _ = finder.find { [self] result in
+      guard case .success(let asked) = result else { return }
+      HealthCheck.askFitness(on: asked) { [self] fitness in
+        guard asked === way, let route = choice?.current else { return }
+        choice?.receiveFitness(fitness, of: route, at: now)
+        advanceSoon()
+      }
+    }
+  }
+
+  private func beginSurvey(of routes: [RelayRoute]) {
+    survey = NodeSurvey(on: loop) { [self] finding, route in
+      switch finding {
+      case .fitness(let fitness): choice?.receiveFitness(fitness, of: route, at: now)
+      case .sample(let roundTrip): choice?.receiveSample(roundTrip, of: route)
+      case .end(let isServing): choice?.receiveProbeEnd(of: route, isServing: isServing)
+      }
+      advanceSoon()
+    }
+    for target in routes.compactMap({ target($0) }) {
+      // An agent does not give up HTTP/2 for a listed node.
+      let mayFallBack = target.route.isNamed || way?.carrier == .websocket
+      let entrance = policy.entrance(to: target, of: targets.count, mayFallBack: mayFallBack)
+      survey?.measure(target.route, at: entrance)
+    }
+  }
+
+  /// Ends the calls on the old connections. They resume as after any lost connection.
+  private func move(to route: RelayRoute, measuredBy survey: NodeSurvey?) {
+    guard let (entrances, way) = survey?.take(route) else {
+      invariantFailure("the agent moves to \(route.address), which has not answered")
+    }
+    for old in finder.release() { old.close() }
+    finder.replace(by: entrances, proven: triesStreams ? nil : way)
+  }
+}
