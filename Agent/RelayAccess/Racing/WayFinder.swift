@@ -169,7 +169,7 @@ final class WayFinder {
       let failures = entrances.flatMap { entrance in loss.failures.filter { entrance.has($0.way) } }
       waiters.resume(with: .failure(LostRace(failures: failures)))
     case .silent: if current == nil { onSilence?() }
-    case .lost, .settled:
+    case .lost, .ended:
       race = nil
       if preferred !== last { preferred?.noteFailure(at: now) }
       scheduleUpgrade()

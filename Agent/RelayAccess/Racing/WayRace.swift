@@ -36,7 +36,7 @@ final class WayRace {
     /// No way has answered for `AccessLimits.silenceWarning`.
     case silent
     /// The winner is final.
-    case settled
+    case ended
   }
 
   private final class Attempt {
@@ -148,7 +148,7 @@ final class WayRace {
     attempt.stop()
     let isFirstVerdict = exchange(&attempt.verdict, with: verdict) == nil
     if case .passed = verdict { return win(attempt) }
-    if hasWinner { return settleIfOver() }
+    if hasWinner { return endIfOver() }
     if let next = fallback(of: attempt), !next.isStarted {
       let isSkipped = next.way.awaitsRefusal && attempt.error?.refusesCarrier != true
       if isSkipped { next.verdict = verdict } else { start(next) }
@@ -173,11 +173,11 @@ final class WayRace {
       other.row == winner.row ? other.column < winner.column : keepsOrder && other.row < winner.row
     }
     report?(.won(winner.way, isDoubtful: winner.isDoubtful))
-    settleIfOver()
+    endIfOver()
   }
 
-  private func settleIfOver() {
-    if rows.joined().allSatisfy({ $0.probe == nil }) { end(with: .settled) }
+  private func endIfOver() {
+    if rows.joined().allSatisfy({ $0.probe == nil }) { end(with: .ended) }
   }
 
   private func conclude() {
