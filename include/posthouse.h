@@ -62,6 +62,7 @@ int32_t posthouse_version(void);
 /// It asks the token API, and fails if an answer proves a wrong key, certificate or address. If no server answers, it succeeds
 /// within two seconds with a warning, and calls wait for the relay. With the flag `locate`, `agent` returns at once and finds a
 /// missing `relay` or `registry` later; `await_relay` then does that check. `carrier` defaults to POSTHOUSE_CARRIER.
+/// All three exist since version 8.
 ///
 /// `trusted_roots` is "TENANT=FINGERPRINT,...", and `distrusted` is "FINGERPRINT,...". A program that makes up the
 /// `skill_secret` itself sets `skill_secret_origin` to "generated", and to "stored" in later runs. Without `warns_on_stderr`,

@@ -113,7 +113,7 @@ enum CommandReader {
       // The program matches errors itself, and says so in FAIL.
       options.retry = RetryPolicy(
         initial: initial, factor: Double(command.backoffPercent) / 100,
-        maximum: command.backoffMaximum, on: { _ in false })
+        maximum: command.backoffMaximum)
     }
     return options
   }

@@ -4,6 +4,7 @@ import MLS
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// Agents at a real node in this process.
 @Suite("Agents", .timeLimit(.minutes(10)), .serialized)

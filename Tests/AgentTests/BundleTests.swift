@@ -4,6 +4,8 @@ import ChannelMessages
 import Testing
 
 @testable import AgentKit
+@testable import CallClient
+@testable import CallCrypto
 
 @Suite("Bundles of a streamed result", .timeLimit(.minutes(1)))
 struct BundleTests {

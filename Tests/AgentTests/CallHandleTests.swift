@@ -4,6 +4,8 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import CallClient
+@testable import CallCrypto
 
 @Suite("Handles, keys and nested calls", .timeLimit(.minutes(10)))
 struct CallHandleTests {

@@ -6,6 +6,8 @@ import FoundationEssentials
 import MLSCrypto
 
 @testable import AgentKit
+@testable import CallCrypto
+@testable import AgentChannels
 
 /// The keys and the trust of one process that calls or serves `acme/work`, without a network. A test plays the relay.
 final class CallParty {
@@ -16,7 +18,7 @@ final class CallParty {
   let trust: SkillTrust
   let secrets: SkillSecrets
   let signer = try! SignatureKey.generate(ChannelEngine.suite)
-  lazy var keyring = try! QueueKeyring(Self.skill.queue, settings, secrets, trust.roots)
+  lazy var keyring = try! QueueKeyring(Self.skill.queue, settings.forCalls, secrets, trust.roots)
   /// By lane; the main queue's has the empty name.
   private var openers: [String: RequestOpener] = [:]
   private let store: AgentStore
@@ -35,8 +37,8 @@ final class CallParty {
     settings.skillSecret = secret
     self.settings = settings
     store = try AgentStore(directory: directory, key: nil)
-    trust = SkillTrust(settings, store)
-    secrets = SkillSecrets(settings, store)
+    trust = SkillTrust(settings.forCalls, store)
+    secrets = SkillSecrets(settings.forCalls, store)
   }
 
   deinit {

@@ -5,6 +5,7 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import CallCrypto
 
 @Suite("Trust between callers and workers")
 struct CallTrustTests {

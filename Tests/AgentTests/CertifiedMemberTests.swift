@@ -6,6 +6,7 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 @testable import AgentSim
 
 /// Acme has the channel. Acme and Globex trust each other's roots.

@@ -3,6 +3,7 @@ import MLS
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 @testable import AgentSim
 
 /// One fault at a time, on real engines and stores around a real node engine. `ops/dev/simulate agents` mixes them.

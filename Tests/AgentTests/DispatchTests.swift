@@ -3,6 +3,8 @@ import ChannelMessages
 import Testing
 
 @testable import AgentKit
+@testable import CallClient
+@testable import CallCrypto
 
 @Suite("A worker's release, limits and retried jobs", .timeLimit(.minutes(10)))
 struct DispatchTests {
@@ -15,9 +17,10 @@ struct DispatchTests {
   ) -> UInt64 {
     var options = ServeOptions()
     change(&options)
-    return party.keyring.hash(
-      of: WorkerRelease(
-        options, requiresVerified: requiresVerified, hasCredential: false, party.trust))
+    var rules = CallerRules()
+    _ = rules.review(party.trust, at: .zero)
+    let release = WorkerRelease(options, requiresVerified: requiresVerified, hasCredential: false)
+    return party.keyring.hash(ofRelease: release.digest(with: rules))
   }
 
   @Test("A release changes with each rule for refusals and with the secret, and with nothing else")

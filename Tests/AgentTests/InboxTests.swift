@@ -3,6 +3,7 @@ import BaseCrypto
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 
 @Suite("An inbox", .timeLimit(.minutes(10)))
 final class InboxTests {

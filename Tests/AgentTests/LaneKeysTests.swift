@@ -4,6 +4,7 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import CallCrypto
 
 @Suite("A worker's keys in lanes")
 struct LaneKeysTests {

@@ -6,6 +6,7 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 @testable import AgentSim
 
 /// Alice has created the channel; Bob is of her tenant, Gina is a guest.

@@ -10,6 +10,7 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// What outsiders, former members and a hostile relay try.
 @Suite("Agents among others", .timeLimit(.minutes(10)), .serialized)

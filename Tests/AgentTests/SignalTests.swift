@@ -4,6 +4,7 @@ import MLS
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 
 /// What agents tell each other beside messages: reading, leaving, the end of a channel.
 @Suite("Signals between agents", .timeLimit(.minutes(10)), .serialized)

@@ -6,6 +6,8 @@ import MLSCrypto
 import Testing
 
 @testable import AgentKit
+@testable import CallCrypto
+@testable import AgentChannels
 
 @Suite("Calls of skills", .timeLimit(.minutes(10)))
 struct SkillCallTests {

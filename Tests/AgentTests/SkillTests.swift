@@ -5,6 +5,7 @@ import RegistryMessages
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 
 @Suite("Agents and their skills", .timeLimit(.minutes(10)), .serialized)
 struct SkillTests {

@@ -7,6 +7,8 @@ import Testing
 import class Report.Lock
 
 @testable import AgentKit
+@testable import CallClient
+@testable import AgentChannels
 
 @Suite("Workers that fail, stall and stop", .timeLimit(.minutes(10)))
 struct SkillWorkerTests {

@@ -4,6 +4,7 @@ import Foundation
 import Testing
 
 @testable import AgentKit
+@testable import AgentChannels
 @testable import AgentStore
 
 @Suite("An agent's directory", .timeLimit(.minutes(10)))

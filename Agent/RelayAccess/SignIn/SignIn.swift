@@ -41,10 +41,7 @@ package enum SignIn: Sendable {
 extension AgentError {
   /// Whether a sign-in was refused because token and keys do not match. Nodes say so only in the text.
   var concernsIssuerKey: Bool {
-    let causes = [
-      "the token's signature is invalid", "the token's issuer has no key", "is not that of its key",
-    ]
-    return code == "unauthorized" && causes.contains { text.includes($0) }
+    code == "unauthorized" && ReleasedTexts.reportsIssuerKey(text)
   }
 
   /// Agents wait this out, as they do a relay's outage.
