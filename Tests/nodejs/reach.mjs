@@ -23,7 +23,7 @@ test("an agent opens while the relay is down, says why it waits, and serves once
     const agent = await open("web", { timeoutMs: 20_000 });
     waiting.push(agent.skill(skill, (call) => call.input).start(), agent.call(skill, "early"));
     await until(() => /nothing answers/.test(agent.health.reason));
-    assert.equal(agent.health.skills[skill].state, "starting");
+    assert.equal(agent.health.skills[skill].state, "disconnected");
     await assert.rejects(agent.call(skill, 1, { timeoutMs: 50 }), { code: "timeout", message: /nothing answers/ });
     assert.equal(Reflect.get(agent, "calls").turns.size, 1, "a call that has timed out is forgotten");
   });

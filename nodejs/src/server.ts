@@ -115,15 +115,18 @@ export class Server {
 
   health(): Record<string, SkillHealth> {
     const reported = new Map(this.port.health().map(({ queue, ...health }) => [queue, health as SkillHealth]));
-    const unstarted: SkillHealth =
-      this.pendingStarts.size > 0
-        ? { state: "starting", reason: this.names.problem || "the worker is starting" }
-        : { state: "stopped", reason: "the worker has not been started" };
+    const unstarted = this.healthWithoutWorker();
     const entries = [...this.skills.keys()].map((skill) => {
       const name = this.names.known(skill) ?? skill;
       return [skill, this.workers.get(name)?.health(reported.get(name)) ?? unstarted];
     });
     return Object.fromEntries(entries);
+  }
+
+  private healthWithoutWorker(): SkillHealth {
+    if (this.pendingStarts.size === 0) return { state: "stopped", reason: "the worker has not been started" };
+    if (this.names.problem) return { state: "disconnected", reason: this.names.problem };
+    return { state: "starting", reason: "the worker is starting" };
   }
 
   /** A skill's new worker starts after the stop hook of its last one. */

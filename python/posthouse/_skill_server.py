@@ -216,8 +216,10 @@ class SkillServer:
                 return SkillHealth("draining", "the worker is stopping")
             if worker and (report := reports.get(worker.exchange.handle)):
                 return SkillHealth(report.state, report.reason)
+            if problem:
+                return SkillHealth("disconnected", problem)
             if self._starting:
-                return SkillHealth("starting", problem or "the worker has not connected yet")
+                return SkillHealth("starting", "the worker has not connected yet")
             if worker and worker.exchange.error:
                 return SkillHealth("stopped", str(worker.exchange.error))
             return SkillHealth("stopped", "the skill is not being served")

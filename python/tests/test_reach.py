@@ -123,7 +123,7 @@ async def test_workers_and_calls_wait_until_the_relay_is_up(skill, settings, lat
         waiting = asyncio.gather(agent.start(), agent.call(name, "early", timeout=120))
         assert await until(lambda: late.url.removeprefix("http://") in agent.health.reason, SOON), agent.health
         await asyncio.wait([waiting], timeout=outage)
-        assert not waiting.done() and agent.health.skills[name].state in ("starting", "disconnected")
+        assert not waiting.done() and agent.health.skills[name].state == "disconnected"
         late.is_up = True
         assert await waiting == [None, "early"]
         assert agent.is_healthy
