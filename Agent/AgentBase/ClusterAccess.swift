@@ -20,11 +20,15 @@ package protocol ClusterAccess: AnyObject {
   /// Runs the work after half to all of the pause, or as soon as the agent has moved away from the node that has failed.
   func retry(after pause: Interval, failedAt node: (any NodeAccess)?, _ work: @escaping () -> Void)
     -> Cancellation
+  /// Runs the work when the agent closes, after which no timer and no callback comes.
+  func whenClosed(_ work: @escaping () -> Void)
 }
 
 /// The node, the carrier and the token that one `reach` has chosen.
 package protocol NodeAccess: AnyObject {
   var address: String { get }
+  /// The agent has since got a token with other rights.
+  var hasOutdatedRights: Bool { get }
   /// The stream ends when the agent moves to another node. It shares no flow control with channels.
   func open(_ path: String, _ receiver: any RpcReceiver) -> any RpcStream
   /// The node has answered, so the agent is connected.
@@ -34,6 +38,8 @@ package protocol NodeAccess: AnyObject {
   /// The node or the way to it has failed a stream. `isSilent`: a new stream has had no answer at all, as behind a proxy that
   /// buffers requests, so another carrier may work.
   func noteFault(isSilent: Bool)
+  /// The first answer of a stream is late, so the agent checks whether the way buffers streams.
+  func doubtStreams()
   /// The node has refused the token.
   func dropToken()
 }

@@ -22,6 +22,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private var selector: NodeSelector?
   /// The retries that a move brings forward.
   private let retries = Waiters<Void>()
+  private let closing = Waiters<Void>()
 
   /// `apis`: empty for a guest.
   init(
@@ -41,7 +42,10 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     api.keeper.onSite = { [self] in move(to: $0) }
   }
 
+  package func whenClosed(_ work: @escaping () -> Void) { _ = closing.add { work() } }
+
   func close() {
+    closing.resume(with: ())
     locator.close()
     selector.take()?.close()
     api.close()

@@ -28,8 +28,8 @@ final class ClusterSessions: @unchecked Sendable {
 final class ClusterSession: @unchecked Sendable {
   /// The lines of idle skills that are opened in one round trip. More at once would keep the node from answering calls.
   private static let linesOfRound = 256
-  /// The least time between two questions for a better node.
-  private static let doubtPause = Interval.seconds(1)
+  /// The least time between two questions for a better node. It doubles with each move, as a line may fail at every node.
+  private static let doubtPauses = Interval.seconds(1)...Interval.minutes(1)
 
   private enum Phase {
     case unused
@@ -48,10 +48,12 @@ final class ClusterSession: @unchecked Sendable {
   private var retries = Retries()
   private var silence = SilenceWatch()
   private var doubtsFrom = Instant.zero
+  private var doubtPause = ClusterSession.doubtPauses.lowerBound
 
   init(_ cluster: any ClusterAccess, on loop: any HostLoop) {
     self.cluster = cluster
     self.loop = loop
+    cluster.whenClosed { [self] in _ = leave() + takeWaiting() }
   }
 
   /// The user gets a line later, and hears of each failure until then.
@@ -86,6 +88,12 @@ final class ClusterSession: @unchecked Sendable {
   private func handOut() {
     willHandOut = false
     guard case .open(let session) = phase, session.isAnswered else { return }
+    if urgent.isEmpty, patient.isEmpty { return }
+    // The node judges each new line by the token with which the session began.
+    if session.node.hasOutdatedRights {
+      interrupt(AgentError(.transport, "unavailable", "the agent has new rights"), isFinal: false)
+      return reach()
+    }
     for user in exchange(&urgent, with: []) where !user.isClosed { session.attach(user) }
     while linesLeft > 0, let user = patient.pop() {
       if !user.isClosed { session.attach(user) }
@@ -126,12 +134,17 @@ final class ClusterSession: @unchecked Sendable {
   /// Moves the session if, after the failure of one line, the agent prefers another node.
   private func doubt(_ node: any NodeAccess) {
     guard loop.now.monotonic >= doubtsFrom else { return }
-    doubtsFrom = loop.now.monotonic + Self.doubtPause
+    if loop.now.monotonic > doubtsFrom + Self.doubtPauses.upperBound {
+      doubtPause = Self.doubtPauses.lowerBound
+    }
+    doubtsFrom = loop.now.monotonic + doubtPause
     node.noteFault(isSilent: false)
     cluster.reach { [self] result in
       guard case .success(let other) = result, other.address != node.address,
         case .open(let session) = phase, session.node === node
       else { return }
+      doubtPause = min(
+        Interval(nanoseconds: 2 * doubtPause.nanoseconds), Self.doubtPauses.upperBound)
       let text = "the agent moves from \(node.address) to \(other.address)"
       interrupt(AgentError(.transport, "unavailable", text), isFinal: false)
       open(to: other)

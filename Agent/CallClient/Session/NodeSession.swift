@@ -12,6 +12,8 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
   private static let unusedLife = Interval.seconds(5)
   /// A session that ends sooner counts as a failed attempt, so that it is not opened again in a tight loop.
   private static let probation = Interval.seconds(1)
+  /// A first answer that takes longer may be stuck in a proxy that buffers streams.
+  private static let lateGreeting = Interval.seconds(1)
   /// An attachment is replaced when so many bytes wait in it. Flow control allows that only with abandoned uploads.
   private static let mostQueuedBytes = 4 * Limits.queueStreamWindow
 
@@ -138,7 +140,9 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
 
   private func tick() {
     if silence.hasTimedOut(at: now) { return report(.silent(wasAnswered: isAnswered)) }
-    if now - (silence.since ?? now) >= Self.longestHeartbeat { setSilent(true) }
+    let wait = now - (silence.since ?? now)
+    if !isAnswered, wait >= Self.lateGreeting { node.doubtStreams() }
+    if wait >= Self.longestHeartbeat { setSilent(true) }
     if now - pingedAt >= heartbeats.keys.min() ?? Self.longestHeartbeat { ping() }
     if now >= provenAt ?? .distantFuture {
       provenAt = nil

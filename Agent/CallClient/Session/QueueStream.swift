@@ -221,6 +221,9 @@ final class QueueStream: LineUser {
     guard !isClosed, let cluster = session?.cluster else { return }
     if error.concernsToken { node?.dropToken() }
     if isRepeated && !isBeyondNode || error.kind == .auth { cluster.noteFailure(error) }
-    nextAttempt = cluster.retry(after: retries.nextPause(), failedAt: node, connect)
+    // A refusal renews the token, whose successor may have the missing right.
+    if error.kind == .auth { cluster.reach { _ in } }
+    // The session may stay at a node that the agent has left, so that is no reason to skip the pause.
+    nextAttempt = cluster.retry(after: retries.nextPause(), failedAt: nil, connect)
   }
 }

@@ -24,6 +24,7 @@ package final class ReachedNode: NodeAccess, @unchecked Sendable {
   }
 
   package var address: String { way.address }
+  package var hasOutdatedRights: Bool { token.map(keeper.hasOtherRights) ?? false }
 
   /// How long a request may wait for its answer; nil: the program has named no other node.
   package var answerTimeout: Interval? {

@@ -6,6 +6,8 @@ internal import Json
 struct RelayClaims {
   var org: String
   var agent: String?
+  /// The claims that say what the bearer may do.
+  var rights: [JsonValue?]
 
   static func read(_ token: String) -> Result<RelayClaims, AgentError> {
     let parts = token.split { $0 == "." }
@@ -14,7 +16,8 @@ struct RelayClaims {
     else {
       return .failure(AgentError(.transport, "internal", "the token API's token names no tenant"))
     }
-    return .success(RelayClaims(org: org, agent: json["agent"]?.text))
+    let rights = ["scope", "serve", "publish", "read"].map { json[$0] }
+    return .success(RelayClaims(org: org, agent: json["agent"]?.text, rights: rights))
   }
 }
 
@@ -88,6 +91,11 @@ package final class TokenKeeper {
 
   /// Notes a refusal that may concern an earlier token, or one channel or skill. The token stays in use if no other can be had.
   package func doubt() { isDoubted = true }
+
+  func hasOtherRights(than earlier: String) -> Bool {
+    guard isUsable, earlier != token else { return false }
+    return RelayClaims.read(earlier).map { $0.rights } != RelayClaims.read(token).map { $0.rights }
+  }
 
   package func token(_ done: @escaping ResultCallback<String>) -> Cancellation {
     if isUsable, !isDoubted { return loop.soon { [token] in done(.success(token)) } }
