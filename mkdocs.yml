@@ -266,4 +266,5 @@ nav:
               - decisions/0017-the-queue-owns-a-skills-record.md
               - decisions/0018-lanes.md
               - decisions/0019-one-election.md
+              - decisions/0020-client-core.md
               - decisions/0021-websocket.md
