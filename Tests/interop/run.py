@@ -106,6 +106,7 @@ TESTS = [
     ("discovery", ["discovery.py"], (180, 180), "discover over TLS and across tenants; a relay cannot forge a record"),
     ("lying-relay", ["lying_relay.py"], (180, 180), "a relay that swaps key packages and Welcomes is refused, or shows"),
     ("lying-calls", ["lying_relay.py", "--part", "calls"], (240, 240), "no forged key, secret, caller or error, and no replay"),
+    ("spec-client", ["spec_client.py"], (120, 120), "a client written from the specification calls and serves the SDK"),
     ("credential-life", ["credential_life.py"], (240, 240), "moving to credentials, rotation, other tenants, withdrawal"),
     ("credential-containers", ["credential_containers.py"], (420, 900), "read-only replicas: each key runs once (root)"),
     ("agent-failover", ["agent_failover.py"], (180, 180), "agents with three nodes' addresses: one killed, one stopped"),
@@ -270,7 +271,7 @@ TESTS = [
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
         "python-websocket", "silent-region",
-        "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes",
+        "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
