@@ -26,9 +26,10 @@ final class Http1Requests: RequestClient {
     }
     lastNumber += 1
     let number = lastNumber
-    let web = WebRequest(
+    var web = WebRequest(
       request.method, address, headers: request.headers, body: request.body, timeout: Self.timeout,
       answerBytes: Limits.messageBytes)
+    web.finalStatus = request.finalStatus
     let exchange = WebExchange(web) { [self] result in
       open[number] = nil
       done(

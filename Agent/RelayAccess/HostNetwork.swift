@@ -72,6 +72,8 @@ package struct ApiRequest: Sendable {
   package var path: String
   package var headers: [(String, String)] = []
   package var body: [UInt8] = []
+  /// The host need not wait for the body of an answer with this status.
+  package var finalStatus: Int?
 }
 
 /// An answer of the token API.

@@ -86,6 +86,20 @@ struct RacingTests {
     #expect(host.time < 2_700)
   }
 
+  @Test("A proxy's error page does not win over a slow node")
+  func errorPage() throws {
+    let host = ScriptedHost(nodes: 2)
+    host.script = { place, _ in place.endpoint.host == "n0" ? .answers(after: 600) : .errorPage }
+    #expect(try host.wait(host.open().home.reachNode).address == "http://n0:2")
+  }
+
+  @Test("A proxy that drops health checks does not wait for a silent address")
+  func withoutHealthChecks() throws {
+    let host = ScriptedHost(nodes: 2)
+    host.script = { place, _ in place.endpoint.host == "n0" ? .silent : .dropsHealth }
+    #expect(try host.wait(host.open().home.reachNode).address == "http://n1:2" && host.time < 400)
+  }
+
   @Test("A call that is not idempotent is sent once")
   func once() throws {
     let host = ScriptedHost(nodes: 3)

@@ -19,6 +19,10 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
     case buffers
     /// Requests pass, and gRPC gets HTTP status 404.
     case dropsGrpc
+    /// Only health checks get that status.
+    case dropsHealth
+    /// Every request gets a proxy's own 404.
+    case errorPage
   }
 
   /// nil: the port answers after 10 ms.
@@ -94,7 +98,7 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
   /// The peer `far` has the nodes n0.far, n1.far, and so on.
   private func answer(_ request: ApiRequest, at place: ServicePlace) -> HttpAnswer {
     let path = request.path.dropFirst(place.prefix.count)
-    if path == "/v1/" { return HttpAnswer(status: 404) }
+    if path == "/v1/" { return HttpAnswer(status: 404, body: Array(#"{"code":"not_found"}"#.utf8)) }
     let token = "x.\(Text.base64url(#"{"org":"acme","agent":"a"}"#.utf8)).x"
     guard request.headers.contains(where: { ["Bearer \(key)", "Bearer \(token)"].contains($0.1) })
     else { return HttpAnswer(status: 401) }
@@ -154,6 +158,7 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
       -> Cancellation
     {
       begin(request.path) { [self] port in
+        if case .errorPage = port { return done(.success(HttpAnswer(status: 404))) }
         guard case .fails(let reason) = port else {
           return done(.success(host.answer(request, at: place)))
         }
@@ -168,7 +173,9 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
         switch port {
         case .fails(let reason):
           receiver.receiveEnd(RpcEnd(.unavailable, "refused", reason: reason))
-        case .dropsGrpc: receiver.receiveEnd(RpcEnd(.unimplemented, "404", reason: .wrongService))
+        case .dropsGrpc, .errorPage,
+          .dropsHealth where path == HealthService.check.path:
+          receiver.receiveEnd(RpcEnd(.unimplemented, "404", reason: .wrongService))
         default:
           HealthCheckResponse(status: .serving).encoded().withUnsafeBytes(receiver.receiveMessage)
           receiver.receiveEnd(RpcEnd(.ok, ""))

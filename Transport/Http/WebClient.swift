@@ -13,6 +13,8 @@ public struct WebRequest: Sendable {
   public var timeout: Interval
   /// Bytes of an answer's body; a larger one fails the call.
   public var answerBytes: Int
+  /// An answer with this status counts without its body, for which a broken server may make the client wait.
+  public var finalStatus: Int?
   /// Judges the addresses that the server's name leads to; nil: all are dialled.
   public var addressFilter: AddressFilter?
   /// CA certificates in DER, which this call trusts instead of the client's.

@@ -91,7 +91,9 @@ public final class WebExchange: ConnectionDriver {
     guard done != nil else { return }
     do throws(WebFault) {
       try reader.receive(bytes)
-      if reader.isDone { end(.success(reader.answer)) }
+      if reader.isDone || reader.answer.status == request.finalStatus {
+        end(.success(reader.answer))
+      }
     } catch {
       end(.failure(error))
     }

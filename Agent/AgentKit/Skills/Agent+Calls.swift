@@ -57,9 +57,11 @@ extension Agent {
     order.parent = SkillRunner.currentLease
     if knownTenant == nil, link.api.hasKey, !skill.contains("/") {
       let wait = (order.options.wait ?? order.options.timeout).boundedInterval
+      let began = ContinuousClock.now
       try await link.bounded(.nanoseconds(wait.nanoseconds), "signing in to call \(skill)") {
         () async throws(AgentError) in try await self.awaitTenant(for: skill)
       }
+      order.options.deduct(seconds: began.duration(to: .now).components.seconds)
     }
     return router.begin(.call(try await queueName(skill), order))
   }
@@ -178,5 +180,14 @@ extension Agent {
     hubs.append(made.hub)
     if isClosed { made.close() }
     return made
+  }
+}
+
+extension CallOptions {
+  /// Takes the time of signing in from the time for which the caller waits, and leaves a second at least.
+  fileprivate mutating func deduct(seconds: Int64) {
+    guard seconds > 0 else { return }
+    let left = max((wait ?? timeout) - .seconds(seconds), .seconds(1))
+    if wait == nil { timeout = left } else { wait = left }
   }
 }

@@ -38,15 +38,16 @@ enum HealthCheck {
     }
   }
 
-  /// Passes if the node answers a stream that stays open. A proxy that buffers requests or answers never lets it.
-  static func tryStream(
-    on way: Way, metadata: [(String, String)], _ done: @escaping (ProbeVerdict) -> Void
+  /// Passes if a node answers a session's PING. If the stream `staysOpen`, a proxy that buffers never lets it.
+  static func trySession(
+    on way: Way, metadata: [(String, String)], staysOpen: Bool,
+    _ done: @escaping (ProbeVerdict) -> Void
   ) -> Cancellation {
     FirstAnswer.ask(
       QueueService.session.path, SessionFrame(kind: .ping).framed(), metadata: metadata,
-      staysOpen: true, on: way
-    ) { _, end in
-      let isOfNode = end.status == .ok || end.code != nil || end.lacksMethod
+      staysOpen: staysOpen, on: way
+    ) { pong, end in
+      let isOfNode = pong != nil || end.status == .ok || end.code != nil || end.lacksMethod
       done(isOfNode ? .passed : .failed(end.wayError))
     }
   }

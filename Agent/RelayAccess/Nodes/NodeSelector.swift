@@ -10,7 +10,7 @@ final class NodeSelector {
   /// Hears of the node in use after each move and each list, so that sign-in and the registry can follow.
   var onTarget: ((RelayTarget) -> Void)?
   var onMove: (() -> Void)?
-  /// The credential of the probes of streams.
+  /// The credential of the probes of sessions.
   var metadata: [(String, String)] = []
 
   private let loop: any HostLoop
@@ -106,8 +106,12 @@ final class NodeSelector {
     // Where the agent has needed WebSocket, a proxy that refuses the health check passes no gRPC at all.
     let mayBeFiltered = choice?.current.isNamed != false && self.way?.carrier != .websocket
     let first = HealthCheck.run(on: way, mayBeFiltered: mayBeFiltered) { [self] verdict in
-      guard triesStreams, verdict.isServing, way.carrier == .http2 else { return done(verdict) }
-      second = HealthCheck.tryStream(on: way, metadata: metadata, done)
+      let staysOpen = triesStreams && way.carrier == .http2
+      guard verdict == .doubtful || verdict == .passed && staysOpen else { return done(verdict) }
+      second = HealthCheck.trySession(on: way, metadata: metadata, staysOpen: staysOpen) {
+        // A proxy may pass only channels.
+        done($0 != .passed && verdict == .doubtful ? verdict : $0)
+      }
     }
     return Cancellation {
       first.cancel()

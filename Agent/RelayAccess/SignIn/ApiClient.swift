@@ -1,5 +1,6 @@
 internal import AgentBase
 internal import Base
+internal import Json
 
 /// The addresses of one cluster's token API: finds one that answers, and explains why none does.
 final class ApiClient {
@@ -90,8 +91,8 @@ final class ApiClient {
 
   private func probe(_ way: Way, _ done: @escaping (ProbeVerdict) -> Void) -> Cancellation {
     hasProbed = true
-    return way.connection().send(ApiRequest(path: way.place.prefix + Self.probePath)) {
-      [self] result in
+    let request = ApiRequest(path: way.place.prefix + Self.probePath, finalStatus: 400)
+    return way.connection().send(request) { [self] result in
       switch result {
       case .failure(let failure):
         if failure.reason != nil { hasContact = true }
@@ -111,9 +112,10 @@ final class ApiClient {
     // This is how nginx answers plaintext on a TLS port.
     case 400 where way.carrier == .websocket && answer.reason == nil:
       .failed(way.place.unreachable("HTTP status 400", .noSharedProtocol))
-    case 400, 415: .doubtful
     case 500...599: .unready
-    default: .passed
+    // A platform's own page for a region that is down must not win.
+    case 404 where JsonValue(parsing: answer.body)?["code"]?.text == "not_found": .passed
+    default: .doubtful
     }
   }
 
