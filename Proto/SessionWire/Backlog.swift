@@ -14,11 +14,12 @@ final class WaitingMessage {
 
   let attachment: UInt64
   let order: MessageOrder
-  let isPaced: Bool
+  let weight: Weight
   fileprivate let cost: Int
   fileprivate(set) var bytes: Bytes
   fileprivate(set) var state: State = .behind
   fileprivate var isGrant: Bool
+  fileprivate var isDeferred: Bool = false
   /// The offset of the first byte that has not left.
   var offset: Int = 0
   /// 0: no fragment has left.
@@ -28,7 +29,7 @@ final class WaitingMessage {
     self.attachment = attachment
     self.order = order
     self.bytes = bytes
-    isPaced = order.isPaced(size: bytes.count)
+    weight = order.weight(size: bytes.count)
     isGrant = order.rule == .grants
     cost = bytes.count + SessionLimits.messageCost
   }
@@ -58,6 +59,10 @@ final class Backlog {
   private var paced = Fifo<WaitingMessage>()
   /// The number of LEASEs in the lines.
   private var grants: Int = 0
+  /// The number of small pieces that take turns. Later ones join them, so that small calls keep their order.
+  private(set) var deferredCount: Int = 0
+  /// The message for which a CANCEL waits as a barrier.
+  private var obstacle: WaitingMessage?
 
   init(of attachment: UInt64) { self.attachment = attachment }
 
@@ -69,7 +74,7 @@ final class Backlog {
     arrivals.append(message)
   }
 
-  /// Returns a message that may leave outside the window. `remove` must follow.
+  /// Returns a message that may leave outside the window. `remove` or `deferToWindow` must follow.
   func nextUnpaced() -> WaitingMessage? {
     while true {
       while let message = unpaced.pop() {
@@ -78,6 +83,12 @@ final class Backlog {
       guard let arrival = arrivals.first, admit(arrival) else { return nil }
       arrivals.pop()
     }
+  }
+
+  func deferToWindow(_ message: WaitingMessage) {
+    message.isDeferred = true
+    deferredCount += 1
+    paced.append(message)
   }
 
   /// Returns the message whose turn it is under the window.
@@ -94,16 +105,14 @@ final class Backlog {
     advanceLines(of: message)
   }
 
-  /// Drops the messages of a call if all have this tag. Returns whether the call has none left.
-  @discardableResult func withdraw(call: UInt64, tag: UInt64) -> Bool {
-    guard let line = lines[.call(call)] else { return true }
-    guard line.last?.order.tag == tag, line.allSatisfy({ $0.order.tag == tag }) else {
-      return false
-    }
+  /// Drops the messages of a call if all have this tag. Otherwise returns the last one with another tag.
+  @discardableResult func withdraw(call: UInt64, tag: UInt64) -> WaitingMessage? {
+    guard let line = lines[.call(call)] else { return nil }
+    if let other = line.last(where: { $0.order.tag != tag }) { return other }
     for message in line { retire(message) }
     for message in line { advanceLines(of: message) }
     bytes += line.count * SessionLimits.messageCost
-    return true
+    return nil
   }
 
   /// Drops all messages. The backlog takes no further ones.
@@ -112,6 +121,7 @@ final class Backlog {
     arrivals = Fifo()
     unpaced = Fifo()
     paced = Fifo()
+    obstacle = nil
     count = 0
   }
 
@@ -127,7 +137,9 @@ final class Backlog {
       return true
     case .passes: break
     case .revokes: voidGrant(of: order.call)
-    case .cancels: guard withdraw(call: order.call, tag: order.tag) else { return false }
+    case .cancels:
+      if obstacle?.state ?? .gone == .gone { obstacle = withdraw(call: order.call, tag: order.tag) }
+      guard obstacle == nil else { return false }
     case .awaitsGrants: guard grants == 0 else { return false }
     }
     message.state = .ready
@@ -149,6 +161,7 @@ final class Backlog {
     message.bytes = .empty
     count -= 1
     bytes -= message.cost
+    if message.isDeferred { deferredCount -= 1 }
     if message.isGrant { grants -= 1 }
   }
 
@@ -169,6 +182,6 @@ final class Backlog {
     }
     if let group = message.order.group, lines[.group(group)]?.first !== message { return }
     message.state = .ready
-    if message.isPaced { paced.append(message) } else { unpaced.append(message) }
+    if message.weight == .bulk { paced.append(message) } else { unpaced.append(message) }
   }
 }

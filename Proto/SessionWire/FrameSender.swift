@@ -14,6 +14,8 @@ final class FrameSender {
   /// The messages of which some fragments have left, oldest first.
   private var begun: [WaitingMessage] = []
   private var lastTransfer: UInt64 = 0
+  /// The time of the latest message or ACK.
+  private var now: Instant = .zero
   /// The sum of the backlogs' bytes.
   private(set) var queuedBytes: Int = 0
 
@@ -28,19 +30,24 @@ final class FrameSender {
     size: Int, _ order: MessageOrder, on attachment: UInt64, at now: Instant,
     _ encode: (inout WireWriter) -> Void
   ) {
-    var header = FrameHeader(kind: .message, attachment: attachment)
-    if !order.isPaced(size: size) {
-      if backlogs[attachment] == nil { return write(header.framed(count: size, encode)) }
-    } else if backlogs.isEmpty, window.isOpen, window.frameBytes(of: size) == size {
-      if window.needsMark(after: size) { header.transfer = nextTransfer() }
-      window.noteSent(size, isMarked: header.transfer != 0, at: now)
+    self.now = now
+    let weight: Weight = order.weight(size: size)
+    let leavesAtOnce: Bool =
+      switch weight {
+      case .control: backlogs[attachment] == nil
+      case .small: backlogs[attachment] == nil && window.admitsSmall
+      case .bulk: backlogs.isEmpty && window.isOpen && window.frameBytes(of: size) == size
+      }
+    if leavesAtOnce {
+      let header = FrameHeader(
+        kind: .message, attachment: attachment, transfer: countWhole(size, weight))
       return write(header.framed(count: size, encode))
     }
     let bytes = unsafe Bytes(count: size) { buffer in
       var writer = unsafe WireWriter(buffer)
       encode(&writer)
     }
-    enqueue(WaitingMessage(bytes, order, on: attachment), at: now)
+    enqueue(WaitingMessage(bytes, order, on: attachment))
   }
 
   /// Sends a DETACH behind the attachment's messages.
@@ -61,8 +68,9 @@ final class FrameSender {
   }
 
   func receiveAck(_ count: UInt64, at now: Instant) throws(Fault) {
+    self.now = now
     try window.receiveAck(count, at: now)
-    fillWindow(at: now)
+    fillWindow()
   }
 
   func close() {
@@ -73,12 +81,12 @@ final class FrameSender {
     queuedBytes = 0
   }
 
-  private func enqueue(_ message: WaitingMessage, at now: Instant) {
+  private func enqueue(_ message: WaitingMessage) {
     guard output != nil else { return }
     let backlog: Backlog = backlogs[message.attachment] ?? Backlog(of: message.attachment)
     backlogs[message.attachment] = backlog
     change(backlog) { backlog.append(message) }
-    fillWindow(at: now)
+    fillWindow()
   }
 
   /// Changes a backlog, and sends the messages that then need not wait.
@@ -86,6 +94,11 @@ final class FrameSender {
     let before: Int = backlog.bytes
     body()
     while let message = backlog.nextUnpaced() {
+      if message.weight == .small, backlog.deferredCount > 0 || !window.admitsSmall {
+        backlog.deferToWindow(message)
+        continue
+      }
+      message.transfer = countWhole(message.bytes.count, message.weight)
       write(message.bytes.count, of: message, as: .message)
       backlog.remove(message)
     }
@@ -105,7 +118,7 @@ final class FrameSender {
     if turns.count > 2 * backlogs.count { turns = Fifo(turns.filter { !$0.isEmpty }) }
   }
 
-  private func fillWindow(at now: Instant) {
+  private func fillWindow() {
     while window.isOpen, let backlog = turns.first {
       guard let message = backlog.firstPaced() else {
         invariant(backlog.isEmpty, "an attachment's messages wait for each other")
@@ -115,24 +128,24 @@ final class FrameSender {
       let size: Int = message.bytes.count
       let opensTransfer: Bool = message.transfer == 0 && window.frameBytes(of: size) < size
       if opensTransfer, begun.count == SessionLimits.openTransfers {
-        sendFrame(of: begun[0], at: now)
+        sendFrame(of: begun[0])
         continue
       }
       backlog.endTurn()
       turns.pop()
       turns.append(backlog)
-      sendFrame(of: message, at: now)
+      sendFrame(of: message)
     }
   }
 
-  private func sendFrame(of message: WaitingMessage, at now: Instant) {
+  private func sendFrame(of message: WaitingMessage) {
     let remaining: Int = message.bytes.count - message.offset
     let count: Int = window.frameBytes(of: remaining)
-    if message.transfer == 0, count < remaining || window.needsMark(after: count) {
+    if message.transfer == 0, count < remaining || window.needsMark(after: count, .bulk) {
       message.transfer = nextTransfer()
       begun.append(message)
     }
-    window.noteSent(count, isMarked: message.transfer != 0, at: now)
+    window.noteSent(count, .bulk, isMarked: message.transfer != 0, at: now)
     write(count, of: message, as: count < remaining ? .fragment : .message)
     guard count == remaining, let backlog = backlogs[message.attachment] else { return }
     begun.removeAll { $0 === message }
@@ -157,6 +170,14 @@ final class FrameSender {
       header.framed(count: count) { unsafe $0.raw(UnsafeRawBufferPointer(rebasing: bytes[range])) }
     }
     write(frame)
+  }
+
+  /// Counts a message that leaves in one frame. Returns its transfer number; 0: it needs no ACK.
+  private func countWhole(_ size: Int, _ weight: Weight) -> UInt64 {
+    if weight == .control { return 0 }
+    let isMarked: Bool = window.needsMark(after: size, weight)
+    window.noteSent(size, weight, isMarked: isMarked, at: now)
+    return isMarked ? nextTransfer() : 0
   }
 
   private func nextTransfer() -> UInt64 {

@@ -1,6 +1,15 @@
 import ChannelMessages
 import Codec
 
+/// The way in which a message uses the window.
+enum Weight {
+  /// The message has no piece, and never waits for the window.
+  case control
+  /// A call's small first piece, which has an allowance beside the window.
+  case small
+  case bulk
+}
+
 /// The place of a request or a response among the waiting messages of its attachment. docs/internals/sessions.md gives the
 /// reason for each rule.
 struct MessageOrder {
@@ -29,10 +38,10 @@ struct MessageOrder {
 
   var call: UInt64 { id ?? tag }
 
-  /// Whether the window applies. It does to all later pieces, as many small ones make a large payload too.
-  func isPaced(size: Int) -> Bool {
-    guard let pieceIndex, rule == .follows || rule == .grants else { return false }
-    return pieceIndex > 0 || size > SessionLimits.smallBytes
+  /// All later pieces are bulk, as many small ones make a large payload too.
+  func weight(size: Int) -> Weight {
+    guard let pieceIndex, rule == .follows || rule == .grants else { return .control }
+    return pieceIndex > 0 || size > SessionLimits.smallBytes ? .bulk : .small
   }
 
   init(_ request: borrowing QueueRequest) {

@@ -11,6 +11,8 @@ struct SendWindow {
     let total: UInt64
     /// The bytes of this frame, and of the unmarked ones before it.
     let bytes: Int
+    /// Those of them that belong to small pieces.
+    let smallBytes: Int
     /// The bytes that were on their way with it.
     let load: Int
     let sentAt: Instant
@@ -21,6 +23,8 @@ struct SendWindow {
   /// The window under which the shortest round trip is measured, as in BBR's ProbeRTT, and the one after the first measurement.
   private static let probeSize: Int = 4 << 10
   private static let startSize: Int = 32 << 10
+  /// The bytes of small pieces on their way, unless the window is larger: half a second at 1 Mbit/s. Further ones count as bulk.
+  private static let leastAllowance: Int = 64 << 10
   /// The most by which the window grows in a round trip, and by which it exceeds the bytes that the path has carried at once.
   private static let growth: Int = 4
   private static let headroom: Double = 8
@@ -37,6 +41,9 @@ struct SendWindow {
   /// The sum of the marks' bytes, and the bytes since the last mark.
   private var markedBytes: Int = 0
   private var unmarkedBytes: Int = 0
+  /// The bytes of small pieces among all of these, and among the unmarked ones.
+  private var smallBytes: Int = 0
+  private var unmarkedSmallBytes: Int = 0
   /// The unmarked bytes that are recent enough to be still on their way.
   private var burst: (bytes: Int, since: Instant) = (0, .zero)
   /// In nanoseconds, as is `slack`.
@@ -46,22 +53,36 @@ struct SendWindow {
   /// The time for which a small message may wait behind large ones.
   private var slack: Int64 { max(50_000_000, shortestTrip / 2) }
 
-  var isOpen: Bool { marks.isEmpty || markedBytes + unmarkedBytes < size }
+  private var allowance: Int { max(size, Self.leastAllowance) }
+
+  var isOpen: Bool { marks.isEmpty || markedBytes + unmarkedBytes - smallBytes < size }
+  var admitsSmall: Bool { marks.isEmpty || smallBytes < allowance }
 
   /// Returns how many of a message's remaining bytes go into one frame. No tiny fragment is left over.
-  func frameBytes(of remaining: Int) -> Int { remaining <= size / 8 * 3 ? remaining : size / 4 }
+  func frameBytes(of remaining: Int) -> Int {
+    remaining <= max(size / 8 * 3, SessionLimits.smallBytes) ? remaining : size / 4
+  }
 
   /// Four ACKs for each window keep the path full.
-  func needsMark(after bytes: Int) -> Bool { unmarkedBytes + bytes >= size / 4 }
+  func needsMark(after bytes: Int, _ weight: Weight) -> Bool {
+    unmarkedBytes + bytes >= (weight == .small ? allowance : size) / 4
+  }
 
-  mutating func noteSent(_ bytes: Int, isMarked: Bool, at now: Instant) {
+  mutating func noteSent(_ bytes: Int, _ weight: Weight, isMarked: Bool, at now: Instant) {
+    if weight == .small {
+      smallBytes += bytes
+      unmarkedSmallBytes += bytes
+    }
     if (now - burst.since).nanoseconds > shortestTrip + slack { burst = (0, now) }
     burst.bytes += bytes
     unmarkedBytes += bytes
     guard isMarked else { return }
     total += UInt64(bytes)
     marks.append(
-      Mark(total: total, bytes: unmarkedBytes, load: markedBytes + burst.bytes, sentAt: now))
+      Mark(
+        total: total, bytes: unmarkedBytes, smallBytes: unmarkedSmallBytes,
+        load: markedBytes + burst.bytes, sentAt: now))
+    unmarkedSmallBytes = 0
     markedBytes += exchange(&unmarkedBytes, with: 0)
     burst = (0, now)
   }
@@ -72,6 +93,7 @@ struct SendWindow {
     while let mark = marks.first, mark.total <= count {
       marks.pop()
       markedBytes -= mark.bytes
+      smallBytes -= mark.smallBytes
       let trip: Int64 = max((now - mark.sentAt).nanoseconds, 1)
       if let probesAfter {
         if mark.total > probesAfter { endProbe(trip: trip) }

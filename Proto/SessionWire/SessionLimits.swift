@@ -4,7 +4,7 @@ package enum SessionLimits {
   package static let messageBytes: Int = 2 << 20
   /// Transfers that a sender has begun and not completed. Another one ends the session with `bad_request`.
   package static let openTransfers: Int = 16
-  /// Bytes of a call's first message that leave at once, outside the window: 65 ms at 1 Mbit/s.
+  /// Bytes of a call's first message that may leave beside the window, and are never fragmented: 65 ms at 1 Mbit/s.
   package static let smallBytes: Int = 8 << 10
   /// Bytes that a waiting message counts for besides its own.
   package static let messageCost: Int = 256

@@ -82,6 +82,19 @@ struct SessionWindowTests {
     #expect(path.down.count < 40)
   }
 
+  @Test("A flood of small calls keeps its order, and holds up no other attachment")
+  func flood() throws {
+    let path = SessionPath()
+    for tag in UInt64(1)...250 { path.send(submit(tag, bytes: tag % 2 == 0 ? 7_000 : 100)) }
+    path.send(submit(1, bytes: 100), on: 2)
+    path.send(QueueRequest(kind: .renew), on: 2)
+    try path.run(milliseconds: 1_000)
+    #expect(path.requests.count { $0.attachment == 2 } == 2)
+    path.send(submit(251, bytes: 100))
+    try path.run()
+    #expect(path.requests.filter { $0.attachment == 1 }.map(\.message.tag) == Array(1...251))
+  }
+
   @Test("An attachment with many large calls gets no more turns than another")
   func fairness() throws {
     let path = SessionPath()

@@ -103,8 +103,10 @@ package final class AgentSession: QueueSession, GrpcHandler {
 
   override func trunk(as client: QueueClient, by route: QueueRoute) -> QueueTrunk? {
     if let known = trunks.first(where: { $0.accepts(client, by: route) }) { return known }
-    guard let connection = shard.queueForwarder.trunkConnection(by: route) else { return nil }
     trunks.removeAll { $0.isClosed }
+    guard trunks.count < NodeLimits.sessionTrunks,
+      let connection = shard.queueForwarder.trunkConnection(by: route)
+    else { return nil }
     trunks.append(QueueTrunk(for: client, over: connection, on: shard.loop))
     return trunks.last
   }

@@ -30,6 +30,8 @@ package final class AttachStream: QueueSession, GrpcHandler {
     call.finish(.unavailable, reason)
   }
 
+  override var canPause: Bool { true }
+
   override func setBlocked(_ isBlocked: Bool, by reason: Int) {
     if isBlocked { pause(by: reason) } else { resume(by: reason) }
   }

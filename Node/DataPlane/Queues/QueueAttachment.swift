@@ -126,17 +126,18 @@ final class QueueAttachment: TrunkUser {
   }
 
   private func countWaitingBytes() {
+    if session.canPause { return }
     var bytes: Int = heldBytes
     if case .pipe(let pipe) = way { bytes += pipe.queuedBytes }
     session.waitingBytes += bytes - exchange(&waitingBytes, with: bytes)
   }
 
-  /// In a full session, an attachment may still have a small request waiting.
   private func limitWaitingBytes() {
     countWaitingBytes()
+    // An account that is full can still attach and renew.
+    guard waitingBytes > SessionLimits.smallBytes else { return }
     let isFull: Bool = session.waitingBytes > NodeLimits.sessionWaitingBytes
-    let most: Int = isFull ? SessionLimits.smallBytes : QueueStreams.mostQueuedBytes
-    if waitingBytes > most { endForOwner(.requestsPileUp) }
+    if isFull || waitingBytes > QueueStreams.mostQueuedBytes { endForOwner(.requestsPileUp) }
   }
 
   func receiveCongestion(_ isCongested: Bool) {

@@ -1,4 +1,5 @@
 import ChannelMessages
+import Digest
 package import Grpc
 package import NodeCore
 import Queue
@@ -13,11 +14,15 @@ package class QueueSession: Session {
   package final var servedSkills: ServedSkills?
   /// None of them has ended.
   final var attachments: [UInt64: QueueAttachment] = [:]
-  /// The bytes of requests that the attachments hold back, or that wait in their pipes.
-  final var waitingBytes: Int = 0
   /// The callers that wait for the tenant's throttle, in the order of their turns.
   private var throttled: [QueueAttachment] = []
   private var exportWatch: ExportWatch?
+
+  /// The bytes of requests that this account's sessions at this loop hold back, or have in their pipes.
+  final var waitingBytes: Int {
+    get { shard.queueStreams.waitingBytes[principal.account] ?? 0 }
+    set { shard.queueStreams.waitingBytes[principal.account] = newValue > 0 ? newValue : nil }
+  }
 
   /// A simulated run would not repeat the dictionary's own order.
   final var orderedAttachments: [QueueAttachment] {
@@ -68,6 +73,9 @@ package class QueueSession: Session {
 
   /// The same without a code, which a client takes for a failure of this node, and moves on.
   func finish(_ attachment: QueueAttachment, asUnavailable reason: String) {}
+
+  /// The stream is not read while its attachment is blocked, so its requests cannot pile up.
+  var canPause: Bool { false }
 
   /// An attachment cannot pass requests on for this reason, or can again.
   func setBlocked(_ isBlocked: Bool, by reason: Int) {}

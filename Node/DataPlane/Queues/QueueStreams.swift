@@ -27,6 +27,8 @@ package final class QueueStreams {
   @LoopBound private var attached: [UInt64: Client]
   /// For each session with workers, their number at each loop.
   private var workerCounts: [UInt64: [Int]] = [:]
+  /// As in `QueueSession`. No value is 0.
+  var waitingBytes: [TenantID: Int] = [:]
   private var last: UInt64 = 0
 
   init(shard: Shard) {

@@ -72,8 +72,9 @@ final class QueueTrunk: GrpcClientHandler {
       guard unacceptedBytes < NodeLimits.sessionWaitingBytes else { return false }
       unaccepted?[number, default: []].append(unsafe Bytes(request))
     }
+    let before: Int = wire.queuedBytes
     unsafe wire.send(request: request, on: number, at: loop.now.monotonic)
-    return !wire.isOverfull(on: number)
+    return !wire.isOverfull(on: number, since: before)
   }
 
   func detach(_ number: UInt64) {

@@ -7,8 +7,10 @@ import SessionWire
 extension NodeLimits {
   /// Attachments of one session: 5,000 skills with a lane in each of twelve regions. Another one gets `quota_exceeded`.
   static let sessionAttachments: Int = 65_536
-  /// Bytes that wait for a session's window, for one of its owners, or for its throttle. Beyond, an attachment that adds to
-  /// them ends, and its client attaches again.
+  /// Trunks of one session. Under `--auth open`, each tenant needs its own. Further attachments get pipes.
+  static let sessionTrunks: Int = 512
+  /// Bytes that wait for the window of one session or trunk, and bytes of one account that a loop holds back or has in pipes.
+  /// Beyond, an attachment that adds to them ends, and its client attaches again.
   static let sessionWaitingBytes: Int = 256 << 20
   /// Bytes of frames that the other end of a session has not read. Beyond, the session ends.
   static let sessionUnreadBytes: Int = 64 << 20
@@ -17,11 +19,11 @@ extension NodeLimits {
 }
 
 extension SessionWire {
-  /// Whether an attachment has more waiting messages than it may. One that has none is never the cause.
-  func isOverfull(on attachment: UInt64) -> Bool {
-    guard queuedBytes > QueueStreams.mostQueuedBytes else { return false }
-    let most: Int = queuedBytes > NodeLimits.sessionWaitingBytes ? 0 : QueueStreams.mostQueuedBytes
-    return queuedBytes(of: attachment) > most
+  /// Whether an attachment's last message has added to the waiting bytes beyond a bound. `before`: `queuedBytes` without it.
+  func isOverfull(on attachment: UInt64, since before: Int) -> Bool {
+    guard queuedBytes > before else { return false }
+    return queuedBytes > NodeLimits.sessionWaitingBytes
+      || queuedBytes(of: attachment) > QueueStreams.mostQueuedBytes
   }
 }
 
@@ -68,8 +70,9 @@ final class SessionServer {
 
   func send(_ response: UnsafeRawBufferPointer, on attachment: UInt64, toWorker: Bool) -> Bool {
     guard call.queuedBytes < NodeLimits.sessionUnreadBytes else { return false }
+    let before: Int = wire.queuedBytes
     unsafe wire.send(response: response, on: attachment, toWorker: toWorker, at: loop.now.monotonic)
-    return !wire.isOverfull(on: attachment)
+    return !wire.isOverfull(on: attachment, since: before)
   }
 
   func finish(_ attachment: UInt64, _ fault: Fault, discarding: Bool = false) {
