@@ -13,6 +13,8 @@ package protocol ClusterDirectory: AnyObject, Sendable {
 package protocol ClusterAccess: AnyObject {
   /// The cluster at which the agent is a guest; nil: its own.
   var peer: String? { get }
+  /// Why the cluster is out of reach, also while a `reach` still retries; nil: no such failure is known.
+  var outage: AgentError? { get }
   /// Signs in, and chooses a node and a carrier. An error with `isMisconfigured` says that no address can ever work.
   func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void)
   /// Puts a failure into the agent's log and its `ConnectionState`.

@@ -229,6 +229,10 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
 
   // MARK: failures
 
+  package var outage: AgentError? {
+    monitor.connection.error.flatMap { $0.kind == .transport ? $0 : nil }
+  }
+
   package func noteFailure(_ error: AgentError) {
     if error.kind == .auth { api.keeper.doubt() }
     monitor.receiveFailure(monitor.addressed(error))

@@ -60,9 +60,12 @@ package final class ConnectionMonitor: Sendable {
   }
 
   package var connection: ConnectionState {
-    state.withLock {
-      ConnectionState(
-        status: $0.status, address: $0.address, error: $0.apiError ?? $0.error, carrier: $0.carrier)
+    state.withLock { state in
+      let isNew = state.status == .idle || state.status == .connecting
+      let status = isNew && state.apiError?.kind == .transport ? .disconnected : state.status
+      return ConnectionState(
+        status: status, address: state.address, error: state.apiError ?? state.error,
+        carrier: state.carrier)
     }
   }
 

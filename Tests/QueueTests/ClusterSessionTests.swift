@@ -50,6 +50,7 @@ private final class Relay: ClusterDirectory, ClusterAccess, @unchecked Sendable 
   var visits: [Visit] = []
   var reaches = 0
   var isDown = false
+  var outage: AgentError?
   var onClose: (() -> Void)?
   lazy var sessions = ClusterSessions(self, on: loop)
 
@@ -151,6 +152,16 @@ struct ClusterSessionTests {
     relay.isDown = false
     relay.run(steps: 12)
     #expect(skills.allSatisfy { $0.opens == 1 })
+  }
+
+  @Test("A skill knows the cause of an outage before its first attempt has failed")
+  func earlyCause() {
+    relay.outage = .silentRelay
+    let skill = relay.attach(1)[0]
+    relay.run(steps: 1)
+    #expect(skill.stream.lastError == .silentRelay)
+    relay.run(steps: 1)
+    #expect(skill.stream.lastError == nil)
   }
 
   @Test("A node without sessions gets a stream for each queue")

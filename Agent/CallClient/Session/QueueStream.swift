@@ -57,7 +57,7 @@ final class QueueStream: LineUser {
 
   /// The cluster at which the agent is a guest. Valid from `receiveOpened` on.
   var peer: String? { session?.cluster.peer }
-  var lastError: AgentError? { retries.lastError }
+  var lastError: AgentError? { retries.lastError ?? (line == nil ? session?.cluster.outage : nil) }
   var isClosed: Bool { end == nil }
   var isUrgent: Bool { end?.hasCalls == true }
   var needsTicks: Bool { silence.since != nil }
@@ -215,7 +215,7 @@ final class QueueStream: LineUser {
   private func fail(_ error: AgentError, isFinal: Bool, isOfOwner: Bool = false) {
     let node = line?.node
     // One failure is the usual end of a line whose queue moves.
-    let isRepeated = lastError != nil
+    let isRepeated = retries.lastError != nil
     let isBeyondNode = isOfOwner || hasReachedNode && error.kind == .transport || isLane && isFinal
     receiveOutage(error, isFinal: isFinal)
     guard !isClosed, let cluster = session?.cluster else { return }
