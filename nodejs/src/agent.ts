@@ -118,7 +118,7 @@ export class Agent {
 
   /**
    * Opens the agent, and looks for the relay. Call `close` when you are done with the agent. If the relay is down, the agent
-   * opens within 1.5 s and keeps trying. Only an agent without any address or credential waits, up to 30 s, for `posthouse dev`.
+   * opens within 5 s and keeps trying. Only an agent without any address or credential waits, up to 30 s, for `posthouse dev`.
    *
    * @param name The agent's name, which all its worker processes share. Default: the credential's.
    * @throws `PosthouseError` if the credential is invalid (`bad_credential`) or has expired (`credential_expired`), the key,

@@ -202,7 +202,7 @@ class AgentRequests:
         return self.request("key_package", lambda answer: answer.data)
 
     def await_relay(self) -> Request[None]:
-        """Waits 1.5 s at most. A relay that is down is no error, but a wrong key, certificate or scheme is."""
+        """Waits 5 s at most. A relay that is down is no error, but a wrong key, certificate or scheme is."""
         return self.request("await_relay", _nothing)
 
     def tenant(self) -> Request[str]:

@@ -35,7 +35,7 @@ class BlockingAgent(AgentBase):
     def open(self) -> Self:
         """Opens the agent's directory, and looks for the relay. A ``with`` statement does this itself.
 
-        If the relay is down, the agent opens within 1.5 s and keeps trying. Only an agent without any address or
+        If the relay is down, the agent opens within 5 s and keeps trying. Only an agent without any address or
         credential waits, up to 30 s, for ``posthouse dev``.
 
         Returns:

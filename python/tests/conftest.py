@@ -42,12 +42,13 @@ def running_relay(settings):
     """For WebSocket, the node lists a gRPC port that refuses connections. So no call can pass by another carrier."""
     from posthouse.testing import Relay
 
-    if os.environ.get("POSTHOUSE_CARRIER") == "websocket":
-        with reserved_address() as closed, Relay(settings={"public.grpc": closed} | settings) as relay:
-            relay.endpoint = relay.api_url
-            yield relay
-    else:
-        with Relay(settings=settings) as relay:
+    is_websocket = os.environ.get("POSTHOUSE_CARRIER") == "websocket"
+    with reserved_address() as closed:
+        listed = {"public.grpc": closed} if is_websocket else {}
+        with Relay(settings=listed | settings) as relay:
+            # `grpc_url` is for the tests that force HTTP/2.
+            relay.grpc_url = relay.endpoint
+            relay.endpoint = relay.api_url if is_websocket else relay.grpc_url
             yield relay
 
 

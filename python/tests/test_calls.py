@@ -62,8 +62,10 @@ def test_the_handler_runs_in_its_callers_trace(skill, new_agent, serving):
         assert new_agent("caller").call(skill) == "abc a=b"
 
 
-def test_one_address_with_queues_is_enough(relay, sandbox, skill, new_agent, serving):
-    wrong, right = relay.api_url, relay.endpoint
+def test_one_address_with_queues_is_enough(relay, sandbox, skill, new_agent, serving, monkeypatch):
+    # The HTTP port has queues only over WebSocket.
+    monkeypatch.setenv("POSTHOUSE_CARRIER", "http2")
+    wrong, right = relay.api_url, relay.grpc_url
     mixed = serving(echo, agent_changes={"relay": f"{wrong},{right}", "registry": relay.registry})
     assert mixed.call(skill, "hello", timeout=SOON) == "hello", "one address with queues is enough"
     closed = sandbox.enter_context(socket.socket())
@@ -72,6 +74,8 @@ def test_one_address_with_queues_is_enough(relay, sandbox, skill, new_agent, ser
     assert code_of(lambda: patient.call(skill, timeout=1)) == "timeout", "a call waits for one that is down"
     lost = new_agent("lost", relay=f"{wrong},{wrong}", nearest=False)
     assert code_of(lambda: lost.call(skill, timeout=SOON)) == "unimplemented", "with none a call says so"
+    adaptable = new_agent("adaptable", relay=wrong, nearest=False, carrier="auto")
+    assert adaptable.call(skill, "hello", timeout=SOON) == "hello", "unless it may fall back"
 
 
 @pytest.mark.own_relay({"retention.messages": 2, "retention.age": "1s"})
