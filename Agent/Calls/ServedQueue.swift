@@ -24,7 +24,7 @@ package final class ServedQueue {
       name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
   }
 
-  var needsTicks: Bool { !engine.isIdle || unwantedSince != nil || !account.isSettled }
+  var needsTicks: Bool { engine.needsTicks || unwantedSince != nil || !account.isSettled }
 
   func isReachable(at now: Instant) -> Bool {
     engine.channel.isOpen && engine.silence(at: now) < WorkerLimits.unreachable

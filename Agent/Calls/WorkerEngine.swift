@@ -139,6 +139,9 @@ package struct WorkerEngine {
   /// The session's heartbeats stand in for this worker's renewals (docs/internals/idle-skills.md).
   package var isIdle: Bool { renewals.areSuspended && wantsIdleness }
 
+  /// Without a stream, only leases and handlers need ticks.
+  var needsTicks: Bool { channel.isOpen ? !isIdle : !wantsIdleness }
+
   /// Further renewals would all say the same.
   private var wantsIdleness: Bool {
     leases.isEmpty && lingering.isEmpty && !isDraining && offer?.limit ?? concurrency == concurrency

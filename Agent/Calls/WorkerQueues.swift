@@ -60,7 +60,7 @@ package struct WorkerQueues {
   /// Whether this type or one of the engines has events.
   package var hasEvents: Bool { !events.isEmpty || all.contains { !$0.engine.events.isEmpty } }
 
-  /// After `flush`. If false, the worker is idle in all its queues, and needs no tick until the next input.
+  /// After `flush`. If false, the worker is idle or disconnected in each queue, and needs no tick until the next input.
   package var needsTicks: Bool { phase != .ready || all.contains { $0.needsTicks } }
 
   /// The longest pause between two heartbeats of the session that keeps this worker healthy while it is idle.

@@ -182,7 +182,7 @@ final class HostedQueue: @unchecked Sendable {
   }
 
   private func updateSpace() {
-    engine.isFull = shard.engine.isFull(channel)
+    engine.isFull = inPlace(&shard.engine) { $0.isFull(channel) }
     engine.diskSpace = DiskSpace(of: shard)
   }
 
@@ -217,7 +217,8 @@ final class HostedQueue: @unchecked Sendable {
     }
     guard isServing else { return }
     updateSpace()
-    if let state = shard.engine.channelState(channel.id) { indexer.forget(before: state.oldest) }
+    let oldest: UInt64? = inPlace(&shard.engine) { $0.channelState(channel.id)?.oldest }
+    if let oldest { indexer.forget(before: oldest) }
     engine.receiveTick(at: now)
     if !shard.ended.tenants.isEmpty {
       engine.dismissTenants(where: { shard.ended.tenants.contains(TenantID(org: $0)) }, at: now)
@@ -226,7 +227,7 @@ final class HostedQueue: @unchecked Sendable {
     if !isMarked { advance() }
     guard isServing else { return }
     if drain != nil { return finishDrain() }
-    idleSince = engine.isIdle ? idleSince ?? now.monotonic : nil
+    idleSince = inPlace(&engine) { $0.isIdle } ? idleSince ?? now.monotonic : nil
     guard let expiry, now.monotonic >= expiry else { return }
     // The catalogue may have asked whether the queue exists.
     if !exists { advance() }
@@ -242,7 +243,8 @@ final class HostedQueue: @unchecked Sendable {
 
   /// After `tick`; nil: the queue needs the next one.
   var sleep: QueueSleep? {
-    guard isServing, !isMarked, drain == nil, var sleep = engine.sleep(at: now) else { return nil }
+    guard isServing, !isMarked, drain == nil, var sleep = inPlace(&engine, { $0.sleep(at: now) })
+    else { return nil }
     sleep.end(by: expiry)
     return sleep
   }
@@ -293,7 +295,7 @@ final class HostedQueue: @unchecked Sendable {
   }
 
   private func followMainQueue() {
-    let state = engine.followState
+    let state = inPlace(&engine) { $0.followState }
     if state == .none {
       follower.take()?.close()
     } else if let follower {
@@ -362,4 +364,11 @@ final class HostedQueue: @unchecked Sendable {
     shard.engine.receiveClose(session, at: now)
     for token in changes.keys.sorted() { changes.removeValue(forKey: token)?(.failure(fault)) }
   }
+}
+
+/// Reads an engine where it lies. For a call through an addressor, the compiler copies the whole engine.
+@inline(never)
+private func inPlace<Value, Answer>(_ value: inout Value, _ read: (inout Value) -> Answer) -> Answer
+{
+  read(&value)
 }

@@ -192,6 +192,15 @@ struct IdleWorkerTests {
     return rig
   }
 
+  @Test("needs no ticks during an outage, unless it has a lease", arguments: 0...1)
+  func outage(calls: Int) {
+    let rig = inThreeQueues()
+    rig.near.submit(calls, taking: 2_000)
+    rig.pass(10)
+    for queue in rig.worker.all { rig.worker.receiveClosed(queue) }
+    #expect(rig.worker.needsTicks == (calls > 0))
+  }
+
   @Test("tells its other queues when one has filled its slots")
   func sharedSlots() {
     let rig = inThreeQueues()

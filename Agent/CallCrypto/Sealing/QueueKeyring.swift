@@ -117,7 +117,7 @@ package struct QueueKeyring {
 
   /// Returns the key's endorsement, unless this agent refuses its certificate, and notes a certified generation.
   private mutating func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
-    guard let key, key.isSigned(by: identity, for: queue),
+    guard let key, !key.endorsement.isEmpty, key.isSigned(by: identity, for: queue),
       let found = Endorsement(of: key, identity: identity, in: queue)
     else { return nil }
     let verdict = roots.judge(found.certificate, of: queue.tenant, at: nil)
