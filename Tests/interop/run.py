@@ -84,6 +84,7 @@ TESTS = [
     ("skill-lanes", ["skill_lanes.py"], (400, 400), "calls stay in their region; queue commands and bindings cover lanes"),
     ("skill-sick", ["skill_sick.py"], (420, 1500), "replicas freeze, crash and are redeployed: harmless calls get results"),
     ("skill-lane-workers", ["skill_lane_workers.py"], (480, 480), "replicas share their slots among three regions"),
+    ("idle-skills", ["idle_skills.py"], (900, 900), "5,000 idle skills cost no more traffic than one, and no ticks"),
     ("skill-rollout", ["skill_rollout.py"], (480, 480), "rights and records follow a deployment, a failover and a rollback"),
     ("agents-manual", ["agents_manual.py"], (300, 300), "the walkthrough and the opening examples of docs/agents"),
     ("catalogue-storm", ["catalogue_storm.py"], (600, 1500), "skills, rights and exports change: found equals callable"),
@@ -291,7 +292,8 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
+ALONE = {"idle-skills",
+         "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
