@@ -160,8 +160,8 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
 
   package func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void) {
     monitor.receiveAttempt()
-    _ = reachNode { [monitor] result in
-      switch result {
+    _ = reachNode { [self] result in
+      switch result.flatMap(checkSessions) {
       case .success(let node): done(.success(node))
       case .failure(var error):
         if error.isMisconfigured, error.reason == .httpPort {
@@ -172,6 +172,11 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
         done(.failure(error))
       }
     }
+  }
+
+  private func checkSessions(at node: ReachedNode) -> Result<ReachedNode, AgentError> {
+    guard let error = selector?.checkSessions(on: node.way) else { return .success(node) }
+    return .failure(explain(LostRace(failures: [(way: node.way, error: error)])))
   }
 
   package func reachNode(_ done: @escaping ResultCallback<ReachedNode>) -> Cancellation {

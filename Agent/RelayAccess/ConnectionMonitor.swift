@@ -97,7 +97,7 @@ package final class ConnectionMonitor: Sendable {
     guard named.remedy.isEmpty else { return named }
     named.remedy =
       error.isWrongAddress || [.tlsFailed, .tlsAlert, .noSharedProtocol].contains(error.reason)
-      ? "check that a relay's gRPC port is at this address, and whether it uses https"
+      ? "check that a relay's gRPC port is at this address, and whether it uses https; a proxy must pass HTTP/2 or WebSocket"
       : AgentError.remedy(.unreachable)
     return named
   }

@@ -78,6 +78,17 @@ struct FallbackTests {
     #expect(connection.isClosed == isBuffered)
   }
 
+  @Test(
+    "Calls end at once behind a proxy that drops gRPC and refuses WebSocket",
+    arguments: [nil, FaultReason.upgradeRefused])
+  func noSessions(reason: FaultReason?) throws {
+    host.script = { $1 == .http2 ? .dropsGrpc : .fails(reason) }
+    var failure: AgentError?
+    try behindProxy().reach { if case .failure(let error) = $0 { failure = error } }
+    host.run(100)
+    #expect(failure?.isMisconfigured == (reason != nil))
+  }
+
   @Test("An outage of WebSocket does not send calls to a proxy that drops gRPC")
   func outage() throws {
     host.script = { $1 == .http2 ? .dropsGrpc : nil }

@@ -61,6 +61,15 @@ final class NodeSelector {
 
   func find(_ done: @escaping (Result<Way, LostRace>) -> Void) -> Cancellation { finder.find(done) }
 
+  /// Returns why a way that has won as the last resort carries no session, and has the next call race again. nil: it may.
+  func checkSessions(on way: Way) -> AgentError? {
+    guard let error = way.failure, error.reason == .wrongService else { return nil }
+    finder.doubt(way)
+    let fallbacks = finder.entrance(of: way)?.ways.filter { $0 !== way } ?? []
+    let errors = fallbacks.map { $0.failure ?? $0.silence }
+    return errors.reduce(error.because(.httpPort)) { $0.followed(byFallback: $1) }
+  }
+
   func noteAnswer(on way: Way) { finder.noteAnswer(on: way) }
 
   func noteHeartbeat(on way: Way, roundTrip: Interval) {
@@ -106,9 +115,11 @@ final class NodeSelector {
     // Where the agent has needed WebSocket, a proxy that refuses the health check passes no gRPC at all.
     let mayBeFiltered = choice?.current.isNamed != false && self.way?.carrier != .websocket
     let first = HealthCheck.run(on: way, mayBeFiltered: mayBeFiltered) { [self] verdict in
+      way.failure = verdict.error
       let staysOpen = triesStreams && way.carrier == .http2
       guard verdict == .doubtful || verdict == .passed && staysOpen else { return done(verdict) }
       second = HealthCheck.trySession(on: way, metadata: metadata, staysOpen: staysOpen) {
+        way.failure = $0.error
         // A proxy may pass only channels.
         done($0 != .passed && verdict == .doubtful ? verdict : $0)
       }

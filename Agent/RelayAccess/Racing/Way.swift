@@ -13,6 +13,8 @@ package final class Way: @unchecked Sendable {
   var awaitsRefusal = false
   /// The way has won a race, so its connections may carry calls.
   var isUsed = false
+  /// Why the last probe has failed, in whole or in part; nil after one that has passed.
+  var failure: AgentError?
   private let timeouts: ConnectionTimeouts
   /// The connection that has raced. It carries requests, and the streams of `firstUse`.
   private var first: (any HostConnection)?

@@ -10,6 +10,7 @@ enum ProbeVerdict: Equatable {
   case doubtful
   case failed(AgentError)
 
+  var error: AgentError? { if case .failed(let error) = self { error } else { nil } }
   var isServing: Bool { self == .passed || self == .doubtful }
 }
 
@@ -56,7 +57,7 @@ final class WayRace {
       self.column = column
     }
 
-    var error: AgentError? { if case .failed(let error) = verdict { error } else { nil } }
+    var error: AgentError? { verdict?.error }
     var isDoubtful: Bool { verdict == .unready || verdict == .doubtful }
 
     func stop() {
@@ -206,7 +207,7 @@ extension AgentError {
   }
 
   /// Returns the error of an address at which two carriers have failed. A proxy without HTTP/2 is no mistake while its node is down.
-  fileprivate func followed(byFallback other: AgentError) -> AgentError {
+  func followed(byFallback other: AgentError) -> AgentError {
     guard other.refusesCarrier else { return refusesCarrier ? other : self }
     var both = self
     both.text += "; over HTTP/1.1: " + other.text
