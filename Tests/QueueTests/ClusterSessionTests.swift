@@ -18,7 +18,7 @@ private final class Visit: NodeAccess, RpcStream {
 
   init(_ address: String) { self.address = address }
 
-  func count(_ kind: SessionFrame.Kind) -> Int { frames.count { $0.kind == kind } }
+  func count(_ kind: SessionFrameKind) -> Int { frames.count { $0.kind == kind } }
 
   func answer(_ frame: SessionFrame) {
     frame.encoded().withUnsafeBytes { receiver?.receiveMessage($0) }

@@ -31,7 +31,7 @@ class WebServer(Listener):
     def serve(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError):
             client.recv(65536)
-            client.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+            client.sendall(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
 
 
 class Site:

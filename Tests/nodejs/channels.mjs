@@ -82,10 +82,11 @@ test("members are invited, get roles, are removed and join again", async () => {
   assert.deepEqual(await bob.channelNames(), []);
 });
 
-test("TLS and QUIC work with a private CA", async () => {
+test("TLS, with QUIC unless WebSocket is forced, works with a private CA", async () => {
   const url = process.env.TEST_TLS_URL;
   const { alice, hers, his } = await pair({ url, authority: process.env.TEST_AUTHORITY });
-  await until(async () => (await alice.connectionState()).address.startsWith("quic://"));
+  const wanted = process.env.POSTHOUSE_CARRIER === "websocket" ? "websocket https://" : "http3 quic://";
+  await until(() => alice.connectionState().then(({ carrier, address }) => `${carrier} ${address}`.startsWith(wanted)));
   await hers.send("over QUIC");
   assert.equal((await his.receive())?.text, "over QUIC");
 });

@@ -46,7 +46,7 @@ def running_relay(settings):
     with reserved_address() as closed:
         listed = {"public.grpc": closed} if is_websocket else {}
         with Relay(settings=listed | settings) as relay:
-            # `grpc_url` is for the tests that force HTTP/2.
+            # `grpc_url` is for the tests that mean the gRPC port itself.
             relay.grpc_url = relay.endpoint
             relay.endpoint = relay.api_url if is_websocket else relay.grpc_url
             yield relay

@@ -71,7 +71,7 @@ def test_errors_use_the_packages_own_names(relay, sandbox, refusing_url):
         "no key": raised(use, "a", create, api_key=None),
         "a key of the wrong type": raised(use, "a", create, api_key=5),
         "a URL of the wrong type": raised(use, "a", create, url=5),
-        "the gRPC port as the URL": raised(use, "a", create, url=relay.endpoint, relay=relay.endpoint),
+        "the gRPC port as the URL": raised(use, "a", create, url=relay.grpc_url, relay=relay.grpc_url),
         "no relay": raised(use, "a", lambda agent: agent.call("acme/texts", timeout=0.2), relay=refusing_url),
         "another agent's directory": raised(use, "b", create, data_dir=relay.settings("texts-a")["data_dir"]),
         "a wrong channel name": raised(use, "a", lambda agent: agent.create_channel("x")),

@@ -16,6 +16,8 @@ from posthouse.testing import Relay
 @pytest.mark.own_relay
 def test_its_credential_ignores_variables(relay, sandbox):
     other = sandbox.enter_context(Relay())
+    if os.environ.get("POSTHOUSE_CARRIER") == "websocket":
+        other.endpoint = other.api_url
     variables = {"URL": other.api_url, "API_KEY": other.api_key, "RELAY": other.endpoint, "REGISTRY": other.registry}
     sandbox.enter_context(
         mock.patch.dict(os.environ, {f"POSTHOUSE_{name}": value for name, value in variables.items()})
