@@ -187,6 +187,7 @@ package final class SkillHub: @unchecked Sendable {
       services.handles.emit(0, .stopped)
     }
     ticker.take()?.cancel()
+    context.sessions.closeUnused()
     done()
   }
 }

@@ -21,6 +21,8 @@ package protocol SimPlatform: AnyObject {
 package final class SimAgent: @unchecked Sendable {
   private static let signer = try! SignatureKey(.calls, Secret([UInt8](repeating: 1, count: 32)))
 
+  /// Whether a part of the core is in memory. The closure holds nothing.
+  package private(set) var isCoreAlive: () -> Bool = { false }
   let tap: WireTap
   /// Gets the lines of the agent's log.
   var onLog: (String) -> Void = { _ in }
@@ -43,6 +45,7 @@ package final class SimAgent: @unchecked Sendable {
     let context = SkillContext(settings, Self.signer, store, clusters, on: platform.loop)
     let hub = SkillHub(context) { [weak self] handle, event in self?.listeners[handle]?(event) }
     core = (hub, clusters)
+    isCoreAlive = { [weak context, weak link = clusters.home] in context != nil || link != nil }
     listeners[0] = { [unowned self] _ in whenRunning(hub.noteProgramRuns) }
   }
 

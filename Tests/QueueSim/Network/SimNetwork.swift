@@ -10,6 +10,8 @@ final class SimNetwork {
   var route: ((QueueName, QueueClient, SimProcess) -> QueueLink)!
   private(set) var links: [QueueLink] = []
   private var processes: [SimProcess] = []
+  /// For each agent that has run.
+  private var leakChecks: [() -> Bool] = []
   private var lastNumber: UInt64 = 0
   private let mix: OptionMix
 
@@ -31,6 +33,7 @@ final class SimNetwork {
   ) -> SimProcess {
     let process = SimProcess(name, QueueClient(tenant: tenant, region: region), mix, in: self)
     processes.append(process)
+    leakChecks.append(process.agent.isCoreAlive)
     return process
   }
 
@@ -62,6 +65,7 @@ final class SimNetwork {
       beginStep(of: .seconds(1))
       advanceProcesses()
     }
-    return processes.isEmpty ? nil : "an agent does not close within 10 seconds"
+    if !processes.isEmpty { return "an agent does not close within 10 seconds" }
+    return leakChecks.contains { $0() } ? "a closed agent stays in memory" : nil
   }
 }
