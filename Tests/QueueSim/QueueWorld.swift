@@ -4,14 +4,14 @@ import ChannelMessages
 package import Queue
 import Seeded
 
-/// A queue's real engine, and programs on the SDK's core, on a simulated log and network. Each seed has three episodes.
+/// A queue's real engine, and programs on the SDK's core, on a simulated log and network. Each seed has several episodes.
 ///
 /// In the *storm*, owners crash and are cut off while they still run, streams break and stall, and workers and callers die. It
 /// checks safety. In *production* the relay is healthy, but workers freeze, hang, crash on an input and are redeployed, a caller
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
 /// Calls and the two releases of workers have the options of the seed's `OptionMix`.
-/// A third episode is `Deployments`, one of `LoadEpisodes`, or an `IdleWorld`.
+/// The last episode is `Deployments`, one of `LoadEpisodes`, or an `IdleWorld`.
 package final class QueueWorld {
   package struct Outcome {
     package var calls = 0
@@ -93,6 +93,7 @@ package final class QueueWorld {
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
     episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
+    if seed % 4 == 1 { episode("two owners", attempts: 4) { $0.runTwoOwners() } }
     if seed % 4 == 3 {
       episode("deployments", attempts: 4) { world in
         var deployments = Deployments(world)
@@ -133,6 +134,24 @@ package final class QueueWorld {
     run(calls: 30, workers: workers, tenants: ["acme", "acme", guest])
   }
 
+  /// A worker renews a long job's lease at an owner that is cut off, while the new owner has a free worker.
+  private func runTwoOwners() {
+    failOver()
+    sparesFormerOwners = true
+    var release = ledger.releases[0].unhindered
+    release.attemptTimeout = nil
+    startWorker(of: release)
+    var choices = CallChoices(isKeyed: true)
+    choices.fetchesAfter = .minutes(1)
+    let job = ledger.makeCall(choices, at: now.monotonic)
+    job.work = .seconds(30)
+    addCaller().start(job)
+    for _ in 0..<300 { advance() }
+    failOver()
+    startWorker(of: release)
+    for _ in 0..<600 { advance() }
+  }
+
   /// Some handlers take longer than a lease. A call's own `work` bounds the time of each of its handlers.
   private func setWorkTimes(slowOneIn chance: Int, upTo milliseconds: Int) {
     ledger.workTime = { [mix = ledger.mix] call in
@@ -165,8 +184,9 @@ package final class QueueWorld {
       }
       advance()
       guard isCalm else { continue }
-      // Some calls may fit none of the workers that are left.
-      if now.monotonic - calmSince > .seconds(20), ledger.releasesDisagree,
+      // Some calls may fit none of the workers that are left. A nested call may find only a broken one free, and wait for its probe.
+      if now.monotonic - calmSince > .seconds(20),
+        ledger.releasesDisagree || ledger.releases.contains(where: \.isBroken),
         !exchange(&isRolloutOver, with: true)
       {
         startWorker()
