@@ -143,6 +143,17 @@ struct ClusterSessionTests {
     #expect(relay.opened.map { $0.count(.message) } == [1_001])
   }
 
+  @Test("A long wait for a round does not count as the relay's silence")
+  func longWait() {
+    let last = relay.attach(45 * 256).last!
+    relay.run(steps: 43)
+    #expect(last.opens == 0 && !last.stream.isSilent)
+    relay.run(steps: 5)
+    #expect(last.opens == 1 && !last.stream.isSilent)
+    relay.run(steps: 40)
+    #expect(last.stream.isSilent)
+  }
+
   @Test("An outage costs one attempt a second, however many skills wait")
   func outage() {
     relay.isDown = true

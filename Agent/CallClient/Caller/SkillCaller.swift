@@ -155,6 +155,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   /// Gives up all calls, and ends the handle once their queues have heard of it.
   func leave(_ handle: Int64) {
+    noteUse()
     for tag in calls.keys.sorted() { abandon(tag, .agentClosed) }
     probes.insert(handle)
     hub.handles.add(handle, .whole, of: self)

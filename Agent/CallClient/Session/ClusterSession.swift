@@ -61,6 +61,12 @@ final class ClusterSession: @unchecked Sendable {
     cluster.whenClosed { [self] in _ = leave() + takeWaiting() }
   }
 
+  /// The node answers, so a user without a line only waits for its round.
+  var isAnswering: Bool {
+    guard case .open(let session) = phase else { return false }
+    return session.isAnswered && !session.isSilent
+  }
+
   /// The user gets a line later, and hears of each failure until then.
   func enqueue(_ user: any LineUser) {
     if user.isUrgent { urgent.append(user) } else { patient.append(user) }

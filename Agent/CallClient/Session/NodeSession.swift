@@ -59,7 +59,7 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
   private var pingedAt = Instant.zero
   private var usedAt: Instant
   private var provenAt: Instant?
-  private var isSilent = false
+  private(set) var isSilent = false
   private var ticker: Cancellation?
   private var now: Instant { loop.now.monotonic }
 

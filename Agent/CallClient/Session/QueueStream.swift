@@ -62,7 +62,8 @@ final class QueueStream: LineUser {
   var isUrgent: Bool { end?.hasCalls == true }
   var needsTicks: Bool { silence.since != nil }
   var isSilent: Bool {
-    isNodeSilent || now - (unansweredSince ?? now) >= AgentLimits.silenceWarning
+    if line == nil, retries.lastError == nil, session?.isAnswering == true { return false }
+    return isNodeSilent || now - (unansweredSince ?? now) >= AgentLimits.silenceWarning
   }
 
   /// The stream holds its end until `close`.
@@ -137,6 +138,8 @@ final class QueueStream: LineUser {
 
   func receive(_ line: any QueueLine) {
     self.line = line
+    // The wait for a round is not the silence of the queue's owner.
+    if retries.lastError == nil { unansweredSince = nil }
     expectAnswer()
     end?.receiveOpened()
   }
