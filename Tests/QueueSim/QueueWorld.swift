@@ -149,7 +149,7 @@ package final class QueueWorld {
     for _ in 0..<300 { advance() }
     failOver()
     startWorker(of: release)
-    for _ in 0..<600 { advance() }
+    for _ in 0..<1_500 { advance(endsFormerOwners: false) }
   }
 
   /// Some handlers take longer than a lease. A call's own `work` bounds the time of each of its handlers.
@@ -198,7 +198,7 @@ package final class QueueWorld {
     }
   }
 
-  func advance() {
+  func advance(endsFormerOwners: Bool = true) {
     network.beginStep(of: Self.step)
     let ticks = network.ticks
     for link in network.links { link.carryRequests(at: now.monotonic) }
@@ -208,7 +208,7 @@ package final class QueueWorld {
         violate(violation)
       }
     }
-    if owners.count > 1, random.oneIn(isCalm && !sparesFormerOwners ? 20 : 400) {
+    if endsFormerOwners, owners.count > 1, random.oneIn(isCalm && !sparesFormerOwners ? 20 : 400) {
       owners.removeFirst().crash()
     }
     for link in network.links where !link.stream.responses.isEmpty && !random.oneIn(3) {
