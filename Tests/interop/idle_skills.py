@@ -115,7 +115,8 @@ class OneNode:
         return [self.proxy.bytes, self.control.bytes, *map(processor_seconds, (self.worker.process.pid, self.node.pid))]
 
     def rests(self, when: str) -> None:
-        self.check(f"all skills have their worker {when}", poll(120, lambda: self.shows("healthy"), 0.5), self.worker)
+        is_served = poll(120, lambda: self.shows("healthy"), 0.5)
+        self.check(f"all skills have their worker {when}", is_served, "" if is_served else self.worker)
         self.check("the agent searches and calls", asyncio.run(self.call()) == self.last)
         many, single, agent, node = rates(self.counters, lambda a, b, *loads: a <= b and max(loads) < IDLE_LOAD)
         self.check("it has no more traffic than an agent with one skill", 0 < many <= single, (many, single))
@@ -136,7 +137,7 @@ class OneNode:
         self.rests("after the node's restart")
         began = time.monotonic()
         self.worker.process.terminate()
-        self.check("the agent stops in good order", self.worker.process.wait(60) == 0, self.worker)
+        self.check("the agent stops in good order", self.worker.process.wait(60) == 0)
         self.report.number(f"stopped in {time.monotonic() - began:.1f} s")
         self.check("its skills have no worker", poll(SILENT_SECONDS, lambda: self.shows("gone"), 0.5))
 

@@ -6,6 +6,9 @@ import class Report.Lock
 /// The calls and workers of one program, by handle: commands in, events out. The Swift API, the C interface and the simulators
 /// stand on it. SAFETY: any thread may use the `package` members, and all others run on the agent's loop.
 package final class SkillHub: @unchecked Sendable {
+  /// A worker derives keys at its start. After so many starts, the loop gets a turn for its streams and heartbeats.
+  private static let startsOfTurn: Int = 64
+
   package let context: SkillContext
   private let services: HubServices
   private var callers: [SkillAddress: SkillCaller] = [:]
@@ -19,6 +22,9 @@ package final class SkillHub: @unchecked Sendable {
   private var lastCalled: (name: String, address: SkillAddress)?
   private var ticker: Cancellation?
   private var isClosing = false
+  private var startsLeft: Int = SkillHub.startsOfTurn
+  /// The commands that wait for that turn, in order. Empty unless `startsLeft` is 0.
+  private var postponed = Fifo<(handle: Int64, command: SkillCommand)>()
 
   /// `sink` and `endBatch` run on the loop. `endBatch` follows each batch of events.
   package init(
@@ -39,7 +45,31 @@ package final class SkillHub: @unchecked Sendable {
 
   package func send(_ commands: [(handle: Int64, command: SkillCommand)]) {
     context.loop.post { [self] in
-      services.turns.batch { for (handle, command) in commands { run(command, for: handle) } }
+      services.turns.batch {
+        for (handle, command) in commands {
+          if startsLeft > 0 {
+            run(command, for: handle)
+          } else {
+            postponed.append((handle, command))
+          }
+        }
+      }
+    }
+  }
+
+  private func noteStart() {
+    startsLeft -= 1
+    guard startsLeft == 0 else { return }
+    _ = context.loop.schedule(after: .milliseconds(1)) { [self] in
+      runPostponed(starts: Self.startsOfTurn)
+    }
+  }
+
+  private func runPostponed(starts: Int) {
+    startsLeft = starts
+    if postponed.isEmpty { return }
+    services.turns.batch {
+      while startsLeft > 0, let (handle, command) = postponed.pop() { run(command, for: handle) }
     }
   }
 
@@ -84,6 +114,7 @@ package final class SkillHub: @unchecked Sendable {
   {
     if isClosing { throw .agentClosed }
     reviewCallerRules()
+    noteStart()
     let hooks = SkillWorker.Hooks(
       askForSecret: { [self] in askForSecret(of: queue, $0) },
       onClose: { [self, isSupervised = options.isSupervised] in
@@ -171,6 +202,7 @@ package final class SkillHub: @unchecked Sendable {
   /// Gives up all calls and leases. `done` runs once the relay has heard of it, or after `AgentLimits.queueFarewell`.
   package func close(_ done: @escaping @Sendable () -> Void) {
     context.loop.post { [self] in
+      runPostponed(starts: .max)
       isClosing = true
       for caller in orderedCallers {
         caller.leave(services.handles.make { _ in })
