@@ -132,6 +132,20 @@ struct RacingTests {
     #expect(host.time - before == 20)
   }
 
+  @Test("The agent of a node that has stopped does not wait for its silent neighbour")
+  func stoppedNode() throws {
+    let host = ScriptedHost(nodes: 3)
+    var ports: [String: ScriptedHost.Port] = ["n1": .silent, "n2": .answers(after: 90)]
+    host.script = { place, _ in ports[place.endpoint.host] }
+    let link = try host.open().home
+    _ = try host.wait(link.reachNode)
+    host.run(20_000)
+    ports["n0"] = .fails(nil)
+    link.reach { try? $0.get().noteFault(isSilent: false) }
+    host.run(1_500)
+    #expect(link.monitor.connection.address == "http://n2:2")
+  }
+
   @Test("A session's heartbeats save health checks")
   func heartbeats() throws {
     func checks(hasSession: Bool) throws -> Int {

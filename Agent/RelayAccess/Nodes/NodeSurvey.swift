@@ -30,10 +30,9 @@ final class NodeSurvey {
         if way === finder.current { report?(.fitness(said), route) }
       }
       return HealthCheck.run(on: way, mayBeFiltered: route.isNamed) { [self] verdict in
-        if case .passed = verdict {
-          report?(.fitness(fitness), route)
-          report?(.sample(loop.now.monotonic - sent), route)
-        }
+        // A node that refuses the probe no longer counts as sound.
+        if finder.current == nil { report?(.fitness(fitness), route) }
+        if verdict == .passed { report?(.sample(loop.now.monotonic - sent), route) }
         done(verdict)
       }
     }
