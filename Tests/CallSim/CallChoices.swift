@@ -23,7 +23,7 @@ package struct CallChoices {
   var isFollowed = false
   /// The program asks for the status while the call is open, and after its end.
   var asksStatus = false
-  var cancelsAfter: Interval?
+  package var cancelsAfter: Interval?
   /// So long after the result, the program calls again with the same key.
   var repeatsAfter: Interval?
   /// The caller's own limit.

@@ -147,7 +147,7 @@ package final class CallerProgram: @unchecked Sendable {
       var order = CallOrder(call.options, isJob ? .submit : mode)
       order.options.trace = TraceContext(
         traceparent: "\(call.number)", tracestate: "\(request.handle)")
-      order.parent = call.parent ?? 0
+      order.parent = call.parent?.handle ?? 0
       order.reportsLoss = call.choices.reportsLoss
       return order
     }
@@ -214,6 +214,8 @@ package final class CallerProgram: @unchecked Sendable {
     if error.code == "overloaded", error.retryAfter == nil {
       ledger.violate("`overloaded` states no time")
     }
+    // A nested call may hear of its parent's end before the handler does.
+    if call.parent?.isLost == true { call.giveUp(at: now) }
     if request.step == .reuseKey, error.code == "key_reused" { return }
     // The core counts from the start of the loop's turn.
     guard error.code == "timeout", request.submits, let wait = call.choices.wait,

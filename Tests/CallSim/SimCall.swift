@@ -1,5 +1,6 @@
 import AgentBase
 package import Base
+import CallClient
 import ChannelMessages
 
 /// A call, and what has really happened to it.
@@ -14,8 +15,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   package var isPoison = false
   /// Its handlers may fail or ask for a retry, and its request may not fit a schema.
   var isErratic = false
-  /// The handle of the lease whose handler waits for this call.
-  var parent: Int64?
+  /// The lease whose handler waits for this call.
+  var parent: LeaseClaim?
 
   // These fields record what the callers have done and seen.
   /// Empty until its request is on the wire.

@@ -140,7 +140,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     var choices = CallChoices()
     choices.timeout = min(handler.deadline - now, call.choices.timeout)
     let nested = ledger.makeCall(choices, at: now)
-    nested.parent = handler.claim.handle
+    nested.parent = handler.claim
     handler.nested = nested
     caller.start(nested)
   }

@@ -6,7 +6,7 @@ import Seeded
 
 /// An episode with long pauses. Two agents serve three skills each, a third calls them, and each agent has one session.
 ///
-/// In a pause the queues must sleep, and the workers' attachments must carry no message. Each event then has to wake them in time.
+/// In a pause the queues must sleep, and the workers' attachments must carry no message. Each event must wake them in time.
 final class IdleWorld {
   private final class Skill {
     let ledger: CallLedger
@@ -26,6 +26,7 @@ final class IdleWorld {
       workers = zip(ledger.releases, servers).map { release, server in
         var release = release.unhindered
         release.attemptTimeout = nil
+        release.config.keepSeconds = max(release.config.keepSeconds, 60)
         return WorkerProgram(release, in: server.agent, ledger)
       }
     }
@@ -70,6 +71,7 @@ final class IdleWorld {
       event(random.pick(skills))
       callAll()
     }
+    cancelFinishedJob(of: skills[0])
     let lastViolation = network.shutDown()
     for skill in skills { outcome.add(skill.ledger, failovers: 0) }
     outcome.violation = outcome.violation ?? violation ?? lastViolation
@@ -168,6 +170,22 @@ final class IdleWorld {
     for process in servers + [client] { process.resetConnections() }
     pass(1_500)
     expectWorkers(2, within: 0)
+  }
+
+  /// A reader and a cancellation both wait for a session. The job has ended before, so its reader gets the result.
+  private func cancelFinishedJob(of skill: Skill) {
+    var choices = CallChoices(isKeyed: true)
+    choices.fetchesAfter = .seconds(2)
+    choices.cancelsAfter = .seconds(3)
+    let results = skill.ledger.totals.results
+    _ = call(skill, choices)
+    pass(1_500)
+    client.resetConnections()
+    pass(25)
+    client.stalledUntil = network.time + .seconds(2)
+    expect(within: 5_000, "a late cancellation hides a result") {
+      skill.ledger.totals.results > results
+    }
   }
 
   private func failOver(_ skill: Skill) {

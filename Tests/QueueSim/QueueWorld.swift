@@ -184,7 +184,7 @@ package final class QueueWorld {
       }
       advance()
       guard isCalm else { continue }
-      // Some calls may fit none of the workers that are left. A nested call may find only a broken one free, and wait for its probe.
+      // Some calls may fit none of the workers that are left. A nested call may wait minutes for the probe of a broken one.
       if now.monotonic - calmSince > .seconds(20),
         ledger.releasesDisagree || ledger.releases.contains(where: \.isBroken),
         !exchange(&isRolloutOver, with: true)

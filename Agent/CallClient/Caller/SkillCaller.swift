@@ -130,9 +130,11 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     return try? call.identify(to: resolved, hub.context).id
   }
 
-  /// Fails the calls with this key that no queue has yet: they would follow their own cancellation.
+  /// Fails the calls with this key that no queue has yet: they would follow their own cancellation. Questions stay, as
+  /// only the queue knows whether the call has ended before.
   private func withdraw(key: IdempotencyKey) {
-    for tag in dispatcher.waiting where calls[tag]?.key == key {
+    for tag in dispatcher.waiting
+    where calls[tag]?.key == key && calls[tag]?.order.purpose == .start {
       abandon(tag, failure("cancelled", "the caller has cancelled the call"))
     }
   }
