@@ -219,7 +219,6 @@ package final class SkillHub: @unchecked Sendable {
       services.handles.emit(0, .stopped)
     }
     ticker.take()?.cancel()
-    context.sessions.closeUnused()
     done()
   }
 }

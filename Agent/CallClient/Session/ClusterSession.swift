@@ -16,11 +16,6 @@ final class ClusterSessions: @unchecked Sendable {
     clusters.find(name) { [self] found in done(found.map(session(with:))) }
   }
 
-  /// Follows the end of a hub. The host may then drop the timers that would have ended the sessions.
-  func closeUnused() {
-    for peer in byPeer.keys.sorted(by: { $0 ?? "" < $1 ?? "" }) { byPeer[peer]?.closeIfUnused() }
-  }
-
   private func session(with cluster: any ClusterAccess) -> ClusterSession {
     let session = byPeer[cluster.peer] ?? ClusterSession(cluster, on: loop)
     byPeer[cluster.peer] = session
@@ -75,14 +70,6 @@ final class ClusterSession: @unchecked Sendable {
     case .reaching: break
     case .open: if !exchange(&willHandOut, with: true) { loop.post { [self] in handOut() } }
     }
-  }
-
-  /// Releases the users that have closed while they waited, and closes a session that has no other.
-  func closeIfUnused() {
-    urgent.removeAll { $0.isClosed }
-    patient = Fifo(patient.filter { !$0.isClosed })
-    guard urgent.isEmpty, patient.isEmpty, case .open(let session) = phase else { return }
-    if !session.hasUsers { _ = leave() }
   }
 
   private func takeWaiting() -> [any LineUser] {

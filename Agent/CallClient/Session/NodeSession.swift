@@ -93,7 +93,6 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
 
   // MARK: attachments
 
-  var hasUsers: Bool { !users.isEmpty }
   private var orderedUsers: [any LineUser] { users.keys.sorted().compactMap { users[$0] } }
 
   /// The user sends its OPEN before this returns, as the node requires rising numbers.
