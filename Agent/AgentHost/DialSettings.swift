@@ -26,7 +26,8 @@ struct DialSettings: Sendable {
     settings.stallTimeout = timeouts.silence
     settings.headTimeout = min(settings.headTimeout, timeouts.silence)
     settings.writesDeferTimeout = false
-    // A paused call holds up to its stream's window of this, so with a small one a few unread channels would stop all other calls.
+    // A paused call holds up to its stream's window of this, so with a small one a few unread channels would stop all
+    // other calls.
     settings.connectionWindowBytes = Int(Int32.max)
     return settings
   }

@@ -1,6 +1,6 @@
 package import Base
 
-/// The thread, the clocks and the dice that a host gives the core. All objects of one agent's core belong to one loop.
+/// The thread, the clocks and the random numbers that a host gives the core. All objects of one agent's core belong to one loop.
 package protocol HostLoop: AnyObject, Sendable {
   /// Both clocks at the start of the present turn.
   var now: Now { get }

@@ -1,6 +1,7 @@
 package import BaseCrypto
 
-/// The small rows that the core keeps over restarts: pins, roots and secrets. Their names begin with a slash. Any thread may use it.
+/// The small rows that the core keeps over restarts: pins, roots and secrets. Their names begin with a slash. Any thread
+/// may use it.
 package protocol HostStore: AnyObject, Sendable {
   func secret(in row: String) throws(AgentError) -> Secret?
   /// `value` nil: deletes the row. The change is durable when this returns.

@@ -206,7 +206,8 @@ extension AgentError {
     [.noSharedProtocol, .httpPort, .grpcPort, .upgradeRefused, .wrongService].contains(reason)
   }
 
-  /// Returns the error of an address at which two carriers have failed. A proxy without HTTP/2 is no mistake while its node is down.
+  /// Returns the error of an address at which two carriers have failed. A proxy without HTTP/2 is no mistake while its
+  /// node is down.
   func followed(byFallback other: AgentError) -> AgentError {
     guard other.refusesCarrier else { return refusesCarrier ? other : self }
     var both = self

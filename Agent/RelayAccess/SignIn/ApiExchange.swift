@@ -1,7 +1,8 @@
 internal import AgentBase
 internal import Base
 
-/// Makes one call of the token API, and repeats it for `AccessLimits.apiTimeout` while no node answers or the key's budget is used.
+/// Makes one call of the token API, and repeats it for `AccessLimits.apiTimeout` while no node answers or the key's
+/// budget is used.
 final class ApiExchange<Answer> {
   private let call: TokenCall
   private let read: ([UInt8]) -> Answer?
