@@ -2,8 +2,8 @@ import Base
 import MLS
 import TestKit
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// One seed of the agent simulator: programs talk and change their group under a random choice of the kinds of fault, then
 /// everything heals, and every member must read, send and commit again or have been told why not.

@@ -3,8 +3,8 @@ import FoundationEssentials
 import MLS
 import TestKit
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// Programs on real channel engines and stores around one real node engine, in one thread under a seed. Every call and every
 /// message that is read goes past the `PromiseChecker`. `AgentSchedule` decides what happens; tests call the same steps by hand.

@@ -3,8 +3,8 @@ import BaseCrypto
 import Credentials
 import MLSCrypto
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import MLS
 
 /// What strangers and faulty members publish.

@@ -1,8 +1,8 @@
 import Base
 import MLSCrypto
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import MLS
 
 /// What a member publishes whose SDK was changed to ignore its role. Each is valid MLS.

@@ -1,5 +1,5 @@
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// The promise of roles: all members of an epoch have one group and one roster, and nothing in it comes from a guest's commit.
 struct RoleChecker {

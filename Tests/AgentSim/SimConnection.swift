@@ -1,7 +1,7 @@
 import Base
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// One run's connection to the relay: carries an engine's effects there, and the replies back, each way in order and as late as
 /// the simulator likes. It stands for `AgentChannel+Streams`.

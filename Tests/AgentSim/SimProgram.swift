@@ -3,10 +3,10 @@ import BaseCrypto
 import FoundationEssentials
 import MLS
 
-@testable import AgentKit
-@testable import CallCrypto
 @testable import AgentChannels
+@testable import AgentKit
 @testable import AgentStore
+@testable import CallCrypto
 
 /// A program with its directory: the real store, and while it runs the real engine. It stands for `Agent` and `AgentChannel`.
 final class SimProgram: @unchecked Sendable {

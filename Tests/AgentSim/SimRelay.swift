@@ -4,8 +4,8 @@ import Digest
 import Engine
 import TestKit
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// What an agent sends to the relay. Streams are numbered across all agents.
 enum RelayRequest {

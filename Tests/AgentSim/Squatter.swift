@@ -1,5 +1,5 @@
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import MLS
 
 /// A member that takes every epoch before an admin's commit can, to prevent its removal.

@@ -3,8 +3,8 @@ import AgentTesting
 import MLS
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// Agents at a real node in this process.
 @Suite("Agents", .timeLimit(.minutes(10)), .serialized)

@@ -5,9 +5,9 @@ import ChannelMessages
 import FoundationEssentials
 import MLSCrypto
 
+@testable import AgentChannels
 @testable import AgentKit
 @testable import CallCrypto
-@testable import AgentChannels
 
 /// The keys and the trust of one process that calls or serves `acme/work`, without a network. A test plays the relay.
 final class CallParty {

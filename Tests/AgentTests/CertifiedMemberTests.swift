@@ -5,8 +5,8 @@ import MLS
 import MLSCrypto
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import AgentSim
 
 /// Acme has the channel. Acme and Globex trust each other's roots.

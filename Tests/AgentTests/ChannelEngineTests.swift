@@ -2,8 +2,8 @@ import Base
 import MLS
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import AgentSim
 
 /// One fault at a time, on real engines and stores around a real node engine. `ops/dev/simulate agents` mixes them.

@@ -2,8 +2,8 @@ import AgentStore
 import BaseCrypto
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 @Suite("An inbox", .timeLimit(.minutes(10)))
 final class InboxTests {

@@ -5,8 +5,8 @@ import MLS
 import MLSCrypto
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import AgentSim
 
 /// Alice has created the channel; Bob is of her tenant, Gina is a guest.

@@ -9,8 +9,8 @@ import MLS
 import MLSCrypto
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// What outsiders, former members and a hostile relay try.
 @Suite("Agents among others", .timeLimit(.minutes(10)), .serialized)

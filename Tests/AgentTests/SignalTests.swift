@@ -3,8 +3,8 @@ import BaseCrypto
 import MLS
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// What agents tell each other beside messages: reading, leaving, the end of a channel.
 @Suite("Signals between agents", .timeLimit(.minutes(10)), .serialized)

@@ -5,9 +5,9 @@ import ChannelMessages
 import MLSCrypto
 import Testing
 
+@testable import AgentChannels
 @testable import AgentKit
 @testable import CallCrypto
-@testable import AgentChannels
 
 @Suite("Calls of skills", .timeLimit(.minutes(10)))
 struct SkillCallTests {

@@ -4,8 +4,8 @@ import MLSCrypto
 import RegistryMessages
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 @Suite("Agents and their skills", .timeLimit(.minutes(10)), .serialized)
 struct SkillTests {

@@ -6,9 +6,9 @@ import Testing
 
 import class Report.Lock
 
+@testable import AgentChannels
 @testable import AgentKit
 @testable import CallClient
-@testable import AgentChannels
 
 @Suite("Workers that fail, stall and stop", .timeLimit(.minutes(10)))
 struct SkillWorkerTests {

@@ -3,8 +3,8 @@ import BaseCrypto
 import Foundation
 import Testing
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 @testable import AgentStore
 
 @Suite("An agent's directory", .timeLimit(.minutes(10)))

@@ -5,8 +5,8 @@ import Grpc
 import MLS
 import Report
 
-@testable import AgentKit
 @testable import AgentChannels
+@testable import AgentKit
 
 /// Many agents commit at once, round after round: new keys, members that come and go. At the end of a round all are in the same
 /// epoch, and have each other's messages.
