@@ -15,7 +15,8 @@ between versions.
 
 ## Nodes and commands
 
-HTTP answers carry `{"error": TEXT, "code": CODE}`. gRPC calls end with the status and the trailer `posthouse-code`.
+HTTP answers carry `{"error": TEXT, "code": CODE}`. gRPC calls end with the status and the trailer `posthouse-code`,
+which a refused token and a draining node may lack.
 Where a client must tell two cases of one code apart, the header or trailer `posthouse-reason` names the case, such as
 `other_welcome` for `conflict`. Ignore a reason that you do not know. The SDKs pass these codes on.
 
