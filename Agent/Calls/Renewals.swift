@@ -33,10 +33,10 @@ struct Renewals {
   var areSuspended: Bool { idleness == .granted }
   var mayHaveLeaseOnItsWay: Bool { counted != nil }
 
-  func isDue(wantsIdleness: Bool, at now: Instant) -> Bool {
+  func isDue(mayBeIdle: Bool, at now: Instant) -> Bool {
     switch idleness {
-    case .granted where wantsIdleness: false
-    case .mayAsk where wantsIdleness: true
+    case .granted where mayBeIdle: false
+    case .mayAsk where mayBeIdle: true
     default: now >= Instant(nanoseconds: Int64(stamp)) + pause
     }
   }

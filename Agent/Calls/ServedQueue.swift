@@ -12,8 +12,8 @@ package final class ServedQueue {
   var account = SharedSlots.Account()
   /// A lane's configuration on its latest stream.
   var laneConfig: QueueConfig?
-  /// Since when the lane is neither the nearest one nor listed; nil: it is wanted.
-  var unwantedSince: Instant?
+  /// Since when the lane is neither the nearest one nor listed; nil: it is one of these.
+  var unlistedSince: Instant?
   /// The relay has refused the last stream.
   var isRefused = false
 
@@ -24,7 +24,7 @@ package final class ServedQueue {
       name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
   }
 
-  var needsTicks: Bool { engine.needsTicks || unwantedSince != nil || !account.isSettled }
+  var needsTicks: Bool { engine.needsTicks || unlistedSince != nil || !account.isAtRest }
 
   func isReachable(at now: Instant) -> Bool {
     engine.channel.isOpen && engine.silence(at: now) < WorkerLimits.unreachable

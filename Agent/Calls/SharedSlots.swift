@@ -29,7 +29,7 @@ struct SharedSlots {
     fileprivate var reservation = Reservation()
 
     /// Nothing in the account expires.
-    var isSettled: Bool { lowered == nil && owed == 0 && reservation.slots == 0 }
+    var isAtRest: Bool { lowered == nil && owed == 0 && reservation.slots == 0 }
   }
 
   /// Free slots that wait for a queue's leases.

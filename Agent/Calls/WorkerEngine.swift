@@ -137,13 +137,13 @@ package struct WorkerEngine {
   }
 
   /// The session's heartbeats stand in for this worker's renewals (docs/internals/idle-skills.md).
-  package var isIdle: Bool { renewals.areSuspended && wantsIdleness }
+  package var isIdle: Bool { renewals.areSuspended && mayBeIdle }
 
   /// Without a stream, only leases and handlers need ticks.
-  var needsTicks: Bool { channel.isOpen ? !isIdle : !wantsIdleness }
+  var needsTicks: Bool { channel.isOpen ? !isIdle : !mayBeIdle }
 
   /// Further renewals would all say the same.
-  private var wantsIdleness: Bool {
+  private var mayBeIdle: Bool {
     leases.isEmpty && lingering.isEmpty && !isDraining && offer?.limit ?? concurrency == concurrency
   }
 
@@ -380,7 +380,7 @@ package struct WorkerEngine {
         sendProgress(of: tag, lease)
       }
     }
-    if channel.isOpen, renewals.isDue(wantsIdleness: wantsIdleness, at: now) { renew(at: now) }
+    if channel.isOpen, renewals.isDue(mayBeIdle: mayBeIdle, at: now) { renew(at: now) }
   }
 
   package mutating func flush(at now: Instant) {
@@ -523,7 +523,7 @@ package struct WorkerEngine {
   }
 
   private mutating func renewal(_ head: QueueRequest, at now: Instant) -> QueueRequest {
-    let asksForIdleness: Bool = head.kind == .renew && wantsIdleness
+    let asksForIdleness: Bool = head.kind == .renew && mayBeIdle
     let stamp: UInt64 = renewals.next(asksForIdleness: asksForIdleness, at: now)
     offered = slots
     isRenewalDue = false

@@ -195,12 +195,12 @@ package struct WorkerQueues {
     if isDraining { return }
     for lane in all.dropFirst() {
       if lane.name == nearest || listed.contains(lane.name) {
-        lane.unwantedSince = nil
+        lane.unlistedSince = nil
         lane.engine.cancelDrain()
         continue
       }
-      let since: Instant = lane.unwantedSince ?? now
-      lane.unwantedSince = since
+      let since: Instant = lane.unlistedSince ?? now
+      lane.unlistedSince = since
       if lane.isRefused || now - since >= WorkerLimits.laneGrace { retire(lane, at: now) }
     }
     if let nearest { attach(nearest, at: now) }

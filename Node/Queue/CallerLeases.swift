@@ -49,7 +49,7 @@ struct CallerLeases {
   subscript(caller: UInt64) -> Lease? { leases[caller] }
 
   /// Whether the end of a lease would neither end a call nor free memory.
-  var isSettled: Bool { leases.values.allSatisfy { $0.calls.isEmpty && $0.client != nil } }
+  var isAtRest: Bool { leases.values.allSatisfy { $0.calls.isEmpty && $0.client != nil } }
 
   /// The leases that have open calls and meet a condition, in order.
   func withCalls(where isMeant: (Lease) -> Bool) -> [Lease] {

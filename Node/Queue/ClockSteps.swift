@@ -14,7 +14,7 @@ struct ClockSteps {
 
   init(at now: Now) { offset = now.clockOffset }
 
-  var isSettled: Bool { outdated.isEmpty }
+  var isAtRest: Bool { outdated.isEmpty }
 
   /// Returns the next corrected rows, which the engine must write at once.
   mutating func restamp(_ table: CallTable, at now: Now) -> [QueueCall] {

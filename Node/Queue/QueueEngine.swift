@@ -128,9 +128,9 @@ public struct QueueEngine {
   // MARK: the log
 
   /// Whether the log has nothing left to commit, read, rewrite, trim or evict.
-  var isLogSettled: Bool {
+  var isLogAtRest: Bool {
     compactedEnd == table.log.next && reading == nil && !table.log.hasCachedPieces
-      && rewrites.isEmpty && clock.isSettled && effects.isEmpty
+      && rewrites.isEmpty && clock.isAtRest && effects.isEmpty
   }
 
   /// Takes the next entry of the stored log. Throws `damaged`.

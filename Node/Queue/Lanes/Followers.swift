@@ -31,7 +31,7 @@ struct Followers {
   mutating func remove(_ id: UInt64) { lanes[id] = nil }
 
   /// Whether the lanes have heard the present number of workers.
-  func isSettled(_ pool: WorkerPool, at now: Instant) -> Bool {
+  func isAtRest(_ pool: WorkerPool, at now: Instant) -> Bool {
     workerCount == countWorkers(in: pool, at: now)
   }
 

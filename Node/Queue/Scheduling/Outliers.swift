@@ -137,7 +137,7 @@ struct Outliers {
   }
 
   /// Whether time alone changes no verdict on a worker without leases.
-  func isSettled(at now: Instant) -> Bool {
+  func isAtRest(at now: Instant) -> Bool {
     !failing.contains { $0.record.streak?.isInGrace(at: now) == true }
   }
 

@@ -32,7 +32,7 @@ struct Scheduler {
     outliers.tick(workers, table, at: now)
   }
 
-  func isSettled(at now: Instant) -> Bool { outliers.isSettled(at: now) }
+  func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) }
 
   /// Takes the rows of a log that was just read.
   mutating func restore(_ calls: [Call]) {

@@ -11,7 +11,7 @@ struct SlotDeadlocks {
   /// What the last search has found. A handler may go on without its nested call, so one finding is not enough.
   private var found: Set<Call> = []
 
-  var isSettled: Bool { found.isEmpty }
+  var isAtRest: Bool { found.isEmpty }
 
   /// Whether a parent is a lease of another of the skill's queues. No lease's own number has the top bit.
   static func isElsewhere(_ parent: UInt64) -> Bool { parent >> 63 == 1 }

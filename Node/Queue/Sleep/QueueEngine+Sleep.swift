@@ -26,8 +26,8 @@ extension QueueEngine {
   /// `advance` and their effects. Any input ends the sleep, as does a change of `diskSpace` or a step of the wall clock.
   public func sleep(at now: Now) -> QueueSleep? {
     let time: Instant = now.monotonic
-    guard isLogSettled, areCallsSettled, history.unsent.isEmpty, scheduler.isSettled(at: time),
-      isLane ? earlyCallers.isEmpty : areTermsSettled(at: time),
+    guard isLogAtRest, areCallsAtRest, history.unsent.isEmpty, scheduler.isAtRest(at: time),
+      isLane ? earlyCallers.isEmpty : areTermsAtRest(at: time),
       var sleep = scheduler.workers.sleep(at: time)
     else { return nil }
     if fault != .sleepsThroughTimers { sleep.end(by: timers.nextCheck) }
@@ -37,13 +37,13 @@ extension QueueEngine {
   }
 
   /// Whether only their timers can move the calls. Limits, probes and distances let a ready call start at any tick.
-  private var areCallsSettled: Bool {
-    table.leases.isEmpty && table.nested.isEmpty && deadlocks.isSettled && callerLeases.isSettled
+  private var areCallsAtRest: Bool {
+    table.leases.isEmpty && table.nested.isEmpty && deadlocks.isAtRest && callerLeases.isAtRest
       && (scheduler.ready.count == 0 || scheduler.workers.count == 0 || table.config.paused)
   }
 
-  private func areTermsSettled(at now: Instant) -> Bool {
-    termsBudget.isFull && reporter.isSettled && followers.isSettled(scheduler.workers, at: now)
-      && election.isSettled { scheduler.workers[$0]?.isSilent(at: now) == false }
+  private func areTermsAtRest(at now: Instant) -> Bool {
+    termsBudget.isFull && reporter.isAtRest && followers.isAtRest(scheduler.workers, at: now)
+      && election.isAtRest { scheduler.workers[$0]?.isSilent(at: now) == false }
   }
 }

@@ -38,7 +38,7 @@ struct Presence {
   var isRunning: Bool { state == .steady || state == .unsteady }
 
   /// Whether the state lasts for as long as the worker goes on being heard, or goes on being silent.
-  func isSettled(isHeard: Bool) -> Bool {
+  func isAtRest(isHeard: Bool) -> Bool {
     guard isHeard else { return state == .absent }
     return hasStream && silentTicks < Self.silenceTicks && returnTicksLeft == 0
   }

@@ -28,7 +28,7 @@ struct SkillReporter {
 
   mutating func tick() { creditTicks = min(creditTicks + 1, Self.burstTicks) }
 
-  var isSettled: Bool { !mayHaveChanged && creditTicks == Self.burstTicks }
+  var isAtRest: Bool { !mayHaveChanged && creditTicks == Self.burstTicks }
   var isDue: Bool { mayHaveChanged && creditTicks >= Self.ticksPerReport }
 
   /// Requires `isDue`. Returns nil if the last report still holds.

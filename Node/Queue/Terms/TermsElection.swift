@@ -149,9 +149,9 @@ struct TermsElection {
   }
 
   /// Whether ticks change nothing while the same workers are heard.
-  func isSettled(isHeard: (UInt64) -> Bool) -> Bool {
+  func isAtRest(isHeard: (UInt64) -> Bool) -> Bool {
     !isReviewDue && expectedTicksLeft == 0
-      && replicas.allSatisfy { $0.value.presence.isSettled(isHeard: isHeard($0.key)) }
+      && replicas.allSatisfy { $0.value.presence.isAtRest(isHeard: isHeard($0.key)) }
   }
 
   private mutating func update(_ replica: Replica, _ change: (inout Presence) -> Void) {
