@@ -155,6 +155,7 @@ struct ProgramTests {
     settings.apiKey = String(relay.apiKey.dropLast(4)) + "AAAA"
     var wrongPort = relay.settings("alice")
     wrongPort.relays = wrongPort.apis
+    wrongPort.carrier = .http2
     var wrongApi = relay.settings("alice")
     wrongApi.apis = [wrongApi.api + "/other"]
     let cases = [(settings, AgentError.Kind.auth), (wrongPort, .transport), (wrongApi, .transport)]
