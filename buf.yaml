@@ -12,7 +12,11 @@ lint:
     - Proto/schema/posthouse/slimb # SLIM, family B
   ignore_only:
     # Published names: renaming a message changes the code that others generated. RPCs share a message where they answer alike.
-    RPC_REQUEST_RESPONSE_UNIQUE: [Proto/schema/posthouse/v1/admin.proto, Proto/schema/posthouse/cluster]
+    # Both ends of a session send the same frames.
+    RPC_REQUEST_RESPONSE_UNIQUE:
+      - Proto/schema/posthouse/v1/admin.proto
+      - Proto/schema/posthouse/cluster
+      - Proto/schema/posthouse/v1/queue.proto
     # A queue's stream carries all its requests, of which attaching is only the first.
     # The catalogue's queries and pages are also those of its index and its HTTP routes.
     RPC_REQUEST_STANDARD_NAME:
