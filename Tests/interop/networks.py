@@ -4,6 +4,7 @@ the machine's IP address. Needs root: it has network and mount namespaces of its
 --only PART runs one part. --python PROGRAM runs the agents of the CA checks under another Python, such as conda's."""
 
 import argparse
+import asyncio
 import contextlib
 import http.server
 import os
@@ -205,6 +206,25 @@ def silent_name_server(world: World) -> None:
         world.report.check("and calls other servers", not said and time.monotonic() - began < 3, said)
 
 
+def strict_proxy(world: World) -> None:
+    """A company's proxy tunnels only to the HTTPS port, so the node's gRPC port is out of reach."""
+    from posthouse import Agent
+
+    proxy = ForwardProxy({"relay.hidden": NODE}, only_port="8443")
+    world.serve(proxy)
+
+    async def call() -> str:
+        options = {"data_dir": f"{world.folder}/strict", "authority": world.authority}
+        async with asyncio.timeout(15), Agent("strict", "https://relay.hidden:8443", world.key, **options) as agent:
+            agent.skill("shout")(lambda call: call.input.upper())
+            await agent.start()
+            return await agent.call("shout", "hello")
+
+    with mock.patch.dict(os.environ, {"HTTPS_PROXY": proxy.url, "http_proxy": proxy.url}):
+        world.report.check("a call passes a proxy that allows one port", asyncio.run(call()) == "HELLO")
+    world.report.check("after the agent has tried gRPC", "relay.hidden:5443" in proxy.asked)
+
+
 def proxies(world: World) -> None:
     check, proxy = world.report.check, ForwardProxy({"relay.hidden": NODE, "relay.test": NODE})
     world.serve(proxy)
@@ -325,7 +345,7 @@ def main() -> int:
     sys.path.insert(0, str(ROOT / "python"))
     with World(a, report) as world:
         world.start()
-        for part in (names, silent_name_server, proxies, authorities, new_address):
+        for part in (names, silent_name_server, proxies, strict_proxy, authorities, new_address):
             if a.only in ("", part.__name__):
                 part(world)
     return report.finish()

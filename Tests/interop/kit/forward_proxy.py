@@ -13,9 +13,10 @@ class ForwardProxy(socketserver.ThreadingTCPServer):
     daemon_threads = True
     PASSWORD = "open sesame"
 
-    def __init__(self, names: dict[str, str]) -> None:
+    def __init__(self, names: dict[str, str], only_port: str | None = None) -> None:
         super().__init__(("127.0.0.1", 0), Tunnel)
         self.names = names
+        self.only_port = only_port
         self.asked: list[str] = []
         self.address = f"127.0.0.1:{self.server_address[1]}"
         self.url = f"http://user:{self.PASSWORD.replace(' ', '%20')}@{self.address}"
@@ -34,7 +35,7 @@ class Tunnel(socketserver.StreamRequestHandler):
         host, _, port = target.rpartition(":")
         if base64.b64encode(f"user:{self.server.PASSWORD}".encode()) not in head:
             self.wfile.write(b"HTTP/1.1 407 Proxy Authentication Required\r\ncontent-length: 0\r\n\r\n")
-        elif method != "CONNECT" or host not in self.server.names:
+        elif method != "CONNECT" or host not in self.server.names or self.server.only_port not in (None, port):
             self.wfile.write(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n")
         else:
             with contextlib.suppress(OSError), socket.create_connection((self.server.names[host], int(port))) as far:
