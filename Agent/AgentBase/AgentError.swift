@@ -15,7 +15,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
   /// A row of the error catalogue, docs/reference/errors.md.
   public var code: String
   public var text: String
-  /// What to do; empty when nothing helps but waiting.
+  /// The advice for the user; empty when only waiting helps.
   public var remedy: String
   /// Which case of the code this is, where the library must tell.
   package var reason: FaultReason?

@@ -57,7 +57,7 @@ package enum AgentLimits {
   package static let queueFarewell = Interval.seconds(2)
   /// How long a replica waits for a running worker to hand over a queue's secret.
   package static let secretWait = Duration.seconds(30)
-  /// How long callers use an endorsed queue key beyond its interval, so that a skill whose workers are away still takes calls.
+  /// Callers use an endorsed queue key for this long beyond its interval, so a skill with offline workers accepts calls.
   package static let queueKeyGraceSeconds: Int64 = 30 * 86_400
   /// How long calls wait for a worker with a credential to replace the key of a replica that has none; then `unverified_skill`.
   package static let endorsementWait = Interval.seconds(2)

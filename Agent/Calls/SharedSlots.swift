@@ -28,7 +28,7 @@ struct SharedSlots {
     fileprivate var lastTurn: UInt64 = 0
     fileprivate var reservation = Reservation()
 
-    /// Nothing in the account expires.
+    /// The account has no entry that can expire.
     var isAtRest: Bool { lowered == nil && owed == 0 && reservation.slots == 0 }
   }
 

@@ -78,8 +78,8 @@ package enum AccessLimits {
 
   // MARK: the token API
 
-  /// How long a call of the token API is repeated while no node answers, or the one that has the tenant is away (502, 503, 504):
-  /// a node that starts again needs some seconds. Then the call throws what came last.
+  /// A call of the token API is retried for this long while no node answers, or the tenant's node is down (502, 503, 504).
+  /// A restart takes some seconds. After this time the call fails with its last error.
   package static let apiTimeout = Interval.seconds(30)
   /// The longest pause between two tries.
   static let apiPause = Interval.seconds(2)

@@ -40,7 +40,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// Those of them that no scrape has taken yet.
   private var growth = CallGrowth()
   private var isTicking = false
-  /// It knows the queues by their places in `bySession`.
+  /// The schedule identifies each queue by its index in `bySession`.
   private var schedule: QueueSchedule
   /// As of the last tick.
   private var surroundings: QueueSurroundings?

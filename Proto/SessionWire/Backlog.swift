@@ -8,7 +8,7 @@ final class WaitingMessage {
     /// An earlier message of its call or its group waits too.
     case behind
     case ready
-    /// It has left, or was withdrawn.
+    /// The message was sent or withdrawn.
     case gone
   }
 

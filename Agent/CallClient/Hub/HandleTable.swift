@@ -13,7 +13,7 @@ final class HandleTable {
   private let turns: HubTurns
   private let sink: (Int64, SkillEvent) -> Void
   private var open: [Int64: (member: any HubMember, subject: Subject)] = [:]
-  /// Those who take the events of the hub's own handles, which are negative.
+  /// The callbacks for the events of the hub's own handles, which are negative.
   private var listeners: [Int64: (SkillEvent) -> Void] = [:]
   private var onEmpty: (() -> Void)?
 

@@ -15,7 +15,7 @@ protocol QueueLine: AnyObject {
   func cancel()
 }
 
-/// The one who asks a session for a line.
+/// A stream that asks a session for a line, and gets the line's responses.
 protocol LineUser: RpcReceiver {
   var isClosed: Bool { get }
   /// Calls wait for the line, so it comes before those of idle skills.

@@ -6,7 +6,7 @@ package struct ServiceAddress: Equatable {
   package let isSecure: Bool
   /// A name is in lower case.
   let endpoint: HostAndPort
-  /// Of the path; empty or begins with `/`, and does not end with one.
+  /// The prefix of the path is empty or begins with `/`, and does not end with one.
   let prefix: String
 
   var origin: String { (isSecure ? "https://" : "http://") + endpoint.description }

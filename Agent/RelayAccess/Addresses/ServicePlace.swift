@@ -4,7 +4,7 @@ internal import Base
 /// Where a service is, and how its certificate is checked.
 package struct ServicePlace: Sendable {
   package private(set) var endpoint: HostAndPort
-  /// Of the path; empty or begins with `/`.
+  /// The prefix of the path, such as `/relay`; empty if there is none.
   package private(set) var prefix: String
   package private(set) var isSecure: Bool
   /// nil: the system's CAs.

@@ -9,7 +9,7 @@ package struct TokenCall: Sendable {
   let body: [UInt8]
   /// False: it is not repeated once it may have reached a node.
   package var isIdempotent = true
-  /// It changes nothing, so it may be under way at two nodes at once.
+  /// The call changes nothing, so it may be sent to two nodes at once.
   var isSafe = false
   /// The relay is asked to park it.
   package var waits = false

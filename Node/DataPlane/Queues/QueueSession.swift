@@ -12,7 +12,7 @@ package class QueueSession: Session {
 
   /// The skills in the token; nil: it has no list. Set before anything of the stream is read.
   package final var servedSkills: ServedSkills?
-  /// None of them has ended.
+  /// The open attachments, by number.
   final var attachments: [UInt64: QueueAttachment] = [:]
   /// The callers that wait for the tenant's throttle, in the order of their turns.
   private var throttled: [QueueAttachment] = []

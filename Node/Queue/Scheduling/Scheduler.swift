@@ -144,7 +144,7 @@ struct Scheduler {
 
   func admits(_ tenant: String) -> Bool { limits.callers.admits(name.guest(tenant)) }
 
-  /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: its affinity's worker is away.
+  /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: its affinity's worker is offline.
   func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
     let summary = summary(of: call, in: table)
     let queue = condition(in: table, at: now)

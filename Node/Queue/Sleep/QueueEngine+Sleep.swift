@@ -15,7 +15,7 @@ extension QueueEngine {
     }
   }
 
-  /// Updates the counts of ticks, which stand still during a sleep.
+  /// Updates the worker's tick counters, which do not advance while the queue sleeps.
   mutating func followHeartbeat(of worker: Worker) {
     guard let heartbeat = worker.heartbeat else { return }
     worker.followHeartbeat()
