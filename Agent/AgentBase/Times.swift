@@ -11,3 +11,9 @@ extension Now {
   package var wallSeconds: Int64 { max(0, (wall - .zero).wholeSeconds) }
   package var unixSeconds: UInt64 { UInt64(wallSeconds) }
 }
+
+extension Interval {
+  package func scaled(by factor: Double) -> Interval {
+    Interval(nanoseconds: Int64(Double(nanoseconds) * factor))
+  }
+}

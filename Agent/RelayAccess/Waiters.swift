@@ -1,5 +1,5 @@
 package import AgentBase
-package import Base
+internal import Base
 
 package typealias ResultCallback<Value> = (Result<Value, AgentError>) -> Void
 
@@ -65,11 +65,5 @@ extension HostLoop {
   @discardableResult
   package func soon(_ work: @escaping () -> Void) -> Cancellation {
     schedule(after: .seconds(0), work)
-  }
-}
-
-extension Interval {
-  package func scaled(by factor: Double) -> Interval {
-    Interval(nanoseconds: Int64(Double(nanoseconds) * factor))
   }
 }

@@ -149,8 +149,7 @@ final class ClusterSession: @unchecked Sendable {
       guard case .success(let other) = result, other.address != node.address,
         case .open(let session) = phase, session.node === node
       else { return }
-      doubtPause = min(
-        Interval(nanoseconds: 2 * doubtPause.nanoseconds), Self.doubtPauses.upperBound)
+      doubtPause = min(doubtPause.scaled(by: 2), Self.doubtPauses.upperBound)
       let text = "the agent moves from \(node.address) to \(other.address)"
       interrupt(AgentError(.transport, "unavailable", text), isFinal: false)
       open(to: other)

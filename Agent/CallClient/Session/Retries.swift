@@ -41,7 +41,7 @@ struct SilenceWatch {
   mutating func hasTimedOut(at now: Instant) -> Bool {
     guard now - (since ?? now) > timeout else { return false }
     since = nil
-    timeout = min(Interval(nanoseconds: 2 * timeout.nanoseconds), .minutes(2))
+    timeout = min(timeout.scaled(by: 2), .minutes(2))
     return true
   }
 }
