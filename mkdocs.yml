@@ -215,6 +215,7 @@ nav:
           - Agents:
               - internals/agents.md
               - internals/client-core.md
+              - internals/module-interface.md
               - internals/mls.md
               - internals/members.md
               - internals/credentials.md
