@@ -24,7 +24,10 @@ ARGUMENTS = use_package(__doc__)
 
 from kit.serving import shown  # noqa: E402
 from posthouse import Agent  # noqa: E402
-from posthouse.integrations import _a2a_wire, _bridge_client, _bridge_server, a2a_skill  # noqa: E402
+from posthouse.integrations import a2a_skill  # noqa: E402
+from posthouse.integrations._a2a_bridge import wire as a2a_wire  # noqa: E402
+from posthouse.integrations._bridge import client as bridge_client  # noqa: E402
+from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
 
 RELEASE = "d2d7aae"
 COMPLETED = types.TaskState.TASK_STATE_COMPLETED
@@ -140,7 +143,7 @@ async def until(condition):
 
 
 def completes(events):
-    return isinstance(events, list) and _a2a_wire.state_of(_a2a_wire.event_of(events[-1])) == COMPLETED
+    return isinstance(events, list) and a2a_wire.state_of(a2a_wire.event_of(events[-1])) == COMPLETED
 
 
 async def check_cancellations(case, stage, module):
@@ -179,7 +182,7 @@ async def own_stores(case, stage):
 
 @staged
 async def lost_attempts(case, stage):
-    case.enter_context(unittest.mock.patch.object(_bridge_client, "SEARCH_SECONDS", 0.5))
+    case.enter_context(unittest.mock.patch.object(bridge_client, "SEARCH_SECONDS", 0.5))
     old = await stage.replica()
     client = stage.client()
     waiting = (await send(client, "ask"))[0].task.id
@@ -201,7 +204,7 @@ async def lost_attempts(case, stage):
 @staged
 async def drain(case, stage):
     # The drain ends at the first moment at which it may.
-    case.enter_context(unittest.mock.patch.object(_bridge_server, "_DRAIN_POLL_SECONDS", 0))
+    case.enter_context(unittest.mock.patch.object(bridge_server, "_DRAIN_POLL_SECONDS", 0))
     old = await stage.replica()
     first, second = [await stage.start_task("hold") for _ in range(2)]
     subscription = await subscribe(stage.client(), second)
@@ -218,7 +221,7 @@ async def drain(case, stage):
 
 @staged
 async def slots_and_time(case, stage):
-    case.enter_context(unittest.mock.patch.object(_a2a_wire, "HEARTBEAT_SECONDS", 0.2))
+    case.enter_context(unittest.mock.patch.object(a2a_wire, "HEARTBEAT_SECONDS", 0.2))
     worker = await stage.replica(concurrency=1)
     first, second = [await stage.start_task("hold") for _ in range(2)]
     client = stage.client(timeout=2)

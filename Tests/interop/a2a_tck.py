@@ -30,7 +30,8 @@ from starlette.applications import Starlette
 ARGUMENTS = use_package(__doc__, tck=os.environ.get("A2A_TCK", ""))
 
 from posthouse import Agent  # noqa: E402
-from posthouse.integrations import _a2a_wire, a2a_skill  # noqa: E402
+from posthouse.integrations import a2a_skill  # noqa: E402
+from posthouse.integrations._a2a_bridge import wire as a2a_wire  # noqa: E402
 
 FILE = {"filename": "output.txt", "mediaType": "text/plain"}
 # The TCK says in a message's id what it expects. The first entry that matches gives the artifact.
@@ -78,7 +79,7 @@ class Gateway:
     """A request handler that passes each request on. Each has a new transport, which must find the task's replica."""
 
     def __init__(self, agent):
-        for name, method in _a2a_wire.METHODS.items():
+        for name, method in a2a_wire.METHODS.items():
             setattr(self, method.handler, self._forwarder(agent, name))
 
     def _forwarder(self, agent, name):
@@ -87,13 +88,13 @@ class Gateway:
             return getattr(a2a_skill.SkillTransport(agent, "tck"), name)(params, context=passed)
 
         async def unary(params, context):
-            return _a2a_wire.event_of(await send(params, context))
+            return a2a_wire.event_of(await send(params, context))
 
         async def stream(params, context):
             async for response in send(params, context):
-                yield _a2a_wire.event_of(response)
+                yield a2a_wire.event_of(response)
 
-        return stream if name in _a2a_wire.STREAMS else unary
+        return stream if name in a2a_wire.STREAMS else unary
 
 
 def make_card(url):

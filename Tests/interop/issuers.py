@@ -279,7 +279,7 @@ def hanging_callback(case):
             cancelled.set()
 
     source = IssuerToken("acme", hang)
-    with mock.patch("posthouse._issuer._TOKEN_TIMEOUT", 1.0):
+    with mock.patch("posthouse._agent.issuer._TOKEN_TIMEOUT", 1.0):
         threading.Thread(target=raised, args=(source._fetch,), daemon=True).start()
         case.check("a callback that hangs is cancelled", cancelled.wait(SOON))
 

@@ -26,8 +26,11 @@ import mcp  # noqa: E402
 from kit.mcp_shop import IS_SDK_2, MODES, NOTE, Customer, Shop, soon  # noqa: E402
 from kit.serving import cli  # noqa: E402
 from posthouse import Agent, Caller, PosthouseError  # noqa: E402
-from posthouse.integrations import _bridge_feed, _bridge_server, _bridge_slots, mcp_skill  # noqa: E402
-from posthouse.integrations import _mcp_messages as messages  # noqa: E402
+from posthouse.integrations import mcp_skill  # noqa: E402
+from posthouse.integrations._bridge import feed as bridge_feed  # noqa: E402
+from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
+from posthouse.integrations._bridge import slots as bridge_slots  # noqa: E402
+from posthouse.integrations._mcp_bridge import messages  # noqa: E402
 
 RELEASE = "d2d7aae"
 META = {messages.RESERVED + "protocolVersion": "2026-07-28", messages.RESERVED + "clientCapabilities": {}}
@@ -194,7 +197,7 @@ async def overflow(s):
 
 @staged()
 async def legs(s):
-    s.enter_context(mock.patch.multiple(_bridge_feed, BUFFER_BYTES=2_000, LEG_SECONDS=0.3))
+    s.enter_context(mock.patch.multiple(bridge_feed, BUFFER_BYTES=2_000, LEG_SECONDS=0.3))
     await s.serve("a")
     await s.serve("b")
     customer = await s.customer()
@@ -364,7 +367,7 @@ async def session_tasks(s):
 
 @staged("legacy")
 async def bounds(s):
-    s.enter_context(mock.patch.object(_bridge_server, "SUBSCRIPTIONS", 4))
+    s.enter_context(mock.patch.object(bridge_server, "SUBSCRIPTIONS", 4))
     await s.serve("a")
     for _ in range(6):
         async with Customer(mcp_skill.connect(s.alice, s.skill, 20), s.mode) as customer:
@@ -400,20 +403,20 @@ async def lost_backlog(s):
     customer = await s.customer()
     asked = [customer.begin("pay", item="running")]
     await s.sees("running")
-    acquire = _bridge_slots.FairSlots.acquire
-    with mock.patch.object(_bridge_slots.FairSlots, "acquire", autospec=True, side_effect=acquire) as waiting:
+    acquire = bridge_slots.FairSlots.acquire
+    with mock.patch.object(bridge_slots.FairSlots, "acquire", autospec=True, side_effect=acquire) as waiting:
         asked += [customer.begin("pay", item="paid"), customer.begin("price", item="priced")]
         await soon(lambda: waiting.call_count == 2)
     (await s.serve("b")).gate.set()
     # As in a crash, the worker hands nothing back.
-    with mock.patch.object(_bridge_server.BridgeServer, "wind_down", mock.AsyncMock()):
+    with mock.patch.object(bridge_server.BridgeServer, "wind_down", mock.AsyncMock()):
         await s.workers["a"].close(0)
     s.same("a waiting request counts as lost", await asyncio.gather(*asked), ["unknown", "unknown", "b"])
 
 
 @staged("legacy")
 async def turns(s):
-    slots = _bridge_slots.FairSlots(0)
+    slots = bridge_slots.FairSlots(0)
     order = []
 
     async def take(name):
@@ -450,7 +453,7 @@ def released_bridge():
     module = types.ModuleType("posthouse.integrations.released")
     module.__package__ = "posthouse.integrations"
     line = ["git", "show", f"{RELEASE}:python/posthouse/integrations/mcp_skill.py"]
-    exec(subprocess.check_output(line, cwd=ROOT), vars(module))
+    exec(subprocess.check_output(line, cwd=ROOT).replace(b".._worker import", b"..call import"), vars(module))
     return module
 
 

@@ -14,8 +14,8 @@ from queue_restart import FixedNode
 from restored_calls import outcome, restore
 
 # isort: split
-from posthouse.integrations._bridge_client import Errand, Link
-from posthouse.integrations._bridge_server import Backend, Kind, bridge_handler
+from posthouse.integrations._bridge.client import Errand, Link
+from posthouse.integrations._bridge.server import Backend, Kind, bridge_handler
 
 
 class Recorder(Backend):

@@ -64,7 +64,7 @@ class PortTable(unittest.TestCase):
                 gen_port.load(json.dumps(source))
 
     def test_python_writes_and_reads_fields(self):
-        frames = runpy.run_path(str(ROOT / "python/posthouse/_frames.py"))
+        frames = runpy.run_path(str(ROOT / "python/posthouse/_backend/frames.py"))
         encoded = frames["encode_serve"](queue="a/b", concurrency=2, lease_ms=9, callers=["c", "d"])
         self.assertEqual(encoded.split(b"\0"), b"a/b 2 0 9 0 0 1 c d".split())
         with self.assertRaises(ValueError):

@@ -35,7 +35,7 @@ class Choice(unittest.TestCase):
             ("Tests/LinkTests/A.swift", "HouseTests LinkTests", "", ""),
             ("Agent/AgentKit/A.swift", "AgentTests HouseTests", "quick", ""),
             ("Node/posthoused/Program.swift", "HouseTests", "quick", "health"),
-            ("python/posthouse/_worker.py", "", "quick test_dispatch.py test_workers.py", ""),
+            ("python/posthouse/_calls/worker.py", "", "quick test_dispatch.py test_workers.py", ""),
             ("python/posthouse/skytale/client.py", "", "quick test_clients.py", ""),
             ("python/posthouse/new.py", "", "quick", ""),
             ("python/tests/test_jobs.py", "", "quick test_jobs.py", ""),
@@ -55,7 +55,7 @@ class Choice(unittest.TestCase):
                 self.assertEqual(chosen.untested, [])
 
     def test_topics_name_files_that_exist(self):
-        modules = {path.stem for path in (ROOT / "python/posthouse").iterdir()}
+        modules = {path.stem for path in (ROOT / "python/posthouse").rglob("*")}
         for name, topics in PYTHON_TOPICS.items():
             with self.subTest(name):
                 self.assertTrue((ROOT / "python/tests" / name).exists())

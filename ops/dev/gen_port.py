@@ -269,7 +269,7 @@ def generate(table: Table) -> dict[str, str]:
     """Returns the text of each file by its path in the repository."""
     return {
         "Agent/AgentABI/PortFrames.swift": "\n".join(swift(table)) + "\n",
-        "python/posthouse/_frames.py": "\n".join(python(table)) + "\n",
+        "python/posthouse/_backend/frames.py": "\n".join(python(table)) + "\n",
         "nodejs/src/frames.ts": "\n".join(typescript(table)) + "\n",
         "include/posthouse.h": c_header(table, (ROOT / "include/posthouse.h").read_text()),
     }

@@ -37,28 +37,28 @@ TEST_INPUTS = {
 # The modules of python/posthouse that each file of python/tests is about. A folder stands for all modules in it.
 PYTHON_TOPICS = {
     "test_adapter_outcomes.py": "integrations",
-    "test_call_access.py": "_skill_secret",
-    "test_call_options.py": "_calls agent blocking",
-    "test_call_reports.py": "_log_events errors",
-    "test_calls.py": "_port _trace",
-    "test_catalogue.py": "_listing _request_check _results _search _signature catalogue",
-    "test_channel_adapters.py": "_bridge_thread bridge envelope",
-    "test_channels.py": "_channel_table _members _message _requests async_channel channel",
+    "test_call_access.py": "skill_secret",
+    "test_call_options.py": "calls agent blocking",
+    "test_call_reports.py": "log_events errors",
+    "test_calls.py": "port trace",
+    "test_catalogue.py": "listing request_check results search signature catalogue",
+    "test_channel_adapters.py": "bridge_thread bridge envelope",
+    "test_channels.py": "channel_table members message requests async_channel channel",
     "test_clients.py": "aio channels chat client skytale",
-    "test_delivery.py": "_closing _consumers _inbox _inbox_state _long_poll _outbox _read_marks",
-    "test_dispatch.py": "_handler_errors _listing _worker",
-    "test_input.py": "_arguments _connection _settings",
-    "test_interruptions.py": "_async_wait _library",
+    "test_delivery.py": "closing consumers inbox inbox_state long_poll outbox read_marks",
+    "test_dispatch.py": "handler_errors listing worker",
+    "test_input.py": "_arguments connection settings",
+    "test_interruptions.py": "_backend",
     "test_job_agreement.py": "handle",
     "test_jobs.py": "handle",
-    "test_retries.py": "_handler_errors call",
+    "test_retries.py": "handler_errors call",
     "test_skill_tools.py": "integrations",
-    "test_surface.py": "__init__ _core _optional agent_base",
-    "test_testing_relay.py": "_credential testing",
-    "test_types.py": "_annotations _pydantic _shape_builder _shapes",
-    "test_values.py": "_aliases _comparison _core_schema _json_values _parts _payload _pydantic _read_back _unions",
-    "test_worker_signals.py": "_sigterm",
-    "test_workers.py": "_service _skill_server _threads _worker health",
+    "test_surface.py": "__init__ core _optional agent_base",
+    "test_testing_relay.py": "credential testing",
+    "test_types.py": "scopes pydantic_adapter shape_builder shapes",
+    "test_values.py": "aliases comparison core_schema json_values parts payload pydantic_adapter read_back unions",
+    "test_worker_signals.py": "sigterm",
+    "test_workers.py": "service skill_server threads worker health",
 }
 
 
@@ -107,8 +107,10 @@ def python_tests(file: str) -> set[str]:
     if file.startswith("python/tests/test_"):
         return {CROSS_SECTION, path.name}
     if file.startswith("python/posthouse/"):
-        module = path.parts[2].removesuffix(".py")
-        return {CROSS_SECTION} | {name for name, modules in PYTHON_TOPICS.items() if module in modules.split()}
+        parts = path.with_suffix("").parts[2:]
+        # The modules of a private folder have topics of their own.
+        topics = set(parts if parts[0].startswith("_") else parts[:1])
+        return {CROSS_SECTION} | {name for name, modules in PYTHON_TOPICS.items() if topics & set(modules.split())}
     if file.startswith(("python/tests/", "pyproject.toml", "Tests/interop/kit/")):
         return {CROSS_SECTION}
     return set()

@@ -2,16 +2,17 @@
 
 The ``Skytale`` names are those of ``skytale_sdk``: changing the import moves an agent over."""
 
+from . import _pickles as _pickles
 from . import aio as aio
 from . import channels as channels
 from . import client as client
-from ._connection import ConnectionState
-from ._credential import CredentialInfo
-from ._issuer import IssuerToken
-from ._members import Invitation, Member, MemberEvent, Protection, Role
-from ._message import JsonMessage, Message, TextMessage
-from ._outbox import Posting, Sent
-from ._requests import FoundAgent, Readers, Skill
+from ._agent.connection import ConnectionState
+from ._agent.credential import CredentialInfo
+from ._agent.issuer import IssuerToken
+from ._agent.requests import FoundAgent, Readers, Skill
+from ._channels.members import Invitation, Member, MemberEvent, Protection, Role
+from ._channels.message import JsonMessage, Message, TextMessage
+from ._channels.outbox import Posting, Sent
 from ._version import __version__ as __version__
 from .agent import Agent
 from .blocking import BlockingAgent

@@ -7,17 +7,19 @@ from collections.abc import AsyncGenerator, Mapping
 from types import TracebackType
 from typing import Self, TypeVar
 
-from . import _arguments, _results, _search
-from ._calls import CallOptions
-from ._closing import FLUSH_SECONDS
-from ._connection import ConnectionState
-from ._members import Invitation
-from ._payload import Value
-from ._requests import ANSWER_SECONDS, FoundAgent
-from ._sigterm import SigtermListener
-from ._skill_server import QUEUE_TAG as QUEUE_TAG
-from ._skill_server import REGISTRY_SECONDS as REGISTRY_SECONDS
-from ._type_variables import UNTYPED, Result, TypeForm
+from . import _arguments
+from ._agent import search as _search
+from ._agent.connection import ConnectionState
+from ._agent.requests import ANSWER_SECONDS, FoundAgent
+from ._calls.calls import CallOptions
+from ._calls.payload import Value
+from ._calls.sigterm import SigtermListener
+from ._calls.skill_server import QUEUE_TAG as QUEUE_TAG
+from ._calls.skill_server import REGISTRY_SECONDS as REGISTRY_SECONDS
+from ._channels.closing import FLUSH_SECONDS
+from ._channels.members import Invitation
+from ._typing import results
+from ._typing.type_variables import UNTYPED, Result, TypeForm
 from .agent_base import AgentBase as AgentBase
 from .async_channel import Channel
 from .call import Handler
@@ -99,7 +101,7 @@ class Agent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        load = _results.loader(result_type)
+        load = results.loader(result_type)
         return (await self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
@@ -139,7 +141,7 @@ class Agent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        return self._calls.stream(skill, request, options, _results.loader(result_type))
+        return self._calls.stream(skill, request, options, results.loader(result_type))
 
     async def submit(
         self,

@@ -8,16 +8,21 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from . import _arguments, _credential, _issuer, _library, _local_node, _settings, _skill_secret
-from ._calls import Calls
-from ._core import AgentCore
-from ._credential import CredentialInfo
-from ._issuer import IssuerToken
-from ._listing import JsonSchema, Listing, example_texts, schema_text
-from ._settings import KEY_UPDATE_SECONDS, Settings
-from ._signature import Signature
-from ._skill_server import Hook, OfferedSkill, SkillServer
-from ._worker import SkillOptions
+from . import _arguments
+from ._agent import credential as _credential
+from ._agent import issuer, local_node
+from ._agent import settings as _settings
+from ._agent import skill_secret as _skill_secret
+from ._agent.core import AgentCore
+from ._agent.credential import CredentialInfo
+from ._agent.issuer import IssuerToken
+from ._agent.settings import KEY_UPDATE_SECONDS, Settings
+from ._backend import library
+from ._calls.calls import Calls
+from ._calls.listing import JsonSchema, Listing, example_texts, schema_text
+from ._calls.skill_server import Hook, OfferedSkill, SkillServer
+from ._calls.worker import SkillOptions
+from ._typing.signature import Signature
 from .call import Handler, RetryPolicy
 from .catalogue import FoundSkill
 from .errors import PosthouseError, closed_error
@@ -109,7 +114,7 @@ class AgentBase:
         self._server = SkillServer()
         # The fingerprints of the skills that are being served, by their full names.
         self.fingerprints = self._server.fingerprints
-        _library.check_threads()
+        library.check_threads()
         source = _credential.find(credential)
         if name is None and source is None:
             raise ValueError("an agent requires a name, or a credential that has one (POSTHOUSE_CREDENTIAL)")
@@ -117,7 +122,7 @@ class AgentBase:
         self._given = Settings(
             name=_arguments.optional_word(name, "an agent's name") or "",
             url=_arguments.setting(url, *_settings.URL_VARIABLES),
-            sign_in=_issuer.sign_in(api_key, *_settings.API_KEY_VARIABLES, has_credential=bool(source)),
+            sign_in=issuer.sign_in(api_key, *_settings.API_KEY_VARIABLES, has_credential=bool(source)),
             source=source,
             trust=_credential.trust_fields(trusted_roots, distrusted, replay_window),
             relay=_settings.address(relay, "RELAY", url),
@@ -329,7 +334,7 @@ class AgentBase:
         if self._opened or self._is_closed:
             return
         if self._given.is_unconfigured:
-            await _local_node.wait(self._given)
+            await local_node.wait(self._given)
             self._given = self._given.with_dev_credential()
             vars(self).pop("_settings", None)
         core = AgentCore.open_replica(dataclasses.replace(self._settings, skill_secret=self._find_skill_secret()))

@@ -1,6 +1,6 @@
 """The released import path of the channel and the client for asyncio."""
 
-from ._message import Message
+from ._channels.message import Message
 from .async_channel import Channel
 from .skytale.aio import Client
 from .skytale.client import Offer, SkytaleClient

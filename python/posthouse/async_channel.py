@@ -7,12 +7,12 @@ import sys
 from collections.abc import AsyncIterator
 
 from . import _arguments
-from ._closing import FLUSH_SECONDS
-from ._inbox_state import Loop
-from ._members import Invitation, Member, MemberEvent, Protection, Role
-from ._message import Message
-from ._outbox import Sent, make_sent
-from ._requests import ANSWER_SECONDS, Durability, FoundAgent, Readers
+from ._agent.requests import ANSWER_SECONDS, Durability, FoundAgent, Readers
+from ._channels.closing import FLUSH_SECONDS
+from ._channels.inbox_state import Loop
+from ._channels.members import Invitation, Member, MemberEvent, Protection, Role
+from ._channels.message import Message
+from ._channels.outbox import Sent, make_sent
 from .channel import Channel as BlockingChannel
 
 

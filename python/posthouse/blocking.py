@@ -7,16 +7,18 @@ from collections.abc import Iterator, Mapping
 from types import TracebackType
 from typing import Self
 
-from . import _arguments, _results, _search
-from ._calls import CallOptions
-from ._closing import FLUSH_SECONDS
-from ._connection import ConnectionState
-from ._members import Invitation
-from ._payload import Value
-from ._requests import ANSWER_SECONDS, FoundAgent
-from ._sigterm import SigtermListener
-from ._threads import iterate_blocking, run_blocking
-from ._type_variables import UNTYPED, Result, TypeForm
+from . import _arguments
+from ._agent import search as _search
+from ._agent.connection import ConnectionState
+from ._agent.requests import ANSWER_SECONDS, FoundAgent
+from ._calls.calls import CallOptions
+from ._calls.payload import Value
+from ._calls.sigterm import SigtermListener
+from ._calls.threads import iterate_blocking, run_blocking
+from ._channels.closing import FLUSH_SECONDS
+from ._channels.members import Invitation
+from ._typing import results
+from ._typing.type_variables import UNTYPED, Result, TypeForm
 from .agent import CALL_SECONDS, GRACE_SECONDS, SUBMIT_SECONDS, AgentBase
 from .catalogue import FoundSkill, SkillPage
 from .channel import Channel
@@ -86,7 +88,7 @@ class BlockingAgent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        load = _results.loader(result_type)
+        load = results.loader(result_type)
         return run_blocking(self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
@@ -126,7 +128,7 @@ class BlockingAgent(AgentBase):
             AuthError: This agent may not call the skill.
         """
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        yield from iterate_blocking(self._calls.stream(skill, request, options, _results.loader(result_type)))
+        yield from iterate_blocking(self._calls.stream(skill, request, options, results.loader(result_type)))
 
     def submit(
         self,

@@ -9,8 +9,8 @@ from collections import deque
 from typing import Any
 
 from . import _arguments
-from ._bridge_thread import BridgeThread, Route
-from ._closing import FLUSH_SECONDS
+from ._channels.bridge_thread import BridgeThread, Route
+from ._channels.closing import FLUSH_SECONDS
 from .envelope import Envelope, Protocol
 from .skytale.manager import SkytaleChannelManager
 

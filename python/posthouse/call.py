@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple
 
 from . import _arguments
-from ._frames import LeaseEvent
-from ._payload import END, Reader, Value, encode
-from ._request_check import RequestCheck
-from ._service import Service
-from ._type_variables import Input
+from ._backend.frames import LeaseEvent
+from ._calls.payload import END, Reader, Value, encode
+from ._calls.request_check import RequestCheck
+from ._calls.service import Service
+from ._typing.type_variables import Input
 
 PROGRESS_BYTES = 4 << 10
 # A call's input until the request has been read.

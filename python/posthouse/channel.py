@@ -9,14 +9,16 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 
-from . import _arguments, _closing, _library
-from ._closing import FLUSH_SECONDS, ChannelState, Closing
-from ._connection import Connection
-from ._inbox_state import Loop
-from ._members import Invitation, Member, MemberEvent, Protection, Role
-from ._message import Message
-from ._outbox import Posting, Sent, make_sent
-from ._requests import ANSWER_SECONDS, ChannelRequests, Durability, FoundAgent
+from . import _arguments
+from ._agent.connection import Connection
+from ._agent.requests import ANSWER_SECONDS, ChannelRequests, Durability, FoundAgent
+from ._backend import library
+from ._channels import closing as _closing
+from ._channels.closing import FLUSH_SECONDS, ChannelState, Closing
+from ._channels.inbox_state import Loop
+from ._channels.members import Invitation, Member, MemberEvent, Protection, Role
+from ._channels.message import Message
+from ._channels.outbox import Posting, Sent, make_sent
 
 
 class MessageIterator(Iterator[Message]):
@@ -418,7 +420,7 @@ class Channel:
 
     def _begin_close(self, timeout: float | None, error: BaseException | None) -> Closing | None:
         end = _arguments.deadline(timeout)
-        _library.check_fork()
+        library.check_fork()
         return Closing([self._state], self._requests.close, end, error) if self._end() else None
 
     def _end(self) -> bool:

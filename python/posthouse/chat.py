@@ -12,7 +12,8 @@ import getpass
 import sys
 import threading
 
-from . import _arguments, _credential
+from . import _arguments
+from ._agent import credential
 from .channel import Channel
 from .errors import PosthouseError
 from .skytale import SkytaleClient
@@ -40,7 +41,7 @@ def _show(channel: Channel) -> None:
 
 def _client(name: str | None, directory: str) -> SkytaleClient:
     """The agent of that name; without one, of the user's name, with a number when another terminal has that agent."""
-    if not name and (source := _credential.find(None)):
+    if not name and (source := credential.find(None)):
         name = source.read().name
     user = name or _arguments.setting(None, "POSTHOUSE_IDENTITY") or getpass.getuser()
     for number in range(1, TERMINALS):

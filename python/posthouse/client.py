@@ -1,12 +1,12 @@
 """The released import path of ``SkytaleClient`` and its channels."""
 
-from ._closing import FLUSH_SECONDS
-from ._connection import ConnectionState
-from ._members import Invitation, Member, MemberEvent, Protection, Role
-from ._message import Message
-from ._outbox import Posting, Sent
-from ._requests import ANSWER_SECONDS, Durability, FoundAgent, Skill
-from ._settings import API, KEY_UPDATE_SECONDS, REGISTRY, RELAY, default_directory
+from ._agent.connection import ConnectionState
+from ._agent.requests import ANSWER_SECONDS, Durability, FoundAgent, Skill
+from ._agent.settings import API, KEY_UPDATE_SECONDS, REGISTRY, RELAY, default_directory
+from ._channels.closing import FLUSH_SECONDS
+from ._channels.members import Invitation, Member, MemberEvent, Protection, Role
+from ._channels.message import Message
+from ._channels.outbox import Posting, Sent
 from .channel import Channel, MessageIterator
 from .errors import SkytaleError
 from .skytale.client import Offer, SkytaleClient

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from ._json_values import to_json
-from ._members import Member
+from ._channels.members import Member
+from ._typing.json_values import to_json
 
 _HEADER = json.JSONEncoder(separators=(",", ":"))
 

@@ -6,11 +6,13 @@ import contextlib
 from collections.abc import AsyncGenerator, Callable, Iterator
 from dataclasses import dataclass
 
-from . import _arguments, _frames, _results
-from ._calls import Calls, Delivery
-from ._payload import END, Reader, Value, decode
-from ._threads import iterate_blocking, run_blocking
-from ._type_variables import UNTYPED, Result, TypeForm
+from . import _arguments
+from ._backend import frames
+from ._calls.calls import Calls, Delivery
+from ._calls.payload import END, Reader, Value, decode
+from ._calls.threads import iterate_blocking, run_blocking
+from ._typing import results
+from ._typing.type_variables import UNTYPED, Result, TypeForm
 
 ASK_SECONDS = 30.0
 
@@ -61,9 +63,9 @@ class CallHandle:
             TransportError: The relay has not answered in time.
         """
         event = await self._calls.status(self.skill, self.key, wait)
-        status = _frames.StatusEvent(event.fields)
+        status = frames.StatusEvent(event.fields)
         progress = None
-        if kind := event.form & _frames.FORM_KIND:
+        if kind := event.form & frames.FORM_KIND:
             # A report that cannot be read must not hide the state.
             with contextlib.suppress(ValueError, RecursionError):
                 progress = decode(kind, event.data)
@@ -84,11 +86,11 @@ class CallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        load = _results.loader(result_type)
+        load = results.loader(result_type)
         return (await self._collect(wait)).load(load)
 
     async def _collect(self, wait: float | None) -> Delivery:
-        exchange = await self._calls.follow(_frames.MODE_COLLECT, self.skill, self.key, wait)
+        exchange = await self._calls.follow(frames.MODE_COLLECT, self.skill, self.key, wait)
         try:
             return Delivery(await Reader(exchange).whole(), exchange)
         finally:
@@ -111,10 +113,10 @@ class CallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        return self._parts(wait, _results.loader(result_type))
+        return self._parts(wait, results.loader(result_type))
 
     async def _parts(self, wait: float | None, load: Callable[[Value], Result]) -> AsyncGenerator[Result, None]:
-        exchange = await self._calls.follow(_frames.MODE_STREAM, self.skill, self.key, wait)
+        exchange = await self._calls.follow(frames.MODE_STREAM, self.skill, self.key, wait)
         try:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
@@ -182,7 +184,7 @@ class BlockingCallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        load = _results.loader(result_type)
+        load = results.loader(result_type)
         return run_blocking(self._handle._collect(wait)).load(load)
 
     def stream(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Iterator[Result]:

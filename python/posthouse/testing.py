@@ -16,7 +16,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ._credential import PinnedCredential
+from ._agent.credential import PinnedCredential
 
 PROGRAM = "POSTHOUSED"
 # Ends the relay when the pipe from this process closes, so also when this process is killed.

@@ -15,7 +15,7 @@ from posthouse.integrations import anycast
 from posthouse.integrations._assistant.definitions import OfferedTool
 from posthouse.integrations._commands import TOOL_TAG
 from posthouse.integrations._mcp_worker.tool import OutcomeUnknown, _result_value
-from posthouse.integrations._tools import explain
+from posthouse.integrations._toolkit.channel_tools import explain
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 from kit.node import poll
 from kit.package import SOON
 from posthouse import BlockingAgent, FoundSkill
-from posthouse.integrations._skill_tools import Selection, by_relevance
+from posthouse.integrations._toolkit.skill_tools import Selection, by_relevance
 
 
 @pytest.mark.own_relay

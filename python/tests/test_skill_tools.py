@@ -10,9 +10,9 @@ import pytest
 from kit.node import poll
 from kit.package import SOON, code_of, raised
 from posthouse import BlockingAgent, FoundSkill
-from posthouse.integrations._skill_tools import SkillTool, result_text, tool_name
-from posthouse.integrations._tool_calls import make_tools
-from posthouse.integrations._tool_schemas import text_stream
+from posthouse.integrations._toolkit.skill_tools import SkillTool, result_text, tool_name
+from posthouse.integrations._toolkit.tool_calls import make_tools
+from posthouse.integrations._toolkit.tool_schemas import text_stream
 
 TREE = {"type": "object", "properties": {"next": {"$ref": "#/$defs/Tree"}}}
 # A schema, a request that fits, and one that does not.
@@ -80,7 +80,7 @@ def test_patterns_and_searches_select_skills(relay, sandbox, log):
     other.skill("fog", callers="*", description="Weather")(lambda call: "fog")
     other.start()
     poll(SOON, lambda: own.search("fog"))
-    with unittest.mock.patch("posthouse.integrations._skill_tools.PAGE_SKILLS", 1):
+    with unittest.mock.patch("posthouse.integrations._toolkit.skill_tools.PAGE_SKILLS", 1):
         best = select(search="fog weather", limit=1, allows_unverified=True)
     assert best == ["fog"], "poor matches of the own tenant do not bury another's good one"
     assert select(tags={"of": "snow"}) == ["acme/snow"], "tags"

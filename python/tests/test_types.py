@@ -18,11 +18,11 @@ import pydantic
 import typing_extensions
 from kit.package import code_of, raised
 from posthouse import Call
-from posthouse._annotations import Scopes
-from posthouse._json_values import to_json
-from posthouse._results import loader
-from posthouse._shape_builder import ShapeBuilder
-from posthouse._signature import Signature, docstring
+from posthouse._typing.json_values import to_json
+from posthouse._typing.results import loader
+from posthouse._typing.scopes import Scopes
+from posthouse._typing.shape_builder import ShapeBuilder
+from posthouse._typing.signature import Signature, docstring
 
 T = TypeVar("T")
 ID = UUID(int=1)

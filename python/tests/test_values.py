@@ -15,12 +15,12 @@ from zoneinfo import ZoneInfo
 import posthouse
 import pydantic
 import pytest
-from posthouse._annotations import Scopes
-from posthouse._calls import _prepare
-from posthouse._payload import decode, encode
-from posthouse._request_check import RequestCheck
-from posthouse._results import loader
-from posthouse._shape_builder import ShapeBuilder
+from posthouse._calls.calls import _prepare
+from posthouse._calls.payload import decode, encode
+from posthouse._calls.request_check import RequestCheck
+from posthouse._typing.results import loader
+from posthouse._typing.scopes import Scopes
+from posthouse._typing.shape_builder import ShapeBuilder
 from posthouse.envelope import Envelope, Protocol
 from pydantic import AliasChoices, AliasPath, BaseModel, Field, PlainSerializer, SecretStr
 

@@ -13,7 +13,7 @@ from kit.node import poll
 from kit.package import SOON, code_of
 from kit.serving import echo
 from posthouse import Agent, BlockingAgent
-from posthouse._worker import SkillOptions
+from posthouse._calls.worker import SkillOptions
 
 
 def state(worker):
@@ -151,7 +151,7 @@ def test_a_deleted_tenants_worker_logs_why_it_is_refused(sandbox, serving, cli, 
 
 def test_close_gives_up_a_stop_hook_that_hangs(skill, serving, log):
     worker = serving(echo, on_stop=asyncio.Event().wait)
-    with mock.patch("posthouse._skill_server.HOOK_SECONDS", 2):
+    with mock.patch("posthouse._calls.skill_server.HOOK_SECONDS", 2):
         worker.close()
     assert log.has(f"the stop hook of {skill}")
 

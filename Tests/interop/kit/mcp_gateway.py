@@ -10,8 +10,8 @@ import anyio
 from mcp import MCPError
 from mcp.server import Server, _streamable_http_modern, streamable_http_manager
 from mcp.shared.message import ServerMessageMetadata
-from posthouse.integrations import _mcp_messages as messages
 from posthouse.integrations import mcp_skill
+from posthouse.integrations._mcp_bridge import messages
 
 
 class Gateway:

@@ -6,8 +6,8 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from .._json_values import to_json
-from .._payload import Value
+from .._calls.payload import Value
+from .._typing.json_values import to_json
 
 # A message of Protocol Buffers.
 Message = Any

@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable
 
-from .. import _arguments, _credential, _settings
+from .. import _arguments
+from .._agent import credential as _credential
+from .._agent import settings
 
 # The longest life of a call.
 WEEK_SECONDS = 7 * 86_400
@@ -15,7 +17,7 @@ TOOL_TAG = "mcp.tool"
 
 def agent_name(default: str) -> str:
     """The name in the variables, else the credential's, in which the default replaces a ``*`` unless it fits."""
-    if name := _arguments.setting(None, *_settings.IDENTITY_VARIABLES):
+    if name := _arguments.setting(None, *settings.IDENTITY_VARIABLES):
         return name
     if (source := _credential.find(None)) is None:
         return default

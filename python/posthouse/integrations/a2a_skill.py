@@ -14,10 +14,10 @@ from a2a.utils.errors import MethodNotFoundError
 from .. import _arguments
 from ..agent import Agent
 from ..call import Handler
-from ._a2a_backend import A2aBackend
-from ._a2a_client import SkillClient
-from ._a2a_wire import METHODS, VERSION, Message
-from ._bridge_server import bridge_handler
+from ._a2a_bridge.backend import A2aBackend
+from ._a2a_bridge.client import SkillClient
+from ._a2a_bridge.wire import METHODS, VERSION, Message
+from ._bridge.server import bridge_handler
 
 # The protocol binding in an agent's card, and its older name, which is the only one that version 0.2.0 knows.
 BINDING_URI = "urn:posthouse:a2a:binding:v1"

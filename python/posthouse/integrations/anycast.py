@@ -9,13 +9,13 @@ import logging
 from collections.abc import Mapping
 from typing import Any
 
-from .._payload import Value
+from .._calls.payload import Value
 from ..agent import CALL_SECONDS, Agent
 from ..call import Call, Handler
 from ..errors import PosthouseError
-from ._agent_skill import RunIncomplete, RunInterrupted
 from ._anycast_parts import artifact_of, parts_of, value_of
-from ._skill_tools import error_text
+from ._toolkit.agent_skill import RunIncomplete, RunInterrupted
+from ._toolkit.skill_tools import error_text
 
 logger = logging.getLogger("posthouse")
 

@@ -11,10 +11,10 @@ from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
-from ._crewai_skills import add_skill as add_skill
-from ._crewai_skills import as_tool, check_version, never_cache
-from ._tool_calls import PendingTools, ToolOptions, make_tools
-from ._tools import CHANNELS, FAILURES, RECEIVE, SEND, ChannelTools, explain
+from ._crews.skills import add_skill as add_skill
+from ._crews.skills import as_tool, check_version, never_cache
+from ._toolkit.channel_tools import CHANNELS, FAILURES, RECEIVE, SEND, ChannelTools, explain
+from ._toolkit.tool_calls import PendingTools, ToolOptions, make_tools
 
 # CrewAI refuses a call that equals the one just before it.
 AGAIN = " To look again right after a look, change `timeout`."

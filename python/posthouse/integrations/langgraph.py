@@ -10,10 +10,10 @@ from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
-from ._langgraph_skills import add_skill as add_skill
-from ._langgraph_skills import as_tool, check_version
-from ._tool_calls import PendingTools, ToolOptions, make_tools
-from ._tools import CHANNELS, RECEIVE, SEND, ChannelTools, explained
+from ._graphs.skills import add_skill as add_skill
+from ._graphs.skills import as_tool, check_version
+from ._toolkit.channel_tools import CHANNELS, RECEIVE, SEND, ChannelTools, explained
+from ._toolkit.tool_calls import PendingTools, ToolOptions, make_tools
 
 
 def create_manager(**options: Any) -> SkytaleChannelManager:  # noqa: ANN401 - those of the manager

@@ -16,7 +16,8 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import ParamSpec
 
-from .. import _arguments, _settings
+from .. import _arguments
+from .._agent import settings
 from ..agent import Agent
 from ..errors import PosthouseError
 from ..skytale.manager import SkytaleChannelManager
@@ -25,9 +26,9 @@ from ._assistant.access import AgentAccess
 from ._assistant.options import Options, command
 from ._assistant.server import AssistantServer, Functions, Server, ToolError
 from ._assistant.tools import SkillTools
-from ._call_tools import ANSWER, CALL, WAIT, CallTools
 from ._commands import agent_name
-from ._tools import CHANNELS, RECEIVE, SEND, WAIT_SECONDS, ChannelTools, explained
+from ._toolkit.call_tools import ANSWER, CALL, WAIT, CallTools
+from ._toolkit.channel_tools import CHANNELS, RECEIVE, SEND, WAIT_SECONDS, ChannelTools, explained
 
 logger = logging.getLogger(__name__)
 P = ParamSpec("P")
@@ -143,9 +144,9 @@ def _close_at_sigterm(manager: SkytaleChannelManager | None) -> None:
 
 def _make_manager() -> SkytaleChannelManager:
     """Reads the addresses and the key as ``Agent`` does, so ``POSTHOUSE_*`` goes before ``SKYTALE_*``."""
-    key = _arguments.setting(None, *_settings.API_KEY_VARIABLES)
+    key = _arguments.setting(None, *settings.API_KEY_VARIABLES)
     url = _arguments.setting(None, "POSTHOUSE_URL")
-    return SkytaleChannelManager(agent_name(DEFAULT_NAME), api_key=key, api_url=url and _settings.AgentUrl(url))
+    return SkytaleChannelManager(agent_name(DEFAULT_NAME), api_key=key, api_url=url and settings.AgentUrl(url))
 
 
 def _open_manager(options: Options) -> SkytaleChannelManager | None:

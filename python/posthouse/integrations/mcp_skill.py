@@ -15,13 +15,14 @@ from .. import _arguments
 from ..agent import Agent
 from ..call import Call, Handler
 from ..errors import CallError
-from . import _mcp_backend, _mcp_messages
-from ._bridge_client import Link
-from ._bridge_server import bridge_handler
-from ._bridge_wire import Json as Json
-from ._mcp_forwarder import Forwarder
-from ._mcp_messages import INTERNAL_ERROR as INTERNAL_ERROR
-from ._mcp_messages import METHOD_NOT_FOUND as METHOD_NOT_FOUND
+from ._bridge.client import Link
+from ._bridge.server import bridge_handler
+from ._bridge.wire import Json as Json
+from ._mcp_bridge import backend as mcp_backend
+from ._mcp_bridge import messages as mcp_messages
+from ._mcp_bridge.forwarder import Forwarder
+from ._mcp_bridge.messages import INTERNAL_ERROR as INTERNAL_ERROR
+from ._mcp_bridge.messages import METHOD_NOT_FOUND as METHOD_NOT_FOUND
 
 
 @contextlib.asynccontextmanager
@@ -46,7 +47,7 @@ async def connect(agent: Agent, skill: str, timeout: float | None = 300.0) -> As
 
     async def deliver(message: Json) -> None:
         try:
-            loaded = _mcp_messages.load(message)
+            loaded = mcp_messages.load(message)
         except ValueError:
             raise CallError(f"the answer of the skill {skill} is no message of MCP", "invalid_result") from None
         with contextlib.suppress(anyio.BrokenResourceError):
@@ -54,7 +55,7 @@ async def connect(agent: Agent, skill: str, timeout: float | None = 300.0) -> As
 
     async def forward() -> None:
         async for message in from_client:
-            forwarder.receive(_mcp_messages.dump(message))
+            forwarder.receive(mcp_messages.dump(message))
 
     forwarder = Forwarder(Link(agent, skill), seconds, deliver)
     forwarder.spawn(forward())
@@ -81,7 +82,7 @@ def handler(server: Any) -> Handler:  # noqa: ANN401 - an MCPServer, a FastMCP o
     core = getattr(server, "_lowlevel_server", None) or getattr(server, "_mcp_server", server)
     if not all(hasattr(core, name) for name in ("run", "create_initialization_options")):
         raise TypeError(f"server must be an MCPServer, a FastMCP or a low-level Server, not {type(server).__name__}")
-    return bridge_handler(lambda: _mcp_backend.McpBackend(core))
+    return bridge_handler(lambda: mcp_backend.McpBackend(core))
 
 
 def current_call() -> Call | None:
@@ -90,4 +91,4 @@ def current_call() -> Call | None:
     Returns:
         The call that has brought the running MCP request, or None if that has come over another transport.
     """
-    return _mcp_backend.current_call.get(None)
+    return mcp_backend.current_call.get(None)

@@ -21,7 +21,7 @@ from ._mcp_worker.process import ServerLost
 from ._mcp_worker.skills import ServedSkills, check_choice, choose
 from ._mcp_worker.supervisor import Supervisor
 from ._mcp_worker.tool import effect_of
-from ._tools import one_line
+from ._toolkit.channel_tools import one_line
 
 logger = logging.getLogger("posthouse")
 

@@ -8,12 +8,12 @@ from typing import Any, Unpack, overload
 import agents
 from pydantic import TypeAdapter
 
-from .._payload import Value
+from .._calls.payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..call import Call
-from ._agent_skill import (
+from ._toolkit.agent_skill import (
     PROMPT_SCHEMA,
     Emit,
     RunIncomplete,
@@ -26,8 +26,8 @@ from ._agent_skill import (
     derive_schema,
     prompt_of,
 )
-from ._tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
-from ._tool_schemas import Schema
+from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
+from ._toolkit.tool_schemas import Schema
 
 
 def add_skill(

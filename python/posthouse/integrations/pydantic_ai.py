@@ -8,12 +8,12 @@ from typing import Any, Union, Unpack, get_args, get_origin, overload
 from pydantic_ai import DeferredToolRequests, Tool, ToolFailed, messages
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
 
-from .._payload import Value
+from .._calls.payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..call import Call
-from ._agent_skill import (
+from ._toolkit.agent_skill import (
     PROMPT_SCHEMA,
     Emit,
     RunInterrupted,
@@ -25,7 +25,7 @@ from ._agent_skill import (
     derive_schema,
     prompt_of,
 )
-from ._tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
+from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
 
 
 def add_skill(

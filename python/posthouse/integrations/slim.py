@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from .._message import Message
+from .._channels.message import Message
 from ..envelope import Envelope, Protocol
 from ..errors import UnknownChannelError
 from ..skytale.manager import SkytaleChannelManager

@@ -9,11 +9,11 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .. import _arguments
-from .._calls import CallOptions, Calls
-from .._core import AgentCore
-from .._listing import UNLISTED
-from .._requests import FoundAgent
-from .._worker import SkillOptions, Worker
+from .._agent.core import AgentCore
+from .._agent.requests import FoundAgent
+from .._calls.calls import CallOptions, Calls
+from .._calls.listing import UNLISTED
+from .._calls.worker import SkillOptions, Worker
 from ..call import Call, HandlerError
 from ..errors import CallError, PosthouseError, TransportError
 

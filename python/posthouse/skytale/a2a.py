@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .. import _arguments
-from .._message import as_json
-from .._requests import FoundAgent, Skill
-from .._threads import run_blocking
+from .._agent.requests import FoundAgent, Skill
+from .._calls.threads import run_blocking
+from .._channels.message import as_json
 from ..envelope import Envelope, Protocol
 from ..errors import AuthError, ChannelError, PosthouseError
 from ._task_queues import TaskQueues, as_parts

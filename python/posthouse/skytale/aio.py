@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 
 from .. import _arguments
-from .._closing import FLUSH_SECONDS
-from .._connection import ConnectionState
-from .._members import Invitation
-from .._requests import ANSWER_SECONDS, FoundAgent, Request, Skill
+from .._agent.connection import ConnectionState
+from .._agent.requests import ANSWER_SECONDS, FoundAgent, Request, Skill
+from .._channels.closing import FLUSH_SECONDS
+from .._channels.members import Invitation
 from ..async_channel import Channel
 from ..channel import Channel as BlockingChannel
 from .client import Offer, SkytaleClient

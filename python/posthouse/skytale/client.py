@@ -8,15 +8,19 @@ import sys
 from collections.abc import Mapping, Sequence
 from types import TracebackType
 
-from .. import _arguments, _credential, _issuer, _settings, _skill_secret
-from .._channel_table import ChannelTable
-from .._closing import FLUSH_SECONDS
-from .._connection import ConnectionState
-from .._core import AgentCore
-from .._library import Answer
-from .._members import Invitation
-from .._requests import ANSWER_SECONDS, FoundAgent, Skill
-from .._settings import KEY_UPDATE_SECONDS, Settings
+from .. import _arguments
+from .._agent import credential as _credential
+from .._agent import issuer
+from .._agent import settings as _settings
+from .._agent import skill_secret as _skill_secret
+from .._agent.connection import ConnectionState
+from .._agent.core import AgentCore
+from .._agent.requests import ANSWER_SECONDS, FoundAgent, Skill
+from .._agent.settings import KEY_UPDATE_SECONDS, Settings
+from .._backend.library import Answer
+from .._channels.channel_table import ChannelTable
+from .._channels.closing import FLUSH_SECONDS
+from .._channels.members import Invitation
 from ..channel import Channel
 from ..errors import PosthouseError
 
@@ -87,7 +91,7 @@ class SkytaleClient:
         endpoint: str = "",
         data_dir: str | os.PathLike[str] = "",
         identity: bytes | str = b"",
-        api_key: str | _issuer.IssuerToken | None = None,
+        api_key: str | issuer.IssuerToken | None = None,
         api_url: str | None = None,
         mock: bool = False,
         mock_group: str | None = None,
@@ -155,7 +159,7 @@ class SkytaleClient:
         settings = Settings(
             name=name,
             url=own_url or shared_url,
-            sign_in=_issuer.sign_in(api_key, "SKYTALE_API_KEY", "POSTHOUSE_API_KEY", has_credential=bool(source)),
+            sign_in=issuer.sign_in(api_key, "SKYTALE_API_KEY", "POSTHOUSE_API_KEY", has_credential=bool(source)),
             source=source,
             trust=_credential.trust_fields(),
             relay=_arguments.setting(endpoint, "SKYTALE_RELAY", "POSTHOUSE_RELAY"),

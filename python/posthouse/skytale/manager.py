@@ -7,16 +7,17 @@ import sys
 from collections.abc import Mapping, Sequence
 from types import TracebackType
 
-from .. import _arguments, _library
-from .._closing import FLUSH_SECONDS
-from .._connection import ConnectionState
-from .._inbox import BATCH, BATCH_BYTES
-from .._issuer import IssuerToken
-from .._members import Invitation
-from .._message import Message, as_envelope, as_text
-from .._outbox import Posting, Sent
-from .._requests import FoundAgent, Skill
-from .._settings import KEY_UPDATE_SECONDS
+from .. import _arguments
+from .._agent.connection import ConnectionState
+from .._agent.issuer import IssuerToken
+from .._agent.requests import FoundAgent, Skill
+from .._agent.settings import KEY_UPDATE_SECONDS
+from .._backend import library
+from .._channels.closing import FLUSH_SECONDS
+from .._channels.inbox import BATCH, BATCH_BYTES
+from .._channels.members import Invitation
+from .._channels.message import Message, as_envelope, as_text
+from .._channels.outbox import Posting, Sent
 from ..channel import Channel
 from ..envelope import Envelope, Protocol
 from ..errors import ChannelError, PosthouseError, UnknownChannelError, closed_error
@@ -122,7 +123,7 @@ class SkytaleChannelManager(MembershipByName):
         self.is_closed = False
 
     def _check_open(self) -> None:
-        _library.check_fork()
+        library.check_fork()
         if self.is_closed:
             raise closed_error()
 

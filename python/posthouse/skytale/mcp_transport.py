@@ -6,9 +6,10 @@ import json
 import sys
 from typing import Any
 
-from .. import _consumers, async_channel
-from .._inbox import Inbox
-from .._message import as_json
+from .. import async_channel
+from .._channels import consumers
+from .._channels.inbox import Inbox
+from .._channels.message import as_json
 from ..envelope import Envelope, Protocol
 from ..errors import PosthouseError
 from .manager import SkytaleChannelManager
@@ -80,5 +81,5 @@ class SkytaleTransport:
         inbox = self._inbox
         self._inbox = None
         if inbox is not None:
-            inbox.finish_dealt_with(sys.exception(), _consumers.current(), only=inbox.reader(Protocol.MCP))
+            inbox.finish_dealt_with(sys.exception(), consumers.current(), only=inbox.reader(Protocol.MCP))
             inbox.wake()

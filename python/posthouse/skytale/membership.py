@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from .._members import Invitation, Member, MemberEvent, Protection, Role
-from .._requests import FoundAgent
+from .._agent.requests import FoundAgent
+from .._channels.members import Invitation, Member, MemberEvent, Protection, Role
 from ..channel import Channel
 
 

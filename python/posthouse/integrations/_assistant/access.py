@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 
-from ..._calls import Calls
-from ..._requests import AgentRequests
+from ..._agent.requests import AgentRequests
+from ..._calls.calls import Calls
 from ...agent import Agent
 from ...errors import PosthouseError, TransportError
 

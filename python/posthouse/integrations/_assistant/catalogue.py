@@ -10,11 +10,11 @@ import logging
 import time
 from collections.abc import Sequence
 
-from ... import _search
+from ..._agent import search as _search
 from ...catalogue import FoundSkill
 from ...errors import PosthouseError
-from .._skill_tools import PAGE_SKILLS, Selection, by_relevance, select_tools, tool_name
-from .._tools import one_line
+from .._toolkit.channel_tools import one_line
+from .._toolkit.skill_tools import PAGE_SKILLS, Selection, by_relevance, select_tools, tool_name
 from .access import RELAY_SECONDS, AgentAccess
 from .definitions import DESCRIPTION_CHARACTERS, Json, OfferedTool, is_small, result_schema, shorten
 from .options import Options

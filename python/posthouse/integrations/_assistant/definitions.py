@@ -7,13 +7,13 @@ import json
 import re
 from typing import Any
 
-from ..._payload import Value
-from ..._request_check import InvalidRequest, RequestCheck
+from ..._calls.payload import Value
+from ..._calls.request_check import InvalidRequest, RequestCheck
 from ...catalogue import FoundSkill
 from .._commands import TOOL_TAG
-from .._skill_tools import TEXT_CHARACTERS, TEXT_STREAM_TAG, SkillTool, result_text
-from .._tool_schemas import _subschemas, wrap
-from .._tools import one_line
+from .._toolkit.channel_tools import one_line
+from .._toolkit.skill_tools import TEXT_CHARACTERS, TEXT_STREAM_TAG, SkillTool, result_text
+from .._toolkit.tool_schemas import _subschemas, wrap
 
 Json = dict[str, Any]
 

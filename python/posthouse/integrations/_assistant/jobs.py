@@ -13,12 +13,12 @@ from typing import Literal
 
 import anyio
 
-from ... import _frames
-from ..._calls import CallOptions
-from ..._payload import Reader, Value
+from ..._backend import frames
+from ..._calls.calls import CallOptions
+from ..._calls.payload import Reader, Value
 from ...errors import PosthouseError, TransportError
 from ...handle import CallHandle
-from .._skill_tools import error_text, result_text
+from .._toolkit.skill_tools import error_text, result_text
 from .access import RELAY_SECONDS, AgentAccess
 from .catalogue import Catalogue
 from .definitions import Json, shorten, text_result
@@ -140,7 +140,7 @@ class Jobs:
             return Outcome.failure(job, error)
 
     async def _read(self, job: Job, wait: float) -> Outcome:
-        exchange = await (await self._access.calls()).follow(_frames.MODE_COLLECT, job.skill, job.key, wait)
+        exchange = await (await self._access.calls()).follow(frames.MODE_COLLECT, job.skill, job.key, wait)
         try:
             value = await Reader(exchange, RESULT_BYTES).whole()
         except (ValueError, RecursionError):

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from mcp import types
 
-from .._tools import FAILURES
+from .._toolkit.channel_tools import FAILURES
 from .definitions import Json
 from .tools import START, SkillTools
 

@@ -13,8 +13,8 @@ from mcp.server.context import CallNext, HandlerResult, ServerRequestContext
 from mcp.server.extension import Extension, MethodBinding
 
 from ...errors import PosthouseError
-from .._skill_tools import error_text
-from .._tools import FAILURES
+from .._toolkit.channel_tools import FAILURES
+from .._toolkit.skill_tools import error_text
 from .definitions import Json
 from .jobs import READ_SECONDS, Job, Outcome
 from .tools import SkillTools, failure

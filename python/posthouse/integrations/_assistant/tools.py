@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from ..._request_check import InvalidRequest, RequestCheck
-from .._skill_tools import error_text
-from .._tool_schemas import WRAPPER, as_parameters
-from .._tools import FAILURES
+from ..._calls.request_check import InvalidRequest, RequestCheck
+from .._toolkit.channel_tools import FAILURES
+from .._toolkit.skill_tools import error_text
+from .._toolkit.tool_schemas import WRAPPER, as_parameters
 from .access import AgentAccess
 from .catalogue import Catalogue
 from .definitions import Json, OfferedTool, text_result

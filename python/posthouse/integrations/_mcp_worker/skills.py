@@ -10,8 +10,8 @@ import re
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
-from ..._calls import Calls
-from ..._worker import Worker
+from ..._calls.calls import Calls
+from ..._calls.worker import Worker
 from .options import Options
 from .process import Json
 from .supervisor import Supervisor

@@ -6,10 +6,10 @@ import contextlib
 import json
 import logging
 
-from ..._listing import SCHEMA_BYTES, UNLISTED, Listing
-from ..._payload import Value
-from ..._request_check import InvalidRequest, RequestCheck
-from ..._worker import SkillOptions
+from ..._calls.listing import SCHEMA_BYTES, UNLISTED, Listing
+from ..._calls.payload import Value
+from ..._calls.request_check import InvalidRequest, RequestCheck
+from ..._calls.worker import SkillOptions
 from ...call import Call, HandlerError, Retry, RetryPolicy
 from .._commands import TOOL_TAG
 from .options import Options

@@ -1,0 +1,1 @@
+"""The client core behind the package, and the ways to wait for its answers."""

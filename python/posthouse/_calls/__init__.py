@@ -1,0 +1,1 @@
+"""Calls of skills, and the workers that serve them."""

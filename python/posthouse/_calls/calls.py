@@ -1,0 +1,284 @@
+"""Calls and workers of one agent in one event loop. ``Agent``, ``send_task`` and the MCP server stand on it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import io
+import time
+import uuid
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from dataclasses import dataclass, replace
+
+from .. import _arguments
+from .._agent.requests import AgentRequests
+from .._agent.search import name_to_call
+from .._arguments import limit_milliseconds, milliseconds
+from .._backend import frames
+from .._typing.read_back import REQUEST
+from .._typing.type_variables import Result
+from ..call import Handler
+from ..catalogue import FoundSkill
+from ..errors import PosthouseError
+from . import trace as _trace
+from .payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
+from .port import PIECE_BYTES, Event, Exchange, Port
+from .worker import SkillOptions, Worker, current_lease
+
+# A request's form and data, or else its parts.
+_Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
+
+
+@dataclass(slots=True)
+class CallOptions:
+    """How a call is made. ``Agent.submit`` explains the fields."""
+
+    timeout: float | None
+    key: str | None = None
+    wait: float | None = None
+    affinity: str | None = None
+    group: str | None = None
+    strict_key: bool = False
+    delay: float = 0.0
+    attempts: int | None = None
+    # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
+    reports_loss: bool = False
+
+    def lookup_limit(self) -> float | None:
+        """Seconds that the lookup of the tenant's name may take."""
+        if self.wait is None:
+            return self.timeout
+        return min(_arguments.seconds(self.timeout), _arguments.seconds(self.wait, "wait"))
+
+    def after(self, spent: float) -> CallOptions:
+        """The options of a call that has already waited so many seconds."""
+        return replace(self, timeout=_less(self.timeout, spent), wait=_less(self.wait, spent))
+
+    def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
+        is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
+        has_extras = self.delay or self.strict_key or self.reports_loss or traceparent or tracestate
+        if is_plain and self.attempts is None and not has_extras and type(self.timeout) in (int, float):
+            return _plain_fields(skill, mode, self.timeout, current_lease.get())
+        return frames.encode_call(
+            queue=skill,
+            mode=mode,
+            timeout_ms=milliseconds(self.timeout),
+            key="" if self.key is None else _arguments.key(self.key, "key"),
+            traceparent=traceparent,
+            tracestate=tracestate,
+            wait_ms=limit_milliseconds(self.wait, "wait"),
+            delay_ms=milliseconds(self.delay, "delay") if self.delay else 0,
+            affinity="" if self.affinity is None else _arguments.key(self.affinity, "affinity"),
+            group="" if self.group is None else _arguments.key(self.group, "group"),
+            is_strict=self.strict_key,
+            parent=current_lease.get(),
+            attempts=_arguments.limit(self.attempts, "attempts", _arguments.MOST_ATTEMPTS),
+            reports_loss=self.reports_loss,
+        )
+
+
+def _less(limit: float | None, spent: float) -> float | None:
+    return _arguments.seconds(limit) - spent if spent and limit is not None else limit
+
+
+@functools.lru_cache(256)
+def _plain_fields(skill: str, mode: int, timeout: float, parent: int) -> bytes:
+    return frames.encode_call(queue=skill, mode=mode, timeout_ms=milliseconds(timeout), parent=parent)
+
+
+@dataclass(slots=True)
+class Delivery:
+    """A result, or a part of one, and the call that has brought it."""
+
+    value: Value
+    exchange: Exchange
+
+    def load(self, convert: Callable[[Value], Result]) -> Result:
+        """Converts the value, in any thread. An error gets the call's id."""
+        try:
+            return convert(self.value)
+        except PosthouseError as error:
+            error._of_call(self.exchange.call_id)
+            raise
+
+
+class Calls:
+    def __init__(self, requests: AgentRequests, port: Port) -> None:
+        self.port = port
+        self._requests = requests
+        self._tenant: str | None = None
+        # Calls that wait for the tenant's name pass this lock in turn, so that a group keeps its order.
+        self._lookup = asyncio.Lock()
+        self._waiting_lookups = 0
+
+    @classmethod
+    async def open(cls, requests: AgentRequests) -> Calls:
+        return cls(requests, await Port.open(requests))
+
+    async def full_name(self, skill: str | FoundSkill, timeout: float | None = None) -> str:
+        """``tenant/skill``; a name without a tenant is of the API key's."""
+        name, _ = await self._resolve(skill, timeout)
+        return name
+
+    async def _resolve(self, skill: str | FoundSkill, timeout: float | None) -> tuple[str, float]:
+        """Returns the full name, and the seconds spent on waiting for it."""
+        skill = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
+        spent = 0.0
+        if "/" in skill:
+            return skill, spent
+        if self._tenant is None or self._waiting_lookups:
+            began = time.monotonic()
+            await self._look_up_tenant(timeout)
+            spent = time.monotonic() - began
+        return f"{self._tenant}/{skill}" if self._tenant else skill, spent
+
+    def lookup_problem(self) -> str:
+        """Why the lookup of the tenant's name still waits, or empty. Any thread may ask."""
+        return self._requests.connection.state().error if self._waiting_lookups else ""
+
+    async def _look_up_tenant(self, timeout: float | None) -> None:
+        self.port.check_usable()
+        self._waiting_lookups += 1
+        try:
+            async with asyncio.timeout(_arguments.seconds(timeout)), self._lookup:
+                if self._tenant is None:
+                    self._tenant = await self._requests.tenant().run_async()
+        except TimeoutError:
+            raise await self._requests.connection.timed_out_async("tenant") from None
+        finally:
+            self._waiting_lookups -= 1
+
+    @contextlib.asynccontextmanager
+    async def _begin(
+        self, mode: int, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> AsyncIterator[Exchange]:
+        name, spent = await self._resolve(skill, options.lookup_limit())
+        options = options.after(spent) if spent else options
+        payload = _prepare(request)
+        with (
+            _trace.calling(name) as trace,
+            self.port.begin(frames.COMMAND_CALL, options.fields(name, mode, *trace)) as exchange,
+        ):
+            await _send_request(exchange, payload)
+            yield exchange
+
+    def collecting(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> contextlib.AbstractAsyncContextManager[Exchange]:
+        """Makes a call whose result the caller reads itself."""
+        return self._begin(frames.MODE_COLLECT, skill, request, options)
+
+    def streaming(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions
+    ) -> contextlib.AbstractAsyncContextManager[Exchange]:
+        """Makes a call whose parts the caller reads itself."""
+        return self._begin(frames.MODE_STREAM, skill, request, options)
+
+    async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
+        return (await self.deliver(skill, request, options)).value
+
+    async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
+        # These are the steps of `_begin`, whose asynchronous generator is a large share of a plain call's cost.
+        name, spent = await self._resolve(skill, options.lookup_limit())
+        options = options.after(spent) if spent else options
+        payload = _prepare(request)
+        with (
+            _trace.calling(name) as trace,
+            self.port.begin(frames.COMMAND_CALL, options.fields(name, frames.MODE_COLLECT, *trace)) as exchange,
+        ):
+            await _send_request(exchange, payload)
+            return Delivery(await Reader(exchange).whole(), exchange)
+
+    async def stream(
+        self, skill: str | FoundSkill, request: Value, options: CallOptions, load: Callable[[Value], Result]
+    ) -> AsyncGenerator[Result, None]:
+        async with self.streaming(skill, request, options) as exchange:
+            reader = Reader(exchange)
+            while (part := reader.poll()) is not END:
+                if part is PENDING:
+                    await exchange.change()
+                else:
+                    yield load(part)
+
+    async def submit(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> str:
+        """Returns the call's key, which is random unless the options have one."""
+        if options.key is None:
+            options.key = uuid.uuid4().hex
+        try:
+            async with self._begin(frames.MODE_SUBMIT, skill, request, options) as exchange:
+                await exchange.next()
+        except PosthouseError as error:
+            error.key = options.key
+            raise
+        return options.key
+
+    async def follow(self, mode: int, skill: str, key: str, wait: float | None) -> Exchange:
+        """Begins to read the result of the call with this key. The caller ends the exchange."""
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
+        fields = frames.encode_follow(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"), mode=mode)
+        return self.port.begin(frames.COMMAND_FOLLOW, fields)
+
+    async def status(self, skill: str, key: str, wait: float | None) -> Event:
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
+        fields = frames.encode_status(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        return await self._ask(frames.COMMAND_STATUS, fields)
+
+    async def cancel(self, skill: str, key: str, wait: float | None) -> bool:
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
+        fields = frames.encode_cancel(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        event = await self._ask(frames.COMMAND_CANCEL, fields)
+        return frames.CancelledEvent(event.fields).was_found
+
+    async def probe(self, skill: str, timeout: float | None) -> frames.QueueEvent:
+        name, spent = await self._resolve(skill, timeout)
+        fields = frames.encode_probe(queue=name, timeout_ms=milliseconds(_less(timeout, spent)))
+        event = await self._ask(frames.COMMAND_PROBE, fields)
+        return frames.QueueEvent(event.fields)
+
+    async def _ask(self, command: int, fields: bytes) -> Event:
+        exchange = self.port.begin(command, fields)
+        try:
+            return await exchange.next()
+        finally:
+            exchange.end()
+
+    async def serve(self, skill: str, handler: Handler, options: SkillOptions) -> Worker:
+        return Worker(self.port, await self.full_name(skill), handler, options)
+
+
+def _prepare(request: Value) -> _Payload:
+    parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
+    form, data = encode(request, REQUEST) if parts is None else (0, b"")
+    return form, data, parts
+
+
+async def _send_request(exchange: Exchange, payload: _Payload) -> None:
+    form, data, parts = payload
+    if parts is not None:
+        return await _send_until_failure(exchange, parts)
+    if not exchange.try_send(form, data, True):
+        await exchange.send(form, data, True)
+
+
+async def _send_until_failure(exchange: Exchange, parts: AsyncIterator[Value] | Iterator[Value]) -> None:
+    """Sends a request's parts. A source that stalls does not outlast the call."""
+    try:
+        async with asyncio.timeout(None) as scope:
+            exchange.on_failure = lambda: scope.reschedule(0)
+            await send_parts(exchange, parts, encoder=REQUEST)
+    except TimeoutError:
+        if not scope.expired():
+            raise
+    finally:
+        exchange.on_failure = None
+
+
+def _as_parts(request: Value) -> AsyncIterator[Value] | Iterator[Value] | None:
+    """The parts of a file or an iterator; None for any other request."""
+    if isinstance(request, io.IOBase) and hasattr(request, "read"):
+        return iter(functools.partial(request.read, PIECE_BYTES), request.read(0))
+    return request if isinstance(request, AsyncIterator | Iterator) else None

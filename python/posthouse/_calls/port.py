@@ -1,0 +1,366 @@
+"""An agent's calls and workers in one event loop: frames to and from the library, as ``posthouse.h`` has them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import json
+import struct
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from .._agent.requests import AgentRequests
+from .._backend import frames as _frames
+from .._backend import library
+from ..errors import CallError, PosthouseError, closed_error, make_error
+
+_HEAD = struct.Struct("<qIIBB?")
+_LAST_EVENTS = {
+    _frames.EVENT_ACCEPTED,
+    _frames.EVENT_CANCELLED,
+    _frames.EVENT_QUEUE,
+    _frames.EVENT_STATUS,
+    _frames.EVENT_STOPPED,
+}
+_NO_GRACE = _frames.encode_end()
+_AS_ERROR = _frames.encode_add(is_error=True)
+_DEAD_LETTER_REMEDY = "find the cause with `posthouse queue call ID` and in the worker's log"
+
+PIECE_BYTES = 1 << 20
+# Bytes that a sender may be ahead of the relay, and what a piece counts besides its data.
+WINDOW_BYTES = 4 << 20
+PIECE_COST = 256
+# Waiting results leave before the next handler begins, as that may block the loop. This happens at most so many times a
+# second, so that a busy worker still sends in batches.
+EARLY_FLUSHES = 256
+# A reader with further pieces at hand reports those that it has taken after so many bytes.
+_UNREPORTED_BYTES = 16 << 10
+# Without a limit all open calls travel as one batch, so caller, relay and worker would only take turns.
+_BATCH_PAYLOADS = 24
+# A lease and its request are two events.
+_EVENTS_OF_ONE_CALL = 2
+
+
+@dataclass(slots=True)
+class Event:
+    handle: int
+    code: int
+    form: int
+    is_last: bool
+    # The classes of `_frames` parse these.
+    fields: bytes
+    data: bytes
+
+
+def _parse(frames: bytes) -> list[Event]:
+    events = []
+    end = 0
+    while end < len(frames):
+        handle, field_bytes, data_bytes, code, form, is_last = _HEAD.unpack_from(frames, end)
+        fields = end + _HEAD.size
+        data = fields + field_bytes
+        end = data + data_bytes
+        events.append(Event(handle, code, form, is_last, frames[fields:data], frames[data:end]))
+    return events
+
+
+def _read_error(event: Event) -> PosthouseError:
+    failed = _frames.FailedEvent(event.fields)
+    error = make_error(failed.kind, failed.code, event.data.decode(errors="replace"), failed.remedy)
+    error.reason = failed.reason
+    error.retry_after = failed.retry_after_ms / 1000 or None
+    if error.code == "dead_letter" and not error.remedy:
+        error.remedy = _DEAD_LETTER_REMEDY
+    if isinstance(error, CallError):
+        error.type = failed.error_type
+        # The data is a peer's text, or empty.
+        with contextlib.suppress(ValueError, RecursionError):
+            error.data = json.loads(failed.error_data)
+    return error._of_call(failed.call_id)
+
+
+class Exchange:
+    """One call, lease or worker. One task at a time waits on it."""
+
+    __slots__ = (
+        "_costs",
+        "_events",
+        "_piece_fields",
+        "_port",
+        "_taken",
+        "_taken_bytes",
+        "_unstored",
+        "_waiter",
+        "error",
+        "handle",
+        "is_error",
+        "is_over",
+        "on_failure",
+        "on_lease",
+    )
+
+    def __init__(self, port: Port, handle: int) -> None:
+        self._port = port
+        self.handle = handle
+        self._events: deque[Event] = deque()
+        self._waiter: asyncio.Future[None] | None = None
+        # Of the pieces that the relay has not stored.
+        self._costs: list[int] = []
+        self._unstored = 0
+        # The pieces that were taken since the last TAKE, and their cost.
+        self._taken = 0
+        self._taken_bytes = 0
+        # Those of a result's first piece. They are parsed only for an error.
+        self._piece_fields = b""
+        # The relay is to count this lease's result as a failure.
+        self.is_error = False
+        # No further event comes.
+        self.is_over = False
+        self.error: PosthouseError | None = None
+        self.on_failure: Callable[[], None] | None = None
+        self.on_lease: Callable[[Exchange, _frames.LeaseEvent], None] | None = None
+
+    def __enter__(self) -> Exchange:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        """Ends the exchange. An error gets the call's id."""
+        if not self.is_over:
+            self.end()
+        if isinstance(error, PosthouseError):
+            error._of_call(self.call_id)
+
+    @property
+    def call_id(self) -> str:
+        """The id of a call whose result has begun, otherwise empty."""
+        return _frames.PieceEvent(self._piece_fields).call_id
+
+    def receive(self, event: Event) -> None:
+        if event.code == _frames.EVENT_PIECE:
+            self._events.append(event)
+            if event.fields:
+                self._piece_fields = event.fields
+            if event.is_last and self.handle > 0:
+                self._forget()
+        elif event.code == _frames.EVENT_STORED:
+            was_full = self._unstored > WINDOW_BYTES
+            pieces = _frames.StoredEvent(event.fields).pieces
+            self._unstored -= sum(self._costs[:pieces])
+            del self._costs[:pieces]
+            # Only a sender with a full window waits for this event.
+            if not was_full:
+                return
+        elif event.code == _frames.EVENT_FAILED:
+            return self.fail(_read_error(event))
+        else:
+            self._events.append(event)
+            if event.code in _LAST_EVENTS:
+                self._forget()
+        if self._waiter:
+            self._wake()
+
+    def fail(self, error: PosthouseError) -> None:
+        self.error = error
+        self._forget()
+        self._wake()
+        if self.on_failure:
+            self.on_failure()
+
+    def _forget(self) -> None:
+        self.is_over = True
+        self._port.exchanges.pop(self.handle, None)
+
+    def _wake(self) -> None:
+        if self._waiter and not self._waiter.done():
+            self._waiter.set_result(None)
+        self._waiter = None
+
+    def change(self) -> asyncio.Future[None]:
+        """Returns a future that the next event ends. Raises the exchange's failure."""
+        if self.error:
+            raise self.error
+        self._waiter = waiter = self._port.loop.create_future()
+        return waiter
+
+    def poll(self) -> Event | None:
+        """The next event, if it has arrived."""
+        if not self._events:
+            if self._taken:
+                self._report_taken()
+            return None
+        event = self._events.popleft()
+        if event.code == _frames.EVENT_PIECE and not event.is_last:
+            self._taken += 1
+            self._taken_bytes += len(event.data) + PIECE_COST
+            if not self._events or self._taken_bytes >= _UNREPORTED_BYTES:
+                self._report_taken()
+        return event
+
+    def _report_taken(self) -> None:
+        if not self.is_over:
+            self._port.repeat(self.handle, _frames.COMMAND_TAKE, self._taken)
+        self._taken = self._taken_bytes = 0
+
+    async def next(self) -> Event:
+        """The next event; raises the failure behind the last one."""
+        while not (event := self.poll()):
+            await self.change()
+        return event
+
+    def command(self, code: int, fields: bytes = b"") -> None:
+        if not self.is_over:
+            self._port.send(self.handle, code, fields)
+
+    def end(self, code: int = _frames.COMMAND_END, fields: bytes = _NO_GRACE, data: bytes = b"") -> None:
+        """Sends the last command. By default that gives up the call, or gives back the lease."""
+        if not self.is_over:
+            self._port.send(self.handle, code, fields, 0, data)
+            self._forget()
+
+    def claim(self) -> bool:
+        """Whether this lease's attempt may start. It must start before the next await."""
+        self._port.flush_early()
+        if library.begin_handler(self._port.number, self.handle):
+            return True
+        self._forget()
+        return False
+
+    def report_progress(self, form: int, data: bytes) -> None:
+        """Any thread may call this."""
+        library.check_fork()
+        if not self.is_over:
+            head = _HEAD.pack(self.handle, 0, len(data), _frames.COMMAND_PROGRESS, form, False)
+            library.send_frames(self._port.number, head + data)
+
+    def try_send(self, form: int, data: bytes, is_last: bool) -> bool:
+        """Sends a payload if it is one piece and need not wait, which is much cheaper than ``send``."""
+        if self.is_over or self._unstored > WINDOW_BYTES or len(data) > PIECE_BYTES:
+            return False
+        self._port.send(self.handle, _frames.COMMAND_ADD, _AS_ERROR if self.is_error else b"", form, data, is_last)
+        if not is_last:
+            cost = len(data) + PIECE_COST
+            self._costs.append(cost)
+            self._unstored += cost
+            return True
+        if self.handle < 0:
+            self._forget()
+        self._port.end_payload()
+        return True
+
+    async def send(self, form: int, data: bytes, is_last: bool) -> None:
+        """Sends a payload in pieces; waits while the relay is a window behind. Stops once the exchange is over."""
+        for start in range(0, len(data) or 1, PIECE_BYTES):
+            piece = data[start : start + PIECE_BYTES]
+            is_end = start + PIECE_BYTES >= len(data)
+            while not self.try_send(form if is_end else form | _frames.FORM_CONTINUED, piece, is_last and is_end):
+                if self.is_over:
+                    return
+                await self.change()
+
+
+class Port:
+    """Commands of one turn of the event loop leave together. The port closes itself when its agent is closed."""
+
+    def __init__(self, number: int, descriptor: int) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.exchanges: dict[int, Exchange] = {}
+        self.is_closed = False
+        # Whole requests or results after which the commands leave, without waiting for the end of the turn.
+        self._payloads_left = 1
+        self.number = number
+        self._descriptor = descriptor
+        self._handles = itertools.count(1)
+        self._output: list[bytes] = []
+        self._early_flushes_left = 0
+        self._next_refill = 0.0
+        self.loop.add_reader(descriptor, self._read)
+
+    @classmethod
+    async def open(cls, requests: AgentRequests) -> Port:
+        fields = await requests.request("open_port", lambda answer: answer.fields, version=_frames.VERSION).run_async()
+        return cls(int(fields["port"]), int(fields["fd"]))
+
+    def check_usable(self) -> None:
+        library.check_fork()
+        if self.is_closed:
+            raise closed_error()
+        if asyncio.get_running_loop() is not self.loop:
+            raise RuntimeError("an agent is used in the event loop that has opened it; BlockingAgent is for threads")
+
+    def begin(self, code: int, fields: bytes) -> Exchange:
+        self.check_usable()
+        exchange = Exchange(self, next(self._handles))
+        self.send(exchange.handle, code, fields)
+        self.exchanges[exchange.handle] = exchange
+        return exchange
+
+    def send(
+        self, handle: int, code: int, fields: bytes, form: int = 0, data: bytes = b"", is_last: bool = False
+    ) -> None:
+        if not self._output:
+            self.loop.call_soon(self.flush)
+        self._output += (_HEAD.pack(handle, len(fields), len(data), code, form, is_last), fields, data)
+
+    def repeat(self, handle: int, code: int, count: int) -> None:
+        """Sends a command without fields one or more times."""
+        self.send(handle, code, b"")
+        self._output.append(_HEAD.pack(handle, 0, 0, code, 0, False) * (count - 1))
+
+    def end_payload(self) -> None:
+        self._payloads_left -= 1
+        if not self._payloads_left:
+            self.flush()
+
+    def flush(self) -> None:
+        if frames := self._output:
+            self._output = []
+            self._payloads_left = _BATCH_PAYLOADS
+            library.send_frames(self.number, b"".join(frames))
+
+    def flush_early(self) -> None:
+        """Sends the waiting commands before the end of the loop's turn, within ``EARLY_FLUSHES``."""
+        if not self._output:
+            return
+        if (now := time.monotonic()) >= self._next_refill:
+            self._next_refill = now + 1
+            self._early_flushes_left = EARLY_FLUSHES
+        if self._early_flushes_left:
+            self._early_flushes_left -= 1
+            self.flush()
+
+    def health(self) -> dict[int, _frames.HealthEvent]:
+        """The health of the live workers, by their handles. Any thread may ask."""
+        return {event.handle: _frames.HealthEvent(event.fields) for event in _parse(library.health(self.number))}
+
+    def _read(self) -> None:
+        events = _parse(library.take_frames(self.number))
+        if len(events) <= _EVENTS_OF_ONE_CALL:
+            # No batch is likely to form.
+            self._payloads_left = 1
+        for event in events:
+            exchange = self.exchanges.get(event.handle)
+            if event.code == _frames.EVENT_LEASE:
+                self._lease(exchange, _frames.LeaseEvent(event.fields))
+            elif exchange:
+                exchange.receive(event)
+            elif event.handle == 0 and event.code == _frames.EVENT_STOPPED:
+                self.close()
+
+    def _lease(self, worker: Exchange | None, fields: _frames.LeaseEvent) -> None:
+        lease = self.exchanges[fields.handle] = Exchange(self, fields.handle)
+        if worker and worker.on_lease:
+            worker.on_lease(lease, fields)
+        else:
+            lease.end()
+
+    def close(self) -> None:
+        if self.is_closed:
+            return
+        self.is_closed = True
+        self.loop.remove_reader(self._descriptor)
+        library.Call(library.begin("close_port", {"port": self.number})).cancel()
+        for exchange in list(self.exchanges.values()):
+            exchange.fail(closed_error())

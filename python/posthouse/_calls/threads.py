@@ -1,0 +1,88 @@
+"""Runs blocking work for an event loop, and coroutines for blocking programs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import logging
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from typing import Any, TypeVar
+
+from .._backend import library
+
+logger = logging.getLogger("posthouse")
+T = TypeVar("T")
+
+_starting = threading.Lock()
+_background: asyncio.AbstractEventLoop | None = None
+
+
+def in_thread(work: Callable[[], T], on_end: Callable[[], None] | None = None) -> asyncio.Future[T]:
+    """Runs the work in a thread that does not hold up the program's exit.
+
+    Cancelling the future does not stop the thread. ``on_end`` runs in the event loop when the work has really ended."""
+    loop = asyncio.get_running_loop()
+    outcome: asyncio.Future[T] = loop.create_future()
+
+    def finish(resolve: Callable[[], None]) -> None:
+        if not outcome.cancelled():
+            resolve()
+        if on_end:
+            on_end()
+
+    def run() -> None:
+        try:
+            resolve = functools.partial(outcome.set_result, work())
+        except BaseException as error:
+            # A future refuses StopIteration, and SystemExit would end the event loop.
+            is_plain = isinstance(error, Exception) and not isinstance(error, StopIteration)
+            resolve = functools.partial(outcome.set_exception, error if is_plain else RuntimeError(repr(error)))
+        # The loop may have been closed meanwhile.
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(finish, resolve)
+
+    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="posthouse call", daemon=True).start()
+    return outcome
+
+
+def _run_forever(loop: asyncio.AbstractEventLoop) -> None:
+    while True:
+        try:
+            loop.run_forever()
+        except (SystemExit, KeyboardInterrupt):
+            # Only this thread would end, and all blocking agents would hang.
+            logger.exception("an async handler of a blocking agent cannot end the program")
+
+
+def run_blocking(work: Coroutine[Any, Any, T]) -> T:
+    """Runs the work in this process's event loop for blocking callers. Ctrl-C cancels it."""
+    global _background
+    if library.is_forked():
+        work.close()
+        library.check_fork()
+    with _starting:
+        if _background is None:
+            _background = asyncio.new_event_loop()
+            threading.Thread(target=_run_forever, args=(_background,), name="posthouse calls", daemon=True).start()
+    if asyncio._get_running_loop() is _background:
+        work.close()
+        raise RuntimeError("an async handler cannot use a blocking agent: make the handler a plain function")
+    outcome = asyncio.run_coroutine_threadsafe(work, _background)
+    try:
+        return outcome.result()
+    finally:
+        outcome.cancel()
+
+
+def iterate_blocking(parts: AsyncIterator[Any]) -> Iterator[Any]:
+    """Yields the parts to a blocking program. Once it is dropped, asyncio closes ``parts`` in the loop that ran it."""
+    end = object()
+
+    async def take() -> object:
+        return await anext(parts, end)
+
+    while (part := run_blocking(take())) is not end:
+        yield part

@@ -1,0 +1,1 @@
+"""The members, messages and acknowledgements of encrypted channels."""

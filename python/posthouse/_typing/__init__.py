@@ -1,0 +1,1 @@
+"""Turns annotations into JSON Schemas, and converts between JSON and typed values."""

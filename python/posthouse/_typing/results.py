@@ -1,0 +1,56 @@
+"""Loads results as the type that a caller has named."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Hashable
+
+from ..errors import CallError
+from .scopes import Scopes
+from .shape_builder import ShapeBuilder
+from .shapes import Mismatch, Shape, Value
+from .type_variables import UNTYPED, Result, TypeForm
+
+_REMEDY = "compare result_type with the skill's output schema"
+
+
+def _unchanged(value: Value) -> Value:
+    return value
+
+
+def _build(result_type: object) -> Shape:
+    try:
+        return ShapeBuilder(Scopes(), is_result=True).build(result_type)
+    except (NameError, TypeError) as error:
+        raise TypeError(f"result_type cannot be used: {error}") from None
+
+
+@functools.lru_cache(256)
+def _cached(result_type: Hashable, spelling: str) -> Shape:
+    """The spelling is part of the key, because unions are equal whatever the order of their members."""
+    return _build(result_type)
+
+
+def _shape(result_type: Value) -> Shape:
+    try:
+        hash(result_type)
+    except TypeError:
+        return _build(result_type)
+    return _cached(result_type, repr(result_type))
+
+
+def loader(result_type: TypeForm[Result]) -> Callable[[Value], Result]:
+    """Call this before the request is sent, and on the program's own thread, whose stack has its local classes."""
+    if result_type is UNTYPED:
+        return _unchanged
+    return functools.partial(_load, _shape(result_type))
+
+
+def _load(shape: Shape, value: Value) -> Value:
+    try:
+        return shape.load_payload(value)
+    except Mismatch as mismatch:
+        text = f"runtime error: the result does not fit result_type: {mismatch} ({_REMEDY})"
+        error = CallError(text, "invalid_result", _REMEDY)
+        error.data = {"path": mismatch.path, "result": value}
+        raise error from None

@@ -1,0 +1,1 @@
+"""The two ends of ``integrations.a2a_skill``."""

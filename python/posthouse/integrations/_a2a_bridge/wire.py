@@ -1,0 +1,106 @@
+"""The methods and errors of the A2A binding. docs/agents/a2a.md specifies it."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, NamedTuple
+
+from a2a import types
+from a2a.client.errors import A2AClientError
+from a2a.utils.errors import A2A_ERROR_REASONS, JSON_RPC_ERROR_CODE_MAP, InternalError
+
+from .._bridge.wire import Json
+
+# A message of Protocol Buffers, or another object of a2a-sdk.
+Message = Any
+
+VERSION = "1.0"
+# The code of an unknown outcome. A2A has none, and does not use this one of JSON-RPC's server errors.
+OUTCOME_UNKNOWN = -32000
+# Seconds of silence after which a worker shows that a message's stream is alive.
+HEARTBEAT_SECONDS = 30.0
+HEARTBEAT = {"heartbeat": True}
+
+_STATE = types.TaskState
+TERMINAL_STATES = frozenset(
+    {_STATE.TASK_STATE_COMPLETED, _STATE.TASK_STATE_FAILED, _STATE.TASK_STATE_CANCELED, _STATE.TASK_STATE_REJECTED}
+)
+RUNNING_STATES = frozenset({_STATE.TASK_STATE_SUBMITTED, _STATE.TASK_STATE_WORKING})
+
+_ERROR_INFO = "type.googleapis.com/google.rpc.ErrorInfo"
+_ERRORS = {code: kind for kind, code in JSON_RPC_ERROR_CODE_MAP.items()}
+
+
+class Method(NamedTuple):
+    # The request handler's method. The public card has none.
+    handler: str
+    request: Any
+    response: Any
+
+
+# By the name of the client's method.
+METHODS = {
+    "send_message": Method("on_message_send", types.SendMessageRequest, types.SendMessageResponse),
+    "send_message_streaming": Method("on_message_send_stream", types.SendMessageRequest, types.StreamResponse),
+    "subscribe": Method("on_subscribe_to_task", types.SubscribeToTaskRequest, types.StreamResponse),
+    "get_task": Method("on_get_task", types.GetTaskRequest, types.Task),
+    "list_tasks": Method("on_list_tasks", types.ListTasksRequest, types.ListTasksResponse),
+    "cancel_task": Method("on_cancel_task", types.CancelTaskRequest, types.Task),
+    "get_agent_card": Method("", types.GetExtendedAgentCardRequest, types.AgentCard),
+    "get_extended_agent_card": Method("on_get_extended_agent_card", types.GetExtendedAgentCardRequest, types.AgentCard),
+    "create_task_push_notification_config": Method(
+        "on_create_task_push_notification_config", types.TaskPushNotificationConfig, types.TaskPushNotificationConfig
+    ),
+    "get_task_push_notification_config": Method(
+        "on_get_task_push_notification_config",
+        types.GetTaskPushNotificationConfigRequest,
+        types.TaskPushNotificationConfig,
+    ),
+    "list_task_push_notification_configs": Method(
+        "on_list_task_push_notification_configs",
+        types.ListTaskPushNotificationConfigsRequest,
+        types.ListTaskPushNotificationConfigsResponse,
+    ),
+    "delete_task_push_notification_config": Method(
+        "on_delete_task_push_notification_config", types.DeleteTaskPushNotificationConfigRequest, None
+    ),
+}
+SENDS = frozenset({"send_message", "send_message_streaming"})
+STREAMS = frozenset({"send_message_streaming", "subscribe"})
+# These need the task's executor, which is in the memory of one replica.
+NEEDS_EXECUTOR = SENDS | {"subscribe", "cancel_task"}
+
+
+def task_id_of(message: Message) -> str:
+    """The task that a request, a task or an event is about, or empty."""
+    if isinstance(message, types.SendMessageRequest):
+        message = message.message
+    return str(getattr(message, "task_id", getattr(message, "id", "")))
+
+
+def event_of(response: Message) -> Message:
+    """The task, message or update inside a response. Any other response is returned as it is."""
+    is_wrapper = isinstance(response, types.SendMessageResponse | types.StreamResponse)
+    field = response.WhichOneof("payload") if is_wrapper else None
+    return getattr(response, field) if field else response
+
+
+def state_of(event: Message) -> int | None:
+    return event.status.state if isinstance(event, types.Task | types.TaskStatusUpdateEvent) else None
+
+
+def write_error(error: Message) -> Json:
+    """The part for an ``A2AError``. A subclass has the code of its base."""
+    kind = next((one for one in type(error).__mro__ if one in JSON_RPC_ERROR_CODE_MAP), InternalError)
+    info = {
+        "@type": _ERROR_INFO,
+        "reason": A2A_ERROR_REASONS.get(kind, "UNKNOWN_ERROR"),
+        "domain": "a2a-protocol.org",
+        "metadata": json.loads(json.dumps(error.data or {}, default=str, skipkeys=True), parse_constant=str),
+    }
+    return {"error": {"code": JSON_RPC_ERROR_CODE_MAP[kind], "message": str(error), "data": [info]}}
+
+
+def read_error(fields: Json) -> Message:
+    data = next((one.get("metadata") for one in fields.get("data", ()) if one.get("@type") == _ERROR_INFO), None)
+    return _ERRORS.get(fields["code"], A2AClientError)(fields["message"], data or None)

@@ -1,0 +1,1 @@
+"""Carries another protocol's requests over the calls of a skill."""

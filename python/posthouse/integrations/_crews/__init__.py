@@ -1,0 +1,1 @@
+"""The parts of ``integrations.crewai`` that connect crews and skills."""

@@ -1,0 +1,1 @@
+"""The parts of ``integrations.langgraph`` that connect graphs and skills."""

@@ -1,0 +1,258 @@
+"""The worker's end of the MCP bridge: sessions, the owners of tasks and questions, and what may run again."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import time
+from collections import OrderedDict
+from collections.abc import AsyncGenerator
+
+from ..._calls.handler_errors import count_as_failed
+from ..._calls.worker import current_lease
+from ...call import Call
+from .._bridge.client import Recent
+from .._bridge.server import Backend, Kind, Request
+from .._bridge.wire import Json, OutcomeUnknown
+from . import messages
+from .connection import Connection, Lifespan, Server
+
+current_call: contextvars.ContextVar[Call] = contextvars.ContextVar("posthouse MCP call")
+
+# Tasks and questions whose owners a replica remembers.
+STATES = 50_000
+# Seconds after the last word on a task or a question in which a draining replica expects its client back.
+SEQUEL_SECONDS = 60.0
+# Pages of `tools/list` in which a tool's annotations are looked for.
+_TOOL_PAGES = 1_000
+_SESSION_NAME_LENGTH = 64
+
+_CONTROL = frozenset(
+    "initialize ping server/discover logging/setLevel resources/subscribe resources/unsubscribe "
+    "tasks/cancel tasks/get tasks/list tasks/result tasks/update".split()
+)
+_READS = frozenset(
+    "completion/complete prompts/get prompts/list resources/list resources/read resources/templates/list "
+    "subscriptions/listen tools/list".split()
+)
+_REPEATABLE = _READS | (_CONTROL - {"tasks/update"})
+
+
+class _States:
+    """The tasks and questions that this replica has begun."""
+
+    def __init__(self) -> None:
+        self._known: Recent[bool] = Recent(STATES)
+        # A server that does not seal a question's state can give the same one to several callers.
+        self._owned: Recent[bool] = Recent(STATES)
+        # Until when each unfinished one is expected, the earliest first.
+        self._expected: OrderedDict[str, float] = OrderedDict()
+
+    def are_here(self, names: list[str]) -> bool:
+        return all(self._known.get(name) for name in names)
+
+    def are_foreign(self, names: list[str], owner: str) -> bool:
+        return any(self._known.get(name) and not self._owned.get(name + owner) for name in names)
+
+    def is_any_expected(self) -> bool:
+        return next(reversed(self._expected.values()), 0) > time.monotonic()
+
+    def note(self, request: Request, response: Json) -> None:
+        asked = request.body["request"]
+        for name in messages.needed_states(asked):
+            if self._expected.pop(name, None) and not _is_last_word(asked, response):
+                self._expect(name)
+        for name in messages.created_states(response):
+            self._known.put(name, True)
+            self._owned.put(name + request.owner, True)
+            if request.envelope:
+                self._expect(name)
+
+    def _expect(self, name: str) -> None:
+        self._expected[name] = time.monotonic() + SEQUEL_SECONDS
+        self._expected.move_to_end(name)
+        if len(self._expected) > STATES:
+            self._expected.popitem(last=False)
+
+
+def _is_last_word(request: Json, response: Json) -> bool:
+    if request["method"] != "tasks/get":
+        return bool(request["method"] != "tasks/update")
+    # Before 2026-07-28, the result takes a request of its own.
+    has_ended = messages.member(response, "result").get("status") not in ("working", "input_required")
+    return has_ended and messages.is_modern(request)
+
+
+class McpBackend(Backend):
+    """A body has a ``request``, and can have the client's ``initialize``, a ``session`` and a further ``message``."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+        self._lifespan: Lifespan | None = None
+        # By owner and name. Each lives as long as its subscription, whose quota bounds them.
+        self._sessions: dict[tuple[str, str], Connection] = {}
+        # It takes the notifications of clients without a session, whose handlers outlive their calls.
+        self._mailbox: Connection | None = None
+        self._states = _States()
+
+    async def start(self) -> None:
+        await self._open_lifespan()
+
+    async def stop(self) -> None:
+        if self._mailbox:
+            self._mailbox.unrelated.close()
+        if self._lifespan:
+            await self._lifespan.close()
+
+    async def _open_lifespan(self) -> Lifespan:
+        """A lifespan that has failed, as by an error in its task group, starts again with the next request."""
+        if self._lifespan is None or self._lifespan.task.done():
+            context = contextvars.copy_context()
+            context.run(current_lease.set, 0)
+            self._lifespan = context.run(Lifespan, self._server)
+        lifespan = self._lifespan
+        await lifespan.wait_until_open()
+        return lifespan
+
+    def kind(self, request: Request) -> Kind:
+        _check(request.body)
+        asked = request.body["request"]
+        if asked["method"] == messages.LISTEN or (asked["method"] == "initialize" and _session_of(request)):
+            return Kind.SUBSCRIPTION
+        if asked["method"] in _CONTROL:
+            return Kind.CONTROL
+        needed = messages.needed_states(asked)
+        return Kind.SEQUEL if needed and self._states.are_here(needed) else Kind.WORK
+
+    async def holds(self, request: Request) -> bool:
+        return self._states.are_here(messages.needed_states(request.body["request"])[:1])
+
+    def expects_sequel(self) -> bool:
+        return self._states.is_any_expected()
+
+    async def answer(self, request: Request) -> AsyncGenerator[Json, None]:
+        lifespan = await self._open_lifespan()
+        current_call.set(request.call)
+        name = _session_of(request)
+        if name is None:
+            parts = self._answer_alone(request, lifespan)
+        elif request.body["request"]["method"] == "initialize":
+            parts = self._run_session(name, request.body["request"], lifespan)
+        elif name in self._sessions:
+            parts = self._answer_on(self._sessions[name], request)
+        else:
+            yield messages.UNKNOWN_SESSION
+            return
+        async with contextlib.aclosing(parts):
+            async for part in parts:
+                yield part
+
+    async def _run_session(
+        self, name: tuple[str, str], greeting: Json, lifespan: Lifespan
+    ) -> AsyncGenerator[Json, None]:
+        if name in self._sessions:
+            yield messages.error(greeting, messages.INVALID_REQUEST, "the session is already initialized")
+            return
+        async with Connection(lifespan, is_session=True) as connection:
+            self._sessions[name] = connection
+            try:
+                response = await connection.greet(greeting)
+                yield response
+                if "result" in response:
+                    async for message in connection.unrelated:
+                        yield message
+            finally:
+                del self._sessions[name]
+
+    async def _answer_alone(self, request: Request, lifespan: Lifespan) -> AsyncGenerator[Json, None]:
+        asked = request.body["request"]
+        if "message" in request.body and messages.is_modern(asked):
+            if self._mailbox is None or self._mailbox.task.done():
+                self._mailbox = Connection(lifespan)
+                # A connection's first request sets its revision.
+                self._mailbox.tell(messages.own_request("server/discover", asked))
+            _pass_message(self._mailbox, request)
+            return
+        async with Connection(lifespan) as connection:
+            if asked["method"] == "initialize":
+                yield messages.sessionless_welcome(await connection.response_to(messages.sessionless_greeting(asked)))
+                return
+            if greeting := request.body.get("initialize"):
+                await connection.greet(messages.sessionless_greeting(greeting))
+            async with contextlib.aclosing(self._answer_on(connection, request)) as parts:
+                async for part in parts:
+                    yield part
+
+    async def _answer_on(self, connection: Connection, request: Request) -> AsyncGenerator[Json, None]:
+        asked = request.body["request"]
+        if "message" in request.body:
+            _pass_message(connection, request)
+        elif self._states.are_foreign(messages.needed_states(asked), request.owner):
+            yield messages.error(asked, messages.INVALID_PARAMS, "this caller has no such task or request state")
+        elif request.is_repeat and not await _is_repeatable(connection, asked):
+            count_as_failed(request.call)
+            yield messages.failure(asked, OutcomeUnknown())
+        else:
+            async with contextlib.aclosing(connection.ask(asked)) as parts:
+                async for part in parts:
+                    if messages.is_response(part):
+                        self._states.note(request, part)
+                        if messages.is_server_failure(part) and asked["method"] != messages.LISTEN:
+                            count_as_failed(request.call)
+                        if asked["method"] == "tasks/list":
+                            self._hide_foreign_tasks(messages.member(part, "result"), request.owner)
+                    yield part
+
+    def _hide_foreign_tasks(self, result: Json, owner: str) -> None:
+        if tasks := result.get("tasks"):
+            result["tasks"] = [
+                task
+                for task in tasks
+                if not self._states.are_foreign(messages.state_names("task", task["taskId"]), owner)
+            ]
+
+
+def _pass_message(connection: Connection, request: Request) -> None:
+    # A server ignores a second response, but it would handle a notification twice.
+    if not request.is_repeat or messages.is_response(request.body["message"]):
+        connection.tell(request.body["message"])
+
+
+def _session_of(request: Request) -> tuple[str, str] | None:
+    return (request.owner, request.body["session"]) if request.envelope and "session" in request.body else None
+
+
+def _check(body: Json) -> None:
+    """Only ``request`` can make the server work, so a handler that guards this one needs to read nothing else."""
+
+    def method_of(name: str) -> str | None:
+        request = messages.member(body, name)
+        method = request.get("method")
+        return method if isinstance(method, str) and type(request.get("id")) in (int, str) else None
+
+    if method_of("request") is None:
+        raise ValueError("the call has no MCP request: use this skill through mcp_skill.connect")
+    if body.get("initialize") is not None and method_of("initialize") != "initialize":
+        raise ValueError("the call's member 'initialize' must be an initialize request")
+    if messages.is_request(messages.member(body, "message")):
+        raise ValueError("the call's member 'message' must be a notification or a response")
+    session = body.get("session", "")
+    if not isinstance(session, str) or len(session) > _SESSION_NAME_LENGTH:
+        raise ValueError(f"the call's member 'session' must be a text of at most {_SESSION_NAME_LENGTH} characters")
+
+
+async def _is_repeatable(connection: Connection, request: Json) -> bool:
+    if request["method"] != "tools/call":
+        return request["method"] in _REPEATABLE
+    page: Json = {}
+    for _ in range(_TOOL_PAGES):
+        response = await connection.response_to(messages.own_request("tools/list", request, **page))
+        result = messages.member(response, "result")
+        for tool in result.get("tools", ()):
+            if tool["name"] == messages.member(request, "params").get("name"):
+                hints = messages.member(tool, "annotations")
+                return hints.get("readOnlyHint") is True or hints.get("idempotentHint") is True
+        if result.get("nextCursor") is None:
+            break
+        page = {"cursor": result["nextCursor"]}
+    return False
