@@ -20,6 +20,7 @@ import threading
 import time
 
 from kit import h3_node
+from kit.backend import BACKENDS, use_backend
 from kit.bytecode import cache_bytecode
 from record import record
 
@@ -58,6 +59,7 @@ TESTS = [
     ("python-slow", [PYTEST, "-m", "slow and not alone", "-n", "2"], (1200, 1200), "its bounds, examples, tools; skytale-sdk"),
     ("python-timed", [PYTEST, "-m", "alone"], (480, 480), "Ctrl-C and timeouts end waits in time; 100 agents, 200 channels"),
     ("python-websocket", [PYTEST, "--carrier", "websocket", "-m", "not slow", "-n", "3"], (900, 900), "the SDK over WebSocket"),
+    ("python-wasm", [PYTEST, "--backend", "wasm", "-m", "not slow", "-n", "3"], (900, 900), "the SDK on the module"),
     ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
     ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
@@ -280,6 +282,7 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
 # With --core, these tests run in a short form.
 CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
                 "python-websocket": ["-m", "quick", "-n", "0"],
+                "python-wasm": ["-m", "quick and not channels and not registry", "-n", "0"],
                 "nodejs-suite": ["--websocket-files", "calls.mjs"],
                 "queue-failover": ["--faults", "kill"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}
@@ -474,6 +477,7 @@ def main() -> int:
     parser.add_argument("--core", action="store_true", help="only the tests of `make test`")
     parser.add_argument("--http3", action="store_true")
     parser.add_argument("--list", action="store_true")
+    parser.add_argument("--backend", choices=BACKENDS, help="the back end of the Python and Node.js packages")
     a = parser.parse_args()
     a.bin = str(pathlib.Path(a.bin).resolve())
     wanted = [name for name in a.only.split(",") if name]
@@ -491,6 +495,7 @@ def main() -> int:
         if not (pathlib.Path(a.bin) / program).exists():
             print(f"FAIL run: {a.bin}/{program} is not built (make build)")
             return 1
+    use_backend(a.backend)
     if a.core:
         cache_bytecode()
     runs = Runs(a)

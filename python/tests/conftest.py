@@ -1,6 +1,7 @@
 """Fixtures of the Python SDK's tests: a real node, and agents that are closed when their test ends.
 
     .venv/bin/python -m pytest python/tests [--bin DIR] [-k NAME] [-m "not slow"] [-n 4] [--carrier websocket]
+        [--backend wasm]
 
 Tests share one node, so each names its skills after the fixture `skill`, or has the marker `own_relay`.
 A test may be `async def`. `kit` is in Tests/interop: it has `poll`, `SOON`, `raised`, `code_of` and `echo`.
@@ -15,6 +16,7 @@ import pathlib
 import kit.serving
 import pytest
 from gate import Gate
+from kit.backend import BACKENDS, is_module, use_backend
 from kit.bytecode import cache_bytecode
 from kit.node import ROOT
 from kit.package import Sandbox, use_programs
@@ -27,6 +29,7 @@ TEST_NUMBERS = itertools.count(1)
 def pytest_addoption(parser):
     parser.addoption("--bin", default=str(ROOT / ".build/release"), help=f"the folder with {', '.join(BUILT_FILES)}")
     parser.addoption("--carrier", default=os.environ.get("POSTHOUSE_CARRIER"), help="POSTHOUSE_CARRIER of all agents")
+    parser.addoption("--backend", choices=BACKENDS, help="POSTHOUSE_BACKEND of all agents")
 
 
 def pytest_configure(config):
@@ -35,6 +38,13 @@ def pytest_configure(config):
     use_programs(pathlib.Path(config.getoption("bin")).resolve(), str(ROOT / "python"))
     if carrier := config.getoption("carrier"):
         os.environ["POSTHOUSE_CARRIER"] = carrier
+    use_backend(config.getoption("backend"))
+
+
+def pytest_runtest_setup(item):
+    for feature in ("channels", "registry"):
+        if is_module() and item.get_closest_marker(feature):
+            pytest.skip(f"the module has no {feature}")
 
 
 @contextlib.contextmanager
@@ -42,7 +52,7 @@ def running_relay(settings):
     """For WebSocket, the node lists a gRPC port that refuses connections. So no call can pass by another carrier."""
     from posthouse.testing import Relay
 
-    is_websocket = os.environ.get("POSTHOUSE_CARRIER") == "websocket"
+    is_websocket = is_module() or os.environ.get("POSTHOUSE_CARRIER") == "websocket"
     with reserved_address() as closed:
         listed = {"public.grpc": closed} if is_websocket else {}
         with Relay(settings=listed | settings) as relay:

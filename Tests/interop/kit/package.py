@@ -16,6 +16,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from kit.backend import backend_variables
 from kit.node import ROOT, Report, arguments, poll
 
 # Seconds for what should happen at once.
@@ -48,7 +49,7 @@ def use_programs(programs: pathlib.Path, package: str) -> None:
 
 def package_variables() -> dict[str, str]:
     """The variables by which a process finds the package and the library of `use_package`."""
-    return {name: os.environ[name] for name in ("PYTHONPATH", "POSTHOUSE_AGENT_LIBRARY")}
+    return {name: os.environ[name] for name in ("PYTHONPATH", "POSTHOUSE_AGENT_LIBRARY")} | backend_variables()
 
 
 class Log(logging.Handler):
