@@ -1,5 +1,4 @@
 public import BaseCrypto
-internal import CLibcrypto
 
 /// A key pair of HPKE; the secret is raw, as RFC 9180 section 7.1 serializes it.
 public struct KeyPair: Sendable {
@@ -111,22 +110,7 @@ extension CipherSuite {
 
   private func exchange(_ own: Secret, _ other: [UInt8]) throws(CryptoFault) -> Secret {
     if case .curve25519 = parts.curve { return try Curve25519.exchange(own, other) }
-    let name = parts.exchangeName
-    let mine = try parts.privateKey(own, named: name)
-    let theirs = try parts.publicKey(other, named: name)
-    let context = try check(EVP_PKEY_CTX_new_from_pkey(nil, mine.raw, nil))
-    defer { EVP_PKEY_CTX_free(context) }
-    try check(EVP_PKEY_derive_init(context))
-    try check(EVP_PKEY_derive_set_peer(context, theirs.raw), .badKey)
-    var result: Int32 = 0
-    var count = parts.sharedBytes
-    let shared = Secret(count: count) {
-      result = EVP_PKEY_derive(
-        context, $0.baseAddress?.assumingMemoryBound(to: UInt8.self), &count)
-    }
-    // Points of small order give a secret of zeros, which libcrypto refuses.
-    try check(result, .badKey)
-    return shared
+    return try parts.exchange(own, other)
   }
 
   // MARK: key schedule
@@ -140,7 +124,7 @@ extension CipherSuite {
   }
 
   /// Mode and `info` as the key schedule takes them; the same for all receivers of one kind of secret.
-  private func scheduleContext(_ info: [UInt8]) -> [UInt8] {
+  func scheduleContext(_ info: [UInt8]) -> [UInt8] {
     let hash = labeledExtract(names.suite, salt: nil, "info_hash", Secret(info))
     return names.mode + hash.withUnsafeBytes { [UInt8]($0) }
   }
@@ -176,7 +160,7 @@ extension CipherSuite {
 
   // MARK: sealing
 
-  private func seal(
+  func seal(
     _ plaintext: Secret, to receiver: [UInt8], _ context: [UInt8]
   ) throws(CryptoFault) -> HpkeSealed {
     let (encapsulated, shared) = try encapsulate(to: receiver)
@@ -192,16 +176,6 @@ extension CipherSuite {
     _ plaintext: Secret, to receiver: [UInt8], label: String, context: [UInt8]
   ) throws(CryptoFault) -> HpkeSealed {
     try seal(plaintext, to: receiver, scheduleContext(CipherSuite.signed(label, context)))
-  }
-
-  /// `EncryptWithLabel` for many receivers, on all cores; each has its own ephemeral key. In the order of `list`.
-  public func seal(
-    _ list: [(plaintext: Secret, receiver: [UInt8])], label: String, context: [UInt8]
-  ) throws(CryptoFault) -> [HpkeSealed] {
-    let context = scheduleContext(CipherSuite.signed(label, context))
-    return try Cores.map(list.count) { index throws(CryptoFault) in
-      try seal(list[index].plaintext, to: list[index].receiver, context)
-    }
   }
 
   /// `DecryptWithLabel`.

@@ -1,20 +1,9 @@
 internal import Base
 public import BaseCrypto
-internal import CLibcrypto
 
-// Hashes, MACs and HKDF of a suite, with the labels of RFC 9420 section 8. Secrets go in and come out as `Secret`; no copy of
+// MACs and HKDF of a suite, with the labels of RFC 9420 section 8. Secrets go in and come out as `Secret`; no copy of
 // them stays behind.
 extension CipherSuite {
-  public func hash(_ content: [UInt8]) -> [UInt8] {
-    [UInt8](unsafeUninitializedCapacity: hashBytes) { out, filled in
-      var count: UInt32 = 0
-      let done = EVP_Digest(
-        content, content.count, out.baseAddress, &count, Algorithms.shared.hash(parts.hash), nil)
-      invariant(done == 1 && Int(count) == hashBytes, "libcrypto cannot hash")
-      filled = hashBytes
-    }
-  }
-
   /// `RefHash` (section 5.2), for references to key packages and proposals.
   public func reference(_ label: String, _ value: [UInt8]) -> [UInt8] {
     var input: [UInt8] = []
@@ -32,9 +21,9 @@ extension CipherSuite {
   public func mac(_ key: Secret, after head: [UInt8], _ content: ArraySlice<UInt8>) -> [UInt8] {
     [UInt8](unsafeUninitializedCapacity: hashBytes) { out, filled in
       key.withUnsafeBytes { key in
-        let mac = Hmac(parts, key)
-        head.withUnsafeBytes { mac.update($0) }
-        content.withUnsafeBytes { mac.finish($0, into: UnsafeMutableRawBufferPointer(out)) }
+        content.withUnsafeBytes {
+          hmac(key, after: head, $0, into: UnsafeMutableRawBufferPointer(out))
+        }
       }
       filled = hashBytes
     }
@@ -49,9 +38,7 @@ extension CipherSuite {
   func extract(salt: Secret?, after head: [UInt8], _ material: Secret) -> Secret {
     func run(_ salt: UnsafeRawBufferPointer) -> Secret {
       Secret(count: hashBytes) { out in
-        let mac = Hmac(parts, salt)
-        head.withUnsafeBytes { mac.update($0) }
-        material.withUnsafeBytes { mac.finish($0, into: out) }
+        material.withUnsafeBytes { hmac(salt, after: head, $0, into: out) }
       }
     }
     // An empty key is filled up with zeros, too.
@@ -62,23 +49,23 @@ extension CipherSuite {
   public func expand(_ key: Secret, info: [UInt8], count: Int) -> Secret {
     invariant(count <= 255 * hashBytes, "HKDF gives at most 255 blocks")
     return Secret(count: count) { out in
-      withUnsafeTemporaryAllocation(byteCount: hashBytes, alignment: 8) { block in
+      withUnsafeTemporaryAllocation(byteCount: hashBytes + info.count + 1, alignment: 8) { text in
+        // The text of a MAC is the previous block, the info and the block's number.
+        let block = UnsafeMutableRawBufferPointer(rebasing: text[..<hashBytes])
+        UnsafeMutableRawBufferPointer(rebasing: text[hashBytes...]).copyBytes(from: info)
         var done = 0
         var number = UInt8(1)
         while done < count {
-          key.withUnsafeBytes { key in
-            let mac = Hmac(parts, key)
-            if done > 0 { mac.update(UnsafeRawBufferPointer(block)) }
-            info.withUnsafeBytes { mac.update($0) }
-            withUnsafeBytes(of: &number) { mac.finish($0, into: block) }
-          }
+          text[text.count - 1] = number
+          let input = UnsafeRawBufferPointer(rebasing: text.dropFirst(done == 0 ? hashBytes : 0))
+          key.withUnsafeBytes { hmac($0, after: [], input, into: block) }
           let part = min(hashBytes, count - done)
           UnsafeMutableRawBufferPointer(rebasing: out[done..<(done + part)])
             .copyMemory(from: UnsafeRawBufferPointer(rebasing: block[..<part]))
           done += part
           number &+= 1
         }
-        OPENSSL_cleanse(block.baseAddress, block.count)
+        Secret.wipe(block)
       }
     }
   }
@@ -95,66 +82,6 @@ extension CipherSuite {
     appendLabel(label, to: &info)
     appendVector(context, to: &info)
     return expand(secret, info: info, count: count)
-  }
-}
-
-/// One HMAC (RFC 2104) over libcrypto's hash. Its own HMAC takes three times as long for short messages.
-struct Hmac: ~Copyable {
-  private static let longestBlock = 128
-  private let context: OpaquePointer
-  private let hash: OpaquePointer
-  private let hashBytes: Int
-  private let blockBytes: Int
-  private let key: UnsafeRawBufferPointer
-
-  /// `key` stays where it is until `finish`.
-  init(_ parts: SuiteParts, _ key: UnsafeRawBufferPointer) {
-    guard let context = EVP_MD_CTX_new() else { invariantFailure("out of memory") }
-    self.context = context
-    hash = Algorithms.shared.hash(parts.hash)
-    hashBytes = parts.hashBytes
-    blockBytes = parts.blockBytes
-    self.key = key
-    begin(0x36, with: hash)
-  }
-
-  deinit { EVP_MD_CTX_free(context) }
-
-  /// Starts a hash with the key, filled up to a block, under `pad`. `next`: nil for the same hash again.
-  private func begin(_ pad: UInt8, with next: OpaquePointer?) {
-    withUnsafeTemporaryAllocation(byteCount: Hmac.longestBlock, alignment: 8) { buffer in
-      let block = UnsafeMutableRawBufferPointer(rebasing: buffer[..<blockBytes])
-      var count = key.count
-      block.initializeMemory(as: UInt8.self, repeating: 0)
-      if count > block.count {
-        var length: UInt32 = 0
-        EVP_Digest(key.baseAddress, count, block.octets, &length, hash, nil)
-        count = Int(length)
-      } else if count > 0 {
-        block.copyMemory(from: key)
-      }
-      for at in 0..<block.count { block[at] ^= pad }
-      let isReady = EVP_DigestInit_ex2(context, next, nil)
-      invariant(
-        isReady == 1 && EVP_DigestUpdate(context, block.baseAddress, block.count) == 1,
-        "libcrypto cannot begin a MAC")
-      OPENSSL_cleanse(block.baseAddress, block.count)
-    }
-  }
-
-  func update(_ part: UnsafeRawBufferPointer) {
-    if part.count > 0 { EVP_DigestUpdate(context, part.baseAddress, part.count) }
-  }
-
-  /// The last call. `out` has room for a hash, and may be where `last` is.
-  func finish(_ last: UnsafeRawBufferPointer, into out: UnsafeMutableRawBufferPointer) {
-    update(last)
-    var count: UInt32 = 0
-    var done = EVP_DigestFinal_ex(context, out.octets, &count)
-    begin(0x5c, with: nil)
-    update(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(out)[..<Int(count)]))
-    done &= EVP_DigestFinal_ex(context, out.octets, &count)
-    invariant(done == 1 && Int(count) == hashBytes, "libcrypto cannot end a MAC")
   }
 }
 

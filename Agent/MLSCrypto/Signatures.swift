@@ -1,6 +1,4 @@
-internal import Base
 public import BaseCrypto
-internal import CLibcrypto
 
 /// An agent's key for signatures, with its public half.
 public struct SignatureKey: Sendable {
@@ -42,21 +40,10 @@ public struct SignatureKey: Sendable {
   /// `SignWithLabel` (RFC 9420 section 5.1.2). An empty label signs the content as it is, for other protocols.
   public func sign(_ label: String, _ content: [UInt8]) throws(CryptoFault) -> [UInt8] {
     let input = label.isEmpty ? content : CipherSuite.signed(label, content)
-    let handle: KeyHandle
     switch signer {
     case .ed25519(let pair): return Curve25519.sign(input, with: pair)
-    case .libcrypto(let key): handle = key
+    case .libcrypto(let key): return try key.sign(input, hash: suite.parts.signatureHash)
     }
-    let context = try check(EVP_MD_CTX_new())
-    defer { EVP_MD_CTX_free(context) }
-    try check(
-      EVP_DigestSignInit_ex(
-        context, nil, suite.parts.signatureHash, nil, nil, handle.raw, nil))
-    var count = 0
-    try check(EVP_DigestSign(context, nil, &count, input, input.count))
-    var out = [UInt8](repeating: 0, count: count)
-    try check(EVP_DigestSign(context, &out, &count, input, input.count))
-    return Array(out.prefix(count))
   }
 }
 
@@ -83,21 +70,10 @@ public struct VerifyKey: Sendable {
   /// `VerifyWithLabel` (RFC 9420 section 5.1.2).
   public func isValid(_ signature: [UInt8], _ label: String, _ content: [UInt8]) -> Bool {
     let input = CipherSuite.signed(label, content)
-    let handle: KeyHandle
     switch verifier {
     case .ed25519(let key): return Curve25519.isValid(signature, input, by: key)
-    case .libcrypto(let key): handle = key
+    case .libcrypto(let key): return key.isValid(signature, input, hash: suite.parts.signatureHash)
     }
-    guard let context = EVP_MD_CTX_new() else { return false }
-    defer {
-      EVP_MD_CTX_free(context)
-      ERR_clear_error()
-    }
-    guard
-      EVP_DigestVerifyInit_ex(context, nil, suite.parts.signatureHash, nil, nil, handle.raw, nil)
-        == 1
-    else { return false }
-    return EVP_DigestVerify(context, signature, signature.count, input, input.count) == 1
   }
 }
 
@@ -122,32 +98,6 @@ public struct SignedContent: Sendable {
 }
 
 extension CipherSuite {
-  /// The place of the first signature that is not valid; nil: all are. Many are checked on all cores.
-  public func firstInvalid(_ list: [SignedContent]) -> Int? { firstInvalid(list) {}.place }
-
-  /// The same, with other work that is done meanwhile.
-  public func firstInvalid<T: Sendable>(
-    _ list: [SignedContent], beside work: @Sendable () -> T
-  ) -> (place: Int?, made: T) {
-    var areValid = [Bool](repeating: true, count: list.count + 1)
-    var made: T?
-    withUnsafeMutablePointer(to: &made) { made in
-      areValid.withUnsafeMutableBufferPointer { areValid in
-        // Each index writes to its own place.
-        nonisolated(unsafe) let (made, areValid) = (made, areValid)
-        Cores.each(list.count + 1) { index in
-          if index == 0 {
-            made.pointee = work()
-          } else {
-            areValid[index] = list[index - 1].isValid(self)
-          }
-        }
-      }
-    }
-    guard let made else { invariantFailure("the work beside the signatures was not done") }
-    return (areValid.firstIndex(of: false).map { $0 - 1 }, made)
-  }
-
   static func signed(_ label: String, _ content: [UInt8]) -> [UInt8] {
     var input: [UInt8] = []
     input.reserveCapacity(content.count + 64)

@@ -104,19 +104,7 @@ final class X509Handle {
   /// The certificates of a file in PEM or DER; at least one.
   static func read(pem: [UInt8]) throws(Fault) -> [X509Handle] {
     defer { ERR_clear_error() }
-    let blocks = try PemText(pem).blocks
-    var found: [X509Handle] = []
-    for block in blocks where block.isCertificate || block.label.isEmpty {
-      if let handle = X509Handle(block.der) {
-        found.append(handle)
-      } else if block.isCertificate {
-        throw Fault(.badCertificate, "a certificate in the file is damaged")
-      }
-    }
-    guard !found.isEmpty else {
-      throw Fault(.badCertificate, ForeignFile.insteadOfCertificate(blocks))
-    }
-    return found
+    return try PemText(pem).certificates { X509Handle($0.der) }
   }
 
   /// nil for other bytes. Trust settings that OpenSSL may have put behind a certificate are left out.

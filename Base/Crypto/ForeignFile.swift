@@ -1,11 +1,9 @@
-internal import CLibssl
-
 /// Explains a file that holds no certificate, or no key, that we can use: names its content and the cure. `FILE` stands for its
 /// path.
 enum ForeignFile {
   static func insteadOfCertificate(_ blocks: [PemBlock]) -> String {
     if let known = form(blocks) { return known }
-    if blocks.contains(where: { $0.isPrivateKey || isEncryptedKey($0) || isPlainKey($0) }) {
+    if blocks.contains(where: { $0.isPrivateKey || isEncryptedKey($0) || $0.isFile(of: .plainKey) }) {
       return "the file holds no certificate, but a private key: are the two files exchanged?"
     }
     if blocks.contains(where: { $0.label.hasSuffix("CERTIFICATE REQUEST") }) {
@@ -26,8 +24,8 @@ enum ForeignFile {
       return
         "the private key is in the form of OpenSSH: write it in PEM (ssh-keygen -p -m PEM -f FILE)"
     }
-    if blocks.contains(where: \.isPrivateKey) { return "the private key in the file is damaged" }
-    if blocks.contains(where: { $0.isCertificate || isCertificate($0) }) {
+    if blocks.contains(where: { $0.isPrivateKey }) { return "the private key in the file is damaged" }
+    if blocks.contains(where: { $0.isCertificate || $0.isFile(of: .certificate) }) {
       return "the file holds no private key, but a certificate: are the two files exchanged?"
     }
     if blocks.contains(where: { $0.label.hasSuffix("PUBLIC KEY") }) {
@@ -39,22 +37,10 @@ enum ForeignFile {
   static func isEncryptedKey(_ block: PemBlock) -> Bool {
     if block.label == "ENCRYPTED PRIVATE KEY" { return true }
     if block.isPrivateKey { return block.isEncrypted }
-    return block.label.isEmpty
-      && parses(block) { at, count in
-        guard let found = d2i_X509_SIG(nil, &at, count) else { return false }
-        X509_SIG_free(found)
-        return true
-      }
+    return block.isFile(of: .encryptedKey)
   }
 
-  static func isBundle(_ block: PemBlock) -> Bool {
-    block.label.isEmpty
-      && parses(block) { at, count in
-        guard let found = d2i_PKCS12(nil, &at, count) else { return false }
-        PKCS12_free(found)
-        return true
-      }
-  }
+  static func isBundle(_ block: PemBlock) -> Bool { block.isFile(of: .pkcs12) }
 
   /// Containers that OpenSSL unpacks.
   private static func form(_ blocks: [PemBlock]) -> String? {
@@ -67,44 +53,9 @@ enum ForeignFile {
       return "the file is PKCS #7 (.p7b): write its certificates as PEM "
         + "(openssl pkcs7 -in FILE -print_certs -out chain.pem)"
     }
-    let isList = blocks.contains { block in
-      block.label.isEmpty
-        && parses(block) { at, count in
-          guard let found = d2i_PKCS7(nil, &at, count) else { return false }
-          PKCS7_free(found)
-          return true
-        }
-    }
+    let isList = blocks.contains { $0.isFile(of: .pkcs7) }
     return isList
       ? "the file is PKCS #7 (.p7b): write its certificates as PEM "
         + "(openssl pkcs7 -inform DER -in FILE -print_certs -out chain.pem)" : nil
-  }
-
-  private static func isCertificate(_ block: PemBlock) -> Bool {
-    block.label.isEmpty
-      && parses(block) { at, count in
-        guard let found = d2i_X509(nil, &at, count) else { return false }
-        X509_free(found)
-        return true
-      }
-  }
-
-  private static func isPlainKey(_ block: PemBlock) -> Bool {
-    block.label.isEmpty
-      && parses(block) { at, count in
-        guard let found = d2i_AutoPrivateKey(nil, &at, count) else { return false }
-        EVP_PKEY_free(found)
-        return true
-      }
-  }
-
-  private static func parses(
-    _ block: PemBlock, _ read: (inout UnsafePointer<UInt8>?, Int) -> Bool
-  ) -> Bool {
-    defer { ERR_clear_error() }
-    return block.der.withUnsafeBytes { bytes in
-      var at = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
-      return read(&at, bytes.count)
-    }
   }
 }

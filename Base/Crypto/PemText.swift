@@ -1,8 +1,10 @@
 internal import Base
-internal import CLibssl
 
 /// One block of a PEM text (RFC 7468), or a whole file in DER.
 struct PemBlock {
+  /// What a file in DER may hold.
+  enum Form { case certificate, plainKey, encryptedKey, pkcs12, pkcs7 }
+
   /// `CERTIFICATE` and the like; empty for a file in DER.
   let label: String
   let der: Secret
@@ -13,6 +15,8 @@ struct PemBlock {
     ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"].contains(label)
   }
   var isPrivateKey: Bool { label.hasSuffix("PRIVATE KEY") }
+
+  func isFile(of form: Form) -> Bool { label.isEmpty && parses(as: form) }
 }
 
 /// The blocks of a file of certificates or keys, however it was saved: with a byte-order mark, in UTF-16, with line
@@ -30,7 +34,7 @@ struct PemText {
       throw Fault(.badCertificate, "the file says that it is UTF-16, and is not")
     }
     // There may be a key in it.
-    defer { OPENSSL_cleanse(&text, text.count) }
+    defer { Secret.wipe(&text) }
     var at = 0
     while let block = try Self.next(in: text, &at) { blocks.append(block) }
     guard blocks.isEmpty else { return }
@@ -40,6 +44,20 @@ struct PemText {
     } else if let why = Self.excuse(text) {
       throw Fault(.badCertificate, why)
     }
+  }
+
+  /// Returns at least one certificate. `parse` returns nil for a block that is none.
+  func certificates<Parsed>(_ parse: (PemBlock) -> Parsed?) throws(Fault) -> [Parsed] {
+    var found: [Parsed] = []
+    for block in blocks where block.isCertificate || block.label.isEmpty {
+      if let parsed = parse(block) {
+        found.append(parsed)
+      } else if block.isCertificate {
+        throw Fault(.badCertificate, "a certificate in the file is damaged")
+      }
+    }
+    if found.isEmpty { throw Fault(.badCertificate, ForeignFile.insteadOfCertificate(blocks)) }
+    return found
   }
 
   // MARK: blocks
@@ -62,10 +80,10 @@ struct PemText {
       throw Fault(
         .badCertificate, "the \(short(name)) that begins in line \(line) is damaged (base64)")
     }
-    defer { OPENSSL_cleanse(&der, der.count) }
+    defer { Secret.wipe(&der) }
     return PemBlock(
       label: name, der: Secret(der),
-      isEncrypted: String(decoding: head, as: UTF8.self).contains("ENCRYPTED"))
+      isEncrypted: String(decoding: head, as: UTF8.self).includes("ENCRYPTED"))
   }
 
   /// Behind the next `words`.
@@ -102,7 +120,7 @@ struct PemText {
   private static func decode(_ body: ArraySlice<UInt8>) -> [UInt8]? {
     var digits: [UInt8] = []
     digits.reserveCapacity(body.count)
-    defer { OPENSSL_cleanse(&digits, digits.count) }
+    defer { Secret.wipe(&digits) }
     var isEscaped = false
     for byte in body {
       if isEscaped {
@@ -115,11 +133,7 @@ struct PemText {
     }
     guard digits.count.isMultiple(of: 4) else { return nil }
     if digits.isEmpty { return [] }
-    let padding = digits.suffix(2).count { $0 == UInt8(ascii: "=") }
-    var out = [UInt8](repeating: 0, count: digits.count / 4 * 3)
-    guard EVP_DecodeBlock(&out, digits, Int32(digits.count)) == Int32(out.count) else { return nil }
-    out.removeLast(padding)
-    return out
+    return decodeBase64(digits)
   }
 
   private static func short(_ name: String) -> String {
@@ -136,7 +150,7 @@ struct PemText {
     if start.hasPrefix("MII") {
       return "the file lacks its first and last line, such as -----BEGIN CERTIFICATE-----"
     }
-    if start.contains("BEGIN ") {
+    if find("BEGIN ", in: Array(start.utf8), from: 0) != nil {
       return
         "the line before the base64 is not as it was written: it requires five hyphens on both sides, "
         + "-----BEGIN CERTIFICATE-----"

@@ -1,7 +1,6 @@
 internal import Base
-internal import CLibssl
 
-/// Random bytes from libcrypto's generator. Never fails: without randomness nothing here is safe, so the
+/// Random bytes from a secure generator. Never fails: without randomness nothing here is safe, so the
 /// process ends.
 public enum Random {
   public static func bytes(_ count: Int) -> [UInt8] {
@@ -14,11 +13,7 @@ public enum Random {
   /// Writes them in place: for bytes of which no copy may stay behind.
   static func fill(_ out: UnsafeMutableRawBufferPointer.SubSequence) {
     invariant(out.count <= 1 << 20, "asked for \(out.count) random bytes")
-    if out.isEmpty { return }
-    let start = UnsafeMutableRawBufferPointer(rebasing: out).baseAddress!
-    invariant(
-      RAND_bytes(start.assumingMemoryBound(to: UInt8.self), Int32(out.count)) == 1,
-      "no randomness from libcrypto")
+    if !out.isEmpty { generate(into: UnsafeMutableRawBufferPointer(rebasing: out)) }
   }
 
   public static func uint64() -> UInt64 {

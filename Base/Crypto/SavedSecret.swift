@@ -25,7 +25,7 @@ public enum SavedSecret {
       throw Fault(.usage, "\(source) begins as UTF-16, but is cut off or damaged")
     }
     let lines = String(decoding: bytes, as: UTF8.self)
-      .split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+      .split(omittingEmptySubsequences: false) { $0.isNewline }
     var word = ""
     for (row, line) in lines.enumerated() {
       var previous: Int?

@@ -1,11 +1,8 @@
-internal import CLibssl
 internal import Digest
 
 /// Bytes that must not be shown: every description is `<secret>`, the memory is zeroed when the last copy
 /// of the value goes. (Copies that a caller makes of the bytes are the caller's.)
-public struct Secret: Sendable, CustomStringConvertible, CustomDebugStringConvertible,
-  CustomReflectable
-{
+public struct Secret: Sendable, CustomStringConvertible, CustomDebugStringConvertible {
   private final class Storage: @unchecked Sendable {
     let bytes: UnsafeMutableRawBufferPointer
     let count: Int
@@ -15,7 +12,7 @@ public struct Secret: Sendable, CustomStringConvertible, CustomDebugStringConver
       self.count = count
     }
     deinit {
-      OPENSSL_cleanse(bytes.baseAddress, bytes.count)
+      Secret.wipe(bytes)
       bytes.deallocate()
     }
   }
@@ -49,6 +46,8 @@ public struct Secret: Sendable, CustomStringConvertible, CustomDebugStringConver
     body(UnsafeMutableRawBufferPointer(rebasing: storage.bytes.prefix(storage.count)))
   }
 
+  static func wipe(_ bytes: inout [UInt8]) { bytes.withUnsafeMutableBytes { wipe($0) } }
+
   /// In constant time.
   public func equals(_ other: [UInt8]) -> Bool {
     withUnsafeBytes { mine in other.withUnsafeBytes { constantTimeEqual(mine, $0) } }
@@ -56,5 +55,10 @@ public struct Secret: Sendable, CustomStringConvertible, CustomDebugStringConver
 
   public var description: String { "<secret>" }
   public var debugDescription: String { "<secret>" }
-  public var customMirror: Mirror { Mirror(self, children: []) }
 }
+
+#if !hasFeature(Embedded)
+  extension Secret: CustomReflectable {
+    public var customMirror: Mirror { Mirror(self, children: []) }
+  }
+#endif

@@ -91,6 +91,13 @@ public func sha256(_ bytes: Bytes) -> [UInt8] { bytes.withUnsafeBytes { sha256($
 
 public func sha256(utf8 text: String) -> [UInt8] { sha256(Array(text.utf8)) }
 
+/// SHA-1, which the handshake of WebSocket prescribes: 20 bytes. It is not collision resistant.
+public func sha1(_ bytes: [UInt8]) -> [UInt8] {
+  var digest = [UInt8](repeating: 0, count: Int(SHA_DIGEST_LENGTH))
+  SHA1(bytes, bytes.count, &digest)
+  return digest
+}
+
 /// HMAC-SHA-256 (RFC 2104): 32 bytes. About 1 us and a few allocations.
 public func hmacSHA256(key: UnsafeRawBufferPointer, _ data: UnsafeRawBufferPointer) -> [UInt8] {
   invariant(key.count <= Int(Int32.max), "HMAC key of \(key.count) bytes")

@@ -7,6 +7,32 @@ final class KeyHandle: @unchecked Sendable {
   let raw: OpaquePointer
   init(_ raw: OpaquePointer) { self.raw = raw }
   deinit { EVP_PKEY_free(raw) }
+
+  func sign(_ input: [UInt8], hash: String?) throws(CryptoFault) -> [UInt8] {
+    let context = try check(EVP_MD_CTX_new())
+    defer { EVP_MD_CTX_free(context) }
+    try check(
+      EVP_DigestSignInit_ex(
+        context, nil, hash, nil, nil, raw, nil))
+    var count = 0
+    try check(EVP_DigestSign(context, nil, &count, input, input.count))
+    var out = [UInt8](repeating: 0, count: count)
+    try check(EVP_DigestSign(context, &out, &count, input, input.count))
+    return Array(out.prefix(count))
+  }
+
+  func isValid(_ signature: [UInt8], _ input: [UInt8], hash: String?) -> Bool {
+    guard let context = EVP_MD_CTX_new() else { return false }
+    defer {
+      EVP_MD_CTX_free(context)
+      ERR_clear_error()
+    }
+    guard
+      EVP_DigestVerifyInit_ex(context, nil, hash, nil, nil, raw, nil)
+        == 1
+    else { return false }
+    return EVP_DigestVerify(context, signature, signature.count, input, input.count) == 1
+  }
 }
 
 extension SuiteParts {
@@ -47,6 +73,26 @@ extension SuiteParts {
     var out = [UInt8](repeating: 0, count: count)
     try check(EVP_PKEY_get_raw_public_key(key.raw, &out, &count), .badKey)
     return out
+  }
+
+  /// The Diffie-Hellman secret of a private and a public key.
+  func exchange(_ own: Secret, _ other: [UInt8]) throws(CryptoFault) -> Secret {
+    let name = exchangeName
+    let mine = try privateKey(own, named: name)
+    let theirs = try publicKey(other, named: name)
+    let context = try check(EVP_PKEY_CTX_new_from_pkey(nil, mine.raw, nil))
+    defer { EVP_PKEY_CTX_free(context) }
+    try check(EVP_PKEY_derive_init(context))
+    try check(EVP_PKEY_derive_set_peer(context, theirs.raw), .badKey)
+    var result: Int32 = 0
+    var count = sharedBytes
+    let shared = Secret(count: count) {
+      result = EVP_PKEY_derive(
+        context, $0.baseAddress?.assumingMemoryBound(to: UInt8.self), &count)
+    }
+    // Points of small order give a secret of zeros, which libcrypto refuses.
+    try check(result, .badKey)
+    return shared
   }
 
   /// The scalar times the group's base point. A scalar of 0, or of the order and more, is refused.

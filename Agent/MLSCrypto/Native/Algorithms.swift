@@ -1,16 +1,6 @@
 internal import Base
 internal import CLibcrypto
 
-/// Why an operation on keys failed. Names no key and no message.
-public enum CryptoFault: Error, Equatable, Sendable {
-  /// A key, point or scalar that the suite does not allow.
-  case badKey
-  /// A ciphertext or tag that does not fit key, nonce and associated data.
-  case notAuthentic
-  /// A refusal of libcrypto that no input explains.
-  case library
-}
-
 /// Handles of libcrypto, fetched once: a fetch for each call takes longer than most calls.
 /// SAFETY: the handles are never freed, and libcrypto only reads them.
 struct Algorithms: @unchecked Sendable {

@@ -1,0 +1,40 @@
+internal import Base
+public import BaseCrypto
+
+extension CipherSuite {
+  /// `EncryptWithLabel` for many receivers, on all cores; each has its own ephemeral key. In the order of `list`.
+  public func seal(
+    _ list: [(plaintext: Secret, receiver: [UInt8])], label: String, context: [UInt8]
+  ) throws(CryptoFault) -> [HpkeSealed] {
+    let context = scheduleContext(CipherSuite.signed(label, context))
+    return try Cores.map(list.count) { index throws(CryptoFault) in
+      try seal(list[index].plaintext, to: list[index].receiver, context)
+    }
+  }
+
+  /// The place of the first signature that is not valid; nil: all are. Many are checked on all cores.
+  public func firstInvalid(_ list: [SignedContent]) -> Int? { firstInvalid(list) {}.place }
+
+  /// The same, with other work that is done meanwhile.
+  public func firstInvalid<T: Sendable>(
+    _ list: [SignedContent], beside work: @Sendable () -> T
+  ) -> (place: Int?, made: T) {
+    var areValid = [Bool](repeating: true, count: list.count + 1)
+    var made: T?
+    withUnsafeMutablePointer(to: &made) { made in
+      areValid.withUnsafeMutableBufferPointer { areValid in
+        // Each index writes to its own place.
+        nonisolated(unsafe) let (made, areValid) = (made, areValid)
+        Cores.each(list.count + 1) { index in
+          if index == 0 {
+            made.pointee = work()
+          } else {
+            areValid[index] = list[index - 1].isValid(self)
+          }
+        }
+      }
+    }
+    guard let made else { invariantFailure("the work beside the signatures was not done") }
+    return (areValid.firstIndex(of: false).map { $0 - 1 }, made)
+  }
+}

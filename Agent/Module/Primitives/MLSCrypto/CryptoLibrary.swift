@@ -1,0 +1,4 @@
+package enum CryptoLibrary {
+  /// The module's libraries need no preparation.
+  package static func prepare() {}
+}

@@ -1,0 +1,27 @@
+// The functions that Embedded Swift and the C libraries expect, and that wasi-libc lacks or would answer through WASI.
+#include "runtime.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "host.h"
+
+void module_fail(const char *text) {
+  host_print(text, strlen(text));
+  __builtin_trap();
+}
+
+void __assert_fail(const char *condition, const char *file, int line, const char *function) { module_fail(condition); }
+
+// Swift does not test every allocation for null, and the address 0 is valid in WebAssembly.
+int __real_posix_memalign(void **out, size_t alignment, size_t size);
+int __wrap_posix_memalign(void **out, size_t alignment, size_t size) {
+  if (__real_posix_memalign(out, alignment, size) != 0) module_fail("the module is out of memory");
+  return 0;
+}
+
+const char *_swift_stdlib_strtod_clocale(const char *text, double *out) {
+  char *end;
+  *out = strtod(text, &end);
+  return end;
+}

@@ -1,0 +1,141 @@
+"""The Swift targets of the WebAssembly module, and their compilation as Embedded Swift."""
+
+import functools
+import re
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from module_cache import ROOT, digest, read, run, step, write
+from module_libraries import FEATURES, LIBC_HEADERS, header_flags, system_archives
+
+PRIMITIVES = "Agent/Module/Primitives"
+# The folders of each target, each followed by the patterns of the files that the module uses there.
+TARGETS: dict[str, tuple[str, ...]] = {
+    "Base": (
+        "Base/Base",
+        "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* Names "
+        "PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* UnreadyCause Varint",
+        *(f"{PRIMITIVES}/Base", "*"),
+    ),
+    "BaseCrypto": (
+        "Base/Crypto",
+        "CertificateFile ForeignFile PemText Random SavedSecret Secret",
+        f"{PRIMITIVES}/BaseCrypto",
+        "*",
+    ),
+    "MLSCrypto": (
+        *("Agent/MLSCrypto", "Aead CipherSuite CryptoFault Curve25519 Hpke Kdf SecretBuffer Signatures"),
+        *(f"{PRIMITIVES}/MLSCrypto", "*"),
+    ),
+    **{name: (f"{PRIMITIVES}/{name}", "*") for name in ("Digest", "Report")},
+    "Codec": ("Proto/Codec", "GrpcFrame ProtoMessage WireReader WireWriter"),
+    "ChannelMessages": ("Proto/Messages/Channel", "Catalogue Queue QueueLog"),
+    "CredentialMessages": ("Proto/Messages/Credential", "*"),
+    "GrpcMessages": ("Proto/Messages/Grpc", "Health"),
+    "Loop": ("Transport/Loop", "ConnectionText DialLimits Endpoint Host* HttpProxy OutputBuffer ProxyRules"),
+    "Http": (
+        "Transport/Http",
+        "Allowance AnswerReader FrameRing Keepalive ServerGreeting StreamError String+Ascii WebAddress WebRequest",
+    ),
+    "Grpc": ("Transport/Grpc", "CallEnding Deframer GrpcText"),
+    "WebSocket": ("Transport/WebSocket", "ClientHandshake FlowWindow Frame* WebSocketFault WebSocketLimits"),
+    "SocketNetwork": ("Agent/SocketNetwork", "*"),
+    "WebSocketWire": ("Transport/WebSocketWire", "*"),
+    "ModuleHost": ("Agent/Module/ModuleHost", "*"),
+    "AgentStore": (
+        *("Agent/AgentStore", "AgentStep AgentStore *+HostStore *+SignatureKey Fault+Directory RowTable"),
+        *("Agent/Module/AgentStore", "*"),
+    ),
+    "AgentProcess": ("Agent/Module/AgentProcess", "*"),
+    "AgentSetup": ("Agent/AgentSetup", "Agent* IssuerToken+Proof PathShape SecretFile", "Agent/Module/AgentSetup", "*"),
+    "AgentModule": ("Agent/Module/AgentModule", "*"),
+    "PortWire": ("Agent/PortWire", "*"),
+    "P2P": ("Transport/P2P", "RadixText"),
+    "RegistryMessages": ("Proto/Messages/Registry", "AnycastRegistry"),
+    "WellKnownMessages": ("Proto/Messages/WellKnown", "ProtoTimestamp"),
+    "SkillRecords": ("Registry/SkillRecords", "*"),
+    **{name: (f"Proto/{name}", "*") for name in ("Json", "CallRules", "SessionWire")},
+    **{name: (f"Agent/{name}", "*") for name in ("AgentBase", "Credentials", "JsonSchema", "Calls", "CallCrypto")},
+    **{name: (f"Agent/{name}", "*") for name in ("CallClient", "RelayAccess", "SkillLookup", "Patterns")},
+    # Only tests use these.
+    **{name: (f"Tests/{name}", "*") for name in ("Seeded", "CallVectors")},
+    "ModuleProbe": ("Tests/ModuleProbe", "*", "Tests/fuzz/Core", "*"),
+}
+COMPILER = [
+    *("swiftc", "-target", "wasm32-unknown-none-wasm", "-enable-experimental-feature", "Embedded"),
+    *("-swift-version", "6", "-package-name", "posthouse", "-wmo", "-parse-as-library"),
+    *("-enable-upcoming-feature", "InternalImportsByDefault", "-Werror", "EmbeddedRestrictions"),
+    # These are the checks of a native release build: overflow, bounds and preconditions.
+    *("-assert-config", "Release", "-enforce-exclusivity=unchecked"),
+    *("-Xfrontend", "-disable-stack-protector", "-diagnostic-style=llvm"),
+    *("-Xcc", "-nostdlibinc", "-Xcc", f"-idirafter{LIBC_HEADERS}"),
+]
+IMPORT = re.compile(r"^(?:[@\w]+ )*import (?:\w+ )?(\w+)", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Target:
+    name: str
+    files: dict[str, bytes]
+    # The Swift targets and the folders of Clib that it imports, also indirectly.
+    imports: set[str]
+    c_modules: set[str]
+
+
+@functools.cache
+def target(name: str) -> Target:
+    if name not in TARGETS:
+        sys.exit(f"{name} is not a part of the module: ops/dev/module_targets.py lists the targets")
+    paths: list[Path] = []
+    for folder, patterns in zip(TARGETS[name][::2], TARGETS[name][1::2], strict=True):
+        paths += [path for pattern in patterns.split() for path in (ROOT / folder).rglob(pattern + ".swift")]
+    files = read(paths)
+    named = set(IMPORT.findall(b"".join(files.values()).decode()))
+    c_modules = {one for one in named if (ROOT / "Clib" / one / "module.modulemap").exists()}
+    imports = named - c_modules
+    for imported in sorted(imports):
+        imports |= target(imported).imports
+        c_modules |= target(imported).c_modules
+    return Target(name, files, imports, c_modules)
+
+
+@functools.cache
+def headers(name: str) -> Path:
+    """Returns a copy of the headers in a folder of Clib. Its path changes with their content."""
+    files = read([*ROOT.glob(f"Clib/{name}/*.h"), ROOT / "Clib" / name / "module.modulemap"])
+    return step("copying", name, files, lambda out: write(files, out)) / "Clib" / name
+
+
+def compile_target(verb: str, name: str, flags: list[str]) -> Path:
+    """Compiles a target after its imports, unless their compiled form and its own files are unchanged."""
+    system_archives()
+    own = target(name)
+    below = [check(imported) for imported in sorted(own.imports)]
+    command = [*COMPILER, *flags, "-module-name", name, *own.files]
+    command += [f"-I{headers(module)}" for module in sorted(own.c_modules)]
+    command += for_clang(header_flags(own.c_modules))
+
+    def make(out: Path) -> None:
+        write(own.files, out)
+        failure = f"{name} is not Embedded Swift: docs/internals/client-core.md lists the rules"
+        run(*command, "-file-prefix-map", f"{out}=.", *(f"-I{folder}" for folder, _ in below), cwd=out, failure=failure)
+
+    return step(verb, name, (command, own.files, [compiled for _, compiled in below]), make)
+
+
+def for_clang(flags: Iterable[str]) -> list[str]:
+    return [word for flag in flags for word in ("-Xcc", flag)]
+
+
+@functools.cache
+def check(name: str) -> tuple[Path, str]:
+    """Compiles a target to unoptimised intermediate code. Returns the folder and the digest of its Swift module."""
+    folder = compile_target("compiling", name, ["-Onone", "-emit-module", "-avoid-emit-module-source-info"])
+    return folder, digest((folder / f"{name}.swiftmodule").read_bytes())
+
+
+def generate(name: str, level: str) -> Path:
+    """Returns an object file with a target and all that it uses of its imports, optimised as one program."""
+    return compile_target("generating", name, [level, *for_clang(FEATURES), "-c", "-o", "swift.o"]) / "swift.o"
