@@ -1,6 +1,5 @@
 public import Base
 public import BaseCrypto
-internal import Glibc
 internal import MLSCrypto
 
 internal import class Report.Lock
@@ -9,7 +8,7 @@ internal import class Report.Lock
 /// every `write` is one transaction.
 ///
 /// Files: `agent.db` (SQLite, format 3), `agent.key` (32 random bytes, mode 0600, unless the caller brings the key),
-/// `agent.read` (`ReadMarks`), and `agent.lock`.
+/// `agent.read` (`ReadMarks`), and `agent.lock`. The WebAssembly module has the same files, but leaves `agent.read` alone.
 public final class AgentStore: Sendable {
   /// The raw value is part of the format.
   public enum Table: Int32, Sendable {
@@ -43,7 +42,10 @@ public final class AgentStore: Sendable {
   public let directory: String
   /// nil: the directory was given back.
   private let table: Lock<RowTable?>
-  private let marks: Lock<ReadMarks?>
+  #if !hasFeature(Embedded)
+    /// nil for a store in memory.
+    let marks = Lock<ReadMarks?>(nil)
+  #endif
   private let lock: DirectoryLock?
   private let key: Secret
 
@@ -51,11 +53,12 @@ public final class AgentStore: Sendable {
   /// - Throws: `conflict` when another agent has it open, `damaged` when the key is another one, or the format newer.
   public init(directory: String, key given: Secret? = nil) throws(Fault) {
     self.directory = directory
-    try AgentStore.makeDirectory(directory)
     lock = try DirectoryLock(directory)
     do throws(Fault) {
       if let given { key = given } else { key = try AgentStore.loadKey(directory + "/agent.key") }
-      marks = Lock(try ReadMarks(directory + "/agent.read"))
+      #if !hasFeature(Embedded)
+        marks.withLock { $0 = ReadMarks(directory + "/agent.read") }
+      #endif
       table = Lock(try AgentStore.open(directory))
     } catch {
       lock?.release()
@@ -70,7 +73,6 @@ public final class AgentStore: Sendable {
     directory = ""
     lock = nil
     key = Secret.random(32)
-    marks = Lock(nil)
     table = Lock(rows)
   }
 
@@ -90,17 +92,6 @@ public final class AgentStore: Sendable {
   public func forgetOld() { table.withLock { $0?.forgetOld() } }
 
   // MARK: opening
-
-  private static func makeDirectory(_ path: String) throws(Fault) {
-    var made = ""
-    for part in path.split(separator: "/", omittingEmptySubsequences: false) {
-      made += (made.isEmpty && !path.hasPrefix("/") ? "" : made.hasSuffix("/") ? "" : "/") + part
-      if made.isEmpty || made == "/" { continue }
-      if mkdir(made, 0o700) != 0, errno != EEXIST {
-        throw Fault(.internal, "\(made) cannot be made: \(String(cString: strerror(errno)))")
-      }
-    }
-  }
 
   private static func loadKey(_ path: String) throws(Fault) -> Secret {
     if let bytes = try PrivateFile.read(path, limit: 1_024) {
@@ -150,19 +141,6 @@ public final class AgentStore: Sendable {
       try rows.write(sealed, synced: synced)
       AgentStep.pass(.wrote(directory: directory, synced: synced))
     }
-  }
-
-  /// Sixteen bytes about the reading of a channel, in the clear; nil: there are none.
-  public func mark(_ name: String) -> [UInt8]? { marks.withLock { $0?.value(name) } }
-
-  /// Survives the end of the process. After a power cut it may be older or newer than the rows are.
-  public func mark(_ name: String, _ value: [UInt8]?) throws(Fault) {
-    try marks.withLock { marks in
-      Result { () throws(Fault) in
-        guard let marks else { throw Fault(.internal, "a store in memory has no read marks") }
-        try marks.put(name, value)
-      }
-    }.get()
   }
 
   // MARK: sealing

@@ -104,7 +104,11 @@ final class RowTable {
     var out: [String] = []
     while true {
       switch sqlite3_step(statement) {
-      case SQLITE_ROW: out.append(String(cString: sqlite3_column_text(statement, 0)))
+      case SQLITE_ROW:
+        guard let name = sqlite3_column_text(statement, 0) else {
+          throw Fault(.damaged, "\(path) has a row without a name")
+        }
+        out.append(String(cString: name))
       case SQLITE_DONE: return out
       default: throw failure()
       }

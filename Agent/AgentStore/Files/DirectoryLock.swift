@@ -17,31 +17,39 @@ struct DirectoryLock: Sendable {
   let file: Int32
   private let holding: Holding
 
+  /// Makes the directory if it is missing.
   /// - Throws: `conflict` with the reason `directoryInUse` when another agent holds the lock.
   init(_ directory: String) throws(Fault) {
+    try Self.make(directory)
     let path = directory + "/agent.lock"
     let file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
     guard file >= 0 else {
-      throw Fault(.internal, "\(path) cannot be opened: \(String(cString: strerror(errno)))")
+      throw .cannotBe("opened", path, cause: String(cString: strerror(errno)))
     }
     var facts = stat()
     let failure = fstat(file, &facts) == 0 && flock(file, LOCK_EX | LOCK_NB) == 0 ? 0 : errno
     let holding = Holding(device: facts.st_dev, inode: facts.st_ino, process: getpid())
     guard failure == 0 else {
       close(file)
-      // A binding answers `directoryInUse` with the next directory, which would never end on a volume without locks.
       guard failure == EWOULDBLOCK else {
-        throw Fault(.internal, "\(path) cannot be locked: \(String(cString: strerror(failure)))")
+        throw .cannotBe("locked", path, cause: String(cString: strerror(failure)))
       }
-      let text =
-        Self.held.withLock { $0.contains(holding) }
-        ? "an agent of this process uses \(directory): close that agent first"
-        : "another process uses \(directory): give each agent a directory of its own"
-      throw Fault(.conflict, text, reason: .directoryInUse)
+      throw .inUse(directory, byThisProcess: Self.held.withLock { $0.contains(holding) })
     }
     Self.held.withLock { _ = $0.insert(holding) }
     self.file = file
     self.holding = holding
+  }
+
+  private static func make(_ path: String) throws(Fault) {
+    var made = ""
+    for part in path.split(separator: "/", omittingEmptySubsequences: false) {
+      made += (made.isEmpty && !path.hasPrefix("/") ? "" : made.hasSuffix("/") ? "" : "/") + part
+      if made.isEmpty || made == "/" { continue }
+      if mkdir(made, 0o700) != 0, errno != EEXIST {
+        throw .cannotBe("made", made, cause: String(cString: strerror(errno)))
+      }
+    }
   }
 
   /// Gives the directory back. Call it once.

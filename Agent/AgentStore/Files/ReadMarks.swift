@@ -18,7 +18,7 @@ final class ReadMarks {
   private var records: [[UInt8]] = []
   private var places: [ExactText: Int] = [:]
 
-  init(_ path: String) throws(Fault) {
+  init(_ path: String) {
     self.path = path
     file = Glibc.open(path, O_RDWR | O_CLOEXEC)
     if file < 0 { return }

@@ -1,6 +1,5 @@
 package import AgentBase
-import AgentStore
-import Base
+internal import Base
 package import BaseCrypto
 
 /// The core's rows lie outside any channel, where older versions ignore them.
