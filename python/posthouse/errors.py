@@ -76,7 +76,8 @@ class CallError(PosthouseError):
     Attributes:
         type: The name of the class of the handler's exception, or empty.
         data: The data of the handler's ``HandlerError``, or None. For ``invalid_request`` and ``invalid_result``, it
-            is a dict whose ``path`` names the field. For ``invalid_result``, its ``result`` is the plain result.
+            is a dict whose ``path`` names the field. For ``invalid_result``, its ``result`` is the plain result,
+            or None if the result is malformed.
     """
 
     type: str = ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import inspect
 import json
 import time
@@ -21,8 +22,9 @@ from .._backend.frames import (
 )
 from .._typing.json_values import to_json
 from .._typing.read_back import RESULT
-from ..errors import PosthouseError
+from ..errors import CallError, PosthouseError
 from .port import PIECE_COST, WINDOW_BYTES, Exchange
+from .request_check import InvalidRequest
 from .threads import in_thread
 
 # Bytes, text, or what JSON can hold.
@@ -35,6 +37,7 @@ PLAIN_TYPES = frozenset({bytes, str, dict, list, int, float, bool, type(None)})
 # A producer that has made so many small parts in a row, each within this time, keeps the loop for that time.
 _BURST_PARTS = 8
 _TURN_SECONDS = 0.0002
+_MALFORMED_REMEDY = "report this to the owner of the skill"
 
 
 def encode(value: Value, encoder: json.JSONEncoder = RESULT) -> tuple[int, bytes]:
@@ -51,6 +54,22 @@ def decode(kind: int, data: bytes) -> Value:
     return data.decode() if kind == FORM_TEXT else json.loads(data) if kind == FORM_JSON else data
 
 
+@functools.lru_cache(256)
+def _form_problem(previous: int | None, form: int, is_last: bool) -> str:
+    """Why a piece of this form cannot follow one of the previous form, or empty."""
+    if form & FORM_KIND > FORM_JSON:
+        return "a payload is of an unknown kind"
+    if is_last and form & FORM_CONTINUED:
+        return "a payload is cut short"
+    if previous is None:
+        return ""
+    if previous & FORM_CONTINUED:
+        return "" if form | FORM_CONTINUED == previous else "a payload is cut short"
+    if (previous ^ form) & FORM_STREAMED or (form & FORM_KIND and not form & FORM_STREAMED):
+        return "it is neither one payload nor a stream"
+    return ""
+
+
 class Reader:
     """Joins the pieces of a request or a result to its parts. Raises ``too_large`` beyond ``most`` bytes in memory."""
 
@@ -61,7 +80,8 @@ class Reader:
         # Bytes that `gather` has read, and the kind and data of each part.
         self.held = 0
         self._parts: list[tuple[int, bytes]] = []
-        self._is_streamed = False
+        # The form of the last piece.
+        self._form: int | None = None
         # The beginning of the next part, and its bytes.
         self._pieces: list[bytes] = []
         self._size = 0
@@ -79,10 +99,17 @@ class Reader:
                     self._pieces = []
                     self._parts = []
                     self._size = self.held = 0
+                    self._form = None
                 continue
             self._has_all = event.is_last
-            self._is_streamed = event.form & FORM_STREAMED != 0
+            previous = self._form
+            self._form = event.form
+            if problem := _form_problem(previous, event.form, event.is_last):
+                raise self._malformed(problem)
             if not (kind := event.form & FORM_KIND):
+                # A request without a payload counts as empty bytes.
+                if event.data or (previous is None and not event.form and self._is_result):
+                    raise self._malformed("a piece has no payload")
                 continue
             data = event.data
             size = self._size + len(data)
@@ -97,7 +124,7 @@ class Reader:
                 self._pieces = []
                 self._size = 0
             if not gathers:
-                return decode(kind, data)
+                return self._decode(kind, data)
             self.held += size + 64
             self._parts.append((kind, data))
         return END
@@ -120,9 +147,9 @@ class Reader:
         """
         gathered = self._parts
         self._parts = []
-        if gathered and not self._is_streamed:
-            return decode(*gathered[0])
-        parts = [decode(*part) for part in gathered]
+        if gathered and not (self._form or 0) & FORM_STREAMED:
+            return self._decode(*gathered[0])
+        parts = [self._decode(*part) for part in gathered]
         for kind in (bytes, str) if joins else ():
             if all(isinstance(part, kind) for part in parts):
                 return kind().join(parts)
@@ -131,6 +158,27 @@ class Reader:
     async def whole(self) -> Value:
         await self.gather()
         return self.value()
+
+    @property
+    def _is_result(self) -> bool:
+        """The handles of leases are negative."""
+        return self.exchange.handle > 0
+
+    def _decode(self, kind: int, data: bytes) -> Value:
+        try:
+            return decode(kind, data)
+        except RecursionError:
+            raise self._malformed("its JSON is nested too deeply") from None
+        except ValueError as error:
+            raise self._malformed(f"its {'text' if kind == FORM_TEXT else 'JSON'} does not decode: {error}") from None
+
+    def _malformed(self, problem: str) -> PosthouseError:
+        if not self._is_result:
+            return InvalidRequest(problem)
+        text = f"runtime error: the skill has run, but its result is malformed: {problem} ({_MALFORMED_REMEDY})"
+        error = CallError(text, "invalid_result", _MALFORMED_REMEDY)
+        error.data = {"path": "", "result": None}
+        return error._of_call(self.exchange.call_id)
 
 
 async def send_parts(
@@ -170,17 +218,18 @@ async def send_parts(
 
 async def _send_async_parts(exchange: Exchange, parts: AsyncIterator[Value], encoder: json.JSONEncoder) -> None:
     quick_parts = 0
-    asked_at = turn_began = time.monotonic()
+    # On Windows, `time.monotonic` moves in steps of 16 ms.
+    asked_at = turn_began = time.perf_counter()
     async for part in parts:
         kind, data = encode(part, encoder)
         if not exchange.try_send(kind | FORM_STREAMED, data, False):
             await exchange.send(kind | FORM_STREAMED, data, False)
         if exchange.is_over:
             break
-        now = time.monotonic()
+        now = time.perf_counter()
         quick_parts = quick_parts + 1 if now - asked_at < _TURN_SECONDS and len(data) < PIECE_COST else 0
         asked_at = now
         # A producer that never waits must not hold its parts back, nor starve other calls.
         if quick_parts < _BURST_PARTS or now - turn_began >= _TURN_SECONDS:
             await asyncio.sleep(0)
-            asked_at = turn_began = time.monotonic()
+            asked_at = turn_began = time.perf_counter()

@@ -143,11 +143,9 @@ class Jobs:
         exchange = await (await self._access.calls()).follow(frames.MODE_COLLECT, job.skill, job.key, wait)
         try:
             value = await Reader(exchange, RESULT_BYTES).whole()
-        except (ValueError, RecursionError):
-            return Outcome.failure(
-                job, PosthouseError("the skill has run, but its result is malformed", "invalid_result")
-            )
         except PosthouseError as error:
+            if error.code == "invalid_result":
+                return Outcome.failure(job, error)
             if error.code != "too_large" or exchange.error:
                 raise
             text = f"the skill has run, but its result has more than {RESULT_BYTES >> 20} MiB"
