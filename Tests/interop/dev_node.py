@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 
+from kit.backend import backend_variables
 from kit.node import ROOT, Report, _die_with_parent, poll
 from kit.package import SOON, use_package
 
@@ -127,7 +128,7 @@ def main() -> int:
     if os.geteuid() == 0 and any(os.path.exists(f"{top}/posthouse/admin.sock") for top in ("/run", "/var/lib")):
         return report.skip("root's commands would go to this machine's own node")
     for name in list(os.environ):
-        if name.startswith(("POSTHOUSE_", "XDG_")) and name != "POSTHOUSE_AGENT_LIBRARY":
+        if name.startswith(("POSTHOUSE_", "XDG_")) and name not in ("POSTHOUSE_AGENT_LIBRARY", *backend_variables()):
             del os.environ[name]
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(HOME=home, PATH=f"{pathlib.Path(a.bin).resolve()}:{os.environ['PATH']}")

@@ -60,6 +60,7 @@ TESTS = [
     ("python-timed", [PYTEST, "-m", "alone"], (480, 480), "Ctrl-C and timeouts end waits in time; 100 agents, 200 channels"),
     ("python-websocket", [PYTEST, "--carrier", "websocket", "-m", "not slow", "-n", "3"], (900, 900), "the SDK over WebSocket"),
     ("python-wasm", [PYTEST, "--backend", "wasm", "-m", "not slow", "-n", "3"], (900, 900), "the SDK on the module"),
+    ("windows-python", ["windows_python.py"], (900, 900), "in Wine: files, Ctrl-C, drains by Ctrl-Break, .cmd servers"),
     ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
     ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
@@ -274,7 +275,7 @@ TESTS = [
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
-        "python-websocket", "silent-region",
+        "python-websocket", "python-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}

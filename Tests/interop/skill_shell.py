@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Iterator
 
 from dev_node import Dev
+from kit.backend import backend_variables
 from kit.node import ROOT, Report, _die_with_parent, poll
 from kit.package import SOON, use_package
 
@@ -265,7 +266,7 @@ def main() -> int:
     steps = (manual, catalogue, payloads, failures, cancellation, draining, credentials, exiting)
     parts = {one.__name__: one for one in steps}
     for name in list(os.environ):
-        if name.startswith(("POSTHOUSE_", "XDG_")) and name != "POSTHOUSE_AGENT_LIBRARY":
+        if name.startswith(("POSTHOUSE_", "XDG_")) and name not in ("POSTHOUSE_AGENT_LIBRARY", *backend_variables()):
             del os.environ[name]
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(HOME=home, PATH=f"{pathlib.Path(a.bin).resolve()}:{os.environ['PATH']}")

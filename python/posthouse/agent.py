@@ -232,6 +232,7 @@ class Agent(AgentBase):
 
         On SIGTERM it accepts no more calls, lets the running ones finish, and returns. The program then has 10 s
         to exit. All this requires the main thread, and a program that neither handles nor ignores the signal.
+        On Windows, Ctrl-Break takes the place of SIGTERM.
 
         Args:
             grace: Seconds for running handlers after SIGTERM. Then they are cancelled.

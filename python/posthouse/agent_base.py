@@ -197,7 +197,8 @@ class AgentBase:
             if len(sick) > _NAMED_SKILLS:
                 sick[_NAMED_SKILLS:] = [f"and {len(sick) - _NAMED_SKILLS} more"]
             reason = "; ".join(sick)
-        return Health(is_healthy=not reason, reason=reason, skills=skills)
+        backend = library.backend_name() if self._opened else ""
+        return Health(is_healthy=not reason, reason=reason, skills=skills, backend=backend)
 
     @property
     def is_healthy(self) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -27,11 +27,13 @@ class Health:
         is_healthy: Whether all skills are being served. An open agent without skills is always healthy.
         reason: Why the agent is not healthy, or empty. It names ten skills at most.
         skills: The health of each skill, by the name that ``Agent.skill`` was given.
+        backend: ``native`` for the library, or ``wasm`` for the WebAssembly module. It is empty until the agent opens.
     """
 
     is_healthy: bool
     reason: str
     skills: Mapping[str, SkillHealth]
+    backend: str = field(default="", compare=False)
 
     def __bool__(self) -> bool:
         return self.is_healthy

@@ -11,14 +11,17 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._agent.credential import PinnedCredential
+from ._system.files import folder_name
 
 PROGRAM = "POSTHOUSED"
+_REMEDY = "run a node from the container image, and give your agents its credential in POSTHOUSE_CREDENTIAL"
 # Ends the relay when the pipe from this process closes, so also when this process is killed.
 KEEPER = '"$@" & relay=$!; echo "$relay" >pid; exec >&- 2>&-; cat >/dev/null; kill -9 "$relay"; wait "$relay"'
 
@@ -43,13 +46,16 @@ def find_program(given: str | None = None) -> str:
         The absolute path.
 
     Raises:
-        FileNotFoundError: A program is missing.
+        FileNotFoundError: A program is missing, as it always is on macOS and Windows.
     """
+    if sys.platform != "linux":
+        raise FileNotFoundError(f"no program posthoused, as a node runs only on Linux: {_REMEDY}")
     found = given or os.environ.get(PROGRAM) or _program_of_wheel() or shutil.which("posthoused")
     if not found or not os.access(found, os.X_OK):
         raise FileNotFoundError(
             f"no program posthoused{f' at {found}' if found else ''}: install the wheel posthouse-server, or "
-            f"build it ('make build' puts it into .build/release), then put it on PATH or name it in {PROGRAM}"
+            f"build it ('make build' puts it into .build/release), then put it on PATH or name it in {PROGRAM}; "
+            f"where neither is possible, {_REMEDY}"
         )
     program = pathlib.Path(found).resolve()
     if not os.access(program.with_name("posthouse"), os.X_OK):
@@ -91,7 +97,7 @@ class Relay:
             settings: The node's settings, such as ``{"retention.messages": 100}``.
 
         Raises:
-            FileNotFoundError: A program is missing.
+            FileNotFoundError: A program is missing, as it always is on macOS and Windows.
         """
         self._settings = dict(settings or {})
         self.tenant = tenant
@@ -128,7 +134,7 @@ class Relay:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
-                text=True,
+                encoding="utf-8",
                 env=_environment(),
                 cwd=self.directory,
                 # Ctrl-C is for the test, which ends the relay when it is done.
@@ -149,7 +155,7 @@ class Relay:
         done = subprocess.run(
             [str(pathlib.Path(self._program).with_name("posthouse")), *words],
             capture_output=True,
-            text=True,
+            encoding="utf-8",
             check=False,
             env=_environment() | {"POSTHOUSE_ADMIN_SOCKET": os.path.join(self.directory, "admin.sock")},
             timeout=self._start_timeout,
@@ -202,7 +208,7 @@ class Relay:
             All that the relay has logged.
         """
         with contextlib.suppress(FileNotFoundError):
-            return pathlib.Path(self.directory, "log").read_text(errors="replace")
+            return pathlib.Path(self.directory, "log").read_text("utf-8", errors="replace")
         return ""
 
     def agent(self, name: str) -> dict[str, Any]:
@@ -216,7 +222,7 @@ class Relay:
         """
         return {
             "endpoint": self.endpoint,
-            "data_dir": os.path.join(self.directory, "agents", name.encode().hex()),
+            "data_dir": os.path.join(self.directory, "agents", folder_name(name)),
             "identity": name,
             "api_key": self.api_key,
             "api_url": self.api_url,

@@ -11,7 +11,7 @@ from kit.package import SOON, gather, raised
 from posthouse import AuthError, ChannelError, Envelope, Protocol
 from posthouse.bridge import ProtocolBridge
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.channels]
 
 
 @pytest.mark.own_relay({"retention.messages": 100})

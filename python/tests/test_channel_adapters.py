@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 
+import pytest
 from kit.node import poll
 from kit.package import SOON, gather, raised, until
 from posthouse import Envelope, Protocol
@@ -11,6 +12,8 @@ from posthouse.bridge import ProtocolBridge
 from posthouse.integrations.a2a import SkytaleA2AAdapter
 from posthouse.integrations.mcp_transport import SkytaleTransport
 from posthouse.integrations.slim import SLIMAdapter
+
+pytestmark = pytest.mark.channels
 
 DEEP = b"[" * 5000 + b"]" * 5000
 # Payloads that are no JSON object, and headers that are no envelope's.

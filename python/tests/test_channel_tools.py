@@ -13,7 +13,7 @@ import pytest
 from kit.node import poll
 from kit.package import SOON, Sandbox
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.channels]
 
 
 @pytest.fixture(autouse=True)

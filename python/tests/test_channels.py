@@ -4,6 +4,8 @@ import pytest
 from kit.package import SOON, Sandbox, code_of
 from posthouse import Agent, BlockingAgent
 
+pytestmark = pytest.mark.channels
+
 
 @pytest.mark.quick
 def test_an_invited_agent_joins_as_a_verified_member(sandbox, new_agent):

@@ -13,6 +13,8 @@ from kit.node import poll
 from kit.package import SOON, gather, raised, until
 from posthouse import Envelope, Protocol, TransportError, aio
 
+pytestmark = pytest.mark.channels
+
 
 class HandlerError(Exception):
     pass

@@ -61,6 +61,11 @@ def python_for(name: str) -> str | None:
     return sys.executable if "mcp" not in name or importlib.util.find_spec("mcp") else None
 
 
+def case(name):
+    has_channels = name.startswith(("05_", "06_", "compatibility/"))
+    return pytest.param(name, OUTPUT[name], id=name, marks=[pytest.mark.channels] * has_channels)
+
+
 def test_every_example_is_listed():
     folder = ROOT / "examples"
     files = [*folder.glob("*.py"), *folder.glob("compatibility/skytale_*.py"), folder / NOISY]
@@ -68,7 +73,7 @@ def test_every_example_is_listed():
 
 
 @pytest.mark.own_relay
-@pytest.mark.parametrize(("name", "wanted"), OUTPUT.items(), ids=OUTPUT)
+@pytest.mark.parametrize(("name", "wanted"), [case(name) for name in OUTPUT])
 def test_an_example_prints_its_lines_three_times(relay, name, wanted):
     variables = {
         **os.environ,

@@ -78,6 +78,7 @@ async def test_calls_to_a_thousand_unserved_skills_hold_up_nothing(skill, settin
 
 
 @pytest.mark.own_relay
+@pytest.mark.registry
 async def test_an_agent_has_more_skills_than_the_registry_takes(settings, log):
     async with Agent(**settings("worker")) as agent:
         for number in range(300):
@@ -152,6 +153,7 @@ async def test_a_wrong_key_fails_the_open_or_else_the_waiting_requests(skill, se
         assert [type(one) for one in await asyncio.wait_for(waiting, SOON)] == [AuthError] * 3
 
 
+@pytest.mark.channels
 def test_the_compatibility_client_opens_before_the_relay(relay, sandbox, late, monkeypatch, tmp_path):
     monkeypatch.setenv("POSTHOUSE_URL", late.url)
     with SkytaleClient(data_dir=tmp_path, identity="early", api_key=relay.api_key) as client:
@@ -160,6 +162,7 @@ def test_the_compatibility_client_opens_before_the_relay(relay, sandbox, late, m
 
 
 @pytest.mark.slow
+@pytest.mark.channels
 def test_the_mcp_server_opens_before_the_relay(relay, sandbox, late, refusing_url, monkeypatch, tmp_path):
     from posthouse.integrations.mcp import _make_manager
 

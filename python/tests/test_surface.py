@@ -1,11 +1,12 @@
 """`Agent` is the core of the Python package: its names, docstrings and errors, its variables, and greenlets."""
 
 import ast
-import importlib
+import importlib.util
 import inspect
 import json
 import os
 import pathlib
+import pickle
 import pydoc
 import re
 import subprocess
@@ -36,17 +37,33 @@ def test_help_uses_the_packages_own_names():
     assert posthouse.SkytaleError is posthouse.PosthouseError, "the base class has both names"
 
 
+def test_released_pickles_find_their_classes():
+    released = {
+        "_connection": "ConnectionState",
+        "_credential": "CredentialInfo",
+        "_issuer": "IssuerToken",
+        "_members": "Invitation Member MemberEvent Protection",
+        "_message": "JsonMessage TextMessage",
+        "_outbox": "Sent",
+        "_requests": "FoundAgent Readers Skill",
+    }
+    for module, names in released.items():
+        for name in names.split():
+            assert pickle.loads(f"cposthouse.{module}\n{name}\n.".encode()) is getattr(posthouse, name)
+
+
 def test_the_core_imports_none_of_its_layers():
     """Only the modules that the agents import can appear in their tracebacks."""
-    package = pathlib.Path(posthouse.__file__).parent
     reached = set()
-    waiting = {"agent", "blocking"}
+    waiting = {"posthouse.agent", "posthouse.blocking"}
     while waiting and not lines_with_the_old_name(" ".join(waiting)):
-        reached.add(module := waiting.pop())
-        for node in ast.walk(ast.parse((package / f"{module}.py").read_text())):
+        reached.add(name := waiting.pop())
+        path = pathlib.Path(posthouse.__file__).parents[1] / f"{name.replace('.', '/')}.py"
+        for node in ast.walk(ast.parse(path.read_text() if path.exists() else "")):
             if isinstance(node, ast.ImportFrom) and node.level:
-                waiting |= ({node.module} if node.module else {one.name for one in node.names}) - reached
-    assert not waiting and "_core" in reached, waiting
+                base = importlib.util.resolve_name("." * node.level + (node.module or ""), name.rpartition(".")[0])
+                waiting |= {base, *(f"{base}.{one.name}" for one in node.names)} - reached
+    assert not waiting and "posthouse._agent.core" in reached, waiting
 
 
 def test_errors_use_the_packages_own_names(relay, sandbox, refusing_url):
@@ -108,6 +125,7 @@ def test_public_functions_document_their_arguments_and_results():
 
 
 @pytest.mark.own_relay
+@pytest.mark.channels
 def test_new_and_older_variables_configure_an_agent(relay, sandbox, refusing_url):
     nowhere = refusing_url
     home = pathlib.Path(relay.directory, "variables")

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from .. import _arguments
 from .._backend import library
+from .._system import files
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -98,15 +99,14 @@ def dev_folder() -> str:
     """The folder of ``posthouse dev``, which has a credential only while that command runs."""
     state = _arguments.path(None, "XDG_STATE_HOME")
     if not os.path.isabs(state):
-        state = os.path.expanduser("~/.local/state")
+        state = files.state_home()
     return os.path.join(state, "posthouse", "dev")
 
 
 def find_dev() -> CredentialSource | None:
     """The credential of ``posthouse dev``. In a shared home, another user's file does not count."""
     file = os.path.join(dev_folder(), "credential")
-    is_own = os.path.exists(file) and os.stat(file).st_uid == os.geteuid()
-    return CredentialSource(file=file, is_dev=True) if is_own else None
+    return CredentialSource(file=file, is_dev=True) if files.is_own(file) else None
 
 
 def trust_fields(

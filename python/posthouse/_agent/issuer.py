@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import inspect
 import itertools
 import os
@@ -13,6 +14,7 @@ from collections.abc import Awaitable, Callable
 
 from .. import _arguments
 from .._backend import library
+from .._system.threads import start_thread
 from . import log_events
 
 TokenCallback = Callable[[], str | Awaitable[str]]
@@ -120,7 +122,7 @@ def keep_alive(given: SignIn, user: object) -> None:
 
 def _serve() -> None:
     for event in log_events.each("token_requests"):
-        threading.Thread(target=_answer, args=(int(event["source"]), event["request"]), daemon=True).start()
+        start_thread(functools.partial(_answer, int(event["source"]), event["request"]), "posthouse token")
 
 
 def _answer(source: int, request: float) -> None:

@@ -7,6 +7,7 @@ import logging
 import os
 
 from .. import _arguments
+from .._system import files
 from . import issuer
 from .credential import Credential, CredentialSource, find_dev
 from .skill_secret import SkillSecret
@@ -150,11 +151,11 @@ def address(given: str | None, service: str, url: str | None) -> str:
 
 
 def _state_folder() -> str:
-    return os.path.join(_arguments.path(None, "XDG_STATE_HOME") or os.path.expanduser("~/.local/state"), "posthouse")
+    return os.path.join(_arguments.path(None, "XDG_STATE_HOME") or files.state_home(), "posthouse")
 
 
 def default_directory(name: str, state_folder: str = "") -> str:
-    return os.path.join(state_folder or _state_folder(), "agents", name.encode().hex())
+    return os.path.join(state_folder or _state_folder(), "agents", files.folder_name(name))
 
 
 class Directories:

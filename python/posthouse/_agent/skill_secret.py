@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import os
 import pathlib
 
 from .. import _arguments
 from .._backend import library
+from .._system import files
 
 # The files that this process has found missing.
 _generated: set[pathlib.Path] = set()
@@ -50,25 +50,12 @@ def stored(directory: str, *, may_generate: bool) -> SkillSecret | None:
     if not directory or not (may_generate or path.exists()):
         return None
     if not path.exists():
-        os.makedirs(directory, 0o700, exist_ok=True)
-        # Few agents come here, and these modules are slow to import.
-        import secrets
-        import tempfile
-
-        with tempfile.NamedTemporaryFile("w", dir=directory) as draft, contextlib.suppress(FileExistsError):
-            draft.write(f"phs_{secrets.token_hex(32)}\n")
-            draft.flush()
-            os.fsync(draft.fileno())
-            os.link(draft.name, path)
-        folder = os.open(directory, os.O_RDONLY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        files.create_secret(str(path), f"phs_{os.urandom(32).hex()}\n".encode())
         _generated.add(path)
     origin = "generated" if path in _generated else "stored"
     try:
         # A program may ask for the secret before it forks, so the usual file is read without the library.
-        return SkillSecret(text=path.read_text("utf-8-sig").strip(), origin=origin)
+        with files.open_secret(str(path)) as file:
+            return SkillSecret(text=file.read().decode("utf-8-sig").strip(), origin=origin)
     except UnicodeDecodeError:
         return SkillSecret(file=str(path), origin=origin)

@@ -1,4 +1,4 @@
-"""Tells each running ``serve()`` of SIGTERM, unless the program handles or ignores that signal itself."""
+"""Tells each running ``serve()`` of SIGTERM, or of Ctrl-Break on Windows, unless the program handles or ignores it."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from typing import Self
 
 from .. import _arguments
 from .._backend import async_wait
+from .._system.signals import POLL_SECONDS, TERMINATE
+from .._system.threads import after_fork
 from .worker import CLEANUP_SECONDS, HOOK_SECONDS
 
 logger = logging.getLogger("posthouse")
@@ -35,8 +37,8 @@ class SigtermListener:
 
     def __enter__(self) -> Self:
         _listeners.append(self)
-        if _is_main_thread() and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
-            signal.signal(signal.SIGTERM, _receive)
+        if _is_main_thread() and signal.getsignal(TERMINATE) is signal.SIG_DFL:
+            signal.signal(TERMINATE, _receive)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -51,8 +53,8 @@ class SigtermListener:
     async def wait(self) -> None:
         """Returns once the signal has come."""
         self._waiter = asyncio.get_running_loop().create_future()
-        if not self._has_signal:
-            await self._waiter
+        while not self._has_signal:
+            await asyncio.wait([self._waiter], timeout=POLL_SECONDS)
         self._is_noticed.set()
 
     def notify(self) -> None:
@@ -77,9 +79,9 @@ class SigtermListener:
             time.sleep(EXIT_SECONDS)
             cause = f"it still runs {EXIT_SECONDS:g} s after serve() has returned"
         # A program that has installed a handler meanwhile decides for itself.
-        if signal.getsignal(signal.SIGTERM) in (_receive, signal.SIG_DFL):
-            logger.error("the process is ended after SIGTERM, as %s", cause)
-            os._exit(128 + signal.SIGTERM)
+        if signal.getsignal(TERMINATE) in (_receive, signal.SIG_DFL):
+            logger.error("the process is ended after %s, as %s", TERMINATE.name, cause)
+            os._exit(128 + TERMINATE)
 
 
 def _is_main_thread() -> bool:
@@ -92,14 +94,14 @@ def _receive(*_: object) -> None:
         listener.notify()
     # The last listener was in another thread, or a library has restored this handler after the listener's end.
     if not listeners and _uninstall():
-        signal.raise_signal(signal.SIGTERM)
+        signal.raise_signal(TERMINATE)
 
 
 def _uninstall() -> bool:
     """Restores the default action, unless the program has installed a handler meanwhile. Returns whether it did."""
-    if signal.getsignal(signal.SIGTERM) is not _receive:
+    if signal.getsignal(TERMINATE) is not _receive:
         return False
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    signal.signal(TERMINATE, signal.SIG_DFL)
     return True
 
 
@@ -109,4 +111,4 @@ def _reset_in_child() -> None:
     _uninstall()
 
 
-os.register_at_fork(after_in_child=_reset_in_child)
+after_fork(_reset_in_child)

@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from .._agent.core import AgentCore
 from .._agent.requests import Skill
+from .._system.signals import TERMINATE
 from .._typing.signature import Signature, docstring
 from ..call import Handler
 from ..errors import PosthouseError
@@ -155,7 +156,7 @@ class SkillServer:
 
         async def drain_at_sigterm() -> None:
             await sigterm.wait()
-            logger.info("%s: SIGTERM received, running calls get %g s to finish", core.settings.name, grace)
+            logger.info("%s: %s received, running calls get %g s to finish", core.settings.name, TERMINATE.name, grace)
             self._begin_stop(grace)
 
         watching = asyncio.create_task(drain_at_sigterm())

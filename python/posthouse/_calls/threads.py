@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
 import contextlib
 import contextvars
 import functools
@@ -12,6 +13,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
 from .._backend import library
+from .._system.threads import result_of, start_thread
 
 logger = logging.getLogger("posthouse")
 T = TypeVar("T")
@@ -44,11 +46,18 @@ def in_thread(work: Callable[[], T], on_end: Callable[[], None] | None = None) -
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(finish, resolve)
 
-    threading.Thread(target=contextvars.copy_context().run, args=(run,), name="posthouse call", daemon=True).start()
+    start_thread(functools.partial(contextvars.copy_context().run, run), "posthouse call")
     return outcome
 
 
-def _run_forever(loop: asyncio.AbstractEventLoop) -> None:
+def _run_forever(made: concurrent.futures.Future[asyncio.AbstractEventLoop]) -> None:
+    try:
+        # On Windows, a loop that the main thread makes would take the wake-up by signals from the program's own loop.
+        loop = asyncio.new_event_loop()
+    except Exception as error:
+        made.set_exception(error)
+        return
+    made.set_result(loop)
     while True:
         try:
             loop.run_forever()
@@ -65,14 +74,15 @@ def run_blocking(work: Coroutine[Any, Any, T]) -> T:
         library.check_fork()
     with _starting:
         if _background is None:
-            _background = asyncio.new_event_loop()
-            threading.Thread(target=_run_forever, args=(_background,), name="posthouse calls", daemon=True).start()
+            made: concurrent.futures.Future[asyncio.AbstractEventLoop] = concurrent.futures.Future()
+            start_thread(functools.partial(_run_forever, made), "posthouse calls")
+            _background = made.result()
     if asyncio._get_running_loop() is _background:
         work.close()
         raise RuntimeError("an async handler cannot use a blocking agent: make the handler a plain function")
     outcome = asyncio.run_coroutine_threadsafe(work, _background)
     try:
-        return outcome.result()
+        return result_of(outcome)
     finally:
         outcome.cancel()
 

@@ -18,6 +18,8 @@ from typing import ParamSpec
 
 from .. import _arguments
 from .._agent import settings
+from .._backend import library
+from .._system.signals import TERMINATE
 from ..agent import Agent
 from ..errors import PosthouseError
 from ..skytale.manager import SkytaleChannelManager
@@ -139,7 +141,7 @@ def _close_at_sigterm(manager: SkytaleChannelManager | None) -> None:
         # The server's thread that reads standard input would keep the process.
         os._exit(0)
 
-    signal.signal(signal.SIGTERM, lambda *_: threading.Thread(target=close, name="posthouse close").start())
+    signal.signal(TERMINATE, lambda *_: threading.Thread(target=close, name="posthouse close").start())
 
 
 def _make_manager() -> SkytaleChannelManager:
@@ -153,10 +155,16 @@ def _open_manager(options: Options) -> SkytaleChannelManager | None:
     """None if no tool requires the agent's directory, or if the server of another assistant holds it."""
     if not {"calls", "channels"} & set(options.groups):
         return None
+    # A server that would be left without tools fails with the agent's error.
+    has_only_channels = set(options.groups) == {"channels"}
+    if library.backend_name() != "native" and not has_only_channels:
+        if "channels" in options.groups:
+            logger.warning("this server has no tools for channels: they require the native library")
+        return None
     try:
         manager = _make_manager()
     except PosthouseError as error:
-        if error.reason != "directory_in_use" or set(options.groups) == {"channels"}:
+        if error.reason != "directory_in_use" or has_only_channels:
             raise
         logger.warning("this server has no tools for channels: %s", error)
         return None

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import io
 import logging
-import signal
 import sys
 from typing import Any
 
+from .._system import signals
 from ..agent import Agent
 from ..call import HandlerError
 from ..errors import PosthouseError
@@ -54,9 +55,7 @@ async def _serve_until_signal(options: Options) -> None:
     """A signal cancels the serving and not the cleanup, which drains the skills before it stops the server."""
     async with contextlib.AsyncExitStack() as cleanup:
         serving = asyncio.create_task(_serve(options, cleanup))
-        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-            if signal.getsignal(number) is not signal.SIG_IGN:
-                asyncio.get_running_loop().add_signal_handler(number, serving.cancel)
+        signals.on_stop(serving.cancel)
         await asyncio.wait([serving])
         if serving.cancelled():
             logger.info("stopping: running calls get %d s to finish", options.grace_seconds)
@@ -75,6 +74,9 @@ def _without_traceback(record: logging.LogRecord) -> bool:
 def main() -> None:
     """Runs the program."""
     options = parse(sys.argv[1:])
+    if isinstance(sys.stdout, io.TextIOWrapper):
+        # On Windows a pipe has a legacy encoding, which lacks most characters that a description may have.
+        sys.stdout.reconfigure(errors="backslashreplace")
     logging.basicConfig(level=logging.INFO, format="posthouse-mcp-worker: %(message)s")
     logger.addFilter(_without_traceback)
     try:

@@ -3,43 +3,31 @@
 from __future__ import annotations
 
 import codecs
-import contextlib
 import hmac
 import os
 import re
 import secrets
 import socket
 import sys
-import tempfile
 
 import uvicorn
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
+
+from ..._system import files
 
 # Seconds for open requests after SIGTERM.
 GRACE_SECONDS = 2
 TOKEN_FILE_BYTES = 4 << 10
 
 
-def _create_token(path: str) -> None:
-    """Of servers that start at once, one makes the file."""
-    folder = os.path.dirname(path)
-    os.makedirs(folder, 0o700, exist_ok=True)
-    with tempfile.NamedTemporaryFile("w", dir=folder) as draft, contextlib.suppress(FileExistsError):
-        draft.write(f"{secrets.token_hex(32)}\n")
-        draft.flush()
-        os.fsync(draft.fileno())
-        os.link(draft.name, path)
-
-
 def _read_token(path: str) -> bytes:
     if not os.path.exists(path):
-        _create_token(path)
-    with open(path, "rb") as file:
-        status = os.fstat(file.fileno())
+        files.create_secret(path, f"{secrets.token_hex(32)}\n".encode())
+    with files.open_secret(path) as file:
+        if not files.is_private(file):
+            raise ValueError(f"other users have access to the token file {path}: {files.PRIVATE_FILE_RULE}")
         saved = file.read(TOKEN_FILE_BYTES)
-    if status.st_mode & 0o077 or status.st_uid != os.geteuid():
-        raise ValueError(f"other users have access to the token file {path}: it must be yours, with mode 600")
     encoding = "utf-16" if saved.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
     token = saved.decode(encoding, "replace").strip()
     if not re.fullmatch("[!-~]{32,256}", token):

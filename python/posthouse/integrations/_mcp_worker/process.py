@@ -11,9 +11,10 @@ import json
 import logging
 import os
 import re
-import signal
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
+
+from ..._system.processes import ProcessTree
 
 logger = logging.getLogger("posthouse")
 
@@ -25,8 +26,7 @@ EXIT_SECONDS = 2.0
 # Seconds between an exit and the end of the output, in whichever order they come.
 LAST_OUTPUT_SECONDS = 0.5
 METHOD_NOT_FOUND = -32601
-# Kills the server's process group when the pipe from the worker closes, so also when the worker is killed.
-KEEPER = 'trap "" TERM INT HUP; read -r line; kill -9 "-$0" 2>/dev/null'
+STDERR = 2
 
 
 class ServerLost(Exception):
@@ -58,7 +58,7 @@ class ServerProcess(asyncio.SubprocessProtocol):
         self._exited: asyncio.Future[None] = self._loop.create_future()
         self._on_tools_changed = on_tools_changed
         self._transport: asyncio.SubprocessTransport | None = None
-        self._keeper: asyncio.subprocess.Process | None = None
+        self._tree = ProcessTree()
         self._partial_line = bytearray()
         self._has_warned = False
         self._ids = itertools.count(1)
@@ -67,15 +67,9 @@ class ServerProcess(asyncio.SubprocessProtocol):
         self._progress: dict[int, Callable[[Json], None]] = {}
 
     async def start(self, command: Sequence[str]) -> None:
-        """The server has a session of its own, so that Ctrl-C drains the worker before the server ends."""
+        """Ctrl-C does not reach the server, so the worker drains before the server ends."""
         try:
-            transport, _ = await self._loop.subprocess_exec(
-                lambda: self, *command, stderr=None, env=child_environment(os.environ), start_new_session=True
-            )
-            keeper = ["/bin/sh", "-c", KEEPER, str(transport.get_pid())]
-            self._keeper = await asyncio.create_subprocess_exec(
-                *keeper, stdin=asyncio.subprocess.PIPE, env={}, start_new_session=True
-            )
+            await self._tree.start(self, command, child_environment(os.environ))
         except OSError as error:
             raise ServerLost(f"cannot start {command[0]!r}: {error.strerror}") from None
 
@@ -119,6 +113,10 @@ class ServerProcess(asyncio.SubprocessProtocol):
         self._transport = cast(asyncio.SubprocessTransport, transport)
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
+        if fd == STDERR:
+            with contextlib.suppress(OSError), open(STDERR, "wb", closefd=False) as own:
+                own.write(data)
+            return
         if self.ended.done():
             return
         *ends, rest = data.split(b"\n")
@@ -154,7 +152,8 @@ class ServerProcess(asyncio.SubprocessProtocol):
                 self._progress[token](report)
 
     def pipe_connection_lost(self, fd: int, exc: Exception | None) -> None:
-        self._loop.call_later(LAST_OUTPUT_SECONDS, self._end_by_status)
+        if fd != STDERR:
+            self._loop.call_later(LAST_OUTPUT_SECONDS, self._end_by_status)
 
     def process_exited(self) -> None:
         self._exited.set_result(None)
@@ -174,19 +173,16 @@ class ServerProcess(asyncio.SubprocessProtocol):
             self.ended.set_result(reason)
 
     async def stop(self) -> None:
-        """Closes the server's input, then sends SIGTERM, and at last kills what is left of its process group."""
+        """Closes the server's input, then terminates its processes, and at last kills those that are left."""
         self._end("the MCP server was stopped")
         if self._transport is None:
             return
         if pipe := self._input():
             pipe.close()
         await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
-        for number in (signal.SIGTERM, signal.SIGKILL):
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.killpg(self._transport.get_pid(), number)
-            await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
-        if self._keeper and self._keeper.stdin:
-            self._keeper.stdin.close()
-            await self._keeper.wait()
+        self._tree.terminate()
+        await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
+        await self._tree.kill()
+        await asyncio.wait([self._exited], timeout=EXIT_SECONDS)
         self._transport.close()
         self._transport = None

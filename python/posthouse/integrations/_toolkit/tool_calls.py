@@ -17,6 +17,7 @@ from ..._calls.payload import Reader
 from ..._calls.port import Exchange
 from ..._calls.request_check import RequestCheck
 from ..._calls.threads import run_blocking
+from ..._system.threads import result_of
 from ...agent_base import AgentBase
 from ...blocking import BlockingAgent
 from ...errors import PosthouseError
@@ -89,7 +90,7 @@ class ToolCaller:
             raise RuntimeError(_BLOCKED)
         outcome = asyncio.run_coroutine_threadsafe(self._call(arguments), self._loop)
         try:
-            return outcome.result()
+            return result_of(outcome)
         finally:
             outcome.cancel()
 
