@@ -6,6 +6,8 @@ enum CallerLimits {
   static let retainedBytes = 8 << 20
   /// Submissions of one call to lanes; the next goes to the main queue.
   static let lanesOfCall = 4
+  /// Lanes of one skill that a caller uses at a time; calls for another one go to the main queue.
+  static let lanes = 64
   /// New calls wait so long for a silent lane, and then use the main queue.
   static let silence = Interval.seconds(3)
   /// An answer or a use counts as recent for so long. It is less than `silence`, so a queue that replaces a silent lane has

@@ -135,7 +135,9 @@ struct CallerQueues {
   }
 
   private mutating func add(lane: String?) -> CallerQueue? {
-    guard let name = lane.flatMap(main.name.inLane) else { return nil }
+    guard all.count <= CallerLimits.lanes, let name = lane.flatMap(main.name.inLane) else {
+      return nil
+    }
     all.append(make(name))
     return all.last
   }

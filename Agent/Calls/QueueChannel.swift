@@ -142,16 +142,18 @@ struct Download {
   private(set) var next: UInt32 = 0
   /// The costs of the pieces that the program has not taken, and their sum.
   private var untaken = Fifo<Int>()
-  private var untakenBytes = 0
+  private var untakenBytes: Int64 = 0
   private var owedBytes = 0
 
   var hasUntaken: Bool { !untaken.isEmpty }
   var untakenCount: Int { untaken.count }
+  /// The relay has sent far more than its credit. An honest one exceeds it by one piece at most.
+  var isOverrun: Bool { untakenBytes > 2 * Int64(Limits.queueCallWindow) }
 
   mutating func receive(_ piece: QueuePiece) {
     next = piece.index + 1
     untaken.append(piece.cost)
-    untakenBytes += piece.cost
+    untakenBytes += Int64(piece.cost)
   }
 
   mutating func restart() { next = 0 }
@@ -159,7 +161,7 @@ struct Download {
   /// The program has taken a piece. Returns the credit to give, once that is worth a request.
   mutating func take() -> UInt64? {
     let cost = untaken.pop() ?? 0
-    untakenBytes -= cost
+    untakenBytes -= Int64(cost)
     owedBytes += cost
     return owedBytes >= Limits.queueCallWindow / 4 ? UInt64(exchange(&owedBytes, with: 0)) : nil
   }
@@ -167,7 +169,7 @@ struct Download {
   /// Returns the credit for a new stream.
   mutating func reopen() -> UInt64 {
     owedBytes = 0
-    return UInt64(max(Limits.queueCallWindow - untakenBytes, 0))
+    return UInt64(clamping: Int64(Limits.queueCallWindow) - untakenBytes)
   }
 }
 

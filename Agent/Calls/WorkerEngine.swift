@@ -154,6 +154,11 @@ package struct WorkerEngine {
   /// Whether the relay has yet to confirm the end of a lease.
   package func holds(_ tag: UInt64) -> Bool { leases[tag] != nil }
 
+  /// Whether a handler runs past the last confirmed end of its lease.
+  package func hasExpiredHandler(at now: Instant) -> Bool {
+    leases.values.contains { $0.phase == .running && $0.until <= now }
+  }
+
   func hasLiveLease(at now: Instant) -> Bool { leases.values.contains { $0.until > now } }
   func silence(at now: Instant) -> Interval { now - (silentSince ?? now) }
   var hasJoined: Bool { confirmed >= joined?.stamp ?? .max }
@@ -331,12 +336,15 @@ package struct WorkerEngine {
     case .begun:
       if let lease = leases[tag], lease.phase == .asking { start(tag, lease, at: now) }
     case .data:
-      guard let piece = response.piece, let lease = leases[tag], lease.download.next == piece.index
+      guard let piece = response.piece, let lease = leases[tag], lease.download.next == piece.index,
+        lease.phase == .running || !lease.download.isOverrun
       else { return }
       lease.download.receive(piece)
       lease.hasAllInput = piece.last
       if lease.phase == .running {
         events.append(.piece(tag, piece))
+      } else if lease.download.isOverrun {
+        giveBack(tag, .unbegun)
       } else if lease.phase != .finished {
         lease.pieces.append(piece)
       }
@@ -428,7 +436,9 @@ package struct WorkerEngine {
   // MARK: starting handlers
 
   private mutating func accept(_ grant: QueueResponse, at now: Instant) {
-    guard let piece = grant.piece, piece.index == 0, leases[grant.tag] == nil else { return }
+    guard let piece = grant.piece, piece.index == 0, leases[grant.tag] == nil,
+      leases.count < concurrency + WorkerLimits.unconfirmedLeases
+    else { return }
     let budget = grant.leaseBudget(queueLimit: queueLimit).lowered(to: terms?.attempts ?? .max)
     let lease = Lease(grant, budget, until: renewals.end(of: grant, at: now), at: now)
     lease.download.receive(piece)
@@ -553,6 +563,8 @@ package struct WorkerEngine {
   }
 
   private mutating func finish(_ tag: UInt64, _ lease: Lease) {
+    lease.grant = nil
+    lease.pieces = []
     switch exchange(&lease.phase, with: .finished) {
     case .waiting where waiting.first == tag: waiting.removeFirst()
     case .waiting: waiting.removeAll { $0 == tag }

@@ -5,6 +5,8 @@ enum WorkerLimits {
   /// Listed lanes that a worker attaches to; it ignores the rest. With its own lane and those that it is leaving, it has at most
   /// twice as many.
   static let lanes = 64
+  /// Leases of one queue beyond the worker's slots, whose end the relay has yet to confirm. Further grants are left to expire.
+  static let unconfirmedLeases = 2 * Limits.queueSlots
   /// How long a worker stays in a lane that is no longer listed. A new owner of the main queue lists no lane at first.
   static let laneGrace = Interval.seconds(30)
   /// How long a start waits for the worker's own lane after the main queue has accepted the worker.

@@ -43,7 +43,7 @@ indirect enum Assertion {
   case bound(NumberBound)
   case multiple(of: DecimalNumber, reason: String)
   /// The number of characters, items or members.
-  case size(JsonType, ClosedRange<Int>, reason: String)
+  case size(JsonType, ClosedRange<Int64>, reason: String)
   case pattern(Pattern, reason: String)
   case uniqueItems
   case required([ExactText], with: ExactText?, reason: String)
@@ -67,7 +67,7 @@ indirect enum Assertion {
       guard value.type == type else { return nil }
       try budget.spend(0, bytes: value.text?.utf8.count ?? 0)
       let size = value.text?.unicodeScalars.count ?? max(value.items.count, value.members.count)
-      return range.contains(size) ? nil : Mismatch(reason)
+      return range.contains(Int64(size)) ? nil : Mismatch(reason)
     case .pattern(let pattern, let reason):
       guard let text = value.text else { return nil }
       return try budget.match(pattern, text) ? nil : Mismatch(reason)

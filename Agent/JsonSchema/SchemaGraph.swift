@@ -39,7 +39,7 @@ struct Subschema {
 enum Rule {
   case assertion(Assertion)
   case items(prefix: [SchemaID], rest: SchemaID?)
-  case contains(SchemaID, minimum: Int, maximum: Int)
+  case contains(SchemaID, minimum: Int64, maximum: Int64)
   case members(MemberSchemas)
   case propertyNames(SchemaID)
   case reference(SchemaID)

@@ -14,5 +14,7 @@ enum SchemaLimits {
   static let quotedChoices = 12
 
   /// Returns the budget for a value of this size. A step is one keyword, member, or item of a pattern.
-  static func steps(forBytes bytes: Int) -> Int { min(1_000_000 + 200 * bytes, 100_000_000) }
+  static func steps(forBytes bytes: Int) -> Int {
+    Int(clamping: min(1_000_000 + 200 * Int64(bytes), 100_000_000))
+  }
 }

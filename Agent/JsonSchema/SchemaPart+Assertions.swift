@@ -80,10 +80,10 @@ extension SchemaPart {
   private func sizes(_ suffix: String, of type: JsonType, unit: String) throws(SchemaError)
     -> [Assertion]
   {
-    func counted(_ count: Int) -> String { "\(count) \(unit)\(count == 1 ? "" : "s")" }
+    func counted(_ count: Int64) -> String { "\(count) \(unit)\(count == 1 ? "" : "s")" }
     var all: [Assertion] = []
     if let least = try self["min" + suffix]?.count() {
-      all.append(.size(type, least...Int.max, reason: "must have at least \(counted(least))"))
+      all.append(.size(type, least...Int64.max, reason: "must have at least \(counted(least))"))
     }
     if let most = try self["max" + suffix]?.count() {
       all.append(.size(type, 0...most, reason: "must have at most \(counted(most))"))

@@ -44,9 +44,9 @@ struct SchemaPart {
     return flag
   }
 
-  func count() throws(SchemaError) -> Int {
+  func count() throws(SchemaError) -> Int64 {
     guard let count = value.whole, count >= 0 else { throw error("must be an integer from 0") }
-    return Int(count)
+    return count
   }
 
   func items() throws(SchemaError) -> [SchemaPart] {

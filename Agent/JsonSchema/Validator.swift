@@ -128,9 +128,10 @@ struct Validator {
   }
 
   private mutating func checkContains(
-    _ items: [JsonValue], _ id: SchemaID, minimum: Int, maximum: Int, _ evaluated: inout Evaluated
+    _ items: [JsonValue], _ id: SchemaID, minimum: Int64, maximum: Int64,
+    _ evaluated: inout Evaluated
   ) throws(LimitReached) -> Mismatch? {
-    var count = 0
+    var count: Int64 = 0
     for (index, item) in items.enumerated() where try apply(id, to: item, at: .item(index)) == nil {
       count += 1
       if graph.tracksEvaluation { evaluated.insert(index) }

@@ -87,14 +87,15 @@ private struct Meter {
 
   /// Returns 0 to continue the match, or the error that stops it.
   mutating func charge(_ block: UnsafePointer<pcre2_callout_block_8>) -> Int32 {
-    var bytes = max(block.pointee.current_position - position, 0)
+    // Nested groups can capture one text many times.
+    var bytes = Int64(max(block.pointee.current_position - position, 0))
     position = block.pointee.current_position
     if chargesCaptures, let offsets = block.pointee.offset_vector {
-      for group in stride(from: 1, to: Int(block.pointee.capture_top), by: 1) {
-        bytes += max(offsets[2 * group + 1] - offsets[2 * group], 0)
+      for group in stride(from: 1, to: Int(clamping: block.pointee.capture_top), by: 1) {
+        bytes += Int64(max(offsets[2 * group + 1] - offsets[2 * group], 0))
       }
     }
-    steps -= 1 + bytes / Self.bytesPerStep
+    steps = Int(clamping: Int64(steps) - 1 - bytes / Int64(Self.bytesPerStep))
     return steps < 0 ? PCRE2_ERROR_CALLOUT : 0
   }
 }

@@ -87,11 +87,11 @@ public enum Text {
       have += 8
       while have >= bits {
         have -= bits
-        out.append(digits[Int(held >> UInt32(have) & mask)])
+        out.append(digits[Int(truncatingIfNeeded: held >> UInt32(have) & mask)])
       }
       held &= UInt32(1) << UInt32(have) - 1
     }
-    if have > 0 { out.append(digits[Int(held << UInt32(bits - have) & mask)]) }
+    if have > 0 { out.append(digits[Int(truncatingIfNeeded: held << UInt32(bits - have) & mask)]) }
     return out
   }
 

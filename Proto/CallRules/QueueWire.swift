@@ -213,7 +213,7 @@ extension QueueRequest {
     earlierAttempts = budget.starts
   }
 
-  fileprivate var credit: Int { Int(min(bytes, UInt64(Limits.queueStreamWindow) * 2)) }
+  fileprivate var credit: Int { min(Int(clamping: bytes), Limits.queueStreamWindow * 2) }
 
   fileprivate var callerLease: UInt64? {
     milliseconds == 0 ? nil : min(milliseconds, Limits.queueUploadLeaseMilliseconds)

@@ -21,7 +21,7 @@ public enum GrpcFrame {
     guard bytes.count >= prefixBytes else { return .incomplete }
     guard unsafe bytes[0] <= 1 else { return .malformed }
     let length = unsafe Int(
-      UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
+      clamping: UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 1, as: UInt32.self)))
     guard length <= limit else { return .tooLarge(length: length) }
     return unsafe .message(length: length, compressed: bytes[0] == 1)
   }
@@ -29,7 +29,7 @@ public enum GrpcFrame {
   /// Writes the prefix of an uncompressed message of `length` bytes.
   @inlinable public static func writePrefix(_ length: Int, to buffer: UnsafeMutableRawBufferPointer)
   {
-    invariant(length >= 0 && length <= Int(UInt32.max), "a gRPC message of \(length) bytes")
+    invariant(UInt32(exactly: length) != nil, "a gRPC message of \(length) bytes")
     unsafe buffer.storeBytes(of: 0, toByteOffset: 0, as: UInt8.self)
     unsafe buffer.storeBytes(of: UInt32(length).bigEndian, toByteOffset: 1, as: UInt32.self)
   }

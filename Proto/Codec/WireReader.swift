@@ -147,7 +147,7 @@ public enum WireType {
     let length = try uint64()
     guard length <= UInt64(limit &- at) else { throw .truncated }
     let start = at
-    at = start &+ Int(length)
+    at = start &+ Int(truncatingIfNeeded: length)
     return start..<at
   }
 

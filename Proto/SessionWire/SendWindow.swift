@@ -116,18 +116,22 @@ struct SendWindow {
     var factor: Double = min(Double(shortestTrip + slack) / Double(trip), Self.headroom)
     if isStarting, delay < slack / 4 { factor = Self.headroom }
     guard delay > slack else {
-      let fitting = Int(Double(mark.load) * factor)
+      let fitting = mark.load.scaled(by: factor)
       size = max(size, min(fitting, size + (Self.growth - 1) * mark.bytes, Self.sizes.upperBound))
       smallestSince = nil
       return
     }
     isStarting = false
     // Over a round trip, the window shrinks by the factor.
-    size = max(size - Int(Double(mark.bytes) * (1 - factor)), Self.sizes.lowerBound)
+    size = max(size - mark.bytes.scaled(by: 1 - factor), Self.sizes.lowerBound)
     smallestSince = size == Self.sizes.lowerBound ? smallestSince ?? now : nil
     if let smallestSince, now - smallestSince > Self.pathChangeTime {
       size = Self.probeSize
       probesAfter = total
     }
   }
+}
+
+extension Int {
+  fileprivate func scaled(by factor: Double) -> Int { Int(clamping: Int64(Double(self) * factor)) }
 }

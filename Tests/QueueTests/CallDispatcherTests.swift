@@ -152,6 +152,17 @@ struct CallDispatcherTests {
     #expect(host.route == ["main"] && host.streams.count == 1)
   }
 
+  @Test("opens a bounded number of streams for a relay that keeps naming other lanes")
+  func manyLanes() {
+    host.nearest = nil
+    host.silent = Set((1...100).map { "r\($0)" } + ["main"])
+    host.call(1)
+    for number in 1...100 {
+      host.receive(QueueResponse(kind: .nearest, lane: "r\(number)"), from: "main")
+    }
+    #expect(host.streams.count == 65)
+  }
+
   @Test("chooses the queue by the call's scope")
   func scopes() {
     host.call(1)

@@ -90,6 +90,26 @@ struct LeaseRulesTests {
     #expect(started.map(\.milliseconds) == [59_300])
   }
 
+  @Test("A call goes back if the relay ignores its credit before the handler starts")
+  mutating func overrun() {
+    grant(1) {
+      $0.asksFirst = true
+      $0.piece?.last = false
+    }
+    for index: UInt32 in 1...12 {
+      let piece = QueuePiece(index: index, data: megabyte)
+      engine.receive(QueueResponse(kind: .data, tag: 1, piece: piece), at: now)
+      #expect(sent(.release).count == (index < 8 ? 0 : 1))
+    }
+  }
+
+  @Test("A worker holds a bounded number of leases whose end the relay never confirms")
+  mutating func unconfirmedLeases() {
+    for tag: UInt64 in 1...8_200 { grant(tag) }
+    #expect(engine.holds(8_194))
+    #expect(!engine.holds(8_195))
+  }
+
   @Test("A new stream continues a request, repeats a retry, and returns what has not begun")
   mutating func newStream() {
     grant(1)

@@ -126,7 +126,7 @@ public struct RetryPolicy: Sendable {
   /// that calls which have failed together do not return together.
   package func pauseMilliseconds(after attempts: Int, jitter: Double) -> UInt64 {
     var pause = Double(max(initial.wholeMilliseconds, 1))
-    for _ in 1..<min(attempts, Int(Limits.queueAttempts.upperBound)) { pause *= factor }
+    for _ in 1..<min(attempts, Int(clamping: Limits.queueAttempts.upperBound)) { pause *= factor }
     return UInt64(max(min(pause, Double(maximum.wholeMilliseconds)) * jitter, 1))
   }
 }

@@ -159,7 +159,9 @@ final class QueueStream: LineUser {
   // MARK: the line
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer) {
-    guard let response = try? unsafe QueueResponse(decoding: bytes) else { return }
+    guard let response = try? unsafe QueueResponse(decoding: bytes),
+      response.config?.isOversized != true
+    else { return }
     switch response.kind {
     case .unspecified: receiveNodeHeartbeat()
     // NEAREST comes from the agent's own node, and says nothing of the queue's owner.
@@ -228,5 +230,13 @@ final class QueueStream: LineUser {
     if error.kind == .auth { cluster.reach { _ in } }
     // The session may stay at a node that the agent has left, so that is no reason to skip the pause.
     nextAttempt = cluster.retry(after: retries.nextPause(), failedAt: nil, connect)
+  }
+}
+
+extension QueueConfig {
+  /// The lists are far longer than a node allows. An agent keeps each queue's configuration, in which an empty entry takes many
+  /// times the memory of its encoding.
+  fileprivate var isOversized: Bool {
+    keys.count > 16 * Limits.queueKeys || callers.count > 16 * Limits.queueCallers
   }
 }

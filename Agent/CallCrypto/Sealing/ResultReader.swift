@@ -91,7 +91,7 @@ package struct ResultReader {
 /// Stands for a sequence of pieces in a few kilobytes. Small pieces are hashed many at a time.
 private struct Transcript: Equatable {
   private static let blockBytes = 2 << 10
-  private(set) var count = 0
+  private(set) var count: Int64 = 0
   private var hash: [UInt8] = []
   private var unhashed: [UInt8] = []
 
