@@ -1,5 +1,6 @@
 // Natively, libcrypto verifies credentials. It accepts points of small order, as RFC 8032 does, and libsodium refuses them.
 // Both back ends must accept the same credentials, so this file compiles libsodium's verifier again, in its compatible mode.
+#define CONFIGURED 1
 #define ED25519_COMPAT
 #define _crypto_sign_ed25519_verify_detached compatible_verify_prehashed
 #define crypto_sign_ed25519_verify_detached compatible_verify

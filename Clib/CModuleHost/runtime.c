@@ -13,6 +13,9 @@ void module_fail(const char *text) {
 
 void __assert_fail(const char *condition, const char *file, int line, const char *function) { module_fail(condition); }
 
+// The linker calls this after each export, as for a program that exits. That of wasi-libc would flush standard output.
+void __wasm_call_dtors(void) {}
+
 // Swift does not test every allocation for null, and the address 0 is valid in WebAssembly.
 int __real_posix_memalign(void **out, size_t alignment, size_t size);
 int __wrap_posix_memalign(void **out, size_t alignment, size_t size) {
