@@ -2,7 +2,8 @@ internal import BaseCrypto
 internal import CSqlite
 internal import ModuleHost
 
-/// SQLite calls this function once, before it opens its first database.
+/// SQLite calls this function once, before it opens its first database. No Swift calls it, so it would be dropped without `@used`.
+@used
 @_cdecl("sqlite3_os_init")
 public func registerSqliteVfs() -> Int32 {
   let stored = UnsafeMutablePointer<sqlite3_vfs>.allocate(capacity: 1)
