@@ -346,7 +346,7 @@ let package = Package(
       name: "CSqlite", path: "Clib/CSqlite", pkgConfig: "sqlite3",
       providers: [.apt(["libsqlite3-dev"])]),
     adapter(
-      "AgentStore", "Agent/AgentStore", ["Base", "BaseCrypto", "MLSCrypto", "Report", "CSqlite"]),
+      "AgentStore", "Agent/AgentStore", ["AgentBase", "MLSCrypto", "Report", "CSqlite"]),
     .systemLibrary(name: "CPcre2", path: "Clib/CPcre2", providers: [.apt(["libpcre2-dev"])]),
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
     room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
@@ -363,13 +363,20 @@ let package = Package(
     room(
       "RelayAccess", "Agent/RelayAccess",
       ["AgentBase", "Report", "Json", "ChannelMessages", "GrpcMessages", "Credentials"]),
-    room("SkillLookup", "Agent/SkillLookup", ["RelayAccess", "CallCrypto"]),
+    room(
+      "SkillLookup", "Agent/SkillLookup", ["RelayAccess", "CallCrypto", "RegistryMessages", "P2P"]),
+    room(
+      "AgentSetup", "Agent/AgentSetup", ["RelayAccess", "CallCrypto", "Calls", "AgentProcess"],
+      cold: true),
+    adapter(
+      "PortWire", "Agent/PortWire", ["AgentSetup", "CallClient", "SkillLookup", "JsonSchema"]),
+    adapter("SocketNetwork", "Agent/SocketNetwork", ["RelayAccess", "WebSocket"]),
     adapter("AgentHost", "Agent/AgentHost", ["RelayAccess", "Tls", "Http3", "WebSocket"]),
     adapter("AgentChannels", "Agent/AgentChannels", ["CallCrypto", "MLS", "AgentStore"]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "CallClient", "AgentChannels", "SkillLookup", "AgentHost",
+        "CallClient", "AgentChannels", "SkillLookup", "AgentHost", "AgentSetup",
         "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
         "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
         "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
@@ -386,7 +393,7 @@ let package = Package(
     program(
       "agentanycastd", "Agent/agentanycastd",
       ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
-    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys", "JsonSchema"]),
+    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys", "PortWire"]),
     room(
       "Tasks", "Agent/Tasks",
       ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
@@ -441,7 +448,8 @@ let package = Package(
     room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),
     suite("GossipTests", ["TestKit", "CatalogueSim"]),
     suite("MLSTests", ["MLS"]),
-    suite("AgentTests", ["AgentTesting", "AgentSim", "AgentABI"]),
+    adapter("CallVectors", "Tests/CallVectors", ["CallClient"], cold: true),
+    suite("AgentTests", ["CallVectors", "SocketNetwork", "AgentTesting", "AgentSim", "AgentABI"]),
     room("CallSim", "Tests/CallSim", ["CallClient", "RelayAccess", "Seeded"]),
     room("QueueSim", "Tests/QueueSim", ["Queue", "CallSim"]),
     suite("QueueTests", ["QueueSim"]),
@@ -479,7 +487,7 @@ let package = Package(
       "fuzz", "Tests/fuzz",
       [
         "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
-        "Tasks", "Mcp", "Seeded", "WebSocket", "SessionWire",
+        "Tasks", "Mcp", "Seeded", "SocketNetwork", "SessionWire", "CallVectors", "PortWire",
       ]),
   ],
   swiftLanguageModes: [.v6],

@@ -1,6 +1,5 @@
 package import AgentBase
 internal import Base
-internal import BaseCrypto
 internal import Http
 internal import Http3
 package import Loop
@@ -48,9 +47,7 @@ package final class AgentNetwork: HostNetwork {
       proxies.withLock { $0[name] = proxy }
       return name
     } catch {
-      throw AgentError(
-        .transport, "bad_request", error.description,
-        remedy: "correct the variable, or add \(endpoint.host) to NO_PROXY")
+      throw .unusableProxy(error.description, for: endpoint)
     }
   }
 
@@ -111,20 +108,6 @@ package final class AgentNetwork: HostNetwork {
         : try Http3Dialer(caCertificates: trust.tls.caCertificates, serverName: name)
       trusts.withLock { $0[place.ca]?.overQuic[name] = made }
       return made
-    } catch {
-      throw AgentError(.transport, "bad_certificate", error.description)
-    }
-  }
-}
-
-extension PinnedCAs {
-  /// Returns at least one certificate, in DER. Throws `bad_certificate`.
-  func certificates() throws(AgentError) -> [[UInt8]] {
-    do throws(Fault) {
-      switch self {
-      case .file(let path): return try CertificateFile.certificates(path).map(\.der)
-      case .pem(let text): return try Certificate.read(pem: Array(text.utf8)).map(\.der)
-      }
     } catch {
       throw AgentError(.transport, "bad_certificate", error.description)
     }

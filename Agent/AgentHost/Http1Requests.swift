@@ -43,10 +43,7 @@ final class Http1Requests: RequestClient {
   }
 
   private static func read(_ answer: WebAnswer) -> HttpAnswer {
-    HttpAnswer(
-      status: answer.status, body: answer.body,
-      retryAfter: answer.header("retry-after").flatMap { Int($0) },
-      reason: answer.header(FaultReason.field))
+    HttpAnswer(status: answer.status, body: answer.body, header: answer.header)
   }
 
   var pendingStep: String? { open[lastNumber]?.exchange.connection?.timeoutReason }

@@ -17,13 +17,14 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
   private let listWaiters = Waiters<Result<PeerList, AgentError>>()
   private var listing: Cancellation?
 
-  /// - Throws: `bad_request` for an address that is none, `bad_certificate`.
+  /// - Throws: `bad_request` for an address that is none or a carrier that the host lacks, `bad_certificate`.
   package init(
     _ settings: AccessSettings, loop: any HostLoop, network: any HostNetwork,
     store: (any HostStore)?
   ) throws(AgentError) {
     for relay in settings.relays { _ = try ServicePlace(relay, pinned: settings.ca, on: network) }
     let apis = try ServicePlace.list(settings.apis, "token API", pinned: settings.ca, on: network)
+    if settings.carrier == .http2, !network.offers(.http2, to: apis[0]) { throw .noHttp2 }
     self.network = network
     self.store = store
     home = ClusterLink(settings, apis: apis, peer: nil, loop: loop, network: network)

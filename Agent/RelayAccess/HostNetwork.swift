@@ -9,13 +9,6 @@ public enum Carrier: String, Sendable {
   case websocket
 }
 
-/// The CAs that an agent trusts for a relay, in place of the system's.
-package enum PinnedCAs: Hashable, Sendable {
-  case file(String)
-  /// The text from a credential or from a peer's card.
-  case pem(String)
-}
-
 /// Names one of the host's forward proxies, by the scheme for which it is configured.
 package enum ForwardProxy: Sendable { case https, http }
 
@@ -90,6 +83,12 @@ package struct HttpAnswer: Sendable {
     self.retryAfter = retryAfter
     self.reason = reason
   }
+
+  /// `header` returns the value of a field, whose name is in lower case.
+  package init(status: Int, body: [UInt8], header: (String) -> String?) {
+    let seconds: Int? = header("retry-after").flatMap { Int64($0) }.map { Int(clamping: $0) }
+    self.init(status: status, body: body, retryAfter: seconds, reason: header(FaultReason.field))
+  }
 }
 
 /// Why there is no answer.
@@ -104,4 +103,16 @@ package struct HttpFailure: Error {
     self.reason = reason
     self.wasSent = wasSent
   }
+}
+
+extension AgentError {
+  package static func unusableProxy(_ why: String, for endpoint: HostAndPort) -> AgentError {
+    AgentError(
+      .transport, "bad_request", why,
+      remedy: "correct the variable, or add \(endpoint.host) to NO_PROXY")
+  }
+
+  package static let noHttp2 = AgentError(
+    .transport, "bad_request", "the carrier http2 requires the native library",
+    remedy: "set carrier or POSTHOUSE_CARRIER to auto or websocket")
 }

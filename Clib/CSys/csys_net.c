@@ -318,10 +318,6 @@ int sys_accept(int fd, char *text, size_t room, int *kind, uint32_t *uid) {
   return c;
 }
 
-int sys_address_bytes(const char *host, uint8_t *bytes) {
-  return inet_pton(AF_INET, host, bytes) == 1 ? 4 : inet_pton(AF_INET6, host, bytes) == 1 ? 16 : 0;
-}
-
 const char *sys_find_addresses(const char *host, char *text, size_t room) {
   // Without AI_ADDRCONFIG: an address of a family that has no route fails at once when it is dialled.
   struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;

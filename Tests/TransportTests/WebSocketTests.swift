@@ -23,7 +23,7 @@ import Testing
   }
 
   @Test("The examples of RFC 6455 sections 1.3 and 5.7 hold") func examples() throws {
-    #expect(ServerHandshake.proof(of: "dGhlIHNhbXBsZSBub25jZQ==") == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
+    #expect(ClientHandshake.proof(of: "dGhlIHNhbXBsZSBub25jZQ==") == "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=")
     let pong: [UInt8] = [0x8a, 0x85, 0x37, 0xfa, 0x21, 0x3d, 0x7f, 0x9f, 0x4d, 0x51, 0x58]
     #expect(try read(pong, masked: true) == ["pong Hello"])
     let fragments: [UInt8] = [0x02, 3, 0x48, 0x65, 0x6c, 0x89, 0, 0x80, 2, 0x6c, 0x6f]

@@ -67,6 +67,11 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
   /// Ends a call that never reached the wire.
   func fail(_ why: String) { end(.unavailable, why) }
 
+  private func end(_ ending: CallEnding) {
+    reason = ending.reason ?? reason
+    end(ending.status, ending.message)
+  }
+
   /// Ends the call from this side: the handler hears of it once, and the stream is reset if it is still there.
   private func end(_ status: GrpcStatus, _ message: String) {
     guard let recipient = handler else { return }
@@ -125,26 +130,13 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
     unsafe handler?.receiveMessage(bytes, on: self)
   }
 
-  override func receiveHalfClose() {
-    if let text = trailers["grpc-status"] {
-      let status = UInt8(text).flatMap { GrpcStatus(rawValue: $0) } ?? .unknown
-      let message = GrpcText.percentDecode(trailers["grpc-message"] ?? "")
-      if status != .ok {
-        let named = trailers["posthouse-code"].flatMap { FaultCode(rawValue: $0) }
-        let code = status == .unimplemented ? .unimplemented : named
-        reason = .received(trailers[FaultReason.field], code: code, text: message)
-      }
-      end(status, message)
-    } else {
-      end(.internal, "the server closed the stream without a status")
-    }
-  }
+  override func receiveHalfClose() { end(CallEnding { trailers[$0] }) }
 
   override func receiveBroken(_ status: GrpcStatus, _ message: String) { end(status, message) }
 
   override func receiveTooLarge(_ fault: Fault) {
     TransportCounts.shared.tooLarge.increment()
-    end(.resourceExhausted, "\(fault.code.rawValue): in the answer, \(fault)")
+    end(CallEnding(largeAnswer: fault))
   }
 
   public override func receiveDrained(_ bytes: Int) { handler?.receiveDrained(bytes, on: self) }
@@ -167,14 +159,7 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
       }
       isUntouched = true
     }
-    let status: GrpcStatus =
-      switch error {
-      case .cancel: .cancelled
-      case .refusedStream: .unavailable
-      case .enhanceYourCalm: .resourceExhausted
-      default: .internal
-      }
-    end(status, "the stream was reset (HTTP/2 error \(error.code))")
+    end(CallEnding(reset: error))
   }
 }
 

@@ -84,11 +84,9 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
         return
       case .tooLarge(let length):
         hearNoMore()
-        receiveTooLarge(
-          Fault(
-            .tooLarge, "a message of \(length) bytes is over the limit of \(messageLimit) bytes"))
-      case .compressed: fail(.internal, "a compressed message without grpc-encoding")
-      case .malformed: fail(.internal, "a message prefix with an unknown flag")
+        receiveTooLarge(.largeMessage(length, limit: messageLimit))
+      case .compressed: fail(.compressed)
+      case .malformed: fail(.malformed)
       }
     }
     if isDeaf {
@@ -100,9 +98,9 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
     consumeSoon(unconsumed &- deframer.bufferedBytes)
   }
 
-  private func fail(_ status: GrpcStatus, _ message: String) {
+  private func fail(_ ending: CallEnding) {
     hearNoMore()
-    receiveBroken(status, message)
+    receiveBroken(ending.status, ending.message)
   }
 
   final func hearNoMore() {
@@ -117,7 +115,7 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
       return
     }
     if deframer.bufferedBytes > 0 {
-      fail(.internal, "the stream ended inside a message")
+      fail(.cutOff)
       return
     }
     receiveHalfClose()

@@ -1,4 +1,5 @@
 internal import Base
+
 /// Reads the answer to one request over HTTP/1.1 (RFC 9112), up to a number of bytes. Pure.
 package struct AnswerReader {
   private enum State {
@@ -21,6 +22,11 @@ package struct AnswerReader {
   package var isDone: Bool { if case .done = state { true } else { false } }
   /// The answer is whole if the connection ends here.
   var isWholeAtEnd: Bool { if case .toEnd = state { true } else { isDone } }
+
+  package var resultAtEnd: Result<WebAnswer, WebFault> {
+    isWholeAtEnd
+      ? .success(answer) : .failure(WebFault("the server closed the connection too soon"))
+  }
 
   package mutating func receive(_ bytes: UnsafeRawBufferPointer) throws(WebFault) {
     var at = 0
@@ -76,7 +82,7 @@ package struct AnswerReader {
   }
 
   private mutating func takeHead() throws(WebFault) {
-    let lines = String(decoding: line, as: UTF8.self).split(whereSeparator: \.isNewline)
+    let lines = String(decoding: line, as: UTF8.self).split(whereSeparator: { $0.isNewline })
     line = []
     let words = (lines.first ?? "").split(separator: " ", maxSplits: 2)
     guard words.count >= 2, words[0].hasPrefix("HTTP/1."), let status = Int(words[1]),
@@ -96,7 +102,7 @@ package struct AnswerReader {
     if status < 200 { return }
     if isHead || status == 204 || status == 304 {
       state = .done
-    } else if answer.header("transfer-encoding")?.lowercasedAscii.contains("chunked") == true {
+    } else if answer.header("transfer-encoding")?.lowercasedAscii.includes("chunked") == true {
       state = .chunkSize
     } else if let text = answer.header("content-length") {
       guard let length = Int(text), length >= 0 else {

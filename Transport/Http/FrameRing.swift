@@ -1,22 +1,23 @@
-internal import Base
+package import Base
 
 /// FIFO of shared buffers waiting for a stream's window: one slot each, nothing allocated per message.
-struct FrameRing: ~Copyable {
+/// It is public because Embedded Swift cannot run the `deinit` of a `package` type from another module.
+public struct FrameRing: ~Copyable {
   private var slots: UnsafeMutablePointer<Bytes>?
   private var mask = -1
   private var head = 0
-  private var count = 0
+  package private(set) var count = 0
   /// Bytes of the first buffer that are gone.
   private var offset = 0
   /// Bytes not yet taken.
-  private(set) var bytes = 0
+  package private(set) var bytes = 0
   /// The fillings for the holes of buffers that have one, in their order.
   private var fillings: UnsafeMutablePointer<HoleFilling>?
   private var fillingMask = -1
   private var fillingHead = 0
   private var fillingCount = 0
 
-  init() {}
+  package init() {}
 
   deinit {
     for i in 0..<count { (slots.unsafelyUnwrapped + ((head &+ i) & mask)).deinitialize(count: 1) }
@@ -64,7 +65,7 @@ struct FrameRing: ~Copyable {
     (to + (from &- offset)).copyMemory(from: filling + (from &- hole), byteCount: end &- from)
   }
 
-  mutating func push(_ frame: Bytes) {
+  package mutating func push(_ frame: Bytes) {
     invariant(frame.hole == 0, "a buffer with a hole and nothing to fill it")
     append(frame)
   }
@@ -91,7 +92,7 @@ struct FrameRing: ~Copyable {
   }
 
   /// Copies exactly `n` bytes to `target`. `n` is at most `bytes`.
-  mutating func drain(_ n: Int, into target: UnsafeMutableRawPointer) {
+  package mutating func drain(_ n: Int, into target: UnsafeMutableRawPointer) {
     var left = n
     var to = target
     while left > 0 {
@@ -186,7 +187,7 @@ struct FrameRing: ~Copyable {
     return dropped
   }
 
-  mutating func removeAll() {
+  package mutating func removeAll() {
     for i in 0..<count { (slots.unsafelyUnwrapped + ((head &+ i) & mask)).deinitialize(count: 1) }
     count = 0
     head = 0

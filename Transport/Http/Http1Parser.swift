@@ -305,7 +305,7 @@ extension Http1Parser {
     while let c = value.first, c == 0x20 || c == 0x09 { value.removeFirst() }
     while let c = value.last, c == 0x20 || c == 0x09 { value.removeLast() }
     return Http1Field(
-      name: String(decoding: text[..<colon].map(lower), as: UTF8.self),
+      name: String(decoding: text[..<colon].map(asciiLowercase), as: UTF8.self),
       value: String(decoding: value, as: UTF8.self))
   }
 
@@ -367,16 +367,10 @@ extension Http1Parser {
   }
 }
 
-private func lower(_ c: UInt8) -> UInt8 { (0x41...0x5a).contains(c) ? c | 0x20 : c }
-
 /// RFC 9110 section 5.6.2.
 private func isToken(_ c: UInt8) -> Bool {
   switch c {
   case 0x30...0x39, 0x41...0x5a, 0x61...0x7a: true
   default: "!#$%&'*+-.^_`|~".utf8.contains(c)
   }
-}
-
-extension String {
-  var lowercasedAscii: String { String(decoding: utf8.map(lower), as: UTF8.self) }
 }

@@ -1,6 +1,4 @@
 package import Base
-package import Loop
-internal import Synchronization
 
 /// Decides when a session over TCP pings its peer, and when it gives the peer up.
 package struct Keepalive {
@@ -18,19 +16,20 @@ package struct Keepalive {
 
   package mutating func receivePong() { pingSent = nil }
 
-  package mutating func check(_ session: HttpSession, on socket: Connection) -> Step {
-    let now: Instant = socket.loop.now.monotonic
-    let settings: HttpSettings = session.settings
-    if let pingSent, socket.lastRead <= pingSent {
-      // A stopped process still has a living kernel: with streams open only a long stall counts.
-      let timeout: Interval =
-        session.streamCount == 0 ? settings.keepaliveTimeout : settings.stallTimeout
-      let written: Instant = settings.writesDeferTimeout ? socket.lastWrite : socket.lastDrain
-      if now - max(written, pingSent) < timeout { return .wait(settings.keepaliveTimeout) }
-      TransportCounts.shared.keepaliveTimeouts.increment()
+  /// - Parameters:
+  ///   - written: The last write that restarts the wait for an answer.
+  ///   - silence: The time without a byte before a ping.
+  ///   - timeout: The time for the answer.
+  ///   - recheck: The pause between checks while the answer is awaited.
+  package mutating func check(
+    at now: Instant, lastRead: Instant, written: Instant = .zero, silence: Interval,
+    timeout: Interval, recheck: Interval
+  ) -> Step {
+    if let pingSent, lastRead <= pingSent {
+      if now - max(written, pingSent) < timeout { return .wait(recheck) }
       return .close(reason: "no answer to a keepalive ping")
     }
-    let due: Instant = socket.lastRead + settings.keepalive
+    let due: Instant = lastRead + silence
     if now < due { return .wait(due - now) }
     pingSent = now
     return .ping

@@ -70,19 +70,7 @@ public final class WebExchange: ConnectionDriver {
   public override func receiveOpened() {
     wasSent = true
     connection.probePathOften()
-    let target = forwarder == nil ? request.address.target : request.address.description
-    var head = "\(request.method) \(target) HTTP/1.1\r\n"
-    if let credentials = forwarder?.authorization {
-      head += "proxy-authorization: \(credentials)\r\n"
-    }
-    head += "host: \(request.address.authority)\r\nconnection: close\r\n"
-    for (name, value) in request.headers where (name + value).utf8.allSatisfy({ $0 >= 0x20 }) {
-      head += "\(name): \(value)\r\n"
-    }
-    if !request.body.isEmpty || request.method == "POST" {
-      head += "content-length: \(request.body.count)\r\n"
-    }
-    connection.output.append(utf8: head + "\r\n")
+    connection.output.append(utf8: request.head(for: forwarder))
     connection.output.append(request.body)
     connection.markDirty()
   }
@@ -99,11 +87,7 @@ public final class WebExchange: ConnectionDriver {
     }
   }
 
-  public override func receiveEnd() {
-    end(
-      reader.isWholeAtEnd
-        ? .success(reader.answer) : .failure(WebFault("the server closed the connection too soon")))
-  }
+  public override func receiveEnd() { end(reader.resultAtEnd) }
 
   public override func receiveClosed(_ reason: String) {
     connection.loop.cancel(timer)

@@ -46,8 +46,8 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   static let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
   /// The reasons for an orderly end by the peer, and for a reset or another error of the socket.
-  public static let closedByPeer = "closed by the peer"
-  public static let lost = "connection lost"
+  public static let closedByPeer = ConnectionText.closedByPeer
+  public static let lost = ConnectionText.lost
 
   init(
     loop: EventLoop, descriptor: Int32, peer: PeerAddress, wire: Wire?, driver: ConnectionDriver,
@@ -114,7 +114,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   public var timeoutReason: String? {
     switch state {
     case .connecting: pendingDial?.timeoutReason ?? "connecting to \(peer): timed out"
-    case .handshaking: "TLS: the handshake timed out"
+    case .handshaking: ConnectionText.handshakeTimeout
     case .open, .lingering, .closed: nil
     }
   }

@@ -1,8 +1,8 @@
-internal import Base
+package import Base
 
 extension Limits {
   /// Time for a name lookup; then the dial fails. glibc waits 5 s for each name server that is down, and asks up to three.
-  static let lookupTimeout = Interval.seconds(20)
+  package static let lookupTimeout = Interval.seconds(20)
   /// Threads that look names up at a time, one for each name; further names wait. A thread ends when no name waits.
   static let lookupThreads = 16
   /// Names that are looked up or wait; a further lookup fails.
@@ -16,9 +16,9 @@ extension Limits {
   /// Addresses of one name that are tried. The last one starts 5 s before `connectTimeout` ends.
   static let dialAddresses = 32
   /// Time to connect to any address of a name; then the dial fails.
-  static let connectTimeout = Interval.seconds(Int64(headTimeoutSeconds))
+  package static let connectTimeout = Interval.seconds(Int64(headTimeoutSeconds))
   /// Time for a proxy's answer to CONNECT, which includes the proxy's own lookup and connect; then the dial fails.
-  static let proxyTimeout = Interval.seconds(20)
+  package static let proxyTimeout = Interval.seconds(20)
   /// Bytes of the head of that answer; more fail the dial.
   static let proxyHeadBytes = 16 << 10
 }

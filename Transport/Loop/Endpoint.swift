@@ -1,5 +1,3 @@
-internal import CSys
-
 /// Where to listen or connect: `HOST:PORT`, `[V6]:PORT` or `unix:/path`.
 public enum Endpoint: Sendable, Hashable, CustomStringConvertible {
   /// Host is an IPv4 or IPv6 literal or `localhost`; when dialling it may be a name.
@@ -38,30 +36,6 @@ public enum Endpoint: Sendable, Hashable, CustomStringConvertible {
   }
 }
 
-extension Endpoint {
-  /// True when somebody listens at this Unix socket: a file alone may be left over from a process that was killed.
-  public var isServed: Bool {
-    guard case .unix(let path) = self else { return false }
-    let descriptor = sys_connect_unix(path)
-    if descriptor >= 0 { sys_close(descriptor) }
-    // Busy is not gone.
-    return descriptor >= 0 || sys_is_again(Int(descriptor)) != 0
-  }
-}
-
-/// The IP addresses by which this machine can be reached, those of loopback last.
-public func ownAddresses() -> [String] {
-  var text = [CChar](repeating: 0, count: 8 << 10)
-  guard sys_own_addresses(&text, text.count) == 0 else { return [] }
-  let bytes = text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-  let all = String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)
-  return all.filter { !isLoopbackText($0) } + all.filter(isLoopbackText)
-}
-
-private func isLoopbackText(_ address: String) -> Bool {
-  address == "::1" || address.hasPrefix("127.")
-}
-
 /// The address of the peer.
 public struct PeerAddress: Sendable, CustomStringConvertible {
   public enum Kind: UInt8, Sendable { case remote, loopback, unix }
@@ -85,18 +59,8 @@ public struct PeerAddress: Sendable, CustomStringConvertible {
 /// Why a socket could not be made.
 public struct SocketError: Error, Sendable, CustomStringConvertible {
   public var description: String
-  init(_ doing: String, _ negative: Int32) {
-    description = "\(doing): \(errorText(negative))"
-  }
   public init(_ text: String) { description = text }
 }
 
-/// The text of an error that a call of CSys has returned.
-func errorText(_ negative: Int32) -> String { String(cString: sys_error_text(-negative)) }
-
-/// Prepares a process that will serve, once: SIGPIPE is ignored, the limit on open files raised.
-/// Returns the limit in force.
-@discardableResult public func prepareProcessForSockets() -> Int {
-  sys_ignore_sigpipe()
-  return Int(clamping: sys_raise_file_limit())
-}
+/// Decides whether an IP address that a name leads to may be dialled.
+public typealias AddressFilter = @Sendable (String) -> Bool

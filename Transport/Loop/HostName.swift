@@ -1,15 +1,8 @@
-internal import CSys
+internal import Base
 
 /// Questions about the host of an endpoint: a name or an IP address, without brackets.
 public enum HostName {
-  /// Returns the 4 or 16 bytes of an IP address; nil for a name.
-  static func addressBytes(_ host: String) -> [UInt8]? {
-    var bytes = [UInt8](repeating: 0, count: 16)
-    let count = Int(sys_address_bytes(host, &bytes))
-    return count > 0 ? Array(bytes[..<count]) : nil
-  }
-
-  public static func isAddress(_ host: String) -> Bool { addressBytes(host) != nil }
+  public static func isAddress(_ host: String) -> Bool { Text.addressBytes(host) != nil }
 
   /// Returns the form in which names are compared: lower case, without the trailing dot.
   public static func canonical(_ host: String) -> String {
@@ -18,7 +11,7 @@ public enum HostName {
 
   /// True for a host that leads to this machine whatever the name servers say. Linux treats the unspecified address as loopback.
   public static func isLoopback(_ host: String) -> Bool {
-    guard var bytes = addressBytes(host) else { return isLocalhost(host) }
+    guard var bytes = Text.addressBytes(host) else { return isLocalhost(host) }
     if bytes.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff]) { bytes.removeFirst(12) }
     if bytes.count == 4 { return bytes[0] == 127 || bytes == [0, 0, 0, 0] }
     return bytes.dropLast().allSatisfy { $0 == 0 } && bytes[15] <= 1
@@ -27,7 +20,7 @@ public enum HostName {
   /// True for a host that is not globally reachable, by IANA's registries of special-purpose addresses: loopback, private,
   /// link-local and the like. Of names, only `localhost` is known without a lookup.
   public static func isPrivate(_ host: String) -> Bool {
-    guard let bytes = addressBytes(String(host.prefix { $0 != "%" })) else {
+    guard let bytes = Text.addressBytes(String(host.prefix { $0 != "%" })) else {
       return isLocalhost(host)
     }
     if bytes.count == 4 { return isPrivate(v4: bytes) }

@@ -1,3 +1,5 @@
+internal import Base
+
 /// An entry of a list of hosts, such as `NO_PROXY`. Pure.
 public struct HostPattern: Sendable {
   private enum Hosts {
@@ -16,7 +18,7 @@ public struct HostPattern: Sendable {
   /// `coversSubdomains`: a domain does so without `*.` or `.` before it.
   public init?(_ entry: String, coversSubdomains: Bool = false) {
     let parts = entry.split(separator: "/", maxSplits: 1)
-    guard var host = parts.first.map(String.init) else { return nil }
+    guard var host = parts.first.map({ String($0) }) else { return nil }
     var port: UInt16?
     if !HostName.isAddress(host), case .tcp(let name, let number)? = Endpoint(host),
       !host.hasSuffix("]")
@@ -28,7 +30,7 @@ public struct HostPattern: Sendable {
     host.removeAll { $0 == "[" || $0 == "]" }
     if host == "*" {
       hosts = .all
-    } else if let bytes = HostName.addressBytes(host) {
+    } else if let bytes = Text.addressBytes(host) {
       guard let bits = parts.count == 2 ? Int(parts[1]) : bytes.count * 8,
         (0...bytes.count * 8).contains(bits)
       else { return nil }
@@ -52,7 +54,7 @@ public struct HostPattern: Sendable {
     case .domain(let domain):
       return !HostName.isAddress(host) && ".\(HostName.canonical(host))".hasSuffix(".\(domain)")
     case .network(let network, let bits):
-      guard let bytes = HostName.addressBytes(host), bytes.count == network.count else {
+      guard let bytes = Text.addressBytes(host), bytes.count == network.count else {
         return false
       }
       return (0..<bits).allSatisfy { (bytes[$0 / 8] ^ network[$0 / 8]) & (0x80 >> ($0 % 8)) == 0 }

@@ -45,7 +45,7 @@ public struct HttpProxy: Sendable, Equatable, CustomStringConvertible {
 }
 
 /// The client's side of CONNECT (RFC 9110 section 9.3.6). Pure.
-struct ProxyTunnel {
+package struct ProxyTunnel {
   private let proxy: HttpProxy
   private let target: Endpoint
   /// The line that is being read, and the status of the head that it belongs to.
@@ -53,19 +53,19 @@ struct ProxyTunnel {
   private var status: Int?
   private var count = 0
 
-  init(_ proxy: HttpProxy, to target: Endpoint) {
+  package init(_ proxy: HttpProxy, to target: Endpoint) {
     self.proxy = proxy
     self.target = target
   }
 
-  var request: String {
+  package var request: String {
     let credentials = proxy.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
     return
       "CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\nUser-Agent: posthouse\r\n\(credentials)\r\n"
   }
 
   /// Takes the next byte of the answer. Returns true when the tunnel is open: further bytes are the target's.
-  mutating func receive(_ byte: UInt8) throws(SocketError) -> Bool {
+  package mutating func receive(_ byte: UInt8) throws(SocketError) -> Bool {
     count += 1
     if count > Limits.proxyHeadBytes { throw failure("the answer is too long") }
     guard byte == UInt8(ascii: "\n") else {
@@ -91,12 +91,14 @@ struct ProxyTunnel {
     return status
   }
 
-  func failure(_ cause: String) -> SocketError {
+  package func failure(_ cause: String) -> SocketError {
     SocketError("connecting to \(target) through the proxy \(proxy): \(cause)")
   }
 
+  package var earlyEnd: SocketError { failure("the proxy closed the connection") }
+
   /// `reason`: why no connection to the proxy stands.
-  func unreachable(_ reason: String) -> String {
+  package func unreachable(_ reason: String) -> String {
     "the proxy for \(target) is unreachable: \(reason)"
   }
 }

@@ -1,5 +1,3 @@
-internal import CSys
-
 /// Contiguous bytes on their way to a socket: written at the end, taken at the front. Holds no memory
 /// when it is made empty by `release`.
 public struct OutputBuffer: ~Copyable {

@@ -7,9 +7,6 @@ public struct ProxyRules: Sendable {
   /// No connection goes through a proxy.
   public static let direct = ProxyRules { _ in nil }
 
-  /// The rules of this process's environment as it is now.
-  public static var current: ProxyRules { ProxyRules(environmentValue) }
-
   /// `variable` returns the value of an environment variable.
   public init(_ variable: (String) -> String?) {
     /// The lower-case name wins, also when its value is empty.
@@ -17,7 +14,7 @@ public struct ProxyRules: Sendable {
       // Under CGI a request's `Proxy` header sets HTTP_PROXY (CVE-2016-5385).
       let isForgeable = name == "http_proxy" && variable("REQUEST_METHOD") != nil
       let name = variable(name) != nil || isForgeable ? name : name.uppercased()
-      let words = variable(name)?.split(whereSeparator: \.isWhitespace) ?? []
+      let words = variable(name)?.split(whereSeparator: { $0.isWhitespace }) ?? []
       return words.isEmpty ? nil : (name, words.joined(separator: " "))
     }
     func proxy(_ name: String) -> Result<HttpProxy, SocketError>? {

@@ -1,9 +1,6 @@
 internal import Base
 internal import CSys
 
-/// Decides whether an IP address that a name leads to may be dialled.
-public typealias AddressFilter = @Sendable (String) -> Bool
-
 /// Gets a connected socket for a host name, or for any host behind a proxy. Belongs to its loop.
 final class TcpDial {
   typealias Outcome = Result<(descriptor: Int32, kind: PeerAddress.Kind), SocketError>
@@ -101,7 +98,7 @@ final class TcpDial {
       while true {
         let count = sys_recv(socket.descriptor, &byte, 1)
         if sys_is_again(count) != 0 { return }
-        if count <= 0, let tunnel { throw tunnel.failure("the proxy closed the connection") }
+        if count <= 0, let tunnel { throw tunnel.earlyEnd }
         if try tunnel?.receive(byte) != false { break }
       }
       finish(.success((socket.release(), .remote)))

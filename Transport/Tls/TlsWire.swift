@@ -131,10 +131,7 @@ class TlsWire: Wire {
 
   /// One line about OpenSSL's first error; nil: the peer just went. Once, when the connection is over.
   func explain(_ code: UInt?, inHandshake: Bool) -> String {
-    guard let code else {
-      let hint = namesServer ? "; it may not speak TLS on this port" : ""
-      return "the peer closed the connection during the handshake" + hint
-    }
+    guard let code else { return ConnectionText.endInHandshake(namesServer: namesServer) }
     guard code != 0, let words = ERR_reason_error_string(code) else { return "unknown reason" }
     let text = String(cString: words)
     guard namesServer, inHandshake else { return text }
@@ -143,7 +140,7 @@ class TlsWire: Wire {
       let cause = String(cString: X509_verify_cert_error_string(SSL_get_verify_result(ssl)))
       return "\(text): \(cause)"
     case SSL_R_WRONG_VERSION_NUMBER, SSL_R_PACKET_LENGTH_TOO_LONG:
-      return "the peer does not speak TLS on this port"
+      return ConnectionText.notTls
     case SSL_R_TLSV1_ALERT_NO_APPLICATION_PROTOCOL:
       return "\(text): the peer does not speak this client's HTTP version (gRPC requires HTTP/2)"
     default: return text

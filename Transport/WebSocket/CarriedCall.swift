@@ -1,25 +1,6 @@
 internal import Http
 internal import WebSocketWire
 
-/// The flow control of a call or of a socket, in both directions.
-struct FlowWindow {
-  /// Bytes that this side may still send.
-  var credit: Int
-  /// Bytes that this side has consumed, and whose credit it has not returned.
-  private var owed: Int = 0
-
-  init(credit: Int) { self.credit = credit }
-
-  /// Adds the peer's credit. The sum saturates, so that no peer can make it overflow.
-  mutating func grant(_ count: UInt32) { credit = min(credit, .max - Int(count)) + Int(count) }
-
-  /// Returns the credit to send to the peer, once that is worth an envelope.
-  mutating func consume(_ count: Int) -> UInt32? {
-    owed += count
-    return owed < EnvelopeLimits.creditStepBytes ? nil : UInt32(exchange(&owed, with: 0))
-  }
-}
-
 /// What a `WebSocketSession` knows of one stream. The two objects hold each other until the stream closes.
 final class CarriedCall {
   let stream: HttpStream

@@ -1,28 +1,42 @@
-internal import Base
+package import Base
+internal import BaseCrypto
+internal import Digest
 internal import Http
 internal import WebSocketWire
 
 /// The client's side of the opening handshake (RFC 6455 section 4.1).
-struct ClientHandshake {
+package struct ClientHandshake {
   /// Why the socket has not opened.
-  struct Refusal: Error {
-    let text: String
-    var cause: FaultReason = .upgradeRefused
-    var status: Int?
+  package struct Refusal: Error {
+    package let text: String
+    package var cause: FaultReason = .upgradeRefused
+    package var status: Int?
   }
+
+  package static let silence: String = "the peer does not answer the WebSocket upgrade"
 
   private let authority: String
   private let path: String
-  private let key: String = StandardBase64.encode((0..<16).map { _ in UInt8.random(in: 0...255) })
+  private let key: String = StandardBase64.encode(Random.bytes(16))
   private var reader: AnswerReader = AnswerReader(most: 0, isHead: true)
   private var hasHeardServer: Bool = false
 
-  init(authority: String, path: String) {
+  package init(authority: String, path: String) {
     self.authority = authority
     self.path = path
   }
 
-  var request: String {
+  /// `prefix`: the path under which a reverse proxy serves the node, such as `/relay`.
+  package static func path(under prefix: String) -> String {
+    prefix.split(separator: "/").map { "/\($0)" }.joined() + CallEnvelope.path
+  }
+
+  /// The value of `Sec-WebSocket-Accept` for a client's key.
+  package static func proof(of key: String) -> String {
+    StandardBase64.encode(sha1(Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8)))
+  }
+
+  package var request: String {
     """
     GET \(path) HTTP/1.1\r
     Host: \(authority)\r
@@ -38,7 +52,7 @@ struct ClientHandshake {
   }
 
   /// Takes the answer's head from the front of `input`. Returns true once the socket is open; frames follow.
-  mutating func receive(_ input: inout UnsafeRawBufferPointer) throws(Refusal) -> Bool {
+  package mutating func receive(_ input: inout UnsafeRawBufferPointer) throws(Refusal) -> Bool {
     if !exchange(&hasHeardServer, with: true), input.first != UInt8(ascii: "H") {
       throw ServerGreeting.isTlsAlert(input)
         ? Refusal(text: "the peer requires TLS: use https://", cause: .tlsFailed)
@@ -56,7 +70,7 @@ struct ClientHandshake {
     }
     let answer: WebAnswer = reader.answer
     guard answer.header("upgrade")?.lowercased() == "websocket",
-      answer.header("sec-websocket-accept") == ServerHandshake.proof(of: key),
+      answer.header("sec-websocket-accept") == Self.proof(of: key),
       answer.header("sec-websocket-protocol") == CallEnvelope.subprotocol,
       answer.header("sec-websocket-extensions") == nil
     else { throw refusal(answer) }

@@ -103,7 +103,7 @@ package struct FrameReader: ~Copyable {
       }
       isFragmented = !isFinal
     }
-    return Frame(opcode: opcode, isFinal: isFinal, missingBytes: Int(length), mask: mask)
+    return Frame(opcode: opcode, isFinal: isFinal, missingBytes: Int(clamping: length), mask: mask)
   }
 
   private mutating func fillHeader(to count: Int, from input: inout UnsafeRawBufferPointer) -> Bool

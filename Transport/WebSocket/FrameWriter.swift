@@ -1,12 +1,12 @@
-internal import Base
-internal import CLibssl
+internal import BaseCrypto
 package import Loop
+package import WebSocketWire
 
 /// Writes unfragmented frames straight into a connection's output (RFC 6455 section 5.2).
 package struct FrameWriter {
   private let masks: Bool
   /// Unused masking keys. One call of the random generator makes many.
-  private var keys: [UInt32] = []
+  private var keys: [UInt8] = []
 
   /// `masks`: this side is a client.
   package init(masks: Bool) { self.masks = masks }
@@ -36,14 +36,28 @@ package struct FrameWriter {
     output.advance(headerBytes + count)
   }
 
-  private mutating func nextKey() -> UInt32 {
-    if keys.isEmpty {
-      keys = [UInt32](repeating: 0, count: 64)
-      let result: Int32 = keys.withUnsafeMutableBytes {
-        RAND_bytes($0.baseAddress, Int32($0.count))
-      }
-      invariant(result == 1, "the random generator has failed")
+  package mutating func write(
+    _ opcode: FrameOpcode, _ payload: [UInt8], to output: inout OutputBuffer
+  ) {
+    write(opcode, count: payload.count, to: &output) { $0.copyBytes(from: payload) }
+  }
+
+  /// Appends an envelope whose `count` bytes of fields or data `fill` writes.
+  package mutating func write(
+    _ envelope: CallEnvelope, count: Int = 0, to output: inout OutputBuffer,
+    _ fill: (UnsafeMutableRawBufferPointer) -> Void = { _ in }
+  ) {
+    let head: Int = envelope.byteCount
+    write(.binary, count: head + count, to: &output) { payload in
+      for index in 0..<head { payload[index] = envelope[index] }
+      fill(UnsafeMutableRawBufferPointer(rebasing: payload[head...]))
     }
-    return keys.removeLast()
+  }
+
+  private mutating func nextKey() -> UInt32 {
+    if keys.isEmpty { keys = Random.bytes(256) }
+    var key: UInt32 = 0
+    for _ in 0..<4 { key = key << 8 | UInt32(keys.removeLast()) }
+    return key
   }
 }

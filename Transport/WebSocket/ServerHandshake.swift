@@ -1,5 +1,4 @@
 internal import Base
-internal import CLibssl
 internal import Http
 internal import WebSocketWire
 
@@ -9,21 +8,13 @@ struct ServerHandshake {
 
   private var key: String { request.header("sec-websocket-key") ?? "" }
 
-  /// The value of `Sec-WebSocket-Accept` for a client's key.
-  static func proof(of key: String) -> String {
-    let text: [UInt8] = Array((key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11").utf8)
-    var digest: [UInt8] = [UInt8](repeating: 0, count: Int(SHA_DIGEST_LENGTH))
-    SHA1(text, text.count, &digest)
-    return StandardBase64.encode(digest)
-  }
-
   /// The answer that opens the socket.
   var acceptance: String {
     """
     HTTP/1.1 101 Switching Protocols\r
     Upgrade: websocket\r
     Connection: Upgrade\r
-    Sec-WebSocket-Accept: \(Self.proof(of: key))\r
+    Sec-WebSocket-Accept: \(ClientHandshake.proof(of: key))\r
     Sec-WebSocket-Protocol: \(CallEnvelope.subprotocol)\r
     \r
 

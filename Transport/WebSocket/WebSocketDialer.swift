@@ -1,6 +1,5 @@
 public import Http
 public import Loop
-internal import WebSocketWire
 
 /// Connects clients over WebSocket: `GrpcClient(loop: loop, endpoint: endpoint, dialer: WebSocketDialer())`.
 ///
@@ -23,7 +22,7 @@ public struct WebSocketDialer: HttpDialer {
     self.tls = tls
     self.proxy = proxy
     self.authority = authority
-    path = pathPrefix.split(separator: "/").map { "/\($0)" }.joined() + CallEnvelope.path
+    path = ClientHandshake.path(under: pathPrefix)
   }
 
   public func dial(

@@ -46,7 +46,7 @@ final class WebSocketDriver: ConnectionDriver {
     setTimer(session.settings.headTimeout) { [unowned self] in
       TransportCounts.shared.headTimeouts.increment()
       let reason: String =
-        isOpen ? "no call in time" : "the peer does not answer the WebSocket upgrade"
+        isOpen ? "no call in time" : ClientHandshake.silence
       close(WebSocketFault(reason, code: .policyViolation))
     }
   }
@@ -100,11 +100,7 @@ final class WebSocketDriver: ConnectionDriver {
     _ envelope: CallEnvelope, count: Int = 0,
     _ fill: (UnsafeMutableRawBufferPointer) -> Void = { _ in }
   ) {
-    let head: Int = envelope.byteCount
-    writer.write(.binary, count: head + count, to: &connection.output) { payload in
-      for index in 0..<head { payload[index] = envelope[index] }
-      fill(UnsafeMutableRawBufferPointer(rebasing: payload[head...]))
-    }
+    writer.write(envelope, count: count, to: &connection.output, fill)
   }
 
   /// Sends an envelope without fields or data, ahead of what calls have queued.
@@ -115,9 +111,7 @@ final class WebSocketDriver: ConnectionDriver {
   }
 
   private func sendControl(_ opcode: FrameOpcode, _ payload: [UInt8]) {
-    writer.write(opcode, count: payload.count, to: &connection.output) {
-      $0.copyBytes(from: payload)
-    }
+    writer.write(opcode, payload, to: &connection.output)
     connection.markDirty()
   }
 
@@ -157,10 +151,7 @@ final class WebSocketDriver: ConnectionDriver {
   // MARK: closing
 
   private func receiveClose(_ payload: UnsafeRawBufferPointer) throws(WebSocketFault) {
-    guard payload.count != 1,
-      let text = String(validating: payload.dropFirst(2).map { max($0, 0x20) }, as: UTF8.self)
-    else { throw WebSocketFault("a close frame is malformed") }
-    let reason: String = Connection.closedByPeer + (text.isEmpty ? "" : ": \(text)")
+    let reason: String = try WebSocketFault.reason(ofClose: payload)
     close(WebSocketFault("", code: .normal), reporting: reason)
   }
 

@@ -146,7 +146,7 @@ final class WebSocketSession: HttpSession {
   func receive(_ message: UnsafeRawBufferPointer) throws(WebSocketFault) {
     let bytes: UnsafeBufferPointer<UInt8> = message.assumingMemoryBound(to: UInt8.self)
     guard let envelope = CallEnvelope(bytes.span) else {
-      throw WebSocketFault("an envelope has the wrong length")
+      throw .badEnvelope
     }
     let body: UnsafeRawBufferPointer = .init(rebasing: message[envelope.byteCount...])
     switch (envelope.kind, calls[envelope.call]) {
@@ -202,8 +202,7 @@ final class WebSocketSession: HttpSession {
   {
     let bytes: UnsafeBufferPointer<UInt8> = body.assumingMemoryBound(to: UInt8.self)
     guard let places = EnvelopeFields.parse(bytes.span) else {
-      throw WebSocketFault(
-        "a field must be a lower-case name, a colon, a space, a value and a line feed")
+      throw .badField
     }
     var fields: HeaderFields = HeaderFields()
     for (name, value) in places {
@@ -226,7 +225,7 @@ final class WebSocketSession: HttpSession {
     if stream.isRemoteEnded { throw WebSocketFault("data follows the end of a call") }
     guard stream.unconsumed + body.count <= EnvelopeLimits.callWindowBytes,
       !isServer || heldBytes <= EnvelopeLimits.socketWindowBytes
-    else { throw WebSocketFault("data exceeds the sender's credit") }
+    else { throw .beyondCredit }
     stream.deliverData(body)
   }
 

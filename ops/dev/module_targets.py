@@ -52,7 +52,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "AgentSetup": ("Agent/AgentSetup", "Agent* IssuerToken+Proof PathShape SecretFile", "Agent/Module/AgentSetup", "*"),
     "AgentModule": ("Agent/Module/AgentModule", "*"),
     "PortWire": ("Agent/PortWire", "*"),
-    "PrimitiveProbe": ("Tests/module/PrimitiveProbe", "*"),
+    "PrimitiveProbe": ("Tests/PrimitiveProbe", "*"),
     "P2P": ("Transport/P2P", "RadixText"),
     "RegistryMessages": ("Proto/Messages/Registry", "AnycastRegistry"),
     "WellKnownMessages": ("Proto/Messages/WellKnown", "ProtoTimestamp"),

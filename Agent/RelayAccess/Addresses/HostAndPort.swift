@@ -1,3 +1,5 @@
+internal import Base
+
 /// `HOST:PORT` or `[V6]:PORT`.
 package struct HostAndPort: Hashable, Sendable, CustomStringConvertible {
   /// A name, or an IP address without brackets.
@@ -41,37 +43,10 @@ package struct HostAndPort: Hashable, Sendable, CustomStringConvertible {
   /// The eight groups of an IPv6 address, or of a mapped IPv4 address; nil for a name.
   private var groups: [UInt16]? {
     // A link-local address is followed by `%` and the name of an interface.
-    let text = host.prefix { $0 != "%" }
-    if let groups = Self.groups(ofV4: text) { return Self.mappedPrefix + groups }
-    var parts = text.split(omittingEmptySubsequences: false) { $0 == ":" }
-    if parts.first == "", !text.hasPrefix("::") { return nil }
-    if parts.last == "", !text.hasSuffix("::") { return nil }
-    if text.hasPrefix("::") { parts.removeFirst() }
-    if text.hasSuffix("::") { parts.removeLast() }
-    var groups: [UInt16] = []
-    var gap: Int?
-    for (index, part) in parts.enumerated() {
-      if part.isEmpty, gap == nil {
-        gap = index
-      } else if index == parts.count - 1, let last = Self.groups(ofV4: part) {
-        groups += last
-      } else if part.count <= 4, let group = UInt16("+" + part, radix: 16) {
-        groups.append(group)
-      } else {
-        return nil
-      }
+    guard let bytes = Text.addressBytes(String(host.prefix { $0 != "%" })) else { return nil }
+    let groups: [UInt16] = stride(from: 0, to: bytes.count, by: 2).map {
+      UInt16(bigEndianBytes: bytes[$0...].prefix(2))
     }
-    guard let gap else { return groups.count == 8 ? groups : nil }
-    guard groups.count < 8 else { return nil }
-    groups.insert(contentsOf: repeatElement(0, count: 8 - groups.count), at: gap)
-    return groups
-  }
-
-  private static func groups(ofV4 text: Substring) -> [UInt16]? {
-    let parts = text.split(omittingEmptySubsequences: false) { $0 == "." }
-    // The added sign makes a number with a sign of its own invalid.
-    let bytes = parts.compactMap { UInt8("+" + $0) }.map { UInt16($0) }
-    guard parts.count == 4, bytes.count == 4 else { return nil }
-    return [bytes[0] << 8 | bytes[1], bytes[2] << 8 | bytes[3]]
+    return groups.count == 2 ? Self.mappedPrefix + groups : groups
   }
 }

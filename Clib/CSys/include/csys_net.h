@@ -31,8 +31,6 @@ ssize_t sys_send_group(int fd, const char *group, uint16_t port, const void *fro
 /// Accepts one connection: TCP gets TCP_NODELAY and keepalive probes. `text` gets the peer's address,
 /// `kind` one of SYS_PEER_*, `uid` the peer's user on a Unix socket.
 int sys_accept(int fd, char *text, size_t room, int *kind, uint32_t *uid);
-/// Writes the bytes of an IPv4 or IPv6 literal, for which `bytes` has room. Returns 4, 16, or 0 for any other text.
-int sys_address_bytes(const char *host, uint8_t *bytes);
 /// Looks a name up, which blocks, and writes its IP addresses, one a line; what has no room is left out. Returns NULL, or the
 /// cause of a failure in a text that is valid for ever.
 const char *sys_find_addresses(const char *host, char *text, size_t room);
