@@ -6,6 +6,8 @@ package import MLSCrypto
 package struct CallSettings: Sendable {
   package var identity: String
   package var workerName: String
+  /// The word that follows the library's version in a worker's label; empty: none.
+  package var backend = ""
   /// The place of the agent's state, for messages.
   package var directory = ""
   package var credential: AgentCredential?

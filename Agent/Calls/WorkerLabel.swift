@@ -10,9 +10,9 @@ package struct WorkerLabel {
   package let name: String
   package let version: String
 
-  /// `skillVersion` may be empty.
-  package init(name: String, skillVersion: String) {
-    let library = "posthouse \(PosthouseVersion.text)"
+  /// `skillVersion` and `backend` may be empty.
+  package init(name: String, skillVersion: String, backend: String = "") {
+    let library = "posthouse \(PosthouseVersion.text)" + (backend.isEmpty ? "" : " \(backend)")
     let own = Self.cut(skillVersion, to: Self.skillVersionBytes)
     self.name = Self.cut(name, to: Self.nameBytes)
     version = own.isEmpty ? library : "\(own) (\(library))"

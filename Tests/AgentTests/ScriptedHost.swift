@@ -29,6 +29,8 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
   var script: (ServicePlace, Carrier) -> Port? = { _, _ in nil }
   var carriers: [Carrier] = [.http2, .http3, .websocket]
   var key = "key"
+  /// The leases that the program has claimed in the host's table.
+  var claimed: Set<Int64> = []
   private(set) var time: Int64 = 0
   private(set) var connections: [Connection] = []
   private(set) var log: [AgentEvent] = []
@@ -71,6 +73,7 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
 
   var now: Now { Now(monotonic: readClock(), wall: readClock()) }
   func readClock() -> Instant { .zero + .milliseconds(1_000_000 + time) }
+  func withdraw(lease: Int64) -> Bool { !claimed.contains(lease) }
   func random() -> UInt64 { .max }
   func post(_ work: @escaping @Sendable () -> Void) { soon(work) }
 

@@ -14,6 +14,8 @@ struct WorkerLabelTests {
     #expect(label.name.hasSuffix("語@\(host):4194304") && label.name.utf8.count <= 128)
     #expect(label.version.hasSuffix("語 (posthouse \(PosthouseVersion.text))"))
     #expect(label.version.utf8.count <= 64)
+    let portable = WorkerLabel(name: name, skillVersion: host, backend: "wasm").version
+    #expect(portable.hasSuffix(" wasm)") && portable.utf8.count <= 64)
   }
 
   @Test("The main queue and a lane both get it")

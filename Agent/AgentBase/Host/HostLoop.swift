@@ -12,9 +12,14 @@ package protocol HostLoop: AnyObject, Sendable {
   func schedule(after pause: Interval, _ work: @escaping () -> Void) -> Cancellation
   /// Returns an unpredictable number, for ids and jitter. Keys come from the cryptographic primitives.
   func random() -> UInt64
+  /// Asks a host that lets its program claim leases without the core. Returns false if the program has claimed this lease, and
+  /// otherwise keeps the program from doing so.
+  func withdraw(lease: Int64) -> Bool
 }
 
 extension HostLoop {
+  package func withdraw(lease: Int64) -> Bool { true }
+
   /// Returns a number from 0 to 1.
   package func randomFraction() -> Double { Double(random() >> 11) / Double(UInt64(1) << 53) }
 }

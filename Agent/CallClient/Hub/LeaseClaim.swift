@@ -65,6 +65,7 @@ package final class LeaseClaim: Sendable {
   /// Returns true if no handler has started, and then none will.
   func withdraw() -> Bool {
     state.withLock { state in
+      settleWithHost(&state)
       if state.begunAt != nil { return false }
       state.isLost = true
       return true
@@ -74,10 +75,17 @@ package final class LeaseClaim: Sendable {
   /// Ends the lease against its handler's will, and calls the listeners.
   func lose() {
     let listeners = state.withLock { state in
+      settleWithHost(&state)
       state.isLost = true
       return exchange(&state.listeners, with: [:])
     }
     for id in listeners.keys.sorted() { listeners[id]?() }
+  }
+
+  /// Learns of a claim that the host has granted and not yet reported. After this, the host grants none.
+  private func settleWithHost(_ state: inout State) {
+    guard state.begunAt == nil, !state.isLost, !loop.withdraw(lease: handle) else { return }
+    state.begunAt = loop.readClock()
   }
 
   /// Returns false, and adds nothing, if the lease is lost already.

@@ -1,5 +1,5 @@
 import AgentBase
-import Base
+package import Base
 
 import class Report.Lock
 
@@ -170,6 +170,11 @@ package final class SkillHub: @unchecked Sendable {
 
   /// The program takes its events.
   package func noteProgramRuns() { heartbeat.withLock { $0.isTaken = true } }
+
+  /// The loop runs so much later than its timers were due. The host calls this on the loop, before any other work.
+  package func notePause(_ pause: Interval, remedy: String) {
+    for worker in orderedWorkers { worker.notePause(pause, remedy: remedy) }
+  }
 
   /// Sends the program's next heartbeat when it is due. The workers are visited only around a stall.
   private func checkProgram() {

@@ -148,6 +148,17 @@ final class SkillWorker: HubMember, QueueEnd {
       alsoToStderr: options.logsStallsToStderr, at: now)
   }
 
+  /// Warns if a pause of the agent's loop has cost a running handler its lease.
+  func notePause(_ pause: Interval, remedy: String) {
+    guard pause >= (options.lease / 4).boundedInterval,
+      allLeases.contains(where: { $0.queue.engine.hasExpiredHandler(at: now) })
+    else { return }
+    hub.log.warn(
+      .pausedLoop,
+      "a lease of \(queue) has expired, because the agent could not run for \(pause.nanoseconds / 1_000_000) ms, "
+        + "so the call may run twice" + (remedy.isEmpty ? "" : " (\(remedy))"), at: now)
+  }
+
   /// Precedes every step that can start a call: a process that was frozen reads its streams before its next tick.
   private func checkForExpiry() {
     let found = hub.context.settings.credential?.expiry(at: hub.now.wallSeconds)
