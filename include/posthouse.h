@@ -218,7 +218,7 @@ enum posthouse_command {
   ///    8 affinity           text     Calls with one affinity key go to one replica. At most 1 KiB. Since version 7.
   ///    9 group              text     Like affinity, and the calls run one at a time, in order. Since version 7.
   ///   10 is_strict          flag     Another request under the same key fails with key_reused. Since version 7.
-  ///   11 parent             integer  The lease, of any port, whose handler makes this call, or 0. Since version 7.
+  ///   11 parent             handle   The lease, of any port, whose handler makes this call, or 0. Since version 7.
   ///   12 attempts           integer  The caller's own limit of attempts, or 0. The skill's limit holds if that is lower. Since
   ///                                  version 8.
   ///   13 reports_loss       flag     If the main queue loses the call, it fails with call_lost and is not submitted again.
@@ -346,7 +346,7 @@ enum posthouse_event {
   ///    0 fingerprint        text     The skill's fingerprint.
   POSTHOUSE_EVENT_SERVING = 7,
   /// The worker has a new call. The request's first piece follows.
-  ///    0 handle             integer  The lease's handle.
+  ///    0 handle             handle   The lease's handle.
   ///    1 id                 text     The call's id, in hex.
   ///    2 caller_name        text     The name that the caller has signed.
   ///    3 caller_tenant      text     The caller's tenant.

@@ -1,5 +1,5 @@
 internal import AgentKit
-internal import FoundationEssentials
+internal import PortWire
 
 // AgentKit for other languages. `include/posthouse.h` documents every function, method and frame.
 
@@ -23,13 +23,7 @@ public func posthouseWait(
   _ count: UnsafeMutablePointer<Int>
 ) -> Int32 {
   guard let answer = Calls.shared.wait(ticket, milliseconds) else { return 0 }
-  let size = UInt32(answer.json.count)
-  let bytes =
-    [0, 8, 16, 24].map { UInt8(truncatingIfNeeded: size >> $0) } + answer.json + answer.data
-  let copy = UnsafeMutablePointer<UInt8>.allocate(capacity: bytes.count)
-  copy.initialize(from: bytes, count: bytes.count)
-  out.pointee = copy
-  count.pointee = bytes.count
+  count.pointee = copy(answer.bytes, to: out)
   return answer.isFault ? 2 : 1
 }
 

@@ -1,54 +1,28 @@
 internal import AgentKit
-internal import FoundationEssentials
 internal import Glibc
-
-struct Answer: Sendable {
-  private static let empty = Array("{}".utf8)
-  var json = Answer.empty
-  var data: [UInt8] = []
-  var isFault = false
-  /// The place in its channel of a message that was sent.
-  var place: Int64 = 0
-
-  init(_ fields: [String: JSONValue] = [:], data: [UInt8] = []) {
-    if !fields.isEmpty, let text = try? JSONEncoder().encode(fields) { json = [UInt8](text) }
-    self.data = data
-  }
-  init(_ error: AgentError) {
-    self.init([
-      "kind": .string(error.kind.rawValue), "code": .string(error.code),
-      "message": .string(error.description), "remedy": .string(error.remedy),
-      "reason": .string(error.reasonName),
-    ])
-    isFault = true
-  }
-}
+internal import Json
+internal import PortWire
 
 extension Answer {
   static let end = Answer(["end": .bool(true)])
 
-  init(json: String) { self.json = Array(json.utf8) }
-
   init(_ receipt: Receipt) {
-    json = Array("{\"sequence\":\(receipt.sequence)}".utf8)
+    self.init(json: "{\"sequence\":\(receipt.sequence)}")
     place = Int64(receipt.sequence)
   }
 
-  /// The answer to `next`. A `JSONValue` would round the sequence.
+  /// The answer to `next`.
   init(_ message: AgentMessage) {
-    struct Fields: Encodable {
-      let sequence: UInt64
-      let sender: String
-      let member: JSONValue
-    }
-    let fields = Fields(
-      sequence: message.sequence, sender: message.sender, member: JSONValue(message.member))
-    if let text = try? JSONEncoder().encode(fields) { json = [UInt8](text) }
-    data = message.data
+    self.init(
+      [
+        "sequence": .unsigned(message.sequence), "sender": .string(message.sender),
+        "member": JsonValue(message.member),
+      ], data: message.data)
   }
 
   /// Writes for each message its place (8 bytes), its sender's name and its data, both behind 4 bytes of length; little-endian.
   init(_ messages: [AgentMessage]) {
+    self.init()
     data.reserveCapacity(messages.reduce(0) { $0 + $1.data.count + 64 })
     for one in messages {
       append(one.sequence)
@@ -61,6 +35,7 @@ extension Answer {
 
   /// The form of `posthouse_take_with_members`.
   init(_ messages: [AgentMessage], _ origins: Origins) {
+    self.init()
     data.reserveCapacity(messages.reduce(512) { $0 + $1.data.count + 16 })
     var last: AgentMessage?
     for one in messages {
@@ -240,7 +215,7 @@ final class Calls: @unchecked Sendable {
       return nil
     }
     ended = []
-    return Answer(["tickets": .array(list.map { .number(Double($0)) })])
+    return Answer(["tickets": .array(list.map { .count($0) })])
   }
 
   /// Stands for all calls in the place of a ticket.
@@ -288,93 +263,4 @@ final class Calls: @unchecked Sendable {
     }
     task?.cancel()
   }
-}
-
-/// The JSON object of a call.
-struct CallFields: Sendable {
-  private let values: [String: JSONValue]
-  /// The object's text, which has the digits that a `JSONValue` rounds. Empty for a nested object.
-  private var json = Data()
-  private init(_ values: [String: JSONValue]) { self.values = values }
-  init(_ json: String) {
-    self.json = Data(json.utf8)
-    values = (try? JSONDecoder().decode([String: JSONValue].self, from: self.json)) ?? [:]
-  }
-  func text(_ name: String) -> String? {
-    if case .string(let value) = values[name] { value } else { nil }
-  }
-  func number(_ name: String) -> Double? {
-    if case .number(let value) = values[name] { value } else { nil }
-  }
-  func required(_ name: String) throws(AgentError) -> String {
-    guard let value = text(name) else { throw AgentError.lacks(name) }
-    return value
-  }
-  /// For a field whose absence weakens a check: a value of another type is refused, and not taken as absent.
-  func optional(_ name: String) throws(AgentError) -> String? {
-    switch values[name] {
-    case nil, .null: return nil
-    case .string(let value): return value
-    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be a string")
-    }
-  }
-  /// The same for a flag.
-  func optionalFlag(_ name: String) throws(AgentError) -> Bool? {
-    switch values[name] {
-    case nil, .null: return nil
-    case .bool(let value): return value
-    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be true or false")
-    }
-  }
-  /// The same for a number.
-  func optionalNumber(_ name: String) throws(AgentError) -> Double? {
-    switch values[name] {
-    case nil, .null: return nil
-    case .number(let value): return value
-    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be a number")
-    }
-  }
-  /// The same for an object of strings.
-  func optionalStrings(_ name: String) throws(AgentError) -> [String: String] {
-    let found = strings(name)
-    switch values[name] {
-    case nil, .null: return [:]
-    case .object(let object) where object.count == found.count: return found
-    default: throw AgentError(.runtime, "bad_request", "'\(name)' must be an object of strings")
-    }
-  }
-  func strings(_ name: String) -> [String: String] {
-    guard case .object(let object) = values[name] else { return [:] }
-    return object.compactMapValues { if case .string(let value) = $0 { value } else { nil } }
-  }
-  func list(_ name: String) -> [CallFields] {
-    guard case .array(let array) = values[name] else { return [] }
-    return array.compactMap { if case .object(let object) = $0 { CallFields(object) } else { nil } }
-  }
-  func flag(_ name: String) -> Bool? {
-    if case .bool(let value) = values[name] { value } else { nil }
-  }
-  /// A whole number. One beyond 2^53 counts as that, so that no input traps.
-  func integer(_ name: String) -> Int? {
-    number(name).map { Int(max(-0x1p53, min($0, 0x1p53))) }
-  }
-  /// The field `sequence` with all its 64 bits: a number, or a string of digits.
-  func sequence() throws(AgentError) -> UInt64 {
-    struct Fields: Decodable { let sequence: UInt64 }
-    if let digits = text("sequence") {
-      guard let sequence = UInt64(digits) else {
-        throw AgentError(.runtime, "bad_request", "'sequence' must be a whole number of 64 bits")
-      }
-      return sequence
-    }
-    if let fields = try? JSONDecoder().decode(Fields.self, from: json) { return fields.sequence }
-    return UInt64(max(0, min(number("sequence") ?? 0, 0x1p63)))
-  }
-  func timeout(else seconds: Double) -> Duration {
-    .seconds(max(0, min(number("timeout") ?? seconds, 1e9)))
-  }
-  /// A minute when the caller names none.
-  var timeout: Duration { timeout(else: 60) }
-  var givenTimeout: Duration? { number("timeout") == nil ? nil : timeout }
-  func id(_ name: String) -> Int64 { Int64(integer(name) ?? 0) }
 }

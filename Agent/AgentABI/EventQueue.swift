@@ -1,11 +1,13 @@
 internal import AgentKit
+internal import Json
+internal import PortWire
 
 internal import class Report.Lock
 
 /// Log lines or requests of all agents of this process, until the caller takes them.
 final class EventQueue: Sendable {
   private struct State {
-    var lines: [JSONValue] = []
+    var lines: [JsonValue] = []
     var hasReader = false
     var takers: [CheckedContinuation<Void, Never>] = []
   }
@@ -13,20 +15,12 @@ final class EventQueue: Sendable {
   private let most: Int
   private let state = Lock(State())
 
-  init(most: Int = 256) { self.most = most }
+  init(most: Int = ProgramHooks.waitingLines) { self.most = most }
 
   /// Whether the program has ever asked for lines.
   var hasReader: Bool { state.withLock { $0.hasReader } }
 
-  func add(_ event: AgentEvent, of agent: String) {
-    add(
-      .object([
-        "level": .string(event.level.rawValue), "agent": .string(agent),
-        "text": .string(event.text),
-      ]))
-  }
-
-  func add(_ line: JSONValue) {
+  func add(_ line: JsonValue) {
     wake { state in
       if state.lines.count == most { state.lines.removeFirst() }
       state.lines.append(line)

@@ -1,4 +1,5 @@
 internal import AgentKit
+internal import PortWire
 
 extension Agent {
   /// Runs the method `search`.

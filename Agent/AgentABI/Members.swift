@@ -1,4 +1,6 @@
 internal import AgentKit
+internal import Json
+internal import PortWire
 
 internal import class Report.Lock
 
@@ -24,7 +26,7 @@ extension AgentChannel {
         uses: fields.integer("max_uses") ?? 1, seconds: fields.integer("ttl") ?? 3_600)
       return Answer(["token": .string(invitation.token), "secret": .string(invitation.secret)])
     case "members": return Answer(["members": .array(await members.map { .string($0) })])
-    case "roster": return Answer(["members": .array(await roster.map { JSONValue($0) })])
+    case "roster": return Answer(["members": .array(await roster.map { JsonValue($0) })])
     case "protection":
       let protection = await protection
       return Answer([
@@ -43,7 +45,7 @@ extension AgentChannel {
     case "member_events":
       let events = try await memberEvents(
         after: UInt64(max(0, fields.integer("after") ?? 0)), timeout: fields.timeout(else: 0))
-      return Answer(["events": .array(events.map { JSONValue($0) })])
+      return Answer(["events": .array(events.map { JsonValue($0) })])
     default: return nil
     }
     return Answer()
@@ -61,14 +63,14 @@ extension CallFields {
   }
 }
 
-extension JSONValue {
+extension JsonValue {
   init(_ member: Member?) {
     guard let member else {
       self = .null
       return
     }
     let key = member.key.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-    self = .object([
+    self = .fields([
       "tenant": member.tenant.map { .string($0) } ?? .null, "name": .string(member.name),
       "label": .string(member.label), "key": .string(key),
       "fingerprint": .string(member.fingerprint), "role": .string(member.role.rawValue),
@@ -77,9 +79,9 @@ extension JSONValue {
   }
 
   fileprivate init(_ event: MemberEvent) {
-    self = .object([
-      "number": .number(Double(event.number)), "kind": .string(event.kind.rawValue),
-      "member": JSONValue(event.member), "detail": .string(event.detail),
+    self = .fields([
+      "number": .count(event.number), "kind": .string(event.kind.rawValue),
+      "member": JsonValue(event.member), "detail": .string(event.detail),
     ])
   }
 }
@@ -93,7 +95,7 @@ final class Origins: Sendable {
     if let found = known.withLock({ $0[message.sender] }), found.member == message.member {
       return found.json
     }
-    let json = Answer(["sender": .string(message.sender), "member": JSONValue(message.member)]).json
+    let json = Answer(["sender": .string(message.sender), "member": JsonValue(message.member)]).json
     known.withLock { known in
       if known.count >= Origins.most { known.removeAll() }
       known[message.sender] = (message.member, json)

@@ -1,4 +1,6 @@
 internal import AgentKit
+internal import Json
+internal import PortWire
 
 internal import class Report.Lock
 
@@ -13,6 +15,14 @@ actor Objects {
   private let tokens = TokenRequests()
   private var last: Int64 = 0
 
+  private var program: ProgramHooks {
+    ProgramHooks(
+      readsLog: { [events] in events.hasReader }, log: { [events] in events.add($0) },
+      issuerToken: { [tokens] tenant, source in
+        IssuerToken(tenant: tenant) { try await tokens.ask(source) }
+      })
+  }
+
   nonisolated func channel(_ number: Int64) -> OpenChannel? { channels.withLock { $0[number] } }
 
   func run(
@@ -20,24 +30,15 @@ actor Objects {
   ) async throws(AgentError) -> Answer {
     switch method {
     case "agent": return try await makeAgent(fields)
-    case "credential":
-      guard let credential = try AgentCredential.read(fields) else { throw .lacks("credential") }
-      return Answer(credential)
-    case "skill_secret":
-      return Answer(
-        data: Array(try SecretFile.skillSecret.read(fields.required("skill_secret_file")).utf8))
+    case "credential": return try .credential(fields)
+    case "skill_secret": return try .skillSecret(fields)
     case "events": return await events.next()
     case "token_requests": return await tokens.queue.next()
     case "token_answer":
       tokens.answer(fields)
       return Answer()
     case "locate":
-      var settings = try AgentSettings(signingInBy: fields, tokens)
-      settings.api = try settings.text("url", in: fields)
-      settings.directory = "."
-      settings.log = makeLog(for: settings, fields)
-      let found = try await settings.located()
-      return Answer(["relay": .string(found.relay), "registry": .string(found.registry)])
+      return Answer(located: try await AgentSettings(locatingBy: fields, program).located())
     case "close_port":
       SkillPort.close(Int32(clamping: fields.id("port")))
       return Answer()
@@ -54,32 +55,11 @@ actor Objects {
     }
   }
 
-  private func makeLog(for settings: AgentSettings, _ fields: CallFields)
-    -> @Sendable (AgentEvent) -> Void
-  {
-    let name =
-      settings.identity.isEmpty ? settings.credential?.terms.agent ?? "" : settings.identity
-    let usesStderr = fields.flag("warns_on_stderr")
-    return { [events] event in
-      if usesStderr ?? !events.hasReader { event.warnOnStandardError(agent: name) }
-      events.add(event, of: name)
-    }
-  }
-
   private func makeAgent(_ fields: CallFields) async throws(AgentError) -> Answer {
-    var settings = try AgentSettings(signingInBy: fields, tokens)
-    try settings.read(fields)
-    settings.log = makeLog(for: settings, fields)
-    let locatesLater = try fields.optionalFlag("locate") ?? false
-    if locatesLater { settings.replacesLocalRegistry = true }
-    if let registry = fields.text("registry"), !(locatesLater && registry.isEmpty) {
-      settings.replacesLocalRegistry = false
-      settings.registry = registry
-      settings.locatedRegistry = fields.flag("registry_is_located") == true ? registry : nil
-    }
+    let settings = try AgentSettings(openingBy: fields, program)
     let agent = try Agent(settings)
     do throws(AgentError) {
-      if settings.relays.isEmpty, !locatesLater { try await agent.awaitRelay() }
+      if settings.awaitsRelay(by: fields) { try await agent.awaitRelay() }
     } catch {
       await agent.close()
       throw error
@@ -87,10 +67,9 @@ actor Objects {
     last += 1
     agents[last] = agent
     offers[last] = OfferReader(agent)
-    return Answer([
-      "agent": .number(Double(last)), "peer_id": .string(agent.peerID),
-      "directory": .string(agent.settings.directory), "fingerprint": .string(agent.fingerprint),
-    ])
+    return Answer(
+      agent: last, peerID: agent.peerID, directory: agent.settings.directory,
+      fingerprint: agent.fingerprint)
   }
 
   private func run(
@@ -114,14 +93,7 @@ actor Objects {
     case "await_relay":
       try await agent.awaitRelay()
       return Answer()
-    case "connection":
-      let state = agent.connection
-      return Answer([
-        "state": .string(state.status.rawValue), "address": .string(state.address),
-        "error": .string(state.error?.description ?? ""), "code": .string(state.error?.code ?? ""),
-        "kind": .string(state.error?.kind.rawValue ?? ""),
-        "carrier": .string(state.carrier?.rawValue ?? ""),
-      ])
+    case "connection": return Answer(agent.connection)
     case "join":
       return keep(
         try await agent.join(
@@ -181,7 +153,7 @@ actor Objects {
         return .end
       }
       return Answer([
-        "offer": .number(Double(number)), "channel": .string(offer.channel),
+        "offer": .count(number), "channel": .string(offer.channel),
         "name": .string(offer.name), "peer_id": .string(offer.peerID),
       ])
     case "accept", "decline":
@@ -197,7 +169,7 @@ actor Objects {
       let found = try await agent.discover(
         try fields.required("skill"), tags: fields.strings("tags"),
         limit: fields.integer("limit") ?? 100)
-      return Answer(["agents": .array(found.map { $0.json })])
+      return Answer(found: found)
     default:
       agents[fields.id("agent")] = nil
       offers[fields.id("agent")] = nil
@@ -222,7 +194,7 @@ actor Objects {
       numbers[ObjectIdentifier(channel)] = number
       channels.withLock { $0[number] = OpenChannel(channel, of: agent) }
     }
-    return Answer(["channel": .number(Double(number)), "name": .string(channel.name)])
+    return Answer(["channel": .count(number), "name": .string(channel.name)])
   }
 
   /// Returns why posted messages were not sent.
@@ -257,8 +229,8 @@ actor Objects {
           fields.integer("count") ?? 1, of: receipt,
           timeout: fields.flag("unbounded") == true ? nil : fields.timeout(else: .infinity))
       return Answer([
-        "read": .number(Double(readers.read)), "telling": .number(Double(readers.telling)),
-        "others": .number(Double(readers.others)),
+        "read": .count(readers.read), "telling": .count(readers.telling),
+        "others": .count(readers.others),
       ])
     case "next":
       guard let message = try await open.next(atMost: 1, acknowledges: true)?.first else {
@@ -321,28 +293,4 @@ private actor OfferReader {
   private static let most: Int64 = 1_000
 
   func take(_ number: Int64) -> JoinOffer? { open.removeValue(forKey: number) }
-}
-
-extension FoundAgent {
-  fileprivate var json: JSONValue {
-    let skills = skills.map { skill in
-      JSONValue.object([
-        "id": .string(skill.id), "description": .string(skill.description),
-        "tags": .object(skill.tags.mapValues { .string($0) }),
-      ])
-    }
-    return .object([
-      "peer_id": .string(peerID), "name": .string(name), "description": .string(description),
-      "skills": .array(skills), "relay": .string(relay), "contact": .string(contact),
-    ])
-  }
-}
-
-extension AgentError {
-  static let noObject = AgentError(
-    .runtime, "closed", "the agent or channel was closed here")
-
-  static func lacks(_ field: String) -> AgentError {
-    AgentError(.runtime, "bad_request", "the call lacks '\(field)'")
-  }
 }

@@ -1,6 +1,8 @@
 internal import AgentKit
 internal import CSys
 internal import Glibc
+internal import Json
+internal import PortWire
 
 internal import class Report.Lock
 
@@ -40,7 +42,7 @@ final class SkillPort: Sendable {
       ports.open[ports.last] = port
       return ports.last
     }
-    return Answer(["port": .number(Double(number)), "fd": .number(Double(descriptor))])
+    return Answer(["port": .count(number), "fd": .count(descriptor)])
   }
 
   static func find(_ number: Int32) -> SkillPort? { ports.withLock { $0.open[number] } }
@@ -74,12 +76,7 @@ final class SkillPort: Sendable {
   }
 
   func health() -> [UInt8] {
-    var writer = EventWriter(version: version)
-    let workers = hub.withLock { $0 }?.health ?? [:]
-    for (handle, health) in workers.sorted(by: { $0.key < $1.key }) {
-      writer.add(health, for: handle)
-    }
-    return writer.take()
+    EventWriter.frames(of: hub.withLock { $0 }?.health ?? [:], version: version)
   }
 
   private func wakeProgram() {

@@ -1,4 +1,6 @@
 internal import AgentKit
+internal import Json
+internal import PortWire
 
 internal import class Report.Lock
 
@@ -6,30 +8,15 @@ internal import class Report.Lock
 /// `token_source`, a number of the program's choice. `token_requests` then waits for `events`, each with that `source` and a
 /// `request`, which the program answers by `token_answer` with the `request` and a `token` or an `error`.
 final class TokenRequests: Sendable {
-  private struct Failure: Error, CustomStringConvertible { var description: String }
-
   let queue = EventQueue(most: .max)
   private let open = Lock<(last: Int64, answers: [Int64: AsyncStream<CallFields>.Continuation])>(
     (0, [:]))
-
-  /// nil: the fields name no token. `known`: the credential's tenant.
-  func issuerToken(_ fields: CallFields, tenant known: String?) throws(AgentError) -> IssuerToken? {
-    func tenant() throws(AgentError) -> String {
-      guard let tenant = fields.text("tenant") ?? known else { throw .lacks("tenant") }
-      return tenant
-    }
-    if let file = try fields.optional("token_file") {
-      return IssuerToken(tenant: try tenant(), file: file)
-    }
-    guard let source = fields.number("token_source") else { return nil }
-    return IssuerToken(tenant: try tenant()) { [self] in try await ask(source) }
-  }
 
   func answer(_ fields: CallFields) {
     _ = open.withLock { $0.answers[fields.id("request")] }?.yield(fields)
   }
 
-  private func ask(_ source: Double) async throws -> String {
+  func ask(_ source: JsonValue) async throws(AgentError) -> String {
     let (answers, answer) = AsyncStream<CallFields>.makeStream()
     let request = open.withLock {
       $0.last += 1
@@ -37,10 +24,10 @@ final class TokenRequests: Sendable {
       return $0.last
     }
     defer { open.withLock { $0.answers[request] = nil } }
-    queue.add(.object(["source": .number(source), "request": .number(Double(request))]))
+    queue.add(.fields(["source": source, "request": .count(request)]))
     let fields = await answers.first { _ in true }
     guard let token = fields?.text("token") else {
-      throw Failure(description: fields?.text("error") ?? "no answer")
+      throw .issuerIsDown(fields?.text("error") ?? "no answer")
     }
     return token
   }

@@ -3,9 +3,7 @@ extension Agent {
   /// the relay. Its skills, callers and members are then verified by their credentials.
   /// - Throws: `bad_request`; `conflict` if the credential or the settings name another root.
   public func trust(tenant: String, root fingerprint: String) async throws(AgentError) {
-    try roots.trust(
-      tenant: try AgentChannel.checked(tenant: tenant),
-      root: try Fingerprint.read(pasted: fingerprint))
+    try given.trust(tenant: tenant, root: fingerprint)
     for hub in hubs { hub.recheckTrust() }
     await recheckMembers()
   }
@@ -13,7 +11,7 @@ extension Agent {
   /// Withdraws trust from a root, a credential, a skill or an agent's key, until the fingerprint is trusted again.
   /// - Throws: `bad_request`.
   public func distrust(fingerprint: String) async throws(AgentError) {
-    try roots.distrust(try Fingerprint.read(pasted: fingerprint))
+    try given.distrust(fingerprint)
     for hub in hubs { hub.recheckTrust() }
     await recheckMembers()
   }

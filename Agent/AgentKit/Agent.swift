@@ -25,10 +25,13 @@ public actor Agent {
   var joining: Set<[UInt8]> = []
   private(set) var isClosed = false
   let roots: TrustedRoots
+  var given: GivenTrust { GivenTrust(roots, store) }
   let skills: SkillContext
   let finder: SkillFinder
   var hubs: [SkillHub] = []
   var madeRouter: CallRouter?
+  let ownTenant: OwnTenant
+  /// The answer of `ownTenant`, which saves each call a turn of the loop.
   var knownTenant: String?
   /// Keeps key packages at the token API.
   var supplier: Task<Void, Never>?
@@ -42,17 +45,15 @@ public actor Agent {
   ///   name that is none; `bad_credential`, `credential_expired`.
   public init(_ settings: AgentSettings) throws(AgentError) {
     CryptoLibrary.prepare()
-    let settings = try settings.cleaned()
+    let settings = try settings.checked()
     self.settings = settings
-    guard !settings.identity.isEmpty, settings.identity.utf8.count <= MLSLimits.credentialBytes
-    else { throw AgentError(.runtime, "bad_request", "an agent needs a name") }
     let store = try withStore { () throws(Fault) in
       if settings.directory.isEmpty { return try AgentStore() }
       return try AgentStore(directory: settings.directory, key: settings.stateKey)
     }
     self.store = store
     do throws(AgentError) {
-      let key = try Agent.loadKey(store, settings.identity)
+      let key = try store.signatureKey(of: settings.identity)
       let link = try RelayLink(settings, store: store)
       let registry = try RegistryLink(settings, key, beside: link)
       signatureKey = key
@@ -61,43 +62,17 @@ public actor Agent {
       links = ClusterLinks(link, store)
       roots = TrustedRoots(settings.forCalls, store)
       skills = SkillContext(settings.forCalls, key, store, links, on: link.loop)
+      let tenant = settings.credential?.certificate.tenant
+      knownTenant = tenant
+      ownTenant = OwnTenant(certified: tenant, link.cluster)
       finder = SkillFinder(skills, links, registry)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
-      if let warning = settings.plaintextWarning { link.monitor.warn(warning) }
-      if let certificate = settings.credential?.certificate {
-        link.cluster.watchExpiry(of: certificate, at: Int64(Wall.seconds))
-      }
+      settings.startWarnings(on: link.cluster)
     } catch {
       store.end()
       throw error
     }
-  }
-
-  private static func loadKey(
-    _ store: AgentStore, _ identity: String
-  ) throws(AgentError) -> SignatureKey {
-    let names = try withStore { () throws(Fault) in try store.names(.identity) }
-    if let other = names.first, !names.map(AgentName.init).contains(AgentName(identity)) {
-      throw AgentError(
-        .runtime, "conflict", "\(store.directory) belongs to agent \(other)",
-        remedy: "give each agent a directory of its own"
-      ).because(.foreignDirectory)
-    }
-    let storedKey = try withStore { () throws(Fault) in try store.value(.identity, identity) }
-    let key: SignatureKey
-    do throws(CryptoFault) {
-      key =
-        if let storedKey { try SignatureKey(ChannelEngine.suite, storedKey) } else {
-          try SignatureKey.generate(ChannelEngine.suite)
-        }
-    } catch {
-      throw AgentError(.mls, "mls", "the agent's key cannot be used")
-    }
-    if storedKey == nil {
-      try withStore { () throws(Fault) in try store.write([.put(.identity, identity, key.secret)]) }
-    }
-    return key
   }
 
   /// The address of the node that carries this agent's channels now; `quic://HOST:PORT` over QUIC.
@@ -119,12 +94,9 @@ public actor Agent {
   /// Pins another agent's key as verified, for the channels that this one joins or adds it to from now on.
   /// - Throws: `bad_request` for a fingerprint or a tenant that is none.
   public func trust(_ name: String, tenant: String, fingerprint: String) throws(AgentError) {
-    let agent = MemberName(tenant: try AgentChannel.checked(tenant: tenant), name: name)
-    let fingerprint = try Fingerprint.read(pasted: fingerprint)
-    let wasDistrusted = roots.isDistrusted(fingerprint)
-    try roots.endDistrust(of: fingerprint)
-    if wasDistrusted { Task { await recheckMembers() } }
-    try Pins(store: store).pin(agent, fingerprint: fingerprint, isVerified: true)
+    if try given.trust(name, tenant: tenant, fingerprint: fingerprint) {
+      Task { await recheckMembers() }
+    }
     for hub in hubs { hub.recheckTrust() }
   }
 

@@ -51,7 +51,7 @@ extension AgentChannel {
     _ wanted: String?, _ role: Role?, _ uses: Int, _ seconds: Int
   ) async throws(AgentError) -> Invitation {
     let home = engine.group.membership.home
-    var tenant = try AgentChannel.checked(tenant: wanted ?? home)
+    var tenant = try MemberName.checked(tenant: wanted ?? home)
     var ending = ""
     if let guest = QualifiedName(tenant) {
       let peers = try await link.api.peers()

@@ -83,15 +83,6 @@ extension AgentChannel {
     step { _ in }
   }
 
-  static func checked(tenant: String) throws(AgentError) -> String {
-    guard ChannelName(tenant + "/a/b") != nil,
-      !tenant.contains(where: { $0 == "/" || $0.isWhitespace })
-    else {
-      throw AgentError(.runtime, "bad_request", "\(tenant.debugDescription) is no tenant's name")
-    }
-    return tenant
-  }
-
   // MARK: adding
 
   /// Checks the joiner's key against its credential or its pin, and adds it. Returns the Welcome, which for an agent of the
@@ -101,7 +92,7 @@ extension AgentChannel {
     acceptsCredential: Bool = true
   ) async throws(AgentError) -> [UInt8] {
     var joiner = wanted
-    _ = try AgentChannel.checked(tenant: joiner.tenant)
+    _ = try MemberName.checked(tenant: joiner.tenant)
     let found = Member.fingerprint(of: joiner.key)
     let membership = engine.group.membership
     let label = "\(joiner.tenant)/\(joiner.name.name)"

@@ -1,6 +1,5 @@
 internal import AgentProcess
 internal import Base
-internal import FoundationEssentials
 
 extension AgentSettings {
   /// Settings from the `POSTHOUSE_*` variables (docs/reference/variables.md). Without `POSTHOUSE_RELAY` the token API is
@@ -28,7 +27,7 @@ extension AgentSettings {
     identity: String?, directory: String?, environment: [String: String]?,
     log: (@Sendable (AgentEvent) -> Void)?, mayBeDown: Bool = false
   ) async throws(AgentError) -> AgentSettings {
-    let variables = AgentVariables(environment ?? ProcessInfo.processInfo.environment)
+    let variables = AgentVariables(environment ?? ProcessFacts.variables)
     if variables.hasBlankCredential {
       throw .unusableCredential(
         "POSTHOUSE_CREDENTIAL or POSTHOUSE_CREDENTIAL_FILE is blank",
@@ -101,32 +100,7 @@ extension AgentSettings {
   }
 }
 
-/// An agent's variables, by their names without the prefix. A blank one is unset.
-struct AgentVariables {
-  private let values: [String: String]
-  /// A secret that failed to load must not switch verification off.
-  let hasBlankCredential: Bool
-
-  init(_ environment: [String: String]) {
-    var values = environment.mapValues(\.trimmed).filter { !$0.value.isEmpty }
-    var older = ["API_KEY": "API_KEY", "IDENTITY": "IDENTITY", "DATA_DIR": "DATA_DIR"]
-    // The older addresses belong together: beside POSTHOUSE_URL they may be those of another relay.
-    if values["POSTHOUSE_URL"] == nil {
-      older.merge(["URL": "API_URL", "RELAY": "RELAY", "REGISTRY": "REGISTRY"]) { first, _ in first
-      }
-    }
-    for (name, olderName) in older where values["POSTHOUSE_" + name] == nil {
-      values["POSTHOUSE_" + name] = values["SKYTALE_" + olderName]
-    }
-    self.values = values
-    let credentials = ["POSTHOUSE_CREDENTIAL", "POSTHOUSE_CREDENTIAL_FILE"].compactMap {
-      environment[$0]
-    }
-    hasBlankCredential = !credentials.isEmpty && credentials.allSatisfy(\.trimmed.isEmpty)
-  }
-
-  subscript(name: String) -> String? { values["POSTHOUSE_" + name] }
-
+extension AgentVariables {
   /// The folder of `posthouse dev`, if it has this user's credential and no variable leads to another relay.
   var devFolder: String? {
     let others = [
@@ -138,26 +112,5 @@ struct AgentVariables {
     else { return nil }
     let folder = state + "/posthouse/dev"
     return ProcessUser.owns(folder + "/credential") ? folder : nil
-  }
-
-  func flag(_ name: String) throws(AgentError) -> Bool? {
-    switch self[name]?.lowercased() {
-    case nil: nil
-    case "true", "1": true
-    case "false", "0": false
-    default: throw Self.invalid(name, "true or false")
-    }
-  }
-
-  func carrier() throws(AgentError) -> CarrierChoice? {
-    guard let text = self["CARRIER"] else { return nil }
-    guard let choice = CarrierChoice(rawValue: text.lowercased()) else {
-      throw Self.invalid("CARRIER", "auto, http2 or websocket")
-    }
-    return choice
-  }
-
-  static func invalid(_ name: String, _ expected: String) -> AgentError {
-    AgentError(.runtime, "bad_request", "POSTHOUSE_\(name) must be \(expected)")
   }
 }

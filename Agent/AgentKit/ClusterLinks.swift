@@ -3,20 +3,13 @@ internal import Base
 internal import BaseCrypto
 internal import MLSCrypto
 
-internal import class Report.Lock
-
 /// An agent's links to its own cluster and to the peers where it is a guest, and the meaning of `@cluster` in a name.
 ///
 /// A channel of the agent's own cluster may have an `@` in its name. So the ending counts only if it names that cluster or a
 /// peer when the channel is created or joined, and the directory records the channels of peers.
 final class ClusterLinks: ClusterDirectory {
-  /// For questions whose answer the agent can do without.
-  static let shortWait = Duration.seconds(2)
-
   let home: RelayLink
   private let store: AgentStore
-  /// Until then a search does not ask for the skills of peers.
-  private let quietUntil = Lock(ContinuousClock.now)
   private var clusters: Clusters { home.core.clusters }
 
   init(_ home: RelayLink, _ store: AgentStore) {
@@ -85,31 +78,5 @@ final class ClusterLinks: ClusterDirectory {
         try await peers().cluster
       }
     return name.cluster == own ? name.name : nil
-  }
-
-  // MARK: skills
-
-  /// The peers' skills of this name. A search in the registry does not depend on the token API, so a failure is only logged.
-  func exportedSkills(_ skill: String, within timeout: Duration) async -> [FoundAgent] {
-    guard home.api.hasKey, QueueName(tenant: "a", skill: skill) != nil,
-      quietUntil.withLock({ $0 }) <= .now
-    else { return [] }
-    do throws(AgentError) {
-      let list = try await within(min(Self.shortWait, timeout), "asking the token API") {
-        [home] () async throws(AgentError) in
-        try await home.api.peers(withSkill: skill)
-      }
-      if list.peers.isEmpty { quietUntil.withLock { $0 = .now + .seconds(1) } }
-      return list.skills.map { found in
-        FoundAgent(
-          queue: "\(found.skill)@\(found.peer)",
-          Skill(skill, description: found.description, tags: found.tags))
-      }
-    } catch {
-      if Task.isCancelled { return [] }
-      home.monitor.warn("the skills of peer clusters are left out of searches: \(error)")
-      quietUntil.withLock { $0 = .now + .seconds(4) }
-      return []
-    }
   }
 }

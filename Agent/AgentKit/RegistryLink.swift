@@ -6,7 +6,6 @@ internal import FoundationEssentials
 internal import Grpc
 package import Loop
 internal import MLSCrypto
-internal import P2P
 package import RegistryMessages
 internal import WellKnownMessages
 
@@ -264,9 +263,4 @@ package actor RegistryLink {
     let text = "posthouse registry 1\n\(path)\n\(peerID)\n\(lastTime)\n\(digest)\n"
     return "\(lastTime).\(Text.hex(try sign(Array(text.utf8))))"
   }
-}
-
-/// libp2p's name for an Ed25519 key.
-enum PeerName {
-  static func make(_ key: [UInt8]) -> String { PeerID(PeerKey(ed25519: key)).description }
 }

@@ -1,9 +1,20 @@
-internal import AgentBase
+package import AgentBase
 internal import Base
 package import ChannelMessages
 internal import SkillRecords
 
 extension CatalogueQuery {
+  /// Checks the arguments of `Agent.search`.
+  package init(
+    searching words: String, pattern: String?, tags: [String: String], tenant: String?, limit: Int,
+    pageToken: String?
+  ) throws(AgentError) {
+    try require(limit >= 0, "a search's limit is not negative")
+    self.init(
+      words: words, pattern: pattern ?? "", tags: tags, tenant: tenant ?? "",
+      limit: limit == 0 ? 20 : UInt32(clamping: limit), pageToken: pageToken ?? "")
+  }
+
   /// Whether an entry meets the tenant, the pattern and the tags, by the rules of `SkillSearch`. A program relies on them when it
   /// calls the first result, and a relay could answer with the real record of another skill.
   func admits(_ entry: CatalogueEntry) -> Bool {

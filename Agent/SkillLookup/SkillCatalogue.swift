@@ -80,6 +80,10 @@ package final class SkillCatalogue: @unchecked Sendable {
   package func namesakes(_ skill: String, _ done: @escaping ResultCallback<[ListedSkill]>)
     -> Cancellation
   {
+    // The registry accepts ids that no queue can have.
+    guard QueueName(tenant: "a", skill: skill) != nil else {
+      return link.loop.soon { done(.success([])) }
+    }
     let steps = Steps(done)
     var query = CatalogueQuery(pattern: skill, limit: LookupLimits.discoverPageSize)
     var listed: [ListedSkill] = []

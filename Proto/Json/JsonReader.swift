@@ -7,6 +7,8 @@ public struct JsonBounds: Sendable {
   public var values: Int
   /// An integer outside `Int64` is read as `digits`, for JSON that is passed on. False: as the nearest `number`.
   public var keepsDigits: Bool
+  /// A member may appear twice, and a comma may follow the last entry. The C interface accepts both.
+  public var isLenient = false
 
   /// The default bounds, with `keepsDigits`.
   public static let exact = JsonBounds(keepsDigits: true)
@@ -127,8 +129,9 @@ public struct JsonReader {
     if take(UInt8(ascii: "}")) { return .object([]) }
     repeat {
       skipSpace()
+      if bounds.isLenient, !members.isEmpty, next == UInt8(ascii: "}") { break }
       guard let name = string() else { return nil }
-      guard names.insert(name).inserted else {
+      guard names.insert(name).inserted || bounds.isLenient else {
         why = "`\(name)` appears twice"
         return nil
       }
@@ -149,6 +152,7 @@ public struct JsonReader {
     if take(UInt8(ascii: "]")) { return .array([]) }
     repeat {
       skipSpace()
+      if bounds.isLenient, !items.isEmpty, next == UInt8(ascii: "]") { break }
       guard let item = value(depth: depth + 1) else { return nil }
       items.append(item)
       skipSpace()

@@ -6,6 +6,7 @@ import Testing
 
 @testable import AgentChannels
 @testable import AgentKit
+@testable import AgentSetup
 @testable import RelayAccess
 
 @Suite("Settings with a credential", .timeLimit(.minutes(10)))

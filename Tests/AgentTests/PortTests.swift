@@ -2,6 +2,7 @@ import Testing
 
 @testable import AgentABI
 @testable import AgentKit
+@testable import PortWire
 
 @Suite("The port's frames", .timeLimit(.minutes(10)))
 struct PortTests {
@@ -91,6 +92,16 @@ struct PortTests {
     }
     #expect(fields(version: 6) == ["runtime error", "call_failed", "r"])
     #expect(fields(version: 7) == ["runtime error", "call_failed", "r", "ab", "1", "0f"])
+  }
+
+  @Test("A C program's JSON may repeat a field, and may end a list with a comma")
+  func lenientFields() throws {
+    let fields = CallFields(
+      #"{"limit": 1e1, "limit": 2, "skills": [{"id": "a"},], "tags": {"k": "v",},}"#)
+    #expect(fields.integer("limit") == 10 && fields.list("skills").count == 1)
+    #expect(try fields.optionalStrings("tags") == ["k": "v"])
+    #expect(throws: AgentError.self) { try fields.optionalNumber("tags") }
+    #expect(throws: AgentError.self) { try fields.optionalStrings("skills") }
   }
 
   @Test(

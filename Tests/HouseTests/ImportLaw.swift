@@ -66,7 +66,7 @@ struct ImportLaw {
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",
-    "Admin/ShellProcess", "Transport/WebSocket",
+    "Admin/ShellProcess", "Agent/Module", "Transport/WebSocket",
   ]
 
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.
@@ -75,7 +75,7 @@ struct ImportLaw {
     "Base/Crypto", "Base/Settings", "Node/NodeCore", "Node/ControlPlane", "Node/Relay",
     "Node/posthoused", "Admin/Control",
     "Admin/posthouse", "Agent/AgentKit", "Agent/agentanycastd", "Agent/Sidecar",
-    "Agent/AgentABI", "Agent/AgentTesting",
+    "Agent/AgentProcess", "Agent/AgentTesting",
   ]
 
   /// The hosts of a node, bottom first, each with the hosts that it may import.

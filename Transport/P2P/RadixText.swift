@@ -53,6 +53,8 @@ struct RadixText: Sendable {
 
 /// Bytes in Bitcoin's base 58, as signatures and keys of agents are written.
 public enum Base58 {
+  public static func encode(_ bytes: [UInt8]) -> String { RadixText.base58.encode(bytes) }
+
   /// nil for a digit that the base does not have. The time grows with the square of the length: bound it.
   public static func decode(_ text: String) -> [UInt8]? { RadixText.base58.decode(text.utf8) }
 }

@@ -1,6 +1,5 @@
 internal import Base
 internal import ChannelMessages
-internal import SkillLookup
 
 /// The catalogue: an agent finds the skills that it may call.
 extension Agent {
@@ -23,10 +22,9 @@ extension Agent {
     includesRegistry: Bool = false, timeout: Duration? = .seconds(30)
   ) async throws(AgentError) -> SkillPage {
     if isClosed { throw .agentClosed }
-    try require(limit >= 0, "a search's limit is not negative")
-    let query = CatalogueQuery(
-      words: words, pattern: pattern ?? "", tags: tags, tenant: tenant ?? "",
-      limit: limit == 0 ? 20 : UInt32(clamping: limit), pageToken: pageToken ?? "")
+    let query = try CatalogueQuery(
+      searching: words, pattern: pattern, tags: tags, tenant: tenant, limit: limit,
+      pageToken: pageToken)
     let ids = includesRegistry ? query.registryIDs : []
     if !ids.isEmpty { await prepareRegistry() }
     return try await link.bounded(timeout, "searching the catalogue") {

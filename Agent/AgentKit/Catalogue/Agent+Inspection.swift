@@ -1,5 +1,4 @@
 package import Codec
-internal import SkillLookup
 
 extension Agent {
   /// Calls a method of the relay's `InspectionService` for `posthouse queue`. The command brings the messages, so that the

@@ -1,6 +1,5 @@
 internal import Base
 internal import RegistryMessages
-internal import SkillLookup
 
 internal import class Report.Lock
 
@@ -22,6 +21,7 @@ final class SkillFinder: Sendable {
   }
 
   private let catalogue: SkillCatalogue
+  private let exports: PeerExports
   private let links: ClusterLinks
   private let registry: RegistryLink
   /// The sources whose last question has failed.
@@ -30,6 +30,7 @@ final class SkillFinder: Sendable {
   init(_ context: SkillContext, _ links: ClusterLinks, _ registry: RegistryLink) {
     self.links = links
     self.registry = registry
+    exports = PeerExports(links.home.cluster)
     catalogue = SkillCatalogue(context.settings, context.trust, links.home.core.clusters)
   }
 
@@ -51,11 +52,15 @@ final class SkillFinder: Sendable {
     let sources = Sources(
       ownTenant: ownTenant,
       listed: { [self] () async throws(AgentError) in
-        // The registry accepts ids that no queue can have.
-        QueueName(tenant: "a", skill: skill) == nil ? [] : try await ask { $0.namesakes(skill, $1) }
+        try await ask { $0.namesakes(skill, $1) }
       },
       registered: { [registry] () async throws(AgentError) in try await registry.find(request) },
-      exported: { [links] in await links.exportedSkills(skill, within: timeout / 3) })
+      exported: { [self] in
+        let found: [FoundAgent]? = try? await links.home.loop.ask { [exports] done in
+          exports.find(skill, within: timeout / 3) { done(.success($0)) }
+        }
+        return found ?? []
+      })
     return try await discover(request, timeout: timeout, from: sources)
   }
 

@@ -131,9 +131,14 @@ extension Agent {
 
   /// The tenant of this agent's credential, else of its API key; nil: it has neither.
   public func tenant() async throws(AgentError) -> String? {
-    // A relay that could name the tenant could send the agent's calls to a skill of its own.
-    knownTenant = knownTenant ?? settings.credential?.certificate.tenant
-    if knownTenant == nil, link.api.hasKey { knownTenant = try await link.tenant() }
+    try await tenant(outlastsOutage: false)
+  }
+
+  private func tenant(outlastsOutage: Bool) async throws(AgentError) -> String? {
+    guard knownTenant == nil, link.api.hasKey else { return knownTenant }
+    knownTenant = try await link.loop.ask { [ownTenant] in
+      ownTenant.find(outlastsOutage: outlastsOutage, $0)
+    }
     return knownTenant
   }
 
@@ -147,16 +152,7 @@ extension Agent {
 
   /// Learns the tenant if the skill's name lacks it. It waits out an outage until the task is cancelled.
   func awaitTenant(for skill: String) async throws(AgentError) {
-    while !skill.contains("/") {
-      do throws(AgentError) {
-        _ = try await tenant()
-        return
-      } catch {
-        // The monitor has the error only if the token API is out of reach.
-        guard error.isRetriable, error == link.connection.error else { throw error }
-      }
-      await link.rest(.seconds(1), begunAt: link.moves)
-    }
+    if !skill.contains("/") { _ = try await tenant(outlastsOutage: true) }
   }
 
   func queueName(_ skill: String) async throws(AgentError) -> String {

@@ -10,7 +10,7 @@ package struct QueueKeyring {
   package struct UnwrappedKey {
     package let pair: KeyPair
     /// The skill's long-term key in the generation that has wrapped this key.
-    let agreement: KeyPair
+    package let agreement: KeyPair
     package let generation: UInt32
   }
 

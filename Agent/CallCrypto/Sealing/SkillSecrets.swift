@@ -16,6 +16,13 @@ package struct CallKeys {
   /// Like the id, it outlasts a rotation.
   package let digestKey: [UInt8]
   let hasGenerations: Bool
+
+  package init(id: [UInt8], resultKeys: [[UInt8]], digestKey: [UInt8], hasGenerations: Bool) {
+    self.id = id
+    self.resultKeys = resultKeys
+    self.digestKey = digestKey
+    self.hasGenerations = hasGenerations
+  }
 }
 
 /// The secrets from which an agent's queues and idempotency keys derive: those of its credential, or its skill secret.

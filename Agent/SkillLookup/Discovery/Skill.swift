@@ -1,5 +1,5 @@
 internal import Base
-internal import RegistryMessages
+package import RegistryMessages
 
 /// Something that an agent can do for others.
 public struct Skill: Sendable, Equatable {
@@ -49,12 +49,12 @@ extension Skill {
   /// Tag of each skill of an agent that takes requests.
   private static let contactTag = innerTags + "contact"
   /// Tag with the name by which the skill is called.
-  static let queueTag = "posthouse.queue"
+  package static let queueTag = "posthouse.queue"
   /// Tag with the proof of `queueTag`: see `QueueClaims`.
   static let claimTag = innerTags + "claim"
 
   /// This skill with its description cut to so many bytes, between two characters.
-  func shortened(to bytes: Int) -> Skill {
+  package func shortened(to bytes: Int) -> Skill {
     var left = bytes
     let text = description.prefix { character in
       left -= character.utf8.count
@@ -63,12 +63,12 @@ extension Skill {
     return Skill(id, description: String(text), tags: tags)
   }
 
-  func message(contact: String?) -> AnycastSkillInfo {
+  package func message(contact: String?) -> AnycastSkillInfo {
     var tags = tags
     if let contact { tags[Skill.contactTag] = contact }
     return AnycastSkillInfo(skillID: id, description: description, tags: tags)
   }
-  init(_ message: AnycastSkillInfo) {
+  package init(_ message: AnycastSkillInfo) {
     self.init(
       message.skillID, description: message.description,
       tags: message.tags.filter { !$0.key.hasPrefix(Skill.innerTags) })
@@ -85,7 +85,7 @@ extension FoundAgent {
     skills[0].tags[Skill.queueTag] = queue
   }
 
-  init(_ message: AnycastSkillRegistration) {
+  package init(_ message: AnycastSkillRegistration) {
     self.init(
       peerID: message.peerID, name: message.agentName, description: message.agentDescription,
       skills: message.skills.map { Skill($0) }, relay: message.homeRelayID,

@@ -1,5 +1,5 @@
 /// A frame that the library cannot read.
-struct MalformedFrame: Error {}
+package struct MalformedFrame: Error {}
 
 /// The fields of a command: text with a NUL between them. A missing field is empty.
 struct PortFields {
@@ -12,8 +12,10 @@ struct PortFields {
 
   func text(at index: Int) -> String { index < fields.count ? fields[index] : "" }
   func texts(at index: Int) -> [String] { Array(fields.dropFirst(index)) }
-  func integer(at index: Int) -> Int { Int(text(at: index)) ?? 0 }
-  func time(at index: Int) -> Duration { .milliseconds(integer(at: index)) }
+  func handle(at index: Int) -> Int64 { number(at: index) }
+  func integer(at index: Int) -> Int { Int(clamping: number(at: index)) }
+  func time(at index: Int) -> Duration { .milliseconds(number(at: index)) }
+  private func number(at index: Int) -> Int64 { Int64(text(at: index)) ?? 0 }
 
   func flag(at index: Int, default isOn: Bool = false) -> Bool {
     text(at: index).isEmpty ? isOn : text(at: index) != "0"
@@ -53,7 +55,8 @@ struct FieldWriter {
   }
 
   mutating func append(_ number: Int) { append(String(number)) }
+  mutating func append(_ number: Int64) { append(String(number)) }
   mutating func append(_ flag: Bool) { append(flag ? "1" : "0") }
-  mutating func append(_ time: Duration) { append(Int(time / .milliseconds(1))) }
+  mutating func append(_ time: Duration) { append(Int64(time / .milliseconds(1))) }
   mutating func append(_ choice: some RawRepresentable<UInt8>) { append(Int(choice.rawValue)) }
 }

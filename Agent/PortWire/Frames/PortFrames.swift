@@ -2,7 +2,7 @@
 // swift-format-ignore-file
 
 /// The version of the C interface.
-let interfaceVersion: Int32 = 8
+package let interfaceVersion: Int32 = 8
 
 /// The codes of the frames that a program sends.
 enum PortCommand: UInt8 {
@@ -110,7 +110,7 @@ struct CallCommand {
   /// Another request under the same key fails with key_reused.
   let isStrict: Bool
   /// The lease, of any port, whose handler makes this call, or 0.
-  let parent: Int
+  let parent: Int64
   /// The caller's own limit of attempts, or 0. The skill's limit holds if that is lower.
   let attempts: Int
   /// If the main queue loses the call, it fails with call_lost and is not submitted again.
@@ -128,7 +128,7 @@ struct CallCommand {
     affinity = fields.text(at: 8)
     group = fields.text(at: 9)
     isStrict = fields.flag(at: 10)
-    parent = fields.integer(at: 11)
+    parent = fields.handle(at: 11)
     attempts = fields.integer(at: 12)
     reportsLoss = fields.flag(at: 13)
   }
@@ -433,7 +433,7 @@ struct ServingEvent: EventFields {
 
 struct LeaseEvent: EventFields {
   /// The lease's handle.
-  let handle: Int
+  let handle: Int64
   /// The call's id, in hex.
   let id: String
   /// The name that the caller has signed.

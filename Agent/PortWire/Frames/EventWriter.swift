@@ -1,25 +1,27 @@
-internal import AgentKit
+internal import AgentBase
+package import CallClient
+internal import CallCrypto
 
 /// Gathers the events of a hub as frames for its program.
-struct EventWriter {
+package struct EventWriter {
   private let version: Int
   private var frames: [UInt8] = []
   private var isAnnounced = false
 
   /// `version`: of the interface that the program knows. Newer fields are left out.
-  init(version: Int) { self.version = version }
+  package init(version: Int) { self.version = version }
 
-  var isEmpty: Bool { frames.isEmpty }
+  package var isEmpty: Bool { frames.isEmpty }
 
-  mutating func take() -> [UInt8] {
+  package mutating func take() -> [UInt8] {
     isAnnounced = false
     return exchange(&frames, with: [])
   }
 
   /// Returns whether the program has to be woken: frames wait, and it has not heard of them.
-  mutating func announce() -> Bool { !isEmpty && !exchange(&isAnnounced, with: true) }
+  package mutating func announce() -> Bool { !isEmpty && !exchange(&isAnnounced, with: true) }
 
-  mutating func add(_ event: SkillEvent, for handle: Int64) {
+  package mutating func add(_ event: SkillEvent, for handle: Int64) {
     switch event {
     case .piece(let piece, let callID): write(PieceEvent(callId: callID ?? ""), handle, piece)
     case .stored(let pieces): write(StoredEvent(pieces: pieces), handle)
@@ -36,7 +38,7 @@ struct EventWriter {
     case .serving(let fingerprint): write(ServingEvent(fingerprint: fingerprint), handle)
     case .call(let lease, let call):
       let fields = LeaseEvent(
-        handle: Int(lease), id: call.id, callerName: call.caller.name,
+        handle: lease, id: call.id, callerName: call.caller.name,
         callerTenant: call.caller.tenant, callerFingerprint: call.caller.fingerprint,
         isVerified: call.caller.isVerified, attempt: call.attempt, timeout: call.timeout,
         traceparent: call.trace.traceparent, tracestate: call.trace.tracestate,
@@ -54,9 +56,15 @@ struct EventWriter {
     }
   }
 
-  mutating func add(_ health: SkillHealth, for handle: Int64) {
-    write(
-      HealthEvent(queue: health.skill, state: health.state.rawValue, reason: health.reason), handle)
+  /// Returns one frame for each worker, in the order of their handles.
+  package static func frames(of workers: [Int64: SkillHealth], version: Int) -> [UInt8] {
+    var writer = EventWriter(version: version)
+    for (handle, health) in workers.sorted(by: { $0.key < $1.key }) {
+      let fields = HealthEvent(
+        queue: health.skill, state: health.state.rawValue, reason: health.reason)
+      writer.write(fields, handle)
+    }
+    return writer.take()
   }
 
   private mutating func write<Fields: EventFields>(

@@ -1,17 +1,22 @@
 internal import Base
+internal import CallCrypto
 internal import Codec
-internal import MLSCrypto
-internal import RegistryMessages
+package import MLSCrypto
+package import RegistryMessages
 
 /// Proves that an agent of the registry serves the queue in its tag `posthouse.queue`. Anybody can write that tag, so the
 /// queue's identity signs the agent's peer id and the skill's text.
-struct QueueClaims: Sendable {
+package struct QueueClaims: Sendable {
   private static let label = "posthouse registration"
   /// Returns the identity of a queue that this agent has served.
   let identity: @Sendable (_ queue: String) -> SignatureKey?
 
+  package init(identity: @escaping @Sendable (_ queue: String) -> SignatureKey?) {
+    self.identity = identity
+  }
+
   /// Adds the proof, if this agent serves the queue. One tag stays free for the registry, which adds the owner.
-  func proving(_ skill: AnycastSkillInfo, of peerID: String) -> AnycastSkillInfo {
+  package func proving(_ skill: AnycastSkillInfo, of peerID: String) -> AnycastSkillInfo {
     guard skill.tags.count + 2 <= Limits.registryTags, let queue = skill.tags[Skill.queueTag],
       let identity = identity(queue),
       let signature = try? identity.sign(Self.label, Self.content(skill, peerID))
@@ -26,7 +31,7 @@ struct QueueClaims: Sendable {
       return false
     }
     return SignedContent(content(skill, peerID), label, signature, by: identity)
-      .isValid(ChannelEngine.suite)
+      .isValid(.calls)
   }
 
   private static func content(_ skill: AnycastSkillInfo, _ peerID: String) -> [UInt8] {

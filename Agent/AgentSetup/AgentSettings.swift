@@ -1,6 +1,9 @@
+public import AgentBase
+internal import AgentProcess
 public import BaseCrypto
-@_exported public import Credentials
-internal import FoundationEssentials
+package import CallCrypto
+public import Credentials
+public import RelayAccess
 
 /// Where an agent's relay is, who the agent is, and where it keeps its state.
 public struct AgentSettings: Sendable {
@@ -9,7 +12,7 @@ public struct AgentSettings: Sendable {
   /// its first call, and for the registry too unless that is given.
   public var relays: [String]
   /// The origin of `relays`, if the token API has named them.
-  var location: RelayLocation?
+  package var location: RelayLocation?
   /// Addresses of the token API, used in the same way.
   public var apis: [String]
   /// nil: the relay takes agents without one (`--auth open`).
@@ -87,11 +90,13 @@ public struct AgentSettings: Sendable {
   public static let localRegistry = "http://127.0.0.1:50052"
   /// The `registry` of an agent that uses only the catalogue.
   public static let noRegistry = "off"
-  static let localApi = "http://127.0.0.1:8080"
+  package static let localApi = "http://127.0.0.1:8080"
+  /// The longest name that an MLS credential holds.
+  static let nameBytes: Int = 16_384
   /// The life of a dead letter.
   static let longestReplayWindow = Duration.seconds(7 * 86_400)
 
-  var logOrStandardError: @Sendable (AgentEvent) -> Void {
+  package var logOrStandardError: @Sendable (AgentEvent) -> Void {
     log ?? { [identity] in $0.warnOnStandardError(agent: identity) }
   }
 
@@ -131,17 +136,17 @@ public struct AgentSettings: Sendable {
   }
 
   /// The parts between commas, without whitespace around them; empty ones are left out.
-  static func addresses(_ text: String) -> [String] {
-    text.split(separator: ",").map(\.trimmed).filter { !$0.isEmpty }
+  package static func addresses(_ text: String) -> [String] {
+    text.split(separator: ",").map({ $0.trimmed }).filter { !$0.isEmpty }
   }
 
   /// The same settings as they are meant: without the whitespace that comes with pasted text, and with `~` as the home.
   /// The credential fills in those that are not given.
-  func cleaned() throws(AgentError) -> AgentSettings {
+  package func cleaned() throws(AgentError) -> AgentSettings {
     try refuseMisplacedCredential()
     var clean = self
-    clean.relays = relays.map(\.trimmed).filter { !$0.isEmpty }
-    clean.apis = apis.map(\.trimmed).filter { !$0.isEmpty }
+    clean.relays = relays.map({ $0.trimmed }).filter { !$0.isEmpty }
+    clean.apis = apis.map({ $0.trimmed }).filter { !$0.isEmpty }
     clean.contact = contact?.trimmed
     clean.apiKey = apiKey.flatMap { $0.trimmed.isEmpty ? nil : $0.trimmed }
     try clean.cleanSkillSecret()
@@ -179,23 +184,31 @@ public struct AgentSettings: Sendable {
     return clean
   }
 
+  /// Returns the `cleaned` settings of an agent that opens.
+  package func checked() throws(AgentError) -> AgentSettings {
+    let clean: AgentSettings = try cleaned()
+    try require((1...Self.nameBytes).contains(clean.identity.utf8.count), "an agent needs a name")
+    return clean
+  }
+
   static func expanded(_ path: String) throws(AgentError) -> String {
     guard !path.isEmpty, !path.utf8.contains(0) else {
       throw AgentError(.runtime, "bad_request", "a path is empty, or has a NUL character in it")
     }
     guard path == "~" || path.hasPrefix("~/") else { return path }
     // Earlier versions made a folder of that name, and the agent's keys are in it.
-    if FileManager.default.fileExists(atPath: "./" + path + "/agent.db") { return path }
-    let home = ProcessInfo.processInfo.environment["HOME"].flatMap { $0.isEmpty ? nil : $0 }
-    return (home ?? FileManager.default.homeDirectoryForCurrentUser.path) + path.dropFirst()
+    if ProcessFacts.fileExists("./" + path + "/agent.db") { return path }
+    return ProcessFacts.home + path.dropFirst()
   }
 }
 
-extension AgentSettings: CustomReflectable {
-  /// Descriptions show no secret.
-  public var customMirror: Mirror {
-    Mirror(
-      self,
-      children: ["identity": identity, "apis": apis, "relays": relays, "directory": directory])
+#if !hasFeature(Embedded)
+  extension AgentSettings: CustomReflectable {
+    /// Descriptions show no secret.
+    public var customMirror: Mirror {
+      Mirror(
+        self,
+        children: ["identity": identity, "apis": apis, "relays": relays, "directory": directory])
+    }
   }
-}
+#endif

@@ -1,3 +1,4 @@
+package import AgentBase
 internal import AgentProcess
 
 extension AgentEvent {

@@ -1,16 +1,17 @@
+internal import AgentBase
 internal import AgentProcess
+package import CallCrypto
 internal import Calls
-internal import FoundationEssentials
 
 extension AgentSettings {
   /// The part of cleaned settings that the core's calls depend on.
-  var forCalls: CallSettings {
-    let process = ProcessInfo.processInfo
+  package var forCalls: CallSettings {
     let name =
-      workerName ?? AgentVariables(process.environment)["WORKER_NAME"]
+      workerName ?? AgentVariables(ProcessFacts.variables)["WORKER_NAME"]
       ?? WorkerLabel.defaultName(
-        agent: identity, host: HostName.current, process: process.processIdentifier)
+        agent: identity, host: ProcessFacts.hostName, process: ProcessFacts.id)
     var settings = CallSettings(identity: identity, workerName: name)
+    settings.backend = ProcessFacts.backend
     settings.directory = directory
     settings.credential = credential
     settings.skillSecret = skillSecret

@@ -1,6 +1,9 @@
+package import AgentBase
+internal import AgentProcess
 internal import Base
+internal import CallCrypto
 public import Credentials
-internal import FoundationEssentials
+internal import RelayAccess
 
 extension AgentSettings {
   /// Settings that take all they can from a credential; the agent finds the relay by itself. Channels require verified members.
@@ -16,7 +19,7 @@ extension AgentSettings {
   /// Adds the entries of `TENANT=FINGERPRINT,...` and `FINGERPRINT,...`. A tenant's last entry counts.
   package mutating func addTrust(roots: String?, distrusted more: String?) throws(AgentError) {
     for entry in Self.addresses(roots ?? "") {
-      let parts = entry.split(separator: "=").map(\.trimmed)
+      let parts = entry.split(separator: "=").map({ $0.trimmed })
       guard parts.count == 2 else { throw Self.badTrustedRoot }
       trustedRoots[parts[0]] = parts[1]
     }
@@ -24,7 +27,7 @@ extension AgentSettings {
   }
 
   /// A channel's keys exist only in the agent's state, so an agent in memory would lose the channel when it exits.
-  func requireDirectory() throws(AgentError) {
+  package func requireDirectory() throws(AgentError) {
     guard directory.isEmpty else { return }
     throw AgentError(
       .runtime, "bad_request",
@@ -70,7 +73,7 @@ extension AgentSettings {
       skillSecret = saved
       try refuseMisplacedCredential()
     } else if let skillSecret, skillSecretOrigin == .configured,
-      PathShape.matches(skillSecret) || FileManager.default.fileExists(atPath: skillSecret)
+      PathShape.matches(skillSecret) || ProcessFacts.fileExists(skillSecret)
     {
       throw AgentError(
         .runtime, "bad_request", "the skill secret looks like a file's path",
@@ -89,7 +92,7 @@ extension AgentSettings {
   mutating func adopt(_ credential: AgentCredential) throws(AgentError) {
     let certificate = credential.certificate
     let terms = credential.terms
-    guard Int64(Wall.seconds) <= certificate.expiresUnix else {
+    guard ProcessFacts.unixSeconds <= certificate.expiresUnix else {
       throw AgentError(
         .auth, "credential_expired", "the credential expired at \(certificate.expiryText)",
         remedy: AgentCertificate.renewalAdvice)

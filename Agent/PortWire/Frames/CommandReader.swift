@@ -1,16 +1,20 @@
-internal import AgentKit
-internal import FoundationEssentials
+internal import AgentBase
+package import CallClient
+internal import CallCrypto
+internal import Json
 
 /// Turns the frames of a program into commands for its hub.
-enum CommandReader {
-  typealias Batch = [(handle: Int64, command: SkillCommand)]
+package enum CommandReader {
+  package typealias Batch = [(handle: Int64, command: SkillCommand)]
 
   private static let headBytes = 19
   private static let pieceBytes = 1 << 20
 
-  static func read(_ frames: UnsafeRawBufferPointer) throws(MalformedFrame) -> Batch {
-    func length(at offset: Int) -> Int {
-      Int(frames.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian)
+  package static func read(_ frames: UnsafeRawBufferPointer) throws(MalformedFrame) -> Batch {
+    func end(from start: Int, lengthAt offset: Int) throws(MalformedFrame) -> Int {
+      let length = frames.loadUnaligned(fromByteOffset: offset, as: UInt32.self).littleEndian
+      guard length <= frames.count - start else { throw MalformedFrame() }
+      return start + Int(clamping: length)
     }
     var batch = Batch()
     var at = 0
@@ -18,9 +22,9 @@ enum CommandReader {
       guard frames.count - at >= headBytes else { throw MalformedFrame() }
       let handle = frames.loadUnaligned(fromByteOffset: at, as: Int64.self).littleEndian
       let text = at + headBytes
-      let data = text + length(at: at + 8)
-      let end = data + length(at: at + 12)
-      guard end <= frames.count, end - data <= pieceBytes,
+      let data = try end(from: text, lengthAt: at + 8)
+      let end = try end(from: data, lengthAt: at + 12)
+      guard end - data <= pieceBytes,
         let code = PortCommand(rawValue: frames[at + 16])
       else { throw MalformedFrame() }
       let piece = Piece(
@@ -82,7 +86,7 @@ enum CommandReader {
       wait: given(call.wait), delay: call.delay, affinity: given(call.affinity),
       group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts))
     var order = CallOrder(options, mode(call.mode))
-    order.parent = Int64(call.parent)
+    order.parent = call.parent
     order.reportsLoss = call.reportsLoss
     return .call(call.queue, order)
   }
@@ -124,8 +128,10 @@ enum CommandReader {
     var options = options
     options.description = command.description
     options.version = command.version
-    if !command.tags.isEmpty { options.tags = try decode(command.tags) }
-    if !command.examples.isEmpty { options.examples = try decode(command.examples) }
+    if !command.tags.isEmpty { options.tags = try decode(command.tags) { $0.namedTexts } }
+    if !command.examples.isEmpty {
+      options.examples = try decode(command.examples) { $0.listedTexts }
+    }
     options.inputSchema = given(command.inputSchema)
     options.outputSchema = given(command.outputSchema)
     options.isListed = !command.isUnlisted
@@ -141,8 +147,10 @@ enum CommandReader {
     return options
   }
 
-  private static func decode<Value: Decodable>(_ json: String) throws(MalformedFrame) -> Value {
-    guard let value = try? JSONDecoder().decode(Value.self, from: Data(json.utf8)) else {
+  private static func decode<Value>(_ json: String, _ read: (JsonValue) -> Value?)
+    throws(MalformedFrame) -> Value
+  {
+    guard let value = JsonValue(ofProgram: json).flatMap(read) else {
       throw MalformedFrame()
     }
     return value

@@ -27,7 +27,7 @@ enum PathShape {
     if !isAnchored, marks.contains(" ") || words.contains(where: { $0.count >= randomRun }) {
       return false
     }
-    let mixedCase = words.filter { $0.contains(where: \.isLowercase) }
-    return mixedCase.flatMap { $0.dropFirst() }.count(where: \.isUppercase) <= 1
+    let mixedCase = words.filter { $0.contains(where: { $0.isLowercase }) }
+    return mixedCase.flatMap { $0.dropFirst() }.count(where: { $0.isUppercase }) <= 1
   }
 }

@@ -1,13 +1,43 @@
-internal import AgentKit
+package import AgentBase
+package import AgentSetup
+internal import CallCrypto
+internal import Credentials
+internal import RelayAccess
 
 extension AgentSettings {
+  /// Reads the fields of the method `locate`.
+  package init(locatingBy fields: CallFields, _ program: ProgramHooks) throws(AgentError) {
+    try self.init(signingInBy: fields, program)
+    api = try text("url", in: fields)
+    directory = "."
+  }
+
+  /// Reads the fields of the method `agent`.
+  package init(openingBy fields: CallFields, _ program: ProgramHooks) throws(AgentError) {
+    try self.init(signingInBy: fields, program)
+    try read(fields)
+    let locatesLater = try fields.optionalFlag("locate") ?? false
+    if locatesLater { replacesLocalRegistry = true }
+    if let registry = fields.text("registry"), !(locatesLater && registry.isEmpty) {
+      replacesLocalRegistry = false
+      self.registry = registry
+      locatedRegistry = fields.flag("registry_is_located") == true ? registry : nil
+    }
+  }
+
+  /// Whether the method `agent` locates the relay before it answers.
+  package func awaitsRelay(by fields: CallFields) -> Bool {
+    relays.isEmpty && fields.flag("locate") != true
+  }
+
   /// Reads the fields that the methods `locate` and `agent` share.
-  init(signingInBy fields: CallFields, _ tokens: TokenRequests) throws(AgentError) {
+  private init(signingInBy fields: CallFields, _ program: ProgramHooks) throws(AgentError) {
     self.init(
       relays: [], apis: [], apiKey: fields.text("api_key"), identity: fields.text("identity") ?? "",
       directory: "", authority: fields.text("authority"))
     credential = try AgentCredential.read(fields)
-    issuerToken = try tokens.issuerToken(fields, tenant: credential?.certificate.tenant)
+    issuerToken = try program.issuerToken(fields, tenant: credential?.certificate.tenant)
+    log = program.log(of: identity.isEmpty ? credential?.terms.agent ?? "" : identity, fields)
     guard let text = try fields.optional("carrier") else { return }
     guard let choice = CarrierChoice(rawValue: text) else {
       throw AgentError(.runtime, "bad_request", "carrier is auto, http2 or websocket")
@@ -16,13 +46,13 @@ extension AgentSettings {
   }
 
   /// Returns a field that only an agent with a credential may leave out.
-  func text(_ name: String, in fields: CallFields) throws(AgentError) -> String {
+  private func text(_ name: String, in fields: CallFields) throws(AgentError) -> String {
     if credential == nil { return try fields.required(name) }
     return try fields.optional(name) ?? ""
   }
 
   /// Reads the other fields of the method `agent`.
-  mutating func read(_ fields: CallFields) throws(AgentError) {
+  private mutating func read(_ fields: CallFields) throws(AgentError) {
     relay = try fields.optional("relay") ?? ""
     api = try text("api", in: fields)
     identity = try text("identity", in: fields)
@@ -60,24 +90,5 @@ extension AgentSettings {
 extension AgentCredential {
   static func read(_ fields: CallFields) throws(AgentError) -> AgentCredential? {
     try read(line: fields.optional("credential"), file: fields.optional("credential_file"))
-  }
-}
-
-extension Answer {
-  /// The public facts of a credential, and its line as the data.
-  init(_ credential: AgentCredential) {
-    let certificate = credential.certificate
-    let terms = credential.terms
-    self.init(
-      [
-        "tenant": .string(certificate.tenant), "agent": .string(terms.agent),
-        "identity": .string(certificate.agent.name ?? ""),
-        "skills": .array(terms.skills.map { .string($0) }),
-        "fingerprint": .string(certificate.fingerprint),
-        "root_fingerprint": .string(certificate.rootFingerprint),
-        "generation": .number(Double(certificate.generation)),
-        "expires": .number(Double(certificate.expiresUnix)), "url": .string(terms.url ?? ""),
-        "signs_in": .bool(terms.apiKey != nil || terms.tokenFile != nil),
-      ], data: Array(credential.text.utf8))
   }
 }

@@ -1,10 +1,11 @@
+internal import AgentBase
 internal import Base
+internal import CallCrypto
 internal import ChannelMessages
-internal import RegistryMessages
-internal import SkillLookup
+package import RegistryMessages
 
 /// Makes the answer of `discover` from those of the catalogue, the registry and the token API.
-struct DiscoveryMerge {
+package struct DiscoveryMerge {
   /// The order of the answer.
   private enum Rank: Comparable {
     case ownTenant, verified
@@ -25,8 +26,18 @@ struct DiscoveryMerge {
   /// nil: the catalogue has not answered.
   let listed: [ListedSkill]?
 
-  func agents(registered: [AnycastSkillRegistration], exported: [FoundAgent]) -> [FoundAgent] {
-    let byName = Dictionary((listed ?? []).map { ($0.entry.name, $0) }) { first, _ in first }
+  package init(skill: String, tags: [String: String], ownTenant: String?, listed: [ListedSkill]?) {
+    self.skill = skill
+    self.tags = tags
+    self.ownTenant = ownTenant
+    self.listed = listed
+  }
+
+  package func agents(registered: [AnycastSkillRegistration], exported: [FoundAgent])
+    -> [FoundAgent]
+  {
+    var byName: [String: ListedSkill] = [:]
+    for one in listed ?? [] where byName[one.entry.name] == nil { byName[one.entry.name] = one }
     var ranked = registered.map { judge($0, byName) }
     // A claim stands for its queue, unless that would put the own tenant's skill behind another one.
     let hasVerified = byName.values.contains { $0.found?.isVerified == true }
@@ -44,7 +55,7 @@ struct DiscoveryMerge {
     let ofExports: Rank = listed == nil ? .listed : .idleExported
     ranked += exported.filter { !named.contains($0.name) && hasTags($0) }.map { (ofExports, $0) }
     // The sort is stable, which keeps the turns that the registry gives to equal agents.
-    return ranked.sorted { $0.rank < $1.rank }.map(\.agent)
+    return ranked.sorted { $0.rank < $1.rank }.map({ $0.agent })
   }
 
   /// As in the registry, an empty value matches a missing tag.
@@ -64,7 +75,7 @@ struct DiscoveryMerge {
   private func judge(_ given: AnycastSkillRegistration, _ byName: [String: ListedSkill]) -> Ranked {
     var registration = given
     guard let index = given.indexOfSkill(skill, tags: tags) else {
-      registration.skills = given.skills.map(\.withoutQueue)
+      registration.skills = given.skills.map({ $0.withoutQueue })
       return (.unconfirmed, FoundAgent(registration))
     }
     let matched = registration.skills.remove(at: index)
@@ -98,7 +109,7 @@ struct DiscoveryMerge {
 
 extension AnycastSkillRegistration {
   /// The skill for which the registry has returned this agent.
-  func indexOfSkill(_ id: String, tags: [String: String]) -> Int? {
+  package func indexOfSkill(_ id: String, tags: [String: String]) -> Int? {
     skills.firstIndex { skill in
       skill.skillID == id && tags.allSatisfy { skill.tags[$0] ?? "" == $1 }
     }

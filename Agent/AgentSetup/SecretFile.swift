@@ -1,3 +1,4 @@
+public import AgentBase
 internal import Base
 internal import BaseCrypto
 public import Credentials
@@ -37,7 +38,7 @@ package enum SecretFile: String {
 
   private static func describeInvalid(_ bytes: [UInt8]) -> String {
     let lines = String(decoding: bytes, as: UTF8.self).prefix { $0 != "\u{fffd}" }
-      .split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
+      .split(omittingEmptySubsequences: false) { $0.isNewline }
     return
       "has a byte that is not UTF-8 at line \(lines.count), column \((lines.last?.count ?? 0) + 1)"
   }
@@ -80,7 +81,7 @@ extension AgentCredential {
 }
 
 extension AgentError {
-  static func unusableCredential(
+  package static func unusableCredential(
     _ text: String, remedy: String = "copy or create the credential again"
   )
     -> AgentError
