@@ -13,7 +13,9 @@ public struct SimRandom: RandomNumberGenerator, Sendable {
   }
 
   /// In `0..<n`.
-  public mutating func below(_ n: Int) -> Int { n <= 1 ? 0 : Int(next() % UInt64(n)) }
+  public mutating func below(_ n: Int) -> Int {
+    n <= 1 ? 0 : Int(truncatingIfNeeded: next() % UInt64(n))
+  }
 
   /// In the closed range.
   public mutating func within(_ range: ClosedRange<Int>) -> Int {

@@ -32,7 +32,7 @@ enum Child {
     while number < options.count {
       progress[.current] = number
       do throws(Finding) {
-        if try one(&target, &mutator, fence, corpus.count, options.seed, number) { accepted &+= 1 }
+        if try one(&target, &mutator, fence, options.seed, number) { accepted &+= 1 }
       } catch {
         say(error.text)
         return Exit.finding
@@ -58,14 +58,11 @@ enum Child {
   /// Input `number`: made from seed, decoder and number alone.
   @inline(__always)
   private static func one<T: FuzzTarget>(
-    _ target: inout T, _ mutator: inout Mutator, _ fence: FencedBuffer, _ seeds: Int,
-    _ seed: UInt64,
+    _ target: inout T, _ mutator: inout Mutator, _ fence: FencedBuffer, _ seed: UInt64,
     _ number: UInt64, show: Bool = false
   ) throws(Finding) -> Bool {
-    var random = SimRandom(seed: seed, decoder: T.name, number: number)
-    let origin = random.below(seeds)
-    mutator.make(from: origin, &random)
-    let input = fence.place(mutator.bytes, atStart: random.oneIn(4))
+    var (origin, random) = mutator.make(number, for: T.name, seed: seed)
+    let input = fence.place(mutator.bytes, atStart: number.isMultiple(of: 4))
     if show {
       say("\(T.name), input \(number) of seed \(seed), \(input.count) bytes: \(Text.hex(input))")
     }
@@ -80,8 +77,7 @@ enum Child {
       var mutator = Mutator(corpus: target.corpus, words: target.words)
       let fence = FencedBuffer(size: Mutator.limit)
       do throws(Finding) {
-        let seeds = target.corpus.count
-        let accepted = try one(&target, &mutator, fence, seeds, options.seed, number, show: true)
+        let accepted = try one(&target, &mutator, fence, options.seed, number, show: true)
         say(accepted ? "accepted" : "refused")
         return 0
       } catch {

@@ -35,21 +35,6 @@ struct ProtobufTarget: FuzzTarget {
     let type: any ProtoMessage.Type = types[random.oneIn(6) ? random.below(types.count) : own]
     return try roundTrip(type, input)
   }
-
-  private func roundTrip<M: ProtoMessage>(
-    _ type: M.Type, _ input: UnsafeRawBufferPointer
-  ) throws(Finding) -> Bool {
-    guard let read = try? M(decoding: input) else { return false }
-    let encoded = read.encoded()
-    try check(encoded.count == read.encodedSize, "\(M.fullName): its size differs from its bytes")
-    // A record of two bytes may stand for defaults that are written out, never for much more.
-    try check(encoded.count <= 8 * input.count + 64, "\(M.fullName) grew from \(input.count) bytes")
-    guard let again = try? M(decoding: encoded) else {
-      throw Finding("\(M.fullName) refuses what it encoded")
-    }
-    try check(again.encoded() == encoded, "\(M.fullName) changes from one encoding to the next")
-    return true
-  }
 }
 
 /// Messages and fields of `DescriptorSet`, as far as valid messages need them.
@@ -172,14 +157,4 @@ struct SchemaModel {
     default: return varint(UInt64(UInt32(truncatingIfNeeded: random.next())))
     }
   }
-}
-
-func varint(_ value: UInt64) -> [UInt8] {
-  var rest = value
-  var out: [UInt8] = []
-  while rest >= 0x80 {
-    out.append(UInt8(truncatingIfNeeded: rest) | 0x80)
-    rest >>= 7
-  }
-  return out + [UInt8(rest)]
 }

@@ -183,7 +183,7 @@ struct HeadMarkTarget: FuzzTarget {
   }
 }
 
-/// base32, base64url, hex, durations, sizes, endpoints.
+/// Durations, sizes and endpoints.
 struct TextTarget: FuzzTarget {
   static let name = "text"
   static let wantedShare = 50_000
@@ -194,35 +194,17 @@ struct TextTarget: FuzzTarget {
   .map { Array($0.utf8) }
 
   init() {
-    let sizes = [0, 1, 2, 3, 4, 5, 16, 33]
-    let made = sizes.flatMap { n in
-      let bytes = (0..<n).map { UInt8($0 * 37 & 255) }
-      return [Text.hex(bytes), Text.base32(bytes), Text.base64url(bytes)]
-    }
-    let others = [
+    let texts = [
       "90s", "1h30m", "250ms", "0", "64KiB", "1GB", "4096", "127.0.0.1:5000", "[::1]:80",
       "unix:/a/b",
     ]
-    corpus = (made + others).map { Array($0.utf8) }
+    corpus = texts.map { Array($0.utf8) }
   }
 
   mutating func run(
     _ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom
   ) throws(Finding) -> Bool {
     let text = String(decoding: input, as: UTF8.self)
-    var accepted = false
-    if let bytes = Text.hexDecode(text) {
-      accepted = true
-      try check(Text.hex(bytes) == text.lowercased(), "hex \(text)")
-    }
-    if let bytes = Text.base32Decode(text) {
-      accepted = true
-      try check(Text.base32(bytes) == text, "a second base32 form: \(text)")
-    }
-    if let bytes = Text.base64urlDecode(text) {
-      accepted = true
-      try check(Text.base64url(bytes) == text, "a second base64url form: \(text)")
-    }
-    return try TextForms.check(text) || accepted
+    return try TextForms.check(text)
   }
 }

@@ -44,9 +44,9 @@ struct SessionTarget: FuzzTarget {
     if random.oneIn(4) { trunk.send(large, on: 1, at: .zero) }
     let isAccepted = (try? forward(input, to: trunk, &random)) != nil
     while let (frame, isForward) = frames.pop() {
-      do {
-        _ = try frame.withUnsafeBytes {
-          try (isForward ? owner : trunk).receive(.init(rebasing: $0[5...]), at: .zero)
+      do throws(Fault) {
+        _ = try frame.withUnsafeBytes { bytes throws(Fault) in
+          try (isForward ? owner : trunk).receive(.init(rebasing: bytes[5...]), at: .zero)
         }
       } catch {
         throw Finding("a forwarded frame is refused: \(error)")
@@ -58,7 +58,7 @@ struct SessionTarget: FuzzTarget {
 
   private func forward(
     _ input: UnsafeRawBufferPointer, to trunk: SessionWire, _ random: inout SimRandom
-  ) throws {
+  ) throws(Fault) {
     let entry = SessionWire { _ in }
     let areRequests = random.oneIn(2)
     var rest = input[...]

@@ -23,7 +23,7 @@ struct JsonSchemaTarget: FuzzTarget {
     ##""$ref":"#","##, #""anyOf":[{},false],"#, #""unevaluatedProperties":false,"#,
     #""propertyNames":{"minLength":2},"#, #""exclusiveMinimum":true,"#, "e308", "e-320", "-0.0",
     "9223372036854775807", "(a*)*", "{9999}", "[^", #"\\u"#, #"\\uD83D"#, #"\\p{"#, "[:", "%",
-    "../",
+    "../", "2147483648", "4294967296", #""minItems":4294967296,"#, #""maxContains":2147483648,"#,
   ].map { Array($0.utf8) }
 
   init() {}
@@ -41,7 +41,8 @@ struct JsonSchemaTarget: FuzzTarget {
     let constant = try? JsonSchema(#"{"const":\#(String(decoding: value, as: UTF8.self))}"#)
     try check(constant != nil && constant?.check(value) == nil, "a value differs from itself")
     // Under `not`, a reference would point elsewhere.
-    guard !text.contains("$"), let opposite = try? JsonSchema(#"{"not":\#(text)}"#) else {
+    guard !line.contains(UInt8(ascii: "$")), let opposite = try? JsonSchema(#"{"not":\#(text)}"#)
+    else {
       return true
     }
     let violations = [violation, opposite.check(value)].compactMap { $0 }

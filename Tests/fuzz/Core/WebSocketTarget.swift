@@ -32,10 +32,12 @@ struct WebSocketTarget: FuzzTarget {
     }
   }
 
-  private struct Result: Equatable {
+  private struct Result: Equatable, CustomStringConvertible {
     var opcodes: [FrameOpcode] = []
     var payloads: [[UInt8]] = []
     var fault: WebSocketFault?
+
+    var description: String { "\(payloads.count) messages, \(fault?.reason ?? "no fault")" }
   }
 
   mutating func run(

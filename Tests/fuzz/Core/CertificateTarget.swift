@@ -35,7 +35,7 @@ struct CertificateTarget: FuzzTarget {
   }
 
   /// Of a root that was made for this test alone. It has no API key.
-  private static let sample = """
+  static let sample = """
     phc1_CqoBCmYKIPQNgH3kQ-SlFqneEyGH--BG2J7bPK2EGz6CaYP1AMQREgRhY21lGgRzaG9wIiDss-PHS_QroUzQx\
     2VJrC0JCHDc8tm7-sfGOPvleNUpnSoGbWFpbC0qMAE4kqrP2QZAkpHU6AYSQHR8B4XR_b8eIVUpt3Qx75lRZS4xnfv\
     1wKRlysjL5pTGpUUSrsgGNLVK54hsHD5nFggkkhO3veNwAZHq2J932wsSINtG51R4dnybR4jT9hokNtHmv69ta1yiG\

@@ -20,8 +20,18 @@ struct Mutator {
 
   var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: count) }
 
+  /// Makes an input from the seed, the decoder and the number alone. Returns the arguments for the decoder's `run`.
+  mutating func make(_ number: UInt64, for decoder: String, seed: UInt64) -> (
+    origin: Int, random: SimRandom
+  ) {
+    var random = SimRandom(seed: seed, decoder: decoder, number: number)
+    let origin = random.below(corpus.count)
+    make(from: origin, &random)
+    return (origin, random)
+  }
+
   /// A seed, changed once to a few times; once in 32 as it is.
-  mutating func make(from seed: Int, _ random: inout SimRandom) {
+  private mutating func make(from seed: Int, _ random: inout SimRandom) {
     load(corpus[seed])
     if random.oneIn(32) { return }
     repeat { change(&random) } while random.below(5) < 2
@@ -193,7 +203,7 @@ struct Mutator {
     0x7b,
     0xed, 0xf4,
   ]
-  private static let oddIntegers: [UInt64] = [
+  static let oddIntegers: [UInt64] = [
     0, 1, 2, 7, 8, 0x10, 0x3f, 0x40, 0x7f, 0x80, 0xff, 0x100, 0x3fff, 0x4000, 0x7fff, 0x8000,
     0xffff,
     0x1_0000, 0x3f_ffff, 0x40_0000, 0x40_0001, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff, 0x1_0000_0000,
