@@ -68,7 +68,7 @@ def lost_directory(case: Case) -> None:
 
 def message_forms(case: Case) -> None:
     from posthouse import Envelope, Protocol
-    from posthouse._backend import library
+    from posthouse._backend import native
     from posthouse._channels.message import as_json
     from posthouse.integrations.slim import SLIMAdapter
 
@@ -98,9 +98,9 @@ def message_forms(case: Case) -> None:
 
     raw = case.client("bob").open(case.room)
     place = alice.send(case.room, "old")
-    take = library._library.posthouse_take
+    take = native._library.posthouse_take
     take.restype, take.argtypes = ctypes.c_int64, [ctypes.c_int64, ctypes.c_int32]
-    call = library.Call(take(raw.orders.number, 1))
+    call = native.NativeCall(take(raw.orders.number, 1))
     call.finish(time.monotonic() + SOON)
     wanted = struct.pack("<QI5sI3s", place, 5, b"alice", 3, b"old")
     case.same("posthouse_take keeps its released form", call.answer().data, wanted)

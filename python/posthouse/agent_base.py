@@ -17,7 +17,7 @@ from ._agent.core import AgentCore
 from ._agent.credential import CredentialInfo
 from ._agent.issuer import IssuerToken
 from ._agent.settings import KEY_UPDATE_SECONDS, Settings
-from ._backend import library
+from ._backend import async_wait, library
 from ._calls.calls import Calls
 from ._calls.listing import JsonSchema, Listing, example_texts, schema_text
 from ._calls.skill_server import Hook, OfferedSkill, SkillServer
@@ -332,6 +332,7 @@ class AgentBase:
         return self._parts.calls
 
     async def _open(self) -> None:
+        await async_wait.load()
         if self._opened or self._is_closed:
             return
         if self._given.is_unconfigured:

@@ -52,7 +52,7 @@ class Connection:
     registry: str = ""
 
     def _ask(self) -> Call:
-        return Call(library.begin("connection", {"agent": self.agent}))
+        return library.begin("connection", {"agent": self.agent})
 
     def _read(self, call: Call) -> ConnectionState:
         with contextlib.suppress(PosthouseError):

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._backend import library
-from .._backend.library import Call
 
 TURN_SECONDS = 60.0
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING}
@@ -26,7 +25,7 @@ def start() -> None:
 def each(method: str) -> Iterator[dict[str, Any]]:
     """The events of one of the library's queues, without end."""
     while True:
-        call = Call(library.begin(method, {}))
+        call = library.begin(method, {})
         while not call.wait(TURN_SECONDS):
             pass
         yield from call.answer().fields["events"]

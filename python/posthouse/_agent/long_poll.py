@@ -102,7 +102,7 @@ class LongPoll:
                     # `claim` leaves the library alone for now, and may do otherwise with time alone.
                     await async_wait.sleep(bell, time.monotonic() + library.turn(end))
                     continue
-                async_wait.listen(call, bell)
+                call.listen(bell)
                 with self.lock:
                     if self.has_answer():
                         # The answer may be for another task, which must get its turn.
@@ -110,7 +110,7 @@ class LongPoll:
                 await async_wait.sleep(bell, end)
             finally:
                 if call is not None:
-                    async_wait.forget(call, bell)
+                    call.forget(bell)
                 with self.lock:
                     if bell in self._bells:
                         self._bells.remove(bell)

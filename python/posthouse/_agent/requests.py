@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, Literal, TypeVar
 
 from .. import _arguments
-from .._backend import async_wait, library
+from .._backend import async_wait, library, native
 from .._backend.library import Answer, Call
 from .._channels.members import (
     Invitation,
@@ -39,7 +39,7 @@ class Request(Generic[T]):
     data: bytes = b""
 
     def begin(self) -> Call:
-        return Call(library.begin(self.method, self.fields, self.data))
+        return library.begin(self.method, self.fields, self.data)
 
     def run(self, timeout: float | None = None) -> T:
         """Blocks until the answer is there, at most ``timeout`` seconds. Ctrl-C or the timeout gives the call up."""
@@ -74,7 +74,7 @@ class SendRequest(Request[int]):
     """A message of a channel. Messages go out in the order in which their requests begin."""
 
     def begin(self) -> Call:
-        return Call(library.post(self.fields["channel"], self.data, self.fields["synced"]))
+        return native.NativeCall(native.post(self.fields["channel"], self.data, self.fields["synced"]))
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 from .._agent.requests import AgentRequests
 from .._backend import frames as _frames
@@ -223,7 +224,7 @@ class Exchange:
     def claim(self) -> bool:
         """Whether this lease's attempt may start. It must start before the next await."""
         self._port.flush_early()
-        if library.begin_handler(self._port.number, self.handle):
+        if not self.is_over and self._port.link.claim(self.handle):
             return True
         self._forget()
         return False
@@ -233,7 +234,7 @@ class Exchange:
         library.check_fork()
         if not self.is_over:
             head = _HEAD.pack(self.handle, 0, len(data), _frames.COMMAND_PROGRESS, form, False)
-            library.send_frames(self._port.number, head + data)
+            self._port.link.send(head + data)
 
     def try_send(self, form: int, data: bytes, is_last: bool) -> bool:
         """Sends a payload if it is one piece and need not wait, which is much cheaper than ``send``."""
@@ -264,29 +265,28 @@ class Exchange:
 class Port:
     """Commands of one turn of the event loop leave together. The port closes itself when its agent is closed."""
 
-    def __init__(self, number: int, descriptor: int) -> None:
+    def __init__(self, opened: dict[str, Any]) -> None:
         self.loop = asyncio.get_running_loop()
         self.exchanges: dict[int, Exchange] = {}
         self.is_closed = False
         # Whole requests or results after which the commands leave, without waiting for the end of the turn.
         self._payloads_left = 1
-        self.number = number
-        self._descriptor = descriptor
+        self._closed_error: Callable[[], PosthouseError] = closed_error
         self._handles = itertools.count(1)
         self._output: list[bytes] = []
         self._early_flushes_left = 0
         self._next_refill = 0.0
-        self.loop.add_reader(descriptor, self._read)
+        self.link = library.loaded().link_port(opened, self)
 
     @classmethod
     async def open(cls, requests: AgentRequests) -> Port:
         fields = await requests.request("open_port", lambda answer: answer.fields, version=_frames.VERSION).run_async()
-        return cls(int(fields["port"]), int(fields["fd"]))
+        return cls(fields)
 
     def check_usable(self) -> None:
         library.check_fork()
         if self.is_closed:
-            raise closed_error()
+            raise self._closed_error()
         if asyncio.get_running_loop() is not self.loop:
             raise RuntimeError("an agent is used in the event loop that has opened it; BlockingAgent is for threads")
 
@@ -318,7 +318,7 @@ class Port:
         if frames := self._output:
             self._output = []
             self._payloads_left = _BATCH_PAYLOADS
-            library.send_frames(self.number, b"".join(frames))
+            self.link.send(b"".join(frames))
 
     def flush_early(self) -> None:
         """Sends the waiting commands before the end of the loop's turn, within ``EARLY_FLUSHES``."""
@@ -333,10 +333,11 @@ class Port:
 
     def health(self) -> dict[int, _frames.HealthEvent]:
         """The health of the live workers, by their handles. Any thread may ask."""
-        return {event.handle: _frames.HealthEvent(event.fields) for event in _parse(library.health(self.number))}
+        library.check_fork()
+        return {event.handle: _frames.HealthEvent(event.fields) for event in _parse(self.link.health())}
 
-    def _read(self) -> None:
-        events = _parse(library.take_frames(self.number))
+    def receive(self, frames: bytes) -> None:
+        events = _parse(frames)
         if len(events) <= _EVENTS_OF_ONE_CALL:
             # No batch is likely to form.
             self._payloads_left = 1
@@ -356,11 +357,12 @@ class Port:
         else:
             lease.end()
 
-    def close(self) -> None:
+    def close(self, error: Callable[[], PosthouseError] = closed_error) -> None:
         if self.is_closed:
             return
         self.is_closed = True
-        self.loop.remove_reader(self._descriptor)
-        library.Call(library.begin("close_port", {"port": self.number})).cancel()
+        self._closed_error = error
+        library.check_fork()
+        self.link.close()
         for exchange in list(self.exchanges.values()):
-            exchange.fail(closed_error())
+            exchange.fail(error())

@@ -69,9 +69,11 @@ def _run_forever(made: concurrent.futures.Future[asyncio.AbstractEventLoop]) -> 
 def run_blocking(work: Coroutine[Any, Any, T]) -> T:
     """Runs the work in this process's event loop for blocking callers. Ctrl-C cancels it."""
     global _background
-    if library.is_forked():
+    try:
+        library.check_may_wait()
+    except RuntimeError:
         work.close()
-        library.check_fork()
+        raise
     with _starting:
         if _background is None:
             made: concurrent.futures.Future[asyncio.AbstractEventLoop] = concurrent.futures.Future()

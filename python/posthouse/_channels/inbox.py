@@ -17,8 +17,7 @@ from collections.abc import Callable, Sequence
 
 from .. import _arguments
 from .._agent.long_poll import LongPoll
-from .._backend import library
-from .._backend.library import Call
+from .._backend import library, native
 from ..envelope import Protocol
 from ..errors import ChannelError, PosthouseError
 from . import consumers
@@ -47,7 +46,7 @@ class Inbox:
     def __init__(self, number: int, name: str, marks_path: str) -> None:
         self._number = number
         self._name = name
-        self._acknowledge = library.acknowledger(number)
+        self._acknowledge = native.acknowledger(number)
         self._poll = LongPoll()
         self._marks = ReadMarks(marks_path)
         self._plain = Reader(None)
@@ -233,8 +232,8 @@ class Inbox:
             return False
         if poll.call is None:
             if not self._tickets:
-                library.take(self._number, TAKEN, self._tickets)
-            poll.call = Call(self._tickets[0])
+                native.take(self._number, TAKEN, self._tickets)
+            poll.call = native.NativeCall(self._tickets[0])
             self._tickets = []
         if not poll.has_answer():
             return False

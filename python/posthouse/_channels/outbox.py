@@ -9,8 +9,8 @@ from collections import deque
 
 from .. import _arguments
 from .._agent.requests import ChannelRequests, Durability, Readers, is_synced
-from .._backend import library
-from .._backend.library import Call
+from .._backend import library, native
+from .._backend.native import NativeCall
 from ..errors import PosthouseError
 
 # Messages of a channel that the relay has not answered.
@@ -104,7 +104,7 @@ class Posting:
         if self._is_answered():
             return True
         # Threads share one `Call`. They wait in short turns, as only one of them gets the answer from the library.
-        call: Call = vars(self).setdefault("_call", Call(self._ticket))
+        call: NativeCall = vars(self).setdefault("_call", NativeCall(self._ticket))
         while not self._is_answered():
             seconds = library.turn(end, library.SHORT_TURN)
             if call.wait(seconds):
@@ -137,7 +137,7 @@ class Outbox:
         if len(self._open) >= MOST:
             # Half of them at once: the relay answers many together.
             self._drain(MOST // 2, end)
-        posting = Posting(library.post(self._requests.number, payload, synced), durability, self._requests)
+        posting = Posting(native.post(self._requests.number, payload, synced), durability, self._requests)
         self._open.append(posting)
         return posting
 
@@ -173,10 +173,10 @@ class Outbox:
         # Most are answered with the last one: their places come in one call.
         with self._lock:
             waiting = [one for one in some if not one._is_answered()]
-            places = library.make_places(len(waiting))
+            places = native.make_places(len(waiting))
             for index, one in enumerate(waiting):
                 one._cell = places, index
-            library.take_places([one._ticket for one in waiting], places)
+            native.take_places([one._ticket for one in waiting], places)
         return all([one._wait(end) for one in waiting])
 
     def _timed_out(self, some: list[Posting]) -> PosthouseError:
@@ -192,7 +192,7 @@ class Outbox:
             for one in some:
                 if one._result is None:
                     one._result = late
-                    Call(one._ticket).cancel()
+                    NativeCall(one._ticket).cancel()
         with self._lock:
             while self._open and self._open[0]._result is not None:
                 self._open.popleft()

@@ -6,6 +6,7 @@ import asyncio
 import logging
 
 from ..._agent.requests import AgentRequests
+from ..._backend import async_wait
 from ..._calls.calls import Calls
 from ...agent import Agent
 from ...errors import PosthouseError, TransportError
@@ -39,6 +40,7 @@ class AgentAccess:
             logger.warning("cannot open the agent, so each tool tries again: %s", error)
 
     async def calls(self) -> Calls:
+        await async_wait.load()
         opening = self._opening = self._opening or asyncio.create_task(self._open())
         await asyncio.wait([opening], timeout=RELAY_SECONDS)
         if not opening.done():
