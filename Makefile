@@ -1,6 +1,6 @@
 # Two commands matter: `make demo` shows Posthouse at work, `make test` checks it.
 .DEFAULT_GOAL := help
-.PHONY: help setup build python node deb release install uninstall demo docs quick test test-all proof bench check sanitize fuzz clean
+.PHONY: help setup build python module node deb release install uninstall demo docs quick test test-all proof bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
@@ -15,8 +15,11 @@ build: ## Release build of posthoused, posthouse and agentanycastd
 python: ## Wheel of the Python package for manylinux: build/wheel/; takes SYSTEM_TLS=1
 	@ops/dev/setup wheel
 	@ops/dev/wheel $(if $(SYSTEM_TLS),--system-tls)
+module: ## WebAssembly module, and the wheel for any platform: build/portable-wheel/
+	@ops/dev/setup wheel module
+	@ops/dev/wheel --portable
 node: ## Tarball of the Node.js package, with the C header: build/node/; takes SYSTEM_TLS=1
-	@ops/dev/setup node
+	@ops/dev/setup node module
 	@ops/dev/node $(if $(SYSTEM_TLS),--system-tls)
 deb: $(if $(BIN),,build) ## Debian package: build/deb/posthouse_VERSION_ARCH.deb; takes SYSTEM_TLS=1
 	@$(if $(BIN),,ops/dev/setup --quiet deb)

@@ -1,7 +1,8 @@
 """What pip calls to make the wheel of a checkout, or of a git URL. It works on a copy: the checkout stays as it is.
 
 The agent library in it is built from Swift source, or taken from the folder in `--config-settings library=FOLDER`
-(as `ops/dev/library FOLDER` fills it). A build from source uses the TLS libraries of its machine."""
+(as `ops/dev/library FOLDER` fills it). A build from source uses the TLS libraries of its machine. A folder with
+posthouse.wasm in place of the library gives the wheel for any platform."""
 
 from __future__ import annotations
 
@@ -19,18 +20,30 @@ from setuptools import build_meta
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent
 MAKER = ROOT / "ops/dev/wheel"
+BUILT_FILES = shutil.ignore_patterns("__pycache__", ".*_cache", "build", "*.egg-info", "*.so*", "*.wasm")
 
 Settings = dict[str, str] | None
 
 
+def _library(settings: Settings, copy: pathlib.Path) -> pathlib.Path:
+    return pathlib.Path((settings or {}).get("library") or copy.parent / "library")
+
+
+def _add_library(library: pathlib.Path, copy: pathlib.Path) -> None:
+    for file in library.iterdir():
+        shutil.copy(file, copy if file.name.startswith(("LICENSE", "NOTICE", "PLATFORM")) else copy / "posthouse")
+
+
 @contextlib.contextmanager
-def _copy() -> Iterator[pathlib.Path]:
-    """A copy of this folder, which is the current one meanwhile."""
+def _copy(settings: Settings) -> Iterator[pathlib.Path]:
+    """A copy of this folder with the library of the settings, if any. It is the current folder meanwhile."""
     before = os.getcwd()
     with tempfile.TemporaryDirectory(prefix="posthouse-wheel-") as folder:
         copy = pathlib.Path(folder, "python")
-        shutil.copytree(HERE, copy, ignore=shutil.ignore_patterns("__pycache__", "build", "*.egg-info", "*.so*"))
+        shutil.copytree(HERE, copy, ignore=BUILT_FILES)
         shutil.copy(ROOT / "LICENSE", copy)
+        if (library := _library(settings, copy)).exists():
+            _add_library(library, copy)
         os.chdir(copy)
         try:
             yield copy
@@ -41,6 +54,8 @@ def _copy() -> Iterator[pathlib.Path]:
 def get_requires_for_build_wheel(settings: Settings = None) -> list[str]:
     """This is the first call, so it reports a missing tool."""
     if not (settings or {}).get("library"):
+        if sys.platform != "linux":
+            sys.exit("posthouse can be built only on Linux: install a release's posthouse-VERSION-py3-none-any.whl")
         done = subprocess.run([MAKER, "--missing"], stderr=subprocess.PIPE, text=True)
         if done.returncode != 0:
             sys.exit(done.stderr.strip())
@@ -50,17 +65,15 @@ def get_requires_for_build_wheel(settings: Settings = None) -> list[str]:
 
 
 def prepare_metadata_for_build_wheel(folder: str, settings: Settings = None) -> str:
-    with _copy():
+    with _copy(settings):
         return build_meta.prepare_metadata_for_build_wheel(folder)
 
 
 def build_wheel(folder: str, settings: Settings = None, metadata: str | None = None) -> str:
-    with _copy() as copy:
-        library = pathlib.Path((settings or {}).get("library") or copy.parent / "library")
-        if not library.exists():
+    with _copy(settings) as copy:
+        if not (library := _library(settings, copy)).exists():
             subprocess.run([MAKER, "--library", library], check=True)
-        for file in library.iterdir():
-            shutil.copy(file, copy if file.name.startswith(("LICENSE", "NOTICE", "PLATFORM")) else copy / "posthouse")
+            _add_library(library, copy)
         return build_meta.build_wheel(folder)
 
 

@@ -37,7 +37,7 @@ await agent.start();
 console.log(await agent.call("shout", "hello"));
 await agent.close();'
 """
-TESTING = """python3 -m venv agents; agents/bin/pip install --no-index posthouse*.whl
+TESTING = """python3 -m venv agents; agents/bin/pip install --no-index --find-links . posthouse posthouse-server
 agents/bin/python -c '
 import posthouse.testing
 with posthouse.testing.Relay() as relay, posthouse.BlockingAgent(**relay.settings("shouter")) as agent:
@@ -102,6 +102,8 @@ def test_files(report: Report, programs: str, home: pathlib.Path) -> None:
         report.check(
             f"{name} is listed with version and licence", re.search(rf"^  {name} +\d\S+ +Apache-2", listed, re.M)
         )
+    in_module = listed.partition("The WebAssembly module")[2].partition("The image's")[0]
+    report.check("the module's components are listed", re.search(r"^  bearssl +\d\S+ +MIT", in_module, re.M))
     run("tar", "-C", home, "--strip-components=1", "-xf", files["tarball"])
     run("dpkg-deb", "--extract", files["deb"], home / "deb")
     zipfile.ZipFile(files["server-wheel"]).extractall(home / "wheel")
@@ -124,7 +126,7 @@ def main() -> int:
     report = Report("release-roots")
     if os.geteuid() != 0:
         return report.skip("needs root")
-    files = [artifact(a.bin, kind) for kind in ("deb", "tarball", "server-wheel", "wheel", "node")]
+    files = [artifact(a.bin, kind) for kind in ("deb", "tarball", "server-wheel", "wheel", "portable-wheel", "node")]
     for part in a.parts.split(","):
         with tempfile.TemporaryDirectory(prefix="posthouse-roots-") as folder:
             home = pathlib.Path(folder)

@@ -9,6 +9,7 @@ import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 VERSION = (ROOT / "VERSION").read_text().strip()
+PORTABLE_WHEEL = f"posthouse-{VERSION}-py3-none-any.whl"
 
 
 def publication(*words):
@@ -35,10 +36,12 @@ class Collecting(unittest.TestCase):
         folder.mkdir()
         (folder / "chart.tgz").write_text(chart)
         (folder / machine).write_text(machine)
+        (folder / PORTABLE_WHEEL).write_text(machine)
         with tarfile.open(folder / f"posthouse-node-{VERSION}-linux-{machine}.tgz", "w:gz") as package:
             package.add(ROOT / "nodejs/package.json", "package/package.json")
             package.add(ROOT / "nodejs/src/native.ts", "package/dist/native.js")
             package.add(folder / machine, "package/lib/posthouse.node")
+            package.add(folder / machine, "package/posthouse.wasm")
         (folder / "SHA256SUMS").write_bytes(subprocess.check_output("sha256sum *", shell=True, cwd=folder))
         return folder
 
@@ -54,7 +57,7 @@ class Collecting(unittest.TestCase):
     def test_one_list_of_checksums_covers_both_architectures(self):
         self.assertEqual(self.collect(self.release("x86_64"), self.release("aarch64")).stderr, "")
         checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=self.target / "files")
-        self.assertEqual(len(checked.splitlines()), 5)
+        self.assertEqual(len(checked.splitlines()), 6)
         notes = (self.target / "notes.md").read_text()
         self.assertIn(f"## {VERSION}\n\n{notes}\n## ", (ROOT / "CHANGELOG.md").read_text())
         self.assertNotIn("\n## ", notes)
@@ -62,10 +65,17 @@ class Collecting(unittest.TestCase):
     def test_the_package_for_npm_has_an_addon_for_each_architecture(self):
         self.collect(self.release("x86_64"), self.release("aarch64"))
         with tarfile.open(self.target / "npm.tgz") as package:
-            self.assertEqual(json.load(package.extractfile("package/package.json"))["cpu"], ["x64", "arm64"])
             self.assertIn(b"/lib/${process.arch}/posthouse.node`", package.extractfile("package/dist/native.js").read())
             self.assertEqual(package.extractfile("package/lib/x64/posthouse.node").read(), b"x86_64")
             self.assertEqual(package.extractfile("package/lib/arm64/posthouse.node").read(), b"aarch64")
+
+    def test_every_platform_gets_the_module_that_x86_64_has_built(self):
+        self.collect(self.release("x86_64"), self.release("aarch64"))
+        self.assertEqual((self.target / "files" / PORTABLE_WHEEL).read_text(), "x86_64")
+        with tarfile.open(self.target / "npm.tgz") as package:
+            self.assertEqual(package.extractfile("package/posthouse.wasm").read(), b"x86_64")
+            manifest = json.load(package.extractfile("package/package.json"))
+        self.assertEqual(manifest.keys() & {"os", "cpu", "libc"}, set())
 
     def test_a_missing_architecture_is_refused(self):
         self.assert_refused("for aarch64", self.release("x86_64"))

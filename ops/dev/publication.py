@@ -34,7 +34,9 @@ def check_tag(tag: str) -> None:
 
 
 def merge_files(releases: list[pathlib.Path], target: pathlib.Path) -> None:
-    """Copies the files that each release's SHA256SUMS lists, and writes one list for all of them."""
+    """Copies the files that each release's SHA256SUMS lists, and writes one list for all of them.
+
+    The portable wheel is that of the first release."""
     digests: dict[str, str] = {}
     target.mkdir(parents=True)
     for release in releases:
@@ -45,6 +47,9 @@ def merge_files(releases: list[pathlib.Path], target: pathlib.Path) -> None:
             content = (release / name).read_bytes()
             if hashlib.sha256(content).hexdigest() != digest:
                 raise ValueError(f"{release / name} does not match its checksum")
+            # Each architecture builds the module, and their compilers need not give the same bytes.
+            if name.endswith("-py3-none-any.whl") and name in digests:
+                continue
             if digests.setdefault(name, digest) != digest:
                 raise ValueError(f"{name} differs between the releases: build them from one commit")
             (target / name).write_bytes(content)
@@ -56,7 +61,8 @@ def merge_node_packages(files: pathlib.Path, work: pathlib.Path, repository: str
     package = work / "package"
     libraries = work / "lib"
     libraries.mkdir()
-    for machine, cpu in ARCHITECTURES.items():
+    # The last package gives the shared files. That is the one for x86-64, whose module the test beds have run.
+    for machine, cpu in reversed(ARCHITECTURES.items()):
         tarball = files / f"posthouse-node-{VERSION}-linux-{machine}.tgz"
         if not tarball.exists():
             raise ValueError(f"no folder has a release of {VERSION} for {machine}")
@@ -71,7 +77,6 @@ def merge_node_packages(files: pathlib.Path, work: pathlib.Path, repository: str
     loader.write_text(code.replace(ADDON, ADDON.replace("/lib/", "/lib/${process.arch}/")))
 
     manifest = json.loads((package / "package.json").read_text())
-    manifest["cpu"] = list(ARCHITECTURES.values())
     # npm compares this field with the repository whose workflow publishes.
     manifest["repository"] = {"type": "git", "url": f"git+{repository}.git"}
     (package / "package.json").write_text(json.dumps(manifest, indent=2) + "\n")

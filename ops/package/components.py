@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints a release's third-party components. It fails if licences.toml lacks the licence of a bundled component.
 
-usage: ops/package/components.py SERVER_NOTICE LIBRARY_NOTICE IMAGE_PACKAGES"""
+usage: ops/package/components.py SERVER_NOTICE LIBRARY_NOTICE MODULE_NOTICE IMAGE_PACKAGES"""
 
 import pathlib
 import re
@@ -36,15 +36,16 @@ def section(title: str, components: set[tuple[str, str]]) -> str:
 
 
 def main() -> None:
-    if len(sys.argv) != 4:
+    if len(sys.argv) != 5:
         sys.exit(__doc__)
-    server_notice, library_notice, image_packages = map(pathlib.Path, sys.argv[1:])
+    server_notice, library_notice, module_notice, image_packages = map(pathlib.Path, sys.argv[1:])
     server = bundled(server_notice)
     # The agent library has Swift's runtime linked in.
     library = bundled(library_notice) | {one for one in server if one[0] == "swift"}
     print(INTRODUCTION)
     print(section("The server: the tarball, the wheel posthouse-server, the Debian package and the image", server))
-    print(section("The agent library: the Python and Node.js packages", library))
+    print(section("The agent library: the manylinux wheel and the Node.js package", library))
+    print(section("The WebAssembly module: the py3-none-any wheel and the Node.js package", bundled(module_notice)))
     print("The image's Debian base, whose licences are in its files /usr/share/doc/*/copyright\n")
     for line in image_packages.read_text().split():
         name, _, version = line.partition("=")

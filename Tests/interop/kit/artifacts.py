@@ -11,7 +11,8 @@ from kit.node import ROOT, Report
 PATTERNS = {
     "tarball": "posthouse-[0-9]*.tar.gz",
     "server-wheel": "posthouse_server-*.whl",
-    "wheel": "posthouse-*.whl",
+    "wheel": "posthouse-*-manylinux_*.whl",
+    "portable-wheel": "posthouse-*-py3-none-any.whl",
     "node": "posthouse-node-*.tgz",
     "deb": "posthouse_*.deb",
     "image": "posthouse-image-*.tar.gz",
@@ -19,7 +20,7 @@ PATTERNS = {
     "components": "COMPONENTS-*.txt",
 }
 BUILT = ("posthoused", "posthouse", "agentanycastd", "libposthouse_agent.so")
-PACKAGED = ("ops", "python", "nodejs", "include")
+PACKAGED = ("ops", "python", "nodejs", "include", "Agent/Module", "Clib")
 
 
 def fingerprint(programs: pathlib.Path) -> str:
