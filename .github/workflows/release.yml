@@ -50,10 +50,19 @@ jobs:
           path: build/release
           if-no-files-found: error
           overwrite: true
+      # On x86-64 this includes Windows in Wine, and the other beds of ops/dev/beds.
       - run: make test-all POSTHOUSE_RELEASE="$PWD/build/release"
 
-  collect:
+  platforms:
     needs: build
+    permissions:
+      contents: read
+    uses: ./.github/workflows/platforms.yml
+    with:
+      artifact: built-ubuntu-24.04
+
+  collect:
+    needs: [build, platforms]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

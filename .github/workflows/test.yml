@@ -34,3 +34,33 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - run: make test
+
+  beds:
+    name: Windows in Wine, arm64 in qemu, Deno and Bun
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: swift:6.3-bookworm
+      options: --privileged --init --volume /dev:/dev --volume /tmp
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: make release
+      - uses: actions/upload-artifact@v7
+        with:
+          name: portable-wheel
+          path: build/release/posthouse-*-any.whl
+          if-no-files-found: error
+          overwrite: true
+      - run: ops/dev/setup test beds && ops/dev/beds
+      - run: .venv/bin/python Tests/interop/run.py --only platforms,wheel-choice,windows-python
+        env:
+          POSTHOUSE_RELEASE: build/release
+
+  platforms:
+    needs: beds
+    uses: ./.github/workflows/platforms.yml
+    with:
+      artifact: portable-wheel

@@ -3,12 +3,15 @@
 
 contents  its names, its two etcd programs, and nothing of the build machine
 dev       one command gives a development node
+manual    the commands of docs/operating/install.md for macOS, with the portable wheel on this machine
 tls       one published port with TLS, under another user id and with a read-only root; a backup and its restore
 users     other user ids, on volumes as podman and as Docker make them
 released  the run commands of 0.3.0"""
 
 import os
 import re
+import shlex
+import shutil
 import subprocess
 import sys
 
@@ -120,6 +123,31 @@ def test_dev(report: Report, host: Host) -> None:
         report.check(f"dev refuses {words}", done.returncode == 2 and message in done.stderr, done.stderr)
 
 
+def test_manual(report: Report, host: Host) -> None:
+    page = (ROOT / "docs/operating/install.md").read_text()
+    node, agent = re.findall(r"image.py runs these -->\n```bash\n(.*?)```", page, re.S)
+    if os.uname().machine == "aarch64":
+        node = node.replace("x86_64", "aarch64").replace("--platform linux/amd64", "")
+    folder = host.engine.folder
+    (folder / "hello.py").write_text(re.findall(r"```python\n(.*?)```", page, re.S)[0])
+    shutil.copy(artifact(host.programs, "image"), folder)
+    # The engine's network has no route to an index.
+    download = ["download", "--quiet", "--dest", folder, artifact(host.programs, "portable-wheel")]
+    subprocess.run([sys.executable, "-m", "pip", *download], check=True)
+    script = f"""cd {folder}
+        export PIP_NO_INDEX=1 PIP_FIND_LINKS=. PIP_QUIET=1
+        docker() {{ {shlex.join(host.engine.inside())} POSTHOUSE_CREDENTIAL="$POSTHOUSE_CREDENTIAL" podman "$@"; }}
+        trap 'docker stop posthouse >/dev/null' EXIT
+        {{ {node} }} >node.log &
+        until grep -qs Ready node.log; do kill -0 $!; sleep 0.2; done
+        {agent}
+        docker exec posthouse posthouse queue ls
+        docker exec -e POSTHOUSE_CREDENTIAL posthouse posthouse skill search shout"""
+    said = host.run("bash", "-ec", script)
+    report.check("the manual's commands make a call through the published port", said.startswith("HELLO"), said)
+    report.check("its commands in the container see the skill", said.count("dev/shout") >= 2)
+
+
 def test_tls(report: Report, host: Host) -> None:
     common = f"{CONFINED} --user 1000:1000 -v backups:{BACKUPS}"
     node = f"{common} --hostname relay1 -p 14443:9443 {host.certificate(1000)}"
@@ -190,7 +218,14 @@ def test_released(report: Report, host: Host) -> None:
     host.stop()
 
 
-PARTS = {"contents": test_contents, "dev": test_dev, "tls": test_tls, "users": test_users, "released": test_released}
+PARTS = {
+    "contents": test_contents,
+    "dev": test_dev,
+    "manual": test_manual,
+    "tls": test_tls,
+    "users": test_users,
+    "released": test_released,
+}
 
 
 def main() -> int:

@@ -54,6 +54,18 @@ class Choice(unittest.TestCase):
                 self.assertEqual(found, [suites, python, end_to_end])
                 self.assertEqual(chosen.untested, [])
 
+    def test_only_the_modules_own_files_have_it_built(self):
+        for file, tests in {
+            "Agent/Module/ModuleHost/A.swift": {"python-wasm"},
+            "python/posthouse/_backend/wasm/cache.py": {"python-wasm"},
+            "nodejs/src/module/host.ts": {"nodejs-wasm"},
+            "Agent/Module/README.md": set(),
+            "Agent/AgentKit/A.swift": set(),
+        }.items():
+            with self.subTest(file):
+                chosen = plan([file], TARGETS, {})
+                self.assertEqual((chosen.on_module, chosen.untested), (tests, []))
+
     def test_topics_name_files_that_exist(self):
         modules = {path.stem for path in (ROOT / "python/posthouse").rglob("*")}
         for name, topics in PYTHON_TOPICS.items():

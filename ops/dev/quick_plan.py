@@ -34,6 +34,11 @@ TEST_INPUTS = {
     "readme": ("docs/operating/install.md",),
     "tutorials": ("docs/tutorials/first-call.md", "docs/tutorials/worker-crash.md", "Tests/interop/kit/transcript.py"),
 }
+# Files that only an agent on the WebAssembly module runs, and the tests whose short forms run such an agent.
+MODULE_INPUTS = {
+    "python-wasm": ("Agent/Module/", "Clib/CModule", "ops/dev/module", "python/posthouse/_backend/wasm/"),
+    "nodejs-wasm": ("nodejs/src/module/",),
+}
 # The modules of python/posthouse that each file of python/tests is about. A folder stands for all modules in it.
 PYTHON_TOPICS = {
     "test_adapter_outcomes.py": "integrations",
@@ -81,6 +86,8 @@ class Plan:
     # Words for pytest's option -k: the names of files in python/tests, and CROSS_SECTION.
     python: set[str] = field(default_factory=set)
     end_to_end: set[str] = field(default_factory=set)
+    # End-to-end tests that require the module to be built.
+    on_module: set[str] = field(default_factory=set)
     # Changed files that none of these tests runs, documents aside.
     untested: list[str] = field(default_factory=list)
 
@@ -134,7 +141,8 @@ def plan_for_file(file: str, targets: list[Target], scripts: dict[str, str]) -> 
     end_to_end = {name for name, script in scripts.items() if script == file}
     end_to_end.update(name for name, inputs in TEST_INPUTS.items() if file.startswith(inputs))
     end_to_end.update(test for name in touched for test in PROGRAM_TESTS.get(name, []))
-    return Plan(touched, suites, python, end_to_end)
+    on_module = {name for name, inputs in MODULE_INPUTS.items() if file.startswith(inputs) and not file.endswith(".md")}
+    return Plan(touched, suites, python, end_to_end, on_module)
 
 
 def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> Plan:
@@ -146,7 +154,8 @@ def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> 
         whole.suites |= part.suites
         whole.python |= part.python
         whole.end_to_end |= part.end_to_end
-        if not (part.suites or part.python or part.end_to_end or file.endswith(".md")):
+        whole.on_module |= part.on_module
+        if not (part.suites or part.python or part.end_to_end or part.on_module or file.endswith(".md")):
             whole.untested.append(file)
         if file.endswith(".swift"):
             # This suite checks the imports of every source file.
