@@ -81,6 +81,7 @@ nav:
           - agents/a2a.md
       - Languages:
           - agents/libraries.md
+          - agents/backends.md
           - agents/nodejs.md
           - agents/swift.md
           - agents/shell.md
