@@ -270,3 +270,4 @@ nav:
               - decisions/0019-one-election.md
               - decisions/0020-client-core.md
               - decisions/0021-websocket.md
+              - decisions/0022-webassembly.md
