@@ -10,6 +10,7 @@ import re
 import sys
 
 from kit.assistant import Assistant, Program, server_command
+from kit.backend import is_module
 from kit.node import ROOT, poll
 from kit.package import SOON, run_cases, use_package
 
@@ -95,7 +96,7 @@ def chosen(case):
 def two_assistants(case):
     stage = Stage(case)
     first = stage.assistant()
-    case.same("without options there are all tools", len(first.tools()), 17)
+    case.same("without options there are all tools", len(first.tools()), 8 if is_module() else 17)
     second = stage.assistant("--wait", "8")
     case.same("a second assistant lacks only those of channels", len(second.tools()), 8)
     handle = first.start("slow", "a")

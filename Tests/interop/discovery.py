@@ -6,6 +6,7 @@ import sys
 import tempfile
 import time
 
+from kit.backend import native_only, runs_natively
 from kit.call_stage import CallStage
 from kit.certificates import certificates
 from kit.node import Stubs, poll
@@ -48,7 +49,7 @@ def tls(case):
         listed(one, state)
         began = time.monotonic()
         case.same(f"over TLS, with a registry that is {state}", queues(one, state), [f"acme/{state}"])
-        if state == "silent":
+        if state == "silent" and runs_natively("a silent registry"):
             case.same("its silence is no empty answer", code_of(one.discover, "nothing", timeout=1), "timeout")
         else:
             case.same("an unknown skill is not found", queues(one, "nothing"), [])
@@ -70,6 +71,7 @@ def rights(case):
     case.same("tags select", [len(queues(partner, case.name, tags={"to": to})) for to in ("de", "fr")], [1, 0])
 
 
+@native_only
 def matched(case):
     worker, caller = agent(case, "worker"), agent(case, "caller")
     worker.skill("erase", description="é" * 4000)(echo)
@@ -93,6 +95,7 @@ def namesakes(case):
     case.same("also with a limit of one", found, [["acme/namesakes"]] * 4)
 
 
+@native_only
 def both(case):
     caller, registered = serving(case, echo), case.client("registered")
     registered.register([case.name])

@@ -22,6 +22,7 @@ import tomllib
 import typing
 import unittest.mock
 
+from kit.backend import native_only
 from kit.framework_agents import FRAMEWORKS, Forecast
 from kit.framework_outcomes import INNER, SAMPLES
 from kit.node import ROOT, Report, poll
@@ -357,6 +358,7 @@ async def graphs(case, agent, framework):
     case.same("unless run_options name one", found, ["1", "3"])
 
 
+@native_only
 def channels(case):
     framework = FRAMEWORKS[NAME](MODEL.url)
     (channel,) = case.channels()

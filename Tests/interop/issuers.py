@@ -11,6 +11,7 @@ import uuid
 from unittest import mock
 
 import jwt
+from kit.backend import runs_natively
 from kit.issuer import AUDIENCE, NEW_KEY, Issuer, public
 from kit.node import Node, poll
 from kit.package import SOON, raised, run_cases, use_package
@@ -195,7 +196,7 @@ def long_tokens(case):
     def sign_in(text):
         file.write_text(text, "utf-16")
         with BlockingAgent("bot", f"http://{node.http}", IssuerToken("acme", file), data_dir=f"{file}.d") as agent:
-            agent.create_channel(case.room)
+            agent.search()
 
     case.same("an agent signs in with 47 KiB", raised(sign_in, long), None)
     case.check("issuer test agrees", "accepted" in node.posthouse("issuer", "test", "acme", str(file)).stdout)
@@ -253,13 +254,16 @@ def agents(case):
     worker, caller = agent("worker", file), agent("caller", fetch)
     worker.skill("who")(lambda call: call.caller.name)
     worker.start()
-    channel = worker.create_channel(case.room)
-    joined = caller.join_channel(case.room, channel.invite_verified())
+    if has_channel := runs_natively("a channel across renewals"):
+        channel = worker.create_channel(case.room)
+        joined = caller.join_channel(case.room, channel.invite_verified())
     case.same("agents without an API key call", caller.call("who"), "caller")
     began = time.monotonic()
     case.check("they renew by themselves", poll(SOON, lambda: calls[-1] > began + 4))
-    channel.send(b"later", SOON)
-    case.same("and go on", (joined.receive(SOON), caller.call("who")), (b"later", "caller"))
+    case.same("and go on", caller.call("who"), "caller")
+    if has_channel:
+        channel.send(b"later", SOON)
+        case.same("also in a channel", joined.receive(SOON), b"later")
     case.check("a failed callback is logged", case.log.has("the issuer is down"))
     for words, name, source in [
         ("for agent worker", "x", file),

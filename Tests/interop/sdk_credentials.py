@@ -8,8 +8,9 @@ import sys
 import tempfile
 from unittest import mock
 
+from kit.backend import native_only, runs_natively
 from kit.node import ROOT, poll
-from kit.package import SOON, Case, code_of, raised, run_cases, use_package
+from kit.package import SOON, Case, code_of, package_variables, raised, run_cases, use_package
 from kit.secure_node import SecureNode
 
 ARGUMENTS = use_package(__doc__)
@@ -28,7 +29,7 @@ def new_home(case: Case) -> pathlib.Path:
 
 def run(words: list[object], credential: str, folder: pathlib.Path) -> subprocess.CompletedProcess[str]:
     """Runs a program that has no HOME."""
-    variables = {name: os.environ[name] for name in ("PYTHONPATH", "POSTHOUSE_AGENT_LIBRARY")}
+    variables = package_variables()
     variables["POSTHOUSE_CREDENTIAL"] = credential
     return subprocess.run(words, env=variables, cwd=folder, capture_output=True, text=True, timeout=60, check=False)
 
@@ -48,7 +49,8 @@ def in_memory(case: Case) -> None:
     text = "import posthouse\nwith posthouse.BlockingAgent() as agent: print(agent.call('who'))"
     done = run([sys.executable, "-c", text], case.relay.credential("solo"), home)
     case.same("one variable is enough", done.stdout + done.stderr, "solo True\n")
-    case.check("a channel is refused", "POSTHOUSE_DATA_DIR" in str(raised(worker.create_channel, case.room)))
+    if runs_natively("a channel in memory"):
+        case.check("a channel is refused", "POSTHOUSE_DATA_DIR" in str(raised(worker.create_channel, case.room)))
     case.same("nothing is written", list(home.iterdir()), [])
     plain = case.enter_context(BlockingAgent(**case.relay.settings("plain")))
     case.same("a plain key is refused", code_of(plain.call, "who"), "unverified_caller")
@@ -78,9 +80,10 @@ def settings(case: Case) -> None:
     with BlockingAgent(credential=file, trusted_roots={"gamma": OTHER_ROOT}, replay_window=0) as agent:
         codes = [code_of(agent.trust_tenant, tenant, "cd" * 32) for tenant in ("beta", "gamma", "delta")]
         case.same("roots of the variable and the argument add up", codes, ["conflict", "conflict", ""])
-    with mcp._make_manager() as manager:
-        manager.create(case.room, SOON)
-        case.same("the MCP server has the credential's name", manager.roster(case.room)[0].name, "alice")
+    if runs_natively("the MCP server's name in a channel"):
+        with mcp._make_manager() as manager:
+            manager.create(case.room, SOON)
+            case.same("the MCP server has the credential's name", manager.roster(case.room)[0].name, "alice")
     text = (
         "import os, posthouse\nagent = posthouse.BlockingAgent()\nos.wait() if os.fork() else print(agent.open().name)"
     )
@@ -88,6 +91,7 @@ def settings(case: Case) -> None:
     case.same("an agent can be made before a fork", done.stdout + done.stderr, "forked\n")
 
 
+@native_only
 def directories(case: Case) -> None:
     dev = new_home(case) / "posthouse/dev"
     dev.mkdir(parents=True)
@@ -115,6 +119,10 @@ def authority(case: Case) -> None:
     options = ["--url", node.tls_url, "--ca", node.authority, "--api-key-file", str(home / "key")]
     line = case.relay.credential("far", options=options)
     os.unlink(node.authority)
+    with BlockingAgent(credential=line) as agent:
+        case.same("the credential's CA serves a search", list(agent.search()), [])
+    if not runs_natively("a channel over QUIC"):
+        return
     with SkytaleClient(credential=line) as client:
         channel = client.create_channel(case.room, SOON)
         is_on_quic = poll(SOON, lambda: client.current_relay().startswith("quic://"))

@@ -1,7 +1,10 @@
 """The option `--backend` of the test runners: whether the packages use the native library or the module."""
 
+import functools
 import os
 import pathlib
+from collections.abc import Callable
+from typing import Any
 
 BACKENDS = ("native", "wasm")
 BUILT_MODULE = pathlib.Path(__file__).resolve().parents[3] / ".build/module/posthouse.wasm"
@@ -35,3 +38,8 @@ def runs_natively(what: str) -> bool:
     if is_module():
         print(f"SKIP backend: NOT RUN: {what}: the module has neither channels nor the registry", flush=True)
     return not is_module()
+
+
+def native_only(case: Callable[[Any], None]) -> Callable[[Any], None]:
+    """Guards a whole case of `run_cases` in the same way."""
+    return functools.wraps(case)(lambda one: case(one) if runs_natively(case.__name__) else None)

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 
+from kit.backend import backend_variables
 from kit.credentials import Root
 from kit.lazy_package import posthouse
 from kit.node import ROOT, _die_with_parent, poll
@@ -39,6 +40,7 @@ class Replica:
             "PYTHONPATH": str(ROOT / "python"),
             "POSTHOUSE_AGENT_LIBRARY": os.environ["POSTHOUSE_AGENT_LIBRARY"],
             "POSTHOUSE_CREDENTIAL": credential,
+            **backend_variables(),
         }
         line = [sys.executable, pathlib.Path(__file__).with_name("cause_worker.py"), *skills]
         with self._output.open("w") as output:
