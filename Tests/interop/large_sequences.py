@@ -73,7 +73,7 @@ def python(report, node, key, folder):
 
 
 def nodejs(report, node, key, folder):
-    install(report, ARGUMENTS, folder, packs=False)
+    install(report, ARGUMENTS, folder, parts=[])
     words = ["node", "--input-type=module", "--eval", NODE_PROGRAM, f"http://{node.http}", key, NODE_CHANNEL]
     seen = json.loads(subprocess.run(words, cwd=folder, check=True, stdout=subprocess.PIPE, timeout=120).stdout)
     received = [int(message["sequence"]) for message in seen["received"]]

@@ -10,8 +10,9 @@ import { check, checkOptions, NONE, Rules, seconds, toBytes, WAIT, WaitOptions }
 import { log } from "./log";
 import { Invitation } from "./members";
 import { checkSkill, SkillNames } from "./names";
-import { Answer } from "./native";
+import { Answer, backend } from "./native";
 import { Port } from "./port";
+import { STOP_SIGNAL } from "./runtime";
 import { Server } from "./server";
 import { onSigterm } from "./sigterm";
 import { Handler, Health, SkillOptions } from "./skill";
@@ -140,9 +141,10 @@ export class Agent {
   get health(): Health {
     const skills = this.server.health();
     const unserved = Object.entries(skills).filter(([, { state }]) => state !== "serving");
-    const reasons = this.closing ? ["the agent is closed"] : unserved.map(([name, { reason }]) => `${name}: ${reason}`);
+    const end = this.closing ? "the agent is closed" : this.port.failure?.message;
+    const reasons = end ? [end] : unserved.map(([name, { reason }]) => `${name}: ${reason}`);
     if (reasons.length > NAMED_SKILLS) reasons.splice(NAMED_SKILLS, Infinity, `and ${reasons.length - NAMED_SKILLS} more`);
-    return { isHealthy: reasons.length === 0, reason: reasons.join("; "), skills };
+    return { isHealthy: reasons.length === 0, reason: reasons.join("; "), skills, backend };
   }
 
   /** Whether all skills are being served, for a readiness probe. `health` says why not. */
@@ -232,7 +234,7 @@ export class Agent {
   async serve(options: ServeOptions = NONE): Promise<void> {
     const { signal, graceMs = GRACE_MS } = checkOptions(options, { signal: "signal", graceMs: "time" });
     const unlisten = onSigterm(graceMs, () => {
-      log({ level: "info", agent: this.name, text: `the agent drains after SIGTERM, for at most ${graceMs} ms` });
+      log({ level: "info", agent: this.name, text: `the agent drains after ${STOP_SIGNAL}, for at most ${graceMs} ms` });
       void this.server.stop(graceMs);
     });
     try {
@@ -339,11 +341,13 @@ export class Agent {
   /**
    * Waits `graceMs` (10 s) for running handlers, whose calls then go to other workers. Gives those handlers 5 s to clean up, runs
    * the stop hooks, and closes the channels. Rejects if a posted message is not confirmed; the agent is closed even then.
+   * A second `close` waits for the first, and its `graceMs` can shorten the grace period.
    */
   async close(options: { graceMs?: number } = NONE): Promise<void> {
-    const { graceMs = GRACE_MS } = checkOptions(options, { graceMs: "time" });
-    if (this.closing) await Promise.allSettled([this.closing]);
-    else await (this.closing = this.shutDown(graceMs));
+    const { graceMs } = checkOptions(options, { graceMs: "time" });
+    if (!this.closing) return (this.closing = this.shutDown(graceMs ?? GRACE_MS));
+    if (graceMs !== undefined) await this.server.stop(graceMs);
+    await Promise.allSettled([this.closing]);
   }
 
   private async shutDown(graceMs: number): Promise<void> {

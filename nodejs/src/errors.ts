@@ -66,6 +66,16 @@ export class HandlerError extends Error {
   }
 }
 
+/** @internal The handler's own request does not fit. The `invalid_request` of a nested call is a plain `PosthouseError`. */
+export class InvalidRequest extends PosthouseError {
+  override readonly data: { path: string };
+
+  constructor(message: string, path = "") {
+    super(message, "invalid_request");
+    this.data = { path };
+  }
+}
+
 /** @internal */
 export function isRetry(error: unknown): error is Retry {
   return RETRY in Object(error);

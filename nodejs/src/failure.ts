@@ -1,9 +1,8 @@
 // What follows from a value that a handler throws: another attempt, or an error for the caller.
 
-import { codeOf, describe, isHandlerError, isRetry, Retry } from "./errors";
+import { codeOf, describe, InvalidRequest, isHandlerError, isRetry, Retry } from "./errors";
 import { FailCommand } from "./frames";
 import { toJson } from "./json";
-import { InvalidRequest } from "./schema";
 import { RetryPolicy } from "./skill";
 
 /** Bytes of an error's data that its caller gets, and characters of its type's name. */

@@ -1,8 +1,8 @@
 // Where an agent finds its relay and its directory. The Python package has the same rules and files.
 
-import { homedir } from "node:os";
 import { Credential, CredentialInfo, readCredential, trustFields, TrustOptions } from "./credential";
 import { PosthouseError } from "./errors";
+import { agentFolder, stateFolder } from "./folders";
 import { VERSION } from "./frames";
 import { check, checkOptions, flagSetting, pathSetting, Rules, seconds, setting, WAIT, WaitOptions } from "./input";
 import { CredentialOptions, dropSignIn, hasSignIn, makeSignIn, SignIn } from "./issuer";
@@ -17,8 +17,8 @@ export interface AgentOptions extends CredentialOptions, SecretOptions, TrustOpt
   url?: string;
   /**
    * The directory for the agent's keys and channels. Further processes use `replicas/N` in it. Default: `POSTHOUSE_DATA_DIR`,
-   * else one under `~/.local/state/posthouse/agents`. If that does not exist, an agent that is given a credential has its
-   * state in memory, and refuses channels.
+   * else one under `~/.local/state/posthouse/agents`, on Windows under `%LOCALAPPDATA%`. If that does not exist, an agent that
+   * is given a credential has its state in memory, and refuses channels.
    */
   dataDir?: string;
   /** A file with the CA certificates to trust. Default: `POSTHOUSE_AUTHORITY`. */
@@ -90,15 +90,6 @@ interface Identity {
   devFolder?: string;
 }
 
-/** Returns undefined for a user without a home, as in some containers. */
-function stateFolder(): string | undefined {
-  try {
-    return `${pathSetting(undefined, "XDG_STATE_HOME") ?? `${homedir()}/.local/state`}/posthouse`;
-  } catch {
-    return undefined;
-  }
-}
-
 /** The library reads the variable too, but does not see the `process.env` of a worker thread. */
 function findCarrier(options: AgentOptions): string | undefined {
   const carrier = setting(options.carrier, "POSTHOUSE_CARRIER")?.toLowerCase();
@@ -121,9 +112,8 @@ async function findIdentity(name: string | undefined, options: AgentOptions): Pr
 async function findDirectory({ name, credential, devFolder }: Identity, options: AgentOptions): Promise<string> {
   const chosen = pathSetting(options.dataDir, "POSTHOUSE_DATA_DIR");
   if (chosen) return chosen;
-  const state = stateFolder();
-  const leaf = `agents/${Buffer.from(name).toString("hex")}`;
-  const usual = state && `${state}/${leaf}`;
+  const state = stateFolder(pathSetting(undefined, "XDG_STATE_HOME"));
+  const usual = state && agentFolder(state, name);
   const older = pathSetting(undefined, "SKYTALE_DATA_DIR");
   if (usual && (await exists(`${usual}/agent.db`))) {
     // Version 0.2.0 did not read SKYTALE_DATA_DIR, so that variable must not move an agent away from its keys.
@@ -131,7 +121,7 @@ async function findDirectory({ name, credential, devFolder }: Identity, options:
     const text = `the agent uses \`posthouse dev\`, and not its earlier state in ${usual} (to use that, set POSTHOUSE_URL)`;
     log({ level: "warning", agent: name, text });
   }
-  if (devFolder) return older ?? `${devFolder}/${leaf}`;
+  if (devFolder) return older ?? agentFolder(devFolder, name);
   const directory = older ?? (credential ? "" : usual);
   if (directory === undefined) throw new TypeError("the user has no home: pass dataDir, or set POSTHOUSE_DATA_DIR");
   return directory;

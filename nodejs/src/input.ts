@@ -1,6 +1,6 @@
 // Checks what programs pass. The library takes a field of a wrong type as absent, which could switch a check off.
 
-import { homedir } from "node:os";
+import { homeFolder, isWindows } from "./runtime";
 
 /** Limits a wait. */
 export interface WaitOptions {
@@ -137,5 +137,5 @@ export function flagSetting(given: boolean | undefined, variable: string): boole
 
 /** A `setting` with `~` expanded. */
 export function pathSetting(given: string | undefined, ...variables: string[]): string | undefined {
-  return setting(given, ...variables)?.replace(/^~(?=\/|$)/, () => homedir());
+  return setting(given, ...variables)?.replace(isWindows ? /^~(?=[\\/]|$)/ : /^~(?=\/|$)/, homeFolder);
 }

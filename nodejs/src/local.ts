@@ -1,10 +1,12 @@
 // Finds the node of an agent without settings, whose tenant and directory depend on which node that is.
 
 import { stat } from "node:fs/promises";
-import { homedir } from "node:os";
+import { isAbsolute, join } from "node:path";
 import { PosthouseError } from "./errors";
+import { stateFolder } from "./folders";
 import { setting } from "./input";
 import { answerOf, begin, cancel } from "./native";
+import { isWindows } from "./runtime";
 import { exists } from "./secret";
 import { Limits, settlesWithin } from "./waiting";
 
@@ -15,17 +17,15 @@ const CREDENTIAL_MS = 5_000;
 
 /** Returns undefined for a user without a home, as in some containers. */
 function devFolder(): string | undefined {
-  try {
-    const named = setting(undefined, "XDG_STATE_HOME");
-    return `${named?.startsWith("/") ? named : `${homedir()}/.local/state`}/posthouse/dev`;
-  } catch {
-    return undefined;
-  }
+  const named = setting(undefined, "XDG_STATE_HOME");
+  const state = stateFolder(named && isAbsolute(named) ? named : undefined);
+  return state && join(state, "dev");
 }
 
 /** The credential exists while `posthouse dev` runs. In a shared home, another user's file does not count. */
 async function isRunning(folder?: string): Promise<boolean> {
-  return folder !== undefined && stat(`${folder}/credential`).then(({ uid }) => uid === process.geteuid(), () => false);
+  if (folder === undefined) return false;
+  return stat(`${folder}/credential`).then(({ uid }) => isWindows || uid === process.geteuid(), () => false);
 }
 
 /**

@@ -1,17 +1,19 @@
-// Loads the addon, and turns the library's tickets into promises.
+// Loads the addon or the WebAssembly module, and turns the library's tickets into promises.
 
 import { constants } from "node:os";
-import { PosthouseError } from "./errors";
+import { describe, PosthouseError } from "./errors";
 import { VERSION } from "./frames";
+import { check, setting } from "./input";
+import { isPermitted } from "./runtime";
 import { parseLargeSequence } from "./sequence";
 
-/** The functions of addon/addon.c. None waits for the network. */
-interface Addon {
+/** The functions of addon/addon.c, which module/backend.ts has too. None waits for the network. */
+export interface Addon {
   /** The listener gets a ticket that has its answer, or the negated number of a port that has events. */
   listen(listener: (id: number) => void): void;
   keepAlive(isOn: 0 | 1): void;
   /** `method` and `json` end with a NUL. */
-  call(method: Uint8Array, json: Uint8Array, data: Uint8Array): number;
+  call(method: Buffer, json: Buffer, data: Uint8Array): number;
   answer(ticket: number): (Buffer & { fault?: 1 }) | undefined;
   notify(ticket: number): void;
   cancel(ticket: number): void;
@@ -20,8 +22,8 @@ interface Addon {
   place(ticket: number): number;
   take(channel: number, most: number): number;
   read(channel: number, count: number): void;
-  /** Reports the port's events, and closes the agent if this thread ends before `detach`. */
-  attach(agent: number, port: number): void;
+  /** Reports the port's events, and closes the agent if this thread ends before `detach`. Only the module can fail. */
+  attach(agent: number, port: number, onFailure: (error: PosthouseError) => void): void;
   detach(port: number): void;
   sendFrames(port: number, frames: Uint8Array): number;
   takeFrames(port: number): Buffer | undefined;
@@ -44,20 +46,47 @@ export interface Answer {
   data: Buffer;
 }
 
-function load(): Addon {
+function loadAddon(): Addon {
+  // Node.js exports its own OpenSSL and nghttp2. Without RTLD_DEEPBIND, which musl lacks, the library would call those.
+  if (process.platform !== "linux" || !constants.dlopen.RTLD_DEEPBIND) throw new Error("this is another system");
+  const path = `${__dirname}/../lib/posthouse.node`;
+  if (!isPermitted({ name: "ffi", path })) throw new Error("Deno runs without --allow-ffi");
   const module = { exports: {} };
-  try {
-    // Node.js exports its own OpenSSL and nghttp2. Without RTLD_DEEPBIND the library would call those other versions.
-    process.dlopen(module, `${__dirname}/../lib/posthouse.node`, constants.dlopen.RTLD_NOW | constants.dlopen.RTLD_DEEPBIND);
-  } catch (cause) {
-    throw new Error(`posthouse cannot load its library, which needs Linux with glibc 2.34 or newer: ${cause}`, { cause });
-  }
+  process.dlopen(module, path, constants.dlopen.RTLD_NOW | constants.dlopen.RTLD_DEEPBIND);
   const loaded = module.exports as Addon;
-  if (loaded.version() < VERSION) throw new Error("posthouse cannot use the older library that this process has loaded");
+  if (loaded.version() < VERSION) throw new Error("this process has loaded an older one");
   return loaded;
 }
 
-export const addon = load();
+function loadModule(): Addon {
+  const { ModuleBackend } = require("./module/backend") as typeof import("./module/backend");
+  return new ModuleBackend();
+}
+
+/** In the order of preference. */
+const BACKENDS = [
+  { name: "native", what: "its library, which needs Linux with glibc 2.34 or newer", load: loadAddon },
+  { name: "wasm", what: "its WebAssembly module", load: loadModule },
+] as const;
+
+function chooseBackend(): { addon: Addon; backend: "native" | "wasm" } {
+  const choice = setting(undefined, "POSTHOUSE_BACKEND")?.toLowerCase() ?? "auto";
+  check(choice, ["auto", "native", "wasm"], "POSTHOUSE_BACKEND");
+  const problems = [];
+  let cause;
+  for (const { name, what, load } of BACKENDS.filter(({ name }) => choice === "auto" || choice === name)) {
+    try {
+      return { addon: load(), backend: name };
+    } catch (error) {
+      problems.push(`posthouse cannot load ${what}: ${describe(error)}`);
+      cause = error;
+    }
+  }
+  const advice = "If the program is bundled, mark posthouse as external: the package loads files from its own folder.";
+  throw new Error([...problems, advice].join("\n"), { cause });
+}
+
+export const { addon, backend } = chooseBackend();
 export const EMPTY = Buffer.alloc(0);
 /** By the ids of `Addon.listen`. */
 export const listeners = new Map<number, () => void>();

@@ -1,6 +1,6 @@
 // Requests and results: bytes stay bytes, text stays text, and any other value travels as JSON.
 
-import { PosthouseError } from "./errors";
+import { InvalidRequest, PosthouseError } from "./errors";
 import { Event, Form } from "./frames";
 import { asBytes, isUnicode } from "./input";
 import { fromJson, toJson } from "./json";
@@ -10,6 +10,7 @@ import { isTurnOver, nextTurn } from "./waiting";
 
 /** What a part in memory counts besides its data. */
 const PART_COST = 64;
+const MALFORMED_REMEDY = "report this to the owner of the skill";
 
 export function encode(value: unknown): [Form, Uint8Array] {
   // UTF-8 cannot carry half a surrogate pair, and JSON can.
@@ -19,9 +20,26 @@ export function encode(value: unknown): [Form, Uint8Array] {
   return [Form.Json, Buffer.from(toJson(value ?? null))];
 }
 
+/** Throws unless the data is UTF-8. */
+function textOf(data: Buffer): string {
+  const text = data.toString();
+  if (text.includes("\ufffd")) new TextDecoder("utf-8", { fatal: true }).decode(data);
+  return text;
+}
+
 export function decode(kind: Form, data: Buffer): unknown {
-  if (kind === Form.Text) return data.toString();
-  return kind === Form.Json ? fromJson(data.toString()) : data;
+  if (kind === Form.Text) return textOf(data);
+  return kind === Form.Json ? fromJson(textOf(data)) : data;
+}
+
+/** Why a piece of this form cannot follow one of the previous form, or empty. */
+function formProblem(previous: number | undefined, form: number, isLast: boolean): string {
+  if ((form & Form.Kind) > Form.Json) return "a payload is of an unknown kind";
+  if (isLast && form & Form.Continued) return "a payload is cut short";
+  if (previous === undefined) return "";
+  if (previous & Form.Continued) return (form | Form.Continued) === previous ? "" : "a payload is cut short";
+  const isMixed = (previous ^ form) & Form.Streamed || (form & Form.Kind && !(form & Form.Streamed));
+  return isMixed ? "it is neither one payload nor a stream" : "";
 }
 
 /** An array is one value; a generator or a readable stream has parts. */
@@ -52,6 +70,7 @@ export async function sendPayload(line: Line, value: unknown): Promise<void> {
 /** Joins pieces to parts. Throws `too_large` beyond `mostBytes` in memory. */
 export class PayloadReader {
   private hasAll = false;
+  private lastForm?: number;
   protected isStreamed = false;
   /** The parts that `gather` has read, and their cost. */
   private gathered: [Form, Buffer][] = [];
@@ -86,7 +105,26 @@ export class PayloadReader {
   }
 
   protected decodePart(kind: Form, data: Buffer): unknown {
-    return decode(kind, data);
+    try {
+      return decode(kind, data);
+    } catch (error) {
+      throw this.malformed(`its ${kind === Form.Text ? "text" : "JSON"} does not decode: ${(error as Error).message}`);
+    }
+  }
+
+  private malformed(problem: string): PosthouseError {
+    if (this.line.isLease) return new InvalidRequest(problem);
+    const text = `runtime error: the skill has run, but its result is malformed: ${problem} (${MALFORMED_REMEDY})`;
+    return Object.assign(new PosthouseError(text, "invalid_result", MALFORMED_REMEDY), { data: { path: "", result: null } });
+  }
+
+  private checkPiece(form: number, isLast: boolean, data: Buffer): void {
+    const problem = formProblem(this.lastForm, form, isLast);
+    if (problem) throw this.malformed(problem);
+    // A request without a payload counts as empty bytes.
+    const lacksResult = form === 0 && this.lastForm === undefined && !this.line.isLease;
+    if (lacksResult || (!(form & Form.Kind) && data.length > 0)) throw this.malformed("a piece has no payload");
+    this.lastForm = form;
   }
 
   /** Returns a part's kind and data, or undefined at the end. */
@@ -100,8 +138,10 @@ export class PayloadReader {
         size = 0;
         this.gathered = [];
         this.heldBytes = 0;
+        this.lastForm = undefined;
       }
       if (code !== Event.Piece) continue;
+      this.checkPiece(form, isLast, data);
       this.hasAll = isLast;
       this.isStreamed = (form & Form.Streamed) !== 0;
       const kind = form & Form.Kind;

@@ -79,6 +79,10 @@ export class Line {
     hold();
   }
 
+  get isLease(): boolean {
+    return this.handle < 0;
+  }
+
   receive(frame: Frame): void {
     const { code, fields } = frame;
     if (code === Event.Failed) return this.fail(errorOf(frame));
@@ -86,7 +90,7 @@ export class Line {
       for (const cost of this.costs.splice(0, parseStored(fields).pieces)) this.unstored -= cost;
     } else {
       this.frames.push(frame);
-      const endsResult = frame.isLast && this.handle > 0;
+      const endsResult = frame.isLast && !this.isLease;
       if (endsResult || LAST_EVENTS.has(code)) this.forget();
     }
     this.changed.notify();
@@ -149,7 +153,7 @@ export class Line {
       this.unstored += piece.length + PIECE_COST;
       this.port.send(this.handle, Command.Add, "", isEnd ? form : form | Form.Continued, piece, isLast && isEnd);
     }
-    if (isLast && this.handle < 0) this.forget();
+    if (isLast && this.isLease) this.forget();
   }
 
   private forget(): void {
@@ -164,6 +168,8 @@ export class Line {
 /** The commands of one tick leave together. */
 export class Port {
   readonly lines = new Map<number, Line>();
+  /** Set if the module has failed, which ends the agent. */
+  failure?: PosthouseError;
   private lastHandle = 0;
   private output: Buffer[] = [];
   private isClosed = false;
@@ -173,11 +179,15 @@ export class Port {
     private readonly port: number,
   ) {
     listeners.set(-port, () => this.read());
-    addon.attach(agent, port);
+    addon.attach(agent, port, (error) => {
+      this.failure = error;
+      for (const line of this.lines.values()) line.fail(error);
+    });
   }
 
   begin(code: Command, fields: string): Line {
     if (this.isClosed) throw closedError();
+    if (this.failure) throw this.failure;
     this.send(++this.lastHandle, code, fields);
     return new Line(this, this.lastHandle);
   }

@@ -1,6 +1,6 @@
 // Checks requests against a skill's input schema. The library does the work, as it does for the other languages.
 
-import { describe, PosthouseError } from "./errors";
+import { describe, InvalidRequest } from "./errors";
 import { Form } from "./frames";
 import { classOf } from "./input";
 import { isInstance, toJson } from "./json";
@@ -10,16 +10,6 @@ import { Line } from "./port";
 
 const BYTES = "the value must be JSON or text, not bytes";
 const compiled = new FinalizationRegistry<number>((id) => addon.releaseSchema(id));
-
-/** The handler's own request does not fit. The `invalid_request` of a nested call is a plain `PosthouseError`. */
-export class InvalidRequest extends PosthouseError {
-  override readonly data: { path: string };
-
-  constructor(message: string, path = "") {
-    super(message, "invalid_request");
-    this.data = { path };
-  }
-}
 
 /** A validator object, such as one of Zod, would otherwise become a schema of unknown keywords, which accepts everything. */
 function requirePlain(key: string, value: unknown): void {
@@ -95,10 +85,6 @@ export class CheckedReader extends PayloadReader {
   protected override decodePart(kind: Form, data: Buffer): unknown {
     if (this.texts) this.texts.push(asJson(kind, data));
     else this.schema.check(asJson(kind, data));
-    try {
-      return super.decodePart(kind, data);
-    } catch {
-      throw new InvalidRequest("the value cannot be read as JSON");
-    }
+    return super.decodePart(kind, data);
   }
 }

@@ -1,10 +1,15 @@
 // The skill secret of an agent without a credential. The Python package has the same rules and file.
 
 import { randomBytes } from "node:crypto";
-import { link, mkdir, open, rm, stat, writeFile } from "node:fs/promises";
+import { link, mkdir, open, rename, rm, rmdir, stat, writeFile } from "node:fs/promises";
 import { codeOf } from "./errors";
+import { syncDirectory } from "./folders";
 import { pathSetting, setting } from "./input";
 import { request } from "./waiting";
+
+/** A replica that has had its turn at the file for so long has been killed. */
+const TURN_MS = 5_000;
+const POLL_MS = 20;
 
 export interface SecretOptions {
   /**
@@ -44,11 +49,32 @@ export async function readSecret(secret: SkillSecret): Promise<string> {
 }
 
 async function sync(path: string): Promise<void> {
-  const file = await open(path);
+  // Windows syncs only a file that is open for writing.
+  const file = await open(path, "r+");
   await file.sync().finally(() => file.close());
 }
 
-/** @internal Of replicas that start at once, one makes the file: a link fails if its name exists. */
+/** Gives the draft its name, unless that exists. */
+async function publish(draft: string, path: string): Promise<void> {
+  try {
+    return await link(draft, path);
+  } catch (error) {
+    if (codeOf(error) === "EEXIST") return;
+  }
+  // The file system has no links. A rename replaces its target, so the replicas take turns by making a folder.
+  const turn = `${path}.turn`;
+  const end = performance.now() + TURN_MS;
+  while (!(await mkdir(turn).then(() => true, () => performance.now() > end))) {
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+  try {
+    if (!(await exists(path))) await rename(draft, path);
+  } finally {
+    await rmdir(turn).catch(() => {});
+  }
+}
+
+/** @internal Of replicas that start at once, one makes the file. */
 export async function storedSecret(directory: string, mayGenerate: boolean): Promise<SkillSecret | undefined> {
   if (!directory) return undefined;
   const path = `${directory}/skill-secret`;
@@ -59,12 +85,10 @@ export async function storedSecret(directory: string, mayGenerate: boolean): Pro
   try {
     await writeFile(draft, `phs_${randomBytes(32).toString("hex")}\n`, { mode: 0o600 });
     await sync(draft);
-    await link(draft, path);
-  } catch (error) {
-    if (codeOf(error) !== "EEXIST") throw error;
+    await publish(draft, path);
   } finally {
     await rm(draft, { force: true });
   }
-  await sync(directory);
+  syncDirectory(directory);
   return { skill_secret_file: path, skill_secret_origin: "generated" };
 }

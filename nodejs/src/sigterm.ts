@@ -1,8 +1,10 @@
 // Tells `Agent.serve` of SIGTERM, unless the program handles that signal itself. The signal still ends the process.
 
+import { setTimeout } from "node:timers";
 import { isMainThread } from "node:worker_threads";
 import { seconds } from "./input";
 import { addon } from "./native";
+import { STOP_SIGNAL } from "./runtime";
 
 /** Marks the listener of each copy of this package. */
 const OURS = Symbol.for("posthouse.sigterm");
@@ -15,7 +17,7 @@ const servers = new Set<{ graceMs: number; drain: () => void }>();
 let isTerminating = false;
 
 function programListens(): boolean {
-  return process.listeners("SIGTERM").some((other) => !(OURS in other));
+  return process.listeners(STOP_SIGNAL).some((other) => !(OURS in other));
 }
 
 /** A blocked event loop gets the longest grace period, and a second more. */
@@ -25,14 +27,14 @@ function resetWatchdog(): void {
 }
 
 function noteListener(event: unknown, other: object): void {
-  if (event === "SIGTERM" && !(OURS in other)) addon.resetWatchdog(0);
+  if (event === STOP_SIGNAL && !(OURS in other)) addon.resetWatchdog(0);
 }
 
 function receiveSignal(): void {
   resetWatchdog();
   if (programListens()) {
     // Some libraries raise the signal again, but only when nobody else listens.
-    process.removeListener("SIGTERM", receiveSignal);
+    process.removeListener(STOP_SIGNAL, receiveSignal);
   } else if (!isTerminating) {
     isTerminating = true;
     servers.forEach(({ drain }) => drain());
@@ -42,18 +44,17 @@ Object.defineProperty(receiveSignal, OURS, { value: true });
 
 function listen(): void {
   // Ahead of the program's listeners, because one that was added by `once` is gone after its turn.
-  process.prependListener("SIGTERM", receiveSignal);
+  process.prependListener(STOP_SIGNAL, receiveSignal);
   process.prependListener("newListener", noteListener);
-  if (process.listeners("SIGTERM").length === 1) addon.installWatchdog();
+  if (process.listeners(STOP_SIGNAL).length === 1) addon.installWatchdog();
 }
 
 function unlisten(): void {
-  process.removeListener("SIGTERM", receiveSignal);
+  process.removeListener(STOP_SIGNAL, receiveSignal);
   process.removeListener("newListener", noteListener);
   // Another copy of the package may still drain.
-  if (isTerminating && process.listeners("SIGTERM").length === 0) {
-    const timer: unknown = setTimeout(() => process.exit(EXIT_STATUS), EXIT_MS);
-    (timer as { unref(): void }).unref();
+  if (isTerminating && process.listeners(STOP_SIGNAL).length === 0) {
+    setTimeout(() => process.exit(EXIT_STATUS), EXIT_MS).unref();
   }
 }
 

@@ -1,0 +1,117 @@
+// The module's thread as the program sees it. That thread renews leases while the program's event loop is blocked.
+
+import { join } from "node:path";
+import { MessageChannel, MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
+import { describe } from "../errors";
+import { claimOffered, makeClaimTable } from "./claims";
+import { Input, leaseBytes, Output, readRecords, Records } from "./records";
+
+/** A wait is counted in such steps, so that a pause of the whole process does not use it up. */
+const STEP_MS = 100;
+/** A thread that leaves a claim undecided for so long is given up. */
+const CLAIM_MS = 60_000;
+
+export interface ThreadData {
+  module: WebAssembly.Module;
+  claims: Int32Array;
+  /** Carries the bodies of REPLY. */
+  replies: MessagePort;
+  /** The number of replies so far, or -1 once the instance has ended. */
+  replyCount: BigInt64Array;
+}
+
+/** Records, or the watchdog's seconds. */
+export type ToThread = ArrayBuffer | number | "stop";
+export type FromThread = ArrayBuffer | "ping" | { failure: string };
+
+export interface ThreadListener {
+  receive(kind: Output, id: number, body: Buffer): void;
+  /** Nothing follows. */
+  fail(cause: string): void;
+}
+
+export function threadFile(): string {
+  return join(__dirname, "main.js");
+}
+
+export class ModuleThread {
+  private readonly worker: Worker;
+  private readonly claims = makeClaimTable();
+  private readonly replies: MessagePort;
+  private readonly replyCount = new BigInt64Array(new SharedArrayBuffer(8));
+  private questionCount = 0n;
+  private readonly output = new Records();
+  private watchdogSeconds = 0;
+  private isStopped = false;
+
+  constructor(
+    module: WebAssembly.Module,
+    private readonly listener: ThreadListener,
+  ) {
+    const { port1, port2 } = new MessageChannel();
+    this.replies = port1;
+    const workerData: ThreadData = { module, claims: this.claims, replies: port2, replyCount: this.replyCount };
+    // The program's flags and NODE_OPTIONS stay out: --input-type would fail the thread, and a preload would run again in it.
+    const isolation = { execArgv: [], env: { PATH: process.env.PATH ?? "" } };
+    this.worker = new Worker(threadFile(), { workerData, transferList: [port2], ...isolation });
+    this.worker.on("message", (message: FromThread) => this.receive(message));
+    this.worker.on("error", (error: unknown) => this.fail(describe(error)));
+    this.worker.on("exit", () => this.fail("its thread has ended"));
+  }
+
+  keepAlive(isOn: boolean): void {
+    if (isOn) this.worker.ref();
+    else this.worker.unref();
+  }
+
+  /** The record leaves at once, because the program may block next. */
+  send(kind: Input, id: number, body?: Uint8Array): void {
+    this.output.add(kind, id, body).post(this.worker);
+  }
+
+  /** Blocks until the reply is there. Returns undefined if the time is over, or the instance has ended. */
+  ask(kind: Input, id: number, timeoutMs: number, body?: Uint8Array): Buffer | undefined {
+    this.send(kind, id, body);
+    this.questionCount += 1n;
+    for (let waitedMs = 0, count; (count = Atomics.load(this.replyCount, 0)) !== this.questionCount; ) {
+      if (count < 0 || waitedMs >= timeoutMs) return undefined;
+      if (Atomics.wait(this.replyCount, 0, count, STEP_MS) === "timed-out") waitedMs += STEP_MS;
+    }
+    // Earlier replies belong to questions that were given up.
+    let last;
+    for (let next; (next = receiveMessageOnPort(this.replies)); ) last = next.message as Uint8Array;
+    return last && Buffer.from(last);
+  }
+
+  claim(port: number, lease: number): boolean {
+    if (claimOffered(this.claims, lease)) return true;
+    const reply = this.ask(Input.Claim, port, CLAIM_MS, leaseBytes([lease]));
+    if (!reply && Atomics.load(this.replyCount, 0) >= 0) this.fail("its thread does not answer");
+    return reply?.[0] === 1;
+  }
+
+  resetWatchdog(seconds: number): void {
+    this.watchdogSeconds = seconds;
+    this.worker.postMessage(seconds);
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    this.worker.postMessage("stop");
+    this.worker.unref();
+    this.replies.close();
+  }
+
+  private receive(message: FromThread): void {
+    if (this.isStopped) return;
+    if (message === "ping") this.resetWatchdog(this.watchdogSeconds);
+    else if ("failure" in message) this.fail(message.failure);
+    else readRecords(Buffer.from(message), this.listener.receive);
+  }
+
+  private fail(cause: string): void {
+    if (this.isStopped) return;
+    this.stop();
+    this.listener.fail(cause);
+  }
+}
