@@ -42,6 +42,8 @@ MODULE_INPUTS = {
 # The modules of python/posthouse that each file of python/tests is about. A folder stands for all modules in it.
 PYTHON_TOPICS = {
     "test_adapter_outcomes.py": "integrations",
+    "test_backend_host.py": "wasm",
+    "test_backend_loading.py": "choice cache compiler host instance precompile",
     "test_call_access.py": "skill_secret",
     "test_call_options.py": "calls agent blocking",
     "test_call_reports.py": "log_events errors",

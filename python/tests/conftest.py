@@ -12,6 +12,8 @@ import functools
 import itertools
 import os
 import pathlib
+import subprocess
+import sys
 
 import kit.serving
 import pytest
@@ -39,6 +41,15 @@ def pytest_configure(config):
     if carrier := config.getoption("carrier"):
         os.environ["POSTHOUSE_CARRIER"] = carrier
     use_backend(config.getoption("backend"))
+    if is_module() and not hasattr(config, "workerinput"):
+        # Otherwise each worker of xdist would compile the module, within the deadlines of its first test.
+        subprocess.run([sys.executable, "-m", "posthouse.precompile"], check=True, stdout=subprocess.DEVNULL)
+
+
+def pytest_collection_modifyitems(config, items):
+    if not is_module():
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("module")])
+        items[:] = [item for item in items if not item.get_closest_marker("module")]
 
 
 def pytest_runtest_setup(item):

@@ -30,8 +30,7 @@ class Compiled(NamedTuple):
     is_cached: bool
 
 
-def make_engine(target: str = "") -> wasmtime.Engine:
-    """``target`` is the triple of another machine to compile for."""
+def make_config() -> wasmtime.Config:
     config = wasmtime.Config()
     config.max_wasm_stack = _STACK_BYTES
     # The host keeps one view of the memory.
@@ -39,12 +38,10 @@ def make_engine(target: str = "") -> wasmtime.Engine:
     if sys.platform == "darwin":
         # With Mach ports, wasmtime has aborted Python processes, and programs that start children.
         config.macos_use_mach_ports = False
-    if target:
-        config.target = target
-    elif _ffi.machine == "x86_64":
+    if _ffi.machine == "x86_64":
         for feature in _RARE_X86_FEATURES:
             config.cranelift_flag_set(f"has_{feature}", "false")
-    return wasmtime.Engine(config)
+    return config
 
 
 def cache_key(wasm: bytes, runtime: Path = _ffi.filename) -> str:
@@ -54,7 +51,7 @@ def cache_key(wasm: bytes, runtime: Path = _ffi.filename) -> str:
 
 def load(path: str, cache_folder: str) -> Compiled:
     wasm = _read(path)
-    engine = make_engine()
+    engine = wasmtime.Engine(make_config())
     cache = Cache(cache_folder, cache_key(wasm))
     if compiled := _find(engine, cache):
         return compiled

@@ -19,7 +19,28 @@ def _failure(code: int) -> OSError:
 
 
 if sys.platform == "win32":
+    import _winapi
+    import ctypes
     import msvcrt
+
+    _OPEN_ALWAYS = 4
+    _SHARE_READ_AND_WRITE = 3
+    _SHARING_VIOLATION = 32
+
+    def _open_lock(path: str) -> io.FileIO:
+        """Node.js locks a file by opening it unshared, which ``os.open`` reports like a missing permission."""
+        access = _winapi.GENERIC_READ | _winapi.GENERIC_WRITE
+        try:
+            return open_private(path)
+        except PermissionError:
+            kernel = ctypes.WinDLL("kernel32", use_last_error=True)
+            handle = kernel.CreateFileW(path, access, _SHARE_READ_AND_WRITE, None, _OPEN_ALWAYS, 0, None)
+            if handle != -1:
+                # The holder has just left.
+                return io.FileIO(msvcrt.open_osfhandle(handle, os.O_NOINHERIT), "r+")
+            if ctypes.get_last_error() == _SHARING_VIOLATION:
+                raise _failure(errno.EAGAIN) from None
+            raise
 
     def try_lock(file: io.FileIO) -> bool:
         """Locks the file until it is closed, unless it has a lock."""
@@ -38,6 +59,9 @@ if sys.platform == "win32":
 
 else:
     import fcntl
+
+    def _open_lock(path: str) -> io.FileIO:
+        return open_private(path)
 
     def try_lock(file: io.FileIO) -> bool:
         """Locks the file until it is closed, unless it has a lock."""
@@ -150,7 +174,7 @@ class Files:
 
     def _lock(self, path: str) -> int:
         with contextlib.ExitStack() as on_failure:
-            file = on_failure.enter_context(open_private(path))
+            file = on_failure.enter_context(_open_lock(path))
             if not try_lock(file):
                 is_ours = any(os.path.sameopenfile(file.fileno(), other) for other in self._locked)
                 raise _failure(errno.EDEADLK if is_ours else errno.EAGAIN)
