@@ -9,7 +9,10 @@ suite      the files that Tests/nodejs/all.mjs lists, or --files, each at a rela
 websocket  the same files, or --websocket-files, over WebSocket, at relays whose listed gRPC ports are closed
 issuer     those for signing in with an issuer's token
 jemalloc   the suite with that allocator preloaded
-examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice"""
+examples   tsc --strict accepts examples/nodejs and the manual's code; the examples run twice
+
+With `--backend wasm` the package uses its module.
+`--runtime` names the program that runs the suite: node, deno or bun."""
 
 import argparse
 import concurrent.futures
@@ -24,6 +27,7 @@ import subprocess
 import sys
 import tempfile
 
+from kit.backend import backend_variables, is_module, use_backend
 from kit.issuer import AUDIENCE, Issuer
 from kit.node import ROOT, Report, arguments
 from kit.package import SOON, raised
@@ -32,6 +36,9 @@ from kit.secure_node import SecureNode
 
 # The suite mostly waits.
 FILES_AT_A_TIME = 4
+RUNTIME_OPTIONS = {"node": ["--test-reporter=tap"], "deno": ["run", "--allow-all"], "bun": ["--no-install"]}
+# These parts use channels, or concern the native library alone.
+NATIVE_PARTS = ("python", "header", "jemalloc", "examples")
 EXAMPLES = {
     "skill": "the tourist hears: guten\nthe tourist hears: Morgen\nthe tourist gets: call_failed\n",
     "channel": "bob reads: Hello Bob from alice\nbob reads: Goodbye from alice\n",
@@ -41,7 +48,8 @@ EXAMPLES = {
 class Project:
     """A user's folder that has the package, with a relay and a home of its own."""
 
-    def __init__(self, report: Report, folder: pathlib.Path, node: SecureNode, skills: int) -> None:
+    def __init__(self, report: Report, folder: pathlib.Path, node: SecureNode, a: argparse.Namespace) -> None:
+        self.runtime = [a.runtime, *RUNTIME_OPTIONS[pathlib.Path(a.runtime).name]]
         self.report, self.folder, self.node = report, folder, node
         self.library = folder.parent / "node_modules/posthouse/lib"
         self.url, self.key = f"http://{node.http}", node.create_tenant("acme")
@@ -55,9 +63,15 @@ class Project:
             "TEST_POSTHOUSE": str(node.programs / "posthouse"),
             "TEST_ADMIN_SOCKET": node.admin,
             "TEST_TLS_URL": node.tls_url,
-            "TEST_TLS_RELAY": node.tls_relay,
-            "TEST_SKILLS": str(skills),
+            "TEST_TLS_RELAY": node.tls_url if is_module() else node.tls_relay,
+            "TEST_SKILLS": str(a.skills),
             "TEST_AUTHORITY": node.authority,
+            "NO_COLOR": "1",
+            "DENO_NO_UPDATE_CHECK": "1",
+            "DO_NOT_TRACK": "1",
+            # Without it, a library that does not load would go unnoticed.
+            "POSTHOUSE_BACKEND": "native",
+            **backend_variables(),
         }
 
     def run(self, what: str, *words: object, prints: str | None = None) -> str:
@@ -73,6 +87,7 @@ class Project:
 
 def install(report: Report, a: argparse.Namespace, home: pathlib.Path, parts: list[str]) -> None:
     build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_BUILT_IN": str(pathlib.Path(a.bin).resolve())}
+    (home / "package.json").write_text("{}")
     if "tarball" not in parts:
         (home / "node_modules").mkdir()
         built = [] if "bundled" in parts else [pathlib.Path(a.bin).resolve()]
@@ -81,7 +96,6 @@ def install(report: Report, a: argparse.Namespace, home: pathlib.Path, parts: li
         return
     subprocess.run([ROOT / "ops/dev/node"], env=build, check=True)
     (tarball,) = (ROOT / "build/node").glob("*.tgz")
-    (home / "package.json").write_text("{}")
     options = ["--offline", "--ignore-scripts", "--no-audit", "--no-update-notifier", f"--cache={home}/cache"]
     subprocess.run(["npm", "install", *options, tarball], cwd=home, check=True, stdout=subprocess.DEVNULL)
     installed = list(json.loads((home / "package-lock.json").read_text())["packages"])
@@ -147,9 +161,8 @@ def test_header(p: Project) -> None:
     exported = subprocess.check_output(["nm", "-Dj", "--defined-only", p.library / "libposthouse_agent.so"], text=True)
     differ = set(exported.split()) ^ set(re.findall(r"^\w+ (posthouse_\w+)\(", header, re.M))
     p.report.check("it declares the library's functions", not differ, " ".join(differ))
-    # CommandReader.swift has the port's frames, and no methods.
-    paths = (ROOT / "Agent/AgentABI").glob("*.swift")
-    source = "".join(path.read_text() for path in paths if path.name != "CommandReader.swift")
+    paths = [*ROOT.glob("Agent/AgentABI/*.swift"), *ROOT.glob("Agent/PortWire/Methods/*.swift")]
+    source = "".join(path.read_text() for path in paths)
     methods = set(re.findall(r"\w+", " ".join(re.findall(r'case ("[\w\s",]+):', source))))
     differ = methods ^ set(re.findall(r"^/// {5}(?!method)(\w+)", header, re.M))
     p.report.check("it lists the library's methods", methods and not differ, " ".join(differ))
@@ -158,9 +171,12 @@ def test_header(p: Project) -> None:
 
 
 def test_suite(p: Project, entry: str = "all.mjs", suffix: str = "") -> None:
-    said = p.run(f"{entry} ends by itself{suffix}", "node", "--test-reporter=tap", entry)
+    said = p.run(f"{entry} ends by itself{suffix}", *p.runtime, entry)
     results = re.findall(r"^(ok|not ok) \d+ - (.*)\n((?: .*\n)*)", said, re.M)
     for verdict, title, detail in results:
+        if " # SKIP " in title:
+            p.report.skip_part(title.replace(" # SKIP ", ": "))
+            continue
         p.report.check(title + suffix, verdict == "ok", "" if verdict == "ok" else detail[:1500])
     files = [entry, *re.findall(r'^import "(.*)"', (p.folder / entry).read_text(), re.M)]
     written = sum(len(re.findall(r"^test\(", (p.folder / file).read_text(), re.M)) for file in files)
@@ -215,7 +231,9 @@ PARTS = {
 def main() -> int:
     known = ["tarball", "bundled", *PARTS]
     files = re.findall(r'^import "./(.*)"', (ROOT / "Tests/nodejs/all.mjs").read_text(), re.M)
-    a = arguments(__doc__, parts=",".join(known), files=",".join(files), websocket_files="", skills=300)
+    options = {"websocket_files": "", "skills": 300, "backend": None, "runtime": "node"}
+    a = arguments(__doc__, parts=",".join(known), files=",".join(files), **options)
+    use_backend(a.backend)
     chosen = a.parts.split(",")
     if unknown := set(chosen) - set(known):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(known)}")
@@ -228,13 +246,15 @@ def main() -> int:
             if part == "websocket":
                 node.extra += [f"--set=public.{listener}={closed}" for listener in ("grpc", "grpc_tls", "quic")]
             with node:
-                PARTS[part](Project(report, folder, node, a.skills), *entry)
+                PARTS[part](Project(report, folder, node, a), *entry)
 
     entries = {"suite": a.files, "websocket": a.websocket_files or a.files}
     with tempfile.TemporaryDirectory(prefix="posthouse-nodejs-") as home:
         install(report, a, pathlib.Path(home), chosen)
         for part in [part for part in PARTS if part in chosen]:
-            if part in entries:
+            if is_module() and part in NATIVE_PARTS:
+                report.skip_part(f"the part {part}, which requires the native library")
+            elif part in entries:
                 with concurrent.futures.ThreadPoolExecutor(FILES_AT_A_TIME) as pool:
                     list(pool.map(functools.partial(run, part), entries[part].split(",")))
             else:

@@ -130,6 +130,8 @@ TESTS = [
     ("outside", ["install_outside.py"], (900, 5400), "wheel, git URLs, a Swift package, every example: elsewhere"),
     ("nodejs", ["node_package.py", "--parts", "bundled,python,header"], (180, 180), "Node.js, Python and C call each other"),
     ("nodejs-suite", ["node_package.py", "--parts", "suite,websocket,issuer"], (900, 900), "Tests/nodejs, over both carriers"),
+    ("nodejs-wasm", ["node_package.py", "--parts", "suite,issuer", "--backend", "wasm"], (900, 900),
+     "Tests/nodejs on the module"),
     ("nodejs-many", ["node_package.py", "--parts", "suite", "--files", "reach.mjs", "--skills", "5000"], (480, 480),
      "one agent in Node.js serves 5,000 skills"),
     ("nodejs-tarball", ["node_package.py"], (900, 900), "the Node.js package from its tarball: its suite, examples, jemalloc"),
@@ -277,7 +279,7 @@ TESTS = [
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
-        "python-websocket", "python-wasm", "silent-region",
+        "python-websocket", "python-wasm", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
@@ -286,6 +288,7 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
 CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
                 "python-websocket": ["-m", "quick", "-n", "0"],
                 "python-wasm": ["-m", "quick and not channels and not registry", "-n", "0"],
+                "nodejs-wasm": ["--parts", "suite", "--files", "backends.mjs,calls.mjs"],
                 "nodejs-suite": ["--websocket-files", "calls.mjs"],
                 "queue-failover": ["--faults", "kill"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}

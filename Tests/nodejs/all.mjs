@@ -15,5 +15,7 @@ import "./lifecycle.mjs";
 import "./waits.mjs";
 import "./failures.mjs";
 import "./values.mjs";
+import "./module_host.mjs";
 import "./process.mjs";
+import "./backends.mjs";
 import "./settings.mjs";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { abortAfter, open, own, pair, program, stalled, test, until } from "./kit.mjs";
+import { abortAfter, NEEDS, open, own, pair, program, stalled, test, until } from "./kit.mjs";
 
 test("posted and sent messages keep their order, awaited or not", async () => {
   const { alice, hers, his } = await pair();
@@ -12,7 +12,7 @@ test("posted and sent messages keep their order, awaited or not", async () => {
   assert.deepEqual([last?.sequence, last?.sender, last?.member?.fingerprint], [sequence, alice.name, alice.fingerprint]);
   his.acknowledge();
   assert.equal((await hers.waitForReaders(sequence)).read, 1);
-});
+}, NEEDS.native);
 
 test("a wait that is given up loses no message, and a close ends the others", async () => {
   const { bob, hers, his } = await pair();
@@ -24,7 +24,7 @@ test("a wait that is given up loses no message, and a close ends the others", as
   const [message, event] = await Promise.all([his.messages().next(), his.memberEvents({ after: 99 }).next(), his.close()]);
   assert.ok(message.done && event.done);
   await assert.rejects(his.send("late"), { code: "closed" });
-});
+}, NEEDS.native);
 
 test("the message in hand comes again after an exception or a kill, and no other", async () => {
   const { bob, hers, his } = await pair();
@@ -45,7 +45,7 @@ test("the message in hand comes again after an exception or a kill, and no other
     channel.acknowledge();
     void channel.close();
   }
-});
+}, NEEDS.native);
 
 test("a posted message that fails is reported once, and a full window holds the sender back", async () => {
   const { hers } = await pair();
@@ -57,7 +57,7 @@ test("a posted message that fails is reported once, and a full window holds the 
     await assert.rejects(hers.post("x", { timeoutMs: 10 }), { code: "timeout", message: /relay .* is / });
     await assert.rejects(hers.close({ timeoutMs: 10 }), { code: "timeout", message: /posted messages/ });
   });
-});
+}, NEEDS.native);
 
 test("members are invited, get roles, are removed and join again", async () => {
   const alice = await open("alice");
@@ -80,7 +80,7 @@ test("members are invited, get roles, are removed and join again", async () => {
   await assert.rejects(again.receive(), { code: "channel_closed" });
   await again.leave();
   assert.deepEqual(await bob.channelNames(), []);
-});
+}, NEEDS.native);
 
 test("TLS, with QUIC unless WebSocket is forced, works with a private CA", async () => {
   const url = process.env.TEST_TLS_URL;
@@ -89,4 +89,4 @@ test("TLS, with QUIC unless WebSocket is forced, works with a private CA", async
   await until(() => alice.connectionState().then(({ carrier, address }) => `${carrier} ${address}`.startsWith(wanted)));
   await hers.send("over QUIC");
   assert.equal((await his.receive())?.text, "over QUIC");
-});
+}, NEEDS.native);

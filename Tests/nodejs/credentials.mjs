@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { inspect } from "node:util";
-import { open, own, program, replica, test } from "./kit.mjs";
+import { backend, open, own, program, replica, test } from "./kit.mjs";
 
 const { POSTHOUSE_URL = "", TEST_POSTHOUSE, TEST_ADMIN_SOCKET, TEST_TLS_URL = "", TEST_AUTHORITY = "" } = process.env;
 const UNSET = { POSTHOUSE_URL: "", POSTHOUSE_API_KEY: "" };
@@ -25,7 +25,7 @@ test("one variable is enough for a verified call, and nothing is written", async
   assert.ok(!existsSync(own("home")));
   assert.deepEqual([worker.credential?.tenant, worker.credential?.skills], ["acme", ["*"]]);
   assert.ok(!inspect(worker, { depth: 9 }).includes("phc1_"));
-  await assert.rejects(worker.createChannel("acme/tests/lost"), /POSTHOUSE_DATA_DIR/);
+  await assert.rejects(worker.createChannel("acme/tests/lost"), backend === "native" ? /POSTHOUSE_DATA_DIR/ : /native/);
   await assert.rejects(open("other", { credential }), { code: "bad_credential" });
   await assert.rejects(open("worker", { credential: "" }), TypeError);
   await assert.rejects(open("worker", { credential, replayWindowMs: -1 }), { code: "bad_request" });
@@ -53,11 +53,13 @@ test("an agent keeps its earlier directory, and has one under posthouse dev", as
   mkdirSync(`${own("state")}/posthouse/dev`, { recursive: true });
   writeFileSync(`${own("state")}/posthouse/dev/credential`, credential);
   const text = `const agent = await Agent.open("trial");
-    console.log(agent.credential.agent, (await agent.channelNames()).length);
-    await agent.createChannel("${own("acme/tests/dev")}");
+    console.log(agent.credential.agent, agent.fingerprint);
     await agent.close();`;
   const variables = { ...UNSET, XDG_STATE_HOME: `${process.env.HOME}/${own("state")}` };
-  for (const count of [0, 1]) assert.equal(await program(text, variables), `0 * ${count}`);
+  const first = await program(text, variables);
+  assert.match(first, /^0 \* /);
+  assert.equal(await program(text, variables), first);
+  assert.ok(existsSync(`${own("state")}/posthouse/dev/agents/${Buffer.from("trial").toString("hex")}/agent.db`));
 });
 
 test("a worker that has generated its secret warns on standard error", async () => {

@@ -5,6 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { test as nodeTest } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 import { Agent, setLogger } from "posthouse";
 
 /** @type {import("posthouse").LogEvent[]} */
@@ -21,10 +22,40 @@ let number = 0;
  * @param {string} name */
 export const own = (name) => `${name}${number}`;
 
+export const backend = process.env.POSTHOUSE_BACKEND ?? "native";
+export const runtime = ["deno", "bun"].find((name) => name in process.versions) ?? "node";
+/** The words before a module's text on the runtime's command line. */
+const EVAL = runtime === "node" ? ["--input-type=module", "--eval"] : [runtime === "deno" ? "eval" : "--eval"];
+
+/** Reasons to skip a test, or false. */
+export const NEEDS = {
+  native: backend !== "native" && "requires the native library",
+  module: backend !== "wasm" && "requires the module",
+  node: runtime !== "node" && "requires Node.js",
+  threadEnd: runtime === "bun" && "conda-forge's Bun crashes at the end of any worker thread",
+};
+
+let lastTest = Promise.resolve();
+/** Runs tests in turn, and prints TAP. Deno and Bun have node:test only under runners of their own.
+ * @param {string} title @param {{timeout: number, skip: string | false}} options @param {() => Promise<void>} body */
+function plainTest(title, { timeout, skip }, body) {
+  lastTest = lastTest.then(async () => {
+    if (skip) return console.log(`ok ${number} - ${title} # SKIP ${skip}`);
+    let timer;
+    try {
+      await Promise.race([body(), new Promise((_, reject) => (timer = setTimeout(reject, timeout, "the test has timed out")))]);
+      console.log(`ok ${number} - ${title}`);
+    } catch (error) {
+      console.log(`not ok ${number} - ${title}\n${inspect(error).replace(/^/gm, "  ")}`);
+    }
+    clearTimeout(timer);
+  });
+}
+
 /** Ends the test's processes and agents at its end.
- * @param {string} title @param {() => Promise<void>} body */
-export function test(title, body) {
-  nodeTest(title, { timeout: 90_000 }, async () => {
+ * @param {string} title @param {() => Promise<void>} body @param {string | false} [skip] */
+export function test(title, body, skip = false) {
+  (runtime === "node" ? nodeTest : plainTest)(title, { timeout: 90_000, skip }, async () => {
     number += 1;
     await body().finally(() => {
       for (const child of children.splice(0)) child.kill("SIGKILL");
@@ -77,9 +108,9 @@ export async function until(condition) {
 const notable = (output) => output.replace(/^posthouse: .* has just generated a skill secret .*\n/gm, "");
 
 /** Runs a module that has `Agent` in a process of its own. Resolves to its exit status or signal, a space, and its output.
- * @param {string} text @param {Record<string, string>} [variables] @returns {Promise<string>} */
-export function program(text, variables) {
-  const words = ["--input-type=module", "--eval", `import { Agent } from "posthouse"; ${text}`];
+ * @param {string} text @param {Record<string, string>} [variables] @param {string[]} [flags] @returns {Promise<string>} */
+export function program(text, variables, flags = []) {
+  const words = [...flags, ...EVAL, `import { Agent } from "posthouse"; ${text}`];
   return new Promise((resolve) => {
     /** @param {{signal?: string, code?: number} | null} error @param {string} out @param {string} errors */
     const done = (error, out, errors) => resolve(`${error?.signal ?? error?.code ?? 0} ${out}${notable(errors)}`.trim());
@@ -118,7 +149,7 @@ export function replica(text) {
     const agent = await Agent.open("${own("worker")}");
     const skill = "${own("skill")}";
     ${text}`;
-  const child = spawn(process.execPath, ["--input-type=module", "--eval", module]);
+  const child = spawn(process.execPath, [...EVAL, module]);
   children.push(child);
   let output = "";
   for (const stream of [child.stdout, child.stderr]) stream.on("data", (/** @type {unknown} */ data) => (output += data));

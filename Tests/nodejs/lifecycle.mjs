@@ -113,6 +113,19 @@ test("an aborted serve leaves the grace period of a close alone, and a second cl
   assert.deepEqual([ends, worker.health.skills[skill].state], [[{ graceMs: 10_000 }], "stopped"]);
 });
 
+test("a second close shortens the grace period of the first", async () => {
+  const begun = gate();
+  const { worker, caller, skill } = await served((call) => {
+    begun.open();
+    return once(call.signal, "abort");
+  });
+  await caller.submit(skill);
+  await begun.opened;
+  const began = performance.now();
+  await Promise.all([worker.close({ graceMs: 20_000 }), worker.close({ graceMs: 0 })]);
+  assert.ok(performance.now() - began < 15_000);
+});
+
 test("the stop hook follows the last handler, can still make calls, and its error is logged", async () => {
   const helper = await open("helper");
   await helper.skill(own("echo"), (call) => call.input).start();

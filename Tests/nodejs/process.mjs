@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Worker } from "node:worker_threads";
-import { logged, open, own, pair, program, reload, served, test, until } from "./kit.mjs";
+import { backend, logged, NEEDS, open, own, pair, program, reload, served, test, until } from "./kit.mjs";
 
 test("a program ends by itself, after its posted messages", async () => {
   const { alice, his } = await pair();
@@ -16,7 +16,7 @@ test("a program ends by itself, after its posted messages", async () => {
     for (let n = 0; n < 20; n++) channel.post(String(n));`;
   assert.equal(await program(text), "0");
   for (let n = 0; n < 20; n++) assert.equal((await his.receive({ timeoutMs: 20_000 }))?.text, String(n));
-});
+}, NEEDS.native);
 
 test("process.exit in the middle of calls gives its status", async () => {
   const text = `const agent = await Agent.open("${own("busy")}");
@@ -37,12 +37,11 @@ test("a terminated worker thread gives up its calls and its directory", async ()
   const { worker } = await served(() => "taken over");
   assert.equal(worker.fingerprint, fingerprint);
   assert.equal(await result, "taken over");
-});
+}, NEEDS.threadEnd);
 
 test("waiting does not wake the event loop", async () => {
-  const { his } = await pair();
   await served(() => 1);
-  void his.receive();
+  if (backend === "native") void (await pair()).his.receive();
   const wakeUps = () => Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(readFileSync("/proc/thread-self/status", "utf8"))?.[1]);
   await until(async () => {
     const before = wakeUps();
@@ -61,7 +60,7 @@ test("a loop over a backlog lets the event loop run", async () => {
   setImmediate(() => (hasRun = true));
   for (let n = 0; n < 700; n++) await his.receive();
   assert.ok(hasRun);
-});
+}, NEEDS.native);
 
 test("the library calls its own OpenSSL and nghttp2, not those of Node.js", async () => {
   assert.equal(await program("", { LD_DEBUG: "bindings", LD_DEBUG_OUTPUT: "bindings" }), "0");
@@ -70,7 +69,7 @@ test("the library calls its own OpenSSL and nghttp2, not those of Node.js", asyn
   assert.ok(bindings.length > 100);
   const expected = process.env.TEST_IS_BUNDLED ? /-posthouse-/ : /\/lib(?!node)[^/]*\.so/;
   for (const [, library] of bindings) assert.match(library, expected);
-});
+}, NEEDS.native || NEEDS.node);
 
 test("closed agents leave no descriptor open", async () => {
   const descriptors = () => readdirSync("/proc/self/fd").length;
@@ -88,7 +87,7 @@ test("the directory may be in ~, the secret stays private, and the library's eve
   const agent = await open("homely", { dataDir: "~/a folder" });
   assert.equal(statSync(`${process.env.HOME}/a folder/skill-secret`).mode & 0o777, 0o600);
   assert.ok(!inspect(agent, { depth: 9 }).includes(agent.skillSecret));
-  await (await agent.createChannel(own("acme/tests/room"))).send("x");
+  await agent.skill(own("skill"), () => 1).start();
   await until(() => logged.some((event) => event.agent === agent.name));
   await agent.close();
   await assert.rejects(open("other", { dataDir: "~/a folder" }), { code: "conflict", reason: "foreign_directory" });

@@ -1,9 +1,9 @@
 // Carriers, a relay that is down when the agent opens, and many skills.
 
 import assert from "node:assert/strict";
-import { logged, open, own, served, stalled, test, until } from "./kit.mjs";
+import { backend, logged, open, own, served, stalled, test, until } from "./kit.mjs";
 
-const { POSTHOUSE_CARRIER = "http2", TEST_SKILLS } = process.env;
+const { POSTHOUSE_CARRIER = backend === "native" ? "http2" : "websocket", TEST_SKILLS } = process.env;
 
 test("the carrier follows the option, and then the variable", async () => {
   const { worker, skill } = await served((call) => call.input);
@@ -48,7 +48,8 @@ test("one agent serves more skills than the registry takes, and still calls and 
   await until(() => agent.isHealthy);
   assert.equal(await agent.call(names[count - 1]), count - 1);
   await until(async () => (await agent.search("", { pattern: names[count - 1] })).skills.length === 1);
-  await until(async () => (await agent.discover(names[0])).some(({ skills }) => skills.length === 256));
+  const listed = backend === "native" ? 256 : 1;
+  await until(async () => (await agent.discover(names[0])).some(({ skills }) => skills.length === listed));
   const warnings = logged.filter((event) => event.agent === agent.name && event.level === "warning");
   assert.ok(warnings.length < 10, warnings[9]?.text);
 });

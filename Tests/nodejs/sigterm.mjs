@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { open, own, replica, stalled, test } from "./kit.mjs";
+import { backend, open, own, replica, runtime, stalled, test } from "./kit.mjs";
 
 test("SIGTERM also ends a program with other work or a blocked event loop, unless the program listens", async () => {
   /** @param {string} before @param {string} after */
@@ -12,7 +12,9 @@ test("SIGTERM also ends a program with other work or a blocked event loop, unles
   const listen = `process.on("SIGTERM", () => {})`;
   const [busy, blocked, listening] = await Promise.all([run("", "await sleep(1e6)"), run("", block), run(listen, block)]);
   assert.equal(busy, "143");
-  assert.match(blocked, /^143 .*blocked after SIGTERM/s);
+  // On the module, only Deno tells a second thread of the signal.
+  const onModule = runtime === "deno" ? /^SIGKILL .*blocked after SIGTERM/s : /^7 .*event loop/s;
+  assert.match(blocked, backend === "native" ? /^143 .*blocked after SIGTERM/s : onModule);
   assert.match(listening, /^7/);
 });
 

@@ -2,8 +2,10 @@
 import assert from "node:assert/strict";
 import { runInNewContext } from "node:vm";
 import { HandlerError } from "posthouse";
-import { pair, served, test } from "./kit.mjs";
+import { internal, NEEDS, pair, runtime, served, test } from "./kit.mjs";
 
+const Form = { Bytes: 1, Text: 2, Json: 3, Continued: 128 };
+const { Line } = internal("port");
 const SEED = Number(process.env.POSTHOUSE_SEED ?? 1);
 
 class Account {
@@ -23,7 +25,9 @@ class Point {
 }
 
 const UNFIT = [
-  ...[new Set([1]), new Map([[1, 2]]), new WeakMap(), runInNewContext("new Set([1])"), new URLSearchParams("a=1")],
+  ...[new Set([1]), new Map([[1, 2]]), new WeakMap(), runInNewContext("new Set([1])")],
+  // In Bun it has a method toJSON.
+  ...(runtime === "bun" ? [] : [new URLSearchParams("a=1")]),
   ...[Buffer.from("a"), new Float32Array(1), new ArrayBuffer(1), new Blob(["a"])],
   ...[NaN, Infinity, Object(NaN), 1n, new Date(NaN), [undefined], Array(1)],
   ...[Object.assign(new Error("a"), { code: 1 }), /a/, Promise.resolve(), [1].values(), () => 1, Symbol(), new Account()],
@@ -49,11 +53,16 @@ class Draw {
     return Array.from({ length: this.below(4) }, () => this.among(pieces)).join("");
   }
 
+  /** In Deno 2.8, JSON.parse takes a key that begins with an escape for an earlier key with a backslash. */
+  key() {
+    return runtime === "deno" ? this.text().replaceAll("\\", "/") : this.text();
+  }
+
   /** @returns {unknown} */
   ordinary(depth = 0) {
     if (depth < 3 && this.below(2)) {
       const items = Array.from({ length: this.below(4) }, () => this.ordinary(depth + 1));
-      return this.among([items, Object.fromEntries(items.map((item) => [this.text(), item]))]);
+      return this.among([items, Object.fromEntries(items.map((item) => [this.key(), item]))]);
     }
     const number = ((this.below(2001) - 1000) / 7) * 10 ** (this.below(50) - 20);
     const long = this.among([-1n, 1n]) * (2n ** BigInt(60 + this.below(60)) + 1n);
@@ -93,10 +102,10 @@ test("dates, instances and undefined fields arrive in their JSON form, and a cyc
   const value = [new Date(0), new Point(), { none: undefined }, listed, Object.create(null), runInNewContext("({ a: [] })")];
   assert.deepEqual(await caller.call(skill, value), JSON.parse(JSON.stringify(value)));
   value.unshift(value);
-  await assert.rejects(caller.call(skill, value), /circular/);
+  await assert.rejects(caller.call(skill, value), /circular|cyclic/);
 });
 
-test("results, parts, progress, errors, schemas and messages change no value either", async () => {
+test("results, parts, progress, errors and schemas change no value either", async () => {
   const unfit = { tags: new Set(["a"]) };
   const long = { id: 2n ** 53n + 1n };
   const { worker, caller, skill } = await served((call) => {
@@ -110,6 +119,32 @@ test("results, parts, progress, errors, schemas and messages change no value eit
   }
   await assert.rejects(caller.call(skill, "long"), { data: long });
   assert.throws(() => worker.skill("other", () => 1, { outputSchema: { const: NaN } }), /const must be/);
+});
+
+test("a channel refuses half a surrogate pair", async () => {
   const { hers } = await pair();
   await assert.rejects(hers.send("🙂".slice(0, 1)), /surrogate/);
+}, NEEDS.native);
+
+test("a malformed request or result is an error, and never a value", async () => {
+  const { caller, skill } = await served(() => "result");
+  const { send } = Line.prototype;
+  /** @type {[number, string][][]} The forms and the data, in hex, of the pieces that a faulty program sends. */
+  const cases = [
+    [[Form.Text, "ff"]],
+    [[Form.Json, "7b"]],
+    [[Form.Text, "61"], [Form.Text, "62"]],
+    [[Form.Text | Form.Continued, "61"], [Form.Bytes, "62"]],
+  ];
+  for (const pieces of cases) {
+    for (const victim of ["request", "result"]) {
+      /** @param {number} form @param {Buffer} data @param {boolean} isLast */
+      Line.prototype.send = async function (form, data, isLast) {
+        if (data.toString() !== victim) return send.call(this, form, data, isLast);
+        for (const piece of pieces) await send.call(this, piece[0], Buffer.from(piece[1], "hex"), piece === pieces.at(-1));
+      };
+      const calling = caller.call(skill, "request").finally(() => (Line.prototype.send = send));
+      await assert.rejects(calling, { code: `invalid_${victim}` });
+    }
+  }
 });

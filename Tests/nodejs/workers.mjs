@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { gate, open, own, posthouse, replica, served, test, until } from "./kit.mjs";
+import { backend, gate, open, own, posthouse, replica, served, test, until } from "./kit.mjs";
 
 /** Stores calls while the test's skill has no worker.
  * @param {unknown[]} inputs */
@@ -130,7 +130,7 @@ test("a worker is unhealthy while its tenant is suspended, and then serves again
   agent.skill("job", () => "done");
   assert.equal(agent.isHealthy, false);
   await agent.start();
-  assert.deepEqual(agent.health, { isHealthy: true, reason: "", skills: { job: { state: "serving", reason: "" } } });
+  assert.deepEqual(agent.health, { isHealthy: true, reason: "", skills: { job: { state: "serving", reason: "" } }, backend });
   posthouse("tenant", "suspend", tenant);
   await until(() => agent.health.skills.job.state === "refused");
   assert.equal(agent.isHealthy, false);

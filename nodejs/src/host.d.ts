@@ -112,6 +112,8 @@ declare module "node:crypto" {
   function createDecipheriv(algorithm: string, key: Uint8Array, nonce: Uint8Array): Cipher;
   class X509Certificate {
     constructor(certificate: string | Uint8Array);
+    publicKey: object;
+    verify(key: object): boolean;
     checkIP(address: string): string | undefined;
   }
 }
@@ -142,7 +144,7 @@ declare module "node:net" {
 declare module "node:tls" {
   import { Socket } from "node:net";
   interface PeerCertificate {
-    raw?: Buffer;
+    raw: Buffer;
   }
   interface TLSSocket extends Socket {
     authorized: boolean;

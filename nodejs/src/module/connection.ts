@@ -2,22 +2,31 @@
 
 import { X509Certificate } from "node:crypto";
 import { isIP, Socket } from "node:net";
-import { checkServerIdentity, connect, PeerCertificate } from "node:tls";
+import { checkServerIdentity, connect, PeerCertificate, TLSSocket } from "node:tls";
+import { isBun } from "../runtime";
 import { Cause, greetingCause, systemCause, tlsCause, untrusted } from "./causes";
 import { Dial } from "./dial";
 import { Input, jsonBytes } from "./records";
-import { TlsOrder, Trust } from "./trust";
+import { isIssuedBy, TlsOrder, Trust } from "./trust";
 
 /** A peer that provokes answers and does not read them loses its connection. */
 const UNSENT_BYTES = 16 << 20;
 /** Time for the last bytes to pass through the runtime's own buffers. */
 const LINGER_MS = 250;
 
-function hasName(certificate: PeerCertificate | undefined, name: string): boolean {
-  if (!certificate?.raw) return false;
+function hasName(certificate: PeerCertificate, name: string): boolean {
   // Some versions of `checkServerIdentity` take an IPv6 address for a host's name.
   if (isIP(name) === 6) return Boolean(new X509Certificate(certificate.raw).checkIP(name));
   return !checkServerIdentity(name, certificate);
+}
+
+/** Why the peer of a finished handshake is not the one of the order, or empty. */
+function peerProblem(socket: TLSSocket, { name, ca }: TlsOrder): string {
+  const certificate = socket.getPeerCertificate();
+  if (!socket.authorized || !certificate?.raw) return String(socket.authorizationError ?? "the peer has no certificate");
+  if (!hasName(certificate, name)) return `${isIP(name) ? "IP address" : "hostname"} mismatch`;
+  if (isBun && ca && !isIssuedBy(ca, certificate.raw)) return "in Bun, the agent's CAs must include the direct issuer";
+  return "";
 }
 
 export class Connection {
@@ -85,16 +94,14 @@ export class Connection {
       ALPNProtocols: ["http/1.1"],
       // The default depends on NODE_TLS_REJECT_UNAUTHORIZED.
       rejectUnauthorized: true,
-      // Bun does not call this function for an IP address, so the name is checked below.
+      // Bun does not call this function for an IP address, so `peerProblem` checks the name.
       checkServerIdentity: () => undefined,
     });
     this.use(socket, (error) => tlsCause(error, Boolean(socket.authorizationError)));
     socket.on("secureConnect", () => {
       if (this.state !== "handshaking") return;
-      if (!socket.authorized) return this.end(untrusted(String(socket.authorizationError)));
-      if (!hasName(socket.getPeerCertificate(), name)) {
-        return this.end(untrusted(`${isIP(name) ? "IP address" : "hostname"} mismatch`));
-      }
+      const problem = peerProblem(socket, order);
+      if (problem) return this.end(untrusted(problem));
       this.state = "open";
       this.report(Input.Secured);
     });

@@ -84,7 +84,13 @@ export class Files {
   }
 
   closeAll(): void {
-    for (const number of this.files.keys()) this.close(number);
+    for (const number of this.files.keys()) {
+      try {
+        this.close(number);
+      } catch {
+        // The system frees the descriptor in any case, and the other files must be closed too.
+      }
+    }
   }
 
   private run({ op, path, to, file, offset, count, limit, size }: Question, data: Buffer): Buffer | number | void {

@@ -11,6 +11,9 @@ const O_EXLOCK = 0x20;
 /** With this flag, libuv opens a file of Windows without sharing it. */
 const UV_FS_O_EXLOCK = 0x10000000;
 const PROGRAM_MS = 30_000;
+/** On Windows, a virus scanner that reads the file looks like a lock for a moment. */
+const BUSY_RETRIES = 5;
+const BUSY_MS = 20;
 
 type Unlock = () => void;
 
@@ -62,14 +65,16 @@ function lockByProgram(path: string): Unlock | undefined {
 }
 
 /** Creates the file and locks it. Returns undefined if the lock is held already. */
-export function tryLock(path: string): Unlock | undefined {
+export function tryLock(path: string, retries = BUSY_RETRIES): Unlock | undefined {
   try {
     if (deno) return lockInDeno(path);
     if (isWindows) return lockByFlags(path, UV_FS_O_EXLOCK);
     if (/darwin|bsd/.test(process.platform)) return lockByFlags(path, O_EXLOCK | constants.O_NONBLOCK);
     return lockByProgram(path);
   } catch (error) {
-    if (codeOf(error) === (isWindows ? "EBUSY" : "EAGAIN")) return undefined;
-    throw error;
+    if (codeOf(error) !== (isWindows ? "EBUSY" : "EAGAIN")) throw error;
+    if (!isWindows || retries === 0) return undefined;
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, BUSY_MS);
+    return tryLock(path, retries - 1);
   }
 }

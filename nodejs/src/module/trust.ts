@@ -63,6 +63,18 @@ export function checkAuthorities(pem: string): void {
   if (parsed.length === 0) throw new Error("there is no certificate");
 }
 
+/** Whether one of the CAs has signed the certificate itself. Bun adds its built-in CAs to the given ones, and hides the chain. */
+export function isIssuedBy(pem: string, certificate: Uint8Array): boolean {
+  const leaf = new X509Certificate(certificate);
+  return certificatesIn(pem).some((authority) => {
+    try {
+      return leaf.verify(new X509Certificate(authority).publicKey);
+    } catch {
+      return false;
+    }
+  });
+}
+
 export class Trust {
   /** The program's `SSL_CERT_DIR`. */
   directories = "";
