@@ -167,8 +167,13 @@ package final class ByteSocket: @unchecked Sendable {
   package func receiveClosed(failure: String?, reason: FaultReason?) {
     output = OutputBuffer()
     if phase == .securing || reason != nil {
-      let text: String? = reason == .notTls ? ConnectionText.notTls : reason == nil ? nil : failure
-      let why: String = text ?? ConnectionText.endInHandshake(namesServer: true)
+      let why: String =
+        switch reason {
+        case nil: ConnectionText.endInHandshake(namesServer: true)
+        case .notTls: ConnectionText.notTls
+        case .noSharedProtocol: "the peer does not speak HTTP/1.1, so this may be a gRPC port"
+        default: failure ?? ConnectionText.lost
+        }
       close(SocketEnd(text: "TLS: \(why)", reason: reason ?? .tlsFailed))
     } else if phase == .connecting {
       close(SocketEnd(text: dialFailure(failure ?? ConnectionText.closedByPeer)))

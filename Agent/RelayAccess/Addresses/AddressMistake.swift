@@ -33,7 +33,10 @@ enum AddressMistake: Equatable {
       ]
       guard !isSecure, ofTls.contains(failure.reason) else { return nil }
     }
-    if case .success(let answer) = result, isSecure, answer.status == 400 { return nil }
+    // With a reason, this status comes from a node's gRPC port.
+    if case .success(let answer) = result, isSecure, answer.status == 400, answer.reason == nil {
+      return nil
+    }
     self = isSecure ? .portWithoutTls : .portRequiresTls
   }
 
