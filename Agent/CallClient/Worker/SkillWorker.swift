@@ -69,7 +69,8 @@ final class SkillWorker: HubMember, QueueEnd {
     self.hooks = hooks
     // The relay gets no part of an unlisted skill's record.
     let label = WorkerLabel(
-      name: hub.context.settings.workerName, skillVersion: options.isListed ? options.version : "")
+      name: hub.context.settings.workerName, skillVersion: options.isListed ? options.version : "",
+      backend: hub.context.settings.backend)
     queues = WorkerQueues(
       queue, id: hub.context.loop.random() | 1,
       leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
