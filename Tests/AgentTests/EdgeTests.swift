@@ -53,6 +53,9 @@ struct EdgeTests {
     }
     let answer = HttpAnswer(status: 405, body: [])
     #expect(AddressMistake(otherScheme: .success(answer), isSecure: true) == .portWithoutTls)
+    let grpc = HttpAnswer(status: 400, reason: "grpc_port")
+    #expect(AddressMistake(otherScheme: .success(grpc), isSecure: true) == .portWithoutTls)
+    #expect(AddressMistake(otherScheme: .success(HttpAnswer(status: 400)), isSecure: true) == nil)
     #expect(judge(.untrustedCertificate, isSecure: false) == .portRequiresTls)
     #expect(judge(.noSharedProtocol, isSecure: true) == nil)
   }

@@ -9,6 +9,7 @@ import tempfile
 import time
 from collections.abc import Callable
 
+from kit.backend import runs_natively
 from kit.node import poll
 from kit.package import SOON, Case, run_cases, use_package
 from kit.secure_node import SecureNode
@@ -55,6 +56,9 @@ def untrusted(case: Case) -> None:
         ),
         "a worker, at the gRPC port only": lambda: n.agent("worker", n.good.tls_url, relays, False).start(),
     }
+    if not runs_natively("a channel"):
+        # A gRPC port refuses WebSocket before it shows its certificate, and the module goes on to the trusted URL.
+        attempts = {what: attempts[what] for what in ("one URL", "two URLs", "a call")}
 
     def fails(what: str) -> None:
         began, said = time.monotonic(), ""

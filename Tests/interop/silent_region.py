@@ -11,6 +11,7 @@ import statistics
 import sys
 import time
 
+from kit.backend import use_backend
 from kit.cluster import NODES, stopped, whole
 from kit.deployment import Deployment, deployed, until
 from kit.node import Report, arguments
@@ -59,7 +60,8 @@ async def run(a: argparse.Namespace, report: Report, deployment: Deployment) -> 
 
 
 def main() -> int:
-    a = arguments(__doc__ or "", silent=",".join(REGIONS), most_delay=0.0)
+    a = arguments(__doc__ or "", silent=",".join(REGIONS), most_delay=0.0, backend="")
+    use_backend(a.backend)
     report = Report("silent-region")
     with deployed(a, regions=",".join(REGIONS)) as deployment:
         asyncio.run(run(a, report, deployment))

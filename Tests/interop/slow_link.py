@@ -12,6 +12,7 @@ import threading
 import time
 
 from kit.api_proxy import Tap
+from kit.backend import use_backend
 from kit.node import Node, Report, arguments
 from kit.source_sdk import Agent, Call
 
@@ -100,7 +101,8 @@ async def run(report: Report, node: Node) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__ or "")
+    a = arguments(__doc__ or "", backend="")
+    use_backend(a.backend)
     report = Report("slow-link")
     with Node(a.bin, keep=a.keep, extra=["--set", "edge=127.0.0.1:0"]) as node:
         asyncio.run(run(report, node))

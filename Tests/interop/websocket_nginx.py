@@ -14,6 +14,7 @@ import tempfile
 import threading
 import time
 
+from kit.backend import runs_natively
 from kit.certificates import certificates
 from kit.credentials import Root
 from kit.node import Node, poll
@@ -95,18 +96,24 @@ class Pair:
         payload = os.urandom(20_000_000)
         same("a payload of 20 MB", self.caller.call("echo", payload, timeout=6 * SOON) == payload, True)
         same("a search", poll(SOON, lambda: [one.name for one in self.caller.search("marmot")]), ["acme/echo"])
-        own = self.worker.create_channel("acme/proxy/room", SOON)
-        joined = self.caller.join_channel(own.name, own.invite_verified())
-        own.send(b"before", SOON)
-        same("a channel", joined.receive(SOON), b"before")
-        self.outlasts_reloads()
-        own.send(b"after", SOON)
-        same("the channel outlasts them too", joined.receive(SOON), b"after")
+        if runs_natively("a channel"):
+            self.outlasts_reloads_with_channel()
+        else:
+            self.outlasts_reloads()
         for agent in (self.worker, self.caller):
             state = agent.connection_state()
             same("the agent uses WebSocket", (state.carrier, self.site.proxy.web in state.address), ("websocket", True))
         file = self.site.root.save(self.site.credential("probe"))
         same("path says so", self.site.path("--credential-file", file), (0, ["websocket"], ["no_grpc"], "ok"))
+
+    def outlasts_reloads_with_channel(self):
+        own = self.worker.create_channel("acme/proxy/room", SOON)
+        joined = self.caller.join_channel(own.name, own.invite_verified())
+        own.send(b"before", SOON)
+        self.site.same("a channel", joined.receive(SOON), b"before")
+        self.outlasts_reloads()
+        own.send(b"after", SOON)
+        self.site.same("the channel outlasts them too", joined.receive(SOON), b"after")
 
     def call_until_reloaded(self, lane):
         results = []

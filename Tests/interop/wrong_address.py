@@ -14,6 +14,7 @@ import tempfile
 import time
 
 from kit.api_proxy import Forwarder, Listener
+from kit.backend import is_module
 from kit.credentials import Root
 from kit.node import poll
 from kit.package import SOON, Case, raised, run_cases, use_package
@@ -64,6 +65,8 @@ def mistakes(case: Case) -> None:
     ]
 
     def fails(client: str, what: str, url: str, remedy: str) -> None:
+        if (client, what) == ("python", "the gRPC port") and is_module():
+            remedy = "this may be a gRPC port"
         began = time.monotonic()
         said = getattr(site, client)(url)
         seconds = time.monotonic() - began

@@ -11,8 +11,8 @@ from kit.node import Node
 class SecureNode(Node):
     """`authority` is its CA file, `tls_url` its token API, and `tls_relay` its gRPC port. Restarts keep both."""
 
-    def __init__(self, a: argparse.Namespace, folder: pathlib.Path) -> None:
-        self.authority, certificate, key = certificates(str(folder))
+    def __init__(self, a: argparse.Namespace, folder: pathlib.Path, *names: str) -> None:
+        self.authority, certificate, key = certificates(str(folder), *names)
         self.tls_url = self.tls_relay = ""
         extra = ["--cert", certificate, "--key", key]
         for listener in ("--grpc-tls", "--http-tls", "--quic", "--registry"):
