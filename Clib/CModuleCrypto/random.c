@@ -21,7 +21,11 @@ void module_random(void *out, size_t count) {
   uint8_t seeds[2][MODULE_SEED_BYTES];
   randombytes_buf_deterministic(seeds, sizeof seeds, state);
   memcpy(state, seeds[0], sizeof state);
-  randombytes_buf_deterministic(out, count, seeds[1]);
+  if (count <= sizeof seeds[1]) {
+    memcpy(out, seeds[1], count);
+  } else {
+    randombytes_buf_deterministic(out, count, seeds[1]);
+  }
   sodium_memzero(seeds, sizeof seeds);
 }
 

@@ -16,13 +16,6 @@ void __assert_fail(const char *condition, const char *file, int line, const char
 // The linker calls this after each export, as for a program that exits. That of wasi-libc would flush standard output.
 void __wasm_call_dtors(void) {}
 
-// Swift does not test every allocation for null, and the address 0 is valid in WebAssembly.
-int __real_posix_memalign(void **out, size_t alignment, size_t size);
-int __wrap_posix_memalign(void **out, size_t alignment, size_t size) {
-  if (__real_posix_memalign(out, alignment, size) != 0) module_fail("the module is out of memory");
-  return 0;
-}
-
 const char *_swift_stdlib_strtod_clocale(const char *text, double *out) {
   char *end;
   *out = strtod(text, &end);

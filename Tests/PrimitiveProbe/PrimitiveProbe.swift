@@ -57,12 +57,24 @@ private func run(_ name: String, _ suite: CipherSuite) throws(CryptoFault) -> [U
   case "verify_labeled":
     return SignedContent(bytes(), text(), bytes(), by: bytes()).isValid(suite) ? [] : nil
   case "match": return Array(match(text(), text()).utf8)
+  case "copy": return copies(of: bytes(), removing: number())
   case "add": return Array(String(number() + number()).utf8)
   case "index": return [bytes()[number()]]
   case "allocate": return sha256([UInt8](repeating: 0, count: number()))
   default: invariantFailure("no primitive \(name)")
   }
   return []
+}
+
+private func copies(of original: [UInt8], removing count: Int) -> [UInt8] {
+  var copy = original
+  copy.removeFirst(count)
+  copy += copy
+  copy += original.dropFirst()
+  copy += Array(original.suffix(2))
+  copy += original.withUnsafeBytes { Array($0[1...]) }
+  copy.append(copy.removeFirst())
+  return copy
 }
 
 private func match(_ source: String, _ subject: String) -> String {

@@ -248,6 +248,13 @@ def check_randomness(report, start):
     report.check("a draw without a seed traps", "before the first seed" in str(start(None).last_words("random", 1)))
 
 
+def check_copies(report, probe):
+    for data, count in ((b"a", 0), (b"a", 1), (noise(5000), 3)):
+        joined = data[count:] * 2 + data[1:] + data[-2:] + data[1:]
+        report.check(f"copies of {len(data)} bytes less {count}", probe("copy", data, count) == joined[1:] + joined[:1])
+    report.check("removing too much traps", probe.last_words("copy", "ab", 3) == "")
+
+
 def check_traps(report, start):
     words = str(start().last_words("nothing"))
     report.check("an invariant has last words", "swift:" in words and "violated: no primitive nothing" in words, words)
@@ -271,6 +278,7 @@ def main():
     check_exchange(report, probe)
     check_symmetric(report, probe)
     check_randomness(report, start)
+    check_copies(report, start())
     check_traps(report, start)
     return report.finish()
 

@@ -53,10 +53,11 @@ LIBRARIES = (
     Library(
         package="bearssl",
         modules=("CModuleCrypto",),
-        files="**/aes_ct64.c **/aes_ct64_ctr.c **/aes_ct64_enc.c **/ghash_ctmul64.c **/gcm.c **/sha1.c **/sha2*.c "
-        "**/hmac.c src/codec/???[36]*.c",
+        files="aes.c **/ghash_ctmul64.c **/gcm.c **/sha1.c **/sha2*.c **/hmac.c src/codec/???64*.c",
         includes="inc src",
-        flags="-O3 -fno-strict-aliasing -DBR_LE_UNALIGNED",
+        flags="-O3 -fno-strict-aliasing -DBR_LE_UNALIGNED -mllvm -inline-threshold=3000 -mllvm -unroll-threshold=2000",
+        # In one file, the steps of a round are inlined, which saves a fifth of the time.
+        prepare="cat src/symcipher/aes_ct64{,_ctr,_enc}.c src/codec/???32*.c >aes.c",
     ),
     Library(
         package="pcre2",

@@ -117,6 +117,9 @@ def compile_target(verb: str, name: str, flags: list[str]) -> Path:
     command = [*COMPILER, *flags, "-module-name", name, *own.files]
     command += [f"-I{headers(module)}" for module in sorted(own.c_modules)]
     command += for_clang(header_flags(own.c_modules))
+    if "Base" in own.imports:
+        # Every file gets the overloads in Agent/Module/Primitives/Base.
+        command += ["-Xfrontend", "-import-module", "-Xfrontend", "Base"]
 
     def make(out: Path) -> None:
         write(own.files, out)
