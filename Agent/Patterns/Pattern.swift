@@ -12,6 +12,8 @@ public final class Pattern: @unchecked Sendable {
   private static let heapKibibytes: UInt32 = 16 << 10
   /// Enough for about 160 simultaneous paths of a match without backtracking.
   private static let workspaceWords = 1_000
+  /// The DFA matcher uses the stack for each nested assertion or recursion. A pattern nests at most 250 groups.
+  private static let dfaDepth: UInt32 = 256
 
   public let source: String
   private let code: OpaquePointer
@@ -65,6 +67,7 @@ public final class Pattern: @unchecked Sendable {
       guard status == PCRE2_ERROR_HEAPLIMIT else { return status }
       // Each round of a repeated group takes a frame, so megabytes of Base64 come here.
       var workspace = [Int32](repeating: 0, count: Self.workspaceWords)
+      pcre2_set_depth_limit_8(context, Self.dfaDepth)
       return pcre2_dfa_match_8(
         code, text, length, 0, PCRE2_NO_UTF_CHECK, result, context, &workspace, workspace.count)
     }
