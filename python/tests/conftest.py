@@ -18,7 +18,7 @@ import sys
 import kit.serving
 import pytest
 from gate import Gate
-from kit.backend import BACKENDS, is_module, use_backend
+from kit.backend import BACKENDS, is_module, use_backend, uses_websocket
 from kit.bytecode import cache_bytecode
 from kit.node import ROOT
 from kit.package import Sandbox, use_programs
@@ -63,7 +63,7 @@ def running_relay(settings):
     """For WebSocket, the node lists a gRPC port that refuses connections. So no call can pass by another carrier."""
     from posthouse.testing import Relay
 
-    is_websocket = is_module() or os.environ.get("POSTHOUSE_CARRIER") == "websocket"
+    is_websocket = uses_websocket()
     with reserved_address() as closed:
         listed = {"public.grpc": closed} if is_websocket else {}
         with Relay(settings=listed | settings) as relay:

@@ -10,6 +10,7 @@ import sys
 import time
 
 import pytest
+from kit.backend import is_module
 from kit.node import poll
 from kit.package import SOON, code_of, raised
 from kit.serving import echo
@@ -63,6 +64,12 @@ def test_the_handler_runs_in_its_callers_trace(skill, new_agent, serving):
 
 
 def test_one_address_with_queues_is_enough(relay, sandbox, skill, new_agent, serving, monkeypatch):
+    if is_module():
+        # The gRPC port has no WebSocket, so the module takes the port of the token API.
+        for addresses in (f"{relay.grpc_url},{relay.api_url}", relay.grpc_url):
+            agent = serving(echo, agent_changes={"relay": addresses, "nearest": False})
+            assert agent.call(skill, "hello", timeout=SOON) == "hello"
+        return
     # The HTTP port has queues only over WebSocket.
     monkeypatch.setenv("POSTHOUSE_CARRIER", "http2")
     wrong, right = relay.api_url, relay.grpc_url

@@ -8,6 +8,7 @@ import time
 
 import pytest
 from kit.api_proxy import Forwarder, Http1Hop
+from kit.backend import is_module, uses_websocket
 from kit.node import poll
 from kit.package import SOON, code_of, raised
 from kit.serving import echo
@@ -35,7 +36,7 @@ def test_the_carrier_follows_the_argument_and_then_the_variable(skill, new_agent
     caller = new_agent("caller", carrier="websocket")
     assert caller.call(skill, "hello", timeout=SOON) == "hello"
     assert caller.connection_state().carrier == "websocket"
-    usual = "websocket" if os.environ.get("POSTHOUSE_CARRIER") == "websocket" else "http2"
+    usual = "websocket" if uses_websocket() else "http2"
     assert worker.connection_state().carrier == usual
     assert [code_of(new_agent, "careless", carrier=one) for one in ("pigeon", 2)] == ["bad_request", "TypeError"]
 
@@ -49,8 +50,10 @@ def test_calls_pass_a_hop_that_speaks_only_http_1(relay, sandbox, skill, new_age
     assert list(caller.stream(skill, large, timeout=SOON)) == [large, "end"]
     assert caller.describe(skill).skill == skill
     assert {one.connection_state().carrier for one in (worker, caller)} == {"websocket"}
-    assert log.has("uses WebSocket", logging.INFO)
-    assert "HTTP/2" in str(raised(new_agent, "strict", **behind | {"carrier": "http2"}))
+    assert log.has("uses WebSocket", logging.INFO) != is_module(), "only the native library falls back"
+    assert ("native library" if is_module() else "HTTP/2") in str(
+        raised(new_agent, "strict", **behind | {"carrier": "http2"})
+    )
 
 
 def test_silent_addresses_ahead_of_a_healthy_one_are_raced(relay, skill, new_agent, serving, silent_url):

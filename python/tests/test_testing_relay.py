@@ -7,6 +7,7 @@ import sys
 from unittest import mock
 
 import pytest
+from kit.backend import uses_websocket
 from kit.node import poll
 from kit.package import SOON
 from posthouse import BlockingAgent
@@ -16,7 +17,7 @@ from posthouse.testing import Relay
 @pytest.mark.own_relay
 def test_its_credential_ignores_variables(relay, sandbox):
     other = sandbox.enter_context(Relay())
-    if os.environ.get("POSTHOUSE_CARRIER") == "websocket":
+    if uses_websocket():
         other.endpoint = other.api_url
     variables = {"URL": other.api_url, "API_KEY": other.api_key, "RELAY": other.endpoint, "REGISTRY": other.registry}
     sandbox.enter_context(

@@ -27,6 +27,10 @@ def is_module() -> bool:
     return os.environ.get("POSTHOUSE_BACKEND") == "wasm"
 
 
+def uses_websocket() -> bool:
+    return is_module() or os.environ.get("POSTHOUSE_CARRIER") == "websocket"
+
+
 def backend_variables() -> dict[str, str]:
     """The variables that a child with an environment of its own requires to use the same back end."""
     names = ("POSTHOUSE_BACKEND", "POSTHOUSE_AGENT_MODULE", "POSTHOUSE_CACHE_DIR")
