@@ -2,7 +2,7 @@
 """A proxy in front of a real node lies about who joins. In a channel that requires verified members each lie ends in a
 named error or event, and the liar reads nothing. In an ordinary channel it shows as an unverified member.
 
---part calls  the lies about calls instead, which are in kit/lying_calls.py"""
+--part calls  the lies about calls instead, which are in kit/lying_calls.py; with --backend wasm, on the module"""
 
 import base64
 import contextlib

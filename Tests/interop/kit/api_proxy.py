@@ -103,7 +103,7 @@ class Request:
 
 
 class ApiProxy(Listener):
-    """Takes the agents' HTTP/2, and asks the node by HTTP/1.1."""
+    """Takes the agents' HTTP/2 or HTTP/1.1, and asks the node by HTTP/1.1."""
 
     def __init__(self, upstream: str) -> None:
         super().__init__(upstream)
@@ -137,6 +137,23 @@ class ApiProxy(Listener):
         return status, text
 
     def serve(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            start = client.recv(4, socket.MSG_PEEK | socket.MSG_WAITALL)
+            if start == b"PRI ":
+                self._serve_http2(client)
+            elif start:
+                self._serve_http1(client)
+
+    def _serve_http1(self, client: socket.socket) -> None:
+        with client.makefile("rb") as stream:
+            method, path, _ = stream.readline().decode().split()
+            headers = {name.lower(): value for name, value in http.client.parse_headers(stream).items()}
+            body = stream.read(int(headers.get("content-length", 0)))
+        status, text = self._answer(headers | {":method": method, ":path": path}, body)
+        client.sendall(b"HTTP/1.1 %d \r\nConnection: close\r\nContent-Length: %d\r\n\r\n%b" % (status, len(text), text))
+        client.shutdown(socket.SHUT_WR)
+
+    def _serve_http2(self, client: socket.socket) -> None:
         session = H2Connection(H2Configuration(client_side=False, header_encoding="utf-8"))
         # Guards the session, and is notified when a window may have grown.
         changed = threading.Condition()

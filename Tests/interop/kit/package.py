@@ -16,7 +16,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kit.backend import backend_variables
+from kit.backend import backend_variables, use_backend
 from kit.node import ROOT, Report, arguments, poll
 
 # Seconds for what should happen at once.
@@ -31,7 +31,8 @@ REPORTING = threading.Lock()
 
 def use_package(description: str | None, **options: str) -> argparse.Namespace:
     """Parses the command line; this process and its children then import the package with the build's library."""
-    a = arguments(description or "", only="", package=str(ROOT / "python"), **options)
+    a = arguments(description or "", only="", backend="", package=str(ROOT / "python"), **options)
+    use_backend(a.backend)
     use_programs(pathlib.Path(a.bin).resolve(), a.package)
     return a
 

@@ -1,6 +1,7 @@
 """A mock relay on loopback in front of a test's node. It records, rewrites and invents the messages of queues."""
 
 import concurrent.futures
+import contextlib
 import copy
 import random
 import threading
@@ -8,9 +9,11 @@ from collections.abc import Callable, Iterator
 from typing import Self
 
 import grpc
+from kit.backend import is_module
 from kit.node import Stubs, dial, poll
 from kit.package import SOON
 from kit.session_frames import Message, SessionEnd, frame, kind_of
+from kit.websocket_front import WebSocketFront
 
 
 def response(kind: str, **fields: object) -> Message:
@@ -26,6 +29,9 @@ class QueueProxy(grpc.GenericRpcHandler):
         self._threads = concurrent.futures.ThreadPoolExecutor(16)
         self._server = grpc.server(self._threads, [self])
         urls = [f"http://127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}" for _ in range(2)]
+        self._fronts = contextlib.ExitStack()
+        if is_module():
+            urls = [self._fronts.enter_context(WebSocketFront(url)).url for url in urls]
         self.settings = {"relay": ",".join(urls), "registry": registry, "nearest": False}
         self._sent: list[Message] = []
         self._told: list[Message] = []
@@ -47,6 +53,7 @@ class QueueProxy(grpc.GenericRpcHandler):
         return self
 
     def __exit__(self, *_: object) -> None:
+        self._fronts.close()
         self._server.stop(0).wait()
         self._node.close()
         self._threads.shutdown(wait=False)
