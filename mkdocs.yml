@@ -217,6 +217,7 @@ nav:
               - internals/agents.md
               - internals/client-core.md
               - internals/module-interface.md
+              - internals/module-build.md
               - internals/module-safety.md
               - internals/mls.md
               - internals/members.md

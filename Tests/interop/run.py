@@ -212,6 +212,7 @@ TESTS = [
     ("websocket-wire", ["websocket_wire.py"], (120, 120), "the websockets library at four listeners: frames, tokens, a drain"),
     ("websocket-nginx", ["websocket_nginx.py"], (600, 600), "Agent behind a plain proxy_pass: TLS, a path prefix, reloads"),
     ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds"),
+    ("module-primitives", ["module_primitives.py"], (900, 900), "the module's cryptography: vectors, OpenSSL, wiping, traps"),
     ("module-networks", ["module_networks.py"], (400, 400), "CA files, forward proxies and wrong ports on both back ends"),
     ("module-old-node", ["module_networks.py", "--old", "build"], (3600, 3600), "the module says that 0.3.0 has no WebSocket"),
     ("agent-tls-wasm", ["agent_tls.py", "--backend", "wasm", "--only", "replaced"], (180, 180), "a replaced certificate"),

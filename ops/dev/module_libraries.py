@@ -133,21 +133,25 @@ def own_apt() -> tempfile.TemporaryDirectory[str]:
 
 
 def fetch(package: str, out: Path) -> None:
-    """Downloads the newest version of a source package that the mirror has."""
+    """Downloads the newest version of a source package that the mirror has, and marks newer ones as missing."""
     options = ("-qq", "-c", f"{own_apt().name}/apt.conf", "--only-source")
     listed = set(re.findall(r"^Version: (\S+)", run("apt-cache", *options, "showsrc", package), re.MULTILINE))
     for version in sorted(listed, key=functools.cmp_to_key(newest_first)):
         command = ["apt-get", *options, "source", "--download-only", f"{package}={version}"]
         if subprocess.run(command, cwd=out, stdout=subprocess.DEVNULL, check=False).returncode == 0:
             return
-        print(f"warning: cannot download {package} {version}, so the module lacks its fixes", file=sys.stderr)
-        for part in out.iterdir():
+        for part in out.glob(f"{package}_*"):
             part.unlink()
+        (out / f"{version}.missing").touch()
     sys.exit(f"cannot download the source package {package} from these sources:\n{source_list()}")
 
 
 def newest_first(one: str, other: str) -> int:
     return 1 if subprocess.run(["dpkg", "--compare-versions", one, "gt", other], check=False).returncode else -1
+
+
+def download(package: str) -> Path:
+    return step("fetching", package, None, lambda out: fetch(package, out))
 
 
 @functools.cache
@@ -164,7 +168,7 @@ def source(library: Library) -> Path:
         shutil.rmtree(out / "source/.pc", ignore_errors=True)
         run("bash", "-ec", library.prepare, cwd=out / "source")
 
-    [description] = step("fetching", library.package, None, lambda out: fetch(library.package, out)).glob("*.dsc")
+    [description] = download(library.package).glob("*.dsc")
     return step("unpacking", library.package, (description.name, library.prepare), unpack) / "source"
 
 
@@ -186,6 +190,11 @@ def compile_files(files: list[str], flags: list[str], folder: Path, out: Path) -
 
 
 def library_objects(library: Library) -> list[Path]:
+    for missing in download(library.package).glob("*.missing"):
+        print(
+            f"warning: the module lacks the fixes of {library.package} {missing.stem}, whose download failed",
+            file=sys.stderr,
+        )
     folder = source(library)
     flags = [*COMPILER, "-w", *library.flags.split(), *(f"-I{name}" for name in library.includes.split())]
 

@@ -15,8 +15,8 @@ PRIMITIVES = "Agent/Module/Primitives"
 TARGETS: dict[str, tuple[str, ...]] = {
     "Base": (
         "Base/Base",
-        "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* Names "
-        "PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* UnreadyCause Varint",
+        "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* "
+        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* UnreadyCause Varint",
         *(f"{PRIMITIVES}/Base", "*"),
     ),
     "BaseCrypto": (
