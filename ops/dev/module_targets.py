@@ -16,7 +16,8 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "Base": (
         "Base/Base",
         "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* "
-        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* UnreadyCause Varint",
+        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* "
+        "UnreadyCause Varint",
         *(f"{PRIMITIVES}/Base", "*"),
     ),
     "BaseCrypto": (
