@@ -137,7 +137,9 @@ def for_clang(flags: Iterable[str]) -> list[str]:
 @functools.cache
 def check(name: str) -> tuple[Path, str]:
     """Compiles a target to unoptimised intermediate code. Returns the folder and the digest of its Swift module."""
-    folder = compile_target("compiling", name, ["-Onone", "-emit-module", "-avoid-emit-module-source-info"])
+    # UnportableCalls.swift deprecates the calls that fail only in the module.
+    strict = ("-Werror", "DeprecatedDeclaration")
+    folder = compile_target("compiling", name, [*strict, "-Onone", "-emit-module", "-avoid-emit-module-source-info"])
     return folder, digest((folder / f"{name}.swiftmodule").read_bytes())
 
 
