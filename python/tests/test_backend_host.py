@@ -15,7 +15,7 @@ import pytest
 import truststore
 from kit.certificates import certificates
 from kit.package import SOON, poll
-from posthouse._backend.wasm import records, tls
+from posthouse._backend.wasm import gcm, records, tls
 from posthouse._backend.wasm.claims import Claims
 from posthouse._backend.wasm.event_queue import EventQueue
 from posthouse._backend.wasm.files import Files
@@ -167,6 +167,25 @@ def test_a_lock_tells_its_holders_apart_and_ends_with_its_instance(tmp_path):
                 files.answer(question, b"")
         holder.close()
         assert other.answer(question, b"").isdigit()
+
+
+@pytest.mark.parametrize("associated", [b"", b"head"])
+def test_both_ciphers_open_each_others_data_and_refuse_changes(associated):
+    ciphers = [gcm.of_openssl(), gcm.of_cryptography()]
+    for seal, unseal in ciphers, reversed(ciphers):
+        secrets = (os.urandom(gcm.KEY_BYTES), os.urandom(gcm.NONCE_BYTES))
+        plain = os.urandom(1_001)
+        data = bytearray(plain + bytes(gcm.TAG_BYTES))
+        assert seal(1, *secrets, associated, memoryview(data))
+        assert not unseal(0, *secrets, b"other", memoryview(data.copy()))
+        for place in 0, -1:
+            changed = data.copy()
+            changed[place] ^= 1
+            assert not unseal(0, *secrets, associated, memoryview(changed))
+            assert plain[1:] not in changed
+        assert unseal(0, *secrets, associated, memoryview(data))
+        assert data.startswith(plain)
+    assert gcm.find_gcm()
 
 
 def test_either_the_claim_or_the_withdrawal_wins():

@@ -34,6 +34,7 @@ def run(settings, skill):
         line = [sys.executable, "-c", first + PRELUDE + script, json.dumps(settings("worker")), skill]
         done = subprocess.run(line, capture_output=True, text=True, timeout=170)
         assert done.returncode == 0, done.stderr
+        assert "Managed.__del__" not in done.stderr
         return done
 
     return run
@@ -175,9 +176,13 @@ print(new.call(skill, "well"))
     assert "a turn has 0 bytes" in done.stderr
 
 
-def test_cryptography_is_optional(run, serving):
+def test_the_module_encrypts_by_itself_if_the_host_has_no_cipher(run, serving):
     serving(lambda call: call.input, name="other")
     script = """
+import _ssl
+from posthouse._backend.wasm.gcm import find_gcm
+del _ssl.__file__
+assert not find_gcm()
 with posthouse.BlockingAgent(**settings) as agent:
     data = os.urandom(100_000)
     print(agent.call(skill, data) == data)

@@ -15,7 +15,7 @@ from .port import ModulePort
 from .schemas import Schemas
 
 # From this size, OpenSSL saves more than the call of an import costs.
-_BULK_BYTES = 2_048
+_BULK_BYTES = 512
 _PAUSE_REMEDY = (
     "if the handler holds Python's GIL for that long, run the work in a ProcessPoolExecutor, "
     "or give the skill a longer `lease`"

@@ -73,6 +73,8 @@ class Driver:
     def _take_inputs(self) -> list[Record]:
         inputs = self._network.news
         self._network.news = []
+        while self._mailbox.taken:
+            inputs.append(self._mailbox.taken.popleft())
         waiting = self._mailbox.inputs
         count = 0
         while waiting and count < _TURN_BYTES:
@@ -86,7 +88,7 @@ class Driver:
 
     def _carry_out(self, output: list[tuple[int, int, memoryview]]) -> None:
         mailbox = self._mailbox
-        woken = []
+        woken = {}
         answers = []
         for kind, number, body in output:
             if kind == records.WRITE:
@@ -94,7 +96,7 @@ class Driver:
             elif kind == records.EVENTS:
                 if queue := mailbox.ports.get(number):
                     queue.batches.append((body.tobytes(), tuple(mailbox.claims.withdrawn)))
-                    woken.append(queue)
+                    woken[number] = queue
             elif kind == records.ANSWER:
                 if call := mailbox.calls.get(number):
                     answers.append((call, self._read_answer(call, body)))
@@ -111,7 +113,7 @@ class Driver:
                 with contextlib.suppress(OSError):
                     os.write(_STDERR, body)
         # The program is woken last: it would compete for the GIL, and may exit as soon as its agent is closed.
-        for queue in woken:
+        for queue in woken.values():
             queue.wake()
         for call, raw in answers:
             call.end(raw)

@@ -46,7 +46,10 @@ if sys.platform == "win32":
         """Locks the file until it is closed, unless it has a lock."""
         try:
             msvcrt.locking(file.fileno(), msvcrt.LK_NBLCK, 1)
-        except PermissionError:
+        except OSError as error:
+            # Wine sets no number.
+            if error.errno not in (errno.EACCES, 0):
+                raise
             return False
         return True
 

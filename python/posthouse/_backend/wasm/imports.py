@@ -6,45 +6,18 @@ import errno
 import functools
 import hmac
 import json
-from collections.abc import Callable
+import sys
 
 from .claims import Claims
 from .files import Files
+from .gcm import KEY_BYTES, NONCE_BYTES, TAG_BYTES, Gcm, find_gcm
 
-_KEY_BYTES = 16
-_NONCE_BYTES = 12
-_TAG_BYTES = 16
+# `hmac.new` wraps this function of CPython in objects that cost as much as hashing a small message.
+_new_hmac = getattr(sys.modules.get("_hashlib"), "hmac_new", hmac.new)
+_HMAC_BYTES = 32
 _LAST_WORDS_CHARACTERS = 4_096
 # These numbers have two names.
 _CODES = {**errno.errorcode, errno.EAGAIN: "EWOULDBLOCK", errno.EDEADLK: "EDEADLK"}
-
-# Gets whether to seal, the key, the nonce, the associated data, and the data with its tag. False: the tag is wrong.
-_Gcm = Callable[[int, bytes, bytes, bytes, memoryview], bool]
-
-
-@functools.cache
-def _find_gcm() -> _Gcm | None:
-    """AES-GCM with the processor's instructions, if the package ``cryptography`` is installed and works."""
-    try:
-        from cryptography.exceptions import InvalidTag
-        from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-
-        # Old versions accept no views.
-        AESGCM(bytes(_KEY_BYTES)).encrypt(bytes(_NONCE_BYTES), memoryview(b"probe"), None)
-    except Exception:
-        return None
-
-    def run(seals: int, key: bytes, nonce: bytes, associated: bytes, data: memoryview) -> bool:
-        if seals:
-            data[:] = AESGCM(key).encrypt(nonce, data[:-_TAG_BYTES], associated)
-            return True
-        try:
-            data[:-_TAG_BYTES] = AESGCM(key).decrypt(nonce, data, associated)
-        except InvalidTag:
-            return False
-        return True
-
-    return run
 
 
 class Imports:
@@ -58,6 +31,10 @@ class Imports:
         self.last_words = ""
         self._claims = claims
         self._answer = b""
+
+    @functools.cached_property
+    def _gcm(self) -> Gcm | None:
+        return find_gcm()
 
     def _read(self, address: int, count: int) -> bytes:
         return self.memory[address : address + count].tobytes()
@@ -82,16 +59,17 @@ class Imports:
         return self._claims.withdraw(int(lease))
 
     def hmac(self, key: int, key_bytes: int, head: int, head_bytes: int, data: int, data_bytes: int, out: int) -> None:
-        state = hmac.new(self._read(key, key_bytes), self._read(head, head_bytes), "sha256")
-        state.update(self.memory[data : data + data_bytes])
-        self.memory[out : out + state.digest_size] = state.digest()
+        memory = self.memory
+        state = _new_hmac(memory[key : key + key_bytes].tobytes(), memory[head : head + head_bytes], "sha256")
+        state.update(memory[data : data + data_bytes])
+        memory[out : out + _HMAC_BYTES] = state.digest()
 
     def gcm(self, seals: int, key: int, nonce: int, extra: int, extra_bytes: int, data: int, data_bytes: int) -> int:
-        if not (run := _find_gcm()):
+        if not (run := self._gcm):
             return -1
-        view = self.memory[data : data + data_bytes + _TAG_BYTES]
+        view = self.memory[data : data + data_bytes + TAG_BYTES]
         associated = self._read(extra, extra_bytes)
-        return run(seals, self._read(key, _KEY_BYTES), self._read(nonce, _NONCE_BYTES), associated, view)
+        return run(seals, self._read(key, KEY_BYTES), self._read(nonce, NONCE_BYTES), associated, view)
 
     def print(self, text: int, text_bytes: int) -> None:
         words = self.last_words + self._read(text, text_bytes).decode(errors="replace")

@@ -11,6 +11,7 @@ import math
 import os
 import struct
 import time
+import weakref
 from collections.abc import Callable, Sequence
 
 import wasmtime
@@ -66,6 +67,8 @@ class Instance:
         self.next_timer = math.inf
         self._imports = imports
         self._store = store = wasmtime.Store(compiled.engine)
+        # The store's own finalizer fails while the interpreter exits, and then a daemon thread may still use it.
+        weakref.finalize(self, _ffi.wasmtime_store_delete, store._consume()).atexit = False
         # wasmtime and `_call` have the addresses of these objects.
         self._pinned: list[object] = []
         self._slot = _Slot()

@@ -35,6 +35,8 @@ class Mailbox:
         self.host_thread = 0
         # The windows of calls bound the frames in here. A request for health is queued as the call that waits for it.
         self.inputs: deque[Record | tuple[int, int, ModuleCall]] = deque()
+        # These records cause no turn, but wait for the next one.
+        self.taken: deque[Record] = deque()
         self.calls: dict[int, ModuleCall] = {}
         self.ports: dict[int, EventQueue] = {}
         self.claims = Claims()

@@ -49,7 +49,7 @@ class ModulePort:
             parts = []
             while queue.batches:
                 parts.append(queue.batches.popleft()[0])
-            self._mailbox.inputs.append((records.TAKEN, self._number, b""))
+            self._mailbox.taken.append((records.TAKEN, self._number, b""))
             reader.receive(b"".join(parts))
         if failure:
             reader.close(lambda: copy_error(failure))
