@@ -11,6 +11,7 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import certifi
 import pytest
 import truststore
 from kit.certificates import certificates
@@ -148,11 +149,15 @@ def test_a_closed_dial_ends_in_silence(network, listener, pki):
     assert network.news == []
 
 
-def test_only_the_systems_cas_come_from_truststore(monkeypatch):
-    monkeypatch.delenv("SSL_CERT_DIR", raising=False)
+def test_macos_trusts_the_bundle_of_certifi(monkeypatch, tmp_path, pki):
+    (tmp_path / "bundle").write_text(pki[0])
+    monkeypatch.setattr(certifi, "where", lambda: str(tmp_path / "bundle"))
     monkeypatch.setattr(sys, "platform", "darwin")
+    assert ssl.PEM_cert_to_DER_cert(pki[0]) in tls._system_context.__wrapped__("", "").get_ca_certs(binary_form=True)
+
+
+def test_a_program_with_truststore_does_not_widen_a_private_ca(monkeypatch):
     monkeypatch.setattr(ssl, "SSLContext", truststore.SSLContext)
-    assert type(tls._system_context("")) is truststore.SSLContext
     assert type(tls._new_context()) is not truststore.SSLContext
 
 

@@ -1,4 +1,4 @@
-"""Opens one connection. This has a thread of its own, as the resolver and the check of a certificate can block."""
+"""Opens one connection. This has a thread of its own, as the resolver can block and CAs take long to load."""
 
 from __future__ import annotations
 

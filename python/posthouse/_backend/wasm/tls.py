@@ -42,37 +42,34 @@ def _private_context(ca: str) -> ssl.SSLContext:
     return context
 
 
+def _find_bundle() -> str:
+    """Windows stores a public CA only once it has used it, and python.org's build for macOS has none."""
+    if sys.platform in ("win32", "darwin"):
+        with contextlib.suppress(ImportError):
+            import certifi
+
+            return certifi.where()
+    # On Windows, any user could create these paths.
+    return next(filter(os.path.isfile, _BUNDLES), "") if sys.platform != "win32" else ""
+
+
 @functools.lru_cache(4)
-def _openssl_context(more_ca: str, directories: str) -> ssl.SSLContext:
+def _system_context(more_ca: str, directories: str) -> ssl.SSLContext:
+    """OpenSSL checks the chain on every system. The check of truststore accepts an unknown CA in Wine."""
     context = _new_context()
     for directory in filter(None, directories.split(os.pathsep)):
         context.load_verify_locations(capath=directory)
     if not directories:
-        context.load_default_certs()
+        # A source that cannot be read adds no CA.
+        with contextlib.suppress(OSError):
+            context.load_default_certs()
         loaded = os.path.realpath(ssl.get_default_verify_paths().cafile or os.devnull)
-        bundle = next(filter(os.path.isfile, _BUNDLES), "") if sys.platform != "win32" else ""
-        if bundle and os.path.realpath(bundle) != loaded:
+        if (bundle := _find_bundle()) and os.path.realpath(bundle) != loaded:
             with contextlib.suppress(OSError):
                 context.load_verify_locations(bundle)
     if more_ca:
         context.load_verify_locations(cadata=more_ca)
     return context
-
-
-def _system_context(more_ca: str) -> ssl.SSLContext:
-    """Windows fetches its roots on demand, and macOS has them in keychains, so truststore asks those systems."""
-    directories = os.environ.get("SSL_CERT_DIR", "")
-    if sys.platform in ("win32", "darwin") and not directories:
-        with contextlib.suppress(ImportError):
-            import truststore
-
-            # It changes its settings while it wraps a connection, so no two threads share one.
-            context: ssl.SSLContext = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.set_alpn_protocols(["http/1.1"])
-            if more_ca:
-                context.load_verify_locations(cadata=more_ca)
-            return context
-    return _openssl_context(more_ca, directories)
 
 
 def check_ca(ca: str) -> None:
@@ -91,8 +88,7 @@ def describe(error: ssl.SSLError) -> dict[str, str]:
     """The fields of the record ``CLOSED``."""
     text = _words(error)
     if isinstance(error, ssl.SSLCertVerificationError):
-        cause = getattr(error, "verify_message", text)
-        return {"text": f"certificate verify failed: {cause}", "reason": "untrusted_certificate"}
+        return {"text": text, "reason": "untrusted_certificate"}
     return {"text": text, "reason": next((name for words, name in _REASONS if re.search(words, text)), "tls_failed")}
 
 
@@ -100,13 +96,16 @@ class Session:
     """One connection's TLS, over buffers: an ``SSLSocket`` would make system calls for each record."""
 
     def __init__(self, settings: dict[str, str]) -> None:
-        context = _private_context(settings["ca"]) if "ca" in settings else _system_context(settings.get("more_ca", ""))
+        if "ca" in settings:
+            context = _private_context(settings["ca"])
+        else:
+            context = _system_context(settings.get("more_ca", ""), os.environ.get("SSL_CERT_DIR", ""))
         self.incoming = ssl.MemoryBIO()
         self.outgoing = ssl.MemoryBIO()
         self._state = context.wrap_bio(self.incoming, self.outgoing, server_hostname=settings["name"])
 
     def shake_hands(self) -> bool:
-        """Whether the handshake has ended. The system's check of a certificate may wait for the network."""
+        """Whether the handshake has ended."""
         try:
             self._state.do_handshake()
         except ssl.SSLWantReadError:
