@@ -62,6 +62,7 @@ TESTS = [
     ("python-wasm", [PYTEST, "--backend", "wasm", "-m", "not slow", "-n", "3"], (900, 900), "the SDK on the module"),
     ("windows-python", ["windows_python.py"], (900, 900), "in Wine: files, Ctrl-C, drains by Ctrl-Break, .cmd servers"),
     ("python-wire", [PYTEST, "-k", "test_clients or test_restarts or test_skytale_sdk"], (300, 300), "its cases for --http3"),
+    ("agent-directory", ["agent_directory.py"], (300, 300), "one directory on both back ends: kills, locks, damage, full disks"),
     ("large-sequences", ["large_sequences.py"], (240, 240), "sequences above 2^53 in Python, Node.js and the CLI"),
     ("langchain", ["frameworks.py", "--framework", "langchain"], (600, 600), "its agents as skills, and skills as their tools"),
     ("openai-agents", ["frameworks.py", "--framework", "openai_agents"], (600, 600), "the same for the OpenAI Agents SDK"),
@@ -288,13 +289,14 @@ TESTS = [
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
-        "python-websocket", "python-wasm", "nodejs-wasm", "silent-region",
+        "python-websocket", "python-wasm", "agent-directory", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # With --core, these tests run in a short form.
 CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
+                "agent-directory": ["--hosts", "python"],
                 "python-websocket": ["-m", "quick", "-n", "0"],
                 "python-wasm": ["-m", "quick and not channels and not registry", "-n", "0"],
                 "nodejs-wasm": ["--parts", "suite", "--files", "backends.mjs,calls.mjs"],
