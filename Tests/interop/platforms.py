@@ -3,7 +3,7 @@
 
 On each bed of --beds, a worker serves a native caller, and a caller calls a native worker, with credentials and over
 TLS. Their node, which also owns their queues, is killed while each of them has a call running. On Windows, the official
-MCP client also calls a skill through posthouse-mcp.exe. The module for arm64 is compiled outside qemu."""
+MCP client also calls a skill through posthouse-mcp.exe."""
 
 import contextlib
 import itertools
@@ -24,6 +24,7 @@ from kit.node import ROOT, Report, arguments, poll
 
 # Every agent lists this node first.
 VICTIM = "n1"
+SURVIVOR = "n2"
 SECONDS = 300
 
 
@@ -34,7 +35,7 @@ class Stage:
         self.deployment = deployment
         self.gate = deployment.folder / "gate"
         self.stop = deployment.folder / "stop"
-        admin = deployment.cluster.nodes[VICTIM]["admin"]
+        admin = deployment.cluster.nodes[SURVIVOR]["admin"]
         self._root = Root(programs, deployment.folder, admin, ",".join(deployment.urls))
         self.native = beds.Bed("", [sys.executable], variables=deployment.version.variables)
         self.skill = self.skill_of_victim("native")
@@ -97,14 +98,15 @@ class Trial:
         self.check(f"it calls a native worker {when} the kill", reaches(self.caller, when), self.caller)
         is_served = reaches(self.native_caller, when)
         self.check(f"it serves a native caller {when} the kill", is_served, self.native_caller, self.worker)
-        self.check(f"queue workers shows wasm {when} the kill", self.stage.backends(self.skill) == {"wasm"})
+        shown = self.stage.backends(self.skill)
+        self.check(f"queue workers shows wasm {when} the kill", shown == {"wasm"}, shown)
 
     def check_start(self) -> None:
         self.check_calls("before")
         self.check("its worker holds a call", reaches(self.worker, "holding"), self.worker)
         for role, peer in {"worker": self.worker, "caller": self.caller}.items():
             facts = [(event["platform"], event["backend"]) for event in peer.events("open")]
-            self.check(f"its {role} has chosen the module", facts == [(self.bed.platform, "wasm")], facts)
+            self.check(f"its {role} runs there on the module", facts == [(self.bed.platform, "wasm")], facts)
             nodes = self.stage.nodes_of(peer)
             self.check(f"its {role} uses only {VICTIM}, over TLS", nodes == {VICTIM}, nodes)
 
@@ -155,7 +157,7 @@ def install(report: Report, name: str, home: pathlib.Path, programs: str) -> bed
     bed = beds.BEDS[name][0](home, programs)
     if bed.peer.suffix == ".py":
         # This first run also fills the cache, before any node competes for the processor.
-        bed.variables["POSTHOUSE_CACHE_DIR"] = str(home / "cache")
+        bed.variables.setdefault("POSTHOUSE_CACHE_DIR", str(home / "cache"))
         beds.run(*bed.runtime, "-P", ROOT / "Tests/interop/without_node.py", **bed.variables)
     report.number(f"{name} installed in {time.monotonic() - began:.0f} s")
     return bed

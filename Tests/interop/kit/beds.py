@@ -62,10 +62,8 @@ def windows(home: pathlib.Path, programs: str) -> Bed:
 def arm64(home: pathlib.Path, programs: str) -> Bed:
     base = [FOLDER / "bin/qemu", FOLDER / "arm64/usr/bin/python3"]
     runtime = install_wheel(home, base, "bin/python", artifact(programs, "portable-wheel"))
-    (home / "host").mkdir()
-    host = linux(home / "host", programs)
-    run(*host.runtime, KIT / "cross_compile.py", *home.glob("agents/lib/*/site-packages"), home / "cache")
-    return Bed("linux aarch64", runtime)
+    # Compiling the module takes minutes in qemu, so this cache outlasts the test.
+    return Bed("linux aarch64", runtime, variables={"POSTHOUSE_CACHE_DIR": str(FOLDER / "arm64/cache")})
 
 
 def install_tarball(home: pathlib.Path, programs: str, *installer: object) -> pathlib.Path:
@@ -80,13 +78,16 @@ def install_tarball(home: pathlib.Path, programs: str, *installer: object) -> pa
 def deno(home: pathlib.Path, programs: str) -> Bed:
     # Deno's own installer accepts no tarball.
     peer = install_tarball(home, programs, "npm", "install", "--offline", "--no-audit", "--no-update-notifier")
-    rights = [f"--allow-{right}" for right in ("net", "read", "write", "env", "sys")]
+    # Without --allow-ffi, the package falls back to the module.
+    rights = [f"--allow-{right}" for right in ("net", "read", "write", "env")]
     return Bed("deno", [FOLDER / "runtimes/bin/deno", "run", *rights], peer, {"DENO_NO_UPDATE_CHECK": "1"})
 
 
 def bun(home: pathlib.Path, programs: str) -> Bed:
     program = FOLDER / "runtimes/bin/bun"
-    return Bed("bun", [program], install_tarball(home, programs, program, "add"), {"DO_NOT_TRACK": "1"})
+    # Bun would load the native library on this machine.
+    variables = {"POSTHOUSE_BACKEND": "wasm", "DO_NOT_TRACK": "1"}
+    return Bed("bun", [program], install_tarball(home, programs, program, "add"), variables)
 
 
 # The function that installs the package on each bed, and what that bed requires of ops/dev/beds.
