@@ -1,13 +1,15 @@
 // The choice of the back end, and the module's thread.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { promisify } from "node:util";
 import { backend, NEEDS, open, own, program, reload, replica, runtime, served, test, until } from "./kit.mjs";
 
 test("an idle agent lets the program end, and a preload runs once", async () => {
   const { skill } = await served(() => "answer");
   writeFileSync("preload.cjs", `require("node:fs").writeSync(1, "preload ");`);
-  const text = `const agent = await Agent.open("${own("idle")}"); console.log(await agent.call("${skill}"), agent.health.backend);`;
+  const text = `const agent = await Agent.open("${own("idle")}");
+    console.log(await agent.call("${skill}"), agent.health.backend);`;
   const said = await program(text, runtime === "node" ? { NODE_OPTIONS: "--require ./preload.cjs" } : {});
   assert.equal(said, `0 ${runtime === "node" ? "preload " : ""}answer ${backend}`);
 });
@@ -20,7 +22,9 @@ test("an agent with a long name has a directory", async () => {
 
 test("a package whose library does not load uses the module, and one without its files says why", async () => {
   const copy = own("copy");
-  for (const name of ["dist", "package.json"]) cpSync(`../node_modules/posthouse/${name}`, `${copy}/${name}`, { recursive: true });
+  for (const name of ["dist", "package.json"]) {
+    cpSync(`../node_modules/posthouse/${name}`, `${copy}/${name}`, { recursive: true });
+  }
   cpSync(process.env.POSTHOUSE_AGENT_MODULE, `${copy}/posthouse.wasm`, { dereference: true });
   cpSync("kit.mjs", `${copy}/lib/posthouse.node`);
   const text = `const copy = await import("./${copy}/dist/index.js");
@@ -120,9 +124,10 @@ test("Deno needs four permissions, and names a missing one", async () => {
     const agent = await Agent.open("limited", { dataDir: "limited" });
     console.log(await agent.call("${skill}", 1, { timeoutMs: 5000 }), agent.health.backend);`);
   const flags = ["--allow-env", "--allow-read", "--allow-write=limited", "--allow-net=127.0.0.1"];
-  // Deno would add --allow-all to the words of its own program.
   const run = (/** @type {string[]} */ granted) =>
-    String(execFileSync("env", ["POSTHOUSE_BACKEND=", process.execPath, "run", ...granted, "limited.mjs"], { stdio: "pipe" }));
-  assert.equal(run(flags), "answer wasm\n");
-  for (const missing of flags) assert.throws(() => run(flags.filter((flag) => flag !== missing)), new RegExp(missing.split("=")[0]));
+    promisify(execFile)("env", ["POSTHOUSE_BACKEND=", process.execPath, "run", ...granted, "limited.mjs"]);
+  assert.equal((await run(flags)).stdout, "answer wasm\n");
+  for (const missing of flags) {
+    await assert.rejects(run(flags.filter((flag) => flag !== missing)), new RegExp(missing.split("=")[0]));
+  }
 }, NEEDS.module || (runtime !== "deno" && "requires Deno"));

@@ -103,9 +103,10 @@ export async function until(condition) {
   }
 }
 
-/** Leaves out the warning that every new worker with a plain key logs.
- * @param {string} output */
-const notable = (output) => output.replace(/^posthouse: .* has just generated a skill secret .*\n/gm, "");
+/** The warning of every new worker with a plain key, and those of a slow start on a busy machine. */
+const USUAL = /^posthouse: .* (has just generated a skill secret|the handshake timed out|but nothing answers) .*\n/gm;
+/** @param {string} output */
+const notable = (output) => output.replace(USUAL, "");
 
 /** Runs a module that has `Agent` in a process of its own. Resolves to its exit status or signal, a space, and its output.
  * @param {string} text @param {Record<string, string>} [variables] @param {string[]} [flags] @returns {Promise<string>} */

@@ -17,7 +17,8 @@ const UNTRUSTED = "untrusted_certificate";
 function certify(name, names) {
   const key = `-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ${name}.key`;
   const leaf = ` -CA ours.pem -CAkey ours.key -addext subjectAltName=${names} -addext basicConstraints=CA:FALSE`;
-  execFileSync("openssl", `req -x509 ${key} -out ${name}.pem -subj /CN=${name}${names ? leaf : ""}`.split(" "), { stdio: "pipe" });
+  const command = `req -x509 ${key} -out ${name}.pem -subj /CN=${name}${names ? leaf : ""}`;
+  execFileSync("openssl", command.split(" "), { stdio: "pipe" });
   return readFileSync(`${name}.pem`, "utf8");
 }
 

@@ -168,7 +168,7 @@ declare module "node:fs" {
   function closeSync(file: number): void;
   function statSync(path: string): { mode: number; uid: number; gid: number };
   function chmodSync(path: string, mode: number): void;
-  function realpathSync(path: string): string;
+  const realpathSync: { (path: string): string; native(path: string): string };
   function readFileSync(path: string): Buffer;
   function readdirSync(path: string): string[];
   function mkdirSync(path: string, options: { recursive: true; mode?: number }): unknown;

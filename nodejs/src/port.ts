@@ -210,7 +210,8 @@ export class Port {
     const frames = this.output;
     this.output = [];
     if (frames.length === 0 || this.isClosed) return;
-    if (addon.sendFrames(this.port, Buffer.concat(frames)) !== 0) throw new Error("posthouse: the library has refused a frame");
+    const batch = frames.length === 1 ? frames[0] : Buffer.concat(frames);
+    if (addon.sendFrames(this.port, batch) !== 0) throw new Error("posthouse: the library has refused a frame");
   }
 
   claim(lease: number): boolean {

@@ -4,7 +4,7 @@ import { setTimeout } from "node:timers";
 import { isMainThread } from "node:worker_threads";
 import { seconds } from "./input";
 import { addon } from "./native";
-import { STOP_SIGNAL } from "./runtime";
+import { deno, STOP_SIGNAL } from "./runtime";
 
 /** Marks the listener of each copy of this package. */
 const OURS = Symbol.for("posthouse.sigterm");
@@ -15,9 +15,11 @@ const EXIT_STATUS = 143;
 
 const servers = new Set<{ graceMs: number; drain: () => void }>();
 let isTerminating = false;
+/** Deno calls listeners in the order of their addition, so one that was added by `once` may be gone before ours runs. */
+let hasJustListened = false;
 
 function programListens(): boolean {
-  return process.listeners(STOP_SIGNAL).some((other) => !(OURS in other));
+  return hasJustListened || process.listeners(STOP_SIGNAL).some((other) => !(OURS in other));
 }
 
 /** A blocked event loop gets the longest grace period, and a second more. */
@@ -28,6 +30,12 @@ function resetWatchdog(): void {
 
 function noteListener(event: unknown, other: object): void {
   if (event === STOP_SIGNAL && !(OURS in other)) addon.resetWatchdog(0);
+}
+
+function noteRemoval(event: unknown, other: object): void {
+  if (event !== STOP_SIGNAL || OURS in other) return;
+  hasJustListened = true;
+  queueMicrotask(() => (hasJustListened = false));
 }
 
 function receiveSignal(): void {
@@ -46,12 +54,14 @@ function listen(): void {
   // Ahead of the program's listeners, because one that was added by `once` is gone after its turn.
   process.prependListener(STOP_SIGNAL, receiveSignal);
   process.prependListener("newListener", noteListener);
+  if (deno) process.prependListener("removeListener", noteRemoval);
   if (process.listeners(STOP_SIGNAL).length === 1) addon.installWatchdog();
 }
 
 function unlisten(): void {
   process.removeListener(STOP_SIGNAL, receiveSignal);
   process.removeListener("newListener", noteListener);
+  process.removeListener("removeListener", noteRemoval);
   // Another copy of the package may still drain.
   if (isTerminating && process.listeners(STOP_SIGNAL).length === 0) {
     setTimeout(() => process.exit(EXIT_STATUS), EXIT_MS).unref();

@@ -58,7 +58,7 @@ export class ModuleBackend implements Addon {
   /** The attached ports of the running instance. */
   private readonly ports = new Map<number, PortState>();
   private listener: (id: number) => void = () => {};
-  private isKeptAlive = false;
+  private holdsProcess = false;
   private idleTimer?: Timeout;
 
   /** Throws if a file of the package is missing. */
@@ -74,8 +74,8 @@ export class ModuleBackend implements Addon {
   }
 
   keepAlive(isOn: 0 | 1): void {
-    this.isKeptAlive = isOn === 1;
-    this.thread?.keepAlive(this.isKeptAlive);
+    this.holdsProcess = isOn === 1;
+    this.thread?.keepAlive(this.holdsProcess);
   }
 
   /** Only the methods of channels have data. */
@@ -180,7 +180,7 @@ export class ModuleBackend implements Addon {
     } catch (error) {
       throw new PosthouseError(`runtime error: the module's worker thread cannot start: ${describe(error)}`, "internal");
     }
-    thread.keepAlive(this.isKeptAlive);
+    thread.keepAlive(this.holdsProcess);
     for (const [id, { method, answer }] of this.tickets) {
       if (!answer) thread.send(Input.Call, id, Buffer.from(`${method}\0{}`));
     }

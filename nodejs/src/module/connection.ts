@@ -84,10 +84,10 @@ export class Connection {
 
   private handshake(order: TlsOrder): void {
     const { name } = order;
-    const authorities = this.trust.options(order);
-    if (!authorities) return this.end(untrusted("no CA is trusted"));
+    const context = this.trust.options(order);
+    if (!context) return this.end(untrusted("no CA is trusted"));
     const socket = connect({
-      ...authorities,
+      ...context,
       socket: this.tcp,
       host: name,
       servername: isIP(name) ? undefined : name,

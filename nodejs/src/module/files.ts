@@ -7,7 +7,7 @@ import { syncDirectory } from "../folders";
 import { isWindows } from "../runtime";
 import { tryLock } from "./lock";
 import { NO_BYTES } from "./records";
-import { checkAuthorities } from "./trust";
+import { checkCas } from "./trust";
 
 /** Each `op` has some of the fields. */
 interface Question {
@@ -51,11 +51,13 @@ function write(descriptor: number, data: Buffer, offset: number): void {
 }
 
 function realPath(path: string): string {
+  // On Windows, only the system's function accepts the prefix of long paths.
+  const follow = path.startsWith("\\\\?\\") ? fs.realpathSync.native : fs.realpathSync;
   try {
-    return fs.realpathSync(path);
+    return follow(path);
   } catch (error) {
     if (codeOf(error) !== "ENOENT") throw error;
-    return join(fs.realpathSync(dirname(path)), basename(path));
+    return join(follow(dirname(path)), basename(path));
   }
 }
 
@@ -104,7 +106,7 @@ export class Files {
       case "make_private":
         return makePrivate(path);
       case "check_ca":
-        return checkAuthorities(data.toString());
+        return checkCas(data.toString());
       case "make_directory":
         return void fs.mkdirSync(path, { recursive: true, mode: 0o700 });
       case "lock":

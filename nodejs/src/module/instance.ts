@@ -93,7 +93,8 @@ export class Instance {
       return this.answer.length;
     } catch (error) {
       // The module names the file itself: "ENOENT: no such file or directory, open 'x'" becomes the middle part.
-      const text = (error as Error).message.replace(/^E[A-Z]+: ([^,]+),.*/s, "$1");
+      // Deno puts the number and the path behind the text.
+      const text = (error as Error).message.replace(/^E[A-Z]+: ([^,]+),.*/s, "$1").replace(/ \(os error \d+\).*/s, "");
       this.answer = jsonBytes({ code: String(codeOf(error) ?? "EIO"), text });
       return -this.answer.length;
     }

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { MessageChannel, MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
 import { describe } from "../errors";
+import { deno, isBun } from "../runtime";
 import { claimOffered, makeClaimTable } from "./claims";
 import { Input, leaseBytes, Output, readRecords, Records } from "./records";
 
@@ -53,7 +54,9 @@ export class ModuleThread {
     const workerData: ThreadData = { module, claims: this.claims, replies: port2, replyCount: this.replyCount };
     // The program's flags and NODE_OPTIONS stay out: --input-type would fail the thread, and a preload would run again in it.
     const isolation = { execArgv: [], env: { PATH: process.env.PATH ?? "" } };
-    this.worker = new Worker(threadFile(), { workerData, transferList: [port2], ...isolation });
+    // By default, Node.js would open the program's standard streams for the thread, which does not use them.
+    const streams = deno || isBun ? {} : { stdout: true, stderr: true };
+    this.worker = new Worker(threadFile(), { workerData, transferList: [port2], ...isolation, ...streams });
     this.worker.on("message", (message: FromThread) => this.receive(message));
     this.worker.on("error", (error: unknown) => this.fail(describe(error)));
     this.worker.on("exit", () => this.fail("its thread has ended"));

@@ -58,7 +58,7 @@ function fromSystem(): string[] {
 }
 
 /** Throws unless TLS can use the CAs. A context would skip a damaged one without an error. */
-export function checkAuthorities(pem: string): void {
+export function checkCas(pem: string): void {
   const parsed = certificatesIn(pem).map((certificate) => new X509Certificate(certificate));
   if (parsed.length === 0) throw new Error("there is no certificate");
 }
@@ -66,9 +66,9 @@ export function checkAuthorities(pem: string): void {
 /** Whether one of the CAs has signed the certificate itself. Bun adds its built-in CAs to the given ones, and hides the chain. */
 export function isIssuedBy(pem: string, certificate: Uint8Array): boolean {
   const leaf = new X509Certificate(certificate);
-  return certificatesIn(pem).some((authority) => {
+  return certificatesIn(pem).some((ca) => {
     try {
-      return leaf.verify(new X509Certificate(authority).publicKey);
+      return leaf.verify(new X509Certificate(ca).publicKey);
     } catch {
       return false;
     }
@@ -84,7 +84,7 @@ export class Trust {
   options(order: TlsOrder): object | undefined {
     const key = JSON.stringify([order.ca, order.more_ca, this.directories]);
     if (!this.contexts.has(key)) {
-      const options = { ca: this.authorities(order), minVersion: "TLSv1.2" };
+      const options = { ca: this.chooseCas(order), minVersion: "TLSv1.2" };
       if (options.ca.length === 0) return undefined;
       if (this.contexts.size >= CONTEXTS) this.contexts.clear();
       this.contexts.set(key, { ...options, secureContext: tls.createSecureContext(options) });
@@ -92,7 +92,7 @@ export class Trust {
     return this.contexts.get(key);
   }
 
-  private authorities({ ca, more_ca: more }: TlsOrder): string[] {
+  private chooseCas({ ca, more_ca: more }: TlsOrder): string[] {
     if (ca !== undefined) return certificatesIn(ca);
     if (!this.directories) return [...certificatesIn(more), ...fromSystem()];
     // SSL_CERT_FILE replaces the system's bundle, and SSL_CERT_DIR its directory, which has the same CAs.
