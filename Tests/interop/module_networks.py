@@ -93,7 +93,9 @@ class Site:
             self.case.check(f"{client} ends well", (done.returncode, len(said)) == (0, len(rows)), done.stderr[-900:])
             self.case.check(f"{client} shows no password", "mistyped" not in done.stdout + done.stderr)
             for (name, _, words), text in zip(rows, said, strict=False):
-                self.case.check(f"{client}: {name}", words in text, text)
+                # Only a proxy's refusal counts as an outage, for which an agent waits.
+                is_late = "no answer in time" in text and "HTTP status 407" not in words
+                self.case.check(f"{client}: {name}", words in text and not is_late, text)
 
 
 def ca_files(case: Case) -> None:

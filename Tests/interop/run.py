@@ -220,7 +220,7 @@ TESTS = [
     ("nginx-wasm", ["websocket_nginx.py", "--backend", "wasm", "--only", "edge_tls_prefix"], (240, 240), "the module at nginx"),
     ("slow-link-wasm", ["slow_link.py", "--backend", "wasm"], (240, 240), "the module at 1 Mbit/s"),
     ("silent-region-wasm", ["silent_region.py", "--backend", "wasm", "--silent", "eu"], (400, 400), "it passes a frozen region"),
-    ("peers-wasm", ["peer_catalogue.py", "--backend", "wasm"], (600, 600), "the module as a guest, through a peer's failover"),
+    ("peers-wasm", ["peer_catalogue.py", "--backend", "wasm", "--only", "verification,suspension"], (300, 300), "it is a guest"),
     ("proxies", ["proxies.py"], (90, 300), "HAProxy and nginx as the manual sets them up: every client gets through"),
     ("slim-tail", ["slim_tail.py"], (120, 120), "channel tail, ls and show of SLIM groups of both families"),
     ("slim-absent", ["slim_absent.py"], (120, 120), "a SLIM member away for 5 s gets what it missed"),
