@@ -252,7 +252,7 @@ def check_copies(report, probe):
     for data, count in ((b"a", 0), (b"a", 1), (noise(5000), 3)):
         joined = data[count:] * 2 + data[1:] + data[-2:] + data[1:]
         report.check(f"copies of {len(data)} bytes less {count}", probe("copy", data, count) == joined[1:] + joined[:1])
-    report.check("removing too much traps", probe.last_words("copy", "ab", 3) == "")
+    report.check("removing too much traps", "cannot remove" in str(probe.last_words("copy", "ab", 3)))
 
 
 def check_traps(report, start):

@@ -21,7 +21,7 @@ extension Array where Element == UInt8 {
   }
 
   public mutating func removeFirst(_ removed: Int) {
-    precondition(removed >= 0 && removed <= count)
+    invariant(removed >= 0 && removed <= count, "cannot remove more bytes than an array has")
     withUnsafeMutableBytes { $0.copyMemory(from: UnsafeRawBufferPointer(rebasing: $0[removed...])) }
     removeSubrange((count - removed)..<count)
   }
