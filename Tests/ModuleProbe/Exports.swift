@@ -3,8 +3,8 @@ import BaseCrypto
 import CModuleHost
 import CallVectors
 
-// The exports of a module that has the core's sources and primitives, and tests in place of an agent. Tests/interop/module_probe.py
-// is its host, and reads what it prints.
+// The exports of a module that has the core's sources and primitives, and tests in place of an agent.
+// Tests/interop/module_probe.py is its host, and reads what it prints.
 
 nonisolated(unsafe) private var current: DecoderRun?
 

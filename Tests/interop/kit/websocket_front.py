@@ -70,7 +70,8 @@ class WebSocketFront:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._server.shutdown()
+        # The agent has closed its sockets, and a second close would race with that.
+        self._server.shutdown(close_connections=False)
         self._upstream.close()
 
     def _serve(self, socket: ServerConnection) -> None:
