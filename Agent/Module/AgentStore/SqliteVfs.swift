@@ -2,7 +2,7 @@ internal import BaseCrypto
 internal import CSqlite
 internal import ModuleHost
 
-/// SQLite calls this function once, before it opens its first database. No Swift calls it, so it would be dropped without `@used`.
+/// SQLite calls this function once, before it opens its first database. No Swift calls it, so it requires `@used`.
 @used
 @_cdecl("sqlite3_os_init")
 public func registerSqliteVfs() -> Int32 {

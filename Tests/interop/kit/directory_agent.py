@@ -1,4 +1,4 @@
-"""Runs the commands of agent_directory.py: each is a line of JSON, and gets one as its answer. Arguments: URL API_KEY."""
+"""Runs the commands of agent_directory.py. Commands and answers are lines of JSON. Arguments: URL API_KEY."""
 
 import itertools
 import json
