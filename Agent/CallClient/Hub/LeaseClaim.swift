@@ -65,7 +65,7 @@ package final class LeaseClaim: Sendable {
   /// Returns true if no handler has started, and then none will.
   func withdraw() -> Bool {
     state.withLock { state in
-      settleWithHost(&state)
+      askHost(&state)
       if state.begunAt != nil { return false }
       state.isLost = true
       return true
@@ -75,7 +75,7 @@ package final class LeaseClaim: Sendable {
   /// Ends the lease against its handler's will, and calls the listeners.
   func lose() {
     let listeners = state.withLock { state in
-      settleWithHost(&state)
+      askHost(&state)
       state.isLost = true
       return exchange(&state.listeners, with: [:])
     }
@@ -83,7 +83,7 @@ package final class LeaseClaim: Sendable {
   }
 
   /// Learns of a claim that the host has granted and not yet reported. After this, the host grants none.
-  private func settleWithHost(_ state: inout State) {
+  private func askHost(_ state: inout State) {
     guard state.begunAt == nil, !state.isLost, !loop.withdraw(lease: handle) else { return }
     state.begunAt = loop.readClock()
   }

@@ -18,8 +18,9 @@ package struct GivenTrust {
     let agent = MemberName(tenant: try MemberName.checked(tenant: tenant), name: name)
     let fingerprint: String = try Fingerprint.read(pasted: fingerprint)
     let wasDistrusted: Bool = roots.isDistrusted(fingerprint)
-    try roots.endDistrust(of: fingerprint)
     try pins.pin(agent, fingerprint: fingerprint, isVerified: true)
+    // The distrust ends last, so that a retry after a failed write still reports it.
+    try roots.endDistrust(of: fingerprint)
     return wasDistrusted
   }
 
