@@ -37,6 +37,9 @@ struct ModuleLookups {
       searching: fields.optional("words") ?? "", pattern: fields.optional("pattern"),
       tags: fields.optionalStrings("tags"), tenant: fields.optional("tenant"),
       limit: fields.integer("limit") ?? 0, pageToken: fields.optional("page_token"))
+    if try fields.optionalFlag("include_registry") == true {
+      link.monitor.warn("the registry is left out of searches: it requires the native library")
+    }
     bound(ticket, by: fields.givenTimeout, "searching the catalogue") { steps in
       steps.current = catalogue.search(query, steps.then { steps.answer(Answer(json: $0.json)) })
     }
@@ -57,18 +60,37 @@ struct ModuleLookups {
     try require(!skill.isEmpty, "discover requires a skill's name")
     let limit: Int = fields.integer("limit") ?? 100
     bound(ticket, by: Self.discoverTimeout, "discovering \(skill)") { steps in
-      func merge(_ listed: [ListedSkill], _ tenant: String?) {
-        let merge = DiscoveryMerge(
-          skill: skill, tags: fields.strings("tags"), ownTenant: tenant, listed: listed)
-        steps.current = exports.find(skill, within: Self.discoverTimeout) { exported in
-          let found: [FoundAgent] = merge.agents(registered: [], exported: exported)
-          steps.answer(Answer(found: Array(found.prefix(limit > 0 ? limit : .max))))
+      func list(for tenant: String?, beside exported: [FoundAgent]) {
+        steps.current = namesakes(
+          skill, isOptional: !exported.isEmpty,
+          steps.then { listed in
+            let merge = DiscoveryMerge(
+              skill: skill, tags: fields.strings("tags"), ownTenant: tenant, listed: listed)
+            let found: [FoundAgent] = merge.agents(registered: [], exported: exported)
+            steps.answer(Answer(found: Array(found.prefix(limit > 0 ? limit : .max))))
+          })
+      }
+      func askPeers(for tenant: String?) {
+        steps.current = exports.find(skill, within: Self.discoverTimeout) {
+          list(for: tenant, beside: $0)
         }
       }
-      func list(for tenant: String?) {
-        steps.current = catalogue.namesakes(skill, steps.then { merge($0, tenant) })
-      }
-      steps.current = ownTenant.find(outlastsOutage: true, steps.then(list))
+      steps.current = ownTenant.find(outlastsOutage: true, steps.then(askPeers))
+    }
+  }
+
+  /// Asks the catalogue. If its answer `isOptional`, a failure or a long wait gives nil and a warning.
+  private func namesakes(
+    _ skill: String, isOptional: Bool, _ done: @escaping ResultCallback<[ListedSkill]?>
+  ) -> Cancellation {
+    let receive: ResultCallback<[ListedSkill]> = { result in
+      guard isOptional, case .failure(let error) = result else { return done(result.map { $0 }) }
+      link.monitor.warn("the catalogue is left out of searches: \(error)")
+      done(.success(nil))
+    }
+    let timeout: Duration? = isOptional ? LookupLimits.catalogueWait : nil
+    return withTimeout(timeout, "asking the catalogue", on: link.loop, receive) {
+      catalogue.namesakes(skill, $0)
     }
   }
 
