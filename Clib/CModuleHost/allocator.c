@@ -1,5 +1,5 @@
 // Keeps small freed blocks for Swift's next allocations, as glibc does. wasi-libc would merge and split them each time.
-// The linker's option --wrap leads the calls here.
+// It also counts the bytes in use. The linker's option --wrap leads the calls here.
 #include <malloc.h>
 #include <stdlib.h>
 
@@ -13,11 +13,36 @@ static struct list {
   size_t count;
 } lists[largest / step + 1];
 
+static size_t used_bytes;
+
+void *__real_malloc(size_t size);
+void *__real_calloc(size_t count, size_t size);
+void *__real_realloc(void *block, size_t size);
 void __real_free(void *block);
+
+long module_used_bytes(void) { return used_bytes; }
+
+// The size of a null pointer is 0.
+static void *counted(void *block) {
+  used_bytes += malloc_usable_size(block);
+  return block;
+}
+
+void *__wrap_malloc(size_t size) { return counted(__real_malloc(size)); }
+
+void *__wrap_calloc(size_t count, size_t size) { return counted(__real_calloc(count, size)); }
+
+void *__wrap_realloc(void *block, size_t size) {
+  size_t old_size = malloc_usable_size(block);
+  void *moved = __real_realloc(block, size);
+  if (moved) used_bytes -= old_size;
+  return counted(moved);
+}
 
 void __wrap_free(void *block) {
   if (!block) return;
   size_t size = malloc_usable_size(block);
+  used_bytes -= size;
   if (size > largest || lists[size / step].count == most_blocks) {
     __real_free(block);
     return;
@@ -43,6 +68,6 @@ static void *reuse(size_t size) {
 int __wrap_posix_memalign(void **out, size_t alignment, size_t size) {
   *out = alignment <= malloc_alignment ? reuse(size) : NULL;
   if (!*out) *out = aligned_alloc(alignment, size);
-  if (!*out) module_fail("the module is out of memory");
+  if (!counted(*out)) module_fail("the module is out of memory");
   return 0;
 }

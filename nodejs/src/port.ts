@@ -11,6 +11,8 @@ const PIECE_BYTES = 1 << 20;
 /** Bytes that a sender may be ahead of the relay, and what a piece counts besides its data. */
 export const WINDOW_BYTES = 4 << 20;
 const PIECE_COST = 256;
+/** A batch leaves at this size, so that one of many large calls fits the WebAssembly module's memory. */
+const BATCH_BYTES = 4 << 20;
 /** These end a handle, as do a failure and the last piece of a result. */
 const LAST_EVENTS = new Set([Event.Accepted, Event.Stopped, Event.Status, Event.Cancelled]);
 
@@ -172,6 +174,7 @@ export class Port {
   failure?: PosthouseError;
   private lastHandle = 0;
   private output: Buffer[] = [];
+  private outputBytes = 0;
   private isClosed = false;
 
   constructor(
@@ -204,11 +207,15 @@ export class Port {
     frame.write(fields, HEAD_BYTES);
     frame.set(data, HEAD_BYTES + textBytes);
     if (this.output.push(frame) === 1) process.nextTick(() => this.flush());
+    this.outputBytes += frame.length;
+    // The frames of one SERVE must stay together, so only a piece ends a batch.
+    if (code === Command.Add && this.outputBytes >= BATCH_BYTES) this.flush();
   }
 
   flush(): void {
     const frames = this.output;
     this.output = [];
+    this.outputBytes = 0;
     if (frames.length === 0 || this.isClosed) return;
     const batch = frames.length === 1 ? frames[0] : Buffer.concat(frames);
     if (addon.sendFrames(this.port, batch) !== 0) throw new Error("posthouse: the library has refused a frame");

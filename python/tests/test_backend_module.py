@@ -66,6 +66,25 @@ with serving(hold, lease=2) as agent:
     assert "ProcessPoolExecutor" in done.stderr
 
 
+@pytest.mark.slow
+def test_requests_beyond_the_modules_memory_are_refused_and_other_agents_go_on(run):
+    done = run("""
+agent = serving()
+async def flood():
+    away = {"name": "flood", "url": "http://127.0.0.1:1", "data_dir": settings["data_dir"] + "-flood"}
+    async with posthouse.Agent(**settings | away) as caller:
+        request = bytes(3 << 20)
+        calls = [asyncio.create_task(caller.call("acme/far", request, timeout=150)) for _ in range(750)]
+        await asyncio.wait(calls[-1:])
+        print(calls[0].done(), *{call.exception().code for call in calls if call.done()})
+        for call in calls:
+            call.cancel()
+asyncio.run(flood())
+print(agent.call(skill, "alive"))
+""")
+    assert done.stdout == "False overloaded\nalive\n"
+
+
 def test_signal_handlers_that_reenter_and_raise_lose_no_call(run):
     done = run("""
 agent = serving()

@@ -1,3 +1,4 @@
+internal import AgentBase
 internal import Base
 internal import BaseCrypto
 internal import CallClient
@@ -99,6 +100,12 @@ final class ModuleInstance: @unchecked Sendable {
       output.add(.reply, id: id, SchemaReply.violation(at: "", text))
     case .checkSchema: output.add(.reply, id: id, SchemaReply.check(Array(body), by: schemas[id]))
     case .releaseSchema: schemas[id] = nil
+    case .received where MemoryBudget.sockets.isUsedUp:
+      // The leases of the lost connection expire, which frees their memory.
+      let failure: [UInt8] = JsonValue.fields(["text": .string(MemoryBudget.sockets.refusal.text)])
+        .bytes
+      output.add(.close, id: id)
+      failure.withUnsafeBytes { sockets.receive(.closed, id: id, $0) }
     case .connected, .secured, .received, .closed: sockets.receive(kind, id: id, body)
     }
   }

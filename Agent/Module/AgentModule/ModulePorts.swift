@@ -1,3 +1,4 @@
+internal import AgentBase
 internal import Base
 internal import CallClient
 internal import ModuleHost
@@ -35,7 +36,20 @@ final class ModulePorts {
 
   /// A batch with a malformed frame is dropped whole, as by `posthouse_port_send`.
   func send(_ frames: UnsafeRawBufferPointer, to number: UInt32) {
-    if let commands = try? CommandReader.read(frames) { hub(of: number)?.send(commands) }
+    guard let port = ports[number], var commands = try? CommandReader.read(frames) else { return }
+    if MemoryBudget.requests.isUsedUp { refusePieces(in: &commands, port.outlet) }
+    port.hub.send(commands)
+  }
+
+  /// Fails each call, and gives back each lease, for whose next piece there is no memory. The hub ignores its later commands.
+  private func refusePieces(in commands: inout CommandReader.Batch, _ outlet: Outlet) {
+    for index in commands.indices {
+      let handle: Int64 = commands[index].handle
+      let budget: MemoryBudget = handle > 0 ? .requests : .results
+      guard case .add = commands[index].command, budget.isUsedUp else { continue }
+      commands[index].command = .end(after: .zero)
+      outlet.writer?.add(.failed(budget.refusal), for: handle)
+    }
   }
 
   func health(of number: UInt32) -> [UInt8] {

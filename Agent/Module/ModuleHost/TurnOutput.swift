@@ -6,7 +6,7 @@ package final class TurnOutput: @unchecked Sendable {
   private static let recordHeadBytes: Int = 9
   private static let firstBytes: Int = 64 << 10
   /// A buffer that has grown beyond this size is released at the next turn.
-  private static let keptBytes: Int = 16 << 20
+  private static let mostIdleBytes: Int = 16 << 20
 
   private var buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: firstBytes, alignment: 8)
   private var count: Int = headBytes
@@ -14,7 +14,7 @@ package final class TurnOutput: @unchecked Sendable {
   /// Drops the output of the last turn.
   package func begin() {
     count = Self.headBytes
-    if buffer.count > Self.keptBytes { resize(to: Self.firstBytes) }
+    if buffer.count > Self.mostIdleBytes { resize(to: Self.firstBytes) }
   }
 
   package func add(_ kind: OutputKind, id: UInt32, _ body: [UInt8] = []) {

@@ -11,6 +11,8 @@ import { Trust } from "./trust";
 
 /** setTimeout fires at once for more than this. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
+/** So much input of the program gets a turn at once, because a turn's input has to fit the module's memory. */
+const TURN_BYTES = 4 << 20;
 
 /** The way to the program's thread. */
 export interface Program {
@@ -59,6 +61,7 @@ export class Host {
       this.input.add(kind, id, body);
     });
     this.scheduleTurn();
+    if (this.input.byteCount >= TURN_BYTES) this.turnIfDue();
   }
 
   close(): void {
@@ -73,13 +76,15 @@ export class Host {
   private scheduleTurn(): void {
     if (this.state !== "idle") return;
     this.state = "due";
-    setImmediate(() => {
-      try {
-        if (this.state === "due") this.turn();
-      } catch (error) {
-        this.program.fail(error);
-      }
-    });
+    setImmediate(() => this.turnIfDue());
+  }
+
+  private turnIfDue(): void {
+    try {
+      if (this.state === "due") this.turn();
+    } catch (error) {
+      this.program.fail(error);
+    }
   }
 
   private turn(): void {

@@ -41,6 +41,8 @@ EARLY_FLUSHES = 256
 _UNREPORTED_BYTES = 16 << 10
 # Without a limit all open calls travel as one batch, so caller, relay and worker would only take turns.
 _BATCH_PAYLOADS = 24
+# A batch leaves with so much data, so that one of many large calls fits the WebAssembly module's memory.
+_BATCH_BYTES = 4 << 20
 # A lease and its request are two events.
 _EVENTS_OF_ONE_CALL = 2
 
@@ -274,6 +276,7 @@ class Port:
         self._closed_error: Callable[[], PosthouseError] = closed_error
         self._handles = itertools.count(1)
         self._output: list[bytes] = []
+        self._data_bytes = 0
         self._early_flushes_left = 0
         self._next_refill = 0.0
         self.link = library.loaded().link_port(opened, self)
@@ -303,6 +306,9 @@ class Port:
         if not self._output:
             self.loop.call_soon(self.flush)
         self._output += (_HEAD.pack(handle, len(fields), len(data), code, form, is_last), fields, data)
+        self._data_bytes += len(data)
+        if self._data_bytes >= _BATCH_BYTES:
+            self.flush()
 
     def repeat(self, handle: int, code: int, count: int) -> None:
         """Sends a command without fields one or more times."""
@@ -317,6 +323,7 @@ class Port:
     def flush(self) -> None:
         if frames := self._output:
             self._output = []
+            self._data_bytes = 0
             self._payloads_left = _BATCH_PAYLOADS
             self.link.send(b"".join(frames))
 

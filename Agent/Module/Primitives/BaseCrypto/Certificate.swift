@@ -39,9 +39,11 @@ extension PemBlock {
     guard var fields = DerElement(DerElement.sequence, from: &rest)?.content else { return false }
     return switch form {
     case .certificate: Certificate(bytes) != nil
-    case .plainKey: fields.starts(with: [Tag.integer, 1, 0]) || fields.starts(with: [Tag.integer, 1, 1])
+    case .plainKey:
+      fields.starts(with: [Tag.integer, 1, 0]) || fields.starts(with: [Tag.integer, 1, 1])
     case .encryptedKey:
-      DerElement(DerElement.sequence, from: &fields) != nil && fields.first == DerElement.octetString
+      DerElement(DerElement.sequence, from: &fields) != nil
+        && fields.first == DerElement.octetString
     case .pkcs12: fields.starts(with: [Tag.integer, 1, 3])
     case .pkcs7: fields.first == Tag.objectIdentifier
     }

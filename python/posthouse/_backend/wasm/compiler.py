@@ -105,7 +105,7 @@ def no_address_space(error: wasmtime.WasmtimeError) -> BackendError:
 
 
 def _compile(engine: wasmtime.Engine, path: str, wasm: bytes, cache: Cache) -> Compiled:
-    logger.warning("compiling the WebAssembly module for this machine, which takes some seconds at the first start")
+    logger.warning("compiling the WebAssembly module for this machine, which delays the first start by some seconds")
     try:
         module = wasmtime.Module(engine, wasm)
     except wasmtime.WasmtimeError as error:
