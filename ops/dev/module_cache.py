@@ -9,6 +9,7 @@ import functools
 import hashlib
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -42,6 +43,8 @@ def run(*words: str | Path, cwd: Path = ROOT, failure: str = "") -> str:
 def toolchain() -> tuple[Path, str]:
     """Returns the folder of Swift's toolchain that has `bin` and `lib`, and its version."""
     facts = json.loads(run("swiftc", "-print-target-info"))
+    if re.search(r"version (5\.|6\.[0-2]\b)", facts["compilerVersion"]):
+        sys.exit(f"the module requires Swift 6.3 or newer, and this is {facts['compilerVersion']}")
     return Path(facts["paths"]["runtimeResourcePath"]).parents[1], facts["compilerVersion"]
 
 
