@@ -10,7 +10,7 @@ import { check, checkOptions, NONE, Rules, seconds, toBytes, WAIT, WaitOptions }
 import { log } from "./log";
 import { Invitation } from "./members";
 import { checkSkill, SkillNames } from "./names";
-import { Answer, backend } from "./native";
+import { Answer, backend, skipped } from "./native";
 import { Port } from "./port";
 import { STOP_SIGNAL } from "./runtime";
 import { Server } from "./server";
@@ -127,6 +127,7 @@ export class Agent {
    */
   static async open(name?: string, options: AgentOptions = NONE): Promise<Agent> {
     const opened = await openAgent(name === undefined ? name : check(name, "word", "an agent's name").trim(), options);
+    if (skipped) log({ level: "info", agent: opened.name, text: `the agent runs on the WebAssembly module: ${skipped}` });
     return new Agent(opened.name, opened);
   }
 

@@ -69,14 +69,15 @@ const BACKENDS = [
   { name: "wasm", what: "its WebAssembly module", load: loadModule },
 ] as const;
 
-function chooseBackend(): { addon: Addon; backend: "native" | "wasm" } {
+/** `skipped` says why the library was passed over, or is empty. */
+function chooseBackend(): { addon: Addon; backend: "native" | "wasm"; skipped: string } {
   const choice = setting(undefined, "POSTHOUSE_BACKEND")?.toLowerCase() ?? "auto";
   check(choice, ["auto", "native", "wasm"], "POSTHOUSE_BACKEND");
   const problems = [];
   let cause;
   for (const { name, what, load } of BACKENDS.filter(({ name }) => choice === "auto" || choice === name)) {
     try {
-      return { addon: load(), backend: name };
+      return { addon: load(), backend: name, skipped: problems.join("; ") };
     } catch (error) {
       problems.push(`posthouse cannot load ${what}: ${describe(error)}`);
       cause = error;
@@ -86,7 +87,7 @@ function chooseBackend(): { addon: Addon; backend: "native" | "wasm" } {
   throw new Error([...problems, advice].join("\n"), { cause });
 }
 
-export const { addon, backend } = chooseBackend();
+export const { addon, backend, skipped } = chooseBackend();
 export const EMPTY = Buffer.alloc(0);
 /** By the ids of `Addon.listen`. */
 export const listeners = new Map<number, () => void>();
