@@ -45,12 +45,12 @@ class Stage:
         names = (f"{stem}-{number}" for number in itertools.count())
         return next(name for name in names if self.deployment.owner(name) == VICTIM)
 
-    def credential(self, name: str, *options: str) -> str:
-        return self._root.create(name, "--ca", self.deployment.authority, *options)
+    def credential(self, name: str, *options: str, has_ca: bool = True) -> str:
+        return self._root.create(name, *["--ca", self.deployment.authority] * has_ca, *options)
 
-    def start(self, bed: beds.Bed, role: str, skill: str) -> Peer:
+    def start(self, bed: beds.Bed, role: str, skill: str, has_ca: bool = True) -> Peer:
         name = f"{role}{len(self.deployment.peers)}"
-        credential = self.credential(name, *["--serve", skill] * (role == "worker"))
+        credential = self.credential(name, *["--serve", skill] * (role == "worker"), has_ca=has_ca)
         variables = {"PATH": os.environ["PATH"], "POSTHOUSE_CREDENTIAL": credential, "POSTHOUSE_NEAREST": "false"}
         options = {"program": [*bed.runtime, bed.peer], "skill": skill, "gate": str(self.gate), "stop": str(self.stop)}
         self.deployment.peers.append(Peer(self.deployment.folder / name, role, options, variables | bed.variables))
@@ -116,6 +116,12 @@ class Trial:
         self.check("both programs exit with 0", all(peer.process.poll() == 0 for peer in peers), *peers)
 
 
+def check_unknown_ca(report: Report, stage: Stage, name: str, bed: beds.Bed) -> None:
+    caller = stage.start(bed, "caller", stage.skill, has_ca=False)
+    is_refused = not reaches(caller, "before") and caller.process.poll() == 1 and "certificate" in caller.log()
+    report.check(f"{name}: without the CA, it refuses the node", is_refused, "" if is_refused else caller)
+
+
 def check_assistant(report: Report, stage: Stage, bed: beds.Bed) -> None:
     wine, python = bed.runtime
     command = [str(wine), str(python.with_name("posthouse-mcp.exe")), "--wait", "80"]
@@ -133,6 +139,8 @@ def check_assistant(report: Report, stage: Stage, bed: beds.Bed) -> None:
 
 
 def check_failover(report: Report, stage: Stage, installed: dict[str, beds.Bed]) -> None:
+    for name, bed in installed.items():
+        check_unknown_ca(report, stage, name, bed)
     trials = [Trial(report, stage, name, bed) for name, bed in installed.items()]
     for trial in trials:
         trial.check_start()

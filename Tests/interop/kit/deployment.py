@@ -64,11 +64,14 @@ class Peer:
         whole_lines = self._journal.read_text().split("\n")[:-1]
         return [line for line in map(json.loads, whole_lines) if line["event"] in kinds and line["time"] >= since]
 
+    def log(self) -> str:
+        return self._log.read_text()
+
     def has_ended(self) -> bool:
         return self.process.poll() is not None
 
     def __repr__(self) -> str:
-        return f"{self._log.parent.name}, status {self.process.poll()}: {self._log.read_text()[-600:]}"
+        return f"{self._log.parent.name}, status {self.process.poll()}: {self.log()[-600:]}"
 
 
 class Deployment:

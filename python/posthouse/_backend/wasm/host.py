@@ -14,6 +14,7 @@ from ..._system.threads import start_thread
 from ...errors import PosthouseError
 from ..base import BackendError, cannot_load
 from ..process import is_forked
+from . import tls
 from .mailbox import NUMBERS_OF_INSTANCE, WATCHING_METHODS, Mailbox, copy_error
 from .waker import Waker
 
@@ -119,6 +120,7 @@ class Host:
         self._is_exiting = True
         self.mailbox.waker.wake()
         self._has_stopped.wait(_EXIT_SECONDS)
+        tls.stop_loading()
 
 
 def _load(path: str, cache_folder: str) -> Compiled:

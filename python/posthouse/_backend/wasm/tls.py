@@ -8,6 +8,7 @@ import os
 import re
 import ssl
 import sys
+import threading
 
 # The bundles of Debian, Fedora, openSUSE, and Alpine or macOS. A Python with its own OpenSSL may know none of them.
 _BUNDLES = (
@@ -17,6 +18,10 @@ _BUNDLES = (
     "/etc/ssl/cert.pem",
 )
 _RECORD_BYTES = 16 << 10
+# A dial's thread holds this lock while it loads CAs, so that dials to several nodes load them once.
+_LOADING = threading.Lock()
+# An exit waits this long for the lock at most. Under emulation, loading lasts seconds.
+_LOADING_SECONDS = 30.0
 # The first pattern that OpenSSL's words match gives the reason. Python has no names for some of these errors.
 _REASONS = (
     ("wrong version number|packet length too long|record layer failure", "not_tls"),
@@ -72,6 +77,11 @@ def _system_context(more_ca: str, directories: str) -> ssl.SSLContext:
     return context
 
 
+def stop_loading() -> None:
+    """Waits for a dial that loads CAs, and lets no other begin. OpenSSL's exit handler frees what they would use."""
+    _LOADING.acquire(timeout=_LOADING_SECONDS)
+
+
 def check_ca(ca: str) -> None:
     try:
         _private_context(ca)
@@ -96,10 +106,11 @@ class Session:
     """One connection's TLS, over buffers: an ``SSLSocket`` would make system calls for each record."""
 
     def __init__(self, settings: dict[str, str]) -> None:
-        if "ca" in settings:
-            context = _private_context(settings["ca"])
-        else:
-            context = _system_context(settings.get("more_ca", ""), os.environ.get("SSL_CERT_DIR", ""))
+        with _LOADING:
+            if "ca" in settings:
+                context = _private_context(settings["ca"])
+            else:
+                context = _system_context(settings.get("more_ca", ""), os.environ.get("SSL_CERT_DIR", ""))
         self.incoming = ssl.MemoryBIO()
         self.outgoing = ssl.MemoryBIO()
         self._state = context.wrap_bio(self.incoming, self.outgoing, server_hostname=settings["name"])
