@@ -81,7 +81,7 @@ class Instance:
             self._resize = self._export(exports["input"])
             self._turn = self._export(exports["turn"])
             if not isinstance(memory := exports["memory"], wasmtime.Memory):
-                raise LookupError("memory")
+                raise LookupError("it exports no memory")
         except LookupError as error:
             raise cannot_load(f"the WebAssembly module does not fit this package: {error}", REINSTALL) from None
         except wasmtime.WasmtimeError as error:
