@@ -1,6 +1,6 @@
 // The counterpart of addon/watchdog.c. It works in Deno alone, because Node.js and Bun tell only the main thread of signals.
 
-import { deno, STOP_SIGNAL } from "../runtime";
+import { deno, isPermitted, STOP_SIGNAL } from "../runtime";
 import { writeToStderr } from "./host";
 
 /** setTimeout cannot wait much longer. */
@@ -15,10 +15,12 @@ export class Watchdog {
 
   /** Stops a running countdown, and sets the seconds of the one that the next signal starts; 0: it starts none. */
   reset(seconds: number): void {
+    // Without this permission, a process cannot even kill itself.
+    if (!deno || !isPermitted({ name: "run" })) return;
     clearTimeout(this.countdown);
     this.countdown = undefined;
-    if (seconds > 0 && this.limitSeconds === 0) deno?.addSignalListener(STOP_SIGNAL, this.receiveSignal);
-    if (seconds === 0 && this.limitSeconds > 0) deno?.removeSignalListener(STOP_SIGNAL, this.receiveSignal);
+    if (seconds > 0 && this.limitSeconds === 0) deno.addSignalListener(STOP_SIGNAL, this.receiveSignal);
+    if (seconds === 0 && this.limitSeconds > 0) deno.removeSignalListener(STOP_SIGNAL, this.receiveSignal);
     this.limitSeconds = Math.min(seconds, LONGEST_SECONDS);
   }
 
