@@ -31,6 +31,8 @@ export enum Output {
 
 const HEAD_BYTES = 9;
 const FRAME_HEAD_BYTES = 19;
+/** Up to this size, copying a message costs less than transferring it. */
+const COPIED_BYTES = 16 << 10;
 export const NO_BYTES = Buffer.alloc(0);
 
 export function jsonBytes(value: unknown): Buffer {
@@ -92,10 +94,10 @@ export class Records {
   }
 
   /** Moves the records to another thread, in one message. */
-  post(port: { postMessage(message: ArrayBuffer, transfer: ArrayBuffer[]): void }): void {
+  post(port: { postMessage(message: ArrayBuffer, transfer?: ArrayBuffer[]): void }): void {
     if (this.byteCount === 0) return;
     const message = new ArrayBuffer(this.byteCount);
     this.moveTo(Buffer.from(message), 0);
-    port.postMessage(message, [message]);
+    port.postMessage(message, message.byteLength > COPIED_BYTES ? [message] : undefined);
   }
 }
