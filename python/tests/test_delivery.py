@@ -165,7 +165,9 @@ def test_a_manager_reads_on_where_it_stopped(sandbox):
         for number in range(300):
             room.post(b"%d" % number)
         room.flush()
+        # A receipt can come before the rest of its batch is in the inbox. The second message is in a later batch.
         bob.send(sandbox.room, "here")
+        bob.send(sandbox.room, "still here")
         assert bob.receive_latest(sandbox.room) == "299", "receive_latest goes through all that wait"
     assert sandbox.unread(room) == [], "a manager's clean close repeats nothing"
     room.send(b"a")
