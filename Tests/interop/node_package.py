@@ -232,8 +232,11 @@ def main() -> int:
     known = ["tarball", "bundled", *PARTS]
     files = re.findall(r'^import "./(.*)"', (ROOT / "Tests/nodejs/all.mjs").read_text(), re.M)
     options = {"websocket_files": "", "skills": 300, "backend": None, "runtime": "node"}
-    a = arguments(__doc__, parts=",".join(known), files=",".join(files), **options)
+    a = arguments(__doc__, parts=",".join(known), files="", **options)
     use_backend(a.backend)
+    if is_module():
+        files += ["module.mjs", "deno.mjs"] if a.runtime.endswith("deno") else ["module.mjs"]
+    a.files = a.files or ",".join(files)
     chosen = a.parts.split(",")
     if unknown := set(chosen) - set(known):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(known)}")

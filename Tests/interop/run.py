@@ -299,7 +299,7 @@ CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
                 "agent-directory": ["--hosts", "python"],
                 "python-websocket": ["-m", "quick", "-n", "0"],
                 "python-wasm": ["-m", "quick and not channels and not registry", "-n", "0"],
-                "nodejs-wasm": ["--parts", "suite", "--files", "backends.mjs,calls.mjs"],
+                "nodejs-wasm": ["--parts", "suite", "--files", "backends.mjs,module.mjs,calls.mjs"],
                 "nodejs-suite": ["--websocket-files", "calls.mjs"],
                 "queue-failover": ["--faults", "kill"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}

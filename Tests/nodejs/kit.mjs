@@ -30,7 +30,6 @@ const EVAL = runtime === "node" ? ["--input-type=module", "--eval"] : [runtime =
 /** Reasons to skip a test, or false. */
 export const NEEDS = {
   native: backend !== "native" && "requires the native library",
-  module: backend !== "wasm" && "requires the module",
   node: runtime !== "node" && "requires Node.js",
   threadEnd: runtime === "bun" && "conda-forge's Bun crashes at the end of any worker thread",
 };
