@@ -55,11 +55,11 @@ def test_the_operator_finds_a_call_that_waited_for_the_first_worker(skill, new_a
 
 
 def test_the_list_of_workers_has_names_and_versions(skill, serving, cli):
-    serving(echo, version="1.4.2")
+    backend = " wasm" if serving(echo, version="1.4.2").health.backend == "wasm" else ""
     with mock.patch.dict(os.environ, POSTHOUSE_WORKER_NAME="canary"):
         serving(echo, version="1.4.2")
     output = str(cli("queue", "workers", f"acme/{skill}"))
-    for text in (f"worker@{socket.gethostname()}:{os.getpid()}", "canary", f"1.4.2 (posthouse {__version__})"):
+    for text in (f"worker@{socket.gethostname()}:{os.getpid()}", "canary", f"1.4.2 (posthouse {__version__}{backend})"):
         assert text in output, f"the list of workers has {text}"
 
 
