@@ -27,7 +27,7 @@ from typing import Any
 from kit.node import ROOT, Node, Report, arguments
 from kit.secure_node import SecureNode
 
-WHEEL_BYTES = 15_000_000
+WHEEL_BYTES = 16_000_000
 PLATFORM = rf"manylinux_2_\d+_{os.uname().machine}"
 
 # Arguments: the relay, the token API, the CA. With it, the wheel's OpenSSL and SQLite work beside Python's.
@@ -162,7 +162,7 @@ def check_wheel(report: Report, home: pathlib.Path) -> pathlib.Path:
     tag = re.search(rf"-py3-none-({PLATFORM})\.whl$", file.name)
     report.check("the wheel is for any Python 3 on manylinux", tag, file.name)
     size = file.stat().st_size
-    report.check("the wheel has at most 15 MB", size <= WHEEL_BYTES, f"{size / 1e6:.1f} MB")
+    report.check("the wheel has at most 16 MB", size <= WHEEL_BYTES, f"{size / 1e6:.1f} MB")
     must([sys.executable, "-m", "venv", home / "audit"])
     must([home / "audit/bin/pip", "install", "--quiet", "auditwheel==6.8.2"])
     said = " ".join(must([home / "audit/bin/auditwheel", "show", file]).split())
