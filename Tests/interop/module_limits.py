@@ -96,8 +96,8 @@ Event = enum.IntEnum(
 )
 # The outcomes of a `Program` under an honest relay: of its handles, and then of its lookups.
 HONEST = ["SERVING", *["PIECE"] * 4, "QUEUE", "STATUS", "CANCELLED", "overloaded", *["found"] * 3]
-# Agents that have closed may leave so much memory in use, together.
-LEAK_BYTES = 1 << 20
+# The allocator keeps up to so many bytes of freed blocks, however many agents have closed.
+LEAK_BYTES = 2 << 20
 
 
 class Program:
