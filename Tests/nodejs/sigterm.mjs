@@ -38,7 +38,8 @@ test("serve leaves SIGTERM to a program that listens for it", async () => {
   worker.child.kill();
   await worker.prints(/mine/);
   assert.equal(await caller.call(own("skill")), true);
-  worker.child.kill();
+  // Deno ignores a second `kill` of a child.
+  process.kill(worker.child.pid, "SIGTERM");
   assert.equal(await worker.ended, "SIGTERM mine");
 });
 
