@@ -3,7 +3,8 @@
 enum ForeignFile {
   static func insteadOfCertificate(_ blocks: [PemBlock]) -> String {
     if let known = form(blocks) { return known }
-    if blocks.contains(where: { $0.isPrivateKey || isEncryptedKey($0) || $0.isFile(of: .plainKey) }) {
+    if blocks.contains(where: { $0.isPrivateKey || isEncryptedKey($0) || $0.isFile(of: .plainKey) })
+    {
       return "the file holds no certificate, but a private key: are the two files exchanged?"
     }
     if blocks.contains(where: { $0.label.hasSuffix("CERTIFICATE REQUEST") }) {
@@ -24,7 +25,9 @@ enum ForeignFile {
       return
         "the private key is in the form of OpenSSH: write it in PEM (ssh-keygen -p -m PEM -f FILE)"
     }
-    if blocks.contains(where: { $0.isPrivateKey }) { return "the private key in the file is damaged" }
+    if blocks.contains(where: { $0.isPrivateKey }) {
+      return "the private key in the file is damaged"
+    }
     if blocks.contains(where: { $0.isCertificate || $0.isFile(of: .certificate) }) {
       return "the file holds no private key, but a certificate: are the two files exchanged?"
     }
