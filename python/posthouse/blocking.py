@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 from collections.abc import Iterator, Mapping
 from types import TracebackType
@@ -462,6 +463,8 @@ class BlockingAgent(AgentBase):
         core = run_blocking(self._end_calls(grace))
         if core and (closing := core.begin_close(FLUSH_SECONDS, sys.exception())):
             closing.run()
+            # The port closes when the event loop reads its last event, which is waiting by this time.
+            run_blocking(asyncio.sleep(0))
 
     def __enter__(self) -> Self:
         return self.open()

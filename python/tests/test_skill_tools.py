@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import re
+import threading
 import unittest.mock
 
 import jsonschema
@@ -106,3 +107,19 @@ def test_schemas_and_results_are_bounded(relay, sandbox):
     assert not tree.tool.is_wrapped, "a recursive one stays"
     error = raised(huge.call_blocking, {"input": {}})
     assert "has run, but its result has more than 16 MiB" in str(error), f"a result's memory is bounded: {error}"
+
+
+def test_a_blocking_close_waits_until_its_event_loop_has_closed_the_port(new_agent):
+    agent = new_agent("closer")
+    port = agent._calls.port
+    close_port = port.close
+    has_returned = threading.Event()
+
+    def close_late(*arguments):
+        has_returned.wait(0.3)
+        close_port(*arguments)
+
+    port.close = close_late
+    agent.close()
+    assert port.is_closed
+    has_returned.set()
