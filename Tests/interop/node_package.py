@@ -235,7 +235,7 @@ def main() -> int:
     a = arguments(__doc__, parts=",".join(known), files="", **options)
     use_backend(a.backend)
     if is_module():
-        files += ["module.mjs", "deno.mjs"] if a.runtime.endswith("deno") else ["module.mjs"]
+        files += ["module.mjs", "module_memory.mjs"] + ["deno.mjs"] * a.runtime.endswith("deno")
     a.files = a.files or ",".join(files)
     chosen = a.parts.split(",")
     if unknown := set(chosen) - set(known):
