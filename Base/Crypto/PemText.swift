@@ -2,7 +2,7 @@ internal import Base
 
 /// One block of a PEM text (RFC 7468), or a whole file in DER.
 struct PemBlock {
-  /// What a file in DER may hold.
+  /// The kinds of content of a DER file.
   enum Form { case certificate, plainKey, encryptedKey, pkcs12, pkcs7 }
 
   /// `CERTIFICATE` and the like; empty for a file in DER.

@@ -1,5 +1,5 @@
 // Keeps small freed blocks for Swift's next allocations, as glibc does. wasi-libc would merge and split them each time.
-// It also counts the bytes in use. The linker's option --wrap leads the calls here.
+// This file also counts the bytes in use. The linker's option --wrap leads the calls here.
 #include <malloc.h>
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the installed portable wheel can show on a machine that runs no node, such as a Mac.
+"""Checks of the installed portable wheel on a machine that runs no node, such as a Mac.
 
 It imports nothing of the checkout. The workflows run it on macOS, Windows and Alpine, and platforms.py on its beds."""
 

@@ -1,4 +1,4 @@
-// What a program can rely on with either back end.
+// The behaviour that both back ends share.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { backend, open, own, program, replica, runtime, served, test } from "./kit.mjs";

@@ -1,7 +1,7 @@
 package import Base
 
 /// FIFO of shared buffers waiting for a stream's window: one slot each, nothing allocated per message.
-/// It is public because Embedded Swift cannot run the `deinit` of a `package` type from another module.
+/// The ring is public because Embedded Swift cannot run the `deinit` of a `package` type from another module.
 public struct FrameRing: ~Copyable {
   private var slots: UnsafeMutablePointer<Bytes>?
   private var mask = -1

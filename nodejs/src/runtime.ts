@@ -1,4 +1,4 @@
-// What differs between Node.js, Deno and Bun, and between systems.
+// The differences between Node.js, Deno and Bun, and between systems.
 
 import { homedir } from "node:os";
 

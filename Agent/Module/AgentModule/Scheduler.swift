@@ -3,7 +3,7 @@ internal import ModuleHost
 
 /// The posted work and the timers of all agents of an instance.
 final class Scheduler {
-  /// The clock stands still in a turn. After so much work the host gets its output, and the module reads the clock again.
+  /// The clock is read once for each turn. So a turn ends after this many callbacks, and the next one reads the clock again.
   private static let workOfTurn: Int = 10_000
   /// The cancelled timers that may stay in the heap, beyond one for each live timer.
   private static let spareEntries: Int = 4_096

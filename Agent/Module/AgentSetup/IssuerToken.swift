@@ -3,7 +3,7 @@ package import RelayAccess
 
 /// The token of an issuer. Embedded Swift has no `async`, so a callback gets it.
 public struct IssuerToken: Sendable {
-  /// It answers after it has returned.
+  /// A function that gets the token. The function returns before it runs the callback.
   package typealias Fetch =
     @Sendable (any HostLoop, @escaping ResultCallback<String>) -> Cancellation
 

@@ -3,7 +3,7 @@ internal import ModuleHost
 
 /// An open file of SQLite: the database, its journal or its write-ahead log. SQLite owns the memory of this struct.
 ///
-/// It has no locks, because `DirectoryLock` admits one agent. It has no shared memory either: in the exclusive locking mode,
+/// The file has no locks, as `DirectoryLock` admits one agent, and no shared memory: in the exclusive locking mode,
 /// SQLite builds the log's index on the heap from the log, whichever back end has written that.
 struct SqliteFile {
   private typealias Handle = UnsafeMutablePointer<sqlite3_file>?

@@ -1,6 +1,6 @@
 package import Base
 
-/// The host's clocks, which stand still during a turn.
+/// The host's clocks, as read at the start of the turn.
 package enum TurnClock {
   /// A host's monotonic clock may start at zero, which the core uses for "long ago". So the core's clock is a day ahead.
   private static let leadMilliseconds: Double = 86_400_000

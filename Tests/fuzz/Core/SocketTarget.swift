@@ -5,7 +5,7 @@ import Seeded
 import SocketNetwork
 import WebSocket
 
-/// What a node sends to a `SocketNetwork` with two calls. Each call ends exactly once, and no socket or timer outlives them.
+/// A node's bytes for a `SocketNetwork` with two calls. Each call ends exactly once, and no socket or timer outlives them.
 struct SocketTarget: FuzzTarget {
   static let name = "socket-client"
   static let wantedShare = 50_000
@@ -53,7 +53,7 @@ struct SocketTarget: FuzzTarget {
   }
 }
 
-/// A host with one socket, whose clock stands still.
+/// A host with one socket, whose clock never advances.
 private final class PlayedHost: SocketHost, HostLoop, RpcReceiver, @unchecked Sendable {
   let now = Now(monotonic: .zero, wall: .zero)
   private(set) var socket: ByteSocket?

@@ -16,7 +16,7 @@ PIP = {"PYTHONPATH": str(FOLDER / "installers"), "PIP_DISABLE_PIP_VERSION_CHECK"
 
 @dataclasses.dataclass
 class Bed:
-    # What bed_peer reports there.
+    # The facts that bed_peer reports there.
     platform: str
     # The command that runs a program with the installed package.
     runtime: list[object]

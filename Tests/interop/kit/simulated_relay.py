@@ -26,7 +26,7 @@ HEALTHY = b"\x08\x01"
 
 
 class SimulatedRelay:
-    """It is also the peer cluster. The first sign-in, search and attachment fail, so that their errors have numbers."""
+    """A relay and its peer. The first sign-in, search and attachment fail, so that their errors have numbers."""
 
     def __init__(self, skill: str, agent: str, liar: NumberLiar) -> None:
         self.liar = liar

@@ -20,7 +20,7 @@ interface Exports {
   turn(count: number): number;
 }
 
-/** What only an instance with agents requires. */
+/** The services that only an instance with agents requires. */
 export interface Services {
   /** Throws an error with a POSIX `code`. */
   ask(question: any, data: Buffer): Uint8Array;

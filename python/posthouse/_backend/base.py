@@ -1,4 +1,4 @@
-"""What a back end gives the package. The main thread waits in short turns, so that Ctrl-C ends a call at once."""
+"""The interface of a back end. The main thread waits in short turns, so that Ctrl-C ends a call at once."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What differs between Linux, macOS and Windows: files, threads, signals and child processes."""
+"""The differences between Linux, macOS and Windows: files, threads, signals and child processes."""

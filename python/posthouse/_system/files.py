@@ -16,7 +16,7 @@ _LONGEST_NAME_BYTES = 32 if sys.platform == "win32" else 127
 # Windows refuses to open a file while another process renames it.
 _BUSY_SECONDS = 1.0 if sys.platform == "win32" else 0.0
 _BUSY_PAUSE_SECONDS = 0.01
-# What a file system answers if it lacks an operation.
+# The errors of a file system that lacks an operation.
 _UNSUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, errno.EPERM)
 
 

@@ -49,7 +49,7 @@ class _AfterExitHandlers:
 
 
 class Host:
-    # It is set before `loading` ends.
+    # The host's thread sets this before `loading` ends.
     compiled: Compiled
 
     def __init__(self, path: str, cache_folder: str) -> None:

@@ -1,4 +1,4 @@
-"""What the program's threads share with the host's thread. Each step is one atomic operation of a built-in type."""
+"""The state that the program and the host's thread share. Each step is one atomic operation of a built-in type."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class ModuleCall(Call):
         self._mailbox = mailbox
         self._error: PosthouseError | None = None
         self._bells: list[Bell] = []
-        # It is held until the call ends, and only shortens waits: `raw` is the truth.
+        # This lock is held until the call ends, and only shortens waits: `raw` is the truth.
         self._latch = threading.Lock()
         self._latch.acquire()
 

@@ -24,7 +24,7 @@ MOST_UNSENT_BYTES = 16 << 20
 _MOST_DIALS = 1_024
 # `select` takes 512 sockets on Windows. Elsewhere the limit of descriptors is the bound.
 _MOST_SOCKETS = 500 if sys.platform == "win32" else sys.maxsize
-# What one socket gives a turn at most.
+# The most bytes that one turn reads from a socket.
 _READ_BYTES = 1 << 20
 
 

@@ -6,7 +6,7 @@ import socket
 
 
 class Waker:
-    """It is readable from ``wake`` until ``clear``."""
+    """A descriptor that is readable from ``wake`` until ``clear``."""
 
     def __init__(self) -> None:
         self._reader, self._writer = socket.socketpair()
