@@ -176,5 +176,8 @@ def path(given: Path | None, variable: str = "") -> str:
     """The argument, else the environment variable, as text; empty if both are blank. The library expands ``~``."""
     for text in (os.fsdecode(given or ""), os.environ.get(variable, "")):
         if text.strip():
+            # The core knows only "~/", and Windows writes a backslash.
+            if text.startswith("~" + os.sep):
+                text = "~/" + text[2:]
             return text.rstrip("\r\n")
     return ""

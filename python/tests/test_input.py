@@ -204,3 +204,13 @@ def test_a_refused_key_raises_auth_error(sandbox):
     for name, call in calls.items():
         error = raised(call, 8)
         assert isinstance(error, AuthError), f"a refused key raises AuthError from {name}: {repr(error)}"
+
+
+def test_a_windows_path_in_the_home_directory_reaches_the_core_with_a_slash(monkeypatch):
+    from posthouse._arguments import path
+
+    assert path(r"~\ca.pem") == r"~\ca.pem", "on Unix, a backslash is a part of the name"
+    with monkeypatch.context() as windows:
+        windows.setattr("os.sep", "\\")
+        found = path(r"~\keys\ca.pem")
+    assert found == r"~/keys\ca.pem"
