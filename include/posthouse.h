@@ -311,6 +311,8 @@ enum posthouse_command {
   ///    0 rate               text     The starts per second as a decimal number, or empty for no limit.
   ///    1 max_running        integer  The calls that run at a time, or 0 for no limit.
   ///    2 max_waiting        integer  The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
+  ///    3 max_input          integer  The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay
+  ///                                  then stops storing a request that is clearly larger.
   POSTHOUSE_COMMAND_LIMIT = 15
 };
 

@@ -43,10 +43,13 @@ package struct WorkerTerms: Hashable, Sendable {
   package var attempts: UInt32
   /// Equal for workers that refuse the same requests and callers. Those checks need the plaintext, which the queue lacks.
   package var release: UInt64
+  /// As in `QueueConfig`.
+  package var maxInput: UInt32
 
   package init(_ config: QueueConfig, release: UInt64 = 0) {
     callers = TenantSet(config.callers)
     attempts = config.maxAttempts
+    maxInput = config.maxInput
     self.release = release
   }
 }

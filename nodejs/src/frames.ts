@@ -400,6 +400,11 @@ export interface LimitCommand {
   maxRunning?: number;
   /** The waiting calls beyond which new ones fail with overloaded, or 0 for no limit. */
   maxWaiting?: number;
+  /**
+   * The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay then stops storing a
+   * request that is clearly larger.
+   */
+  maxInput?: number;
 }
 
 export function encodeLimit(command: LimitCommand): string {
@@ -407,6 +412,7 @@ export function encodeLimit(command: LimitCommand): string {
     checked(command.rate),
     command.maxRunning ?? 0,
     command.maxWaiting ?? 0,
+    command.maxInput ?? 0,
   ].join("\0");
 }
 

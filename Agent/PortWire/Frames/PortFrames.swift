@@ -343,11 +343,15 @@ struct LimitCommand {
   let maxRunning: Int
   /// The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
   let maxWaiting: Int
+  /// The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay then stops storing a
+  /// request that is clearly larger.
+  let maxInput: Int
 
   init(_ fields: PortFields) {
     rate = fields.text(at: 0)
     maxRunning = fields.integer(at: 1)
     maxWaiting = fields.integer(at: 2)
+    maxInput = fields.integer(at: 3)
   }
 }
 

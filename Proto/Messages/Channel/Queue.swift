@@ -335,6 +335,9 @@ public struct QueueConfig: ProtoMessage {
   public var maxWaiting: UInt32 = 0
   /// `paused`, field 10. By the skill's owner or an operator; a worker cannot set it.
   public var paused: Bool = false
+  /// `max_input`, field 11. Bytes of a request's payload, beyond which the worker refuses it; 0:
+  /// not stated.
+  public var maxInput: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.QueueConfig" }
 
@@ -349,7 +352,8 @@ public struct QueueConfig: ProtoMessage {
     rate: Double = 0,
     maxRunning: UInt32 = 0,
     maxWaiting: UInt32 = 0,
-    paused: Bool = false
+    paused: Bool = false,
+    maxInput: UInt32 = 0
   ) {
     self.identity = identity
     self.keys = keys
@@ -361,6 +365,7 @@ public struct QueueConfig: ProtoMessage {
     self.maxRunning = maxRunning
     self.maxWaiting = maxWaiting
     self.paused = paused
+    self.maxInput = maxInput
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -379,6 +384,7 @@ public struct QueueConfig: ProtoMessage {
       case 64: maxRunning = try r.uint32()
       case 72: maxWaiting = try r.uint32()
       case 80: paused = try r.bool()
+      case 88: maxInput = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -396,6 +402,7 @@ public struct QueueConfig: ProtoMessage {
     if maxRunning != 0 { n &+= 1 &+ WireSize.uint32(maxRunning) }
     if maxWaiting != 0 { n &+= 1 &+ WireSize.uint32(maxWaiting) }
     if paused { n &+= 1 &+ WireSize.bool(paused) }
+    if maxInput != 0 { n &+= 1 &+ WireSize.uint32(maxInput) }
     return n
   }
 
@@ -439,6 +446,10 @@ public struct QueueConfig: ProtoMessage {
     if paused {
       w.tag(80)
       w.bool(paused)
+    }
+    if maxInput != 0 {
+      w.tag(88)
+      w.uint32(maxInput)
     }
   }
 }
@@ -1449,6 +1460,11 @@ public struct QueueResponse: ProtoMessage {
   public var retryAfterMs: UInt32 = 0
   /// `idle`, field 34. In a session. RENEWED: heartbeats stand in for the worker's renewals.
   public var idle: Bool = false
+  /// `keyed`, field 35. STORED, to a worker, which may then gather more parts in a bundle. the
+  /// result stays stored.
+  public var keyed: Bool = false
+  /// `unread`, field 36. With `keyed`: no caller follows the call. Another STORED ends that.
+  public var unread: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1487,7 +1503,9 @@ public struct QueueResponse: ProtoMessage {
     budget: QueueBudget? = nil,
     cause: QueueCause = QueueCause(),
     retryAfterMs: UInt32 = 0,
-    idle: Bool = false
+    idle: Bool = false,
+    keyed: Bool = false,
+    unread: Bool = false
   ) {
     self.kind = kind
     self.tag = tag
@@ -1523,6 +1541,8 @@ public struct QueueResponse: ProtoMessage {
     self.cause = cause
     self.retryAfterMs = retryAfterMs
     self.idle = idle
+    self.keyed = keyed
+    self.unread = unread
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1578,6 +1598,8 @@ public struct QueueResponse: ProtoMessage {
       case 256: cause = QueueCause(rawValue: try r.int32())
       case 264: retryAfterMs = try r.uint32()
       case 272: idle = try r.bool()
+      case 280: keyed = try r.bool()
+      case 288: unread = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1621,6 +1643,8 @@ public struct QueueResponse: ProtoMessage {
     if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
     if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
     if idle { n &+= 2 &+ WireSize.bool(idle) }
+    if keyed { n &+= 2 &+ WireSize.bool(keyed) }
+    if unread { n &+= 2 &+ WireSize.bool(unread) }
     return n
   }
 
@@ -1761,6 +1785,14 @@ public struct QueueResponse: ProtoMessage {
     if idle {
       w.tag(272)
       w.bool(idle)
+    }
+    if keyed {
+      w.tag(280)
+      w.bool(keyed)
+    }
+    if unread {
+      w.tag(288)
+      w.bool(unread)
     }
   }
 }

@@ -407,14 +407,18 @@ def encode_limit(
     max_running: int = 0,
     # The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
     max_waiting: int = 0,
+    # The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay then stops storing a
+    # request that is clearly larger.
+    max_input: int = 0,
 ) -> bytes:
     """Returns the fields of COMMAND_LIMIT."""
     encoded = (
         f"{rate}"
         f"\0{max_running}"
         f"\0{max_waiting}"
+        f"\0{max_input}"
     ).encode()
-    if encoded.count(0) != 2:
+    if encoded.count(0) != 3:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
