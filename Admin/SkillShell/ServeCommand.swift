@@ -46,6 +46,9 @@ enum ServeCommand: AgentCommand {
       CommandOption(
         "--keep", value: "DURATION", "How long results with a key are stored. Default: 1d."),
       CommandOption(
+        "--idle-life", value: "DURATION",
+        "Delete the skill once it is unused for so long. Default: never."),
+      CommandOption(
         "--grace", value: "DURATION",
         "The time that commands get after a stop signal. Default: 10s."),
     ] + AgentSource.options,
@@ -56,9 +59,10 @@ enum ServeCommand: AgentCommand {
 
   static func perform(_ call: Call) throws {
     let skill = call.word(0)
-    let options = try options(call)
+    var options = try options(call)
     let handler = try CommandHandler(call)
-    try AgentSession.run(call) { session in
+    options.maxInput = handler.streams ? nil : handler.maximumBytes
+    try AgentSession.run(call) { [options] session in
       if !OwnProcess.hideMemory() {
         session.log.write(.warning, "cannot hide this process's environment from its commands")
       }
@@ -125,6 +129,7 @@ enum ServeCommand: AgentCommand {
     options.attemptTimeout = try call.duration("--attempt-timeout")
     options.lease = try call.duration("--lease") ?? options.lease
     options.keep = try call.duration("--keep", allowsZero: true) ?? options.keep
+    options.idleLife = try call.duration("--idle-life")
     options.grace = try call.duration("--grace", allowsZero: true) ?? options.grace
     options.drainsOnSigterm = false
     options.logsHandlerErrors = false

@@ -80,6 +80,8 @@ package enum AgentLimits {
   /// if that is less, gets no calls.
   package static let programHeartbeat = Interval.milliseconds(250)
   package static let stall = Interval.seconds(2)
+  /// The longest pause between two ticks of a hub without calls, and so between two heartbeats to its program.
+  package static let idleTick = Interval.seconds(1)
   /// Calls wait so long for a skill's first worker, and calls and workers for a silent relay, before that is logged. A worker
   /// renews every 2 s at the least.
   package static let unservedWarning = Interval.seconds(2)

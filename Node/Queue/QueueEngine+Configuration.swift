@@ -55,6 +55,7 @@ extension QueueEngine {
   ) {
     let release = stated.release ?? xxh64(record, seed: xxh64(utf8: worker.version))
     var own = stated.hasTerms ? stated.config : table.config
+    own.maxInput = stated.config.maxInput
     if fault == .workerTermsIgnored { own = QueueConfig(callers: ["*"], maxAttempts: .max) }
     scheduler.workers.configure(worker, WorkerTerms(own, release: release))
     reviewStrictestAttempts(at: now)

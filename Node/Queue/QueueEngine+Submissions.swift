@@ -164,6 +164,7 @@ extension QueueEngine {
       throw Fault(
         .diskFull, "the node of queue \(name) is below disk.min_free, and stores no new calls")
     }
+    try requireFit(of: piece, after: bytes, at: now)
     try admit(piece, bytes: bytes, of: row.tenant)
     var row = row
     row.inputs += 1

@@ -31,6 +31,7 @@ const SKILL: Rules<SkillOptions> = {
   attempts: "count",
   leaseMs: "time",
   keepMs: "time",
+  idleLifeMs: "period",
   streamInput: "flag",
   maxInput: "count",
   retry: "object",

@@ -114,6 +114,8 @@ export interface SkillOptions {
   leaseMs?: number;
   /** Time for which the result of a call with a key is stored. Default: a day. */
   keepMs?: number;
+  /** Time without workers, callers and stored calls after which the relay deletes the skill. Default: never. */
+  idleLifeMs?: number;
   /** The handler reads `Call.parts`. `inputSchema` then applies to each part. */
   streamInput?: boolean;
   /** Bytes of a request in memory. Default: 64 MiB. */

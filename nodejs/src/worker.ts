@@ -20,6 +20,7 @@ function serveFields({ name, options }: Skill): string {
     attempts: options.attempts ?? 5,
     leaseMs: milliseconds(options.leaseMs ?? 10_000),
     keepMs: milliseconds(options.keepMs ?? 86_400_000),
+    idleLifeMs: limitMilliseconds(options.idleLifeMs ?? Infinity),
     requiresVerified: options.requiresVerified ?? false,
     callers: options.callers,
   });
@@ -40,8 +41,8 @@ function superviseFields(options: SkillOptions): string {
   });
 }
 
-function limitFields({ rate, maxRunning, maxWaiting }: SkillOptions): string {
-  return encodeLimit({ rate: rate?.toString(), maxRunning, maxWaiting });
+function limitFields({ rate, maxRunning, maxWaiting, streamInput, maxInput = MAX_INPUT }: SkillOptions): string {
+  return encodeLimit({ rate: rate?.toString(), maxRunning, maxWaiting, maxInput: streamInput ? 0 : maxInput });
 }
 
 export class Worker {

@@ -225,6 +225,7 @@ class AgentBase:
         attempts: int = SkillOptions.attempts,
         lease: float = SkillOptions.lease,
         keep: float = SkillOptions.keep,
+        idle_life: float | None = None,
         stream_input: bool = False,
         max_input: int = SkillOptions.max_input,
         retry: RetryPolicy | None = None,
@@ -257,6 +258,8 @@ class AgentBase:
             attempts: How many attempts may fail before a call becomes a dead letter.
             lease: Seconds without a renewal before a call is redelivered.
             keep: Seconds for which the result of a call with a key is stored.
+            idle_life: Seconds without workers, callers and stored calls after which the relay deletes the skill. None
+                means never.
             stream_input: Whether the handler reads the request from ``Call.parts``.
             max_input: The largest request in memory, in bytes.
             retry: Which exceptions are retried, and with what backoff. Without a policy only ``Retry`` is.
@@ -295,6 +298,7 @@ class AgentBase:
             attempts=attempts,
             lease=lease,
             keep=keep,
+            idle_life=idle_life,
             stream_input=stream_input,
             max_input=max_input,
             retry=retry,

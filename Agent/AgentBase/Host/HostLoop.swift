@@ -20,6 +20,14 @@ package protocol HostLoop: AnyObject, Sendable {
 extension HostLoop {
   package func withdraw(lease: Int64) -> Bool { true }
 
+  /// Runs the work at the first multiple of `grid` after `time`. The agents of a process then wake its threads together.
+  package func schedule(after time: Instant, onGridOf grid: Interval, _ work: @escaping () -> Void)
+    -> Cancellation
+  {
+    let steps: Int64 = max(time, now.monotonic).nanoseconds / grid.nanoseconds + 1
+    return schedule(after: Instant(nanoseconds: steps * grid.nanoseconds) - now.monotonic, work)
+  }
+
   /// Returns a number from 0 to 1.
   package func randomFraction() -> Double { Double(random() >> 11) / Double(UInt64(1) << 53) }
 }

@@ -35,7 +35,7 @@ public struct ServeOptions: Sendable {
   public var lease = Duration.seconds(10)
   /// How long the result of a call with an idempotency key is stored: at most 7 days.
   public var keep = Duration.seconds(86_400)
-  /// The relay deletes the queue after so long without workers, callers and calls; nil: never.
+  /// The relay deletes the skill after so long without workers, callers and stored calls, but at least a second; nil: never.
   public var idleLife: Duration?
   /// The errors that are retried, and the backoff of all retries; nil: only `Retry` is, after the queue's backoff.
   public var retry: RetryPolicy?
@@ -59,6 +59,8 @@ public struct ServeOptions: Sendable {
   package var logsHandlerErrors = true
   /// Describes the program's checks of requests beside `inputSchema`, for the worker's release.
   package var checks = ""
+  /// Bytes of a request beyond which the program refuses it; nil: it may accept any size.
+  package var maxInput: Int?
 
   public init() {}
 
@@ -87,6 +89,7 @@ public struct ServeOptions: Sendable {
     try require(
       callers.allSatisfy { $0 == "*" || isOrgName($0) },
       "a skill's callers are names of tenants, or * for all; to a peer cluster it is exported")
+    try require(idleLife ?? .zero >= .zero, "an idle life is not negative")
     if let attemptTimeout { try require(attemptTimeout > .zero, "an attempt timeout is above 0") }
     if let retry {
       try require(retry.factor >= 1, "a retry policy's factor is at least 1")

@@ -98,6 +98,8 @@ extension Agent {
       try await self.awaitTenant(for: skill)
       return try await self.queueName(skill)
     }
+    var options = options
+    options.maxInput = [options.maxInput, gate.maxInput].compactMap { $0 }.min()
     try await SkillRunner(skill, options, router, gate).run(
       on: self, naming: naming, onServing: onServing)
   }

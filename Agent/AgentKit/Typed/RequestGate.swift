@@ -37,6 +37,11 @@ struct RequestGate: Sendable {
     }
   }
 
+  /// The size beyond which `judge` refuses a request; nil: the handler reads the request itself.
+  var maxInput: Int? {
+    if schema == nil, case .payloads = target { nil } else { Self.requestBytes }
+  }
+
   private static func compile(_ text: String?) throws(AgentError) -> JsonSchema? {
     guard let text else { return nil }
     do {

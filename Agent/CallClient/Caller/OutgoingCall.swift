@@ -113,8 +113,7 @@ final class OutgoingCall {
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.lane = request?.lane ?? ""
-    // A process of an older version may read a result that is stored under a key.
-    head.readsBundles = options.idempotencyKey == nil
+    head.readsBundles = true
     head.submission = submission
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1

@@ -8,8 +8,8 @@ final class HubServices {
   let handles: HandleTable
   var log: SkillLog
   var callerRules = CallerRules()
-  /// The handles of the leases that hold pieces for a bundle. A timer runs unless it is empty.
-  private var bundling: [Int64] = []
+  /// The handles of the leases that hold pieces for a bundle, by their pause. A timer runs for each entry.
+  private var bundling: [Interval: [Int64]] = [:]
 
   init(
     _ context: SkillContext, sink: @escaping (Int64, SkillEvent) -> Void,
@@ -28,11 +28,15 @@ final class HubServices {
   func warnOfOwner(_ text: String) { log.warn(.silentOwner, text, at: now.monotonic) }
 
   func releaseSoon(_ lease: WorkerLease) {
-    bundling.append(lease.handle)
-    guard bundling.count == 1 else { return }
-    context.loop.schedule(after: ResultBundler.pause) { [self] in
+    guard lease.bundler.isHolding, !exchange(&lease.awaitsBundleTimer, with: true) else { return }
+    let pause: Interval = lease.bundler.reviewPause
+    bundling[pause, default: []].append(lease.handle)
+    guard bundling[pause]?.count == 1 else { return }
+    context.loop.schedule(after: pause) { [self] in
       turns.batch {
-        for handle in exchange(&bundling, with: []) { handles.run(.releaseBundle, for: handle) }
+        for handle in bundling.removeValue(forKey: pause) ?? [] {
+          handles.run(.releaseBundle, for: handle)
+        }
       }
     }
   }

@@ -36,6 +36,8 @@ final class HubTurns: @unchecked Sendable {
   private var alarms = DueHeap<UInt64>()
   /// `flush` runs or is posted.
   private var willFlush = false
+  /// Runs once, when the next member wakes.
+  var onWake: (() -> Void)?
 
   init(on loop: any HostLoop, endBatch: @escaping () -> Void) {
     self.loop = loop
@@ -43,6 +45,11 @@ final class HubTurns: @unchecked Sendable {
   }
 
   var isEmpty: Bool { members.isEmpty }
+
+  /// Whether no member needs a tick within this time, unless it is marked.
+  func sleeps(for time: Interval) -> Bool {
+    awake.isEmpty && alarms.next ?? .distantFuture > loop.now.wall + time
+  }
 
   func add(_ member: any HubMember) {
     lastNumber += 1
@@ -61,7 +68,10 @@ final class HubTurns: @unchecked Sendable {
   func mark(_ member: any HubMember) {
     var seat = member.seat
     guard seat.number != 0, !exchange(&seat.isMarked, with: true) else { return }
-    if !exchange(&seat.isAwake, with: true) { awake.append(member) }
+    if !exchange(&seat.isAwake, with: true) {
+      awake.append(member)
+      onWake.take()?()
+    }
     member.seat = seat
     marked.append(member)
     flushSoon()

@@ -66,7 +66,7 @@ package enum SkillCommand: Sendable {
   /// Ends a lease whose request has failed a check. No handler has seen it, so another release may accept it.
   case refuse(Piece)
   case progress(Piece)
-  /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds.
+  /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds, if they are due.
   case releaseBundle
 }
 

@@ -21,6 +21,8 @@ package final class SkillHub: @unchecked Sendable {
   /// The name in the last call. Checking a name for each call would be wasteful.
   private var lastCalled: (name: String, address: SkillAddress)?
   private var ticker: Cancellation?
+  /// The pause between ticks while all members sleep. A short lease lowers it, so that a stall is noticed in time.
+  private var idlePause: Interval = AgentLimits.idleTick
   private var isClosing = false
   private var startsLeft: Int = SkillHub.startsOfTurn
   /// The commands that wait for that turn, in order. Empty unless `startsLeft` is 0.
@@ -124,6 +126,7 @@ package final class SkillHub: @unchecked Sendable {
     let worker = try SkillWorker(handle, queue, options, in: services, hooks)
     workers[handle] = worker
     if options.isSupervised { supervised += 1 }
+    idlePause = min(idlePause, (options.lease / 4).boundedInterval)
     services.handles.add(handle, .whole, of: worker)
     services.turns.add(worker)
     worker.updateHealth()
@@ -193,13 +196,27 @@ package final class SkillHub: @unchecked Sendable {
   /// One timer serves all members.
   private func scheduleTick() {
     guard ticker == nil, !services.turns.isEmpty else { return }
-    ticker = context.loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
-      if supervised > 0 { checkProgram() }
-      if !workers.isEmpty { reviewCallerRules() }
-      services.turns.tick()
-      ticker = nil
+    let loop: any HostLoop = context.loop
+    let isReviewDue: Bool =
+      supervised > 0 && mayBeStalled || !workers.isEmpty && services.callerRules.hasTrustChanged
+    guard !isReviewDue, services.turns.sleeps(for: idlePause) else {
+      ticker = loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds), tick)
+      return
+    }
+    ticker = loop.schedule(after: loop.now.monotonic, onGridOf: idlePause, tick)
+    services.turns.onWake = { [self] in
+      ticker.take()?.cancel()
       scheduleTick()
     }
+  }
+
+  private func tick() {
+    services.turns.onWake = nil
+    if supervised > 0 { checkProgram() }
+    if !workers.isEmpty { reviewCallerRules() }
+    services.turns.tick()
+    ticker = nil
+    scheduleTick()
   }
 
   // MARK: the end
@@ -223,6 +240,7 @@ package final class SkillHub: @unchecked Sendable {
       for caller in orderedCallers { caller.close(.agentClosed) }
       services.handles.emit(0, .stopped)
     }
+    services.turns.onWake = nil
     ticker.take()?.cancel()
     done()
   }

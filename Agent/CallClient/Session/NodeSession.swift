@@ -99,7 +99,9 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
   func attach(_ user: any LineUser) {
     lastNumber += 1
     users[lastNumber] = user
+    let isQuicker: Bool = user.heartbeat < heartbeat
     heartbeats[user.heartbeat, default: 0] += 1
+    if isQuicker { scheduleTick() }
     user.receive(Attachment(lastNumber, of: self))
     if isSilent { user.receiveNodeSilence(true) }
   }
@@ -131,10 +133,18 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
     wire?.ping(stamp: UInt64(clamping: now.nanoseconds))
   }
 
+  private var heartbeat: Interval { heartbeats.keys.min() ?? Self.longestHeartbeat }
+
+  /// A proven session needs no tick before its next heartbeat, unless the one before the last is still unanswered.
   private func scheduleTick() {
-    ticker = loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
-      scheduleTick()
+    ticker.take()?.cancel()
+    if wire == nil { return }
+    let isCalm: Bool =
+      isAnswered && provenAt == nil && !users.isEmpty && silence.since ?? pingedAt >= pingedAt
+    let grid = Interval.milliseconds(Limits.queueTickMilliseconds)
+    ticker = loop.schedule(after: isCalm ? pingedAt + heartbeat : now, onGridOf: grid) { [self] in
       tick()
+      scheduleTick()
     }
   }
 
@@ -143,7 +153,7 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
     let wait = now - (silence.since ?? now)
     if !isAnswered, wait >= Self.lateGreeting { node.doubtStreams() }
     if wait >= Self.longestHeartbeat { setSilent(true) }
-    if now - pingedAt >= heartbeats.keys.min() ?? Self.longestHeartbeat { ping() }
+    if now - pingedAt >= heartbeat { ping() }
     if now >= provenAt ?? .distantFuture {
       provenAt = nil
       report(.proven)

@@ -30,6 +30,7 @@ final class QueueStream: LineUser {
   private var session: ClusterSession?
   private var line: (any QueueLine)?
   private var retries = Retries()
+  private var capacity = CapacityBackoff()
   private var nextAttempt: Cancellation?
   private var silence = SilenceWatch()
   /// Since when the queue's owner owes an answer, over any number of lines.
@@ -204,6 +205,10 @@ final class QueueStream: LineUser {
       error = AgentError(
         .runtime, "unimplemented", "\(line.node.address) has no queues: \(status.message)",
         remedy: "check the address, or upgrade the relay")
+    } else if let code = status.code, AgentError.capacityCodes.contains(code) {
+      // The node's text says what is lacking. Another node would lead to the same owner.
+      error = AgentError(.runtime, code, status.message)
+      return fail(error, isFinal: retries.isFinal(error), isOfOwner: true)
     } else if error.code == "forbidden" {
       error.remedy = AgentError.skillAccessRemedy
     } else if error.kind == .transport, status.code != nil, isOwnerDown {
@@ -228,8 +233,10 @@ final class QueueStream: LineUser {
     if isRepeated && !isBeyondNode || error.kind == .auth { cluster.noteFailure(error) }
     // A refusal renews the token, whose successor may have the missing right.
     if error.kind == .auth { cluster.reach { _ in } }
+    let pause: Interval =
+      error.isLackOfCapacity ? capacity.nextPause(isUrgent: isUrgent, at: now) : retries.nextPause()
     // The session may stay at a node that the agent has left, so that is no reason to skip the pause.
-    nextAttempt = cluster.retry(after: retries.nextPause(), failedAt: nil, connect)
+    nextAttempt = cluster.retry(after: pause, failedAt: nil, connect)
   }
 }
 

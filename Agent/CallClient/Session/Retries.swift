@@ -24,6 +24,24 @@ struct Retries {
   mutating func resetPause() { milliseconds = Self.pauses.lowerBound }
 }
 
+/// The backoff while a node lacks the memory, the disk space or the quota for a line. An answer does not reset it, as a queue may
+/// accept each OPEN and refuse the CONFIGURE behind it.
+struct CapacityBackoff {
+  private static let pauses = Interval.milliseconds(500)...Interval.seconds(16)
+  /// Calls and leases cannot wait for longer.
+  private static let urgentPause = Interval.seconds(1)
+
+  private var pause = CapacityBackoff.pauses.lowerBound
+  private var resetsAt = Instant.zero
+
+  mutating func nextPause(isUrgent: Bool, at now: Instant) -> Interval {
+    pause =
+      now >= resetsAt ? Self.pauses.lowerBound : min(pause.scaled(by: 2), Self.pauses.upperBound)
+    resetsAt = now + Self.pauses.upperBound.scaled(by: 2)
+    return isUrgent ? min(pause, Self.urgentPause) : pause
+  }
+}
+
 /// The wait for a sign of life. The timeout doubles with each silence, as the cause may be a slow network.
 struct SilenceWatch {
   /// Since when an answer is due; nil: none is.
@@ -48,6 +66,9 @@ struct SilenceWatch {
 
 extension AgentError {
   static let silentRelay = AgentError(.transport, "unavailable", "the relay does not answer")
+  static let capacityCodes = ["overloaded", "disk_full", "quota_exceeded"]
+
+  var isLackOfCapacity: Bool { Self.capacityCodes.contains(code) }
 
   /// Whether this failure to sign in or to find a cluster needs somebody's help.
   func barsAccess(toPeer isPeer: Bool) -> Bool {

@@ -57,13 +57,14 @@ final class QueueLeases {
         piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
         to: lease)
       if !piece.isLast { return }
-    case .releaseBundle: return releaseBundle(of: lease)
+    case .releaseBundle: return reviewBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)
     case .fail(let piece, _) where lease.claim.withdraw(), .refuse(let piece):
       admission.replays?.withdraw(lease.tag, in: lane)
       add(piece, outcome: .refusal, to: lease)
     case .fail(_, isRetryable: true) where !lease.isLastAttempt:
+      releaseBundle(of: lease)
       queue.engine.giveBack(
         lease.tag, retry(of: lease, "the handler has failed with a retryable error"))
     case .fail(let piece, _): add(piece, outcome: .error, to: lease)
@@ -72,6 +73,7 @@ final class QueueLeases {
       if pausesSkill { noteUse(of: "pausing a skill", { $0.hasLimits }, since: "0.4.0") }
       if !counts { noteUse(of: "retries that use up no attempt", { $0.hasJobs }, since: "0.3.0") }
       let reason = "the handler has asked for a retry"
+      releaseBundle(of: lease)
       queue.engine.giveBack(lease.tag, retry(of: lease, reason, after: pause, counts: counts))
     default:
       // An unsupervised program does not say whether it has begun, and its END never costs an attempt.
@@ -79,6 +81,7 @@ final class QueueLeases {
       if isUnbegun {
         giveBack(unbegun: lease)
       } else {
+        releaseBundle(of: lease)
         queue.engine.giveBack(lease.tag, .interrupted)
       }
       lease.claim.lose()
@@ -88,9 +91,22 @@ final class QueueLeases {
 
   private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
     if outcome == .error { admission.replays?.noteError(of: lease.tag, in: lane) }
-    let wasHolding = lease.bundler.isHolding
     for ready in lease.bundler.add(piece, at: now) { send(ready, outcome: outcome, of: lease) }
-    if lease.bundler.isHolding, !wasHolding { hub.releaseSoon(lease) }
+    hub.releaseSoon(lease)
+  }
+
+  private func reviewBundle(of lease: WorkerLease) {
+    lease.awaitsBundleTimer = false
+    for bundle in lease.bundler.releaseIfDue(at: now) {
+      send(bundle, outcome: .unspecified, of: lease)
+    }
+    hub.releaseSoon(lease)
+  }
+
+  /// Precedes the engine's tick. A job's stored parts must not lag behind its progress report, nor stay in a stopping worker.
+  func releaseBundles(isStopping: Bool) {
+    let due = leases.values.filter { exchange(&$0.hasNewReport, with: false) || isStopping }
+    for lease in due.sorted(by: { $0.tag < $1.tag }) { releaseBundle(of: lease) }
   }
 
   private func releaseBundle(of lease: WorkerLease) {
@@ -116,6 +132,7 @@ final class QueueLeases {
     noteUse(of: "progress reports", { $0.hasJobs }, since: "0.3.0")
     if let sealed = try? lease.result.seal(progress: progress) {
       queue.engine.report(progress: sealed, of: lease.tag)
+      lease.hasNewReport = true
     }
   }
 
@@ -180,6 +197,7 @@ final class QueueLeases {
       let reason = "the attempt has exceeded its timeout of \(timeout / .seconds(1)) seconds"
       hub.context.warn(
         "a handler of \(skill) is cancelled: \(reason) (call id: \(lease.callID))")
+      releaseBundle(of: lease)
       queue.engine.abort(
         lease.tag, retry(of: lease, reason), code: "attempt_timeout", reason: reason, at: now)
     }
@@ -197,6 +215,7 @@ final class QueueLeases {
 
   /// Follows the engine's `receive`.
   func note(_ response: QueueResponse) {
+    if response.keyed { leases[response.tag]?.bundler.noteReaders(in: response) }
     if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag) {
       let unanswered: ReplayGuard.Ending = response.code == "cancelled" ? .cancelled : .returned
       admission.replays?.endLease(

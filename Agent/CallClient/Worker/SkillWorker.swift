@@ -26,6 +26,8 @@ final class SkillWorker: HubMember, QueueEnd {
   private let queue: QueueName
   private let options: ServeOptions
   private let record: RecordDraft
+  /// The identity that has signed the engine's listing.
+  private var listedAs: [UInt8]?
   private let admission: CallAdmission
   private var queues: WorkerQueues
   /// The main queue's stream, calls and last configuration.
@@ -195,6 +197,9 @@ final class SkillWorker: HubMember, QueueEnd {
     if let error = stream.lastError, error.kind == .auth {
       return (.refused, error.description, isServing ? .refusal : nil)
     }
+    if let error = stream.lastError, error.isLackOfCapacity {
+      return (.refused, error.description, .refusal)
+    }
     if stream.isNodeSilent || !queues.servesOwnLane(at: now) {
       if let error = stream.lastError { return (.disconnected, error.description, nil) }
       if stream.isSilent { return (.disconnected, "the relay does not answer", .silentRelay) }
@@ -267,20 +272,21 @@ final class SkillWorker: HubMember, QueueEnd {
           + "retry or purge its failed jobs and dead letters (`posthouse queue purge \(queue) --failed`)",
         at: now)
     }
-    guard
-      let listing = try? record.listing(signedBy: keyring.signer, hub.context.settings.credential)
-    else { return close(.sealing) }
-    queues.main.engine.listing = listing.encoded()
-    // The relay counts whole seconds, and a result must not expire early.
-    let keepSeconds = UInt32((options.keep + .nanoseconds(999_999_999)).components.seconds)
+    if exchange(&listedAs, with: keyring.identity) != keyring.identity {
+      guard
+        let listing = try? record.listing(signedBy: keyring.signer, hub.context.settings.credential)
+      else { return close(.sealing) }
+      queues.main.engine.listing = listing.encoded()
+    }
     queues.main.engine.configure(
       QueueConfig(
         identity: keyring.identity, keys: key.map { [$0] } ?? [],
         callers: options.callers,
-        maxAttempts: UInt32(options.attempts), keepSeconds: keepSeconds,
-        idleSeconds: UInt32(clamping: options.idleLife.map { max($0.components.seconds, 1) } ?? 0),
+        maxAttempts: UInt32(options.attempts), keepSeconds: options.keep.statedSeconds,
+        idleSeconds: options.idleLife.map { max($0.statedSeconds, 1) } ?? 0,
         rate: options.rate ?? 0, maxRunning: UInt32(options.maxRunning ?? 0),
-        maxWaiting: UInt32(options.maxWaiting ?? 0)),
+        maxWaiting: UInt32(options.maxWaiting ?? 0),
+        maxInput: UInt32(clamping: options.maxInput ?? 0)),
       release: admission.statedRelease)
   }
 
@@ -351,7 +357,8 @@ final class SkillWorker: HubMember, QueueEnd {
     updateSlots()
     if let error = credentialProblem, !isServing { return close(error) }
     let terms = QueueConfig(
-      identity: config.identity, callers: options.callers, maxAttempts: UInt32(options.attempts))
+      identity: config.identity, callers: options.callers, maxAttempts: UInt32(options.attempts),
+      maxInput: UInt32(clamping: options.maxInput ?? 0))
     if fits { served.engine.join(terms, release: admission.statedRelease, at: now) }
   }
 
@@ -376,7 +383,7 @@ final class SkillWorker: HubMember, QueueEnd {
 
   func receiveClosed(_ error: AgentError, isFinal: Bool) {
     receiveClosed(queues.main, error, isFinal: isFinal)
-    if isFinal, !isServing { close(error) }
+    if isFinal || error.code == "overloaded", !isServing { close(error) }
   }
 
   // MARK: all streams
@@ -425,6 +432,7 @@ final class SkillWorker: HubMember, QueueEnd {
     for leases in allLeases where !lanes.isEmpty {
       leases.queue.blockedHandlers = leases.blockedHandlers
     }
+    for leases in allLeases { leases.releaseBundles(isStopping: stopsAt != nil) }
     queues.receiveTick(at: now)
     if let timeout = options.attemptTimeout {
       for leases in allLeases { leases.timeOutAttempts(after: timeout) }
@@ -460,5 +468,13 @@ final class SkillWorker: HubMember, QueueEnd {
     if isClosed { return }
     main.runEvents(for: self)
     for lane in lanes { lane.leases.runEvents(for: self) }
+  }
+}
+
+extension Duration {
+  /// The relay counts whole seconds, and nothing must expire early.
+  fileprivate var statedSeconds: UInt32 {
+    let bounded: Duration = min(max(self, .zero), .seconds(UInt32.max))
+    return UInt32((bounded + .nanoseconds(999_999_999)).components.seconds)
   }
 }

@@ -15,6 +15,10 @@ final class WorkerLease {
   var request: PieceChain
   var result: PieceChain
   var bundler: ResultBundler
+  /// The hub's timer for bundles has this lease.
+  var awaitsBundleTimer = false
+  /// The handler has reported progress since the last tick.
+  var hasNewReport = false
   /// When the lease ended under its handler, which still holds the slot.
   var lostAt: Instant?
 
@@ -28,7 +32,7 @@ final class WorkerLease {
     countedAttempts = Int(clamping: budget.counted)
     isLastAttempt = budget.isSpent
     request = opened.chain
-    bundler = ResultBundler(isEnabled: opened.head.readsBundles)
+    bundler = ResultBundler(isEnabled: opened.head.readsBundles, deadline: claim.deadline)
     result = PieceChain(key: Secret(opened.head.resultKey), id: grant.id)
   }
 }

@@ -28,7 +28,7 @@ struct CallerRules {
 
   private(set) var digest: [UInt8] = []
   private var reviewedAt: Instant?
-  private var hasTrustChanged = false
+  private(set) var hasTrustChanged = false
 
   mutating func noteTrustChange() { hasTrustChanged = true }
 

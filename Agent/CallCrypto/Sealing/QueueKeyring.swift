@@ -85,8 +85,8 @@ package struct QueueKeyring {
     }
     keys = unwrap(config.keys, known: keys)
     isCrowded = config.keys.count >= Limits.queueKeys - 8
+    endorsement = judgeEndorsement(of: config.keys.last)
     newest = config.keys.last
-    endorsement = judgeEndorsement(of: newest)
     return true
   }
 
@@ -117,15 +117,20 @@ package struct QueueKeyring {
 
   /// Returns the key's endorsement, unless this agent refuses its certificate, and notes a certified generation.
   private mutating func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
-    guard let key, !key.endorsement.isEmpty, key.isSigned(by: identity, for: queue),
-      let found = Endorsement(of: key, identity: identity, in: queue)
-    else { return nil }
+    guard let key, let found = verifiedEndorsement(of: key) else { return nil }
     let verdict = roots.judge(found.certificate, of: queue.tenant, at: nil)
     if case .refused = verdict { return nil }
     if verdict == .verified {
       highestGeneration = max(highestGeneration, found.certificate.generation)
     }
     return found
+  }
+
+  /// Each new stream shows the same key again. Its three signatures would be most of the cost of a reconnection.
+  private func verifiedEndorsement(of key: QueueKey) -> Endorsement? {
+    if key == newest, let endorsement, endorsement.identity == identity { return endorsement }
+    guard !key.endorsement.isEmpty, key.isSigned(by: identity, for: queue) else { return nil }
+    return Endorsement(of: key, identity: identity, in: queue)
   }
 
   private func unwrap(_ wrapped: [QueueKey], known: [UInt64: UnwrappedKey]) -> [UInt64:

@@ -11,6 +11,8 @@ package struct Endorsement {
   /// Never after the certificate's expiry.
   package let expiresUnix: Int64
   let agreementKey: [UInt8]
+  /// The queue's identity, which the proof covers.
+  let identity: [UInt8]
 
   /// Returns nil if the key has no endorsement, or an invalid one.
   init?(of key: QueueKey, identity: [UInt8], in queue: QueueName) {
@@ -22,6 +24,7 @@ package struct Endorsement {
     self.certificate = certificate
     expiresUnix = min(message.expiresUnix, certificate.expiresUnix)
     agreementKey = message.agreementKey
+    self.identity = identity
   }
 
   /// Returns the bytes for `QueueKey.endorsement`.

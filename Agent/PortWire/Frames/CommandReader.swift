@@ -144,6 +144,7 @@ package enum CommandReader {
     options.rate = given(command.rate).map { Double($0) ?? .nan }
     options.maxRunning = given(command.maxRunning)
     options.maxWaiting = given(command.maxWaiting)
+    options.maxInput = given(command.maxInput)
     return options
   }
 

@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import inspect
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -56,8 +57,7 @@ class SkillOptions:
     max_input: int = 64 << 20
     retry: RetryPolicy | None = None
     attempt_timeout: float | None = None
-    # Seconds until the relay deletes an unused queue, or 0 for never.
-    idle_life: float = 0.0
+    idle_life: float | None = None
     # The fields of the command LIST. Without them, the catalogue has the skill's name alone.
     list_fields: bytes = b""
     check: RequestCheck | None = None
@@ -67,6 +67,7 @@ class SkillOptions:
         if not isinstance(self.retry, RetryPolicy | None):
             raise TypeError(f"retry must be a RetryPolicy, not {type(self.retry).__name__}")
         _arguments.interval(self.attempt_timeout, "attempt_timeout")
+        _arguments.interval(self.idle_life, "idle_life")
         # Invalid limits raise where the skill is declared.
         self.limit_fields()
 
@@ -75,6 +76,7 @@ class SkillOptions:
             rate=_arguments.rate(self.rate),
             max_running=_arguments.limit(self.max_running, "max_running"),
             max_waiting=_arguments.limit(self.max_waiting, "max_waiting"),
+            max_input=0 if self.stream_input else _arguments.count(self.max_input, "max_input"),
         )
 
     def serve_fields(self, skill: str) -> bytes:
@@ -87,7 +89,7 @@ class SkillOptions:
             attempts=_arguments.count(self.attempts, "attempts"),
             lease_ms=milliseconds(self.lease, "lease"),
             keep_ms=milliseconds(self.keep, "keep"),
-            idle_life_ms=milliseconds(self.idle_life),
+            idle_life_ms=math.ceil(_arguments.interval(self.idle_life, "idle_life") * 1000),
             requires_verified=bool(self.requires_verified),
             callers=[str(one) for one in self.callers],
         )

@@ -27,6 +27,7 @@ class Options:
     rate: float | None
     max_running: int | None
     max_waiting: int | None
+    idle_life: int | None
     attempt_seconds: int
     start_seconds: int
     grace_seconds: int
@@ -66,6 +67,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rate", type=_rate, metavar="N", help="starts of each tool per second, over all workers")
     add("--max-running", type=between(1, 1_000_000), metavar="N", help="calls of each tool at a time, over all workers")
     add("--max-waiting", type=between(1, 1_000_000), metavar="N", help="refuse a tool's new calls while so many wait")
+    add("--idle-life", type=between(1, 2**31 - 1), metavar="SECONDS", help="delete a skill that is unused for so long")
     for flag, field, least, default, text in [
         ("--attempt-timeout", "attempt_seconds", 1, 300, "the time for one run of a tool"),
         ("--start-timeout", "start_seconds", 1, 60, "the time for the server to start and list its tools"),

@@ -108,6 +108,7 @@ class ToolSkill:
             rate=self._options.rate,
             max_running=self._options.max_running,
             max_waiting=self._options.max_waiting,
+            idle_life=self._options.idle_life,
             callers=self._options.callers,
             requires_verified=False if self._options.allows_unverified else None,
             # With one attempt, the relay never gives a call that may have begun to a worker again.
