@@ -77,6 +77,9 @@ public final class EventLoop: @unchecked Sendable {
   /// The thread that has left the loop to run `afterTurn`, or 0. The thread that resets it to 0 runs the next turn.
   private let absentThreadID = Atomic<UInt64>(0)
   private let worked = Atomic<Int64>(0)
+  private let turns: Lock<TurnTimes> = Lock(TurnTimes())
+  /// Spares almost every turn the lock of `turns`.
+  private var unrecorded: (upTo: Interval, before: Instant) = (.seconds(0), .zero)
   private let finished = Handoff<Void>()
   /// Tells the loop that an answer is about to come. With nothing else going on, the loop looks for events a little before it
   /// sleeps: sleeping and waking take as long as a small write to a fast disk.
@@ -256,6 +259,9 @@ public final class EventLoop: @unchecked Sendable {
   /// Nanoseconds spent in turns so far, waiting left out. From any thread.
   public var workedNanoseconds: Int64 { worked.load(ordering: .relaxed) }
 
+  /// From any thread. The times are wall time, and include the work of `runAfterTurn` that the loop has waited for.
+  public var turnTimes: TurnTimes { turns.withLock { $0 } }
+
   // MARK: the turn
 
   private func run() {
@@ -279,11 +285,18 @@ public final class EventLoop: @unchecked Sendable {
       runTimers()
       endTurn()
       guard afterTurn.isEmpty || lendThread() else { return }
-      let spent = sys_monotonic_ns() &- now.monotonic.nanoseconds
-      worked.store(worked.load(ordering: .relaxed) &+ spent, ordering: .relaxed)
+      measureTurn()
     }
     shutDown()
     finished.end()
+  }
+
+  private func measureTurn() {
+    let end: Instant = Instant(nanoseconds: sys_monotonic_ns())
+    let spent: Interval = end - now.monotonic
+    worked.store(worked.load(ordering: .relaxed) &+ spent.nanoseconds, ordering: .relaxed)
+    if spent <= unrecorded.upTo, end < unrecorded.before { return }
+    unrecorded = turns.withLock { $0.record(spent, at: end) }
   }
 
   private func waitForEvents(_ events: UnsafeMutablePointer<epoll_event>, _ maxEvents: Int) -> Int32
