@@ -26,6 +26,8 @@ public struct NodeSettings: Sendable {
     public var tokens: UInt64
     public var storedBytes: UInt64 = 0
     public var callsPerSecond: UInt64 = 0
+    /// Of each tenant without a limit of its own; 0: no limit.
+    public var skills: UInt64 = 0
   }
   public struct Rate: Sendable, Equatable {
     public var perSecond: Int
@@ -106,6 +108,8 @@ public struct NodeSettings: Sendable {
   /// Orgs whose groups take messages from subscribers only; `*` for all.
   public var slimMembersOnly: Set<String>
   public var diskMinFreeBytes: UInt64
+  /// 0: the control group or the machine sets the limit.
+  public var memoryLimitBytes: Int
   public var queueHistoryCalls: Int
   public var stallTimeout: Interval
   public var tailBytes: Int
@@ -184,6 +188,7 @@ public struct NodeSettings: Sendable {
     slimDropsOldest = s.text("slim.overflow") == "drop-oldest"
     slimMembersOnly = try NodeSettings.membersOnly(s)
     diskMinFreeBytes = UInt64(s.integer("disk.min_free"))
+    memoryLimitBytes = Int(s.integer("memory.limit"))
     queueHistoryCalls = Int(s.integer("queues.history"))
     stallTimeout = s.duration("stall_timeout")
     tailBytes = Int(s.integer("tail.bytes"))
@@ -193,7 +198,7 @@ public struct NodeSettings: Sendable {
     quota = Quota(
       messages: UInt64(s.integer("quota.messages")), bytes: UInt64(s.integer("quota.bytes")),
       tokens: UInt64(s.integer("quota.tokens")), storedBytes: UInt64(s.integer("quota.stored")),
-      callsPerSecond: UInt64(s.integer("quota.calls")))
+      callsPerSecond: UInt64(s.integer("quota.calls")), skills: UInt64(s.integer("quota.skills")))
     func rate(_ name: String) -> Rate {
       Rate(perSecond: Int(s.integer("rate.\(name)")), burst: Int(s.integer("rate.\(name)_burst")))
     }
@@ -255,6 +260,9 @@ public struct NodeSettings: Sendable {
       else {
         throw Fault(.badSetting, "issuer.allow: \(url) is no URL such as https://login.example.org")
       }
+    }
+    if memoryLimitBytes != 0, memoryLimitBytes < 128 << 20 {
+      throw Fault(.badSetting, "memory.limit is 0, or at least 128MiB")
     }
     if stallTimeout.wholeSeconds < 1 { throw Fault(.badSetting, "stall_timeout is at least 1s") }
     // The path goes into a sockaddr_un of 108 bytes with its terminator.

@@ -175,6 +175,9 @@ extension SettingSchema {
       "disk.min_free", .bytes, SettingText.sizeText(Int64(Limits.diskMinFreeBytes)),
       "Below this many free bytes new messages are refused."),
     SettingKey(
+      "memory.limit", .bytes, "0",
+      "Memory that the node plans with; 0 for the limit of its control group, or the machine's memory."),
+    SettingKey(
       "queues.history", .integer(0...10_000_000), "50000",
       "Ended calls that the node remembers for operators, in memory; 0 for none."),
   ]
@@ -199,6 +202,9 @@ extension SettingSchema {
       "quota.tokens", .integer(0...Int64.max), "0", "Tokens (JWTs) per tenant and day; 0: no limit."
     ),
     SettingKey("quota.stored", .bytes, "0", "Bytes that a new tenant may store; 0: no limit."),
+    SettingKey(
+      "quota.skills", .integer(0...Int64.max), "250000",
+      "Skills of each tenant that has no limit of its own; 0: no limit."),
     SettingKey(
       "quota.calls", .integer(0...1_000_000), "0",
       "Calls per second of all keys of a new tenant; 0: no limit."),

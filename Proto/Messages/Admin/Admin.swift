@@ -447,6 +447,8 @@ public struct AdminTenant: ProtoMessage {
   public var limits: AdminTenantLimits?
   /// `stored_bytes`, field 14. Of the messages in its channels, without replicas.
   public var storedBytes: UInt64 = 0
+  /// `skills`, field 15. That have a queue, on all nodes.
+  public var skills: UInt64 = 0
   /// `pool`, field 40. The region whose pool has its accounts, by the hash of its name.
   public var pool: String = ""
 
@@ -468,6 +470,7 @@ public struct AdminTenant: ProtoMessage {
     erasedChannels: UInt64 = 0,
     limits: AdminTenantLimits? = nil,
     storedBytes: UInt64 = 0,
+    skills: UInt64 = 0,
     pool: String = ""
   ) {
     self.tenant = tenant
@@ -484,6 +487,7 @@ public struct AdminTenant: ProtoMessage {
     self.erasedChannels = erasedChannels
     self.limits = limits
     self.storedBytes = storedBytes
+    self.skills = skills
     self.pool = pool
   }
 
@@ -510,6 +514,7 @@ public struct AdminTenant: ProtoMessage {
         try r.merge(into: &value)
         limits = value
       case 112: storedBytes = try r.uint64()
+      case 120: skills = try r.uint64()
       case 322: pool = try r.string()
       default: try r.skip(_tag)
       }
@@ -532,6 +537,7 @@ public struct AdminTenant: ProtoMessage {
     if erasedChannels != 0 { n &+= 1 &+ WireSize.uint64(erasedChannels) }
     if let value = limits { n &+= 1 &+ WireSize.message(value) }
     if storedBytes != 0 { n &+= 1 &+ WireSize.uint64(storedBytes) }
+    if skills != 0 { n &+= 1 &+ WireSize.uint64(skills) }
     if !pool.isEmpty { n &+= 2 &+ WireSize.string(pool) }
     return n
   }
@@ -593,6 +599,10 @@ public struct AdminTenant: ProtoMessage {
       w.tag(112)
       w.uint64(storedBytes)
     }
+    if skills != 0 {
+      w.tag(120)
+      w.uint64(skills)
+    }
     if !pool.isEmpty {
       w.tag(322)
       w.string(pool)
@@ -611,6 +621,9 @@ public struct AdminTenantLimits: ProtoMessage {
   /// `retention_paused`, field 4. The rules are from a restored backup, and do not apply until they
   /// are resumed.
   public var retentionPaused: Bool = false
+  /// `skills`, field 5. The tenant's own limit, or else the setting quota.skills; absent: the node
+  /// runs version 0.3.0.
+  public var skills: UInt64?
 
   public static var fullName: String { "posthouse.v1.TenantLimits" }
 
@@ -619,12 +632,14 @@ public struct AdminTenantLimits: ProtoMessage {
     storedBytes: UInt64 = 0,
     callsPerSecond: UInt64 = 0,
     retention: [AdminRetentionRule] = [],
-    retentionPaused: Bool = false
+    retentionPaused: Bool = false,
+    skills: UInt64? = nil
   ) {
     self.storedBytes = storedBytes
     self.callsPerSecond = callsPerSecond
     self.retention = retention
     self.retentionPaused = retentionPaused
+    self.skills = skills
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -637,6 +652,7 @@ public struct AdminTenantLimits: ProtoMessage {
         try r.merge(into: &value)
         retention.append(value)
       case 32: retentionPaused = try r.bool()
+      case 40: skills = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -648,6 +664,7 @@ public struct AdminTenantLimits: ProtoMessage {
     if callsPerSecond != 0 { n &+= 1 &+ WireSize.uint64(callsPerSecond) }
     for value in retention { n &+= 1 &+ WireSize.message(value) }
     if retentionPaused { n &+= 1 &+ WireSize.bool(retentionPaused) }
+    if let value = skills { n &+= 1 &+ WireSize.uint64(value) }
     return n
   }
 
@@ -667,6 +684,10 @@ public struct AdminTenantLimits: ProtoMessage {
     if retentionPaused {
       w.tag(32)
       w.bool(retentionPaused)
+    }
+    if let value = skills {
+      w.tag(40)
+      w.uint64(value)
     }
   }
 }
@@ -757,6 +778,8 @@ public struct AdminSetLimitsRequest: ProtoMessage {
   public var retentionMessages: UInt64?
   /// `resume_retention`, field 8.
   public var resumeRetention: Bool = false
+  /// `skills`, field 9. 0: the setting quota.skills applies.
+  public var skills: UInt64?
 
   public static var fullName: String { "posthouse.v1.SetLimitsRequest" }
 
@@ -769,7 +792,8 @@ public struct AdminSetLimitsRequest: ProtoMessage {
     retentionAgeSeconds: UInt64? = nil,
     retentionBytes: UInt64? = nil,
     retentionMessages: UInt64? = nil,
-    resumeRetention: Bool = false
+    resumeRetention: Bool = false,
+    skills: UInt64? = nil
   ) {
     self.tenant = tenant
     self.storedBytes = storedBytes
@@ -779,6 +803,7 @@ public struct AdminSetLimitsRequest: ProtoMessage {
     self.retentionBytes = retentionBytes
     self.retentionMessages = retentionMessages
     self.resumeRetention = resumeRetention
+    self.skills = skills
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -792,6 +817,7 @@ public struct AdminSetLimitsRequest: ProtoMessage {
       case 48: retentionBytes = try r.uint64()
       case 56: retentionMessages = try r.uint64()
       case 64: resumeRetention = try r.bool()
+      case 72: skills = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -807,6 +833,7 @@ public struct AdminSetLimitsRequest: ProtoMessage {
     if let value = retentionBytes { n &+= 1 &+ WireSize.uint64(value) }
     if let value = retentionMessages { n &+= 1 &+ WireSize.uint64(value) }
     if resumeRetention { n &+= 1 &+ WireSize.bool(resumeRetention) }
+    if let value = skills { n &+= 1 &+ WireSize.uint64(value) }
     return n
   }
 
@@ -843,6 +870,10 @@ public struct AdminSetLimitsRequest: ProtoMessage {
       w.tag(64)
       w.bool(resumeRetention)
     }
+    if let value = skills {
+      w.tag(72)
+      w.uint64(value)
+    }
   }
 }
 
@@ -850,7 +881,7 @@ public struct AdminSetLimitsRequest: ProtoMessage {
 public struct AdminLimitUse: ProtoMessage {
   /// `tenant`, field 1.
   public var tenant: String = ""
-  /// `limit`, field 2. Stored | bytes | messages | tokens | calls.
+  /// `limit`, field 2. Stored | bytes | messages | tokens | calls | skills.
   public var limit: String = ""
   /// `used`, field 3.
   public var used: UInt64 = 0
@@ -7981,6 +8012,8 @@ public struct AdminQueue: ProtoMessage {
   public var maxRunning: UInt32 = 0
   /// `max_waiting`, field 23.
   public var maxWaiting: UInt32 = 0
+  /// `changes`, field 30. GetQueue only.
+  public var changes: [AdminRunningChange] = []
 
   public static var fullName: String { "posthouse.v1.Queue" }
 
@@ -8008,7 +8041,8 @@ public struct AdminQueue: ProtoMessage {
     figures: AdminQueueFigures? = nil,
     rate: Double = 0,
     maxRunning: UInt32 = 0,
-    maxWaiting: UInt32 = 0
+    maxWaiting: UInt32 = 0,
+    changes: [AdminRunningChange] = []
   ) {
     self.name = name
     self.node = node
@@ -8033,6 +8067,7 @@ public struct AdminQueue: ProtoMessage {
     self.rate = rate
     self.maxRunning = maxRunning
     self.maxWaiting = maxWaiting
+    self.changes = changes
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8073,6 +8108,10 @@ public struct AdminQueue: ProtoMessage {
       case 169: rate = try r.double()
       case 176: maxRunning = try r.uint32()
       case 184: maxWaiting = try r.uint32()
+      case 242:
+        var value = AdminRunningChange()
+        try r.merge(into: &value)
+        changes.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -8103,6 +8142,7 @@ public struct AdminQueue: ProtoMessage {
     if rate.bitPattern != 0 { n &+= 2 &+ WireSize.double(rate) }
     if maxRunning != 0 { n &+= 2 &+ WireSize.uint32(maxRunning) }
     if maxWaiting != 0 { n &+= 2 &+ WireSize.uint32(maxWaiting) }
+    for value in changes { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -8198,6 +8238,10 @@ public struct AdminQueue: ProtoMessage {
     if maxWaiting != 0 {
       w.tag(184)
       w.uint32(maxWaiting)
+    }
+    for value in changes {
+      w.tag(242)
+      w.message(value)
     }
   }
 }
@@ -9570,16 +9614,20 @@ public struct AdminListQueuesRequest: ProtoMessage {
   public var prefix: String = ""
   /// `after`, field 2.
   public var after: String = ""
+  /// `limit`, field 3. Of the page, which may be shorter; 0: the node chooses.
+  public var limit: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.ListQueuesRequest" }
 
   public init() {}
   public init(
     prefix: String = "",
-    after: String = ""
+    after: String = "",
+    limit: UInt32 = 0
   ) {
     self.prefix = prefix
     self.after = after
+    self.limit = limit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -9587,6 +9635,7 @@ public struct AdminListQueuesRequest: ProtoMessage {
       switch _tag {
       case 10: prefix = try r.string()
       case 18: after = try r.string()
+      case 24: limit = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -9596,6 +9645,7 @@ public struct AdminListQueuesRequest: ProtoMessage {
     var n = 0
     if !prefix.isEmpty { n &+= 1 &+ WireSize.string(prefix) }
     if !after.isEmpty { n &+= 1 &+ WireSize.string(after) }
+    if limit != 0 { n &+= 1 &+ WireSize.uint32(limit) }
     return n
   }
 
@@ -9607,6 +9657,10 @@ public struct AdminListQueuesRequest: ProtoMessage {
     if !after.isEmpty {
       w.tag(18)
       w.string(after)
+    }
+    if limit != 0 {
+      w.tag(24)
+      w.uint32(limit)
     }
   }
 }
@@ -9930,7 +9984,9 @@ public struct AdminChangeQueueRequest: ProtoMessage {
   public var name: String = ""
   /// `change`, field 2. Retry or purge_dead (dead letters), purge_waiting; pause, resume;
   /// retry_selected, purge_selected. Only the last two accept `selection` and `dry_run`, so that a
-  /// node of version 0.3.0 refuses the request and cannot change too many calls.
+  /// node of version 0.3.0 refuses the request and cannot change too many calls. `follow` changes
+  /// nothing: it waits up to a second for the changes in `running`, and can be repeated, at any
+  /// node.
   public var change: String = ""
   /// `id`, field 3. Empty: all calls that the change applies to.
   public var id: String = ""
@@ -9938,6 +9994,11 @@ public struct AdminChangeQueueRequest: ProtoMessage {
   public var selection: AdminJobSelection?
   /// `dry_run`, field 5. Only counts the calls.
   public var dryRun: Bool = false
+  /// `accepts_running`, field 6. The answer comes after about a second, even if the change has not
+  /// ended.
+  public var acceptsRunning: Bool = false
+  /// `running`, field 7. For `follow`: those of the last answer.
+  public var running: [AdminRunningChange] = []
 
   public static var fullName: String { "posthouse.v1.ChangeQueueRequest" }
 
@@ -9947,13 +10008,17 @@ public struct AdminChangeQueueRequest: ProtoMessage {
     change: String = "",
     id: String = "",
     selection: AdminJobSelection? = nil,
-    dryRun: Bool = false
+    dryRun: Bool = false,
+    acceptsRunning: Bool = false,
+    running: [AdminRunningChange] = []
   ) {
     self.name = name
     self.change = change
     self.id = id
     self.selection = selection
     self.dryRun = dryRun
+    self.acceptsRunning = acceptsRunning
+    self.running = running
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -9967,6 +10032,11 @@ public struct AdminChangeQueueRequest: ProtoMessage {
         try r.merge(into: &value)
         selection = value
       case 40: dryRun = try r.bool()
+      case 48: acceptsRunning = try r.bool()
+      case 58:
+        var value = AdminRunningChange()
+        try r.merge(into: &value)
+        running.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -9979,6 +10049,8 @@ public struct AdminChangeQueueRequest: ProtoMessage {
     if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
     if let value = selection { n &+= 1 &+ WireSize.message(value) }
     if dryRun { n &+= 1 &+ WireSize.bool(dryRun) }
+    if acceptsRunning { n &+= 1 &+ WireSize.bool(acceptsRunning) }
+    for value in running { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -10002,6 +10074,14 @@ public struct AdminChangeQueueRequest: ProtoMessage {
     if dryRun {
       w.tag(40)
       w.bool(dryRun)
+    }
+    if acceptsRunning {
+      w.tag(48)
+      w.bool(acceptsRunning)
+    }
+    for value in running {
+      w.tag(58)
+      w.message(value)
     }
   }
 }
@@ -10093,22 +10173,134 @@ public struct AdminJobSelection: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.RunningChange`. A change that a skill's main queue or one of its lanes has not
+/// finished. It goes on whether or not a client follows it.
+public struct AdminRunningChange: ProtoMessage {
+  /// `lane`, field 1. Its region; empty: the main queue.
+  public var lane: String = ""
+  /// `ticket`, field 2. Valid at the queue's node until 5 minutes after the change has ended.
+  public var ticket: UInt64 = 0
+  /// `change`, field 3. As in the request, and so is the next.
+  public var change: String = ""
+  /// `dry_run`, field 4.
+  public var dryRun: Bool = false
+  /// `started`, field 5. False: it waits for an earlier change, or until the queue is loaded.
+  public var started: Bool = false
+  /// `matched`, field 6. The selected calls among the visited ones.
+  public var matched: UInt64 = 0
+  /// `visited`, field 7.
+  public var visited: UInt64 = 0
+  /// `total`, field 8. The calls to visit.
+  public var total: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.RunningChange" }
+
+  public init() {}
+  public init(
+    lane: String = "",
+    ticket: UInt64 = 0,
+    change: String = "",
+    dryRun: Bool = false,
+    started: Bool = false,
+    matched: UInt64 = 0,
+    visited: UInt64 = 0,
+    total: UInt64 = 0
+  ) {
+    self.lane = lane
+    self.ticket = ticket
+    self.change = change
+    self.dryRun = dryRun
+    self.started = started
+    self.matched = matched
+    self.visited = visited
+    self.total = total
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: lane = try r.string()
+      case 17: ticket = try r.fixed64()
+      case 26: change = try r.string()
+      case 32: dryRun = try r.bool()
+      case 40: started = try r.bool()
+      case 48: matched = try r.uint64()
+      case 56: visited = try r.uint64()
+      case 64: total = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !lane.isEmpty { n &+= 1 &+ WireSize.string(lane) }
+    if ticket != 0 { n &+= 1 &+ WireSize.fixed64(ticket) }
+    if !change.isEmpty { n &+= 1 &+ WireSize.string(change) }
+    if dryRun { n &+= 1 &+ WireSize.bool(dryRun) }
+    if started { n &+= 1 &+ WireSize.bool(started) }
+    if matched != 0 { n &+= 1 &+ WireSize.uint64(matched) }
+    if visited != 0 { n &+= 1 &+ WireSize.uint64(visited) }
+    if total != 0 { n &+= 1 &+ WireSize.uint64(total) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !lane.isEmpty {
+      w.tag(10)
+      w.string(lane)
+    }
+    if ticket != 0 {
+      w.tag(17)
+      w.fixed64(ticket)
+    }
+    if !change.isEmpty {
+      w.tag(26)
+      w.string(change)
+    }
+    if dryRun {
+      w.tag(32)
+      w.bool(dryRun)
+    }
+    if started {
+      w.tag(40)
+      w.bool(started)
+    }
+    if matched != 0 {
+      w.tag(48)
+      w.uint64(matched)
+    }
+    if visited != 0 {
+      w.tag(56)
+      w.uint64(visited)
+    }
+    if total != 0 {
+      w.tag(64)
+      w.uint64(total)
+    }
+  }
+}
+
 /// `posthouse.v1.ChangeQueueResponse`.
 public struct AdminChangeQueueResponse: ProtoMessage {
-  /// `calls`, field 1.
+  /// `calls`, field 1. Without those of `running`; the answers to `follow` add to it.
   public var calls: UInt64 = 0
   /// `missing`, field 2. The nodes whose calls may be unchanged.
   public var missing: [AdminMissingNode] = []
+  /// `running`, field 3.
+  public var running: [AdminRunningChange] = []
 
   public static var fullName: String { "posthouse.v1.ChangeQueueResponse" }
 
   public init() {}
   public init(
     calls: UInt64 = 0,
-    missing: [AdminMissingNode] = []
+    missing: [AdminMissingNode] = [],
+    running: [AdminRunningChange] = []
   ) {
     self.calls = calls
     self.missing = missing
+    self.running = running
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -10119,6 +10311,10 @@ public struct AdminChangeQueueResponse: ProtoMessage {
         var value = AdminMissingNode()
         try r.merge(into: &value)
         missing.append(value)
+      case 26:
+        var value = AdminRunningChange()
+        try r.merge(into: &value)
+        running.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -10128,6 +10324,7 @@ public struct AdminChangeQueueResponse: ProtoMessage {
     var n = 0
     if calls != 0 { n &+= 1 &+ WireSize.uint64(calls) }
     for value in missing { n &+= 1 &+ WireSize.message(value) }
+    for value in running { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -10138,6 +10335,10 @@ public struct AdminChangeQueueResponse: ProtoMessage {
     }
     for value in missing {
       w.tag(18)
+      w.message(value)
+    }
+    for value in running {
+      w.tag(26)
       w.message(value)
     }
   }

@@ -4352,8 +4352,8 @@ public struct ClusterEraseResponse: ProtoMessage {
   }
 }
 
-/// `posthouse.cluster.v1.LimitsRequest`. Every node reads two tables of each other node: the limits
-/// of its tenants, and the bytes that its channels store.
+/// `posthouse.cluster.v1.LimitsRequest`. Every node reads three tables of each other node: the
+/// limits of its tenants, the bytes that its channels store, and its skills.
 public struct ClusterLimitsRequest: ProtoMessage {
   /// `run`, field 1. Of the last answer; with another run the tables are read from their start.
   public var run: UInt64 = 0
@@ -4361,6 +4361,8 @@ public struct ClusterLimitsRequest: ProtoMessage {
   public var limitsAfter: UInt64 = 0
   /// `stored_after`, field 3.
   public var storedAfter: UInt64 = 0
+  /// `skills_after`, field 4. Absent: the caller runs version 0.3.0, and gets no skills.
+  public var skillsAfter: UInt64?
 
   public static var fullName: String { "posthouse.cluster.v1.LimitsRequest" }
 
@@ -4368,11 +4370,13 @@ public struct ClusterLimitsRequest: ProtoMessage {
   public init(
     run: UInt64 = 0,
     limitsAfter: UInt64 = 0,
-    storedAfter: UInt64 = 0
+    storedAfter: UInt64 = 0,
+    skillsAfter: UInt64? = nil
   ) {
     self.run = run
     self.limitsAfter = limitsAfter
     self.storedAfter = storedAfter
+    self.skillsAfter = skillsAfter
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4381,6 +4385,7 @@ public struct ClusterLimitsRequest: ProtoMessage {
       case 9: run = try r.fixed64()
       case 16: limitsAfter = try r.uint64()
       case 24: storedAfter = try r.uint64()
+      case 32: skillsAfter = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -4391,6 +4396,7 @@ public struct ClusterLimitsRequest: ProtoMessage {
     if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
     if limitsAfter != 0 { n &+= 1 &+ WireSize.uint64(limitsAfter) }
     if storedAfter != 0 { n &+= 1 &+ WireSize.uint64(storedAfter) }
+    if let value = skillsAfter { n &+= 1 &+ WireSize.uint64(value) }
     return n
   }
 
@@ -4407,6 +4413,10 @@ public struct ClusterLimitsRequest: ProtoMessage {
       w.tag(24)
       w.uint64(storedAfter)
     }
+    if let value = skillsAfter {
+      w.tag(32)
+      w.uint64(value)
+    }
   }
 }
 
@@ -4414,12 +4424,14 @@ public struct ClusterLimitsRequest: ProtoMessage {
 public struct ClusterLimitsResponse: ProtoMessage {
   /// `run`, field 1.
   public var run: UInt64 = 0
-  /// `limits`, field 2. Both in the order of their revisions.
+  /// `limits`, field 2. Each table in the order of its revisions.
   public var limits: [ClusterLimitsEntry] = []
   /// `stored`, field 3.
   public var stored: [ClusterStoredEntry] = []
   /// `more`, field 4.
   public var more: Bool = false
+  /// `skills`, field 5.
+  public var skills: [ClusterSkillCountEntry] = []
 
   public static var fullName: String { "posthouse.cluster.v1.LimitsResponse" }
 
@@ -4428,12 +4440,14 @@ public struct ClusterLimitsResponse: ProtoMessage {
     run: UInt64 = 0,
     limits: [ClusterLimitsEntry] = [],
     stored: [ClusterStoredEntry] = [],
-    more: Bool = false
+    more: Bool = false,
+    skills: [ClusterSkillCountEntry] = []
   ) {
     self.run = run
     self.limits = limits
     self.stored = stored
     self.more = more
+    self.skills = skills
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4449,6 +4463,10 @@ public struct ClusterLimitsResponse: ProtoMessage {
         try r.merge(into: &value)
         stored.append(value)
       case 32: more = try r.bool()
+      case 42:
+        var value = ClusterSkillCountEntry()
+        try r.merge(into: &value)
+        skills.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -4460,6 +4478,7 @@ public struct ClusterLimitsResponse: ProtoMessage {
     for value in limits { n &+= 1 &+ WireSize.message(value) }
     for value in stored { n &+= 1 &+ WireSize.message(value) }
     if more { n &+= 1 &+ WireSize.bool(more) }
+    for value in skills { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -4480,6 +4499,10 @@ public struct ClusterLimitsResponse: ProtoMessage {
       w.tag(32)
       w.bool(more)
     }
+    for value in skills {
+      w.tag(42)
+      w.message(value)
+    }
   }
 }
 
@@ -4493,6 +4516,8 @@ public struct ClusterLimitsEntry: ProtoMessage {
   public var tenant: UInt64 = 0
   /// `limits`, field 4. As in the tenant's row.
   public var limits: [UInt8] = []
+  /// `skill_limit`, field 5. 0: the tenant has none of its own.
+  public var skillLimit: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.LimitsEntry" }
 
@@ -4501,12 +4526,14 @@ public struct ClusterLimitsEntry: ProtoMessage {
     orgHash: UInt64 = 0,
     revision: UInt64 = 0,
     tenant: UInt64 = 0,
-    limits: [UInt8] = []
+    limits: [UInt8] = [],
+    skillLimit: UInt64 = 0
   ) {
     self.orgHash = orgHash
     self.revision = revision
     self.tenant = tenant
     self.limits = limits
+    self.skillLimit = skillLimit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4516,6 +4543,7 @@ public struct ClusterLimitsEntry: ProtoMessage {
       case 16: revision = try r.uint64()
       case 25: tenant = try r.fixed64()
       case 34: limits = try r.bytes()
+      case 40: skillLimit = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -4527,6 +4555,7 @@ public struct ClusterLimitsEntry: ProtoMessage {
     if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
     if tenant != 0 { n &+= 1 &+ WireSize.fixed64(tenant) }
     if !limits.isEmpty { n &+= 1 &+ WireSize.bytes(limits) }
+    if skillLimit != 0 { n &+= 1 &+ WireSize.uint64(skillLimit) }
     return n
   }
 
@@ -4546,6 +4575,67 @@ public struct ClusterLimitsEntry: ProtoMessage {
     if !limits.isEmpty {
       w.tag(34)
       w.bytes(limits)
+    }
+    if skillLimit != 0 {
+      w.tag(40)
+      w.uint64(skillLimit)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SkillCountEntry`.
+public struct ClusterSkillCountEntry: ProtoMessage {
+  /// `org_hash`, field 1.
+  public var orgHash: UInt64 = 0
+  /// `revision`, field 2.
+  public var revision: UInt64 = 0
+  /// `skills`, field 3.
+  public var skills: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.SkillCountEntry" }
+
+  public init() {}
+  public init(
+    orgHash: UInt64 = 0,
+    revision: UInt64 = 0,
+    skills: UInt64 = 0
+  ) {
+    self.orgHash = orgHash
+    self.revision = revision
+    self.skills = skills
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: orgHash = try r.fixed64()
+      case 16: revision = try r.uint64()
+      case 24: skills = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if orgHash != 0 { n &+= 1 &+ WireSize.fixed64(orgHash) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    if skills != 0 { n &+= 1 &+ WireSize.uint64(skills) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if orgHash != 0 {
+      w.tag(9)
+      w.fixed64(orgHash)
+    }
+    if revision != 0 {
+      w.tag(16)
+      w.uint64(revision)
+    }
+    if skills != 0 {
+      w.tag(24)
+      w.uint64(skills)
     }
   }
 }
