@@ -6,11 +6,11 @@ extension Limits {
   /// Bytes of a request, and of a result, with `queuePieceCost` for each piece; more: `too_large`.
   public static let queueCallBytes = 1 << 30
   public static let queuePieceCost = 256
-  /// Calls of one queue, finished ones and dead letters included, and their bytes; more: `quota_exceeded`. Another tenant may
-  /// have a quarter of either.
-  public static let queueCalls = 1_000_000
+  /// Open calls of one queue, and the bytes of all its calls, results included; more: `quota_exceeded`. Another tenant may have
+  /// a quarter of either.
+  public static let queueCalls = 10_000_000
   public static let queueBytes = 16 << 30
-  /// Queues of one tenant that a loop has in memory; more: `quota_exceeded`.
+  /// Names of one tenant on one loop that callers wait for and that no worker has served; more: `quota_exceeded`.
   public static let queuesOfTenant = 16_384
   /// Bytes of one call that are on their way to a reader, or unread there; beyond, the relay waits for credit.
   public static let queueCallWindow = 4 << 20
@@ -42,8 +42,6 @@ extension Limits {
   public static let queueProgressBytes = 8 << 10
   /// Milliseconds between two searches for handlers that wait for each other's slots.
   public static let queueDeadlockMilliseconds: Int64 = 500
-  /// Calls whose stored times are corrected in one tick after the wall clock has stepped forward.
-  public static let queueRestampCalls = 1_000
   /// Leases of one worker at a time.
   public static let queueSlots = 4_096
   public static let queueAttempts: ClosedRange<UInt32> = 1...100

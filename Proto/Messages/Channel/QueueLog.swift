@@ -20,8 +20,11 @@ public struct QueueEntry: ProtoMessage {
   public var partial: QueuePiece?
   /// `retained`, field 7. The same for a piece of a failed job's request.
   public var retained: QueuePiece?
-  /// `index`, field 10. The first field of an entry that has it; it changes no state.
+  /// `index`, field 10. Only version 0.3.0 uses it, as an entry's first field; it changes no state.
   public var index: QueueIndex?
+  /// `unused_since_unix_ms`, field 15. Alone, and only as the last entry of the log: the start of
+  /// the idle life.
+  public var unusedSinceUnixMs: Int64 = 0
 
   public static var fullName: String { "posthouse.queue.v1.Entry" }
 
@@ -34,7 +37,8 @@ public struct QueueEntry: ProtoMessage {
     terms: [UInt8] = [],
     partial: QueuePiece? = nil,
     retained: QueuePiece? = nil,
-    index: QueueIndex? = nil
+    index: QueueIndex? = nil,
+    unusedSinceUnixMs: Int64 = 0
   ) {
     self.config = config
     self.call = call
@@ -44,6 +48,7 @@ public struct QueueEntry: ProtoMessage {
     self.partial = partial
     self.retained = retained
     self.index = index
+    self.unusedSinceUnixMs = unusedSinceUnixMs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -78,6 +83,7 @@ public struct QueueEntry: ProtoMessage {
         var value = index ?? QueueIndex()
         try r.merge(into: &value)
         index = value
+      case 120: unusedSinceUnixMs = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -93,6 +99,7 @@ public struct QueueEntry: ProtoMessage {
     if let value = partial { n &+= 1 &+ WireSize.message(value) }
     if let value = retained { n &+= 1 &+ WireSize.message(value) }
     if let value = index { n &+= 1 &+ WireSize.message(value) }
+    if unusedSinceUnixMs != 0 { n &+= 1 &+ WireSize.int64(unusedSinceUnixMs) }
     return n
   }
 
@@ -128,6 +135,10 @@ public struct QueueEntry: ProtoMessage {
     if let value = index {
       w.tag(82)
       w.message(value)
+    }
+    if unusedSinceUnixMs != 0 {
+      w.tag(120)
+      w.int64(unusedSinceUnixMs)
     }
   }
 }
