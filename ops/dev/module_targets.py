@@ -17,7 +17,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
         "Base/Base",
         "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* "
         "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* "
-        "UnreadyCause Varint",
+        "UnreadyCause Varint Array+Capacity",
         *(f"{PRIMITIVES}/Base", "*"),
     ),
     "BaseCrypto": (
