@@ -28,7 +28,7 @@ extension AdminLimitUse {
 
   fileprivate var text: String {
     if limit == "calls" { return "\(tenant) is over its limit of \(most) calls a second" }
-    let what = limit == "stored" ? "stored bytes" : "\(limit) a day"
+    let what = limit == "stored" ? "stored bytes" : limit == "skills" ? limit : "\(limit) a day"
     let figures = [used, most].map { isSize ? Readable.size($0) : "\($0)" }
     return "\(tenant) is \(used >= most ? "over" : "near") its limit of \(what) "
       + "(\(figures.joined(separator: " of ")))"

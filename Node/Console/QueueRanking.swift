@@ -1,24 +1,49 @@
 public import AdminMessages
 
-/// Chooses the queues of the overview.
-public enum QueueRanking {
-  /// Returns `ConsoleLimits.queues` skills at most: problems first, and then by waiting calls and dead letters. Each kind of
+/// Chooses the skills of the overview among any number, in bounded memory.
+public struct QueueRanking: Sendable {
+  private struct Rank {
+    let name: String
+    let problem: String?
+    let severity: Int
+    let calls: UInt64
+  }
+
+  private var ranks: [Rank] = []
+  private var skills: [String: AdminQueue] = [:]
+
+  public init() {}
+
+  /// Takes the totals of a skill, unless it has them already.
+  public mutating func offer(_ skill: AdminQueue) {
+    guard skills.index(forKey: skill.name) == nil else { return }
+    let condition: SkillCondition = SkillCondition(skill)
+    skills[skill.name] = skill
+    ranks.append(
+      Rank(
+        name: skill.name, problem: condition.problem, severity: condition.severity,
+        calls: skill.waiting &+ skill.dead))
+    guard ranks.count >= 2 * ConsoleLimits.queues else { return }
+    ranks = chosenRanks
+    for name in Set(skills.keys).subtracting(ranks.map(\.name)) { skills[name] = nil }
+  }
+
+  /// `ConsoleLimits.queues` skills at most: problems first, and then by waiting calls and dead letters. Each kind of
   /// problem has reserved places, so that thousands of skills with one problem hide no other.
-  public static func first(of queues: [AdminQueue]) -> [AdminQueue] {
-    let skills = queues.totalsBySkill
-    let conditions = skills.map(SkillCondition.init)
-    let keys = skills.indices.map {
-      (conditions[$0].severity, skills[$0].waiting &+ skills[$0].dead, -$0)
+  public var entries: [AdminQueue] { chosenRanks.compactMap { skills[$0.name] } }
+
+  private var chosenRanks: [Rank] {
+    let ranked: [Rank] = ranks.sorted {
+      ($0.severity, $0.calls, $1.name) > ($1.severity, $1.calls, $0.name)
     }
-    let ranked = skills.indices.sorted { keys[$0] > keys[$1] }
     var chosen: Set<Int> = []
     var counts: [String: Int] = [:]
-    for index in ranked {
-      guard let problem = conditions[index].problem else { break }
+    for index in ranked.indices {
+      guard let problem = ranked[index].problem else { break }
       counts[problem, default: 0] += 1
       if counts[problem, default: 0] <= ConsoleLimits.queuesOfProblem { chosen.insert(index) }
     }
-    for index in ranked where chosen.count < ConsoleLimits.queues { chosen.insert(index) }
-    return ranked.filter(chosen.contains).map { skills[$0] }
+    for index in ranked.indices where chosen.count < ConsoleLimits.queues { chosen.insert(index) }
+    return chosen.sorted().map { ranked[$0] }
   }
 }

@@ -4,8 +4,26 @@ public import AdminMessages
 extension [AdminQueue] {
   /// Returns one row for each skill, by name, from rows of its main queue and its lanes. Rows may be sums already.
   public var totalsBySkill: [AdminQueue] {
-    Dictionary(map { ($0.name, $0) }, uniquingKeysWith: AdminQueue.sum).values
-      .sorted { $0.name < $1.name }
+    if count < 2 { return self }
+    // Rows are large, so their places are sorted.
+    let names: [String] = map { $0.name }
+    var skills: [AdminQueue] = []
+    skills.reserveCapacity(count)
+    for index in indices.sorted(by: { names[$0] < names[$1] }) {
+      let isKnown: Bool = skills.last?.name == names[index]
+      skills.append(isKnown ? AdminQueue.sum(skills.removeLast(), self[index]) : self[index])
+    }
+    return skills
+  }
+}
+
+extension AdminListQueuesResponse {
+  /// Merges the pages of several nodes or loops. It ends where the first of them is cut, as later skills may lack a part.
+  public init(merging pages: [Self], rows: Int) {
+    let end: String = pages.map(\.next).filter { !$0.isEmpty }.min() ?? ""
+    let skills = pages.flatMap(\.queues).totalsBySkill.prefix { end.isEmpty || $0.name <= end }
+    self.init(
+      queues: Array(skills.prefix(rows)), next: skills.count > rows ? skills[rows - 1].name : end)
   }
 }
 
@@ -34,6 +52,7 @@ extension AdminQueue {
   fileprivate static func sum(_ first: Self, _ second: Self) -> Self {
     var sum = first.node.isEmpty ? sumOfCounts(second, first) : sumOfCounts(first, second)
     sum.lanes = (first.lanes + second.lanes).sorted { $0.region < $1.region }
+    sum.changes = first.changes + second.changes
     sum.deadLetters = (first.deadLetters + second.deadLetters).sorted {
       $0.createdUnixNs < $1.createdUnixNs
     }

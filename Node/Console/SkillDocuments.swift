@@ -59,6 +59,7 @@ public enum SkillDocuments {
     let activity = answer.activity ?? AdminQueueActivity()
     return JsonValue.object([
       ("time_ms", .milliseconds(nowUnixNs)), ("queue", queue(totals)),
+      ("changes", .array(totals.changes.map { .string($0.summary) })),
       ("period_ms", .integer(AdminQueuePoint.seconds * 1_000)),
       ("series", .array(activity.series.map(period))),
       ("workers", .array(activity.workers.map(worker))),

@@ -96,7 +96,7 @@ struct ApiAnswer {
     case .agent, .agents, .keyPackagesAdded, .keyPackage, .keyPackages:
       self = ApiAnswer(ofAgents: reply, wall: wall)
     case .tenant, .tenantCreated, .tenants, .principal, .proven, .grantsDropped,
-      .liveTokens, .limits, .guests:
+      .liveTokens, .limits, .skillLimit, .guests:
       // Asked by operators, streams and other nodes only, who do not come this way.
       self = ApiAnswer(Fault(.internal, "an answer that has no HTTP form"), wall: wall)
     }

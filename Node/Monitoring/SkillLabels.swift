@@ -45,11 +45,11 @@ public struct SkillLabels<Counts: AdditiveArithmetic & Sendable>: Sendable {
     labels.sorted().map { ($0, counts[$0] ?? .zero) }
   }
 
-  /// Takes a scrape of all the node's skills. `unnamed`: the events of skills whose names were not kept.
+  /// Takes a scrape of the node's skills, or a `SkillSample` of them. `unnamed`: the events of all other skills.
   public mutating func receive(_ readings: [String: Reading], unnamed: Counts, at now: Instant) {
     for (name, skill) in skills where readings[name] == nil {
       skills[name] = Skill(seen: skill.seen)
-      guard now - skill.seen >= Self.fadeTime else { continue }
+      guard counts[name] == nil || now - skill.seen >= Self.fadeTime else { continue }
       skills[name] = nil
       counts[name] = nil
       labels.remove(name)

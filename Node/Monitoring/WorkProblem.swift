@@ -11,14 +11,11 @@ public struct WorkProblem: Sendable, Equatable {
     case channels
   }
 
-  /// Problems of one kind that a node names; it counts the others.
-  private static let mostNamed = 3
-
   public var kind: Kind
   public var text: String
   public var advice: String
   /// Orders the problems of a kind: the greatest is named first.
-  private var weight: UInt64
+  let weight: UInt64
 
   public init(_ kind: Kind, text: String, advice: String, weight: UInt64) {
     self.kind = kind
@@ -68,19 +65,6 @@ public struct WorkProblem: Sendable, Equatable {
         advice:
           "restart the subscriber, whose address the console lists; posthouse channel show \(word)",
         weight: 0)
-    }
-  }
-
-  /// Returns one problem of bounded length for each kind that occurs, with the advice for the greatest.
-  public static func summaries(of problems: [WorkProblem]) -> [WorkProblem] {
-    Kind.allCases.compactMap { kind in
-      let all = problems.filter { $0.kind == kind }.sorted {
-        ($1.weight, $0.text) < ($0.weight, $1.text)
-      }
-      guard var summary = all.first else { return nil }
-      summary.text = all.prefix(mostNamed).map(\.text).joined(separator: "; ")
-      if all.count > mostNamed { summary.text += "; and \(all.count - mostNamed) more" }
-      return summary
     }
   }
 }

@@ -111,7 +111,7 @@ extension OperatedNode {
       plane.gatherFacts { [self] facts in
         if plane.isSealed { return done(true) }
         plane.lastFacts.value = facts
-        workMetrics.refresh(from: self, queues: facts.queues) { [self] in done(plane.isSealed) }
+        workMetrics.refresh(from: self) { [self] in done(plane.isSealed) }
       }
     }
   }

@@ -1,6 +1,8 @@
 import Accounts
+import Activity
 import AdminMessages
 import DataPlane
+import Digest
 package import Grpc
 import NodeCore
 import Token
@@ -16,11 +18,13 @@ package struct InspectionRoutes: Sendable {
   package init(node: any OperatedNode) { self.node = node }
 
   package func register(on server: GrpcServer) {
-    route(server, InspectionService.listQueues, list)
+    route(server, InspectionService.listQueues, list, isContinuation: { !$0.after.isEmpty })
     route(server, InspectionService.getQueue, get)
     route(server, InspectionService.getQueueActivity, activity)
     route(server, InspectionService.findCall, find)
-    route(server, InspectionService.changeQueue, change) { $0.name }
+    route(
+      server, InspectionService.changeQueue, change, ownedSkill: { $0.name },
+      isContinuation: { $0.change == FollowedChange.verb })
   }
 
   // MARK: methods, on loop 0
@@ -29,22 +33,28 @@ package struct InspectionRoutes: Sendable {
     _ request: AdminListQueuesRequest, _ scope: InspectionScope,
     _ reply: @escaping Reply<AdminListQueuesResponse>
   ) throws(Fault) {
-    page(try scope.narrow(prefix: request.prefix), after: request.after, scope, reply)
+    var own: AdminListQueuesRequest = request
+    own.prefix = try scope.narrow(prefix: request.prefix)
+    page(own, scope, reply)
   }
 
   /// A page's cursor is a name, so it must be in the scope too. Pages without such a name are skipped.
   private func page(
-    _ prefix: String, after: String, missing: [AdminMissingNode] = [], _ scope: InspectionScope,
+    _ request: AdminListQueuesRequest, missing: [AdminMissingNode] = [], _ scope: InspectionScope,
     _ reply: @escaping Reply<AdminListQueuesResponse>
   ) {
-    QueueAdmin(node: node).list(AdminListQueuesRequest(prefix: prefix, after: after), home) {
-      result in
+    QueueAdmin(node: node).list(request, home) { result in
       guard case .success(var found) = result else { return reply(result) }
       found.queues.removeAll { !scope.contains($0.name) }
       found.missing += missing.filter { !found.missing.contains($0) }
       if found.next.isEmpty { return reply(.success(found)) }
       guard let last = found.queues.last else {
-        return page(prefix, after: found.next, missing: found.missing, scope, reply)
+        var next: AdminListQueuesRequest = request
+        next.after = found.next
+        return pace(scope, isContinuation: true) { [found] refusal in
+          if let refusal { return reply(.failure(refusal)) }
+          page(next, missing: found.missing, scope, reply)
+        }
       }
       found.next = last.name
       reply(.success(found))
@@ -99,7 +109,8 @@ package struct InspectionRoutes: Sendable {
     _ serve:
       @escaping @Sendable (Request, InspectionScope, @escaping Reply<Response>) throws(Fault) ->
       Void,
-    ownedSkill: @escaping @Sendable (Request) -> String? = { _ in nil }
+    ownedSkill: @escaping @Sendable (Request) -> String? = { _ in nil },
+    isContinuation: @escaping @Sendable (Request) -> Bool = { _ in false }
   ) {
     // A request has only names and an id.
     server.register(method, limits: GrpcLimits(messageBytes: 4 << 10)) { _ in
@@ -109,12 +120,15 @@ package struct InspectionRoutes: Sendable {
           let gate = RequestGate(tokenHost: node.tokenHost, shard: node.shards[0])
           let request = Result { () throws(Fault) in try Request(request: bytes) }
           gate.identify(caller, owning: (try? request.get()).flatMap(ownedSkill)) { holder in
-            do throws(Fault) {
-              let scope = try admit(holder.get())
-              try serve(request.get(), scope) { reply($0.map { $0.encoded() }) }
-            } catch {
-              gate.noteRefusal(of: caller, error)
-              reply(.failure(error))
+            admit(holder, isContinuation: (try? request.get()).map(isContinuation) ?? false) {
+              admitted in
+              do throws(Fault) {
+                let scope: InspectionScope = try admitted.get()
+                try serve(request.get(), scope) { reply($0.map { $0.encoded() }) }
+              } catch {
+                gate.noteRefusal(of: caller, error)
+                reply(.failure(error))
+              }
             }
           }
         }
@@ -122,17 +136,40 @@ package struct InspectionRoutes: Sendable {
     }
   }
 
-  private func admit(_ holder: KeyHolder?) throws(Fault) -> InspectionScope {
-    guard let holder else {
-      throw Fault(
-        .unauthorized, "inspecting queues requires a tenant's key, also under --auth open")
+  private func admit(
+    _ identified: Result<KeyHolder?, Fault>, isContinuation: Bool,
+    _ done: @escaping (Result<InspectionScope, Fault>) -> Void
+  ) {
+    do throws(Fault) {
+      guard let holder = try identified.get() else {
+        throw Fault(
+          .unauthorized, "inspecting queues requires a tenant's key, also under --auth open")
+      }
+      let scope = try InspectionScope(holder.principal, holder.scopes, holder.binding)
+      pace(scope, isContinuation: isContinuation) {
+        done($0.map { .failure($0) } ?? .success(scope))
+      }
+    } catch {
+      done(.failure(error))
     }
-    let scope = try InspectionScope(holder.principal, holder.scopes, holder.binding)
-    var isGranted = false
-    budget.change { isGranted = $0.take(for: holder.principal.tenant, at: home.now.monotonic) }
-    guard isGranted else {
-      throw Fault(.rateLimited, "tenant \(scope.tenant) inspects its queues too often")
+  }
+
+  /// Charges the tenant's budget. `done` gets nil when it is the request's turn.
+  private func pace(
+    _ scope: InspectionScope, isContinuation: Bool, _ done: @escaping (Fault?) -> Void
+  ) {
+    let tenant: TenantID = TenantID(org: scope.tenant)
+    var delay: Interval?
+    budget.change {
+      if isContinuation {
+        delay = $0.delayContinuation(for: tenant, at: home.now.monotonic)
+      } else if $0.take(for: tenant, at: home.now.monotonic) {
+        delay = .seconds(0)
+      }
     }
-    return scope
+    guard let delay else {
+      return done(Fault(.rateLimited, "tenant \(scope.tenant) inspects its queues too often"))
+    }
+    home.schedule(after: delay) { done(nil) }
   }
 }

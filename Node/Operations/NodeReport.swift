@@ -60,7 +60,7 @@ extension AdminCalls {
   }
 
   private func report(_ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void) {
-    WorkSurvey.take(of: node) { [self] work in report(work, home, reply) }
+    node.workMetrics.surveyWork(of: node) { [self] work in report(work, home, reply) }
   }
 
   private func report(

@@ -19,6 +19,7 @@ package protocol OperatedNode: AnyObject, Sendable {
   var catalogue: CatalogueHost? { get }
   var console: ConsoleHost? { get }
   var workMetrics: WorkMetrics { get }
+  var runningChanges: RunningChanges { get }
   var addresses: NodeAddresses { get }
   var certificates: [CertificateInUse] { get }
   var replicationReport: AdminReplicationReport? { get }

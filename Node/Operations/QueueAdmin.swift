@@ -19,23 +19,28 @@ struct QueueAdmin: Sendable {
 
   // MARK: lists
 
+  /// Bounds the rows that each node adds to a page, so that one turn can merge them.
+  private static let rowsOfNode: ClosedRange<Int> = 50...500
+
   func list(
     _ request: AdminListQueuesRequest, _ home: EventLoop,
     _ reply: @escaping Reply<AdminListQueuesResponse>
   ) {
+    let share: Int = max(
+      Self.rowsOfNode.lowerBound,
+      Self.rowsOfNode.upperBound / max(1, node.cluster?.owners.count ?? 1))
+    var part: AdminListQueuesRequest = request
+    part.limit = UInt32(min(share, request.rows))
     guard let cluster = node.cluster, cluster.map.value.version > 0 else {
-      return listHere(request, home, reply)
+      return listHere(part, home, reply)
     }
-    forward.gather(AdminService.listQueues, request.encoded(), from: cluster.owners, home) {
+    forward.gather(AdminService.listQueues, part.encoded(), from: cluster.owners, home) {
       answers in
-      var queues = [AdminQueue]()
-      var isCut = false
+      var pages: [AdminListQueuesResponse] = []
       var missing = [AdminMissingNode]()
       for (id, answer) in answers {
         do throws(Fault) {
-          let page = try AdminListQueuesResponse(request: try answer.get())
-          queues += page.queues
-          isCut = isCut || !page.next.isEmpty
+          pages.append(try AdminListQueuesResponse(request: try answer.get()))
         } catch {
           var row = AdminMissingNode(id, in: node.cluster, error)
           if let region = cluster.map.value.node(id)?.region,
@@ -46,48 +51,31 @@ struct QueueAdmin: Sendable {
           missing.append(row)
         }
       }
-      var page = Self.page(queues, isCut: isCut)
+      var page = AdminListQueuesResponse(merging: pages, rows: request.rows)
       page.missing = missing
       reply(.success(page))
     }
   }
 
+  /// Only the last page has fewer rows than were asked for: a node of version 0.3.0 relies on that.
   func listHere(
     _ request: AdminListQueuesRequest, _ home: EventLoop,
     _ reply: @escaping Reply<AdminListQueuesResponse>
   ) {
-    let isListed: @Sendable (String) -> Bool = {
-      $0.hasPrefix(request.prefix) && $0 > request.after
-    }
-    collect(where: isListed) { queues in
-      let page = Self.page(queues, isCut: false)
-      home.post { reply(.success(page)) }
-    }
-  }
-
-  private static func page(_ queues: [AdminQueue], isCut: Bool) -> AdminListQueuesResponse {
-    let skills = queues.totalsBySkill
-    let first = Array(skills.prefix(Limits.queueListRows))
-    return AdminListQueuesResponse(
-      queues: first, next: isCut || first.count < skills.count ? first.last?.name ?? "" : "")
-  }
-
-  /// This node's queues, lanes and unserved skills, without their settings. `done` on loop 0.
-  func all(_ done: @escaping @Sendable ([AdminQueue]) -> Void) {
-    collect(where: { _ in true }, done)
-  }
-
-  private func collect(
-    where isListed: @escaping @Sendable (String) -> Bool,
-    _ done: @escaping @Sendable ([AdminQueue]) -> Void
-  ) {
-    let found = Guarded<[AdminQueue]>([])
-    let left = CountDown(node.shardCount) { node.loops[0].post { done(found.value) } }
-    node.plane.eachShard { shard in
-      let queues = (shard.queues.views + shard.queues.unservedViews)
-        .filter { isListed($0.name.main.description) }.map { describe($0, of: shard.queues) }
-      found.change { $0 += queues }
-      left.step()
+    let page: Guarded<AdminListQueuesResponse> = Guarded(AdminListQueuesResponse())
+    node.visitShards { shard, next in
+      var own: AdminListQueuesResponse = AdminListQueuesResponse()
+      let end: String = page.value.next
+      shard.queues.list(prefix: request.prefix, after: request.after, atMost: request.rows + 1) {
+        view in
+        guard end.isEmpty || view.name.main.description <= end else { return }
+        own.queues.append(describe(view, of: shard.queues))
+      } done: {
+        page.change { $0 = AdminListQueuesResponse(merging: [$0, own], rows: request.rows) }
+        next()
+      }
+    } then: {
+      home.post { reply(.success(page.value)) }
     }
   }
 
@@ -173,26 +161,31 @@ struct QueueAdmin: Sendable {
   func getHere(
     _ request: AdminGetQueueRequest, _ home: EventLoop, _ reply: @escaping Reply<AdminQueue>
   ) {
-    onShard(of: request.name, home, reply) { name, host, done throws(Fault) in
-      if let view = host.unservedViews.first(where: { $0.name == name }) {
-        return done(.success(describe(view, of: host)))
+    onShard(of: request.name, home, reply) { name, shard, done in
+      shard.queues.inspect(name) { found in
+        done(found.map { describe(inspected: $0, of: shard.queues) })
       }
-      let (view, letters) = try host.inspect(name)
-      var queue = describe(view, of: host)
-      queue.callers = view.config.callers
-      queue.maxAttempts = view.config.maxAttempts
-      queue.rate = view.config.rate
-      queue.maxRunning = view.config.maxRunning
-      queue.maxWaiting = view.config.maxWaiting
-      queue.fingerprint = Text.hex(sha256(view.config.identity))
-      queue.deadLetters = letters.map {
-        AdminDeadLetter(
-          id: Text.hex($0.id), tenant: $0.tenant, agent: $0.agent,
-          createdUnixNs: $0.createdUnixMs &* 1_000_000,
-          attempts: $0.attempts, reason: $0.reason)
-      }
-      done(.success(queue))
     }
+  }
+
+  private func describe(inspected: QueueInspection, of host: any ShardQueues) -> AdminQueue {
+    let (view, config, letters) = inspected
+    var queue: AdminQueue = describe(view, of: host)
+    if view.isUnserved { return queue }
+    queue.callers = config.callers
+    queue.maxAttempts = config.maxAttempts
+    queue.rate = config.rate
+    queue.maxRunning = config.maxRunning
+    queue.maxWaiting = config.maxWaiting
+    queue.fingerprint = Text.hex(sha256(config.identity))
+    queue.changes = node.runningChanges.progress(of: view.name)
+    queue.deadLetters = letters.map {
+      AdminDeadLetter(
+        id: Text.hex($0.id), tenant: $0.tenant, agent: $0.agent,
+        createdUnixNs: $0.createdUnixMs &* 1_000_000,
+        attempts: $0.attempts, reason: $0.reason)
+    }
+    return queue
   }
 
   func log(of name: QueueName) -> ChannelID {
@@ -202,8 +195,7 @@ struct QueueAdmin: Sendable {
   func onShard<Response: Sendable>(
     of text: String, _ home: EventLoop, _ reply: @escaping Reply<Response>,
     _ work:
-      @escaping @Sendable (QueueName, any ShardQueues, @escaping Reply<Response>) throws(Fault) ->
-      Void
+      @escaping @Sendable (QueueName, Shard, @escaping Reply<Response>) throws(Fault) -> Void
   ) {
     let done: Reply<Response> = { result in home.post { reply(result) } }
     guard let name = QueueName(queueOrLane: text) else {
@@ -211,7 +203,13 @@ struct QueueAdmin: Sendable {
     }
     let shard = node.plane.shard(of: log(of: name))
     shard.loop.post {
-      do throws(Fault) { try work(name, shard.queues, done) } catch { done(.failure(error)) }
+      do throws(Fault) { try work(name, shard, done) } catch { done(.failure(error)) }
     }
+  }
+}
+
+extension AdminListQueuesRequest {
+  fileprivate var rows: Int {
+    limit == 0 ? Limits.queueListRows : min(Int(limit), Limits.queueListRows)
   }
 }

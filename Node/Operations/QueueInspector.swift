@@ -50,9 +50,10 @@ struct QueueInspector: Sendable {
     _ request: AdminGetQueueActivityRequest, _ home: EventLoop,
     _ reply: @escaping Reply<AdminGetQueueActivityResponse>
   ) {
-    queues.onShard(of: request.name, home, reply) { name, host, done throws(Fault) in
-      let activity = try host.activity(of: name, request.filter ?? AdminCallFilter())
-      done(.success(AdminGetQueueActivityResponse(activity: activity)))
+    queues.onShard(of: request.name, home, reply) { name, shard, done in
+      shard.queues.activity(of: name, request.filter ?? AdminCallFilter()) { activity in
+        done(activity.map { AdminGetQueueActivityResponse(activity: $0) })
+      }
     }
   }
 
@@ -72,7 +73,9 @@ struct QueueInspector: Sendable {
       var found = AdminFindCallResponse()
       for (id, answer) in answers {
         do throws(Fault) {
-          found.calls += try AdminFindCallResponse(request: try answer.get()).calls
+          let part = try AdminFindCallResponse(request: try answer.get())
+          found.calls += part.calls
+          found.missing += part.missing
         } catch {
           found.missing.append(AdminMissingNode(id, in: cluster, error))
         }
@@ -88,15 +91,26 @@ struct QueueInspector: Sendable {
   ) {
     let id: [UInt8]
     do { id = try Self.id(of: request) } catch { return reply(.failure(error)) }
-    let found = Guarded<[AdminCallRecord]>([])
-    let left = CountDown(node.shardCount) {
-      home.post { reply(.success(AdminFindCallResponse(calls: Self.newest(found.value)))) }
-    }
+    let found: Guarded<AdminFindCallResponse> = Guarded(AdminFindCallResponse())
+    let left = CountDown(node.shardCount) { home.post { reply(.success(found.value)) } }
     node.plane.eachShard { shard in
-      let calls = shard.queues.calls(withID: id).filter { $0.queue.hasPrefix(request.prefix) }
-      found.change { $0 += calls }
-      left.step()
+      shard.queues.calls(withID: id, prefix: request.prefix) { calls, isCut in
+        found.change {
+          $0.calls = Self.newest($0.calls + calls)
+          if isCut { $0.missing = [partlySearchedNode] }
+        }
+        left.step()
+      }
     }
+  }
+
+  private var partlySearchedNode: AdminMissingNode {
+    AdminMissingNode(
+      name: node.cluster?.name ?? node.settings.nodeName,
+      nodeID: node.cluster?.own.description ?? "",
+      why:
+        "it could not search all its queues: name one with `posthouse queue call ID --queue QUEUE`",
+      code: FaultCode.unavailable.rawValue)
   }
 
   private static func newest(_ calls: [AdminCallRecord]) -> [AdminCallRecord] {

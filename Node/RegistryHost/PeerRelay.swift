@@ -25,7 +25,7 @@ package final class PeerRelay: @unchecked Sendable {
   }
 
   let id: PeerID
-  private let loop: EventLoop
+  package let loop: EventLoop
   private let host: PeerHost
   private let relay: CircuitRelay
   private let autoNat: AutoNatService

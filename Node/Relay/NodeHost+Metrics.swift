@@ -2,7 +2,6 @@ import BaseCrypto
 import DataPlane
 import NodeCore
 import Operations
-import Queue
 import RegistryHost
 import Token
 
@@ -12,10 +11,11 @@ extension NodeHost {
     ProcessFacts.register(in: metrics)
     registerShardMetrics()
     registerStoreMetrics()
+    context.memory.register(in: metrics)
     registerTransportMetrics()
     registerLimitMetrics()
-    registerQueueMetrics()
-    workMetrics.register(in: metrics) { [facts = plane.lastFacts] in facts.value.calls }
+    registerLoopMetrics()
+    workMetrics.register(in: metrics)
     if let host = registryHost { registerRegistryMetrics(host) }
     if let catalogue { registerCatalogueMetrics(catalogue) }
     if let cluster { registerClusterMetrics(cluster) }
@@ -118,46 +118,6 @@ extension NodeHost {
     metrics.gauge("posthouse_channels_loaded", "Channels in memory") {
       Double(facts.value.channels)
     }
-  }
-
-  private func registerQueueMetrics() {
-    let facts = plane.lastFacts
-    func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts) -> Int) {
-      metrics.gauge(name, help) { Double(facts.value.queues.reduce(0) { $0 + read($1.facts) }) }
-    }
-    metrics.gauge("posthouse_queues", "Queues of skills that this node owns") {
-      Double(facts.value.queues.count { $0.name.lane == nil })
-    }
-    metrics.gauge("posthouse_queue_lanes", "Regional lanes of queues that this node owns") {
-      Double(facts.value.queues.count { $0.name.lane != nil })
-    }
-    // A lane's workers are at its main queue too.
-    metrics.gauge("posthouse_queue_workers", "Workers at those queues") {
-      Double(facts.value.queues.reduce(0) { $0 + ($1.name.lane == nil ? $1.facts.workers : 0) })
-    }
-    gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.waiting }
-    gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.running }
-    gauge("posthouse_queue_dead_letters", "Calls that are stored after their last attempt") {
-      $0.dead
-    }
-    metrics.gauge(
-      "posthouse_queue_oldest_waiting_seconds",
-      "The greatest age of a call that is next for a worker"
-    ) {
-      Double(facts.value.queues.map(\.facts.oldestWaitingMilliseconds).max() ?? 0) / 1_000
-    }
-    func counter(
-      _ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts.Totals) -> Int
-    ) {
-      metrics.counter(name, help) { Double(read(facts.value.calls)) }
-    }
-    counter("posthouse_calls_submitted_total", "Calls that queues have accepted") { $0.submitted }
-    counter("posthouse_calls_completed_total", "Calls that a worker has answered") { $0.completed }
-    counter(
-      "posthouse_calls_failed_total", "Calls that expired, were cancelled or became dead letters"
-    ) { $0.failed }
-    counter("posthouse_call_retries_total", "Attempts that ended without a result and are repeated")
-    { $0.retries }
   }
 
   /// Before the store opens. Each cause has a thread of its own.

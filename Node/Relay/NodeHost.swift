@@ -44,7 +44,9 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// On loop 0.
   private var hangWatch = HangWatch()
   private var fileLimitWatch = FileLimitWatch()
+  private var reclaimsAt: Instant = .zero
   /// On the thread that opened the node.
+  private var memoryWatch: MemoryWatch?
   var certificateWatch: CertificateWatch
   let health = HealthServer()
   var listeners = Listeners()
@@ -59,6 +61,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// Where the node listens, once it does.
   public internal(set) var addresses = Addresses()
   package let workMetrics = WorkMetrics()
+  package let runningChanges: RunningChanges = RunningChanges()
 
   public typealias Addresses = NodeAddresses
 
@@ -119,7 +122,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
       recovery = try DiskStart.begin(on: context, bootID: seams.bootID)
     }
-    try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0) }
+    let traffic = QueueTraffic()
+    try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0, traffic: traffic) }
     if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
     tokenHost = try TokenHost(plane: plane)
     catalogueApi = catalogue.map { CatalogueApi(host: $0, tokenHost: tokenHost, plane: plane) }
@@ -203,12 +207,16 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   package var replicationReport: AdminReplicationReport? { slots?.leader.report.value }
   package func isSwitchedOver(_ id: NodeID) -> Bool { slots?.election.isPlanned(id) == true }
 
+  /// Keeps the whole process within the memory limit. Only for a process that runs nothing but this node.
+  package func watchProcessMemory() { memoryWatch = MemoryWatch(plane) }
+
   // MARK: once a second
 
   private func everySecond() {
     if shards[0].isSealed { return }
     tokenHost.tick()
     watchDisk()
+    context.memory.review()
     fileLimitWatch.look(at: loops[0].now.monotonic, problems, log)
     context.dataAge.look(in: store)
     loops[0].schedule(after: .seconds(1)) { [self] in everySecond() }
@@ -229,6 +237,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
 
   private func watchDisk() {
     store.reclaimIfShort()
+    if loops[0].now.monotonic >= reclaimsAt {
+      reclaimsAt = loops[0].now.monotonic + NodeLimits.reclaimPeriod
+      store.reclaimDeleted(leastBytes: NodeLimits.reclaimBytes)
+    }
     let free = UInt64(clamping: store.diskFree())
     let full = isFull(free: free)
     if readiness.setDiskFull(full) {
@@ -257,6 +269,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// Closes the store for writes and reads; requests that loops still have for it are refused or
   /// never answered.
   func closeStore() {
+    memoryWatch.take()?.stop()
     repair?.stop()
     do {
       try store.close()

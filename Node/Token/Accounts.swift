@@ -38,6 +38,8 @@ struct Account {
   var live: [String: LiveTokens] = [:]
   var agents = AgentDirectory()
   var limits = TenantLimits.unlimited
+  /// 0: the node's default applies.
+  var skillLimit: UInt64 = 0
   var calls = CallBudget()
   var erasing = ErasureProgress()
 
@@ -145,11 +147,14 @@ struct Accounts {
     switch mutation {
     case .putTenant(let record): putTenant(record, loading: loading)
     case .putLimits(let tenant, let created, let limits):
-      guard let record = byID[tenant]?.record, record.created == created, record.state != .deleted
-      else { return }
+      guard exists(tenant, since: created) else { return }
       byID[tenant]!.limits = limits
       // The debt of the buckets is in units of the old rate.
       byID[tenant]!.calls = CallBudget()
+      limitsRevision += 1
+    case .putSkillLimit(let tenant, let created, let most):
+      guard exists(tenant, since: created) else { return }
+      byID[tenant]!.skillLimit = most
       limitsRevision += 1
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
     case .keySkills(let tenant, let id, let skills): byID[tenant]?.keys[id]?.skills = skills
@@ -208,6 +213,11 @@ struct Accounts {
       putKeyPackage(tenant, agent, package, at: now)
     case .dropKeyPackage(let tenant, let agent, let id): self[tenant]?.agents.drop(id, of: agent)
     }
+  }
+
+  private func exists(_ tenant: TenantID, since created: Instant) -> Bool {
+    guard let record = byID[tenant]?.record else { return false }
+    return record.created == created && record.state != .deleted
   }
 
   private mutating func putTenant(_ record: TenantRecord, loading: Bool) {

@@ -43,7 +43,7 @@ public struct RevisionedTable<Value: Equatable & Sendable>: Sendable {
   }
 }
 
-/// What all nodes have said about their tenants' limits and their channels' bytes, by the hash of the org. From it each node
+/// What all nodes have said about their tenants' limits, stored bytes and skills, by the hash of the org. From it each node
 /// decides by itself which tenants are full, and which retention applies.
 public struct LimitBoard: Sendable {
   /// A node's retention rules expire when it has been silent for this long: an operator may have relaxed them.
@@ -54,9 +54,12 @@ public struct LimitBoard: Sendable {
   public struct Limited: Equatable, Sendable {
     public var tenant: TenantID
     public var limits: TenantLimits
-    public init(_ tenant: TenantID, _ limits: TenantLimits) {
+    /// Its own limit of skills; 0: none.
+    public var skills: UInt64
+    public init(_ tenant: TenantID, _ limits: TenantLimits, skills: UInt64 = 0) {
       self.tenant = tenant
       self.limits = limits
+      self.skills = skills
     }
   }
 
@@ -66,6 +69,7 @@ public struct LimitBoard: Sendable {
     public var run: UInt64
     public var limits = RevisionedTable<Limited>()
     public var stored = RevisionedTable<UInt64>()
+    public var skills: RevisionedTable<UInt64> = RevisionedTable()
     /// Monotonic.
     var readAt = Instant.zero
     /// The number of slots that the node owned then.
@@ -91,20 +95,26 @@ public struct LimitBoard: Sendable {
     byNode[own]!.stored.replace(stored, empty: 0)
   }
 
+  public mutating func setOwn(skills: [UInt64: UInt64]) {
+    byNode[own]!.skills.replace(skills, empty: 0)
+  }
+
   /// Takes a page of another node's tables; that of a new run begins at their start.
   public mutating func receive(
     limits: [RevisionedTable<Limited>.Entry], stored: [RevisionedTable<UInt64>.Entry],
-    run: UInt64, from node: NodeID, slots: Int, at now: Instant
+    skills: [RevisionedTable<UInt64>.Entry] = [], run: UInt64, from node: NodeID, slots: Int,
+    at now: Instant
   ) {
     invariant(node != own, "a node reads its own limits")
     if byNode[node]?.run != run { byNode[node] = Tables(run: run) }
     byNode[node]!.limits.merge(limits)
     byNode[node]!.stored.merge(stored)
+    byNode[node]!.skills.merge(skills)
     byNode[node]!.readAt = now
     byNode[node]!.slots = slots
   }
 
-  /// Takes the number of slots of each owner, and forgets other nodes. Forgets the bytes of a silent node that has lost some
+  /// Takes the number of slots of each owner, and forgets other nodes. Forgets the counts of a silent node that has lost some
   /// of its slots too: their new owners count them, and a sum that is too high would refuse messages.
   public mutating func receive(slots: [NodeID: Int], at now: Instant) {
     for (node, table) in byNode where node != own {
@@ -114,6 +124,7 @@ public struct LimitBoard: Sendable {
       }
       if count < table.slots, now - table.readAt >= Self.silence {
         byNode[node]!.stored = RevisionedTable()
+        byNode[node]!.skills = RevisionedTable()
       }
     }
   }
@@ -123,16 +134,33 @@ public struct LimitBoard: Sendable {
     byNode.values.reduce(0) { $0 &+ ($1.stored.entries[org]?.value ?? 0) }
   }
 
+  /// Each org's skills on the other nodes.
+  public var skillsElsewhere: [UInt64: UInt64] {
+    var sums: [UInt64: UInt64] = [:]
+    for (node, table) in byNode where node != own {
+      for (org, entry) in table.skills.entries where entry.value > 0 {
+        sums[org, default: 0] &+= entry.value
+      }
+    }
+    return sums
+  }
+
+  /// The number of orgs with bytes on any node.
+  public var storingOrgCount: Int {
+    Set(byNode.values.flatMap { $0.stored.entries.values.filter { $0.value > 0 }.map(\.key) }).count
+  }
+
   /// The limits of an org by the tables of the node that has its tenant.
   public func limits(_ org: UInt64, at owner: NodeID) -> TenantLimits {
     byNode[owner]?.limits.entries[org]?.value.limits ?? .unlimited
   }
 
-  /// The orgs that have reached their limit of stored bytes, and the limits of those with a retention. Only the word of the
-  /// node that owns a tenant counts.
+  /// The orgs that have reached their limit of stored bytes, the limits of those with a retention, and the limits of skills.
+  /// Only the word of the node that owns a tenant counts.
   public func decide(
     at now: Instant, owner: (TenantID) -> NodeID
-  ) -> (full: Set<UInt64>, retaining: [UInt64: TenantLimits]) {
+  ) -> (full: Set<UInt64>, retaining: [UInt64: TenantLimits], skillLimits: [UInt64: UInt64]) {
+    var skillLimits: [UInt64: UInt64] = [:]
     var full: Set<UInt64> = []
     var retaining: [UInt64: TenantLimits] = [:]
     for (node, table) in byNode {
@@ -140,9 +168,10 @@ public struct LimitBoard: Sendable {
       for (org, entry) in table.limits.entries where owner(entry.value.tenant) == node {
         let limits = entry.value.limits
         if limits.storedBytes > 0, stored(org) >= limits.storedBytes { full.insert(org) }
+        if entry.value.skills > 0 { skillLimits[org] = entry.value.skills }
         if isCurrent, limits.hasRetention, !limits.isRetentionPaused { retaining[org] = limits }
       }
     }
-    return (full, retaining)
+    return (full, retaining, skillLimits)
   }
 }

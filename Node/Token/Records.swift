@@ -131,6 +131,8 @@ enum Mutation {
   /// A row of its own behind the tenant's, of the same kind: a node that does not know it still reads the tenant, and moves and
   /// replicates both. Such a node leaves it behind when it deletes the tenant, so it names the tenant's `created`.
   case putLimits(TenantID, created: Instant, TenantLimits)
+  /// Another such row, so that a node of version 0.3.0 still reads the other limits. 0 removes it.
+  case putSkillLimit(TenantID, created: Instant, UInt64)
   case putKey(TenantID, KeyRecord)
   /// Only loaded: `putKey` writes the row.
   case keySkills(TenantID, key: RecordID, ServedSkills)
@@ -172,6 +174,7 @@ enum RowKind {
   static let tenant = UInt8(ascii: "t")
   /// The last byte of the key of a tenant's limits, behind the tenant's key.
   static let limitsSuffix = UInt8(ascii: "l")
+  static let skillLimitSuffix: UInt8 = UInt8(ascii: "s")
   static let key = UInt8(ascii: "k")
   static let channel = UInt8(ascii: "c")
   /// The last byte of a creator's key, behind its channel's key.

@@ -24,6 +24,9 @@ extension Mutation {
       } else {
         set.put(.tokens, key: limitsKey(tenant), value: limits.rowValue(created: created))
       }
+    case .putSkillLimit(let tenant, _, 0): set.delete(.tokens, key: skillLimitKey(tenant))
+    case .putSkillLimit(let tenant, let created, let most):
+      set.put(.tokens, key: skillLimitKey(tenant), value: wireBytes(rowVersion, created, most))
     case .putKey(let tenant, let k):
       set.put(.tokens, key: key(RowKind.key, tenant, k.id.value), value: value(k))
       if let skills = k.skills {
@@ -72,6 +75,7 @@ extension Mutation {
       invariantFailure("details are written with their record")
     case .clear(let tenant):
       set.delete(.tokens, key: limitsKey(tenant))
+      set.delete(.tokens, key: skillLimitKey(tenant))
       for kind in RowKind.ofTenant {
         let end = tenant.value == .max ? [kind + 1] : key(kind, TenantID(tenant.value + 1))
         set.deleteRange(.tokens, from: key(kind, tenant), to: end)
@@ -109,6 +113,10 @@ extension Mutation {
 
   private func limitsKey(_ tenant: TenantID) -> [UInt8] {
     key(RowKind.tenant, tenant) + [RowKind.limitsSuffix]
+  }
+
+  private func skillLimitKey(_ tenant: TenantID) -> [UInt8] {
+    key(RowKind.tenant, tenant) + [RowKind.skillLimitSuffix]
   }
 
   private func creatorKey(_ tenant: TenantID, _ channel: ChannelID) -> [UInt8] {
@@ -170,8 +178,11 @@ extension Mutation {
     }
     switch kind {
     case RowKind.tenant where !k.atEnd:
-      try k.expect(RowKind.limitsSuffix)
-      return try .putLimits(tenant, created: v.get(), v.get())
+      switch try k.byte() {
+      case RowKind.limitsSuffix: return try .putLimits(tenant, created: v.get(), v.get())
+      case RowKind.skillLimitSuffix: return try .putSkillLimit(tenant, created: v.get(), v.get())
+      default: throw .malformed
+      }
     case RowKind.tenant:
       let (state, generation, created, quota): (TenantState, UInt32, Instant, TokenQuota) =
         try (v.get(), v.get(), v.get(), v.get())

@@ -37,7 +37,8 @@ extension KeyBinding {
     // As for any key of the tenant.
     case .account, .authenticate, .prove, .issueToken, .usage, .listAgents, .getAgent: break
     case .createTenant, .recreateTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant,
-      .setQuota, .limits, .changeLimits, .grant, .grantKnown, .dropGrantee, .liveTokens,
+      .setQuota, .limits, .changeLimits, .skillLimit, .setSkillLimit, .grant, .grantKnown,
+      .dropGrantee, .liveTokens,
       .checkPrincipal, .checkGuests:
       throw Fault(.forbidden)
     }

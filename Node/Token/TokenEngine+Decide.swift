@@ -18,7 +18,7 @@ extension TokenEngine {
     switch request.action {
     case .trust(let request): return try decideTrust(request, caller, entropy: entropy, at: now)
     case .createTenant, .listTenants, .suspendTenant, .resumeTenant, .deleteTenant, .setQuota,
-      .account, .recreateTenant, .limits, .changeLimits:
+      .account, .recreateTenant, .limits, .changeLimits, .skillLimit, .setSkillLimit:
       return try decideTenant(request.action, caller, entropy: entropy, at: now)
     case .createKey, .listKeys, .revokeKey, .authenticate, .prove, .issueToken, .checkPrincipal,
       .liveTokens, .createBoundKey, .getKeySkills, .setKeySkills, .proveExporter:
@@ -75,6 +75,8 @@ extension TokenEngine {
     case .deleteTenant(let org): return try deleteTenant(org, caller, at: now)
     case .setQuota(let org, let quota): return try setQuota(org, quota, caller, at: now)
     case .limits(let org): return .answer(.limits(try account(named: org).limits))
+    case .skillLimit(let org): return .answer(.skillLimit(try account(named: org).skillLimit))
+    case .setSkillLimit(let org, let most): return try setSkillLimit(org, most, caller)
     case .changeLimits(let org, let change): return try changeLimits(org, change, caller)
     default: invariantFailure("not an action on tenants")
     }

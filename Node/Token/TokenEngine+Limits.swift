@@ -4,7 +4,7 @@ internal import Digest
 /// A tenant that is near a limit, or has reached it.
 public struct LimitUse: Equatable, Sendable {
   public enum Limit: String, CaseIterable, Sendable {
-    case stored, bytes, messages, tokens, calls
+    case stored, bytes, messages, tokens, calls, skills
   }
   /// The share of a limit from which on a tenant is near it.
   public static let near = 0.8
@@ -48,12 +48,19 @@ extension TokenEngine {
   public var limitsRevision: UInt64 { accounts.limitsRevision }
 
   /// The tenants here that have any limit.
-  public var limitedTenants: [(org: String, limits: TenantLimits)] {
-    accounts.byID.values.compactMap { $0.limits == .unlimited ? nil : ($0.record.org, $0.limits) }
+  public var limitedTenants: [(org: String, limits: TenantLimits, skills: UInt64)] {
+    accounts.byID.values.compactMap {
+      $0.limits == .unlimited && $0.skillLimit == 0
+        ? nil : ($0.record.org, $0.limits, $0.skillLimit)
+    }
   }
 
   /// The tenants here that are near a limit or have reached it, the highest share first. `stored`: an org's bytes on all nodes.
-  public func limitUses(at now: Now, stored: (String) -> UInt64) -> [LimitUse] {
+  /// `skills`: its skills on all nodes, and the limit that applies.
+  public func limitUses(
+    at now: Now, stored: (String) -> UInt64,
+    skills: (String) -> (count: UInt64, limit: UInt64) = { _ in (0, 0) }
+  ) -> [LimitUse] {
     var found: [LimitUse] = []
     let day = UsageRow.day(now.wall)
     for account in accounts.byID.values where account.record.state == .active {
@@ -69,6 +76,8 @@ extension TokenEngine {
       look(.messages, today.messages, of: quota.messagesPerDay)
       look(.tokens, today.tokens, of: quota.tokensPerDay)
       if limits.storedBytes > 0 { look(.stored, stored(org), of: limits.storedBytes) }
+      let (count, limit) = skills(org)
+      look(.skills, count, of: limit)
       if let refused = account.calls.refusedAt,
         now.monotonic - refused < LimitUse.refusalLogInterval
       {
@@ -89,6 +98,14 @@ extension TokenEngine {
       Change(
         mutations: [.putLimits(account.record.id, created: account.record.created, limits)],
         reply: .limits(limits), effects: [caller.audit("tenant.limits", subject)]))
+  }
+
+  func setSkillLimit(_ org: String, _ most: UInt64, _ caller: Caller) throws(Fault) -> Decision {
+    let tenant: TenantRecord = try account(named: org).record
+    return .change(
+      Change(
+        mutations: [.putSkillLimit(tenant.id, created: tenant.created, most)],
+        reply: .skillLimit(most), effects: [caller.audit("tenant.limits", org)]))
   }
 
   /// Counts a call against the budget of the key's tenant.

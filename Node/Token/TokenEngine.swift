@@ -319,11 +319,12 @@ public struct TokenEngine {
     case .listTenants, .account, .listKeys, .authenticate, .prove, .checkPrincipal,
       .listChannels, .getChannel, .listGrants, .listInvites, .pending, .getWelcome, .usage,
       .liveTokens, .listAgents, .getAgent, .countKeyPackages, .awaitPending, .awaitWelcome,
-      .limits, .checkGuests, .getKeySkills, .proveExporter:
+      .limits, .skillLimit, .checkGuests, .getKeySkills, .proveExporter:
       return nil
     case .deleteTenant, .dropGrantee: return .all
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
-      .setQuota(let org, _), .recreateTenant(let org, _), .changeLimits(let org, _):
+      .setQuota(let org, _), .recreateTenant(let org, _), .changeLimits(let org, _),
+      .setSkillLimit(let org, _):
       return tenant(org)
     case .createKey(let org, _, _, _), .createBoundKey(let org, _, _, _, _, _, _):
       return tenant(org)

@@ -10,6 +10,8 @@ public enum TokenReply: Sendable {
   case tenants([TenantView], next: String)
   case account(TenantView, KeyView?)
   case limits(TenantLimits)
+  /// 0: the tenant has no limit of its own.
+  case skillLimit(UInt64)
   case keyCreated(KeyView, apiKey: String)
   case keys([KeyView])
   case key(KeyView)

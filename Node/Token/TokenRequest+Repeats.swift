@@ -22,12 +22,13 @@ extension TokenAction {
       .createInvite, .createFederationInvite, .revokeInvite, .join, .putWelcome, .registerAgent,
       .changeAgent, .endAgent, .addKeyPackages, .endKeyPackages, .claimChannel, .releaseChannel,
       .putWelcomes, .recreateTenant, .changeLimits, .grantAgent, .revokeAgent, .refuseJoin,
-      .createBoundKey, .setKeySkills:
+      .createBoundKey, .setKeySkills, .setSkillLimit:
       true
     case .listTenants, .dropGrantee, .liveTokens, .account, .listKeys, .authenticate, .prove,
       .issueToken, .checkPrincipal, .listChannels, .getChannel, .listGrants, .listInvites, .pending,
       .getWelcome, .usage, .listAgents, .getAgent, .takeKeyPackage, .countKeyPackages,
-      .awaitPending, .awaitWelcome, .limits, .checkGuests, .getKeySkills, .proveExporter:
+      .awaitPending, .awaitWelcome, .limits, .skillLimit, .checkGuests, .getKeySkills,
+      .proveExporter:
       false
     }
   }

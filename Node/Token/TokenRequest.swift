@@ -42,6 +42,9 @@ public enum TokenAction: Sendable {
   case setQuota(org: String, TokenQuota)
   case limits(org: String)
   case changeLimits(org: String, LimitsChange)
+  /// Apart from the other limits, whose released form cannot grow. 0 removes the tenant's own limit.
+  case setSkillLimit(org: String, UInt64)
+  case skillLimit(org: String)
   /// Registers the channel when it is not.
   case grant(channel: String, org: String)
   /// The same for a tenant of another node, which has said that it is there.

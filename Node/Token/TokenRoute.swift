@@ -60,7 +60,7 @@ extension TokenAction {
     switch self {
     case .createTenant(let org, _), .suspendTenant(let org), .resumeTenant(let org),
       .deleteTenant(let org), .setQuota(let org, _), .recreateTenant(let org, _),
-      .limits(let org), .changeLimits(let org, _):
+      .limits(let org), .changeLimits(let org, _), .skillLimit(let org), .setSkillLimit(let org, _):
       return .tenant(TenantID(org: org))
     case .account(let org), .createKey(let org, _, _, _), .listKeys(let org),
       .usage(let org, _, _), .listAgents(let org, _, _, _, _), .getAgent(let org, _),

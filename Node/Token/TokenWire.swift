@@ -118,6 +118,8 @@ extension TokenAction: WireValue {
     case .recreateTenant(let org, let withKey): w.put(kind: 60, org, withKey)
     case .limits(let org): w.put(kind: 61, org)
     case .changeLimits(let org, let change): w.put(kind: 62, org, change)
+    case .skillLimit(let org): w.put(kind: 63, org)
+    case .setSkillLimit(let org, let most): w.put(kind: 64, org, most)
     case .grantAgent(let channel, let org, let agent, let isAdmin, let isKnown):
       w.put(kind: 70, channel, org, agent, isAdmin, isKnown)
     case .revokeAgent(let channel, let org, let agent): w.put(kind: 71, channel, org, agent)
@@ -188,6 +190,8 @@ extension TokenAction: WireValue {
     case 60: try r.make(Self.recreateTenant)
     case 61: try r.make(Self.limits)
     case 62: try r.make(Self.changeLimits)
+    case 63: try r.make(Self.skillLimit)
+    case 64: try r.make(Self.setSkillLimit)
     case 70: try r.make(Self.grantAgent)
     case 71: try r.make(Self.revokeAgent)
     case 72: try r.make(Self.refuseJoin)

@@ -72,16 +72,46 @@ struct QueueSource {
     try ask(AdminService.findCall, or: InspectionService.findCall, request)
   }
 
+  /// Waits until the change has ended, however long it takes: `--timeout` bounds each answer.
   /// `request` must have a valid selection, if any.
   func change(_ request: AdminChangeQueueRequest) throws -> AdminChangeQueueResponse {
     guard QueueName(request.name) != nil else { throw QueueName.fault(request.name) }
-    do {
-      guard let tenant else {
-        return try call.link().call(AdminService.changeQueue, request, timeout: call.timeout())
+    // A repeated retry could run jobs twice, so a harmless step finds a node that answers.
+    if tenant == nil { _ = try call.link() } else { _ = try queue(request.name) }
+    var followed: FollowedChange = FollowedChange(request)
+    var progress: ChangeProgress = ChangeProgress(of: request, for: call)
+    while let next = followed.next {
+      let isRunning: Bool = !followed.sum.running.isEmpty
+      if isRunning { progress.show(followed.sum.running) }
+      do {
+        followed.receive(try isRunning ? follow(next) : start(next))
+      } catch let fault as Fault where fault.code != .notFound {
+        let isOutage: Bool = fault.code.grpc == .unavailable || fault.code == .deadlineExceeded
+        throw isRunning || isOutage ? progress.interruption(by: fault) : fault
       }
-      // A repeated retry could run jobs twice, so a harmless request finds a node that answers.
-      _ = try queue(request.name)
+    }
+    return followed.sum
+  }
+
+  private func follow(_ request: AdminChangeQueueRequest) throws -> AdminChangeQueueResponse {
+    do {
+      return try send(request)
+    } catch let fault as Fault where fault.code == .unavailable {
+      // A single lost answer need not end the wait.
+      return try send(request)
+    }
+  }
+
+  private func send(_ request: AdminChangeQueueRequest) throws -> AdminChangeQueueResponse {
+    if let tenant {
       return try tenant.callOnce(InspectionService.changeQueue, request, timeout: call.timeout())
+    }
+    return try call.link().call(AdminService.changeQueue, request, timeout: call.timeout())
+  }
+
+  private func start(_ request: AdminChangeQueueRequest) throws -> AdminChangeQueueResponse {
+    do {
+      return try send(request)
     } catch let fault as Fault {
       let isNew = QueueChangeKind(rawValue: request.change)?.isKnownToOlderNodes == false
       guard fault.code == .unimplemented || fault.code == .badRequest && isNew else { throw fault }

@@ -1,3 +1,4 @@
+internal import Activity
 internal import AdminMessages
 internal import Base
 internal import Json
@@ -82,6 +83,7 @@ enum QueueView {
         "\($0.waiting) waiting, \($0.running) running, \($0.dead) dead, \($0.completed) completed, at \($0.node)"
       )
     }
+    let changes: [Field] = queue.changes.map { Field("In progress", $0.summary) }
     var notes = queue.deadLetters.prefix(shownLetters).map {
       Note(
         "dead letter \($0.id) from \($0.tenant), \(Shown.time($0.createdUnixNs)): \($0.reason)",
@@ -104,9 +106,11 @@ enum QueueView {
       JsonMember("max_waiting", json(limit: queue.maxWaiting)),
       JsonMember("fingerprint", .string(queue.fingerprint)),
       JsonMember("dead_letters", .array(queue.deadLetters.map(json))),
+      JsonMember("changes", .array(queue.changes.map(json))),
     ]
     return .record(
-      shown + figures.fields + lanes, .object(members(queue) + more), name: queue.name, notes: notes
+      shown + figures.fields + lanes + changes, .object(members(queue) + more), name: queue.name,
+      notes: notes
     )
   }
 
@@ -130,6 +134,16 @@ enum QueueView {
       JsonMember("waiting", .unsigned(lane.waiting)),
       JsonMember("running", .unsigned(lane.running)), JsonMember("dead", .unsigned(lane.dead)),
       JsonMember("completed", .unsigned(lane.completed)),
+    ])
+  }
+
+  private static func json(_ change: AdminRunningChange) -> JsonValue {
+    .object([
+      JsonMember("change", .string(change.change)), JsonMember("lane", .string(change.lane)),
+      JsonMember("dry_run", .bool(change.dryRun)), JsonMember("started", .bool(change.started)),
+      JsonMember("matched", .unsigned(change.matched)),
+      JsonMember("visited", .unsigned(change.visited)),
+      JsonMember("total", .unsigned(change.total)),
     ])
   }
 

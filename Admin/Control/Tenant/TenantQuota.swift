@@ -14,10 +14,13 @@ enum TenantQuota: Command {
       CommandOption("--stored", value: "SIZE", "Bytes in all its channels; 0: no limit."),
       CommandOption(
         "--calls", value: "N", "API requests (not skill calls) a second; 0: no limit."),
+      CommandOption(
+        "--skills", value: "N", "Skills that have a queue; 0: as the setting quota.skills says."),
     ],
     examples: [
       "posthouse tenant quota acme --messages 1000000 --bytes 10GiB",
       "posthouse tenant quota acme --stored 100GiB --calls 200",
+      "posthouse tenant quota acme --skills 5000",
     ])
 
   static func run(_ call: Call) throws(Fault) {
@@ -26,13 +29,18 @@ enum TenantQuota: Command {
     let tokens = try call.number("--tokens")
     let stored = try call.size("--stored")
     let calls = try call.number("--calls")
+    let skills: UInt64? = try call.number("--skills")
     let link = try call.link()
     let timeout = try call.timeout()
-    if stored != nil || calls != nil {
-      let _: AdminTenantLimits = try link.call(
+    if stored != nil || calls != nil || skills != nil {
+      let limits: AdminTenantLimits = try link.call(
         AdminService.setLimits,
-        AdminSetLimitsRequest(tenant: call.word(0), storedBytes: stored, callsPerSecond: calls),
+        AdminSetLimitsRequest(
+          tenant: call.word(0), storedBytes: stored, callsPerSecond: calls, skills: skills),
         timeout: timeout)
+      if skills != nil, limits.skills == nil {
+        throw Fault(.unimplemented, "the node has ignored --skills: upgrade it to 0.4.0 or later")
+      }
     }
     var tenant: AdminTenant = try link.call(
       AdminService.getTenant, AdminTenantRequest(tenant: call.word(0)), timeout: timeout)

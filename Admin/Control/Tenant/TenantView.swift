@@ -43,21 +43,27 @@ enum TenantView {
   private static func limitFields(_ t: AdminTenant) -> [Field] {
     guard let limits = t.limits else { return [] }
     let most = limits.storedBytes == 0 ? ", no limit" : " of \(Shown.size(limits.storedBytes))"
+    let skills: [Field] =
+      limits.skills.map {
+        [Field("Skills", "\(t.skills)" + ($0 == 0 ? ", no limit" : " of \($0)"))]
+      } ?? []
     return [
       Field("Stored", Shown.size(t.storedBytes) + most),
       Field("Calls a second", Shown.limit(limits.callsPerSecond)),
-    ]
+    ] + skills
   }
 
   private static func limitMembers(_ t: AdminTenant) -> [JsonMember] {
     guard let limits = t.limits else { return [] }
     return [
       JsonMember("stored_bytes", .unsigned(t.storedBytes)),
+      JsonMember("skills", limits.skills == nil ? .null : .unsigned(t.skills)),
       JsonMember(
         "limits",
         .object([
           JsonMember("stored_bytes", .unsigned(limits.storedBytes)),
           JsonMember("calls_per_second", .unsigned(limits.callsPerSecond)),
+          JsonMember("skills", limits.skills.map { .unsigned($0) } ?? .null),
         ])),
     ]
   }

@@ -83,7 +83,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// This node's tenants that are near a limit or have reached it. On loop 0.
   package var limitUses: [LimitUse] {
-    engine.limitUses(at: loop.now) { limitKeeper?.stored($0) ?? 0 }
+    engine.limitUses(
+      at: loop.now, stored: { limitKeeper?.stored($0) ?? 0 },
+      skills: { (plane.skillQuota.count(of: $0), plane.skillQuota.limit(of: $0)) })
   }
 
   /// Tenants that are not deleted.
@@ -176,7 +178,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .createTenant, .recreateTenant, .resumeTenant, .suspendTenant, .deleteTenant,
       .trust(.addPeer):
       break
-    case .changeLimits: limitKeeper?.review()
+    case .changeLimits, .setSkillLimit: limitKeeper?.review()
     default: return
     }
     switch reply {
@@ -202,6 +204,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     refuseParked(own) { $0.account == tenant }
     plane.eachShard { shard in
       shard.ended.add(tenant, isDeleted: isDeleted)
+      shard.queues.reviewSurroundings()
       shard.endSessions(own) { $0.account == tenant && !$0.anonymous && !$0.isOfPeer }
       shard.endSessions(guests) { $0.account == tenant && !$0.anonymous && $0.isOfPeer }
     }

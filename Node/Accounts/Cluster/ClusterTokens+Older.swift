@@ -45,7 +45,7 @@ extension ClusterTokens {
     guard fault.code == .badRequest else { return nil }
     switch request.action {
     case .changeLimits, .grantAgent, .revokeAgent, .refuseJoin, .createBoundKey, .checkGuests,
-      .trust, .getKeySkills, .setKeySkills:
+      .trust, .getKeySkills, .setKeySkills, .skillLimit, .setSkillLimit:
       break
     default:
       guard case .proven(let proven) = request.caller, proven.binding != nil else { return nil }

@@ -8,7 +8,7 @@ package import NodeCore
 import PeerRpc
 package import Token
 
-/// Applies tenants' limits of stored bytes and their retention to this node's channels. Once a second it publishes this node's
+/// Applies tenants' limits of stored bytes and skills, and their retention, on this node. Once a second it publishes this node's
 /// tables on the `LimitBoard`, reads those of the other owners, and hands the board's decision to the shards. On loop 0.
 package final class LimitKeeper: @unchecked Sendable {
   /// Entries of each table in one answer, and the bytes of limits after which it ends: far below `Limits.clusterCallBytes`.
@@ -25,6 +25,7 @@ package final class LimitKeeper: @unchecked Sendable {
   private var reading: Set<NodeID> = []
   /// What the shards were told last.
   private var full: Set<OrgHash> = []
+  private var overDiskShare: Set<OrgHash> = []
   private var retaining: [OrgHash: TenantLimits] = [:]
 
   /// Before the node listens for others.
@@ -68,24 +69,50 @@ package final class LimitKeeper: @unchecked Sendable {
       limitsRevision = revision
       let tenants = tokenHost.accounts.limitedTenants
       reportPaused(tenants.filter(\.limits.isRetentionPaused).map(\.org))
-      let limited = tenants.map { org, limits in
-        (componentHash(org), LimitBoard.Limited(TenantID(org: org), limits))
+      let limited = tenants.map { org, limits, skills in
+        (componentHash(org), LimitBoard.Limited(TenantID(org: org), limits, skills: skills))
       }
       board.setOwn(limits: Dictionary(limited) { first, _ in first })
     }
     board.setOwn(stored: node.storage.value.stored)
+    board.setOwn(skills: tokenHost.plane.skillQuota.own)
     tokenHost.host?.news.publish(place(in: own).encoded(), of: .limits)
     let next = board.decide(at: loop.now.monotonic, owner: owner)
+    tokenHost.plane.skillQuota.receive(limits: next.skillLimits, elsewhere: board.skillsElsewhere)
     if next.full != full {
       full = next.full
       tokenHost.plane.eachShard { [full] in $0.engine.receiveFull(full) }
     }
+    reviewDiskShares()
     if next.retaining != retaining {
       retaining = next.retaining
       let rules = retaining.mapValues { OrgRetention($0) }
       tokenHost.plane.eachShard { $0.engine.receiveRetention(rules) }
       scanner.receive(rules)
     }
+  }
+
+  private func reviewDiskShares() {
+    let minFree: Int = node.store.options.minFreeBytes
+    let spare: Int = node.store.lastDiskFree - minFree
+    var orgs: Set<OrgHash> = []
+    if minFree > 0, spare < DiskShares.reserveBytes {
+      orgs = DiskShares.exceeding(
+        stored: node.storage.value.stored,
+        tenantCount: max(tokenHost.tenantCount, board.storingOrgCount), spareBytes: spare)
+    }
+    guard exchange(&overDiskShare, with: orgs) != orgs else { return }
+    tokenHost.plane.eachShard { [orgs] shard in
+      shard.engine.orgsOverDiskShare = orgs
+      shard.queues.reviewSurroundings()
+    }
+    if orgs.isEmpty { return node.problems.end("shares") }
+    let tenants: String =
+      orgs.count == 1 ? "the largest tenant" : "the \(orgs.count) largest tenants"
+    node.problems.say(
+      "shares", isWarning: true,
+      "the disk is filling, so new messages and calls of \(tenants) are refused",
+      cure: "free disk space, purge a backlog, or lower retention")
   }
 
   // MARK: after a restore
@@ -115,7 +142,8 @@ package final class LimitKeeper: @unchecked Sendable {
   private func place(in node: NodeID) -> ClusterLimitsRequest {
     let known = board.tables(of: node)
     return ClusterLimitsRequest(
-      run: known.run, limitsAfter: known.limits.revision, storedAfter: known.stored.revision)
+      run: known.run, limitsAfter: known.limits.revision, storedAfter: known.stored.revision,
+      skillsAfter: known.skills.revision)
   }
 
   private func read(_ peer: NodeID) {
@@ -130,15 +158,12 @@ package final class LimitKeeper: @unchecked Sendable {
       [self] result in
       reading.remove(peer)
       // The next tick asks again. An older node has no limits, and its bytes are not counted.
-      guard let page = try? result.get(),
-        board.tables(of: peer).run == request.run,
-        board.tables(of: peer).stored.revision == request.storedAfter, !tokenHost.plane.isSealed
+      guard let page = try? result.get(), place(in: peer) == request, !tokenHost.plane.isSealed
       else { return }
       take(page, from: peer)
-      if page.run == request.run, page.limits.isEmpty, page.stored.isEmpty {
-        cluster.news.complete(poll)
-      }
-      if page.more { read(peer) } else if !page.limits.isEmpty || !page.stored.isEmpty { review() }
+      let isEmpty: Bool = page.limits.isEmpty && page.stored.isEmpty && page.skills.isEmpty
+      if page.run == request.run, isEmpty { cluster.news.complete(poll) }
+      if page.more { read(peer) } else if !isEmpty { review() }
     }
   }
 
@@ -147,9 +172,11 @@ package final class LimitKeeper: @unchecked Sendable {
       limits: page.limits.map {
         let limits = (try? TenantLimits(decoding: $0.limits)) ?? .unlimited
         return .init(
-          key: $0.orgHash, revision: $0.revision, value: .init(TenantID($0.tenant), limits))
+          key: $0.orgHash, revision: $0.revision,
+          value: .init(TenantID($0.tenant), limits, skills: $0.skillLimit))
       },
       stored: page.stored.map { .init(key: $0.orgHash, revision: $0.revision, value: $0.bytes) },
+      skills: page.skills.map { .init(key: $0.orgHash, revision: $0.revision, value: $0.skills) },
       run: page.run, from: peer, slots: tokenHost.host?.map.value.load(of: peer).owned ?? 0,
       at: loop.now.monotonic)
   }
@@ -159,6 +186,7 @@ package final class LimitKeeper: @unchecked Sendable {
     let isSameRun = request.run == tables.run
     let limits = tables.limits.changes(after: isSameRun ? request.limitsAfter : 0)
     let stored = tables.stored.changes(after: isSameRun ? request.storedAfter : 0)
+    let skills = request.skillsAfter.map { tables.skills.changes(after: isSameRun ? $0 : 0) } ?? []
     var page = ClusterLimitsResponse(run: tables.run)
     var bytes = 0
     for entry in limits.prefix(Self.pageEntries) where bytes < Self.pageBytes {
@@ -167,12 +195,16 @@ package final class LimitKeeper: @unchecked Sendable {
       page.limits.append(
         ClusterLimitsEntry(
           orgHash: entry.key, revision: entry.revision, tenant: entry.value.tenant.value,
-          limits: encoded))
+          limits: encoded, skillLimit: entry.value.skills))
     }
     page.stored = stored.prefix(Self.pageEntries).map {
       ClusterStoredEntry(orgHash: $0.key, revision: $0.revision, bytes: $0.value)
     }
-    page.more = page.limits.count < limits.count || page.stored.count < stored.count
+    page.skills = skills.prefix(Self.pageEntries).map {
+      ClusterSkillCountEntry(orgHash: $0.key, revision: $0.revision, skills: $0.value)
+    }
+    page.more =
+      page.limits.count < limits.count || max(stored.count, skills.count) > Self.pageEntries
     return page
   }
 }

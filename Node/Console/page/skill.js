@@ -12,7 +12,7 @@ import { plot } from "./plot.js";
  * @typedef {{id: string, name: string, agent: string, version: string, region: string, state: string, slots: number,
  *   running: number, last_seen_ms: number, answered: number, errors: number, lost_leases: number}} Worker
  * @typedef {{time_ms: number, queue: import("./catalogue.js").Queue, period_ms: number, series: Period[], workers: Worker[],
- *   calls: import("./calls.js").Call[], more_calls: boolean, history_off: boolean,
+ *   calls: import("./calls.js").Call[], more_calls: boolean, history_off: boolean, changes: string[],
  *   missing: import("./feed.js").Missing[]}} Skill
  * @typedef {{description: string, version: string, tags: string[], examples: string[], callers: string[],
  *   input_schema: string, output_schema: string, schema_error: string}} SkillRecord
@@ -43,6 +43,11 @@ const finding = (title, text, remedy = "", command = "") =>
 const failedJobs = ({ name, failed_jobs }) => (failed_jobs
   ? html("p", { class: "advice", "data-key": "failed jobs" }, `${plural(failed_jobs, "failed job")} can run again: `,
     ...copyable(`posthouse queue retry ${name} --failed`))
+  : "");
+
+/** @param {Skill} skill */
+const changes = (skill) => (skill.changes?.length
+  ? html("p", { class: "advice", "data-key": "changes" }, `In progress: ${skill.changes.join("; ")}.`)
   : "");
 
 /** @param {import("./catalogue.js").Queue} queue */
@@ -194,7 +199,7 @@ export class SkillView {
     const [tone] = condition(body && !error && body.missing.length === 0 ? body.queue : null);
     const content = status === 404
       ? [finding("no such skill", "it has no queue, and no caller has recently asked for it")]
-      : [this.#skill.statusNote(body?.missing), ...(body ? [...findings(body.queue), failedJobs(body.queue)] : [])];
+      : [this.#skill.statusNote(body?.missing), ...(body ? [...findings(body.queue), failedJobs(body.queue), changes(body)] : [])];
     return html("section", { id: "diagnosis", class: `card ${tone}`, "aria-label": "Diagnosis" }, ...content);
   }
 }

@@ -2,7 +2,6 @@ import BaseCrypto
 import Digest
 package import Engine
 package import NodeCore
-package import Queue
 import Slim
 package import SlotStore
 package import Token
@@ -35,6 +34,7 @@ package final class DataPlaneHost: @unchecked Sendable {
   package let awaitingElection = Guarded<Set<UInt16>>([])
   /// Set before `start`; nil: the node has no catalogue.
   package var skillSink: (any SkillSink)?
+  package let skillQuota: SkillQuota
   /// The shards' figures as of the last scrape.
   package let lastFacts = Guarded(Facts())
 
@@ -48,12 +48,13 @@ package final class DataPlaneHost: @unchecked Sendable {
     package var sessions = 0
     package var channels = 0
     package var tenants = 0
-    package var queues: [QueueView] = []
-    package var calls = QueueFacts.Totals()
     package var limitUses: [LimitUse] = []
   }
 
-  package init(_ node: NodeContext) { self.node = node }
+  package init(_ node: NodeContext) {
+    self.node = node
+    skillQuota = SkillQuota(defaultLimit: node.settings.quota.skills)
+  }
 
   /// Makes the shards from what the store has.
   package func open(faults: EngineFaults, queues: (Shard) -> any ShardQueues) throws(Fault) {
@@ -74,6 +75,12 @@ package final class DataPlaneHost: @unchecked Sendable {
       let shard = Shard(loop: loop, plane: self, engine: engine)
       shard.queues = queues(shard)
       return shard
+    }
+    node.memory.observeLevels { [weak self] in
+      self?.eachShard { shard in
+        shard.memoryLevels = shard.node.memory.levels
+        shard.queues.reviewSurroundings()
+      }
     }
   }
 
@@ -116,8 +123,6 @@ package final class DataPlaneHost: @unchecked Sendable {
         $0.slim = $0.slim + shard.slim.counts
         $0.slimNames += shard.slim.router.names
         $0.sessions += shard.sessions.count
-        $0.queues += shard.queues.views
-        $0.calls += shard.queues.totals
         $0.channels += shard.engine.counters.loadedChannels
       }
       left.step()

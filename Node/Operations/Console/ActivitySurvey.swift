@@ -1,12 +1,12 @@
 import Accounts
 import AdminMessages
-import CatalogueHost
 import Console
 import ControlPlane
 import DataPlane
 import Engine
 import Grpc
 import NodeCore
+import Queue
 import RegistryHost
 import Tls
 import Token
@@ -23,12 +23,17 @@ final class ActivitySurvey: @unchecked Sendable {
     var readers = Ranking<Reader>()
   }
 
+  /// The skills in one ranking that delay the next by a second.
+  private static let skillsOfSecond: Int = 2_000
+
   private unowned let node: any OperatedNode
   private var waiting: [@Sendable (AdminActivity) -> Void] = []
   private var began: Instant?
   private var latest = AdminActivity()
   private var tenants: [AdminTenant] = []
   private var tenantsDue = Instant.zero
+  private var queues: [AdminQueue] = []
+  private var queuesDue: Instant = .zero
   /// The bytes sent to each node when the last survey began.
   private var sent: [NodeID: Int] = [:]
   private var home: EventLoop { node.loops[0] }
@@ -118,7 +123,7 @@ final class ActivitySurvey: @unchecked Sendable {
       activity.gossip = registry.map(RegistryAdmin.gossip)
       activity.gossip?.peers.removeAll { $0.failing == 0 }
       home.post { [self, activity] in
-        guard let began, began >= tenantsDue else { return finish(activity) }
+        guard let began, began >= tenantsDue else { return rankQueues(activity) }
         tenantsDue = began
         rankTenants(after: "", Ranking(), activity)
       }
@@ -132,7 +137,9 @@ final class ActivitySurvey: @unchecked Sendable {
   ) {
     let page = TokenAction.listTenants(after: after, limit: Limits.listRows)
     node.tokenHost.submitHere(TokenRequest(.admin(actor: "operator"), page)) { [self] result in
-      guard case .success(.tenants(let views, let next)) = result else { return finish(activity) }
+      guard case .success(.tenants(let views, let next)) = result else {
+        return rankQueues(activity)
+      }
       tenantsDue = tenantsDue + ConsoleLimits.reuse
       var ranking = ranking
       for view in views where view.state != .deleted {
@@ -142,22 +149,38 @@ final class ActivitySurvey: @unchecked Sendable {
         return home.post { [self, ranking] in rankTenants(after: next, ranking, activity) }
       }
       tenants = ranking.entries
-      finish(activity)
+      rankQueues(activity)
+    }
+  }
+
+  /// Like tenants, many skills are ranked less often.
+  private func rankQueues(_ activity: AdminActivity) {
+    guard let began, began >= queuesDue else { return finish(activity) }
+    let ranking: Guarded<QueueRanking> = Guarded(QueueRanking())
+    let seen: Guarded<Int> = Guarded(0)
+    let offer: @Sendable (AdminQueue) -> Void = { skill in ranking.change { $0.offer(skill) } }
+    let isWanted: @Sendable (QueueView) -> Bool = { view in
+      seen.change { $0 += 1 }
+      return view.isUnserved || view.facts.mayHaveProblem
+        || view.facts.backlog + view.facts.recentCalls > 0
+    }
+    SkillWalk(node: node, isWanted: isWanted, visit: offer).run { [self] in
+      // Unused skills rank by name, so the first page has all that can be shown.
+      QueueAdmin(node: node).listHere(
+        AdminListQueuesRequest(limit: UInt32(ConsoleLimits.queues)), home
+      ) { [self] page in
+        for skill in (try? page.get().queues) ?? [] { offer(skill) }
+        queues = ranking.value.entries
+        queuesDue = began + .seconds(Int64(seen.value / Self.skillsOfSecond))
+        finish(activity)
+      }
     }
   }
 
   private func finish(_ activity: AdminActivity) {
-    QueueAdmin(node: node).all { [self] queues in
-      // Thousands of queues are ranked on a loop that carries no messages.
-      (node.catalogue?.loop ?? home).post { [self] in
-        let ranked = QueueRanking.first(of: queues)
-        home.post { [self] in
-          latest = activity
-          latest.tenants = tenants
-          latest.queues = ranked
-          for reply in exchange(&waiting, with: []) { reply(latest) }
-        }
-      }
-    }
+    latest = activity
+    latest.tenants = tenants
+    latest.queues = queues
+    for reply in exchange(&waiting, with: []) { reply(latest) }
   }
 }

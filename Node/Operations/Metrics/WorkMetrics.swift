@@ -3,37 +3,46 @@ import Activity
 import DataPlane
 import Monitoring
 package import NodeCore
-package import Queue
+import Queue
 import TrustMessages
 
 /// The metrics of calls, skills, stuck channels and peer clusters. They are gathered at a scrape, and cost nothing in between.
 package final class WorkMetrics: Sendable {
   private let skills = Guarded(SkillRows())
+  private let queues: Guarded<QueueScrape> = Guarded(QueueScrape())
+  private let sharedScrape: SharedSurvey<Void> = SharedSurvey()
+  private let sharedSurvey: SharedSurvey<WorkSurvey> = SharedSurvey()
   private let survey = Guarded(WorkSurvey())
   private let peers = Guarded<[TrustPeer]>([])
 
   package init() {}
 
-  /// Gathers the figures for the next rendering. `done` runs on loop 0.
-  func refresh(
-    from node: any OperatedNode, queues: [QueueView], _ done: @escaping @Sendable () -> Void
-  ) {
-    let growth = Guarded<[CallGrowth]>([])
-    node.plane.eachShard { shard in
-      let taken = shard.queues.takeGrowth()
-      growth.change { $0.append(taken) }
-    }
-    // Each loop runs the survey after the work above.
-    WorkSurvey.take(of: node) { [self] found in
-      survey.value = found
-      peers.value = node.tokenHost.peers?.peers ?? []
-      skills.change { $0.receive(queues, growth.value, at: node.loops[0].now.monotonic) }
-      done()
+  /// Gathers the figures for the next rendering. On loop 0, and so is `done`.
+  func refresh(from node: any OperatedNode, _ done: @escaping @Sendable () -> Void) {
+    sharedScrape.request(
+      { _ in done() }, survey: { [self] reply in gather(from: node) { reply(()) } })
+  }
+
+  /// From any thread; `done` runs on loop 0.
+  func surveyWork(of node: any OperatedNode, _ done: @escaping @Sendable (WorkSurvey) -> Void) {
+    node.loops[0].post { [self] in sharedSurvey.request(done) { WorkSurvey.take(of: node, $0) } }
+  }
+
+  private func gather(from node: any OperatedNode, _ done: @escaping @Sendable () -> Void) {
+    QueueScrape.take(of: node, labelled: skills.value.labelled) { [self] scrape in
+      surveyWork(of: node) { [self] found in
+        survey.value = found
+        queues.value = scrape
+        peers.value = node.tokenHost.peers?.peers ?? []
+        skills.change { $0.receive(scrape, at: node.loops[0].now.monotonic) }
+        done()
+      }
     }
   }
 
-  /// `totals`: the events of all the node's queues.
-  package func register(in metrics: Metrics, totals: @escaping @Sendable () -> QueueFacts.Totals) {
+  package func register(in metrics: Metrics) {
+    registerQueues(in: metrics)
+    let totals: @Sendable () -> QueueFacts.Totals = { [queues] in queues.value.sum.totals }
     metrics.collect(.counter, "posthouse_call_outcomes_total", "Calls that have ended, by outcome")
     {
       CallOutcome.allCases.map { MetricSample(["outcome": $0.name], Double(totals().outcomes[$0])) }
@@ -62,10 +71,45 @@ package final class WorkMetrics: Sendable {
     }
     metrics.gauge("posthouse_channels_stuck", "Channels of which posthouse check warns") {
       [survey] in
-      Double(survey.value.problems.count { $0.kind == .channels })
+      Double(survey.value.problems.count(of: .channels))
     }
     registerSkills(in: metrics)
     registerPeers(in: metrics)
+  }
+
+  private func registerQueues(in metrics: Metrics) {
+    func gauge(_ name: String, _ help: String, _ read: @escaping @Sendable (QueueScrape) -> Int) {
+      metrics.gauge(name, help) { [queues] in Double(read(queues.value)) }
+    }
+    gauge("posthouse_queues", "Queues of skills that this node owns") { $0.census.skills }
+    gauge("posthouse_queue_lanes", "Regional lanes of queues that this node owns") {
+      $0.census.lanes
+    }
+    gauge("posthouse_queues_loaded", "Queues and lanes in memory") { $0.census.loaded }
+    gauge("posthouse_queue_workers", "Workers at those queues") { $0.sum.workers }
+    gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.sum.waiting }
+    gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.sum.running }
+    gauge("posthouse_queue_dead_letters", "Calls that are stored after their last attempt") {
+      $0.sum.dead
+    }
+    metrics.gauge(
+      "posthouse_queue_oldest_waiting_seconds",
+      "The greatest age of a call that is next for a worker"
+    ) { [queues] in
+      Double(queues.value.sum.oldestWaitingMilliseconds) / 1_000
+    }
+    func counter(
+      _ name: String, _ help: String, _ read: @escaping @Sendable (QueueFacts.Totals) -> Int
+    ) {
+      metrics.counter(name, help) { [queues] in Double(read(queues.value.sum.totals)) }
+    }
+    counter("posthouse_calls_submitted_total", "Calls that queues have accepted") { $0.submitted }
+    counter("posthouse_calls_completed_total", "Calls that a worker has answered") { $0.completed }
+    counter(
+      "posthouse_calls_failed_total", "Calls that expired, were cancelled or became dead letters"
+    ) { $0.failed }
+    counter("posthouse_call_retries_total", "Attempts that ended without a result and are repeated")
+    { $0.retries }
   }
 
   private func registerSkills(in metrics: Metrics) {

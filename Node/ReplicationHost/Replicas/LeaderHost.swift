@@ -34,7 +34,7 @@ package struct ReplicationFacts: Sendable, Equatable {
 /// Hosts the `ReplicaLeader`: feeds it the log, makes its calls and reads, and passes its watermarks to the shards. Its methods
 /// may be called from any thread.
 package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
-  let loop: EventLoop
+  package let loop: EventLoop
   /// The calls of this loop; the cluster's own calls go beside them.
   let calls: ClusterCalls
   package let isAwaited: Guarded<Bool>
@@ -82,11 +82,18 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
     reader = ReplicaReader(node: cluster.node, loop: loop, calls: cluster.calls)
     isAwaited = Guarded(cluster.settings.waitsForQuorum || mayHold)
+    // The largest write must fit, or it would restart each follower's replicas.
+    func fit(_ bytes: Int) -> Int {
+      max(cluster.node.settings.fitToMemory(bytes, parts: 16), Limits.writeSetBytes)
+    }
     leader = ReplicaLeader(
       run: Random.uint64() | 1, incarnation: cluster.incarnation,
-      waitsForQuorum: cluster.settings.waitsForQuorum)
+      waitsForQuorum: cluster.settings.waitsForQuorum,
+      sender: ReplicaSender(waitingBytes: fit(Limits.replicationWaitingBytes)))
     turnEnd = TurnEnd(on: loop) { [unowned self] in advance() }
-    feed = CommitFeed { [unowned self] in loop.post { [self] in turnEnd.request() } }
+    feed = CommitFeed(mostBytes: fit(Limits.replicationFeedBytes)) { [unowned self] in
+      loop.post { [self] in turnEnd.request() }
+    }
     node.store.observe { [feed] entry in feed!.receive(entry) }
     loop.post { [self] in tick() }
   }
