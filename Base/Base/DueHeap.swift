@@ -5,6 +5,7 @@ public struct DueHeap<Element> {
 
   @inlinable public init() {}
 
+  @inlinable public var count: Int { heap.count }
   @inlinable public var next: Instant? { heap.first?.at }
   /// The element that is due at `next`.
   @inlinable public var first: Element? { heap.first?.element }
@@ -24,6 +25,7 @@ public struct DueHeap<Element> {
     guard let next, next <= now else { return nil }
     heap.swapAt(0, heap.count - 1)
     let first = heap.removeLast()
+    heap.releaseSpareCapacity()
     var parent = 0
     while true {
       var least = parent

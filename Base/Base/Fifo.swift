@@ -23,6 +23,7 @@ public struct Fifo<Element>: RandomAccessCollection, MutableCollection {
     head += 1
     if head * 2 >= storage.count {
       storage.removeFirst(head)
+      storage.releaseSpareCapacity()
       head = 0
     }
     return first

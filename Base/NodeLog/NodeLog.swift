@@ -196,6 +196,9 @@ public final class NodeLog: @unchecked Sendable {
     state.withLock { $0.segments.reduce(0) { $0 + $1.bytesUsed } }
   }
 
+  /// Frees the memory that waits for the next segments.
+  public func releaseSpareMemory() { pool.removeAll() }
+
   /// Lets go of the oldest segment, whose rows are settled and on disk.
   public func release(_ segment: LogSegment) {
     state.withLock { state in

@@ -30,7 +30,11 @@ final class SegmentPool: Sendable {
 
   init(usual: Int) { self.usual = usual }
 
-  deinit { for block in free.withLock({ $0 }) { munmap(block.base, usual) } }
+  deinit { removeAll() }
+
+  func removeAll() {
+    for block in free.withLock({ exchange(&$0, with: []) }) { munmap(block.base, usual) }
+  }
 
   func take(atLeast bytes: Int) -> SegmentMemory {
     let capacity = max(usual, (bytes + 4095) & ~4095)

@@ -55,8 +55,17 @@ public func keepStandardStreamNumbers() { sys_keep_stream_numbers() }
 
 /// Memory that was used once is used again rather than given back: a memtable's blocks come and go many times a minute,
 /// and the kernel clears every page of a block that it hands out anew, at a cost of up to 5 us a KiB.
-/// First thing in `main`.
-public func keepMemoryForReuse() { sys_keep_memory() }
+/// Each thread's heap keeps a 64th of the process's limit, up to 256 MiB. First thing in `main`.
+public func keepMemoryForReuse(limitBytes: Int = .max) {
+  let freeBytes: Int = min(max(limitBytes / 64, 2 << 20), 256 << 20)
+  sys_keep_memory(Int32(min(freeBytes, 32 << 20)), Int32(freeBytes))
+}
+
+/// Returns the free pages inside all heaps to the kernel. It locks one heap at a time. Never on a loop.
+public func trimHeaps() { sys_trim_heaps() }
+
+/// Returns the free pages at the end of this thread's heap, which `trimHeaps` cannot reach: at most 64 MiB.
+public func trimOwnHeap() { sys_trim_own_heap() }
 
 /// Crashes end the process at once, without the runtime's backtrace: it shows what registers point at, and
 /// where threads mask its signal, as RocksDB's do, it never ends, so nothing starts the node again.

@@ -26,12 +26,23 @@ public enum ProcessFacts {
   public static var identifier: Int { Int(getpid()) }
 
   /// 0 when the kernel does not say.
-  public static func residentBytes() -> Int {
-    let fields = read("/proc/self/statm").split(separator: UInt8(ascii: " "))
-    guard fields.count > 1, let pages = Int(String(decoding: fields[1], as: UTF8.self)) else {
-      return 0
-    }
-    return pages * Int(sysconf(Int32(_SC_PAGESIZE)))
+  public static func residentBytes() -> Int { memoryBytes().resident }
+
+  /// The resident bytes that no file backs, so that the kernel cannot drop them. 0 when the kernel does not say.
+  public static func anonymousBytes() -> Int {
+    let (resident, shared) = memoryBytes()
+    return resident - shared
+  }
+
+  /// The machine's memory.
+  public static var physicalBytes: Int { sysconf(Int32(_SC_PHYS_PAGES)) * pageBytes }
+
+  private static var pageBytes: Int { sysconf(Int32(_SC_PAGESIZE)) }
+
+  private static func memoryBytes() -> (resident: Int, shared: Int) {
+    let pages: [Int] = read("/proc/self/statm").split(separator: UInt8(ascii: " "))
+      .compactMap { Int(String(decoding: $0, as: UTF8.self)) }
+    return pages.count > 2 ? (pages[1] * pageBytes, pages[2] * pageBytes) : (0, 0)
   }
 
   public static func openDescriptors() -> Int {

@@ -66,8 +66,9 @@ public final class RunWriter {
     cut: Int
   ) throws(Fault) {
     if isOpen {
+      // A large row begins a run, so that the small rows before it are read without it.
       let isSame =
-        table == self.table && shared == self.shared && bytes - start < cut
+        table == self.table && shared == self.shared && bytes - start < cut && value.count < cut
         && first.withUnsafeBytes { memcmp($0.baseAddress!, key.baseAddress!, shared) == 0 }
       if !isSame { endRun() }
     }

@@ -176,7 +176,8 @@ extension SettingSchema {
       "Below this many free bytes new messages are refused."),
     SettingKey(
       "memory.limit", .bytes, "0",
-      "Memory that the node plans with; 0 for the limit of its control group, or the machine's memory."),
+      "Memory that the node plans with; 0 for the limit of its control group, or the machine's memory."
+    ),
     SettingKey(
       "queues.history", .integer(0...10_000_000), "50000",
       "Ended calls that the node remembers for operators, in memory; 0 for none."),

@@ -141,8 +141,11 @@ final class LogFlusher: @unchecked Sendable {
   /// Waits until another segment may begin.
   /// - Throws: why settling fails, when none may.
   func waitForSpace() throws(Fault) {
+    // An entry that is larger than the usual segment gets one of its own size, so the number alone does not bound the memory.
+    let mostBytes: Int = max(Limits.logSegments * options.logSegmentBytes, Limits.commitBatchBytes)
     try waitUntil { () throws(Fault) in
-      if log.unflushedCount < Limits.logSegments { return true }
+      let count: Int = log.unflushedCount
+      if count <= 1 || count < Limits.logSegments && log.unflushedBytes < mostBytes { return true }
       if let problem { throw problem }
       return false
     }

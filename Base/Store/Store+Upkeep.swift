@@ -55,6 +55,27 @@ extension Store {
     if !wasShort.withLock({ exchange(&$0, with: spare < 0) }), spare < 0 { logFlusher.look() }
   }
 
+  /// Begins to give back the space of deleted records if they take `leastBytes` in files. On a quiet node their deletion would
+  /// stay in the log's open segment. Does not wait, and costs nothing unless something was written since the last call.
+  public func reclaimDeleted(leastBytes: Int) {
+    let written: UInt64 = committer.figures.withLock { $0.written }
+    guard log.unflushedCount == 1, reclaimedAt.withLock({ exchange(&$0, with: written) }) != written
+    else { return }
+    read { store in
+      var bytes: Int = 0
+      for range in store.log.unflushed.segments.first?.deletedRanges(.records) ?? [] {
+        try? store.database.eachPiece(.records, from: range.from, to: range.to) { piece in
+          bytes += Int(piece.live)
+          return bytes < leastBytes
+        }
+        if bytes >= leastBytes { return store.committer.flushDeletions() }
+      }
+    }
+  }
+
+  /// Frees the memory that only speeds up further writes.
+  public func releaseSpareMemory() { log.releaseSpareMemory() }
+
   /// Why a write would be refused now: the disk is below `disk.min_free` or writing has failed. For
   /// `/readyz`.
   public func writeProblem() -> Fault? {

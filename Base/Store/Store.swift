@@ -34,6 +34,8 @@ public final class Store: Sendable {
   var database: Database { current.value }
   /// Whether the last `reclaimIfShort` found the volume below `disk.min_free`.
   let wasShort = Lock(false)
+  /// The written sequence at the last `reclaimDeleted`.
+  let reclaimedAt = Lock<UInt64?>(nil)
   private let closed = Lock(false)
   /// When the last good backup was made, milliseconds since 1970.
   let backedUp: Lock<Int64?>

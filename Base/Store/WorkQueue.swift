@@ -1,10 +1,10 @@
+internal import Base
 internal import Report
 
 /// Jobs for a fixed number of threads, first come first served.
 final class WorkQueue: Sendable {
   private struct State {
-    var jobs: [@Sendable () -> Void] = []
-    var taken = 0
+    var jobs = Fifo<@Sendable () -> Void>()
     var stopping = false
   }
   private let state = Lock(State())
@@ -36,15 +36,7 @@ final class WorkQueue: Sendable {
     while true {
       signal.wait()
       let (job, ended) = state.withLock { state -> ((@Sendable () -> Void)?, Bool) in
-        guard state.taken < state.jobs.count else { return (nil, state.stopping) }
-        let job = state.jobs[state.taken]
-        state.taken += 1
-        // Moving the rest down once in a while keeps each take cheap.
-        if state.taken >= 64 && state.taken * 2 >= state.jobs.count {
-          state.jobs.removeFirst(state.taken)
-          state.taken = 0
-        }
-        return (job, false)
+        (state.jobs.pop(), state.stopping)
       }
       if let job { return job }
       if ended {

@@ -94,10 +94,25 @@ int sys_write_all(int fd, const void *bytes, size_t count) {
   return 0;
 }
 
-void sys_keep_memory(void) {
-  mallopt(M_MMAP_THRESHOLD, 32 << 20);
-  mallopt(M_TRIM_THRESHOLD, 256 << 20);
+// glibc's default.
+#define SMALL_TRIM_THRESHOLD (128 << 10)
+static int trim_threshold = SMALL_TRIM_THRESHOLD;
+
+void sys_keep_memory(int block_bytes, int free_bytes) {
+  trim_threshold = free_bytes;
+  mallopt(M_MMAP_THRESHOLD, block_bytes);
+  mallopt(M_TRIM_THRESHOLD, free_bytes);
   mallopt(M_TOP_PAD, 1 << 20);
+}
+
+void sys_trim_heaps(void) { malloc_trim(0); }
+
+void sys_trim_own_heap(void) {
+  // malloc_trim skips the end of a thread's arena. Only a free of 64 KiB or more shrinks it.
+  mallopt(M_TRIM_THRESHOLD, SMALL_TRIM_THRESHOLD);
+  void *volatile block = malloc(64 << 10);
+  free(block);
+  mallopt(M_TRIM_THRESHOLD, trim_threshold);
 }
 
 int sys_dump_no_memory(void) {

@@ -18,6 +18,9 @@ struct Reassembly {
   /// Owns the bytes of the last message that `receive` has returned.
   private var completed: Transfer?
 
+  /// The bytes of the incomplete transfers.
+  var bytes: Int { open.reduce(0) { $0 + $1.data.count } }
+
   /// Takes a frame with a transfer number. Returns the message that it completes, which is valid as long as `data`, and
   /// until the next `receive` or `releaseCompleted`. Throws `bad_request` and `too_large`.
   mutating func receive(_ header: FrameHeader, _ data: UnsafeRawBufferPointer) throws(Fault)

@@ -18,8 +18,11 @@ package final class SessionWire {
 
   private let sender: FrameSender
   private var reassembly = Reassembly()
-  /// The count of the last ACK that this end has sent.
-  private var acknowledged: UInt64 = 0
+  /// The count for the next ACK.
+  private var received: UInt64 = 0
+  /// Large payloads get no ACK until `sendOwedAck`. That stops them at the other end, whose other messages go on.
+  package var defersAcks: Bool = false
+  package private(set) var owesAck: Bool = false
 
   /// `write` gets each frame with its gRPC prefix, and must not call the wire.
   package init(write: @escaping (Bytes) -> Void) { sender = FrameSender(output: write) }
@@ -27,6 +30,17 @@ package final class SessionWire {
   /// The bytes of the messages that wait for the window, with `SessionLimits.messageCost` for each.
   package var queuedBytes: Int { sender.queuedBytes }
   package func queuedBytes(of attachment: UInt64) -> Int { sender.queuedBytes(of: attachment) }
+
+  /// The bytes of the other end's incomplete transfers.
+  package var partialBytes: Int { reassembly.bytes }
+
+  package func sendOwedAck() {
+    guard exchange(&owesAck, with: false) else { return }
+    sender.write(SessionFrame(kind: .ack, bytes: received).framed())
+  }
+
+  /// Frees the bytes of the last `message`, which otherwise stay until the next frame.
+  package func releaseMessage() { reassembly.releaseCompleted() }
 
   /// Drops all waiting messages, and releases `write`.
   package func close() {
@@ -105,8 +119,12 @@ package final class SessionWire {
       return unsafe .message(attachment: header.attachment, data)
     }
     if !range.isEmpty {
-      acknowledged += UInt64(range.count)
-      sender.write(SessionFrame(kind: .ack, bytes: acknowledged).framed())
+      received += UInt64(range.count)
+      // An ACK covers all earlier frames, so a small one cannot get its own while another is owed.
+      let isLarge: Bool =
+        owesAck || header.kind == .fragment || range.count > SessionLimits.smallBytes
+      owesAck = true
+      if !defersAcks || !isLarge { sendOwedAck() }
     }
     guard let whole = try unsafe reassembly.receive(header, data) else { return nil }
     return unsafe .message(attachment: header.attachment, whole)

@@ -6,6 +6,8 @@ public import Loop
 public protocol GrpcHandler: AnyObject {
   /// A whole message without its prefix; the bytes are borrowed.
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall)
+  /// Bytes have arrived, and the call has at least 32 KiB of `bufferedBytes`.
+  func receiveBuffered(on call: GrpcCall)
   /// The client will send nothing more.
   func receiveHalfClose(on call: GrpcCall)
   /// Exactly once, for whatever reason: finished, reset, deadline, connection lost.
@@ -26,6 +28,7 @@ public protocol GrpcHandler: AnyObject {
 extension GrpcHandler {
   public var owesAnswer: Bool { false }
   public var isLasting: Bool { false }
+  public func receiveBuffered(on call: GrpcCall) {}
   public func receiveDrained(_ bytes: Int, on call: GrpcCall) {}
   public func receiveTooLarge(_ fault: Fault, on call: GrpcCall) { call.finish(fault) }
   public func receiveHandover(on call: GrpcCall) {}
@@ -277,6 +280,8 @@ public final class GrpcCall: GrpcStream, @unchecked Sendable {
   override func receiveMessage(_ bytes: UnsafeRawBufferPointer) {
     unsafe handler?.receiveMessage(bytes, on: self)
   }
+
+  override func receiveBuffered() { handler?.receiveBuffered(on: self) }
 
   override func receiveHalfClose() { handler?.receiveHalfClose(on: self) }
 

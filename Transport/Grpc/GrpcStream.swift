@@ -28,9 +28,13 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
   public final var userData: AnyObject?
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer) {}
+  func receiveBuffered() {}
   func receiveHalfClose() {}
   func receiveBroken(_ status: GrpcStatus, _ message: String) {}
   func receiveTooLarge(_ fault: Fault) {}
+
+  /// Received bytes that wait for the rest of their message, or for `resumeReading`.
+  public final var bufferedBytes: Int { deframer.bufferedBytes }
 
   /// Queues one message that already has its five bytes of prefix: one slot, no copy.
   public final func send(_ frame: Bytes) { enqueue(frame) }
@@ -65,9 +69,10 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
     var input = unsafe bytes
     if isPaused || isDelivering {
       unsafe deframer.stash(input)
-      return
+    } else {
+      unsafe deliver(&input)
     }
-    unsafe deliver(&input)
+    if deframer.bufferedBytes >= 32 << 10 { receiveBuffered() }
   }
 
   private func deliver(_ input: inout UnsafeRawBufferPointer) {
@@ -90,6 +95,7 @@ open class GrpcStream: HttpStream, @unchecked Sendable {
       }
     }
     if isDeaf {
+      deframer.removeAll()
       consumeSoon(unconsumed)
       return
     }

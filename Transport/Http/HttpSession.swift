@@ -158,6 +158,7 @@ open class HttpSession {
     for stream in list {
       let count = stream.drained
       stream.drained = 0
+      stream.movedBytes &+= count
       stream.receiveDrained(count)
     }
     // The next flush uses the array's memory again.

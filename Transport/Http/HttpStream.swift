@@ -34,6 +34,8 @@ open class HttpStream: @unchecked Sendable {
   public internal(set) final var unconsumed = 0
   /// How many of these go back once all bytes that were read have been dealt with.
   final var consumable = 0
+  /// Bytes of the bodies that have arrived or left, ever.
+  public internal(set) final var movedBytes: Int = 0
 
   public init() {}
 
@@ -170,6 +172,7 @@ open class HttpStream: @unchecked Sendable {
 
   @inline(__always) package final func deliverData(_ bytes: UnsafeRawBufferPointer) {
     unconsumed &+= bytes.count
+    movedBytes &+= bytes.count
     receiveData(bytes)
   }
 

@@ -42,8 +42,12 @@ void sys_begin_writing(int fd, int64_t from, int64_t count);
 int sys_write_all(int fd, const void *bytes, size_t count);
 /// Leaves heap and stacks out of core dumps of this process; 0, or -1 with errno.
 int sys_dump_no_memory(void);
-/// Blocks of up to 32 MiB come from the heap, and up to 256 MiB that are free at its end stay with the process.
-void sys_keep_memory(void);
+/// Blocks of up to `block_bytes` come from a heap, and up to `free_bytes` at the end of each heap stay with the process.
+void sys_keep_memory(int block_bytes, int free_bytes);
+/// Returns the free pages inside all heaps to the kernel.
+void sys_trim_heaps(void);
+/// Returns the free pages at the end of the calling thread's heap.
+void sys_trim_own_heap(void);
 /// A crash ends the process at once, as the kernel does it: the runtime's backtracer prints registers and
 /// what they point at, which may be a secret, and delays the restart.
 void sys_plain_crashes(void);

@@ -142,6 +142,16 @@ public struct AdminNodeStatus: ProtoMessage {
   /// `api_urls`, field 24. The token API as /v1/relays lists it, with and without TLS. A node of
   /// 0.2.0 sends none.
   public var apiUrls: [String] = []
+  /// `memory_limit_bytes`, field 40. A node of 0.3.0 sends none of the memory's figures.
+  public var memoryLimitBytes: UInt64 = 0
+  /// `memory_used_bytes`, field 41. The anonymous memory of the process.
+  public var memoryUsedBytes: UInt64 = 0
+  /// `memory_budget_bytes`, field 42. For the queues and the catalogue of all tenants.
+  public var memoryBudgetBytes: UInt64 = 0
+  /// `memory_budget_used_bytes`, field 43.
+  public var memoryBudgetUsedBytes: UInt64 = 0
+  /// `tenants_over_memory_share`, field 44. The five largest of those whose new calls are refused.
+  public var tenantsOverMemoryShare: [String] = []
 
   public static var fullName: String { "posthouse.v1.NodeStatus" }
 
@@ -170,7 +180,12 @@ public struct AdminNodeStatus: ProtoMessage {
     advice: String = "",
     commit: String = "",
     notReadyCauses: [String] = [],
-    apiUrls: [String] = []
+    apiUrls: [String] = [],
+    memoryLimitBytes: UInt64 = 0,
+    memoryUsedBytes: UInt64 = 0,
+    memoryBudgetBytes: UInt64 = 0,
+    memoryBudgetUsedBytes: UInt64 = 0,
+    tenantsOverMemoryShare: [String] = []
   ) {
     self.nodeName = nodeName
     self.version = version
@@ -196,6 +211,11 @@ public struct AdminNodeStatus: ProtoMessage {
     self.commit = commit
     self.notReadyCauses = notReadyCauses
     self.apiUrls = apiUrls
+    self.memoryLimitBytes = memoryLimitBytes
+    self.memoryUsedBytes = memoryUsedBytes
+    self.memoryBudgetBytes = memoryBudgetBytes
+    self.memoryBudgetUsedBytes = memoryBudgetUsedBytes
+    self.tenantsOverMemoryShare = tenantsOverMemoryShare
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -225,6 +245,11 @@ public struct AdminNodeStatus: ProtoMessage {
       case 178: commit = try r.string()
       case 186: notReadyCauses.append(try r.string())
       case 194: apiUrls.append(try r.string())
+      case 320: memoryLimitBytes = try r.uint64()
+      case 328: memoryUsedBytes = try r.uint64()
+      case 336: memoryBudgetBytes = try r.uint64()
+      case 344: memoryBudgetUsedBytes = try r.uint64()
+      case 354: tenantsOverMemoryShare.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -256,6 +281,11 @@ public struct AdminNodeStatus: ProtoMessage {
     if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     for value in notReadyCauses { n &+= 2 &+ WireSize.string(value) }
     for value in apiUrls { n &+= 2 &+ WireSize.string(value) }
+    if memoryLimitBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryLimitBytes) }
+    if memoryUsedBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryUsedBytes) }
+    if memoryBudgetBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetBytes) }
+    if memoryBudgetUsedBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetUsedBytes) }
+    for value in tenantsOverMemoryShare { n &+= 2 &+ WireSize.string(value) }
     return n
   }
 
@@ -354,6 +384,26 @@ public struct AdminNodeStatus: ProtoMessage {
     }
     for value in apiUrls {
       w.tag(194)
+      w.string(value)
+    }
+    if memoryLimitBytes != 0 {
+      w.tag(320)
+      w.uint64(memoryLimitBytes)
+    }
+    if memoryUsedBytes != 0 {
+      w.tag(328)
+      w.uint64(memoryUsedBytes)
+    }
+    if memoryBudgetBytes != 0 {
+      w.tag(336)
+      w.uint64(memoryBudgetBytes)
+    }
+    if memoryBudgetUsedBytes != 0 {
+      w.tag(344)
+      w.uint64(memoryBudgetUsedBytes)
+    }
+    for value in tenantsOverMemoryShare {
+      w.tag(354)
       w.string(value)
     }
   }
