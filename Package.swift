@@ -179,8 +179,9 @@ let package = Package(
     adapter("Stemmer", "Registry/Stemmer", ["Base", "CStemmer"]),
     room(
       "SkillSearch", "Registry/SkillSearch",
-      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]),
-    room("Catalogue", "Registry/Catalogue", ["Registry", "SkillRecords"]),
+      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems"]),
+    room("Catalogue", "Registry/Catalogue", ["Registry", "SkillItems"]),
+    room("SkillItems", "Registry/SkillItems", ["SkillRecords"]),
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
     room("SkillRecords", "Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
 
@@ -207,6 +208,7 @@ let package = Package(
         "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
         "CallRules",
       ]),
+    room("Budget", "Node/Budget", ["Base"]),
     room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
     room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
@@ -215,7 +217,7 @@ let package = Package(
       cold: true),
     room(
       "PeerCatalog", "Node/PeerCatalog",
-      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),
+      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]),
     room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust"]),
     room(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
@@ -242,7 +244,7 @@ let package = Package(
       "NodeCore", "Node/NodeCore",
       [
         "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
-        "Loop", "Http", "Ring", "Engine", "Token", "SlotStore",
+        "Loop", "Http", "Ring", "Engine", "Token", "SlotStore", "Budget",
       ]),
     room(
       "PeerRpc", "Node/PeerRpc",

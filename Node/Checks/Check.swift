@@ -9,7 +9,7 @@ struct Check: Sendable {
 
   /// In the order in which they are shown.
   static let all: [Check] = [
-    .node, .disk, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .replicas,
+    .node, .disk, .memory, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .replicas,
     .versions, .etcdVersions, .ring, .regions,
     .reports, .links, .clocks, .relays, .federation, .issuers, .certificates, .backups, .limits,
     .reported,

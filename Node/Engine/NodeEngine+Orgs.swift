@@ -50,6 +50,8 @@ public struct OrgRetention: Sendable, Equatable {
 extension NodeEngine {
   static let storageFull = Fault(
     .quotaExceeded, "the channel's tenant has reached its limit of stored bytes")
+  static let overDiskShare = Fault(
+    .diskFull, "the node's disk is filling, and the channel's tenant is above its share")
 
   /// The channels of these orgs, and of no others, refuse new messages from now on.
   public mutating func receiveFull(_ orgs: Set<OrgHash>) { fullOrgs = orgs }
@@ -59,16 +61,27 @@ extension NodeEngine {
     !fullOrgs.isEmpty && fullOrgs.contains(ChannelRef.orgHash(of: ref.name, ref.family))
   }
 
+  public func isOverDiskShare(_ ref: ChannelRef) -> Bool {
+    !orgsOverDiskShare.isEmpty
+      && orgsOverDiskShare.contains(ChannelRef.orgHash(of: ref.name, ref.family))
+  }
+
+  @inline(__always) func refusesMessages(of org: OrgHash) -> Bool {
+    !fullOrgs.isEmpty && fullOrgs.contains(org)
+      || !orgsOverDiskShare.isEmpty && orgsOverDiskShare.contains(org)
+  }
+
   /// Replaces all tenants' retention; it applies from the next sweep on.
   public mutating func receiveRetention(_ rules: [OrgHash: OrgRetention]) { orgRetention = rules }
 
   /// Refuses a new message of a full org. A stream that has no answers is closed, so that its messages are not dropped silently.
   mutating func refuseFull(_ item: Item, _ c: Channel, at now: Now) {
+    let fault: Fault = fullOrgs.contains(c.org) ? Self.storageFull : Self.overDiskShare
     if item.session.kind == .skytale {
       item.session.dropsHeld = true
-      end(item.session, Self.storageFull)
+      end(item.session, fault)
     }
-    refuseForNow(item, c, Self.storageFull, at: now)
+    refuseForNow(item, c, fault, at: now)
   }
 
   /// Notes by how much a confirmed part changes its channel's size. Before the part is applied.

@@ -169,7 +169,7 @@ extension NodeEngine {
       awaitRetry(of: item, c, NodeEngine.noQuorum, at: now)
       return failWithoutQuorum(item, c)
     }
-    if !fullOrgs.isEmpty, c.ref.archived, fullOrgs.contains(c.org), c.floor == nil {
+    if refusesMessages(of: c.org), c.ref.archived, c.floor == nil {
       if !isRetry(item, c, at: now) { refuseFull(item, c, at: now) }
       return
     }

@@ -85,8 +85,9 @@ extension NodeEngine {
     lookups[ticket] = .retention(c)
     c.lookups += 1
     counters.reads += 1
-    effects.append(
-      .read(ticket: ticket, c.ref, from: c.written.oldest, limitBytes: settings.readBytes))
+    let isLongTrim: Bool = c.floor != nil && c.oldestRecord == nil
+    let limitBytes: Int = settings.readBytes * (isLongTrim ? Limits.logTrimReads : 1)
+    effects.append(.read(ticket: ticket, c.ref, from: c.written.oldest, limitBytes: limitBytes))
   }
 
   /// Decides how many of the oldest records retention drops.
@@ -99,13 +100,16 @@ extension NodeEngine {
     var places: [UInt64: Int] = [:]
     for row in rows {
       var producers: [(UInt64, UInt64)] = []
-      var bytes: UInt64 = 0
       let header: RecordHeader
       do throws(RecordError) {
-        header = try RecordReader.read(row, channel: c.ref.id) { _, m in
-          bytes += UInt64(m.frame.count - RecordHeader.framePrefix)
-          if m.producer != 0, producers.last?.0 != m.producer {
-            producers.append((m.producer, m.producerSequence))
+        if c.floor != nil {
+          // A queue's log has no producers, so its entries need not be copied.
+          header = try RecordReader.header(row, channel: c.ref.id)
+        } else {
+          header = try RecordReader.read(row, channel: c.ref.id) { _, m in
+            if m.producer != 0, producers.last?.0 != m.producer {
+              producers.append((m.producer, m.producerSequence))
+            }
           }
         }
       } catch {
@@ -114,6 +118,7 @@ extension NodeEngine {
         break
       }
       guard header.first == trim.oldest, header.last <= c.written.last else { break }
+      let bytes: UInt64 = header.payloadBytes(inRecordOf: row.value.count)
       let record = OldestRecord(count: UInt64(header.count), bytes: bytes, wall: header.wall)
       guard
         exceeds(
@@ -279,5 +284,12 @@ extension NodeEngine {
     effects.append(.deleted(c.ref, token: c.deleteToken ?? 0, fault))
     c.deleteToken = nil
     c.blocked = false
+  }
+}
+
+extension RecordHeader {
+  /// The bytes of a record without its header, its messages' heads and its checksum.
+  fileprivate func payloadBytes(inRecordOf bytes: Int) -> UInt64 {
+    UInt64(clamping: bytes - Self.size - Int(count) * Self.messageHead - MemoryLayout<UInt32>.size)
   }
 }

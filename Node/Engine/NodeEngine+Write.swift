@@ -76,6 +76,7 @@ extension NodeEngine {
       set.put(.state, key: NameRow.key(c.ref.id), value: NameRow.value(c.ref))
       part.mark.named = true
     }
+    let recordBytes: Int = min(settings.recordBytes, c.floor == nil ? .max : Limits.logRecordBytes)
     var from = 0
     while from < items.count {
       var to = from
@@ -84,7 +85,7 @@ extension NodeEngine {
       while to < items.count {
         messages += items[to].publication.count
         bytes += items[to].publication.frameBytes
-        if to > from, messages > settings.recordMessages || bytes > settings.recordBytes { break }
+        if to > from, messages > settings.recordMessages || bytes > recordBytes { break }
         to += 1
       }
       putRecord(items[from..<to], c, &part, into: &set)
@@ -303,6 +304,8 @@ extension NodeEngine {
     }
     if c.live.count < c.subscriptions.count { noteOwn(part) }
     deliverLive(newest, c, at: now)
+    // A queue has a cache of its own.
+    if c.floor != nil { return dropTail(c) }
     // A stream that subscribes later finds its own messages by the tail; a service call never subscribes.
     let isUnread = c.subscriptions.isEmpty && part.items[0].session.kind == .service
     trimTail(c, to: min(settings.tailBytes, isUnread ? Limits.unreadTailBytes : .max))
@@ -315,6 +318,14 @@ extension NodeEngine {
         let s = item.session.byChannel[part.channel.ref.id], s.state != .live
       else { continue }
       for next in 0..<UInt64(item.publication.count) { s.publishedItself(sequence + next) }
+    }
+  }
+
+  /// Frees the messages that archived channels have in memory. Subscribers that lag read them from the archive.
+  public mutating func dropTails() {
+    for c in loaded {
+      if counters.tailBytes == 0 { return }
+      dropTail(c)
     }
   }
 

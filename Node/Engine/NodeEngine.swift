@@ -66,6 +66,8 @@ public struct NodeEngine {
   public var growth: [(org: OrgHash, bytes: Int64)] = []
   public var latencies = PublishLatencies()
   var fullOrgs: Set<OrgHash> = []
+  /// The orgs above their share of a filling disk. Their channels refuse new messages, and their queues refuse new calls.
+  public var orgsOverDiskShare: Set<OrgHash> = []
   var orgRetention: [OrgHash: OrgRetention] = [:]
 
   var channels: [ChannelID: Channel] = [:] {

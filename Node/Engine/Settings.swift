@@ -84,3 +84,10 @@ public struct EngineSettings: Sendable {
   public var faults: EngineFaults = []
   public init() {}
 }
+
+extension Limits {
+  /// Bytes of a record of a queue's log, but for one larger entry. A queue reads single entries, and a record is read whole.
+  static let logRecordBytes: Int = 32 << 10
+  /// A long trim of a queue's log reads so many times `readBytes` in a step, as each step waits for a commit.
+  static let logTrimReads: Int = 4
+}

@@ -84,6 +84,7 @@ package final class NodeContext: @unchecked Sendable {
   package let throttle = Guarded(QuotaThrottle())
   package let dataAge = DataAge()
   package let storage = Guarded(StorageLedger())
+  package let memory: NodeMemory
   package let metrics = Metrics()
 
   /// Threads look for work that is about to come before they sleep: not where each has to wait for the only processor.
@@ -100,6 +101,7 @@ package final class NodeContext: @unchecked Sendable {
     self.settings = settings
     self.log = log
     self.slotBits = slotBits
+    memory = NodeMemory(limitBytes: settings.memoryBytes, isInCluster: settings.cluster != nil)
     refusals = CallerRefusals(log)
     publicAddresses = Guarded(NodeAddresses(plannedBy: settings).shown(as: settings.public))
     shardCount = settings.loopCount
@@ -111,13 +113,12 @@ package final class NodeContext: @unchecked Sendable {
   }
 
   /// Shrinks the store's memory under a limit. The cache gets an eighth, the six segments of the log a tenth, and the memtables
-  /// a tenth. With the tails' eighth, more than half is left for connections, etcd and the page cache.
+  /// a tenth. docs/operating/memory.md lists all parts.
   package func fitToLimits(_ options: inout StoreOptions) {
-    let limits = Self.limits
-    guard limits != ResourceLimits() else { return }
-    options.blockCacheBytes = limits.fit(options.blockCacheBytes, parts: 8)
-    options.logSegmentBytes = limits.fit(options.logSegmentBytes, parts: 64)
-    options.memtableBytes = limits.fit(options.memtableBytes, parts: 64)
+    options.blockCacheBytes = settings.fitToMemory(options.blockCacheBytes, parts: 8)
+    options.logSegmentBytes = settings.fitToMemory(options.logSegmentBytes, parts: 64)
+    options.memtableBytes = settings.fitToMemory(options.memtableBytes, parts: 64)
+    guard Self.limits != ResourceLimits() else { return }
     log.info(
       "sized for the limits of the control group",
       [

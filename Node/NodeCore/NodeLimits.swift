@@ -40,6 +40,9 @@ package enum NodeLimits {
   /// Bytes that a loop publishes before quotas are checked ahead of the next second, and the least time between such checks.
   package static let quotaCheckBytes = 8 << 20
   package static let quotaCheckPause = Interval.milliseconds(50)
+  /// Deleted records of so many bytes give back their space within this time, also on a quiet node.
+  package static let reclaimBytes: Int = 1 << 20
+  package static let reclaimPeriod: Interval = .seconds(3)
   /// Tenants near a limit that a node's report names; the metrics count all.
   package static let reportedLimitUses = 20
   /// Milliseconds until a channel that nobody took is asked for again: doubled each time, from the first bound to the second.

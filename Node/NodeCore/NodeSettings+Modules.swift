@@ -7,6 +7,19 @@ import Trust
 extension NodeSettings {
   var loopCount: Int { loops > 0 ? loops : min(NodeContext.processors, Limits.loops) }
 
+  /// The least of the machine's memory, the control group's limit and `memory.limit`.
+  package var memoryBytes: Int {
+    let limits: [Int] = [
+      ProcessFacts.physicalBytes, NodeContext.limits.memoryBytes ?? 0, memoryLimitBytes,
+    ]
+    return limits.filter { $0 > 0 }.min() ?? .max
+  }
+
+  /// Returns `usual` bytes, or one of `parts` equal parts of `memoryBytes` if that is less.
+  package func fitToMemory(_ usual: Int, parts: Int) -> Int {
+    ResourceLimits(memoryBytes: memoryBytes).fit(usual, parts: parts)
+  }
+
   package var storeOptions: StoreOptions {
     var options = StoreOptions()
     options.acceptTornTail = acceptTornTail
@@ -28,7 +41,8 @@ extension NodeSettings {
     out.stallTimeout = stallTimeout
     out.tailBytes = tailBytes
     out.shardTailBytes =
-      shardTailBytes ?? NodeContext.limits.fit(Limits.shardTailBytes, parts: 8 * loopCount)
+      shardTailBytes ?? fitToMemory(Limits.shardTailBytes, parts: 8 * loopCount)
+    out.shardPendingBytes = fitToMemory(Limits.shardPendingBytes, parts: 16 * loopCount)
     return out
   }
 

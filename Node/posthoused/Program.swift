@@ -65,7 +65,7 @@ import Settings
 
   private static func serve(_ node: NodeSettings, _ settings: Settings) {
     let signals = Signals()
-    keepMemoryForReuse()
+    keepMemoryForReuse(limitBytes: node.memoryBytes)
     // A developer who wants backtraces says so.
     if ProcessInfo.processInfo.environment["SWIFT_BACKTRACE"] == nil { leaveCrashesToTheKernel() }
     let coreDumpsAreClean = leaveMemoryOutOfCoreDumps()
@@ -95,6 +95,7 @@ import Settings
       if signals.endIsPending { return }
       fail(error, code: 1)
     }
+    host.watchProcessMemory()
     if !announce(host.addresses) {
       log.warn("the READY line could not be written: whoever waits for it does not hear it")
     }

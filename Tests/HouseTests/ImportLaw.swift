@@ -17,9 +17,10 @@ struct ImportLaw {
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     (
       "Registry/SkillSearch",
-      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords"]
+      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems"]
     ),
-    ("Registry/Catalogue", ["Base", "Codec", "ChannelMessages", "Registry", "SkillRecords"]),
+    ("Registry/Catalogue", ["Base", "Codec", "ChannelMessages", "Registry", "SkillItems"]),
+    ("Registry/SkillItems", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
     ("Registry/Registry", ["Base", "Digest", "Codec"]),
     ("Federation/Ring", ["Base", "Digest", "Codec"]),
     ("Federation/Ownership", ["Base", "Ring"]),
@@ -49,10 +50,14 @@ struct ImportLaw {
         "ChannelMessages", "SkillRecords",
       ]
     ),
+    ("Node/Budget", ["Base"]),
     ("Node/Monitoring", ["Base", "Engine"]),
     ("Node/Slim", ["Base", "Codec"]),
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
-    ("Node/PeerCatalog", ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords"]),
+    (
+      "Node/PeerCatalog",
+      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]
+    ),
     ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
     ("Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),

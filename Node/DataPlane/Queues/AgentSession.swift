@@ -13,6 +13,8 @@ package final class AgentSession: QueueSession, GrpcHandler {
   private let number: UInt64
   /// The streams to other nodes. May hold closed ones until the next is opened.
   private var trunks: [QueueTrunk] = []
+  /// The bytes of small frames since they last had the payloads metered.
+  private var unmeteredBytes: Int = 0
   private var heardAt: Instant
   private var silenceTimer: TimerID = .none
 
@@ -40,6 +42,15 @@ package final class AgentSession: QueueSession, GrpcHandler {
       }
     } catch {
       end(error, discarding: error.code == .stalled)
+    }
+    server.releaseMessage()
+    if server.owesAck || bytes.count >= PayloadMeter.stepBytes {
+      return meterPayloads(hasReceived: true)
+    }
+    unmeteredBytes += bytes.count + SessionLimits.messageCost
+    if unmeteredBytes >= PayloadMeter.stepBytes {
+      unmeteredBytes = 0
+      meterPayloads()
     }
   }
 
@@ -81,16 +92,46 @@ package final class AgentSession: QueueSession, GrpcHandler {
     silenceTimer = shard.loop.schedule(after: left) { [self] in watchSilence() }
   }
 
+  // MARK: payloads
+
+  override var payloadBytes: PayloadBytes {
+    var bytes: PayloadBytes = server.payloadBytes
+    bytes.forwarded = trunks.reduce(heldBytes) { $0 + $1.unsentBytes }
+    return bytes
+  }
+
+  override var isSlowed: Bool { super.isSlowed || server.owesAck || trunks.contains { $0.owesAck } }
+
+  override func pace(by share: PayloadShare, mayArrive: Bool) {
+    if mayArrive, share.admitsRequest(mayForward: true) { server.sendOwedAck() }
+    if trunks.contains(where: \.owesAck), admitsResponses() {
+      for trunk in trunks { trunk.sendOwedAck() }
+    }
+    super.pace(by: share, mayArrive: mayArrive)
+  }
+
+  /// Whether the trunks may bring further large responses. Otherwise these wait at the owners, which stop reading their disks.
+  private func admitsResponses() -> Bool {
+    server.unsentBytes < PayloadMeter.stepBytes
+      || shard.node.memory.payloadShare(of: payloadTenant).admitsRead
+  }
+
+  private func meterResponses() {
+    if server.unsentBytes >= PayloadMeter.stepBytes { meterPayloads() }
+  }
+
   // MARK: QueueSession
 
   override var heartbeatNumber: UInt64 { number }
 
   override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
-    server.send(frame, on: attachment.number, toWorker: attachment.isWorker)
+    defer { meterResponses() }
+    return server.send(frame, on: attachment.number, toWorker: attachment.isWorker)
   }
 
   override func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool {
-    unsafe server.send(response, on: attachment.number, toWorker: attachment.isWorker)
+    defer { meterResponses() }
+    return unsafe server.send(response, on: attachment.number, toWorker: attachment.isWorker)
   }
 
   override func finish(_ attachment: QueueAttachment, _ fault: Fault, discarding: Bool) {
@@ -107,8 +148,14 @@ package final class AgentSession: QueueSession, GrpcHandler {
     guard trunks.count < NodeLimits.sessionTrunks,
       let connection = shard.queueForwarder.trunkConnection(by: route)
     else { return nil }
-    trunks.append(QueueTrunk(for: client, over: connection, on: shard.loop))
-    return trunks.last
+    let trunk = QueueTrunk(for: client, over: connection, on: shard.loop)
+    trunk.admitsResponses = { [weak self] in
+      guard let self, !admitsResponses() else { return true }
+      meterPayloads()
+      return false
+    }
+    trunks.append(trunk)
+    return trunk
   }
 
   override func closeAttachments() {

@@ -10,11 +10,13 @@ package final class AttachStream: QueueSession, GrpcHandler {
     guard call.isOpen, !call.isFinished else { return }
     if attachment == nil { attachment = QueueAttachment(number: 1, of: self) }
     unsafe attachment?.receive(bytes)
+    if bytes.count + heldBytes >= PayloadMeter.stepBytes { meterPayloads(hasReceived: true) }
   }
 
   override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
     guard call.queuedBytes < QueueStreams.mostQueuedBytes else { return false }
     call.send(frame)
+    if call.queuedBytes >= PayloadMeter.stepBytes { meterPayloads() }
     return true
   }
 

@@ -39,7 +39,7 @@ final class QueueAttachment: TrunkUser {
   /// The requests that wait for the check of the export, or for the throttle.
   private var held = Fifo<Bytes>()
   private var heldBytes: Int = 0
-  /// This attachment's part of the session's `waitingBytes`.
+  /// This attachment's part of the session's `heldBytes`.
   private var waitingBytes: Int = 0
   private var isAnswered: Bool = false
   /// The time of the first forwarded or held request since the last response or heartbeat.
@@ -126,16 +126,17 @@ final class QueueAttachment: TrunkUser {
   }
 
   private func countWaitingBytes() {
-    if session.canPause { return }
     var bytes: Int = heldBytes
     if case .pipe(let pipe) = way { bytes += pipe.queuedBytes }
-    session.waitingBytes += bytes - exchange(&waitingBytes, with: bytes)
+    let change: Int = bytes - exchange(&waitingBytes, with: bytes)
+    session.heldBytes += change
+    if !session.canPause { session.waitingBytes += change }
   }
 
   private func limitWaitingBytes() {
     countWaitingBytes()
     // An account that is full can still attach and renew.
-    guard waitingBytes > SessionLimits.smallBytes else { return }
+    guard !session.canPause, waitingBytes > SessionLimits.smallBytes else { return }
     let isFull: Bool = session.waitingBytes > NodeLimits.sessionWaitingBytes
     if isFull || waitingBytes > QueueStreams.mostQueuedBytes { endForOwner(.requestsPileUp) }
   }
@@ -152,6 +153,7 @@ final class QueueAttachment: TrunkUser {
     let (name, open) = try unsafe QueueStreams.opening(request)
     let principal: Principal = session.principal
     isWorker = open.worker != 0
+    if principal.anonymous { session.assumedTenant = name.tenant }
     try session.bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
     if isWorker { try session.servedSkills?.require(name) }
     // The owner decides on a lane that has a pool, as it may have calls left after it was closed.

@@ -98,9 +98,12 @@ extension QueueClient {
 }
 
 /// The owner's end of a `QueuePipe`.
-final class QueuePeerStream: GrpcHandler, QueueReceiver {
+final class QueuePeerStream: GrpcHandler, QueueReceiver, PayloadStream {
+  /// Shards live as long as their node.
+  @safe unowned(unsafe) let shard: Shard
+  weak var meter: PayloadMeter?
   private let streams: QueueStreams
-  private let call: GrpcCall
+  let call: GrpcCall
   private let client: QueueClient
   private let isFollower: Bool
   private var id: UInt64?
@@ -108,6 +111,7 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver {
   /// nil: the call is refused.
   init?(_ call: GrpcCall, on shard: Shard, of links: LinkHost) {
     guard let stated = QueueClient(statedIn: call, on: shard, of: links) else { return nil }
+    self.shard = shard
     streams = shard.queueStreams
     self.call = call
     client = stated
@@ -126,6 +130,7 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver {
 
   func receiveResponse(_ frame: Bytes) {
     if call.queuedBytes < QueueStreams.mostQueuedBytes { call.send(frame) } else { call.cancel() }
+    if call.queuedBytes >= PayloadMeter.stepBytes { meterPayloads() }
   }
 
   func receiveQueueEnd(_ fault: Fault) {
@@ -135,4 +140,15 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver {
 
   func receiveHalfClose(on call: GrpcCall) { call.finish(.ok) }
   func receiveClosed(on call: GrpcCall) { if let id { streams.detach(id) } }
+
+  // MARK: PayloadStream
+
+  var payloadTenant: String { client.tenant }
+  var payloadBytes: PayloadBytes { PayloadBytes(leaving: call.queuedBytes) }
+  var isSlowed: Bool { false }
+  var isPaused: Bool { false }
+
+  /// A pipe has no ACKs, and a pause would fill the window of a connection that all tenants share.
+  func pace(by share: PayloadShare, mayArrive: Bool) {}
+  func shed(_ fault: Fault) { receiveQueueEnd(fault) }
 }

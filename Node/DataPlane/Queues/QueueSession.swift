@@ -1,6 +1,8 @@
 import ChannelMessages
 import Digest
+import Engine
 package import Grpc
+import Http
 package import NodeCore
 import Queue
 package import Token
@@ -17,6 +19,12 @@ package class QueueSession: Session {
   /// The callers that wait for the tenant's throttle, in the order of their turns.
   private var throttled: [QueueAttachment] = []
   private var exportWatch: ExportWatch?
+  /// The tenant of the latest attachment, for a stream without a credential.
+  final var assumedTenant: String = ""
+  /// The bytes of requests that the attachments hold back, or have in their pipes.
+  final var heldBytes: Int = 0
+  /// The stream is not read because of its tenant's payloads.
+  private var isPausedForPayloads: Bool = false
 
   /// The bytes of requests that this account's sessions at this loop hold back, or have in their pipes.
   final var waitingBytes: Int {
@@ -49,6 +57,22 @@ package class QueueSession: Session {
     let watch = exportWatch ?? ExportWatch(for: principal.org, on: shard)
     exportWatch = watch
     return watch
+  }
+
+  // MARK: payloads
+
+  override var payloadTenant: String { principal.anonymous ? assumedTenant : principal.org }
+  override var isSlowed: Bool { isPausedForPayloads }
+
+  override var payloadBytes: PayloadBytes {
+    PayloadBytes(arriving: call.bufferedBytes, forwarded: heldBytes, leaving: call.queuedBytes)
+  }
+
+  /// A pause also holds up renewals and credit, so it waits only for stages that drain without this stream.
+  override func pace(by share: PayloadShare, mayArrive: Bool) {
+    let isPipeBehind: Bool = canPause && heldBytes > 0 && share.used.forwarded >= share.allowance
+    isPausedForPayloads = share.stopsReading || isPipeBehind
+    if isPausedForPayloads { pause(by: Session.mailPause) } else { resume(by: Session.mailPause) }
   }
 
   // MARK: for subclasses to override

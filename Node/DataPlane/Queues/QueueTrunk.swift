@@ -43,6 +43,8 @@ final class QueueTrunk: GrpcClientHandler {
   /// The owner's process is stopping, so new attachments need a trunk to its successor.
   private var isOwnerDraining: Bool = false
   private(set) var isClosed: Bool = false
+  /// Asked after each frame of a large response. False: the owner sends no further ones until `sendOwedAck`.
+  var admitsResponses: () -> Bool = { true }
 
   init(for client: QueueClient, over connection: QueueForwarder.Connection, on loop: EventLoop) {
     self.client = client
@@ -50,6 +52,12 @@ final class QueueTrunk: GrpcClientHandler {
     self.loop = loop
     connection.streams += 1
   }
+
+  /// The bytes of requests that are still at this node.
+  var unsentBytes: Int { stream.map { $0.call.queuedBytes + $0.wire.queuedBytes } ?? 0 }
+
+  var owesAck: Bool { stream?.wire.owesAck ?? false }
+  func sendOwedAck() { stream?.wire.sendOwedAck() }
 
   func accepts(_ client: QueueClient, by route: QueueRoute) -> Bool {
     !isClosed && !isOwnerDraining && connection.serves(route) && client == self.client
@@ -104,6 +112,7 @@ final class QueueTrunk: GrpcClientHandler {
       Self.path, metadata: client.metadata, limits: QueuePipe.limits, self)
     // A connection that cannot even be begun has failed the call already.
     if !isClosed { stream = (call, SessionWire { call.send($0) }) }
+    stream?.wire.defersAcks = true
   }
 
   private func stopAwaitingPong() {
@@ -141,6 +150,8 @@ final class QueueTrunk: GrpcClientHandler {
     } catch {
       receiveStatus(.internal, "\(error)", on: call)
     }
+    wire.releaseMessage()
+    if wire.owesAck, admitsResponses() { wire.sendOwedAck() }
   }
 
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {

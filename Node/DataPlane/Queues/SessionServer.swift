@@ -9,7 +9,7 @@ extension NodeLimits {
   static let sessionAttachments: Int = 65_536
   /// Trunks of one session. Under `--auth open`, each tenant needs its own. Further attachments get pipes.
   static let sessionTrunks: Int = 512
-  /// Bytes that wait for the window of one session or trunk, and bytes of one account that a loop holds back or has in pipes.
+  /// Bytes of requests that wait for a trunk's acceptance, and bytes of one account that a loop holds back or has in pipes.
   /// Beyond, an attachment that adds to them ends, and its client attaches again.
   static let sessionWaitingBytes: Int = 256 << 20
   /// Bytes of frames that the other end of a session has not read. Beyond, the session ends.
@@ -21,9 +21,7 @@ extension NodeLimits {
 extension SessionWire {
   /// Whether an attachment's last message has added to the waiting bytes beyond a bound. `before`: `queuedBytes` without it.
   func isOverfull(on attachment: UInt64, since before: Int) -> Bool {
-    guard queuedBytes > before else { return false }
-    return queuedBytes > NodeLimits.sessionWaitingBytes
-      || queuedBytes(of: attachment) > QueueStreams.mostQueuedBytes
+    queuedBytes > before && queuedBytes(of: attachment) > QueueStreams.mostQueuedBytes
   }
 }
 
@@ -38,7 +36,21 @@ final class SessionServer {
     self.call = call
     loop = call.loop
     wire = SessionWire { call.send($0) }
+    wire.defersAcks = true
   }
+
+  var payloadBytes: PayloadBytes {
+    PayloadBytes(arriving: call.bufferedBytes + wire.partialBytes, leaving: unsentBytes)
+  }
+
+  var unsentBytes: Int { call.queuedBytes + wire.queuedBytes }
+
+  /// The other end's large payloads wait for `sendOwedAck`.
+  var owesAck: Bool { wire.owesAck }
+  func sendOwedAck() { wire.sendOwedAck() }
+
+  /// Follows the handling of a received frame.
+  func releaseMessage() { wire.releaseMessage() }
 
   /// Answers a PING before it returns it. Throws the fault that ends the session.
   func receive(_ frame: UnsafeRawBufferPointer) throws(Fault) -> SessionWire.Event? {

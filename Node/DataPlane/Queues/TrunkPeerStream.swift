@@ -5,7 +5,7 @@ import Queue
 import SessionWire
 
 /// The owner's end of a `QueueTrunk`.
-final class TrunkPeerStream: GrpcHandler {
+final class TrunkPeerStream: GrpcHandler, PayloadStream {
   private final class Attachment: QueueReceiver {
     let trunk: TrunkPeerStream
     let number: UInt64
@@ -21,13 +21,16 @@ final class TrunkPeerStream: GrpcHandler {
       if !trunk.server.send(frame, on: number, toWorker: isWorker) {
         trunk.end(number, Fault(.stalled))
       }
+      if trunk.server.unsentBytes >= PayloadMeter.stepBytes { trunk.meterPayloads() }
     }
 
     func receiveQueueEnd(_ fault: Fault) { trunk.end(number, fault) }
   }
 
   /// Shards live as long as their node.
-  @safe private unowned(unsafe) let shard: Shard
+  @safe unowned(unsafe) let shard: Shard
+  let call: GrpcCall
+  weak var meter: PayloadMeter?
   private let server: SessionServer
   private let peer: NodeID
   private var client: QueueClient
@@ -40,6 +43,7 @@ final class TrunkPeerStream: GrpcHandler {
       let node = call.peerNode?.node
     else { return nil }
     self.shard = shard
+    self.call = call
     server = SessionServer(call)
     peer = node
     client = stated
@@ -55,9 +59,10 @@ final class TrunkPeerStream: GrpcHandler {
       case .pong, nil: break
       }
     } catch {
-      detachAll()
-      call.finish(error, discarding: true)
+      shed(error)
     }
+    server.releaseMessage()
+    if server.owesAck { meterPayloads(hasReceived: true) }
   }
 
   private func receive(_ request: UnsafeRawBufferPointer, on number: UInt64) {
@@ -89,4 +94,21 @@ final class TrunkPeerStream: GrpcHandler {
 
   func receiveHalfClose(on call: GrpcCall) { call.finish(.ok) }
   func receiveClosed(on call: GrpcCall) { detachAll() }
+
+  // MARK: PayloadStream
+
+  var payloadTenant: String { client.tenant }
+  var payloadBytes: PayloadBytes { server.payloadBytes }
+  var isSlowed: Bool { server.owesAck }
+  /// A paused trunk would fill the window of a connection that all tenants share.
+  var isPaused: Bool { false }
+
+  func pace(by share: PayloadShare, mayArrive: Bool) {
+    if mayArrive, share.admitsRequest(mayForward: false) { server.sendOwedAck() }
+  }
+
+  func shed(_ fault: Fault) {
+    detachAll()
+    call.finish(fault, discarding: true)
+  }
 }

@@ -5,7 +5,7 @@ package import NodeCore
 
 /// One agent's stream, on the loop of its connection. Subclasses speak a wire; this class keeps what
 /// every wire needs: identity, credit owed to the shards that send to it, and the reasons it is paused.
-package class Session {
+package class Session: PayloadStream {
   package let id: SessionID
   /// Shards live as long as their node, and that as long as any stream.
   @safe unowned(unsafe) let shard: Shard
@@ -45,6 +45,7 @@ package class Session {
   package static let openingPause = 57
   static let farPause = 56
   static let movePause = 55
+  final weak var meter: PayloadMeter?
   /// Bytes of replies in the queue, and how many bytes have left when the last of them is gone.
   private var replies = (bytes: 0, until: 0)
   /// Bytes that have left for the socket.
@@ -216,6 +217,21 @@ package class Session {
     case .resume: resume(by: source)
     }
   }
+
+  // MARK: payloads
+
+  var payloadTenant: String { principal.org }
+  /// The messages for a channel's subscriber are shared with the others, and are not counted.
+  var payloadBytes: PayloadBytes { PayloadBytes(arriving: call.bufferedBytes) }
+  var isSlowed: Bool { false }
+  final var isPaused: Bool { pauses != 0 }
+
+  /// A channel's engine paces its publishers.
+  func pace(by share: PayloadShare, mayArrive: Bool) {}
+
+  final func shed(_ fault: Fault) { end(fault, discarding: true) }
+
+  package final func receiveBuffered(on call: GrpcCall) { meterPayloads() }
 
   // MARK: pausing
 

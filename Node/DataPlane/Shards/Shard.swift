@@ -76,6 +76,9 @@ package final class Shard: @unchecked Sendable {
   package internal(set) var queues: (any ShardQueues)!
   package private(set) var queueStreams: QueueStreams!
   private(set) var queueForwarder: QueueForwarder!
+  package private(set) var payloads: ShardPayloads!
+  /// This loop's copy of the node's levels.
+  package internal(set) var memoryLevels = MemoryLevels()
   /// The keys that this loop verifies JWTs with.
   @LoopBound package var signingKeys: SigningKeySet
   package var usageMeter = UsageMeter()
@@ -110,6 +113,7 @@ package final class Shard: @unchecked Sendable {
     slimTaken = Array(repeating: 0, count: node.shardCount)
     slim = SlimHub(shard: self, loops: node.shardCount)
     guests = GuestWatch(shard: self)
+    payloads = ShardPayloads(shard: self)
     queueStreams = QueueStreams(shard: self)
     queueForwarder = QueueForwarder(shard: self)
   }
@@ -155,6 +159,8 @@ package final class Shard: @unchecked Sendable {
 
   /// The channel of a name, made once.
   package func channel(_ name: ChannelName) -> ChannelRef {
+    // A loaded queue holds its log, and an unloaded one must cost nothing here.
+    if name.namespace.isEmpty { return node.makeChannel(name, by: regions) }
     let text = ExactText(name.description)
     if let known = channels[text] { return known }
     if channels.count >= NodeLimits.channelRefs { channels.removeAll(keepingCapacity: true) }
@@ -434,6 +440,10 @@ package final class Shard: @unchecked Sendable {
     case .seekBefore(let ticket, let key, let prefix):
       seek(ticket, key: key, prefix: prefix)
     case .deleted(let channel, let token, let fault):
+      if fault == nil, let name = QueueName(log: channel.name) {
+        queues.receiveDeletion(of: name)
+        engine.forgetLog(channel.id)
+      }
       deletions.removeValue(forKey: token)?(fault)
       if fault == nil { channels.removeValue(forKey: ExactText(channel.name)) }
     case .wake(let at):
@@ -511,7 +521,7 @@ package final class Shard: @unchecked Sendable {
   package func seal() {
     isSealed = true
     slim.seal()
-    queues.dropAll(Fault(.draining)) { _ in true }
+    queues.seal()
   }
 
   package func retireSessions(finally: Bool) { sessions.forEach { $0.retire(finally: finally) } }

@@ -16,10 +16,14 @@ final class CommitFeed: Sendable {
     var isUrgent = true
   }
   private let state = Lock(State())
+  private let mostBytes: Int
   private let wake: @Sendable () -> Void
 
   /// `wake` has `next` called soon; from any thread.
-  init(_ wake: @escaping @Sendable () -> Void) { self.wake = wake }
+  init(mostBytes: Int = Limits.replicationFeedBytes, _ wake: @escaping @Sendable () -> Void) {
+    self.mostBytes = mostBytes
+    self.wake = wake
+  }
 
   /// False: nobody waits for the writes, so they gather before they cost the loop a wake-up.
   func setUrgent(_ isUrgent: Bool) { state.withLock { $0.isUrgent = isUrgent } }
@@ -27,7 +31,7 @@ final class CommitFeed: Sendable {
   func receive(_ entry: CommittedEntry) {
     let wakes = state.withLock { state in
       for set in entry.sets { state.bytes += set.bytes.count }
-      if state.bytes > Limits.replicationFeedBytes {
+      if state.bytes > mostBytes {
         state.batch = Batch(droppedThrough: entry.position)
         state.bytes = 0
       } else {

@@ -1,0 +1,113 @@
+public import Base
+
+/// The purposes for which a tenant takes memory.
+public enum MemoryUse: CaseIterable, Sendable {
+  case queues
+  /// Records, schemas and the search index.
+  case catalogue
+}
+
+/// How near the process's measured memory is to its limit.
+public enum MemoryPressure: Comparable, Sendable {
+  case none
+  /// From 75 %: caches shrink.
+  case high
+  /// From 88 %: the largest tenants are refused, whatever their estimates say.
+  case critical
+
+  public init(processBytes: Int, limitBytes: Int) {
+    let percent: Int = processBytes / max(limitBytes / 100, 1)
+    self = percent >= 88 ? .critical : percent >= 75 ? .high : .none
+  }
+}
+
+/// Shares the memory for queues and the catalogue among tenants (docs/operating/memory.md).
+///
+/// The rule is a switch's dynamic threshold (Choudhury and Hahne): a tenant may fill three quarters of what the others leave.
+/// So a lone tenant gets most of the budget, and some of it is always free for the next one.
+public struct MemoryBudget: Sendable {
+  /// A tenant below this many bytes is always served.
+  static let newcomerBytes: Int = 256 << 10
+
+  public let limitBytes: Int
+  public let budgetBytes: Int
+  public private(set) var levels = MemoryLevels()
+  public private(set) var pressure: MemoryPressure = .none
+  /// No value is 0.
+  private var tenants: [String: Int] = [:]
+  private var uses: [MemoryUse: Int] = [:]
+  public private(set) var usedBytes: Int = 0
+  /// The bytes of the largest tenant at the last `review`.
+  private var largestBytes: Int = 0
+
+  /// A node of a cluster keeps a quarter of the budget back for the queues of a failed node.
+  public init(limitBytes: Int, isInCluster: Bool) {
+    self.limitBytes = limitBytes
+    budgetBytes = limitBytes / 32 * (isInCluster ? 9 : 12)
+  }
+
+  /// Counts a change, in constant time. The levels of other tenants follow at the next `review`.
+  public mutating func add(_ bytes: Int, to use: MemoryUse, of tenant: String) {
+    let sum: Int = (tenants[tenant] ?? 0) + bytes
+    tenants[tenant] = sum == 0 ? nil : sum
+    uses[use, default: 0] += bytes
+    usedBytes += bytes
+    decide(tenant, bytes: sum)
+  }
+
+  /// Takes the process's anonymous memory.
+  public mutating func receive(processBytes: Int) {
+    let next = MemoryPressure(processBytes: processBytes, limitBytes: limitBytes)
+    if exchange(&pressure, with: next) != next { review() }
+  }
+
+  /// Decides the levels of all tenants.
+  public mutating func review() {
+    largestBytes = tenants.values.max() ?? 0
+    for (tenant, bytes) in tenants { decide(tenant, bytes: bytes) }
+  }
+
+  public func report(processBytes: Int) -> MemoryReport {
+    let rows: [MemoryReport.Tenant] = tenants.map { name, bytes in
+      MemoryReport.Tenant(
+        name: name, bytes: bytes, shareBytes: share(at: bytes), level: levels[name])
+    }
+    return MemoryReport(
+      limitBytes: limitBytes, budgetBytes: budgetBytes, usedBytes: usedBytes,
+      processBytes: processBytes, uses: uses,
+      tenants: rows.sorted { ($1.bytes, $0.name) < ($0.bytes, $1.name) })
+  }
+
+  /// The share of a tenant that has so many bytes.
+  private func share(at bytes: Int) -> Int {
+    let leftByOthers: Int = budgetBytes - (usedBytes - bytes)
+    // Stored queues are always loaded, so after a failover the others may leave nothing.
+    let guaranteed: Int = budgetBytes / max(8, 2 * tenants.count)
+    var share: Int = max(leftByOthers / 4 * 3, guaranteed)
+    if pressure == .critical { share = min(share, largestBytes / 2) }
+    return max(share, Self.newcomerBytes)
+  }
+
+  /// A level is left below the bytes at which it is entered, so that it does not flap.
+  private mutating func decide(_ tenant: String, bytes: Int) {
+    let before: MemoryLevel = levels[tenant]
+    let sixteenth: Int = share(at: bytes) / 16
+    var level: MemoryLevel = .enough
+    if bytes > sixteenth * (before == .exhausted ? 15 : 16) {
+      level = .exhausted
+    } else if bytes > sixteenth * (before == .enough ? 8 : 6) {
+      level = .short
+    } else if pressure != .none, bytes > Self.newcomerBytes {
+      level = .short
+    }
+    if level != before { levels[tenant] = level }
+  }
+}
+
+extension Fault {
+  public static func overMemoryShare(_ tenant: String) -> Fault {
+    Fault(
+      .quotaExceeded, "tenant \(tenant) has used up its share of the node's memory: try again later"
+    )
+  }
+}

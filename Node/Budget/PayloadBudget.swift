@@ -1,0 +1,101 @@
+/// Bytes of payloads in flight, by their stage in a node. A stage waits only for later ones, so two nodes that forward to each
+/// other cannot deadlock.
+public struct PayloadBytes: Equatable, Sendable {
+  /// Incomplete or unread messages of clients.
+  public var arriving: Int
+  /// Requests that wait for the queue's owner.
+  public var forwarded: Int
+  /// Entries that wait for their commit.
+  public var writing: Int
+  /// Reads of the disk, and responses that wait for their client.
+  public var leaving: Int
+
+  public init(arriving: Int = 0, forwarded: Int = 0, writing: Int = 0, leaving: Int = 0) {
+    self.arriving = arriving
+    self.forwarded = forwarded
+    self.writing = writing
+    self.leaving = leaving
+  }
+
+  public var total: Int { inStreams + writing }
+  /// The bytes that closing streams can free.
+  public var inStreams: Int { arriving + forwarded + leaving }
+
+  /// The sum of the stages' differences.
+  public func distance(to other: PayloadBytes) -> Int {
+    let inbound: Int = abs(arriving - other.arriving) + abs(forwarded - other.forwarded)
+    return inbound + abs(writing - other.writing) + abs(leaving - other.leaving)
+  }
+
+  fileprivate mutating func replace(_ old: PayloadBytes, with new: PayloadBytes) {
+    arriving += new.arriving - old.arriving
+    forwarded += new.forwarded - old.forwarded
+    writing += new.writing - old.writing
+    leaving += new.leaving - old.leaving
+  }
+}
+
+/// Shares the memory for payloads in flight among tenants (docs/internals/payloads.md).
+public struct PayloadBudget: Sendable {
+  /// The least allowance. A stage that is below it takes another piece of any size.
+  private static let leastAllowance: Int = 512 << 10
+
+  public let budgetBytes: Int
+  public private(set) var used = PayloadBytes()
+  /// No value is empty.
+  private var tenants: [String: PayloadBytes] = [:]
+
+  public init(limitBytes: Int) { budgetBytes = limitBytes / 4 }
+
+  /// Takes the change of one stream or queue.
+  public mutating func replace(_ old: PayloadBytes, with new: PayloadBytes, of tenant: String) {
+    var bytes: PayloadBytes = tenants[tenant] ?? PayloadBytes()
+    bytes.replace(old, with: new)
+    tenants[tenant] = bytes == PayloadBytes() ? nil : bytes
+    used.replace(old, with: new)
+  }
+
+  /// Each stage of a tenant may fill a fifth of what the other tenants leave.
+  public func share(of tenant: String) -> PayloadShare {
+    let own: PayloadBytes = tenants[tenant] ?? PayloadBytes()
+    let leftByOthers: Int = budgetBytes - (used.total - own.total)
+    let isOverflowing: Bool =
+      used.inStreams > budgetBytes && tenants.values.allSatisfy { $0.inStreams <= own.inStreams }
+    return PayloadShare(
+      used: own, allowance: max(leftByOthers / 5, Self.leastAllowance),
+      isDiskBehind: used.writing > budgetBytes / 2, isOverflowing: isOverflowing)
+  }
+}
+
+/// The decisions about one tenant's payloads, at one moment.
+public struct PayloadShare: Sendable {
+  public let used: PayloadBytes
+  /// The bytes for each stage.
+  public let allowance: Int
+  /// Too much of all tenants waits for commits. A tenant may be filling another tenant's queue.
+  public let isDiskBehind: Bool
+  /// Slowing has not kept the node within its budget, and this tenant has the most. It loses streams.
+  public let isOverflowing: Bool
+
+  public var admitsRead: Bool { used.leaving < allowance }
+
+  /// Whether any stream may add to the incomplete messages. Otherwise one at a time does, so that messages are completed.
+  public var admitsArrivals: Bool { used.arriving < allowance }
+
+  /// Whether the later stages can take a large request. `mayForward`: it comes from an agent, and not from another node.
+  public func admitsRequest(mayForward: Bool) -> Bool {
+    // Reads fill one allowance of `leaving`, and must not starve requests.
+    guard !isDiskBehind, used.writing < allowance, used.leaving < 2 * allowance else {
+      return false
+    }
+    return !mayForward || used.forwarded < allowance
+  }
+
+  /// Whether a stream that goes on sending large requests is read no further.
+  public var stopsReading: Bool { isDiskBehind || used.writing >= 2 * allowance }
+
+  /// Whether a stream with these bytes holds up other streams of its tenant.
+  public func isHeldUp(by stream: PayloadBytes) -> Bool {
+    stream.leaving > 0 && !admitsRead || stream.arriving > 0 && !admitsArrivals
+  }
+}
