@@ -39,9 +39,14 @@ package final class CatalogueApi: Sendable {
     _ reply: @escaping Reply
   ) {
     run(for: caller, on: loop, reply) { [host] viewer, finish throws(Fault) in
-      let entry = try host.index.entry(name(), for: viewer)
-      host.schemas(of: entry.name) { schemas in
-        finish(schemas.map { encode(CatalogueDetails(entry: entry, schemas: $0)) })
+      host.entry(try name(), for: viewer) { found in
+        switch found {
+        case .failure(let fault): finish(.failure(fault))
+        case .success(let entry):
+          host.schemas(of: entry.name) { schemas in
+            finish(schemas.map { encode(CatalogueDetails(entry: entry, schemas: $0)) })
+          }
+        }
       }
     }
   }

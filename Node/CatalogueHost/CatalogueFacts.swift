@@ -2,6 +2,7 @@
 package struct CatalogueFacts: Sendable {
   package var skills = 0
   package var bytes = 0
+  package var capacityBytes: Int = 0
   package var overBudget = 0
   package var issued = 0
   package var pendingNodes = 0

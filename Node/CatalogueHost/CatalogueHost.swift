@@ -4,6 +4,8 @@ package import ChannelMessages
 package import ControlPlane
 package import DataPlane
 package import NodeCore
+import Registry
+package import SkillItems
 package import SkillSearch
 import Stemmer
 
@@ -14,16 +16,31 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
 
   /// The pause between steps while there is work. The changes of one pause are gossiped together.
   private static let stepInterval = Interval.milliseconds(25)
+  /// A turn ends with the report or the change of the index that brings the items' costs to this sum, after 1 to 5 ms.
+  private static let sliceBytes: Int = 96 << 10
+  /// The cost of a report or a change beyond its items.
+  private static let changeBytes: Int = 256
+  /// So many waiting reports make the catalogue busy. They have 40 KiB each at most.
+  private static let busyReports: Int = 128
+
+  /// The last news of a queue.
+  private enum Report {
+    indirect case listed(CatalogueItem)
+    case gone
+    case released
+  }
 
   package let node: NodeContext
   package let loop: EventLoop
-  /// Has every item.
+  /// Has every item, but for those in `unindexed`.
   package var index: SkillSearch
   /// Asks a peer for the schemas of an item that this node has imported, and replies on `loop`. Set before `start`.
   package var fetchPeerSchemas: ((CatalogueItem, @escaping SchemasReply) -> Void)?
   /// For metrics; from any thread.
   package let facts = Guarded(CatalogueFacts())
 
+  let settings: CatalogueSettings
+  let questions: QueueQuestions
   let catalogue: LoopBound<Catalogue>
   /// nil: the node is in no cluster.
   private(set) var nodes: CatalogueNodes?
@@ -32,6 +49,15 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   /// The plane holds this host as its sink.
   private unowned let plane: DataPlaneHost
   private var isStepPlanned = false
+  private var isSlicePlanned: Bool = false
+  private var reports = SkillBacklog<Report>(seed: Random.uint64())
+  private var unindexed = SkillBacklog<Void>(seed: Random.uint64())
+  /// The reports that are on their way to `loop`, and those in `reports`.
+  private let reportCounts = Guarded<(posted: Int, waiting: Int)>((0, 0))
+  /// Some queues of the start have not reported, or their reports are waiting.
+  private var isLoading: Bool = true
+  /// The peers of whose skills the catalogue has asked for a report.
+  private var askedPeers: Set<String> = []
   /// Set by `start`, which precedes the first scan for queues.
   private var startup: CatalogueStart?
   /// The reads that wait for the start to be over; nil: it is.
@@ -41,13 +67,16 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   package init(plane: DataPlaneHost, index: Int) throws(Fault) {
     self.plane = plane
     node = plane.node
-    self.index = SkillSearch(stem: Stemmer.stem)
+    self.index = SkillSearch(stem: Stemmer.stem, seed: Random.uint64())
+    settings = CatalogueSettings(budgetBytes: node.memory.report().budgetBytes)
     do {
       loop = try EventLoop.start(index: index, name: "catalogue")
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
-    catalogue = LoopBound(Catalogue(origin: "alone", seed: Random.uint64(), at: loop.now), on: loop)
+    catalogue = LoopBound(
+      Catalogue(origin: "alone", seed: Random.uint64(), settings: settings, at: loop.now), on: loop)
+    questions = QueueQuestions(plane, on: loop)
     plane.skillSink = self
   }
 
@@ -57,7 +86,8 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     let map = cluster.map.value
     loop.post { [self, own = cluster.own] in
       invariant(catalogue.value.issued == 0, "the catalogue enters the cluster before it has items")
-      catalogue.value = Catalogue(origin: own.description, seed: Random.uint64(), at: loop.now)
+      catalogue.value = Catalogue(
+        origin: own.description, seed: Random.uint64(), settings: settings, at: loop.now)
       catalogue.value.setLoading(true, at: loop.now)
       self.nodes = nodes
       nodes.receive(map)
@@ -68,6 +98,7 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   package func start() {
     loop.post { [self, shards = plane.shards.count] in
       startup = CatalogueStart(shards: shards, at: loop.now.monotonic)
+      loop.schedule(after: settings.loadPeriod) { [unowned self] in endLoading() }
       everySecond()
     }
   }
@@ -85,6 +116,8 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     // The closures may hold their owners, which hold this host.
     waiting = nil
     fetchPeerSchemas = nil
+    questions.removeAll()
+    fetcher.removeAll()
   }
 
   // MARK: reading
@@ -100,6 +133,36 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
 
   package func item(_ name: String) -> CatalogueItem? { catalogue.value.item(name) }
 
+  package func storedItem(_ name: String) -> StoredItem? { catalogue.value.storedItem(name) }
+
+  /// Gets a skill's entry as `SkillSearch.entry` does, ahead of any backlog. While the skill's node is loading its queues, a
+  /// missing entry is read from the queue, or is `unavailable`. `done` runs on `loop`, perhaps at once.
+  package func entry(
+    _ name: String, for viewer: Viewer, _ done: @escaping (Result<CatalogueEntry, Fault>) -> Void
+  ) {
+    let known: Result<CatalogueEntry, Fault> = currentEntry(name, for: viewer)
+    guard case .failure = known, let queue = QueueName(name) else { return done(known) }
+    if isLoading, owner(of: name) == .thisNode {
+      questions.ask(queue) { [self] in done($0.flatMap { _ in currentEntry(name, for: viewer) }) }
+    } else if nodes?.awaitsOwner(of: name) == true {
+      done(.failure(QueueQuestions.unanswered(queue)))
+    } else {
+      done(known)
+    }
+  }
+
+  private func currentEntry(_ name: String, for viewer: Viewer) -> Result<CatalogueEntry, Fault> {
+    if let report = reports.take(name) { apply(report, of: name) }
+    if unindexed.take(name) != nil { updateIndex(name) }
+    return Result { () throws(Fault) in try index.entry(name, for: viewer) }
+  }
+
+  /// After a start, has these skills listed ahead of the others.
+  package func loadFirst(_ names: some Sequence<String>) {
+    guard isLoading else { return }
+    for name in names where storedItem(name) == nil && owner(of: name) == .thisNode { ask(name) }
+  }
+
   /// Gets the schemas of the item as it is at this call; they are empty where it has none. `done` runs on `loop`, perhaps at
   /// once. Faults: `not_found`, and `unavailable` when large schemas cannot be fetched.
   package func schemas(of name: String, _ done: @escaping SchemasReply) {
@@ -110,27 +173,67 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   // MARK: queues
 
   /// From any loop.
+  package var isBusy: Bool {
+    let counts: (posted: Int, waiting: Int) = reportCounts.value
+    return counts.posted + counts.waiting >= Self.busyReports
+  }
+
+  /// From any loop.
   package func receive(_ news: SkillNews) {
+    reportCounts.change { $0.posted += 1 }
     loop.post { [self] in
-      switch news {
-      case .listed(_, let entry, let schemas):
-        catalogue.value.claim(CatalogueItem(entry: entry, schemas: schemas), at: loop.now)
-      case .gone(let name): catalogue.value.remove(name.description, at: loop.now)
-      case .released(let name): catalogue.value.release(name.description)
-      case .loaded:
-        startup?.receiveLoad()
-        if startup?.hasLoaded == true { catalogue.value.setLoading(false, at: loop.now) }
-      }
-      receiveChange()
+      enqueue(news)
+      reportCounts.change { $0 = ($0.posted - 1, reports.count) }
+      planSlice()
     }
   }
 
-  private func askQueue(_ name: QueueName) {
-    let shard = plane.shard(of: node.regions.value.id(of: ChannelName(logOf: name)))
-    shard.loop.post { shard.queues.reportSkill(name) }
+  private func enqueue(_ news: SkillNews) {
+    switch news {
+    case .listed(let name, let entry, let schemas):
+      let item: CatalogueItem = CatalogueItem(entry: entry, schemas: schemas).withoutLargeSchemas
+      reports.put(.listed(item), for: entry.name)
+      // Callers are likely to ask for the schemas of a skill that is served.
+      if item.schemas != schemas, !entry.regions.isEmpty {
+        fetcher.cache.put(schemas, for: entry.name)
+      }
+      questions.receiveReport(of: name, schemas)
+    case .gone(let name):
+      reports.put(.gone, for: name.description)
+      questions.receiveReport(of: name, SkillSchemas())
+    case .released(let name): reports.put(.released, for: name.description)
+    case .loaded: startup?.receiveLoad()
+    }
+  }
+
+  /// Returns its part of `sliceBytes`.
+  @discardableResult private func apply(_ report: Report, of name: String) -> Int {
+    var bytes: Int = Self.changeBytes
+    switch report {
+    case .listed(let item):
+      catalogue.value.claim(item, at: loop.now)
+      bytes += item.encodedSize
+    case .gone: catalogue.value.remove(name, at: loop.now)
+    case .released: catalogue.value.release(name)
+    }
+    receiveChange()
+    return bytes
+  }
+
+  private func owner(of name: String) -> Catalogue.Owner { nodes?.owner(of: name) ?? .thisNode }
+
+  private func ask(_ name: String) {
+    if let queue = QueueName(name) { questions.ask(queue) }
+    if let peer = QualifiedName(name)?.cluster { askedPeers.insert(peer) }
   }
 
   // MARK: peers' skills
+
+  /// The bound of the importer's copies of records. From any thread.
+  package var importBytes: Int { settings.importBytes }
+
+  /// The peers whose skills must be imported or removed again, even if their exports have not changed.
+  package func takeAskedPeers() -> Set<String> { exchange(&askedPeers, with: []) }
 
   /// Lists a peer's skill, as the owner of slot 0. An unchanged item causes no gossip.
   package func importItem(_ item: CatalogueItem) {
@@ -144,8 +247,8 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     receiveChange()
   }
 
-  /// The sorted names of all peers' skills, whichever node imported them.
-  package func importedNames() -> [String] { catalogue.value.imports.sorted() }
+  /// The names of all peers' skills, whichever node imported them.
+  package func importedNames() -> [String] { Array(catalogue.value.imports) }
 
   /// Leaves the peers' skills to the next owner of slot 0.
   package func releaseImports() {
@@ -161,14 +264,46 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   }
 
   private func publishChanges() {
-    for name in catalogue.value.takeChanges(at: loop.now) {
-      if let item = item(name) {
-        index.put(item)
-      } else {
-        index.remove(name)
-        fetcher.forget(name)
-      }
+    for name in catalogue.value.takeChanges(at: loop.now) { unindexed.put((), for: name) }
+    if !unindexed.isEmpty { planSlice() }
+  }
+
+  /// Returns its part of `sliceBytes`.
+  @discardableResult private func updateIndex(_ name: String) -> Int {
+    let bytes: Int = Self.changeBytes + (index.storedItem(name)?.cost ?? 0)
+    guard let item = storedItem(name) else {
+      index.remove(name)
+      fetcher.cache.remove(name)
+      return bytes
     }
+    index.put(item, named: name)
+    return bytes + item.cost
+  }
+
+  private func planSlice() {
+    if exchange(&isSlicePlanned, with: true) { return }
+    loop.post { [self] in
+      runSlice()
+      isSlicePlanned = false
+      if !reports.isEmpty || !unindexed.isEmpty { planSlice() }
+    }
+  }
+
+  /// Searches are answered between two slices.
+  private func runSlice() {
+    var bytes: Int = 0
+    while bytes < Self.sliceBytes, !reports.isEmpty || !unindexed.isEmpty {
+      if let (name, report) = reports.next() { bytes += apply(report, of: name) }
+      if let name = unindexed.next()?.name { bytes += updateIndex(name) }
+    }
+    reportCounts.change { $0.waiting = reports.count }
+    if reports.isEmpty, startup?.hasLoaded == true { endLoading() }
+  }
+
+  private func endLoading() {
+    guard exchange(&isLoading, with: false) else { return }
+    catalogue.value.setLoading(false, at: loop.now)
+    receiveChange()
   }
 
   private func planStep() {
@@ -181,21 +316,22 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
 
   private func step() {
     if isSealed { return }
-    let orphans = catalogue.value.receiveTick(at: loop.now) { nodes?.owner(of: $0) ?? .thisNode }
-    // The importer sweeps the names of peers' skills.
-    for name in orphans.compactMap({ QueueName($0) }) { askQueue(name) }
+    for name in catalogue.value.receiveTick(at: loop.now, owner: owner) { ask(name) }
     publishChanges()
+    countMemory()
     nodes?.beginExchanges()
     let pendingNodes = nodes?.pendingCount ?? 0
     facts.change {
       $0.skills = catalogue.value.count
       $0.bytes = catalogue.value.bytes
+      $0.capacityBytes = catalogue.value.capacityBytes
       $0.overBudget = catalogue.value.overBudget.count
       $0.issued = catalogue.value.issued
       $0.pendingNodes = pendingNodes
     }
+    let hasCaughtUp: Bool = !isLoading && unindexed.isEmpty && nodes?.hasCaughtUp != false
     if waiting != nil, let startup,
-      startup.isOver(hasCaughtUp: nodes?.hasCaughtUp ?? true, at: loop.now.monotonic)
+      startup.isOver(hasCaughtUp: hasCaughtUp, at: loop.now.monotonic)
     {
       releaseReads()
     }
@@ -209,12 +345,29 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     loop.schedule(after: .seconds(1)) { [unowned self] in everySecond() }
   }
 
+  private func countMemory() {
+    let growth: [String: Int] = catalogue.value.takeMemoryGrowth()
+      .merging(fetcher.cache.takeMemoryGrowth(), uniquingKeysWith: +)
+    for (tenant, bytes) in growth where bytes != 0 {
+      node.memory.add(bytes, to: .catalogue, of: tenant)
+    }
+  }
+
   private func reportBudget() {
-    let names = catalogue.value.overBudget
-    guard let first = names.min() else { return node.problems.end("catalogue") }
+    if catalogue.value.registry.refusesGrowth {
+      return node.problems.say(
+        "catalogue", isWarning: true,
+        "the catalogue exceeds this node's memory for it, so searches here miss skills of other nodes",
+        cure: "upgrade all nodes, or give this node more memory")
+    }
+    guard case (let count, let example?) = catalogue.value.overBudget else {
+      return node.problems.end("catalogue")
+    }
     node.problems.say(
       "catalogue", isWarning: true,
-      "the catalogue has no space for the records of \(names.count) skills, such as \(first)",
-      cure: "delete unused queues of that tenant, or shorten its skills' descriptions and examples")
+      "the catalogue has no space for the records of \(count) skills, such as \(example)",
+      cure:
+        "delete unused queues of that tenant, shorten its skills' descriptions, or give the smallest node more memory"
+    )
   }
 }

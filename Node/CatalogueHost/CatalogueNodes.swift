@@ -45,14 +45,24 @@ final class CatalogueNodes: @unchecked Sendable {
     for id in others { byRelayID[id.description] = id }
     gossip.setPeers(others.map(\.description), at: now)
     host.catalogue.value.receiveOwners(term: map.revision)
+    host.catalogue.value.setOtherNodes(others.map(\.description), at: now)
     host.receiveChange()
   }
 
-  /// Peers' skills belong to slot 0.
-  func owner(of name: String) -> Catalogue.Owner {
+  /// Peers' skills belong to slot 0. nil: the ring has no owners yet.
+  private func owningNode(of name: String) -> NodeID? {
     let slot = QueueName(name).map { map.regions.id(of: ChannelName(logOf: $0)).slot } ?? 0
-    guard map.version > 0, Int(slot) < map.slotCount else { return .anotherNode }
-    let owner = map.owner(of: slot)
+    return map.version > 0 && Int(slot) < map.slotCount ? map.owner(of: slot) : nil
+  }
+
+  /// Whether the skill's item may still come from another node, after the start of that node or of this one.
+  func awaitsOwner(of name: String) -> Bool {
+    guard let owner = owningNode(of: name), owner != own else { return false }
+    return !hasCaughtUp || host.catalogue.value.isLoading(owner.description)
+  }
+
+  func owner(of name: String) -> Catalogue.Owner {
+    guard let owner = owningNode(of: name) else { return .anotherNode }
     if owner == own { return .thisNode }
     return gossip.unsupported.contains { node(ofPeer: $0) == owner } ? .olderNode : .anotherNode
   }

@@ -1,5 +1,6 @@
-public import ChannelMessages
+internal import ChannelMessages
 internal import Codec
+public import SkillItems
 public import TrustMessages
 
 /// Numbers the changes of the exports to one peer, so that a poll transfers only what the peer lacks.
@@ -9,8 +10,8 @@ public import TrustMessages
 public struct ExportFeed: Sendable {
   private struct Row {
     var export: TrustExport
-    /// nil: the skill is not listed.
-    var item: CatalogueItem?
+    /// Shares its bytes with the catalogue; nil: the skill is not listed.
+    var item: StoredItem?
     /// No two rows have the same.
     var version: UInt64
   }
@@ -30,11 +31,16 @@ public struct ExportFeed: Sendable {
   public init(epoch: UInt64) { self.epoch = String(epoch, radix: 16) }
 
   /// Takes all present exports and revoked guests. `lookUp` returns a skill's item in this cluster's catalogue.
-  public mutating func receive(_ all: TrustCatalogPage, lookUp: (String) -> CatalogueItem?) {
+  public mutating func receive(_ all: TrustCatalogPage, lookUp: (String) -> StoredItem?) {
     let exports = all.offers.compactMap(\.export)
     for export in exports {
-      let item = lookUp(export.skill)?.withoutRights
-      if let row = rows[export.skill], row.export == export, row.item == item { continue }
+      let item: StoredItem? = lookUp(export.skill)
+      if let row = rows[export.skill], row.export == export,
+        row.item == item || row.item?.decoded().withoutRights == item?.decoded().withoutRights
+      {
+        rows[export.skill]?.item = item
+        continue
+      }
       let row = Row(export: export, item: item, version: nextVersion())
       rows[export.skill] = row
     }
@@ -65,7 +71,8 @@ public struct ExportFeed: Sendable {
         page.hasMore = true
         break
       }
-      let offer = TrustOffer(export: row.export, item: row.item?.encoded() ?? [])
+      let offer = TrustOffer(
+        export: row.export, item: row.item?.decoded().withoutRights.encoded() ?? [])
       size += offer.encodedSize
       page.offers.append(offer)
     }

@@ -13,12 +13,15 @@ public struct ImportRound: Sendable {
   private var steps: ArraySlice<Step> = []
 
   /// `peers`: by name. `imported`: the names of the catalogue's imports. Removals come first, as they free space.
-  public init(_ peers: [String: PeerImports], imported: [String], at now: Instant) {
+  /// `unchanged`: the peers whose items the catalogue has already.
+  public init(
+    _ peers: [String: PeerImports], imported: [String], unchanged: Set<String> = [], at now: Instant
+  ) {
     for name in imported
     where peers[QualifiedName(name)?.cluster ?? ""]?.keeps(name, at: now) != true {
       steps.append((name, nil))
     }
-    for imports in peers.values {
+    for (peer, imports) in peers where !unchanged.contains(peer) {
       for item in imports.items(at: now) { steps.append((item.entry?.name ?? "", item)) }
     }
   }

@@ -18,7 +18,7 @@ public enum PeerCatalogLimits {
   public static let workers: UInt32 = 1_000_000
   /// Bytes of the revoked guests' names in one item. Further guests find the skill, and cannot call it.
   public static let deniedBytes = 8 << 10
-  /// The same in all items of a peer: an eighth of its share of the catalogue.
+  /// The same in all items of a peer.
   public static let deniedBytesOfPeer = 2 << 20
   /// Refused polls in a row that hide a peer's skills. A single one follows a rotation of this cluster's keys.
   public static let refusals = 2

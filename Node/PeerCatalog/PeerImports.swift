@@ -1,6 +1,7 @@
 public import Base
 public import ChannelMessages
 internal import Codec
+internal import SkillItems
 public import TrustMessages
 
 /// Follows one peer's `ExportFeed`, and decides which of its skills are in this cluster's catalogue. Times are monotonic.
@@ -11,6 +12,8 @@ public struct PeerImports: Sendable {
   public private(set) var hasMore = false
   /// Whether this cluster has suspended the peer.
   public var isSuspended = false
+  /// The bytes of the records and schemas that are held.
+  public private(set) var recordBytes: Int = 0
 
   private let peer: String
   /// The names of its exports at this cluster, oldest first.
@@ -18,6 +21,10 @@ public struct PeerImports: Sendable {
   /// The keys of both are among `names`, which bounds them. The export of an unlisted skill has no item.
   private var exportsByName: [String: TrustExport] = [:]
   private var listed: [String: CatalogueItem] = [:]
+  /// The sizes of the records that did not fit. Their skills are listed by name alone.
+  private var omitted: [String: Int] = [:]
+  /// Rises with each page that may have changed an item.
+  private var revision: Int = 0
   /// The exports that the peer has named and not sent yet; nil: it has not answered this node.
   private var awaited: Set<String>?
   private var revoked = RevokedGuests()
@@ -33,6 +40,12 @@ public struct PeerImports: Sendable {
 
   /// All its exports to this cluster, oldest first, whether or not their skills are listed.
   public var exports: [TrustExport] { names.compactMap { exportsByName[$0] } }
+
+  /// The number of skills whose records did not fit.
+  public var omittedCount: Int { omitted.count }
+
+  /// While it stays the same, so do the answers of `items` and `keeps`.
+  public func version(at now: Instant) -> Int { isCallable(at: now) ? revision : -1 }
 
   /// The items that belong in the catalogue, in no order.
   public func items(at now: Instant) -> [CatalogueItem] {
@@ -56,7 +69,9 @@ public struct PeerImports: Sendable {
   /// Applies a page, and returns the skills that are left out for their invalid items.
   /// Throws `bad_request` for an export that the peer has not named; the next poll then starts from the beginning.
   /// Throws `too_large` for a page past `PeerCatalogLimits.pageBytes`.
-  public mutating func receive(_ page: TrustCatalogPage, at now: Instant) throws(Fault)
+  /// `mostBytes` bounds the growth of `recordBytes`.
+  public mutating func receive(_ page: TrustCatalogPage, mostBytes: Int = .max, at now: Instant)
+    throws(Fault)
     -> [(skill: String, why: Fault)]
   {
     let isBare = page.cursor.isEmpty
@@ -66,6 +81,9 @@ public struct PeerImports: Sendable {
     guard offered.isEmpty || Set(named ?? names).isSuperset(of: offered) else {
       cursor = ""
       throw Fault(.badRequest, "the catalog has an export that is not among its `skills`")
+    }
+    if named != nil || page.revoked != nil || !offered.isEmpty || awaited?.isEmpty != true {
+      revision += 1
     }
     if let named { keepOnly(named) }
     awaited = page.hasMore ? awaited?.subtracting(offered) ?? [] : []
@@ -80,10 +98,14 @@ public struct PeerImports: Sendable {
     for offer in page.offers {
       guard let export = offer.export else { continue }
       do throws(Fault) {
-        try put(export, item: isBare ? nil : offer.item)
+        try put(export, item: isBare ? nil : offer.item, mostBytes: mostBytes)
       } catch {
         invalid.append((export.skill, error))
       }
+    }
+    // The peer sends everything again once the omitted records fit.
+    if !page.hasMore, !omitted.isEmpty, omitted.values.reduce(recordBytes, +) <= mostBytes {
+      cursor = ""
     }
     return invalid
   }
@@ -104,15 +126,18 @@ public struct PeerImports: Sendable {
     var present = Set<String>()
     names = named.filter { present.insert($0).inserted }
     exportsByName = exportsByName.filter { present.contains($0.key) }
-    listed = listed.filter { present.contains($0.key) }
+    for name in listed.keys.filter({ !present.contains($0) }) { unlist(name) }
     awaited = present.subtracting(exportsByName.keys)
   }
 
   /// `bytes` nil: the peer is of version 0.2.0 and has no records, so the export alone is listed.
-  private mutating func put(_ export: TrustExport, item bytes: [UInt8]?) throws(Fault) {
+  private mutating func put(_ export: TrustExport, item bytes: [UInt8]?, mostBytes: Int)
+    throws(Fault)
+  {
     let name = name(of: export.skill)
     exportsByName[name] = export
-    listed[name] = nil
+    let bound: Int = max(mostBytes, recordBytes)
+    unlist(name)
     var item = CatalogueItem(entry: CatalogueEntry())
     if let bytes {
       if bytes.isEmpty { return }
@@ -120,7 +145,21 @@ public struct PeerImports: Sendable {
     }
     item.apply(export, as: name)
     item.denied = revoked.among(export.callers)
+    if recordBytes + Self.recordBytes(of: item) > bound {
+      omitted[name] = Self.recordBytes(of: item)
+      item = item.withoutRecord
+    }
+    recordBytes += Self.recordBytes(of: item)
     listed[name] = item
+  }
+
+  private mutating func unlist(_ name: String) {
+    omitted[name] = nil
+    if let item = listed.removeValue(forKey: name) { recordBytes -= Self.recordBytes(of: item) }
+  }
+
+  private static func recordBytes(of item: CatalogueItem) -> Int {
+    (item.entry?.signed?.encodedSize ?? 0) + (item.schemas?.encodedSize ?? 0)
   }
 
   private func name(of skill: String) -> String { QualifiedName(skill, at: peer).description }

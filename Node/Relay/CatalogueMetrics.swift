@@ -14,6 +14,7 @@ extension NodeHost {
     }
     gauge("skills", "Listed skills of the cluster and its peers") { $0.skills }
     gauge("bytes", "Size of the catalogue, as its limit counts it") { $0.bytes }
+    gauge("limit_bytes", "Limit of the catalogue, by the smallest node") { $0.capacityBytes }
     gauge("over_limit_skills", "Skills of this node whose records do not fit") { $0.overBudget }
     gauge("pending_nodes", "Nodes not known to have the same catalogue") { $0.pendingNodes }
     counter("records_issued", "Changes of the catalogue made by this node") { $0.issued }

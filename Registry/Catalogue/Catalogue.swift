@@ -1,8 +1,7 @@
 public import Base
 public import ChannelMessages
-internal import Codec
 public import Registry
-internal import SkillRecords
+public import SkillItems
 
 /// One node's copy of the catalogue, and its part in keeping all copies true (docs/internals/catalogue.md).
 ///
@@ -17,15 +16,15 @@ public struct Catalogue: Sendable {
     case olderNode
   }
 
-  /// Names whose owner one tick looks up. Each costs a SHA-256.
-  private static let lookupsPerTick = 2_000
+  /// The names that one tick handles for each of its jobs. Looking up an owner costs a SHA-256, and a question loads a queue.
+  public static let batchNames: Int = 256
   private static let reviewInterval = Interval.milliseconds(500)
   /// An orphan whose queue has not answered for so long is shown without workers.
   private static let answerTimeout = Interval.seconds(3)
 
   private struct Claim: Sendable {
-    /// With schemas of any size.
-    var item: CatalogueItem
+    /// As much of the queue's report as is gossiped; nil: not even the name fits.
+    var item: StoredItem?
     var wasIssued = false
   }
 
@@ -33,22 +32,30 @@ public struct Catalogue: Sendable {
   public var registry: Registry
   private let settings: CatalogueSettings
   private var term: UInt64 = 0
-  private var claims: [String: Claim] = [:]
+  private var claims: NameMap<Claim>
   /// The items that callers see: the live records, and those in `dropped`.
-  private var items: [String: CatalogueItem] = [:]
+  private var items: NameMap<StoredItem>
   private var dropped: DroppedItems
   private var changes: [String] = []
-  private var budget: CatalogueBudget
-  private var disputes = Disputes()
-  /// Names whose owner is still to be looked up.
+  private var disputes: Disputes
+  /// Names whose owner is still to be looked up, and the pass over `items` that looks up all.
   private var unchecked: [String] = []
+  private var ownerSweep = NameSweep()
   /// With the times at which they were found.
-  private var orphans: [String: Instant] = [:]
+  private var orphans: NameMap<Instant>
+  private var orphanSweep = NameSweep()
   private var nextReview: Instant
-  /// Some item has shrunk since `overBudget` was last tried.
-  private var hasFreedSpace = false
-  /// Claims that are listed by name alone, or not at all.
-  public private(set) var overBudget: Set<String> = []
+  /// When the marker is issued again; nil: this node is not loading.
+  private var markerDueAt: Instant?
+
+  private var budget: CatalogueBudget
+  private var capacities: NodeCapacities
+  private var shortages = Shortages()
+  /// The pass over `claims` that cuts down excessive shares.
+  private var excessSweep = NameSweep()
+  /// The budget has changed since its last review, or that review has asked for records.
+  private var isBudgetDue: Bool = false
+  private var memoryGrowth: [String: Int] = [:]
   /// The names with `@` that are shown or claimed.
   public private(set) var imports: Set<String> = []
   /// Records and tombstones that this node has issued.
@@ -62,26 +69,46 @@ public struct Catalogue: Sendable {
     registry = Registry(settings: limits, at: now)
     registry.finishLoading(at: now)
     self.settings = settings
-    dropped = DroppedItems(settings)
-    budget = CatalogueBudget(settings)
+    claims = NameMap(seed: seed)
+    items = NameMap(seed: seed)
+    orphans = NameMap(seed: seed)
+    disputes = Disputes(seed: seed)
+    dropped = DroppedItems(settings, seed: seed)
+    budget = CatalogueBudget(capacity: settings.capacityBytes)
+    capacities = NodeCapacities(own: settings.capacityBytes)
     nextReview = now.monotonic
   }
 
   // MARK: reading
 
   public var count: Int { items.count }
-  /// The sum that `CatalogueSettings.totalBytes` bounds.
+  /// The cost of all items.
   public var bytes: Int { budget.total }
+  /// The bound of `bytes`: the capacity of the cluster's smallest node.
+  public var capacityBytes: Int { budget.capacity }
+  /// The number of claims that are listed by name alone or not at all, and one of them.
+  public var overBudget: (count: Int, example: String?) { (shortages.count, shortages.example) }
   /// False: one tick a second is enough.
   public var hasWork: Bool {
     !unchecked.isEmpty || !orphans.isEmpty || !disputes.isEmpty || !dropped.isEmpty
+      || !ownerSweep.isFinished || !excessSweep.isFinished
   }
 
   /// A skill as callers see it, with its small schemas.
-  public func item(_ name: String) -> CatalogueItem? { items[name] }
+  public func item(_ name: String) -> CatalogueItem? { items[name]?.decoded() }
 
-  /// A skill that this node claims, with the schemas that it was given.
-  public func claimedItem(_ name: String) -> CatalogueItem? { claims[name]?.item }
+  public func storedItem(_ name: String) -> StoredItem? { items[name] }
+
+  /// A skill that this node claims, with its small schemas.
+  public func claimedItem(_ name: String) -> CatalogueItem? { claims[name]?.item?.decoded() }
+
+  /// The tenant of a name, or `@cluster` for a peer's skill.
+  public static func share(of name: String) -> String { CatalogueBudget.share(of: name) }
+
+  /// Whether that node has yet to list some of its skills after its start.
+  public func isLoading(_ origin: String) -> Bool {
+    registry.record(of: DroppedItems.markerPrefix + origin)?.isTombstone == false
+  }
 
   /// The names whose `item` has changed since the last call. A name may repeat.
   public mutating func takeChanges(at now: Now) -> [String] {
@@ -89,22 +116,32 @@ public struct Catalogue: Sendable {
     return exchange(&changes, with: [])
   }
 
+  /// By tenant or `@cluster`, the change of its memory since the last call.
+  public mutating func takeMemoryGrowth() -> [String: Int] { exchange(&memoryGrowth, with: [:]) }
+
   // MARK: inputs
 
   /// While this node is loading its queues after a start, the others go on showing the items of its last run.
   public mutating func setLoading(_ isLoading: Bool, at now: Now) {
     let marker = DroppedItems.markerPrefix + registry.settings.relayID
     registry.issue(marker, document: isLoading ? [1] : nil, term: term, at: now)
+    markerDueAt = isLoading ? now.monotonic + settings.markerInterval : nil
+  }
+
+  /// Takes the origins of the ring's other nodes, and tells them this node's capacity.
+  public mutating func setOtherNodes(_ origins: [String], at now: Now) {
+    capacities.members = origins
+    updateCapacity()
+    let name: String = NodeCapacities.recordPrefix + registry.settings.relayID
+    guard registry.record(of: name)?.document != capacities.document else { return }
+    registry.issue(name, document: capacities.document, term: term, at: now)
   }
 
   /// This node answers for the skill, and this is its state. Repeating a claim issues nothing.
   public mutating func claim(_ item: CatalogueItem, at now: Now) {
-    guard let name = item.entry?.name, !name.isEmpty, claims[name]?.item != item else { return }
-    claims[name, default: Claim(item: item)].item = item
+    guard let name = item.entry?.name, !name.isEmpty else { return }
     orphans[name] = nil
-    updateImports(name)
-    enforceClaim(name, at: now)
-    applyRecords(at: now)
+    setClaim(name, to: fit(item.withoutLargeSchemas, name), at: now)
   }
 
   /// This node answers for the name, and no such skill is listed.
@@ -117,8 +154,8 @@ public struct Catalogue: Sendable {
 
   /// This node has ceased to answer for the skill. Its item stays until the next owner decides.
   public mutating func release(_ name: String) {
-    guard claims.removeValue(forKey: name) != nil else { return }
-    overBudget.remove(name)
+    guard claims.remove(name) != nil else { return }
+    setShortage(name, to: nil)
     disputes.close(name)
     updateImports(name)
     unchecked.append(name)
@@ -127,24 +164,27 @@ public struct Catalogue: Sendable {
   /// The owners of names may have changed. `term` is the revision of the ring map.
   public mutating func receiveOwners(term: UInt64) {
     self.term = term
-    if settings.plant != .orphansRetained { unchecked = items.keys.sorted() }
+    if settings.plant != .orphansRetained { ownerSweep.begin() }
   }
 
-  /// Returns the orphans to ask about. The answer is `claim` or `remove`; without one, the question is repeated.
+  /// Returns the skills to ask about: orphans, and those for whose records there is space again. The answer is `claim` or
+  /// `remove`; without one, the question is repeated. The work does not grow with the catalogue.
   public mutating func receiveTick(at now: Now, owner: (String) -> Owner) -> [String] {
-    let batch = Array(unchecked.suffix(Self.lookupsPerTick))
-    unchecked.removeLast(batch.count)
-    for name in batch.sorted() { lookUp(name, owner, at: now) }
+    let batch = Array(unchecked.suffix(Self.batchNames))
+    if batch.count == unchecked.count { unchecked = [] } else { unchecked.removeLast(batch.count) }
+    for name in batch + ownerSweep.next(Self.batchNames, of: items) { lookUp(name, owner, at: now) }
+    for name in excessSweep.next(Self.batchNames, of: claims) { cutIfExcessive(name, at: now) }
+    for name in dropped.expired(among: Self.batchNames, at: now.monotonic) { show(name, nil) }
     guard now.monotonic >= nextReview else { return [] }
     nextReview = now.monotonic + Self.reviewInterval
     registry.receiveTick(at: now)
-    for name in dropped.expired(at: now.monotonic) { show(name, nil) }
-    let retried = exchange(&hasFreedSpace, with: false) ? overBudget.sorted() : []
-    for name in disputes.names + retried {
+    if let markerDueAt, now.monotonic >= markerDueAt { setLoading(true, at: now) }
+    for name in disputes.nextNames(Self.batchNames) {
       enforceClaim(name, at: now)
       applyRecords(at: now)
     }
-    return orphans.keys.sorted().filter { lookUp($0, owner, at: now) }
+    let candidates: [String] = orphanSweep.nextInCycle(Self.batchNames, of: orphans)
+    return candidates.filter { lookUp($0, owner, at: now) } + reviewBudget()
   }
 
   // MARK: orphans
@@ -167,31 +207,37 @@ public struct Catalogue: Sendable {
     return owner == .thisNode
   }
 
-  /// No worker is attached to a queue that cannot be loaded. A peer's skill has its queue elsewhere.
+  /// No worker is attached to a queue that is not loaded. A peer's skill has its queue elsewhere.
   private mutating func clearWorkers(_ name: String, at now: Now) {
-    guard var item = items[name], item.entry?.regions.isEmpty == false, !imports.contains(name),
+    guard var item = item(name), item.entry?.regions.isEmpty == false, !imports.contains(name),
       mayReplace(name, at: now)
     else { return }
     item.entry?.regions = []
-    issue(name, item, at: now)
+    issue(name, StoredItem(item, named: name), at: now)
     applyRecords(at: now)
   }
 
   // MARK: issuing
 
+  private mutating func setClaim(_ name: String, to item: StoredItem?, at now: Now) {
+    claims[name] = Claim(item: item, wasIssued: claims[name]?.wasIssued == true)
+    updateImports(name)
+    enforceClaim(name, at: now)
+    applyRecords(at: now)
+  }
+
   private mutating func enforceClaim(_ name: String, at now: Now) {
     guard let claim = claims[name] else { return }
-    let wanted = fit(claim.item, name)
-    let held = registry.record(of: name)
-    let isOwn = held?.stamp.origin == registry.settings.relayID
-    if wanted == items[name], isOwn || wanted == nil {
+    let isOwn = registry.record(of: name)?.stamp.origin == registry.settings.relayID
+    if claim.item == items[name], isOwn || claim.item == nil {
       disputes.close(name)
     } else if mayReplace(name, at: now) {
-      issue(name, wanted, at: now)
+      issue(name, claim.item, at: now)
     } else {
       return
     }
-    claims[name]?.wasIssued = true
+    // The two are equal, and share their bytes from here on.
+    claims[name] = Claim(item: items[name], wasIssued: true)
   }
 
   private mutating func mayReplace(_ name: String, at now: Now) -> Bool {
@@ -203,44 +249,71 @@ public struct Catalogue: Sendable {
       at: now.monotonic)
   }
 
-  private mutating func issue(_ name: String, _ item: CatalogueItem?, at now: Now) {
-    registry.issue(name, document: item?.encoded(), term: term, at: now)
+  private mutating func issue(_ name: String, _ item: StoredItem?, at now: Now) {
+    registry.issue(name, body: item?.bytes, term: term, at: now)
     issued += 1
     disputes.close(name)
     show(name, item)
   }
 
-  /// Returns as much of a claim as is gossiped: no large schemas, and within the budget.
-  private mutating func fit(_ claimed: CatalogueItem, _ name: String) -> CatalogueItem? {
-    var item = claimed
-    if let schemas = claimed.schemas {
-      if schemas.input.count > RecordLimits.gossipedSchemaBytes { item.schemas?.input = [] }
-      if schemas.output.count > RecordLimits.gossipedSchemaBytes { item.schemas?.output = [] }
-    }
+  // MARK: the budget
+
+  /// Returns as much of an item as the budget allows.
+  private mutating func fit(_ claimed: CatalogueItem, _ name: String) -> StoredItem? {
+    let whole = StoredItem(claimed, named: name)
     // A skill does not lose its record because a worker or a caller was added.
-    let hasSameRecord = item.entry?.signed == items[name]?.entry?.signed
-    if fits(item, name, usingReserve: hasSameRecord) {
-      overBudget.remove(name)
-      return item
+    let hasSameRecord: Bool = item(name).map { $0.entry?.signed == claimed.entry?.signed } ?? false
+    if fits(whole, name, for: hasSameRecord ? .retained : .newRecord) {
+      setShortage(name, to: nil)
+      return whole
     }
-    overBudget.insert(name)
-    item.schemas = nil
-    item.entry?.signed = nil
-    item.entry?.exportDescription = ""
-    item.entry?.exportTags = [:]
-    return fits(item, name, usingReserve: true) ? item : nil
+    let bare = StoredItem(claimed.withoutRecord, named: name)
+    let listed: StoredItem? =
+      fits(bare, name, for: items[name] == nil ? .name : .retained) ? bare : nil
+    // No share ever has space for the whole capacity.
+    let missing: Int =
+      whole.fitsInRecord ? whole.cost - (listed?.cost ?? 0) : settings.capacityBytes
+    setShortage(name, to: missing)
+    return listed
   }
 
-  private func fits(_ item: CatalogueItem, _ name: String, usingReserve: Bool) -> Bool {
-    item.encodedSize <= Record.documentBytes
-      && budget.allows(cost(item) - cost(items[name]), for: name, usingReserve: usingReserve)
+  private func fits(_ item: StoredItem, _ name: String, for level: CatalogueBudget.Level) -> Bool {
+    let growth: Int = item.cost - (items[name]?.cost ?? 0)
+    return item.fitsInRecord
+      && budget.allows(growth, in: CatalogueBudget.share(of: name), for: level)
   }
 
-  private func cost(_ item: CatalogueItem?) -> Int {
-    guard let item else { return 0 }
-    let labels = item.entry.map { $0.callers.count + $0.exportTags.count } ?? 0
-    return item.encodedSize + CatalogueBudget.overheadBytes
-      + max(0, labels - CatalogueBudget.freeLabels) * CatalogueBudget.labelBytes
+  private mutating func setShortage(_ name: String, to bytes: Int?) {
+    guard shortages[name] != bytes else { return }
+    let before: Int = shortages.count
+    shortages[name] = bytes
+    let growth: Int = (shortages.count - before) * (Shortages.entryBytes + name.utf8.count)
+    memoryGrowth[CatalogueBudget.share(of: name), default: 0] += growth
+  }
+
+  /// Returns the claims that can be listed in full again.
+  private mutating func reviewBudget() -> [String] {
+    guard isBudgetDue else { return [] }
+    if budget.hasExcess, settings.plant != .excessRetained { excessSweep.begin() }
+    let names: [String] = shortages.fitting(Self.batchNames, in: budget)
+    isBudgetDue = !names.isEmpty
+    return names
+  }
+
+  /// A claim of an excessive share loses its record, and in the next pass its name.
+  private mutating func cutIfExcessive(_ name: String, at now: Now) {
+    guard budget.hasExcess(in: CatalogueBudget.share(of: name)), let held = claims[name]?.item,
+      held == items[name]
+    else { return }
+    let bare = StoredItem(held.decoded().withoutRecord, named: name)
+    let listed: StoredItem? = bare == held ? nil : bare
+    setShortage(name, to: (shortages[name] ?? 0) + held.cost - (listed?.cost ?? 0))
+    setClaim(name, to: listed, at: now)
+  }
+
+  private mutating func updateCapacity() {
+    budget.capacity = capacities.smallest
+    isBudgetDue = true
   }
 
   // MARK: showing
@@ -252,13 +325,19 @@ public struct Catalogue: Sendable {
   }
 
   private mutating func applyRecord(_ name: String, at now: Now) {
+    let record: Record? = registry.record(of: name)
     if name.hasPrefix(DroppedItems.markerPrefix) {
-      let isLive = registry.record(of: name)?.document != nil
-      return dropped.receiveMarker(name, isLive: isLive, at: now.monotonic)
+      return dropped.receiveMarker(name, isLive: record?.document != nil, at: now.monotonic)
     }
-    if let record = registry.record(of: name) {
-      let item = record.document.flatMap { try? CatalogueItem(decoding: $0) }
-      show(name, item?.entry?.name == name ? item : nil)
+    if name.hasPrefix(NodeCapacities.recordPrefix) {
+      capacities.receive(name, document: record?.document)
+      return updateCapacity()
+    }
+    if let shown = items[name], shown.bytes == record?.body {
+      dropped.remove(name)
+      registry.shareBody(shown.bytes, of: name)
+    } else if let record {
+      show(name, StoredItem(record, named: name))
     } else if settings.plant == .noGracePeriod {
       show(name, nil)
     } else if items[name] != nil {
@@ -271,12 +350,16 @@ public struct Catalogue: Sendable {
     }
   }
 
-  private mutating func show(_ name: String, _ item: CatalogueItem?) {
+  private mutating func show(_ name: String, _ item: StoredItem?) {
     dropped.remove(name)
-    guard item != items[name] else { return }
-    let growth = cost(item) - cost(items[name])
-    budget.add(growth, for: name)
-    if growth < 0 { hasFreedSpace = true }
+    let old: StoredItem? = items[name]
+    guard item != old else { return }
+    let growth: Int = (item?.cost ?? 0) - (old?.cost ?? 0)
+    let share: String = CatalogueBudget.share(of: name)
+    budget.add(growth, to: share)
+    memoryGrowth[share, default: 0] += growth
+    isBudgetDue = true
+    registry.refusesGrowth = budget.total > settings.refusalBytes
     items[name] = item
     updateImports(name)
     changes.append(name)

@@ -1,38 +1,47 @@
-/// The bytes of the items that a node shows, for each tenant or peer and in all.
+/// The memory of the items that a node shows, for each tenant or peer and in all.
 ///
-/// Only the node that issues an item applies the bounds. If a merge refused items, nodes would differ for ever.
+/// A share is a multiple of the free space (Choudhury and Hahne's dynamic thresholds). So one tenant can use most of the
+/// catalogue, and some space is always left for the next one.
 struct CatalogueBudget: Sendable {
-  /// The cost of an item beyond its encoding.
-  static let overheadBytes = 512
-  /// The cost of each caller or export tag beyond the first `freeLabels`: its few bytes can take a posting list in the index.
-  static let labelBytes = 32
-  static let freeLabels = 16
-
-  private let settings: CatalogueSettings
-  private var shares: [Substring: Int] = [:]
-  private(set) var total = 0
-
-  init(_ settings: CatalogueSettings) { self.settings = settings }
-
-  /// The tenant of a name, or `@cluster`: a peer can invent any number of tenants.
-  private static func share(of name: String) -> Substring {
-    name.firstIndex(of: "@").map { name[$0...] } ?? name.prefix { $0 != "/" }
+  /// The multiple of the free space up to which a share may grow for a purpose. The gaps keep items from flapping.
+  enum Level: Int {
+    case newRecord = 3
+    case name = 5
+    /// Beyond it, a large share loses items.
+    case retained = 8
   }
 
-  mutating func add(_ bytes: Int, for name: String) {
-    let share = Self.share(of: name)
-    let sum = shares[share, default: 0] + bytes
+  var capacity: Int
+  private var shares: [String: Int] = [:]
+  private(set) var total: Int = 0
+
+  init(capacity: Int) { self.capacity = capacity }
+
+  var free: Int { capacity - total }
+
+  var hasExcess: Bool { isExcessive(total) && shares.values.contains(where: isExcessive) }
+
+  /// The tenant of a name, or `@cluster`: a peer can invent any number of tenants.
+  static func share(of name: String) -> String {
+    let bytes: String.UTF8View = name.utf8
+    if let at = bytes.firstIndex(of: UInt8(ascii: "@")) { return String(name[at...]) }
+    return String(name[..<(bytes.firstIndex(of: UInt8(ascii: "/")) ?? name.endIndex)])
+  }
+
+  mutating func add(_ bytes: Int, to share: String) {
+    let sum: Int = shares[share, default: 0] + bytes
     shares[share] = sum == 0 ? nil : sum
     total += bytes
   }
 
-  /// Whether an item may grow by so many bytes. The reserve is a further quarter of each bound.
-  func allows(_ growth: Int, for name: String, usingReserve: Bool) -> Bool {
-    func fits(_ used: Int, _ bound: Int) -> Bool {
-      used + growth <= bound + (usingReserve ? bound / 4 : 0)
-    }
-    return growth <= 0
-      || fits(shares[Self.share(of: name), default: 0], settings.shareBytes)
-        && fits(total, settings.totalBytes)
+  func allows(_ growth: Int, in share: String, for level: Level) -> Bool {
+    growth <= 0 || shares[share, default: 0] + growth <= level.rawValue * (free - growth)
+  }
+
+  func hasExcess(in share: String) -> Bool { isExcessive(shares[share, default: 0]) }
+
+  /// Without free space every share is over its level, so those below the mean are spared.
+  private func isExcessive(_ bytes: Int) -> Bool {
+    bytes > Level.retained.rawValue * free && bytes * shares.count >= total
   }
 }

@@ -1,4 +1,5 @@
 internal import Base
+internal import SkillItems
 
 /// Decides when a node may replace another node's record, so that two nodes that both claim a skill do not outbid each other
 /// without end. A term is the revision of the issuer's ring map: the node with the older map yields.
@@ -8,10 +9,15 @@ struct Disputes: Sendable {
   /// A higher term is obeyed for so long. The map with that revision may have been lost with its node.
   private static let timeout = Interval.seconds(30)
 
-  private var open: [String: (since: Instant, notBefore: Instant)] = [:]
+  private var open: NameMap<(since: Instant, notBefore: Instant)>
+  private var sweep = NameSweep()
+
+  init(seed: UInt64) { open = NameMap(seed: seed) }
 
   var isEmpty: Bool { open.isEmpty }
-  var names: [String] { open.keys.sorted() }
+
+  /// The open disputes, in turn.
+  mutating func nextNames(_ limit: Int) -> [String] { sweep.nextInCycle(limit, of: open) }
 
   /// False: ask again later. `wasOutbid`: the other record has replaced one of this node's present claim.
   mutating func mayReplace(

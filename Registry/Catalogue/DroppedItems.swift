@@ -1,4 +1,5 @@
 import Base
+import SkillItems
 
 /// Decides how long items are shown after their records were dropped without a tombstone, as at their issuer's restart.
 ///
@@ -8,11 +9,15 @@ struct DroppedItems: Sendable {
   static let markerPrefix = "loading "
 
   private let settings: CatalogueSettings
-  private var droppedAt: [String: Instant] = [:]
+  private var droppedAt: NameMap<Instant>
+  private var sweep = NameSweep()
   /// By marker, the time until which it keeps items. A node that dies while it loads never ends its marker.
   private var loads: [String: Instant] = [:]
 
-  init(_ settings: CatalogueSettings) { self.settings = settings }
+  init(_ settings: CatalogueSettings, seed: UInt64) {
+    self.settings = settings
+    droppedAt = NameMap(seed: seed)
+  }
 
   var isEmpty: Bool { droppedAt.isEmpty }
 
@@ -22,16 +27,16 @@ struct DroppedItems: Sendable {
 
   mutating func receiveMarker(_ name: String, isLive: Bool, at now: Instant) {
     if isLive {
-      loads[name] = now + settings.loadPeriod
+      loads[name] = now + settings.markerLife
     } else if let end = loads[name] {
       loads[name] = min(end, now + settings.gracePeriod)
     }
   }
 
-  /// The sorted names whose time is over.
-  mutating func expired(at now: Instant) -> [String] {
+  /// Looks at the next names in turn, and returns those whose time is over.
+  mutating func expired(among limit: Int, at now: Instant) -> [String] {
     loads = loads.filter { now < $0.value }
     let period = loads.isEmpty ? settings.gracePeriod : settings.loadPeriod
-    return droppedAt.filter { $0.value + period <= now }.keys.sorted()
+    return sweep.nextInCycle(limit, of: droppedAt).filter { (droppedAt[$0] ?? now) + period <= now }
   }
 }

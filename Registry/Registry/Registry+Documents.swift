@@ -3,17 +3,30 @@ internal import Codec
 
 // A registry that `holdsDocuments` spreads named bytes, with the stamps, the merge and the deltas of agents' records.
 extension Registry {
+  /// The tombstones of documents that one tick forgets, in a few milliseconds.
+  static let documentsPerTick: Int = 2_000
+
   /// Replaces the record of a name, whichever relay issued it, by one of this relay.
   /// - Parameter document: 1 to `Record.documentBytes` bytes; nil issues a tombstone.
   public mutating func issue(_ name: String, document: [UInt8]?, term: UInt64, at now: Now) {
+    issue(name, body: document.map { Record.body(name, document: $0) }, term: term, at: now)
+  }
+
+  /// The same for a body that `Record.body` has made of the name and a document.
+  public mutating func issue(_ name: String, body: Bytes?, term: UInt64, at now: Now) {
     invariant(settings.holdsDocuments, "a registry of agents holds no documents")
     let existing = find(name)
     let stamp = nextStamp(over: existing, at: now)
     origins[0].sequence = stamp.sequence
     let record = Record(
-      stamp: stamp, isTombstone: document == nil, registeredAt: Int64(bitPattern: term),
-      body: Record.body(name, document: document ?? []))
+      stamp: stamp, isTombstone: body == nil, registeredAt: Int64(bitPattern: term),
+      body: body ?? Record.body(name, document: []))
     _ = put(record, over: existing, home: 0, source: 0, at: now)
+  }
+
+  /// Makes the name's record use this allocation, if the bytes equal its body.
+  public mutating func shareBody(_ body: Bytes, of name: String) {
+    if let number = find(name), entries[number].body == body { entries[number].body = body }
   }
 
   /// The names whose records were replaced or dropped since the last call. A name may repeat.

@@ -143,7 +143,7 @@ extension Registry {
   /// Once a second: ends agents whose lifetime is over, forgets old tombstones, hides silent origins.
   public mutating func receiveTick(at now: Now) {
     if !settings.holdsDocuments { expire(at: now) }
-    var left = Limits.registryTickEntries
+    var left = settings.holdsDocuments ? Self.documentsPerTick : Limits.registryTickEntries
     while left > 0, graves.first != Entry.none {
       let number = graves.first
       let age = now.monotonic.nanoseconds &- entries[number].time

@@ -47,7 +47,7 @@ extension Registry {
     let grows = adds || existing.map { record.body.count > entries[$0].body.count } ?? true
     let isFull =
       adds && foreignLive >= settings.foreignCapacity
-      || grows && footprint.foreign >= settings.foreignCapacityBytes
+      || grows && (refusesGrowth || footprint.foreign >= settings.foreignCapacityBytes)
     if !record.isTombstone, isFull {
       counts.refused += 1
       return .refused("no space for more agents of other relays")

@@ -118,6 +118,8 @@ public struct Registry: Sendable {
   public internal(set) var changes: UInt64 = 0
   var foreignLive = 0
   var footprint = Footprint()
+  /// Other relays' new or larger records are refused. A repair by digest brings them once it is false again.
+  public var refusesGrowth: Bool = false
   var isLoading = true
   /// With the origin of the record that replaced each.
   var displaced: [(record: Record, origin: String)] = []

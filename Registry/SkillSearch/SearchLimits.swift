@@ -1,3 +1,5 @@
+internal import SkillItems
+
 /// The bounds of a search and of the index.
 public enum SearchLimits {
   /// Bytes of a query's words, which may be a whole request; more: `too_large`.
@@ -7,7 +9,7 @@ public enum SearchLimits {
   /// Bytes of a pattern, enough for the longest name; more: `too_large`.
   public static let patternBytes = 512
   /// Distinct terms of one skill, which bounds its memory. Later ones are not indexed.
-  public static let skillTerms = 2_048
+  public static let skillTerms: Int = ItemCost.mostTerms
   /// Code points of a word, as many as a skill's name has. The rest of the word is ignored.
   public static let wordLength = 128
   /// Code points of one character of a script without spaces, with its marks. The rest is ignored.

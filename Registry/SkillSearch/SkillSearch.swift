@@ -2,15 +2,16 @@ public import Base
 public import ChannelMessages
 internal import Codec
 internal import Digest
+public import SkillItems
 internal import SkillRecords
 
 /// The catalogue's items, indexed by rights, tags and words (docs/internals/search.md).
 ///
 /// An answer depends only on the items that its viewer may call, and not on the order in which they were put.
 public struct SkillSearch: Sendable {
-  private var numbers: [String: Int] = [:]
-  /// By number. A free number has an empty item, and is in no posting list.
-  private var items: [CatalogueItem] = []
+  private var numbers: NameMap<Int>
+  /// By number. A free number has no item, and is in no posting list.
+  private var items: [StoredItem?] = []
   /// By number, apart from the items so that a scan touches little memory.
   private var names: [String] = []
   private var sketches: [NameSketch] = []
@@ -21,25 +22,35 @@ public struct SkillSearch: Sendable {
   private var words = WordIndex()
   private var analyzer: Analyzer
 
-  /// `stem` removes the ending of a lower-case word, always in the same way.
-  public init(stem: @escaping @Sendable (String) -> String) { analyzer = Analyzer(stem: stem) }
+  /// `stem` removes the ending of a lower-case word, always in the same way. `seed` is a secret random number.
+  public init(stem: @escaping @Sendable (String) -> String, seed: UInt64 = 0) {
+    analyzer = Analyzer(stem: stem)
+    numbers = NameMap(seed: seed)
+  }
 
   public var count: Int { numbers.count }
 
   /// The item as it was put, whoever may see it.
-  public func item(_ name: String) -> CatalogueItem? { numbers[name].map { items[$0] } }
+  public func item(_ name: String) -> CatalogueItem? { storedItem(name)?.decoded() }
+
+  public func storedItem(_ name: String) -> StoredItem? { numbers[name].flatMap { items[$0] } }
 
   // MARK: changes
 
   /// Adds or replaces an item, and indexes only what has changed. An item without a valid name cannot be called, and is ignored.
   public mutating func put(_ item: CatalogueItem) {
-    guard let name = item.entry?.name, SkillName(name) != nil else { return }
+    put(StoredItem(item), named: item.entry?.name ?? "")
+  }
+
+  /// The same without a copy. `name` is the item's own.
+  public mutating func put(_ item: StoredItem, named name: String) {
+    guard SkillName(name) != nil else { return }
     replace(numbers[name] ?? assignNumber(to: name), with: item)
   }
 
   public mutating func remove(_ name: String) {
-    guard let number = numbers.removeValue(forKey: name) else { return }
-    replace(number, with: CatalogueItem())
+    guard let number = numbers.remove(name) else { return }
+    replace(number, with: nil)
     names[number] = ""
     freeNumbers.append(number)
     invariant(count > 0 || labels.isEmpty && words.isEmpty, "an empty index has no postings")
@@ -49,7 +60,7 @@ public struct SkillSearch: Sendable {
     let number = freeNumbers.popLast() ?? items.count
     if number == items.count {
       invariant(number < Posting.numbers, "a skill's number fits in a posting")
-      items.append(CatalogueItem())
+      items.append(nil)
       names.append("")
       sketches.append(NameSketch([]))
       skillHashes.append(0)
@@ -61,8 +72,9 @@ public struct SkillSearch: Sendable {
     return number
   }
 
-  private mutating func replace(_ number: Int, with new: CatalogueItem) {
-    let old = exchange(&items[number], with: new)
+  private mutating func replace(_ number: Int, with item: StoredItem?) {
+    let old: CatalogueItem = exchange(&items[number], with: item)?.decoded() ?? CatalogueItem()
+    let new: CatalogueItem = item?.decoded() ?? CatalogueItem()
     let hasSameText =
       old.entry?.signed?.record == new.entry?.signed?.record
       && old.entry?.exportDescription.bytes == new.entry?.exportDescription.bytes

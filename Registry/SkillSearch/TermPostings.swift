@@ -21,7 +21,7 @@ struct TermPostings {
   }
 
   mutating func insert(_ posting: Posting, under term: Term) {
-    guard lists[term].isEmpty else { return lists.insert(posting, under: term) }
+    guard lists.count(under: term) == 0 else { return lists.insert(posting, under: term) }
     buckets[term.bucket, default: []].append((term, posting))
     guard buckets[term.bucket]?.count(where: { $0.term == term }) == Self.listThreshold else {
       return
@@ -31,7 +31,7 @@ struct TermPostings {
   }
 
   mutating func remove(_ number: Int, under term: Term) {
-    let count = lists[term].count
+    let count = lists.count(under: term)
     if count == 0 { return removeFromBucket(term) { $0.number == number } }
     lists.remove(number, under: term)
     guard count - 1 == Self.listThreshold / 2 else { return }

@@ -8,7 +8,7 @@ internal import Seeded
 /// Three to five nodes with a model of the ring and of the queues' logs, which are the truth.
 final class CatalogueCluster {
   private static let step = Interval.milliseconds(50)
-  let names = (0..<8).map { "tenant\($0 % 2)/skill\($0)" } + ["far/skill@peer"]
+  private(set) var names = (0..<8).map { "tenant\($0 % 2)/skill\($0)" } + ["far/skill@peer"]
   let network: CatalogueNetwork
   var random: SimRandom
   private(set) var members: [Int]
@@ -16,6 +16,8 @@ final class CatalogueCluster {
   private(set) var owners: [String: Int] = [:]
   private var revision: UInt64 = 1
   private var settings = CatalogueSettings()
+  /// By node, from its next start on.
+  var capacities: [Int: Int] = [:]
   private let plant: CataloguePlant?
   private let mostSkewSeconds: Int
 
@@ -52,6 +54,8 @@ final class CatalogueCluster {
 
   private func makeNode(_ number: Int) -> CatalogueNode {
     let skew = Interval.seconds(Int64(random.within(-mostSkewSeconds...mostSkewSeconds)))
+    var settings: CatalogueSettings = settings
+    settings.capacityBytes = capacities[number] ?? settings.capacityBytes
     let node = CatalogueNode(
       number, settings, plant, seed: random.next(), skew: skew, at: network.time)
     setPeers(of: node, number)
@@ -60,8 +64,9 @@ final class CatalogueCluster {
   }
 
   private func setPeers(of node: CatalogueNode, _ number: Int) {
-    node.gossip.setPeers(
-      members.filter { $0 != number }.map { "\($0)" }, at: node.clock(network.time))
+    let others: [String] = members.filter { $0 != number }.map { "\($0)" }
+    node.gossip.setPeers(others, at: node.clock(network.time))
+    node.catalogue.setOtherNodes(others, at: node.clock(network.time))
   }
 
   /// Changes or deletes a skill. A former owner that has not heard of its failover reports its own view of the workers.
@@ -78,6 +83,17 @@ final class CatalogueCluster {
         node.catalogue.claim(item, at: node.clock(network.time))
       }
     }
+  }
+
+  /// Creates a skill with a record of that size, at an owner that all nodes know.
+  func add(_ name: String, recordBytes: Int) {
+    let owner: Int = random.pick(members)
+    let signed = SignedSkillRecord(record: [UInt8](repeating: 0xff, count: recordBytes))
+    names.append(name)
+    owners[name] = owner
+    truth[name] = CatalogueItem(entry: CatalogueEntry(name: name, signed: signed))
+    for node in nodes { node.owners[name] = owner }
+    report(name, to: network.nodes[owner])
   }
 
   /// Gives a skill's slot to a node. `losesQueue`: its log has no such queue, as after a restore.

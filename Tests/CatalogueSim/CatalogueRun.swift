@@ -10,6 +10,7 @@ public enum CataloguePlant: String, CaseIterable, Sendable {
   case orphansRetained = "orphans-kept"
   case termsIgnored = "terms-ignored"
   case noGracePeriod = "no-grace-period"
+  case excessRetained = "excess-kept"
   case failureForgotten = "failure-forgotten"
   case neverQuiet = "never-quiet"
 
@@ -19,6 +20,7 @@ public enum CataloguePlant: String, CaseIterable, Sendable {
     case .orphansRetained: .orphansRetained
     case .termsIgnored: .termsIgnored
     case .noGracePeriod: .noGracePeriod
+    case .excessRetained: .excessRetained
     case .failureForgotten, .neverQuiet: nil
     }
   }
@@ -54,6 +56,7 @@ public struct CatalogueRun {
     try checkStaleOwner()
     try checkRestart()
     try checkLostQueue()
+    try checkSmallNode()
     try checkIdle()
   }
 
@@ -152,6 +155,34 @@ public struct CatalogueRun {
       throw Violation(description: "other nodes lose skills while node \(owner) restarts")
     }
     try requireTruth(after: .milliseconds(50), "a restarted node had loaded its queues")
+  }
+
+  /// A node restarts with less memory than one tenant's items take, and later with enough.
+  private func checkSmallNode() throws(Violation) {
+    let modest: [String] = cluster.names
+    for number in 0..<60 { cluster.add("large/skill\(number)", recordBytes: 3_000) }
+    try requireTruth(after: .seconds(1), "new skills")
+    let small: Int = cluster.random.pick(cluster.members)
+    let capacity: Int = cluster.random.within(40_000...180_000)
+    cluster.capacities[small] = capacity
+    cluster.restart(small)
+    cluster.run(.seconds(12))
+    let before: Int = cluster.nodes.reduce(0) { $0 + $1.catalogue.issued }
+    cluster.run(.seconds(2))
+    guard cluster.nodes.reduce(0, { $0 + $1.catalogue.issued }) == before else {
+      throw Violation(description: "the items of a full catalogue go on changing")
+    }
+    for node in cluster.nodes {
+      guard node.catalogue.bytes <= capacity, node.index == network.nodes[small].index else {
+        throw Violation(description: "the nodes do not agree on items within \(capacity) bytes")
+      }
+      if let name = modest.first(where: { node.index[$0] != cluster.truth[$0] }) {
+        throw Violation(description: "\(name) has lost its place to a large tenant")
+      }
+    }
+    cluster.capacities[small] = nil
+    cluster.restart(small)
+    try requireTruth(after: .seconds(5), "the small node got more memory")
   }
 
   private func checkLostQueue() throws(Violation) {

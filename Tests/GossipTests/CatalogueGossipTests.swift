@@ -4,6 +4,7 @@ import CatalogueSim
 import ChannelMessages
 import Gossip
 import Registry
+import SkillItems
 import SkillRecords
 import Testing
 
@@ -14,11 +15,8 @@ struct CatalogueGossipTests {
     return Now(monotonic: time, wall: time)
   }
 
-  private func node(_ origin: String, term: UInt64 = 1, share: Int = 1 << 20) -> Catalogue {
-    var settings = CatalogueSettings()
-    settings.shareBytes = share
-    settings.totalBytes = 3 * share
-    var catalogue = Catalogue(origin: origin, seed: 1, settings: settings, at: at(0))
+  private func node(_ origin: String, term: UInt64 = 1) -> Catalogue {
+    var catalogue = Catalogue(origin: origin, seed: 1, at: at(0))
     catalogue.receiveOwners(term: term)
     return catalogue
   }
@@ -48,7 +46,7 @@ struct CatalogueGossipTests {
     #expect(a.takeChanges(at: at(1)) == ["t/s"])
   }
 
-  @Test("Only small schemas are gossiped")
+  @Test("Only small schemas are gossiped or held")
   func largeSchemas() {
     var a = node("a")
     var b = node("b")
@@ -58,38 +56,7 @@ struct CatalogueGossipTests {
     a.claim(full, at: at(0))
     copy(from: a, to: &b, at: at(0))
     #expect(b.item("t/s")?.schemas == SkillSchemas(input: small))
-    #expect(a.claimedItem("t/s") == full)
-  }
-
-  @Test(
-    "A tenant or a peer over its share loses records, then names, and nobody else does",
-    arguments: [false, true])
-  func shares(isPeer: Bool) {
-    var a = node("a", share: 4_000)
-    let names = (0..<4).map { isPeer ? "t\($0)/s@far" : "t/s\($0)" }
-    for name in names + ["t0/s"] { a.claim(item(name, bytes: 3_000, callers: ["*"]), at: at(0)) }
-    #expect(a.overBudget == Set(names[1...]))
-    #expect(a.item(names[1])?.entry == CatalogueEntry(name: names[1], callers: ["*"]))
-    #expect(a.item(names[3]) == nil)
-    #expect(a.imports == (isPeer ? Set(names) : []))
-
-    a.claim(item(names[0], bytes: 3_000, callers: ["one", "two"]), at: at(0))
-    #expect(a.item(names[0])?.entry?.signed != nil)
-
-    for name in names[..<3] { a.remove(name, at: at(1)) }
-    _ = a.receiveTick(at: at(1)) { _ in .thisNode }
-    #expect(a.overBudget.isEmpty)
-    #expect(a.item(names[3])?.entry?.signed != nil)
-  }
-
-  @Test("The whole catalogue and each item have a bound")
-  func bounds() {
-    var a = node("a", share: 4_000)
-    for tenant in 0..<4 { a.claim(item("t\(tenant)/s", bytes: 3_000), at: at(0)) }
-    #expect(a.overBudget == ["t3/s"])
-    var b = node("b")
-    b.claim(item("t/s", bytes: Record.documentBytes), at: at(0))
-    #expect(b.overBudget == ["t/s"])
+    #expect(a.claimedItem("t/s") == b.item("t/s"))
   }
 
   @Test("A record of a map that never arrives is obeyed for 30 s")
@@ -155,10 +122,14 @@ struct CatalogueGossipTests {
       #expect(cache.schemas(of: "t/0") == schemas)
     }
     #expect(cache.schemas(of: "t/1") == nil)
+    let held = cache.takeMemoryGrowth()["t"] ?? 0
+    #expect((3_000...10_000).contains(held))
+    for number in 0..<20 { cache.remove("t/\(number)") }
+    #expect(cache.takeMemoryGrowth() == ["t": -held])
   }
 
   @Test(
-    "Items outlast a restarted node's load by 3 s, and last a minute at most",
+    "Items outlast a restarted node's load by 3 s, and a marker that is not renewed by a minute",
     arguments: [true, false])
   func slowLoad(ends: Bool) {
     var a = node("a")
@@ -175,6 +146,51 @@ struct CatalogueGossipTests {
     #expect(b.item("t/s") != nil)
     _ = b.receiveTick(at: at(ends ? 33 : 70)) { _ in .anotherNode }
     #expect(b.count == 0)
+  }
+
+  @Test("Items outlast a load of five minutes, and are then held once at each node")
+  func longLoad() throws {
+    var a = node("a")
+    var b = node("b")
+    a.claim(item("t/s"), at: at(0))
+    copy(from: a, to: &b, at: at(0))
+    let indexed = try #require(b.storedItem("t/s"))
+    a = Catalogue(origin: "a", seed: 2, at: at(10))
+    a.setLoading(true, at: at(10))
+    for second in stride(from: Int64(10), through: 310, by: 10) {
+      _ = a.receiveTick(at: at(second)) { _ in .thisNode }
+      copy(from: a, to: &b, at: at(second))
+      _ = b.receiveTick(at: at(second)) { _ in .anotherNode }
+    }
+    #expect(b.count == 1 && b.isLoading("a"))
+    a.claim(item("t/s"), at: at(310))
+    a.setLoading(false, at: at(310))
+    copy(from: a, to: &b, at: at(310))
+    #expect(!b.isLoading("a"))
+    #expect(b.registry.record(of: "t/s")?.body.base == indexed.bytes.base)
+    #expect(a.registry.record(of: "t/s")?.body.base == a.storedItem("t/s")?.bytes.base)
+  }
+
+  @Test("A tick handles a bounded number of orphans, and each has its turn")
+  func manyOrphans() {
+    var a = node("a")
+    let names = (0..<5 * Catalogue.batchNames).map { "t/s\($0)" }
+    for name in names {
+      a.claim(item(name), at: at(0))
+      a.release(name)
+    }
+    var asked: Set<String> = []
+    for second: Int64 in 0..<12 {
+      var lookups = 0
+      a.receiveOwners(term: 2)
+      let questions = a.receiveTick(at: at(second)) { _ in
+        lookups += 1
+        return .thisNode
+      }
+      #expect(questions.count <= Catalogue.batchNames && lookups <= 3 * Catalogue.batchNames)
+      asked.formUnion(questions)
+    }
+    #expect(asked == Set(names))
   }
 
   @Test("A queue that does not answer is shown without workers", arguments: ["t/s", "t/s@far"])

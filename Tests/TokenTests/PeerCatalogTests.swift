@@ -4,6 +4,7 @@ import Codec
 import Json
 import PeerCatalog
 import Seeded
+import SkillItems
 import SkillRecords
 import Testing
 import Trust
@@ -42,13 +43,15 @@ struct PeerCatalogTests {
     }
   }
 
-  @discardableResult private mutating func poll(bytes: Int = .max) throws -> TrustCatalogPage {
+  @discardableResult private mutating func poll(bytes: Int = .max, space: Int = .max) throws
+    -> TrustCatalogPage
+  {
     let offers = exports.keys.sorted().map { TrustOffer(export: exports[$0]) }
     let all = TrustCatalogPage(offers: offers, revoked: TrustNames(names: revoked))
-    feed.receive(all) { [catalogue] in catalogue[$0] }
+    feed.receive(all) { [catalogue] in catalogue[$0].map { StoredItem($0) } }
     let sent = feed.page(since: imports.cursor, bytes: bytes).json.bytes
     let page = try TrustCatalogPage(json: sent, of: "host")
-    _ = try imports.receive(page, at: now)
+    _ = try imports.receive(page, mostBytes: space, at: now)
     return page
   }
 
@@ -62,6 +65,40 @@ struct PeerCatalogTests {
     expected.entry?.name = "acme/x@host"
     expected.entry?.callers = ["globex"]
     #expect(items == [expected])
+  }
+
+  @Test("Records beyond the importer's space are left out, and come when they fit")
+  mutating func space() throws {
+    offer("acme/x")
+    try poll()
+    let one = imports.recordBytes
+    offer("acme/y")
+    try poll(space: one)
+    #expect(items.map { $0.entry?.signed != nil } == [true, false])
+    #expect(imports.omittedCount == 1 && imports.recordBytes == one)
+    #expect(try poll(space: one).offers.isEmpty)
+    exports["acme/x"] = nil
+    try poll(space: one)
+    try poll(space: one)
+    #expect(items.map { $0.entry?.signed != nil } == [true])
+    #expect(imports.omittedCount == 0 && imports.recordBytes == one)
+  }
+
+  @Test("An idle peer causes no import") mutating func idle() throws {
+    offer("acme/x")
+    try poll()
+    var versions = [imports.version(at: now)]
+    try poll()
+    #expect(versions == [imports.version(at: now)])
+    #expect(
+      ImportRound(["host": imports], imported: names, unchanged: ["host"], at: now).isFinished)
+    revoked = ["globex"]
+    try poll()
+    versions.append(imports.version(at: now))
+    exports = [:]
+    try poll()
+    versions += [imports.version(at: now), imports.version(at: now + .minutes(60))]
+    #expect(Set(versions).count == 4)
   }
 
   @Test("A poll transfers only changes") mutating func changes() throws {

@@ -59,6 +59,7 @@ package final class SkillExporter: @unchecked Sendable {
         }
       }
       catalogue.loop.post { [self] in
+        if isPoll { catalogue.loadFirst(page.offers.lazy.compactMap { $0.export?.skill }) }
         catalogue.whenReady { [self] in
           guard isPoll else { return addSchemas(of: query.schemas, to: page, done) }
           done(.success(changes(in: page, since: query.since ?? "")))
@@ -71,7 +72,7 @@ package final class SkillExporter: @unchecked Sendable {
 
   private func changes(in all: TrustCatalogPage, since cursor: String) -> TrustCatalogPage {
     var feed = feeds.removeValue(forKey: all.peer) ?? ExportFeed(epoch: Random.uint64())
-    feed.receive(all, lookUp: catalogue.item)
+    feed.receive(all, lookUp: catalogue.storedItem)
     feeds[all.peer] = feed
     return feed.page(since: cursor)
   }

@@ -18,6 +18,8 @@ final class SkillImporter: @unchecked Sendable {
     var schemaFetches = 0
     /// Monotonic.
     var warnedAt: Instant?
+    /// `PeerImports.version` in the last round; nil: the catalogue lacks the peer's items.
+    var published: Int?
   }
 
   private unowned let tokenHost: TokenHost
@@ -31,6 +33,8 @@ final class SkillImporter: @unchecked Sendable {
   /// The catalogue's loop has one round at a time; `isStale`: another is due after it.
   private var isPublishing = false
   private var isStale = false
+  /// A peer was removed since the last round.
+  private var hasLostPeer: Bool = false
 
   init(_ tokenHost: TokenHost, web: DocumentClient, catalogue: CatalogueHost) {
     self.tokenHost = tokenHost
@@ -53,11 +57,13 @@ final class SkillImporter: @unchecked Sendable {
   /// Makes the catalogue's imports equal to the peers' exports. After a change, and once a second.
   func publish() {
     followAccounts()
+    reportOmissions()
     // A release waits too, or the rest of the round would claim items after it.
     isStale = isPublishing
     if isStale { return }
     guard tokenHost.cluster?.serves(.federation) ?? true else {
       if exchange(&isImporting, with: false) {
+        for peer in Array(sources.keys) { sources[peer]?.published = nil }
         catalogue.loop.post { [catalogue] in catalogue.releaseImports() }
       }
       return
@@ -66,9 +72,27 @@ final class SkillImporter: @unchecked Sendable {
     isPublishing = true
     let peers = Dictionary(sources.values.map { ($0.card.name, $0.imports) }) { first, _ in first }
     let now = loop.now.monotonic
-    catalogue.loop.post { [self] in
-      run(ImportRound(peers, imported: catalogue.importedNames(), at: now))
+    var current: Set<String> = []
+    for (peer, source) in sources {
+      if source.published == source.imports.version(at: now) { current.insert(source.card.name) }
+      sources[peer]?.published = source.imports.version(at: now)
     }
+    let hasChanged: Bool = exchange(&hasLostPeer, with: false) || current.count < peers.count
+    catalogue.loop.post { [self, current] in
+      let asked: Set<String> = catalogue.takeAskedPeers()
+      let imported: [String] = hasChanged || !asked.isEmpty ? catalogue.importedNames() : []
+      run(ImportRound(peers, imported: imported, unchanged: current.subtracting(asked), at: now))
+    }
+  }
+
+  private func reportOmissions() {
+    guard let source = sources.values.first(where: { $0.imports.omittedCount > 0 }) else {
+      return tokenHost.node.problems.end("imports")
+    }
+    tokenHost.node.problems.say(
+      "imports", isWarning: true,
+      "the catalogue has no space for the records of \(source.imports.omittedCount) skills of peer \(source.card.name)",
+      cure: "give this node more memory, or ask the peer to export fewer skills")
   }
 
   /// On the catalogue's loop, one batch in each turn.
@@ -100,6 +124,14 @@ final class SkillImporter: @unchecked Sendable {
       source.imports.isSuspended = !origin.isActive
       sources[origin.address] = source
     }
+    for (peer, source) in known where sources[peer] == nil {
+      hasLostPeer = true
+      count(-source.imports.recordBytes, for: source)
+    }
+  }
+
+  private func count(_ bytes: Int, for source: Source) {
+    if bytes != 0 { tokenHost.node.memory.add(bytes, to: .catalogue, of: "@" + source.card.name) }
   }
 
   // MARK: polls
@@ -119,8 +151,7 @@ final class SkillImporter: @unchecked Sendable {
       guard sources[peer]?.imports.cursor == cursor else { return done(.failure(moved)) }
       do throws(Fault) {
         let page = try result.get()
-        let invalid = try sources[peer]!.imports.receive(page, at: loop.now.monotonic)
-        warn(of: invalid, from: peer)
+        try receive(page, from: peer)
         sources[peer]!.url = url
         if sources[peer]!.imports.hasMore, pages > 1 {
           poll(peer, at: url, pages: pages - 1, done)
@@ -136,6 +167,16 @@ final class SkillImporter: @unchecked Sendable {
         done(.failure(error))
       }
     }
+  }
+
+  /// A peer may use three quarters of the space that the other peers leave.
+  private func receive(_ page: TrustCatalogPage, from peer: RecordAddress) throws(Fault) {
+    let before: Int = sources[peer]!.imports.recordBytes
+    let others: Int = sources.values.reduce(-before) { $0 + $1.imports.recordBytes }
+    let most: Int = (catalogue.importBytes - others) / 4 * 3
+    let invalid = try sources[peer]!.imports.receive(page, mostBytes: most, at: loop.now.monotonic)
+    count(sources[peer]!.imports.recordBytes - before, for: sources[peer]!)
+    warn(of: invalid, from: peer)
   }
 
   /// At most one line a minute, as the peer chooses how many items it sends.

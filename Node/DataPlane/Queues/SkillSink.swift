@@ -17,6 +17,8 @@ package enum SkillNews: Sendable {
 package protocol SkillSink: Sendable {
   /// Called on the queue's loop, so the news of one queue is in order.
   func receive(_ news: SkillNews)
+  /// Many reports are waiting, so a scan of stored queues should pause. From any loop.
+  var isBusy: Bool { get }
 }
 
 extension Shard {
