@@ -46,6 +46,8 @@ let namingRules: [String: NamingRule] = [
   "posthouse/v1/queue.proto": NamingRule(module: .channel, prefix: "", output: "Queue.swift"),
   "posthouse/queue/v1/log.proto": NamingRule(
     module: .channel, prefix: "Queue", output: "QueueLog.swift"),
+  "posthouse/queue/v1/pages.proto": NamingRule(
+    module: .channel, prefix: "Queue", output: "QueuePages.swift"),
   "posthouse/credential/v1/credential.proto": NamingRule(
     module: .credential, prefix: "Encoded", output: "Credential.swift"),
   "posthouse/trust/v1/trust.proto": NamingRule(
