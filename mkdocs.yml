@@ -126,6 +126,7 @@ nav:
           - By symptom: operating/runbooks/README.md
           - operating/slow-calls.md
           - operating/failed-jobs.md
+          - operating/many-skills.md
           - operating/runbooks/connections.md
           - operating/runbooks/node-not-ready.md
           - operating/failures.md

@@ -35,7 +35,8 @@ extension Shell {
       untilUnixNs: 172_800_000_000_000,
       tenant: "acme@peer", agent: "a/b", workerVersion: "2")
     let wanted = AdminChangeQueueRequest(
-      name: "a/b", change: "purge_selected", selection: selection, dryRun: true)
+      name: "a/b", change: "purge_selected", selection: selection, dryRun: true,
+      acceptsRunning: true)
     #expect(try shell.changes() == [wanted])
     #expect(shell.run("queue purge a/b \(others)") == .refused)
   }

@@ -45,6 +45,12 @@ private struct EchoLink: TenantLink {
     }
   }
 
+  @Test("A node that ignores the limit of skills is reported") func ignoredLimit() {
+    let shell = answering(AdminTenantLimits())
+    #expect(shell.run("tenant quota acme --skills 5") == .failed)
+    #expect(shell.terminal.error.contains("upgrade"))
+  }
+
   @Test("No percentile exceeds the longest call") func percentiles() {
     let figures = AdminQueueFigures(
       ran: AdminDurations(counts: [0, 2], sumUs: 4_600),

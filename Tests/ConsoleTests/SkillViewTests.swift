@@ -42,13 +42,31 @@ struct SkillViewTests {
     #expect(problems == [nil, "no worker", "no worker", "never served", "dead letters"])
   }
 
+  @Test("A merged page ends where the first node's page is cut")
+  func mergedPages() {
+    func page(_ names: String, next: String = "") -> AdminListQueuesResponse {
+      AdminListQueuesResponse(
+        queues: names.map { AdminQueue(name: "\($0)", waiting: 1) }, next: next)
+    }
+    let pages = [page("ac", next: "c"), page("bcz"), page("de", next: "e")]
+    let merged = AdminListQueuesResponse(merging: pages, rows: 9)
+    #expect(merged.queues.map { "\($0.name)\($0.waiting)" } == ["a1", "b1", "c2"])
+    #expect(merged.next == "c")
+    #expect(AdminListQueuesResponse(merging: pages, rows: 2) == page("ab", next: "b"))
+    #expect(AdminListQueuesResponse(merging: [page("b"), page("a")], rows: 2) == page("ab"))
+  }
+
   @Test("Many skills with one problem do not hide a skill with another")
   func reservedPlaces() {
-    let many = (1...300).map { queue("s\($0)", waiting: UInt64($0), .init(longestWaitNs: 1)) }
-    let ranked = QueueRanking.first(
-      of: many + [queue("a", .init()), queue("z", .init(unserved: true))])
+    let many = (1...900).map { queue("s\($0)", waiting: UInt64($0), .init(longestWaitNs: 1)) }
+    var ranking = QueueRanking()
+    for skill in [queue("a", .init()), queue("z", .init(unserved: true))] + many + many {
+      ranking.offer(skill)
+    }
+    let ranked = ranking.entries
+    #expect(Set(ranked.map(\.name)).count == ranked.count)
     #expect(ranked.count == ConsoleLimits.queues)
-    #expect(ranked.first?.name == "acme/s300")
+    #expect(ranked.first?.name == "acme/s900")
     #expect(ranked.last?.name == "acme/z")
   }
 

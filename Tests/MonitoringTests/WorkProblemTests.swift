@@ -7,8 +7,11 @@ import Testing
 struct WorkProblemTests {
   @Test("A line names the greatest problems and counts the others")
   func summary() {
-    let lines = WorkProblem.summaries(
-      of: (1...9).map { WorkProblem(deadLetters: $0, of: "a/s\($0)") })
+    var problems = WorkProblems()
+    for count: UInt64 in [3, 8, 1, 2, 9, 4, 7, 6, 5] {
+      problems.add(WorkProblem(deadLetters: count, of: "a/s\(count)"))
+    }
+    let lines = problems.summaries
     let text =
       "a/s9 has 9 dead letters; a/s8 has 8 dead letters; a/s7 has 7 dead letters; and 6 more"
     #expect(lines.map(\.text) == [text])

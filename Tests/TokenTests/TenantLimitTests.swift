@@ -59,6 +59,51 @@ import Testing
     #expect(rows.count == 1 && later == .unlimited)
   }
 
+  @Test("The limit of skills changes no released row, outlives a restart, and ends with its tenant")
+  mutating func skills() throws {
+    let key = try bench.tenant("acme")
+    #expect(try bench.fault(key, .setSkillLimit(org: "acme", 9)) == .forbidden)
+    _ = try bench.admin(Self.change { $0.storedBytes = 100 })
+    let before = bench.disk[.tokens] ?? [:]
+    _ = try bench.admin(.setSkillLimit(org: "acme", 5))
+    let written = (bench.disk[.tokens] ?? [:]).filter { before[$0.key] != $0.value }
+    #expect(written.keys.map(\.last) == [RowKind.skillLimitSuffix])
+    _ = try bench.admin(Self.change { $0.storedBytes = 0 })
+    bench.restart()
+    #expect(bench.engine.limitedTenants.map(\.skills) == [5] && bench.engine.damagedRows == 0)
+    _ = try bench.admin(.deleteTenant(org: "acme"))
+    #expect(written.keys.allSatisfy { bench.disk[.tokens]?[$0] == nil })
+    bench.pass(.seconds(1))
+    _ = try bench.tenant("acme")
+    // An older node leaves the row behind.
+    bench.disk[.tokens]?.merge(written) { $1 }
+    bench.restart()
+    #expect(bench.engine.limitedTenants.isEmpty)
+  }
+
+  @Test("A failed node's skills are not counted twice")
+  func skillsOfNodes() {
+    let other = NodeID(2)
+    var board = LimitBoard(own: NodeID(1), run: 1)
+    board.setOwn(skills: [7: 40])
+    board.receive(
+      limits: [.init(key: 7, revision: 1, value: .init(.none, .unlimited, skills: 99))], stored: [],
+      skills: [.init(key: 7, revision: 1, value: 60)], run: 2, from: other, slots: 9, at: .zero)
+    #expect(board.skillsElsewhere == [7: 60])
+    #expect(board.decide(at: .zero) { _ in other }.skillLimits == [7: 99])
+    board.receive(slots: [other: 1], at: .zero + .minutes(1))
+    #expect(board.skillsElsewhere.isEmpty)
+  }
+
+  @Test("A tenant's further pages are spaced out, and only a flood of them is refused")
+  func continuations() {
+    var budget = InspectionBudget()
+    let delays = (0..<100).compactMap { _ in budget.delayContinuation(for: TenantID(1), at: .zero) }
+    #expect(delays == (0...80).map { Interval.milliseconds(25 * $0) })
+    #expect(budget.delayContinuation(for: TenantID(2), at: .zero) == .seconds(0))
+    #expect(budget.delayContinuation(for: TenantID(1), at: .zero + .seconds(3)) == .seconds(0))
+  }
+
   @Test("Two spellings of a channel's name have a retention each")
   mutating func spellings() throws {
     _ = try bench.tenant("acme")

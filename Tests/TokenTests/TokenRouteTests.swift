@@ -36,6 +36,7 @@ import Testing
     Row(named: .resumeTenant(org: "acme")), Row(named: .deleteTenant(org: "acme")),
     Row(named: .recreateTenant(org: "acme", withKey: true)),
     Row(named: .limits(org: "acme")), Row(named: .changeLimits(org: "acme", LimitsChange())),
+    Row(named: .skillLimit(org: "acme")), Row(named: .setSkillLimit(org: "acme", 9)),
     Row(named: .setQuota(org: "acme", TokenQuota(messagesPerDay: 1))),
     Row(.listTenants(after: "a", limit: 5), .everyNode, .everyNode),
     Row(named: .grant(channel: channel, org: "zeta")),
@@ -122,7 +123,7 @@ import Testing
   @Test("Every action has its tenant, or is its caller's, or every node's")
   func table() {
     // One row at least of each of the actions.
-    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 58)
+    #expect(Set(Self.rows.map { Self.kind($0.action) }).count == 60)
     for row in Self.rows {
       let admin = TokenRequest(.admin(actor: "a"), row.action)
       #expect(admin.subject == row.admin && admin.home == nil, "\(row.action)")

@@ -92,6 +92,7 @@ import Testing
     .account(tenant, nil), .account(tenant, key), .keyCreated(key, apiKey: "sk"),
     .keys([key]), .key(key), .principal(TokenRouteTests.principal, [.usage]), .proven(proven),
     .liveTokens(7, until: Instant(nanoseconds: 9)), .grantsDropped(4), .limits(.unlimited),
+    .skillLimit(9),
     .token("jwt", expiresAt: Instant(nanoseconds: 4), .all),
     .channel(channel, created: true), .channels([channel], next: ""), .grants([grant]),
     .grant(grant), .inviteCreated(invite, token: "skt"), .invites([invite]), .invite(invite),
@@ -120,7 +121,7 @@ import Testing
 
   @Test("Every reply and every refusal comes over as it was")
   func answers() throws {
-    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 36)
+    #expect(Set(Self.replies.map { String("\($0)".prefix { $0 != "(" }) }).count == 37)
     var all = Self.replies.map { TokenAnswer.done(.success($0)) }
     all += FaultCode.allCases.map { .done(.failure(Fault($0, "because \($0)"))) }
     all.append(.notOwner(revision: 8))
@@ -138,7 +139,9 @@ import Testing
   @Test("Requests and replies keep the bytes that older nodes read")
   func releasedBytes() {
     func isReleased(_ value: Any) -> Bool {
-      !["getKeySkills", "setKeySkills", "proveExporter", "keySkills"].contains {
+      ![
+        "getKeySkills", "setKeySkills", "proveExporter", "keySkills", "skillLimit", "setSkillLimit",
+      ].contains {
         "\(value)".hasPrefix($0)
       }
     }

@@ -198,3 +198,16 @@ tests:
           - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1, state: down}
             exp_annotations: {summary: "n1 does not reach a peer cluster; run posthouse federation ls"}
       - {alertname: PosthousePeerDown, eval_time: 30m, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'posthouse_loop_longest_turn_seconds{namespace="ns",service="posthouse-nodes",instance="n1",loop="0"}'
+        values: 0.4x20 0.01x20
+      - series: 'posthouse_loop_longest_turn_seconds{namespace="ns",service="posthouse-nodes",instance="n2",loop="0"}'
+        values: 0.01x18 3x2 0.01x20
+    alert_rule_test:
+      - alertname: PosthouseLongTurns
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1, loop: "0"}
+            exp_annotations: {summary: "loop 0 of n1 keeps stalling its work for over 250 ms"}
+      - {alertname: PosthouseLongTurns, eval_time: 30m, exp_alerts: []}

@@ -67,7 +67,7 @@ class Scene(contextlib.ExitStack):
 
     def audited(self):
         entries = map(json.loads, pathlib.Path(self.node.data, "audit.log").read_text().splitlines())
-        return [entry for entry in entries if entry["action"].startswith("queue.")]
+        return [entry for entry in entries if entry["action"].startswith("queue.") and entry["outcome"] != "begun"]
 
     def send(self, token, **fields):
         """Returns the code with which the tenants' service answers a ChangeQueueRequest."""
@@ -154,8 +154,11 @@ def refusals(s):
         {"change": "purge_selected"},
         {"change": "purge_selected", "selection": {"tenant": "acme"}},
         {"change": "pause", "id": "ab" * 16},
+        {"change": "follow"},
+        {"change": "follow", "running": [{"ticket": 1}, {"ticket": 2}]},
     ]:
         s.same(f"ChangeQueue refuses {fields}", s.send(s.key, **fields), "bad_request")
+    s.same("an unknown ticket", s.send(s.key, change="follow", running=[{"ticket": 1}]), "unavailable")
     s.same("nothing has changed", (s.count("--failed"), s.show()["paused"]), (5, False))
     s.same("an unknown queue cannot be paused", s.operator.run("pause", "acme/none").returncode, NOT_FOUND)
 

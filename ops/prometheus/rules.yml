@@ -37,6 +37,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GiB free; below disk.min_free it refuses messages"
+      - alert: PosthouseLongTurns
+        expr: posthouse_loop_longest_turn_seconds > 0.25
+        for: 10m
+        annotations:
+          summary: "loop {{ $labels.loop }} of {{ $labels.instance }} keeps stalling its work for over 250 ms"
       - alert: PosthouseTenantNearLimit
         expr: posthouse_tenants_near_limit > 0
         for: 15m
