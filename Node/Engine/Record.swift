@@ -171,9 +171,17 @@ public enum RecordReader {
   public static func read(
     _ row: Row, channel: ChannelID, _ body: (UInt64, RecordMessage) -> Void
   ) throws(RecordError) -> RecordHeader {
+    try read(row, channel: channel, where: { _ in true }, body)
+  }
+
+  /// The same for some of the sequences. The other messages are not copied.
+  public static func read(
+    _ row: Row, channel: ChannelID, where isWanted: (UInt64) -> Bool,
+    _ body: (UInt64, RecordMessage) -> Void
+  ) throws(RecordError) -> RecordHeader {
     guard let key = RecordKey.parse(row.key), key.channel == channel else { throw .misplaced }
     return try unsafe row.value.withUnsafeBufferPointer { b throws(RecordError) in
-      try unsafe read(UnsafeRawBufferPointer(b), channel: channel, first: key.first, body)
+      try unsafe read(UnsafeRawBufferPointer(b), channel: channel, first: key.first, isWanted, body)
     }
   }
 
@@ -216,7 +224,7 @@ public enum RecordReader {
   }
 
   private static func read(
-    _ b: UnsafeRawBufferPointer, channel: ChannelID, first: UInt64,
+    _ b: UnsafeRawBufferPointer, channel: ChannelID, first: UInt64, _ isWanted: (UInt64) -> Bool,
     _ body: (UInt64, RecordMessage) -> Void
   ) throws(RecordError) -> RecordHeader {
     let header = try unsafe head(UnsafeRawBufferPointer(b), channel: channel)
@@ -239,7 +247,7 @@ public enum RecordReader {
     for _ in 0..<header.count {
       let length = unsafe Int(
         UInt32(bigEndian: b.loadUnaligned(fromByteOffset: at + 39, as: UInt32.self)))
-      unsafe body(sequence, message(b, at, length))
+      if isWanted(sequence) { unsafe body(sequence, message(b, at, length)) }
       at += RecordHeader.messageHead + length
       sequence += 1
     }

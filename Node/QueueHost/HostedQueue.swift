@@ -7,368 +7,405 @@ import Grpc
 import NodeCore
 import Queue
 
-/// Runs one `QueueEngine` on its log, a channel of this shard. Any failure discards both: the clients attach again, and a new
-/// engine reads the log.
+/// Runs one `QueueEngine` on its log. Any failure discards both: the clients attach again, and a new engine reads the log.
 final class HostedQueue: @unchecked Sendable {
-  private enum Phase {
+  enum Phase: Equatable {
+    /// In the phases `new` and `opened`, the queue waits at a gate of `QueueLoader`.
+    case new
     /// The channel is being loaded, or has writes of an earlier engine under way.
-    case waiting(until: Instant)
-    case reading
+    case opening(since: Instant)
+    case opened
+    /// `end`: the sequence behind the stored entries.
+    case loading(end: UInt64)
     case serving
     case dropped
   }
-  /// Entries that one turn of the loop replays.
-  private static let replayBatch = 4_096
 
-  /// The shard outlives its queues.
+  /// Mails of the inbox that one job takes.
+  private static let mailBatch: Int = 128
+  /// A log that takes longer to open waits for its slot's quorum, and lets the loads of other slots pass.
+  private static let gateTimeout: Interval = .milliseconds(500)
+  /// The memory of this object and of its channel.
+  private static let ownBytes: Int = 2 << 10
+  /// Bytes by which the queue's memory may change between two ticks before the node's budget hears of it.
+  private static let memoryTolerance: Int = 16 << 10
+
+  /// The shard holds the host, and outlives its queues.
   @safe private unowned(unsafe) let shard: Shard
-  private unowned let host: QueueHost
-  let channel: ChannelRef
-  /// Its session at the shard's engine. The subscription keeps the channel in memory, and tells of its end.
-  let session: SessionID
+  @safe private unowned(unsafe) let host: QueueHost
+  let record: QueueRecord
+  let log: LogChannel
   var engine: QueueEngine {
     unsafeAddress { unsafe UnsafePointer(boundEngine.address) }
     unsafeMutableAddress { unsafe boundEngine.address }
   }
   private let boundEngine: LoopBound<QueueEngine>
   private let responses: ResponseSender
+  private let payloads: QueuePayloads
+  private(set) var lane: HostedLane?
+  private(set) var phase: Phase = .new
   var clients: Set<UInt64> = []
-  /// `QueueHost` will call `advance` at the end of the turn.
-  var isMarked = false
-  /// The calls of its history in the host's sum.
-  var countedCalls: Int = 0
-  /// The effects of its load, with the first report, have been carried out.
-  var isLoaded = false
-  /// The catalogue's last news from this engine is `listed`.
-  private(set) var isListed = false
-  private var phase: Phase
-  /// Empty but in the phase `reading`.
-  private var loader = LogLoader(0..<0)
-  private var indexer = LogIndexer()
-  /// Mail that waits for `serving`, and its bytes.
-  private var early: [QueueMail] = []
-  private var earlyBytes = 0
-  /// The engine's totals at the last `takeGrowth`.
-  private var takenTotals = QueueFacts.Totals()
-  /// The first of the latest ticks at which the engine was idle.
-  private var idleSince: Instant?
-  /// Operators' changes that are not durable yet.
-  private var changes: [UInt64: (Result<Int, Fault>) -> Void] = [:]
-  private var lastChange: UInt64 = 0
-  private let isLane: Bool
-  /// A lane's stream to its main queue, while the engine wants one.
-  private var follower: LaneFollower?
-  /// Set while the ring does not allow this lane.
-  private var drain: LaneDrain?
-  private var now: Now { shard.loop.now }
+  /// The gates whose capacity its load uses.
+  var gates: [QueueLoader.Gate] = []
+  /// A client, an operator or the catalogue has asked for the queue.
+  var isAwaited: Bool = false
+  /// `QueueTally` has all its events.
+  var isTallied: Bool = true
+  private var inbox = QueueInbox()
+  private var commands = QueueCommands()
+  private var idleLife: IdleLife
+  private var vacancy = Vacancy()
+  /// Each is set while `step`, `tick` or `work` is about to run.
+  private var isMarked: Bool = false
+  private var isTickPlanned: Bool = false
+  private var isWorkPlanned: Bool = false
+  /// A client has sent a request since the last tick.
+  private var hasTraffic: Bool = false
+  private var now: Now { record.stub?.timeOfLoad(at: shard.loop.now) ?? shard.loop.now }
 
-  init(
-    _ name: QueueName, _ channel: ChannelRef, session: SessionID, on shard: Shard,
-    of host: QueueHost
-  ) {
+  init(_ record: QueueRecord, _ log: LogChannel, on shard: Shard, of host: QueueHost) {
     self.shard = shard
     self.host = host
-    self.channel = channel
-    self.session = session
-    isLane = name.lane != nil
+    self.record = record
+    self.log = log
     responses = ResponseSender(on: shard)
+    payloads = QueuePayloads(of: record.name.tenant, on: shard)
+    idleLife = IdleLife(unusedSince: record.unusedSince.take())
+    let now: Now = record.stub?.timeOfLoad(at: shard.loop.now) ?? shard.loop.now
     boundEngine = LoopBound(
-      QueueEngine(name, firstLease: Random.uint64(), at: shard.loop.now), on: shard.loop)
-    phase = .waiting(until: shard.loop.now.monotonic + .seconds(Int64(Limits.publishHoldSeconds)))
+      QueueEngine(record.name, firstLease: Random.uint64(), seed: Random.uint64(), at: now),
+      on: shard.loop)
+    if record.name.lane != nil { lane = HostedLane(self, on: shard) }
   }
 
-  var isServing: Bool { if case .serving = phase { true } else { false } }
-  private var isDropped: Bool { if case .dropped = phase { true } else { false } }
-  var exists: Bool { engine.exists }
-
-  /// Returns the events since the last call.
-  func takeGrowth() -> QueueFacts.Totals {
-    let totals = engine.totals
-    return totals - exchange(&takenTotals, with: totals)
+  var place: Int { log.session.index }
+  var isServing: Bool { phase == .serving }
+  var isDropped: Bool { phase == .dropped }
+  private var isLoading: Bool { if case .loading = phase { true } else { false } }
+  var exists: Bool { inPlace(&engine) { $0.exists } }
+  var memoryBytes: Int {
+    Self.ownBytes + inbox.bytes
+      + inPlace(&engine) { $0.memoryBytes + $0.history.usage.calls * QueueHistories.callBytes }
   }
 
   // MARK: loading
 
-  func begin() {
-    shard.engine.receiveSubscribe(
-      session, kind: .router, principal: .anyone, channel: channel, start: .live, at: now)
-    shard.runEffects()
+  func open() {
+    phase = .opening(since: now.monotonic)
+    host.loaded.wake(self)
+    log.open()
   }
 
-  private func readIfQuiescent() {
-    guard case .waiting = phase, let sequences = shard.engine.holdLog(channel.id) else { return }
-    phase = .reading
-    loader = LogLoader(sequences)
-    load(before: sequences.upperBound)
-  }
-
-  /// Takes the next step of the load: a read, or a batch of the replay.
-  private func load(before end: UInt64) {
-    guard loader.unread.isEmpty else {
-      return read(.end(of: loader.unread)) { [self] entries in
-        loader.receive(entries)
-        load(before: end)
-      }
+  private func continueOpening() {
+    guard case .opening(let since) = phase else { return }
+    if log.hold() != nil {
+      phase = .opened
+      host.loader.receiveOpened(self)
+    } else if now.monotonic - since >= .seconds(Int64(Limits.publishHoldSeconds)) {
+      host.drop(self, NodeEngine.noQuorum)
+    } else if now.monotonic - since >= Self.gateTimeout {
+      host.loader.leaveGates(self)
     }
-    for _ in 0..<Self.replayBatch {
-      guard let entry = loader.nextEntry() else {
-        loader = LogLoader(0..<0)
-        indexer.resume(at: end)
-        return serve(from: end)
-      }
-      indexer.replay(entry)
-      do throws(Fault) { try engine.replay(entry.summary, sequence: entry.sequence, at: now) } catch
-      {
-        return failReading(error)
-      }
-    }
-    shard.loop.post { [self] in if !isDropped { load(before: end) } }
   }
 
-  private func serve(from sequence: UInt64) {
-    phase = .serving
-    engine.begin(at: now, nextSequence: sequence)
-    if isLane { followRing() }
-    for mail in exchange(&early, with: []) { receive(mail) }
-    host.mark(self)
+  func load() {
+    guard let sequences = log.hold() else { return host.drop(self, .queueMoves) }
+    phase = .loading(end: sequences.upperBound)
+    updateSpace()
+    let totals: QueueFacts.Totals = host.histories.totals(of: record.name)
+    host.tally.resume(self, from: totals)
+    engine.inherit(host.histories.take(record.name), totals: totals)
+    engine.load(sequences, usesCheckpoint: record.usesCheckpoint, at: now)
+    mark()
   }
 
-  private func read(
-    _ part: LogReader.Part, _ then: @escaping @Sendable (LogReader.Entries) throws(Fault) -> Void
-  ) {
-    shard.node.readRepairing { [channel] (store) throws(Fault) in
-      try LogReader(channel: channel).read(part, in: store)
-    } then: { [self, loop = shard.loop] _, entries in
-      loop.post { [self] in
-        if isDropped { return }
-        do throws(Fault) { try then(entries.get()) } catch { failReading(error) }
+  private func start(_ read: LogRead) {
+    // A load sends nothing to clients, so it does not wait for those that are behind.
+    if isLoading { return host.reads.add(read, of: self) { self.receive($0, of: read) } }
+    payloads.admitRead { [self] in
+      host.reads.add(read, of: self) { [self] result in
+        payloads.finishRead(bytes: (try? result.get())?.reduce(0) { $0 + $1.bytes.count } ?? 0)
+        receive(result, of: read)
       }
     }
   }
 
-  private func failReading(_ fault: Fault) {
+  private func receive(_ result: Result<LogReader.Entries, Fault>, of read: LogRead) {
+    switch result {
+    case .failure(let fault): fail(fault)
+    case .success(let entries):
+      if case .loading(let end) = phase, let last = entries.last, last.sequence + 1 == end {
+        idleLife.receive(lastEntry: last.bytes, at: now)
+      }
+      engine.receiveRead(read, entries, at: now)
+      host.loaded.wake(self)
+      advance()
+    }
+  }
+
+  private func fail(_ fault: Fault) {
     shard.node.log.error(
-      "queue's log cannot be read", ["queue": .of(engine.name.description), "why": .of(fault)])
+      "queue's log cannot be read", ["queue": .of(record.name.description), "why": .of(fault)])
+    if fault.code == .damaged { record.usesCheckpoint = isServing ? false : !record.usesCheckpoint }
     host.drop(self, fault)
+  }
+
+  private func serve() {
+    phase = .serving
+    record.usesCheckpoint = true
+    if let stub = record.stub.take() { engine.resume(from: stub, at: now) }
+    host.table.setStanding(exists ? .stored : .unknown, of: record)
+    if !exists { host.table.withdraw(record, isGone: true) }
+    host.loader.finish(record)
+    lane?.followRing()
+    // The calls whose time has come during the unloading end before anybody sees them.
+    engine.receiveTick(at: now)
+    for done in exchange(&commands.loads, with: []) { done(.success(self)) }
+    mark()
+    if inbox.isEmpty { planTick() }
   }
 
   // MARK: inputs
 
-  func receive(_ mail: QueueMail) {
-    guard isServing else {
-      if case .request(_, let request) = mail {
-        earlyBytes +=
-          Limits.queuePieceCost + (request.piece?.data.count ?? 0) + request.listing.count
-      }
-      early.append(mail)
-      if earlyBytes > Limits.queueLoadingBytes {
-        host.drop(self, Fault(.unavailable, "the queue is being loaded"))
-      }
-      return
+  /// `defers`: the turn has had enough mail of this kind.
+  func receive(_ mail: QueueMail, defers: Bool = false) {
+    if isServing, inbox.isEmpty, !defers {
+      if !isMarked { updateSpace() }
+      deliver(mail)
+      return mark()
     }
-    if !isMarked { updateSpace() }
+    inbox.append(mail)
+    host.table.countMemory(of: record, tolerance: Self.memoryTolerance)
+    if isServing { return mark() }
+    let isShort: Bool = shard.memoryLevels[record.name.tenant] == .exhausted
+    if inbox.bytes > (isShort ? Limits.queueStreamWindow : Limits.queueLoadingBytes) {
+      // The load goes on, or clients that repeat their requests could keep it from ever ending.
+      inbox = QueueInbox()
+      for id in clients.sorted() {
+        host.loaded.refuse(id, Fault(.unavailable, "the queue is being loaded"))
+      }
+    }
+  }
+
+  private func deliver(_ mail: QueueMail) {
     switch mail {
     case .attach(let id, _, let client, let open):
-      guard drain == nil || engine.facts(at: now).hasCallsOfClients else {
-        // The stream must not hear of its end before `attach` has returned.
-        return shard.loop.post { [host, name = engine.name] in host.end(id, .noLane(name)) }
-      }
-      engine.attach(id, client, open, heartbeat: host.heartbeat(of: id), at: now)
-    case .request(let id, let request): engine.receive(request, from: id, at: now)
+      do throws(Fault) { try attach(id, client, open) } catch { host.loaded.refuse(id, error) }
+    case .request(let id, let request):
+      if !exchange(&hasTraffic, with: true) { host.planner.noteTraffic(of: record.tenant) }
+      engine.receive(request, from: id, at: now)
     case .detach(let id): engine.detach(id, at: now)
     case .response, .end, .heartbeat: invariantFailure("a queue gets mail that is not for it")
     }
-    host.mark(self)
+  }
+
+  private func attach(_ id: UInt64, _ client: QueueClient, _ open: QueueRequest) throws(Fault) {
+    guard lane?.acceptsClients != false else { throw .noLane(record.name) }
+    // A main queue refuses another tenant in the same words whether or not it exists.
+    if !exists, lane != nil || client.tenant == record.name.tenant {
+      try host.table.admit(toNew: record, isWorker: open.worker != 0)
+    }
+    engine.attach(id, client, open, heartbeat: host.loaded.heartbeat(of: id), at: now)
+    inPlace(&engine) { idleLife.noteUse(of: $0) }
+    vacancy.noteVisit()
   }
 
   private func updateSpace() {
-    engine.isFull = inPlace(&shard.engine) { $0.isFull(channel) }
-    engine.diskSpace = DiskSpace(of: shard)
+    engine.isFull = log.isTenantFull
+    engine.diskSpace = log.diskSpace
+    engine.memory = shard.memoryLevels[record.name.tenant]
   }
 
   func receive(_ event: SessionEvent<ChannelRef>) {
     switch event {
     case .answer(_, _, _, .accepted(let sequence, _)):
+      payloads.noteCommit()
       engine.receiveCommit(sequence: sequence)
-      host.mark(self)
+      mark()
     case .answer(_, _, _, .refused(let fault, _)), .subscribed(_, _, _, let fault?),
       .end(let fault):
       host.drop(self, fault)
-    case .subscribed: readIfQuiescent()
+    case .subscribed: continueOpening()
     default: break
     }
   }
 
-  func change(
-    _ change: QueueEngine.Change, _ done: @escaping (Result<Int, Fault>) -> Void
-  ) {
-    if case .retry(let selection) = change, drain != nil, engine.count(selection) > 0 {
-      return done(.failure(Fault(.conflict, "lane \(engine.name) is closed, and has no workers")))
-    }
-    lastChange += 1
-    changes[lastChange] = done
-    engine.change(change, token: lastChange, at: now)
-    host.mark(self)
+  func repeatReport() {
+    engine.repeatReport()
+    if isServing { mark() }
   }
 
-  func tick() {
-    if case .waiting(let end) = phase {
-      return now.monotonic < end ? readIfQuiescent() : host.drop(self, NodeEngine.noQuorum)
+  // MARK: operators
+
+  func whenServing(_ done: @escaping (Result<HostedQueue, Fault>) -> Void) {
+    vacancy.noteVisit()
+    if isServing { done(.success(self)) } else { commands.loads.append(done) }
+  }
+
+  /// Requires `isServing`, as does `change`.
+  func search(
+    _ query: PageQuery, token: UInt64, _ done: @escaping (Result<PagedRows, Fault>) -> Void
+  ) {
+    guard inPlace(&engine, { $0.needsSearch(query) }) else { return done(.success(PagedRows())) }
+    commands.searches[token] = done
+    engine.search(query, token: token, at: now)
+    mark()
+  }
+
+  func change(
+    _ change: QueueEngine.Change, token: UInt64, _ done: @escaping (Result<Int, Fault>) -> Void
+  ) {
+    if case .retry(let selection) = change, lane?.isDraining == true {
+      let refusal = Fault(.conflict, "lane \(record.name) is closed, and has no workers")
+      return self.change(.count(selection), token: token) { count in
+        done(count.flatMap { $0 > 0 ? .failure(refusal) : .success(0) })
+      }
     }
-    guard isServing else { return }
+    commands.changes[token] = done
+    engine.change(change, token: token, at: now)
+    mark()
+  }
+
+  // MARK: jobs
+
+  /// Follows each input.
+  func mark() {
+    if !isDropped, !exchange(&isMarked, with: true) { host.planStep(of: self) }
+  }
+
+  /// Whether `step` has more to do than to carry out the effects of inputs.
+  var hasMail: Bool { isServing && !inbox.isEmpty }
+
+  func step() {
+    isMarked = false
+    if hasMail {
+      updateSpace()
+      for _ in 0..<Self.mailBatch {
+        guard let mail = inbox.pop() else { break }
+        deliver(mail)
+      }
+      if hasMail { mark() }
+    }
+    advance()
+  }
+
+  private func planWork() {
+    if exchange(&isWorkPlanned, with: true) { return }
+    host.planner.add(isLoading && isAwaited ? .awaited : .background, of: record.tenant) { [self] in
+      isWorkPlanned = false
+      if isDropped { return }
+      updateSpace()
+      engine.work(at: now)
+      host.loaded.wake(self)
+      advance()
+    }
+  }
+
+  func planTick() {
+    if exchange(&isTickPlanned, with: true) { return }
+    host.planner.add(.routine, of: record.tenant) { [self] in
+      isTickPlanned = false
+      if isServing { tick() } else { continueOpening() }
+    }
+  }
+
+  private func tick() {
+    hasTraffic = false
     updateSpace()
-    let oldest: UInt64? = inPlace(&shard.engine) { $0.channelState(channel.id)?.oldest }
-    if let oldest { indexer.forget(before: oldest) }
     engine.receiveTick(at: now)
     if !shard.ended.tenants.isEmpty {
       engine.dismissTenants(where: { shard.ended.tenants.contains(TenantID(org: $0)) }, at: now)
     }
-    if isLane { followRing() }
-    if !isMarked { advance() }
+    lane?.followRing()
+    advance()
     guard isServing else { return }
-    if drain != nil { return finishDrain() }
-    idleSince = inPlace(&engine) { $0.isIdle } ? idleSince ?? now.monotonic : nil
-    guard let expiry, now.monotonic >= expiry else { return }
-    // The catalogue may have asked whether the queue exists.
-    if !exists { advance() }
-    host.retireHistory(of: self)
-    erase(.queueMoves)
+    if exists { host.table.setStanding(.stored, of: record) }
+    host.histories.count(self)
+    host.table.countMemory(of: record)
+    if let lane, lane.isDraining, !lane.finishDrain(at: host) { return }
+    let isVacant: Bool = clients.isEmpty && commands.isEmpty
+    if isVacant { vacancy.noteVacant(at: now.monotonic) } else { vacancy.noteVisit() }
+    guard !isMarked, !isWorkPlanned, commands.isEmpty else { return }
+    idleLife.tick(&engine, at: now)
+    if engine.effects.isEmpty { rest() } else { mark() }
   }
 
-  /// When the queue is erased unless it is used.
-  private var expiry: Instant? {
-    guard let idleSince, exists else { return idleSince }
-    return engine.idleSeconds > 0 ? idleSince + .seconds(Int64(engine.idleSeconds)) : nil
-  }
-
-  /// After `tick`; nil: the queue needs the next one.
-  var sleep: QueueSleep? {
-    guard isServing, !isMarked, drain == nil, var sleep = inPlace(&engine, { $0.sleep(at: now) })
-    else { return nil }
-    sleep.end(by: expiry)
-    return sleep
-  }
-
-  private func erase(_ fault: Fault) {
-    host.drop(self, fault, reloads: false)
-    if engine.hasLog { host.deleteLog(of: engine.name) }
-  }
-
-  // MARK: lanes
-
-  /// Closes a lane that the ring does not allow, which returns its waiting calls to their callers.
-  private func followRing() {
-    guard !shard.regions.hasLane(engine.name) else {
-      // A new stream brings the main queue's word on whether the lane is open.
-      if drain.take() != nil { follower.take()?.close() }
-      return
+  /// Erases the queue, unloads it or puts it to sleep, as far as its state allows.
+  private func rest() {
+    let time: Instant = now.monotonic
+    let expiry: Instant = inPlace(&engine) { idleLife.expiry(of: $0) } ?? .distantFuture
+    if expiry <= time {
+      host.histories.keep(of: self, isErased: true)
+      return host.erase(self, .queueMoves)
     }
-    drain = drain ?? LaneDrain(at: now.monotonic)
-    engine.receiveMain(QueueResponse(kind: .config, lanesClosed: true), at: now)
-  }
-
-  /// Erases a lane that has drained. Dead letters keep it, unless the tenant's data must leave the region.
-  private func finishDrain() {
-    let name = engine.name
-    let facts = engine.facts(at: now)
-    let isBound = shard.regions[name.tenant]?.isBound == true
-    guard
-      drain?.isOver(facts, hasClients: !clients.isEmpty, isBound: isBound, at: now.monotonic)
-        == true
-    else { return }
-    if facts.dead > 0, !isBound {
-      for id in clients.sorted() {
-        engine.detach(id, at: now)
-        host.end(id, .noLane(name))
+    var sleep: QueueSleep? = inPlace(&engine) { $0.sleep(at: now) }
+    if clients.isEmpty, inPlace(&engine, { $0.mayUnload }) {
+      guard log.isQuiet else { return }
+      let timer: Instant = min(inPlace(&engine) { $0.nextTimer } ?? .distantFuture, expiry)
+      let end: Instant = vacancy.end(
+        calls: engine.facts(at: now).storedCalls, nextTimer: timer, memory: engine.memory,
+        isCrowded: host.loaded.isCrowded, at: time)
+      if end <= time {
+        record.unusedSince = idleLife.unusedSince
+        return host.unload(self, until: timer)
       }
-      return
+      // Its ticks would only count the time for which the last owner's workers are expected.
+      if !vacancy.wasVisited, end <= time + Vacancy.shortestStay { sleep = sleep ?? QueueSleep() }
+      sleep?.end(by: min(end, timer))
     }
-    if facts.dead + facts.running > 0 {
-      shard.node.log.warn(
-        "erasing a lane with calls, as its tenant is bound to a region",
-        [
-          "lane": .of(name.description), "running": .of(facts.running),
-          "dead_letters": .of(facts.dead),
-        ])
-    }
-    erase(.noLane(name))
-  }
-
-  private func followMainQueue() {
-    let state = inPlace(&engine) { $0.followState }
-    if state == .none {
-      follower.take()?.close()
-    } else if let follower {
-      follower.report(state)
-    } else {
-      follower = LaneFollower(of: engine.name, in: state, on: shard) { [unowned self] in
-        receiveMain($0)
-      }
-    }
-  }
-
-  private func receiveMain(_ response: QueueResponse) {
-    var response = response
-    if drain != nil { response.lanesClosed = true }
-    engine.receiveMain(response, at: now)
-    host.mark(self)
+    sleep?.end(by: expiry)
+    if let sleep { host.loaded.put(self, to: sleep) }
   }
 
   // MARK: effects
 
-  func advance() {
-    guard isServing else { return }
+  private func advance() {
+    guard isServing || isLoading else { return }
+    guard shard.mayWrite(to: log.channel) else { return host.drop(self, .queueMoves) }
     engine.advance(at: now)
-    for effect in exchange(&engine.effects, with: []) where isServing { run(effect) }
-    if isLane, isServing { followMainQueue() }
+    for effect in exchange(&engine.effects, with: []) where !isDropped { run(effect) }
+    if isLoading, inPlace(&engine, { $0.isLoaded }) { serve() }
+    if isDropped { return }
+    if isServing { lane?.followMainQueue() }
+    if inPlace(&engine, { $0.hasWork }) { planWork() }
+    payloads.noteAdvance()
+    host.tally.noteChange(of: self)
+    host.table.countMemory(of: record, tolerance: Self.memoryTolerance)
   }
 
   private func run(_ effect: QueueEffect) {
     switch effect {
     case .append(let bytes):
-      let entry = Publication(
-        frame: framed(indexer.append(bytes)), hasSuffix: false, type: 0,
-        durability: shard.durability, token: 1)
-      shard.meter(channel.tenant)
-      shard.engine.receivePublish(
-        session, kind: .router, principal: .anyone, channel: channel, entry, at: now)
-      shard.runEffects()
+      idleLife.noteAppend(bytes, at: shard.loop.now)
+      payloads.noteAppend(bytes.count)
+      log.append(bytes)
     case .send(let response, let id): responses.send(response.framed(), to: id)
     case .sendSoon(let response, let id): responses.sendSoon(response.framed(), to: id)
     case .close(let id, let fault):
       responses.flush(id)
-      host.end(id, fault)
-    case .read(let start):
-      read(.from(start)) { [self] entries throws(Fault) in
-        try engine.receiveRead(entries, at: now)
-        host.mark(self)
-      }
-    case .trim(let floor):
-      shard.engine.trimLog(channel.id, before: floor, at: now)
-      shard.runEffects()
-    case .changed(let token, let count): changes.removeValue(forKey: token)?(.success(count))
-    case .report(.listed(let entry, let schemas)):
-      isListed = true
-      host.report(.listed(engine.name, entry, schemas))
-    case .report(.unlisted):
-      isListed = false
-      host.report(.gone(engine.name))
+      host.loaded.end(id, fault)
+    case .read(let read): start(read)
+    case .trim(let floor): log.trim(before: floor)
+    case .changed(let token, let count):
+      commands.changes.removeValue(forKey: token)?(.success(count))
+    case .found(let token, let rows): commands.searches.removeValue(forKey: token)?(.success(rows))
+    case .report(let report): host.table.report(report, of: record)
+    case .failed(let fault): fail(fault)
     }
   }
 
-  /// Called by `QueueHost.drop`.
-  func close(_ fault: Fault) {
+  /// Called by `QueueHost`, which calls `dismiss` once its tables are in order.
+  func close() {
     phase = .dropped
-    responses.flushAll()
-    follower.take()?.close()
-    shard.engine.receiveClose(session, at: now)
-    for token in changes.keys.sorted() { changes.removeValue(forKey: token)?(.failure(fault)) }
+    payloads.close()
+    log.close()
   }
-}
 
-/// Reads an engine where it lies. For a call through an addressor, the compiler copies the whole engine.
-@inline(never)
-private func inPlace<Value, Answer>(_ value: inout Value, _ read: (inout Value) -> Answer) -> Answer
-{
-  read(&value)
+  /// Ends the streams and the commands.
+  func dismiss(_ fault: Fault) {
+    responses.flushAll()
+    lane?.close()
+    for id in clients.sorted() { host.loaded.end(id, fault) }
+    exchange(&commands, with: QueueCommands()).fail(fault)
+  }
 }

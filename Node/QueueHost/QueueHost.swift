@@ -1,6 +1,5 @@
-import Activity
 package import AdminMessages
-package import ChannelMessages
+import ChannelMessages
 package import DataPlane
 import Digest
 package import Engine
@@ -8,168 +7,172 @@ package import NodeCore
 import Ownership
 package import Queue
 
-/// The queues whose logs are channels of one shard. A queue that exists stays in memory while its slot is this node's.
+/// The queues whose logs are channels of one shard (docs/internals/idle-skills.md). It passes inputs to its parts, and moves
+/// queues into and out of memory.
 package final class QueueHost: ShardQueues, @unchecked Sendable {
-  /// A tenant's main queues, or its lanes in one region. Each has `Limits.queuesOfTenant` to itself.
-  private struct Share: Hashable {
-    let tenant: String
-    let lane: String?
-
-    init(of name: QueueName) {
-      tenant = name.tenant
-      lane = name.lane
-    }
-  }
-
-  private static let loadPoll = Interval.milliseconds(20)
+  /// Queues that advance at a turn's end without a look at the clock, and streams that attach, configure or detach at once.
+  /// Further ones go through the planner.
+  private static let directSteps: Int = 8
+  private static let directStreamChanges: Int = 32
 
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
-  @LoopBound private var queues: [QueueName: HostedQueue]
-  @LoopBound private var byClient: [UInt64: HostedQueue]
-  /// By the index of their sessions; place 0 is `SlimHub`'s.
-  @LoopBound private var bySession: [HostedQueue?]
-  private var freePlaces: [Int] = []
-  private var generation: UInt32 = 0
-  private var counts: [Share: Int] = [:]
+  let planner: TurnPlanner
+  let table: QueueTable
+  let loaded: LoadedQueues
+  let reads: ReadScheduler
+  let histories: QueueHistories
+  let tally = QueueTally()
+  private(set) lazy var loader = QueueLoader(on: shard, of: self)
+  private(set) lazy var desk = QueueDesk(on: shard, of: self)
+  private lazy var audit = QueueAudit(on: shard, of: self)
+  var views: QueueViews { QueueViews(host: self, loop: shard.loop) }
   private var marked: [HostedQueue] = []
-  /// Queues that have failed, and when they are loaded again.
-  @LoopBound private var dormant: [QueueName: Instant]
-  /// The events of the engines that are gone.
-  private var pastTotals = QueueFacts.Totals()
-  /// Those of them that no scrape has taken yet.
-  private var growth = CallGrowth()
-  private var isTicking = false
-  /// The schedule identifies each queue by its index in `bySession`.
-  private var schedule: QueueSchedule
-  /// As of the last tick.
-  private var surroundings: QueueSurroundings?
-  /// The sum of the queues' `countedCalls`.
-  private var historyCalls: Int = 0
-  private let historyBudget: HistoryBudget
-  /// No name is both here and in `queues`.
-  private var retired = RetiredHistories<ChannelRef>()
-  private var sweepAt = Instant.zero
+  private var streamChanges: Int = 0
+  /// The shard's published messages at the last look, plus the queues' entries since. Any more are the traffic of channels.
+  private var knownMessages: Int = 0
 
-  package init(shard: Shard) {
+  package init(shard: Shard, traffic: QueueTraffic) {
     self.shard = shard
-    schedule = QueueSchedule(at: Now(monotonic: .zero, wall: .zero))
-    historyBudget = HistoryBudget(
-      callsOfNode: shard.node.settings.queueHistoryCalls, loops: shard.node.shardCount)
-    _queues = LoopBound([:], on: shard.loop)
-    _byClient = LoopBound([:], on: shard.loop)
-    _bySession = LoopBound([nil], on: shard.loop)
-    _dormant = LoopBound([:], on: shard.loop)
+    planner = TurnPlanner(on: shard.loop, traffic: traffic)
+    table = QueueTable(on: shard, planner: planner)
+    loaded = LoadedQueues(on: shard)
+    reads = ReadScheduler(of: shard.node, on: shard.loop, planner: planner)
+    histories = QueueHistories(on: shard)
   }
 
-  private func route(of channel: ChannelID) -> SlotRoute {
-    shard.isSealed ? .nobody : shard.far?.routes.route(of: channel.slot, for: .sessions) ?? .here
-  }
+  // MARK: into and out of memory
 
-  /// Nothing is written to a slot that is being handed over, outside a tenant's region, or for a tenant that is suspended or
-  /// being erased.
-  private func mayWrite(to channel: ChannelRef) -> Bool {
-    route(of: channel.id) == .here && shard.admits(channel)
-      && !shard.ended.tenants.contains(channel.tenant)
-  }
-
-  // MARK: loading and dropping
-
-  package func load(_ name: QueueName) {
-    guard queues[name] == nil else { return }
-    let channel = shard.channel(ChannelName(logOf: name))
-    if case .node = route(of: channel.id) { return }
-    guard shard.owner(of: channel.id) == shard.index else { return }
-    if mayWrite(to: channel) { return make(name, channel).begin() }
-    // A suspended tenant's lane is never loaded, and has no clients to drain.
-    let isForbidden = name.lane != nil && shard.regions[name.tenant]?.isBound == true
-    if isForbidden, isSuspendedHere(channel) { deleteLog(of: name) } else { retryLater(name) }
-  }
-
-  /// After a failure the queue is loaded again, and decides anew.
-  func deleteLog(of name: QueueName) {
-    shard.delete(shard.channel(ChannelName(logOf: name))) { [self] fault in
-      if let fault, fault.code != .notFound { retryLater(name) }
+  @discardableResult
+  func makeQueue(of record: QueueRecord, log: ChannelRef) -> HostedQueue {
+    record.slot = log.id.slot
+    let queue: HostedQueue = loaded.add {
+      HostedQueue(record, LogChannel(log, session: $0, on: shard), on: shard, of: self)
     }
-  }
-
-  package func resume(_ tenant: TenantID) {
-    // The tenant may have been erased and created again between two sweeps.
-    retired.sweep(at: shard.loop.now.monotonic) { _, log in log.tenant == tenant }
-    for name in dormant.keys.filter({ TenantID(org: $0.tenant) == tenant }).sorted() { load(name) }
-  }
-
-  private func make(_ name: QueueName, _ channel: ChannelRef) -> HostedQueue {
-    let place = freePlaces.popLast() ?? bySession.count
-    if place == bySession.count { bySession.append(nil) }
-    generation = (generation + 1) & 0xff_ffff
-    let session = SessionID(loop: SessionID.queueLoop, generation: generation, index: place)
-    let queue = HostedQueue(name, channel, session: session, on: shard, of: self)
-    queue.engine.history = retired.take(name) ?? QueueHistory(recordsCalls: historyBudget.calls > 0)
-    queues[name] = queue
-    bySession[place] = queue
-    schedule.wake(place)
-    dormant[name] = nil
-    counts[Share(of: name), default: 0] += 1
-    scheduleTick()
+    record.queue = queue
+    loader.setTimer(of: record, to: nil)
+    table.update(record)
     return queue
   }
 
-  func drop(_ queue: HostedQueue, _ fault: Fault, reloads: Bool = true) {
-    let name = queue.engine.name
-    guard queues[name] === queue else { return }
-    queues[name] = nil
-    bySession[queue.session.index] = nil
-    schedule.remove(queue.session.index)
-    historyCalls -= queue.countedCalls
-    freePlaces.append(queue.session.index)
-    counts[Share(of: name)] = counts[Share(of: name)].flatMap { $0 > 1 ? $0 - 1 : nil }
-    pastTotals += queue.engine.totals
-    growth.add(queue.takeGrowth(), ofDropped: name)
-    queue.close(fault)
-    for id in queue.clients.sorted() { end(id, fault) }
-    if reloads { retryLater(name) }
-    guard queue.isListed else { return }
+  /// Replaces a queue at rest by its stub. The catalogue hears nothing of it.
+  func unload(_ queue: HostedQueue, until timer: Instant) {
+    histories.keep(of: queue, isErased: false)
+    queue.record.stub = queue.engine.makeStub(at: shard.loop.now)
+    close(queue)
+    loader.setTimer(of: queue.record, to: timer)
+  }
+
+  /// Discards a queue after a failure.
+  func drop(_ queue: HostedQueue, _ fault: Fault) {
+    if queue.isDropped { return }
+    let record: QueueRecord = queue.record
+    if queue.isServing, queue.exists { table.setStanding(.stored, of: record) }
+    close(queue)
     // The subscription to a log that is deleted ends with `not_found`.
-    let isGone = !reloads || fault.code == .notFound || isSuspendedHere(queue.channel)
-    report(isGone ? .gone(name) : .released(name))
+    if fault.code == .notFound { table.withdraw(record, isGone: true) }
+    // Clients choose names freely, so only a stored queue is remembered.
+    if record.standing == .stored {
+      invalidate(record)
+      retryLater(record)
+    } else {
+      forget(record, isGone: false)
+    }
+    queue.dismiss(fault)
   }
 
-  package func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool) {
-    for case let queue? in bySession where isMeant(queue.channel.id) { drop(queue, fault) }
-    retired.sweep(at: shard.loop.now.monotonic) { _, log in isMeant(log.id) }
+  func erase(_ queue: HostedQueue, _ fault: Fault) {
+    close(queue)
+    if queue.engine.hasLog {
+      deleteLog(of: queue.record)
+    } else {
+      forget(queue.record, isGone: true)
+    }
+    queue.dismiss(fault)
   }
 
-  private func retryLater(_ name: QueueName) {
-    if shard.isSealed { return }
-    dormant[name] = shard.loop.now.monotonic + .seconds(Limits.queueReloadSeconds)
-    scheduleTick()
+  private func close(_ queue: HostedQueue) {
+    queue.close()
+    loader.finish(queue.record)
+    histories.count(queue)
+    tally.remove(queue)
+    loaded.remove(queue)
+    queue.record.queue = nil
+    table.update(queue.record)
   }
 
-  // MARK: the catalogue
+  /// After a failure of the deletion, the queue is loaded again and decides anew.
+  func deleteLog(of record: QueueRecord) {
+    table.withdraw(record, isGone: true)
+    retryLater(record)
+    shard.delete(shard.log(of: record.name)) { [self] fault in
+      if fault?.code == .notFound { receiveDeletion(of: record.name) }
+    }
+  }
 
-  func report(_ news: SkillNews) { shard.skillSink?.receive(news) }
+  /// Discards all knowledge of an unloaded queue's state, as this shard has ceased to serve it.
+  func invalidate(_ record: QueueRecord) {
+    record.stub = nil
+    record.unusedSince = nil
+    table.update(record)
+    table.withdraw(record, isGone: shard.isSuspendedHere(record))
+    histories.forgetUnloaded(record.name)
+    loader.finish(record)
+  }
+
+  /// The record stays for that time even if its slot has left, as the scan does not notice a slot that comes back at once.
+  func retryLater(_ record: QueueRecord) {
+    if case .node = shard.route(of: record.slot) { table.setStanding(.unknown, of: record) }
+    loader.setTimer(of: record, to: shard.loop.now.monotonic + .seconds(Limits.queueReloadSeconds))
+  }
+
+  func forget(_ record: QueueRecord, isGone: Bool) {
+    table.withdraw(record, isGone: isGone)
+    invalidate(record)
+    loader.setTimer(of: record, to: nil)
+    table.remove(record)
+  }
+
+  // MARK: the shard's news
+
+  package func receiveStored(_ names: [QueueName]) { loader.receiveStored(names) }
+  package func reportWhenLoaded() { loader.reportWhenLoaded() }
+  package func reviewSurroundings() { audit.look() }
+
+  package func receiveDeletion(of name: QueueName) {
+    guard let record = table[name] else { return }
+    if record.queue == nil { return forget(record, isGone: true) }
+    // This queue has come behind the deletion, and finds an empty log.
+    record.stub = nil
+    histories.forgetUnloaded(name)
+  }
+
+  package func resume(_ tenant: TenantID) {
+    // The tenant may have been erased and created again between two walks.
+    histories.sweep { $0.tenant == tenant }
+    audit.look()
+    audit.walk()
+  }
+
+  package func release(slot: UInt16) {
+    for queue in loaded.queues(in: slot) { drop(queue, .queueMoves) }
+    audit.noteRelease(of: slot)
+  }
+
+  package func seal() {
+    for queue in loaded.all { drop(queue, Fault(.draining)) }
+  }
 
   package func reportSkill(_ name: QueueName) {
-    let channel = shard.channel(ChannelName(logOf: name))
-    guard route(of: channel.id) == .here, shard.owner(of: channel.id) == shard.index else { return }
-    if queues[name] == nil, !channel.archived || isSuspendedHere(channel) {
-      return report(.gone(name))
+    let log: ChannelRef = shard.log(of: name)
+    guard shard.serves(log) else { return }
+    guard log.archived, !shard.ended.tenants.contains(log.tenant) else {
+      shard.skillSink?.receive(.gone(name))
+      return
     }
     // A queue that has failed keeps its pause, and reports when it is loaded.
-    if dormant[name] == nil { load(name) }
-    guard let queue = queues[name] else { return }
-    queue.engine.repeatReport()
-    schedule.wake(queue.session.index)
-  }
-
-  package func reportWhenLoaded() {
-    if queues.values.allSatisfy(\.isLoaded) { return report(.loaded) }
-    shard.loop.schedule(after: Self.loadPoll) { [self] in reportWhenLoaded() }
-  }
-
-  private func isSuspendedHere(_ channel: ChannelRef) -> Bool {
-    route(of: channel.id) == .here && shard.ended.tenants.contains(channel.tenant)
+    if let record = table[name], record.stub == nil, record.timer != .distantFuture { return }
+    if shard.admits(log) { loader.demand(name, log: log).repeatReport() }
   }
 
   // MARK: inputs
@@ -177,207 +180,110 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   package func receive(_ mail: QueueMail) {
     switch mail {
     case .attach(let id, let name, let client, let open):
-      do throws(Fault) {
-        let known = try admit(client, to: name, isWorker: open.worker != 0)
-        let queue = known ?? make(name, shard.channel(ChannelName(logOf: name)))
-        byClient[id] = queue
-        queue.clients.insert(id)
-        if open.worker != 0 { schedule.attach(id, session: client.session) }
-        queue.receive(mail)
-        if known == nil { shard.loop.post { if self.queues[name] === queue { queue.begin() } } }
-      } catch {
-        shard.loop.post { self.end(id, error) }
+      let log: ChannelRef = shard.log(of: name)
+      if let fault = refusal(of: client, at: name, log, isWorker: open.worker != 0) {
+        return loaded.refuse(id, fault)
       }
-    case .request(let id, _): byClient[id]?.receive(mail)
-    case .detach(let id):
-      schedule.detach(id)
-      byClient[id]?.clients.remove(id)
-      byClient.removeValue(forKey: id)?.receive(mail)
-    case .heartbeat(let session, let stamp):
-      schedule.receiveHeartbeat(session: session, stamp: stamp, at: shard.loop.now.monotonic)
+      let queue: HostedQueue = loader.demand(name, log: log)
+      loaded.attach(id, session: open.worker != 0 ? client.session : 0, to: queue)
+      queue.receive(mail, defers: countStreamChange())
+    case .request(let id, let request):
+      loaded.queue(of: id)?.receive(mail, defers: request.kind == .configure && countStreamChange())
+    case .detach(let id): loaded.detach(id)?.receive(mail, defers: countStreamChange())
+    case .heartbeat(let session, let stamp): loaded.receiveHeartbeat(session: session, stamp: stamp)
     case .response, .end: invariantFailure("a queue gets mail for a stream")
     }
   }
 
-  /// Returns the queue if it is in memory.
-  private func admit(_ client: QueueClient, to name: QueueName, isWorker: Bool) throws(Fault)
-    -> HostedQueue?
-  {
-    let channel = shard.channel(ChannelName(logOf: name))
-    guard route(of: channel.id) == .here, shard.owner(of: channel.id) == shard.index else {
-      throw .queueMoves
-    }
-    // Until this loop has the map with the pool, the lane's log would get another id.
-    if let region = name.lane, shard.regions.pool(of: region) == nil { throw .queueMoves }
-    guard channel.archived else {
-      throw Fault(.unimplemented, "the node has no queues, as its archive is off")
-    }
-    if shard.ended.tenants.contains(channel.tenant) {
-      throw QueueEngine.refusal(name, of: client.tenant, isWorker: isWorker)
-    }
-    guard queues[name] != nil || counts[Share(of: name)] ?? 0 < Limits.queuesOfTenant else {
-      if name.lane != nil { throw .noLane(name) }
-      throw Fault(.quotaExceeded, "tenant \(name.tenant) has too many queues")
-    }
-    return queues[name]
+  /// Returns whether the change must wait for the planner.
+  private func countStreamChange() -> Bool {
+    streamChanges += 1
+    return streamChanges > Self.directStreamChanges
   }
 
-  func heartbeat(of client: UInt64) -> SessionHeartbeat? { schedule.heartbeat(of: client) }
-
-  func end(_ client: UInt64, _ fault: Fault) {
-    schedule.detach(client)
-    byClient.removeValue(forKey: client)?.clients.remove(client)
-    shard.queueStreams.send(.end(client, fault), to: QueueStreams.loop(of: client))
+  private func refusal(
+    of client: QueueClient, at name: QueueName, _ log: ChannelRef, isWorker: Bool
+  ) -> Fault? {
+    guard shard.serves(log) else { return .queueMoves }
+    // Until this loop has the map with the pool, the lane's log would get another id.
+    if let region = name.lane, shard.regions.pool(of: region) == nil { return .queueMoves }
+    guard log.archived else {
+      return Fault(.unimplemented, "the node has no queues, as its archive is off")
+    }
+    guard shard.ended.tenants.contains(log.tenant) else { return nil }
+    return QueueEngine.refusal(name, of: client.tenant, isWorker: isWorker)
   }
 
   package func receive(_ event: SessionEvent<ChannelRef>, of session: SessionID) {
-    if let queue = bySession[session.index], queue.session == session { queue.receive(event) }
+    if case .answer = event { knownMessages &+= 1 }
+    loaded[session]?.receive(event)
   }
 
-  // MARK: turns and ticks
+  // MARK: turns
 
-  package var hasWork: Bool { !marked.isEmpty }
+  package var hasWork: Bool { !marked.isEmpty || planner.hasWork }
 
-  /// Follows each input of a queue.
-  func mark(_ queue: HostedQueue) {
-    if exchange(&queue.isMarked, with: true) { return }
-    marked.append(queue)
-    if queue.isServing { schedule.wake(queue.session.index) }
+  func planStep(of queue: HostedQueue) {
+    loaded.wake(queue)
+    if marked.count < Self.directSteps, !queue.hasMail { return marked.append(queue) }
+    planner.add(.awaited, of: queue.record.tenant, queue.step)
   }
 
-  package func endTurn() { if hasWork { advance() } }
-
-  private func advance() {
-    for queue in exchange(&marked, with: []) {
-      queue.isMarked = false
-      queue.isLoaded = queue.isServing
-      if mayWrite(to: queue.channel) { queue.advance() } else { drop(queue, .queueMoves) }
+  package func endTurn() {
+    streamChanges = 0
+    if audit.isDue {
+      audit.look()
+      let published: Int = shard.counts.published
+      if exchange(&knownMessages, with: published) < published { planner.noteTraffic(of: .none) }
     }
-  }
-
-  private func scheduleTick() {
-    if exchange(&isTicking, with: true) { return }
-    shard.loop.schedule(after: .milliseconds(Limits.queueTickMilliseconds)) { [self] in
-      tickQueues()
-      for name in dormant.filter({ $0.value <= shard.loop.now.monotonic }).keys.sorted() {
-        dormant[name] = nil
-        load(name)
-      }
-      trimHistories()
-      isTicking = false
-      if !queues.isEmpty || !dormant.isEmpty || !retired.isEmpty { scheduleTick() }
-    }
-  }
-
-  private func tickQueues() {
-    let present = QueueSurroundings(of: shard)
-    if exchange(&surroundings, with: present) != present { schedule.wakeAll() }
-    for place in schedule.tick(at: shard.loop.now) {
-      guard let queue = bySession[place] else { continue }
-      if mayWrite(to: queue.channel) { queue.tick() } else { drop(queue, .queueMoves) }
-      guard bySession[place] === queue else { continue }
-      countHistory(of: queue)
-      if let sleep = queue.sleep { schedule.put(place, to: sleep) }
-    }
-  }
-
-  // MARK: histories
-
-  private func countHistory(of queue: HostedQueue) {
-    let calls: Int = queue.engine.history.usage.calls
-    historyCalls += calls - exchange(&queue.countedCalls, with: calls)
-  }
-
-  /// Called before an idle queue is dropped. After a failure a history may tell of uncommitted entries, so it is not retained.
-  func retireHistory(of queue: HostedQueue) {
-    let name = queue.engine.name
-    guard queues[name] === queue else { return }
-    retired.add(queue.engine.history, of: name, log: queue.channel, at: shard.loop.now)
-  }
-
-  private func trimHistories() {
-    let now = shard.loop.now.monotonic
-    guard now >= sweepAt else { return }
-    sweepAt = now + .seconds(1)
-    retired.sweep(at: now) { name, log in
-      !mayWrite(to: log) || name.lane != nil && !shard.regions.hasLane(name)
-    }
-    guard historyCalls + retired.callCount > historyBudget.calls else { return }
-    let loaded = queues.map { (name: $0.key, usage: $0.value.engine.history.usage) }
-    for (name, calls) in historyBudget.cuts(among: loaded + retired.usages) {
-      retired.shrink(name, to: calls)
-      guard let queue = queues[name] else { continue }
-      queue.engine.history.shrink(to: calls)
-      countHistory(of: queue)
-    }
-  }
-
-  package var unservedViews: [QueueView] {
-    let loaded = queues.filter { $0.value.engine.history.isUnserved }.keys
-    return (loaded + retired.unserved).map { (name: $0, facts: .empty, config: QueueConfig()) }
-  }
-
-  package func figures(of name: QueueName) -> AdminQueueFigures? {
-    queues[name]?.engine.figures(at: shard.loop.now) ?? retired[name]?.figures(at: shard.loop.now)
-  }
-
-  package func activity(of name: QueueName, _ filter: AdminCallFilter) throws(Fault)
-    -> AdminQueueActivity
-  {
-    let selection = try CallSelection(filter)
-    let unserved = queues[name].flatMap { $0.engine.history.isUnserved ? $0.engine.history : nil }
-    if let history = unserved ?? retired[name] {
-      return history.activity(of: name, selection, at: shard.loop.now)
-    }
-    return try served(name).engine.activity(selection, at: shard.loop.now)
-  }
-
-  package func calls(withID id: [UInt8]) -> [AdminCallRecord] {
-    let selection = CallSelection(id: id)
-    let now = shard.loop.now
-    return queues.values.filter(\.isServing).flatMap { $0.engine.calls(selection, at: now) }
-      + retired.calls(selection, at: now)
+    if !marked.isEmpty { for queue in exchange(&marked, with: []) { queue.step() } }
+    planner.endTurn()
   }
 
   // MARK: operators
 
-  private func view(_ queue: HostedQueue) -> QueueView {
-    (
-      name: queue.engine.name, facts: queue.engine.facts(at: shard.loop.now),
-      config: queue.engine.config
-    )
-  }
+  package var census: QueueCensus { (table.skillCount, table.laneCount, loaded.count) }
+  package var totals: QueueFacts.Totals { tally.totals }
+  package func takeGrowth() -> CallGrowth { tally.takeGrowth() }
+  package func figures(of name: QueueName) -> AdminQueueFigures? { views.figures(of: name) }
 
-  package var views: [QueueView] { queues.values.filter { $0.isServing && $0.exists }.map(view) }
-
-  package var totals: QueueFacts.Totals {
-    queues.values.reduce(into: pastTotals) { $0 += $1.engine.totals }
-  }
-
-  package func takeGrowth() -> CallGrowth {
-    for (name, queue) in queues { growth.add(queue.takeGrowth(), of: name) }
-    return exchange(&growth, with: CallGrowth())
-  }
-
-  private func served(_ name: QueueName) throws(Fault) -> HostedQueue {
-    if let queue = queues[name], queue.isServing, queue.exists { return queue }
-    guard dormant[name] == nil, queues[name]?.isServing != false else {
-      throw Fault(.unavailable, "queue \(name) is being loaded: try again")
-    }
-    throw Fault(.notFound, "no queue \(name)")
-  }
-
-  package func inspect(_ name: QueueName) throws(Fault) -> (
-    view: QueueView, deadLetters: [QueueCall]
+  package func list(
+    prefix: String, after: String, atMost: Int, visit: @escaping (QueueView) -> Void,
+    done: @escaping () -> Void
   ) {
-    let queue = try served(name)
-    return (view(queue), queue.engine.deadLetters(atMost: Limits.queueListRows))
+    views.list(prefix: prefix, after: after, atMost: atMost, visit: visit, done: done)
+  }
+
+  package func survey(visit: @escaping (QueueView) -> Void, done: @escaping () -> Void) {
+    views.survey(visit: visit, done: done)
+  }
+
+  package func inspect(
+    _ name: QueueName, _ done: @escaping (Result<QueueInspection, Fault>) -> Void
+  ) {
+    desk.inspect(name, done)
+  }
+
+  package func activity(
+    of name: QueueName, _ filter: AdminCallFilter,
+    _ done: @escaping (Result<AdminQueueActivity, Fault>) -> Void
+  ) {
+    desk.activity(of: name, filter, done)
+  }
+
+  package func calls(
+    withID id: [UInt8], prefix: String, _ done: @escaping ([AdminCallRecord], Bool) -> Void
+  ) {
+    CallSearch(for: id, prefix: prefix, at: self, on: shard.loop, done: done).start()
   }
 
   package func change(
-    _ name: QueueName, _ change: QueueEngine.Change,
-    _ done: @escaping (Result<Int, Fault>) -> Void
-  ) throws(Fault) {
-    try served(name).change(change, done)
+    _ name: QueueName, _ change: QueueEngine.Change, _ done: @escaping (Result<Int, Fault>) -> Void
+  ) -> QueueChangeHandle {
+    desk.change(name, change, done)
+  }
+
+  package func progress(of change: QueueChangeHandle) -> (matched: Int, visited: Int, total: Int)? {
+    desk.progress(of: change)
   }
 }

@@ -5,18 +5,22 @@ import NodeCore
 import Ownership
 import Queue
 
-/// The state of a shard that its queues poll at their ticks. A change wakes them all.
-struct QueueSurroundings: Equatable {
-  private let routeChanges: UInt64?
-  private let regions: RingRegions
-  private let endedTenants: Set<TenantID>
-  private let diskSpace: DiskSpace
+/// The state of a shard on which its sleeping and unloaded queues depend.
+struct QueueSurroundings {
+  let routeChanges: UInt64?
+  let regions: RingRegions
+  let endedTenants: Set<TenantID>
+  let diskSpace: DiskSpace
+  let orgsOverDiskShare: Set<OrgHash>
+  let memoryLevels: MemoryLevels
 
   init(of shard: Shard) {
     routeChanges = shard.far?.routes.changeCount
     regions = shard.regions
     endedTenants = shard.ended.tenants
     diskSpace = DiskSpace(of: shard)
+    orgsOverDiskShare = shard.engine.orgsOverDiskShare
+    memoryLevels = shard.memoryLevels
   }
 }
 

@@ -5,12 +5,14 @@ import NodeCore
 import SlotStore
 
 /// Scans the heads of the channels that this node owns: their sums correct the `StorageLedger`, and channels that retention may
-/// shorten are loaded, since an engine sweeps only those in memory. So are queues, whose calls expire. On loop 0.
+/// shorten are loaded, since an engine sweeps only those in memory. The shards hear of their queues. On loop 0.
 final class StorageScanner: @unchecked Sendable {
   /// The least pause between two scans, in time and in multiples of the last scan's duration: when only channels have changed,
   /// and when slots or retention have.
-  private static let routine = (least: Interval.seconds(Int64(Limits.retentionSeconds)), times: 100)
+  private static let routine = (least: Interval.seconds(Int64(Limits.retentionSeconds)), times: 400)
   private static let urgent = (least: Interval.milliseconds(500), times: 20)
+  /// The routine multiple while more channels are due for retention than one scan loads.
+  private static let timesWhenBehind: Int = 100
   /// Until the node's queues are loaded, the catalogue lacks them. So each slot that opens is scanned at once.
   private static let starting = (least: Interval.milliseconds(0), times: 0)
   private static let startPoll = Interval.milliseconds(50)
@@ -22,7 +24,8 @@ final class StorageScanner: @unchecked Sendable {
   private struct Scan {
     var stored: [OrgHash: Int64] = [:]
     var due: [(id: ChannelID, name: String)] = []
-    var queues: [(id: ChannelID, name: QueueName)] = []
+    /// By the index of their shard.
+    var queues: [Int: [QueueName]] = [:]
   }
 
   private unowned let tokenHost: TokenHost
@@ -82,6 +85,7 @@ final class StorageScanner: @unchecked Sendable {
 
   private func pause(after duration: Interval, isUrgent: Bool) -> Interval {
     var (least, times) = !isUrgent ? Self.routine : isStarting ? Self.starting : Self.urgent
+    if !isUrgent, !cursor.isEmpty { times = Self.timesWhenBehind }
     if failures > 0 {
       least = Interval(
         nanoseconds: Self.urgent.least.nanoseconds << min(failures - 1, Self.doublings))
@@ -132,7 +136,7 @@ final class StorageScanner: @unchecked Sendable {
       let org = ChannelRef.orgHash(of: name, family)
       found.stored[org, default: 0] &+= Int64(size.bytes)
       if let queue = QueueName(log: name) {
-        found.queues.append((id, queue))
+        found.queues[tokenHost.plane.shard(of: id).index, default: []].append(queue)
         return true
       }
       let retention = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
@@ -161,10 +165,7 @@ final class StorageScanner: @unchecked Sendable {
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
       tokenHost.limitKeeper?.review()
-      for (id, name) in scan.queues {
-        let shard = tokenHost.plane.shard(of: id)
-        shard.loop.post { shard.queues.load(name) }
-      }
+      tokenHost.plane.eachShard { $0.queues.receiveStored(scan.queues[$0.index] ?? []) }
       endStartIfCovered()
       for (id, name) in scan.due {
         let shard = tokenHost.plane.shard(of: id)

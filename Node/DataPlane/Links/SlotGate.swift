@@ -325,7 +325,7 @@ extension Shard {
 
   /// Tells every loop where the cursors of its sessions stand, behind all that was delivered to them.
   fileprivate func handOver(_ slot: UInt16, _ over: SlotOverride) {
-    queues.dropAll(.queueMoves) { $0.slot == slot }
+    queues.release(slot: slot)
     // A slot that was sealed before a restart holds nothing here.
     var moved = engine.releaseSlot(slot, at: loop.now)
     runEffects()

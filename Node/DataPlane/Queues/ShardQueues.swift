@@ -12,38 +12,65 @@ package protocol ShardQueues: AnyObject, Sendable {
   /// Called before the engine's turn ends. `hasWork` afterwards: the next turn must come at once.
   func endTurn()
   var hasWork: Bool { get }
-  /// Loads a queue that the store has.
-  func load(_ name: QueueName)
+  /// Takes the names of queues that the store has. Those that are unknown here are loaded in the background.
+  func receiveStored(_ names: [QueueName])
+  /// The log of a queue has been deleted.
+  func receiveDeletion(of name: QueueName)
+  /// The routes, the regions, the suspended tenants or the levels of memory may have changed.
+  func reviewSurroundings()
   /// Loads the queues of a tenant that is no longer suspended.
   func resume(_ tenant: TenantID)
   /// Has `listed` or `gone` sent to the `SkillSink`, and loads the queue for that. Nothing is sent unless this shard serves the
   /// queue's slot and can read the log.
   func reportSkill(_ name: QueueName)
-  /// Has `loaded` sent to the `SkillSink` as soon as no queue is being loaded.
+  /// Has `loaded` sent to the `SkillSink` as soon as no stored queue waits for its first load.
   func reportWhenLoaded()
-  func dropAll(_ fault: Fault, where isMeant: (ChannelID) -> Bool)
+  /// Forgets the queues of a slot that leaves this node.
+  func release(slot: UInt16)
+  /// Closes all queues, as the node stops.
+  func seal()
 
-  var views: [QueueView] { get }
+  // MARK: operators. Each `done` is called once, on this loop, and perhaps before the method returns.
+
+  var census: QueueCensus { get }
   /// The events of all queues since the node started.
   var totals: QueueFacts.Totals { get }
   /// Returns each skill's events since the last call.
   func takeGrowth() -> CallGrowth
-  func inspect(_ name: QueueName) throws(Fault) -> (view: QueueView, deadLetters: [QueueCall])
-  /// The skills that callers have recently asked for, and that no worker has served. They are not among `views`.
-  var unservedViews: [QueueView] { get }
+  /// Visits the first `atMost` skills behind `after`, each with its lanes, in the order of their names. It loads no queue.
+  func list(
+    prefix: String, after: String, atMost: Int, visit: @escaping (QueueView) -> Void,
+    done: @escaping () -> Void)
+  /// Visits the queues that are loaded or unserved, and the unloaded ones that have stored calls, a pause or a history.
+  func survey(visit: @escaping (QueueView) -> Void, done: @escaping () -> Void)
+  /// Loads no queue.
   func figures(of name: QueueName) -> AdminQueueFigures?
-  /// Also answers for an unserved skill, and for a queue that has recently left memory for lack of use.
-  func activity(of name: QueueName, _ filter: AdminCallFilter) throws(Fault) -> AdminQueueActivity
-  /// The records of a call in all queues, of any tenant.
-  func calls(withID id: [UInt8]) -> [AdminCallRecord]
-  /// `done` gets the number of calls, once their change is durable.
+  /// Loads the queue. Also answers for an unserved skill.
+  func inspect(_ name: QueueName, _ done: @escaping (Result<QueueInspection, Fault>) -> Void)
+  /// Loads the queue. Also answers for an unserved skill, and for a queue that has recently expired.
+  func activity(
+    of name: QueueName, _ filter: AdminCallFilter,
+    _ done: @escaping (Result<AdminQueueActivity, Fault>) -> Void)
+  /// Finds the records of a call in the queues whose names have the prefix. `isCut`: some queues could not be searched.
+  func calls(
+    withID id: [UInt8], prefix: String,
+    _ done: @escaping (_ calls: [AdminCallRecord], _ isCut: Bool) -> Void)
+  /// Loads the queue. `done` gets the number of calls, once their change is durable.
+  @discardableResult
   func change(
     _ name: QueueName, _ change: QueueEngine.Change,
-    _ done: @escaping (Result<Int, Fault>) -> Void) throws(Fault)
+    _ done: @escaping (Result<Int, Fault>) -> Void
+  ) -> QueueChangeHandle
+  /// nil: the change waits for the load or for another change, or has ended.
+  func progress(of change: QueueChangeHandle) -> (matched: Int, visited: Int, total: Int)?
 }
 
-/// A queue as operators see it.
-package typealias QueueView = (name: QueueName, facts: QueueFacts, config: QueueConfig)
+/// A queue as operators see it. `isUnserved`: callers have recently asked for the skill, and no worker has served it.
+package typealias QueueView = (name: QueueName, facts: QueueFacts, isUnserved: Bool)
+package typealias QueueInspection = (view: QueueView, config: QueueConfig, deadLetters: [QueueCall])
+package typealias QueueChangeHandle = (queue: QueueName, token: UInt64)
+/// The stored main queues and lanes, and the queues in memory.
+package typealias QueueCensus = (skills: Int, lanes: Int, loaded: Int)
 
 /// Mail between the loop of a client's stream and the loop of its queue. The number names the client.
 package enum QueueMail: Sendable {

@@ -2,14 +2,21 @@ public import Activity
 public import AdminMessages
 public import Base
 
-/// The histories of queues that have left memory for lack of use: idle lanes, expired queues, and skills that nobody serves.
-/// Callers choose those names freely, so each tenant has a bound of its own. `Log` is the host's handle of a queue's log.
+/// The histories of queues that have left memory for lack of use. Clients choose their names freely, so each tenant has a
+/// bound of its own. `Log` is the host's handle of a queue's log.
 public struct RetiredHistories<Log> {
-  private struct Entry {
+  private final class Entry {
     let name: QueueName
     let log: Log
     let until: Instant
     var history: QueueHistory
+
+    init(name: QueueName, log: Log, until: Instant, history: QueueHistory) {
+      self.name = name
+      self.log = log
+      self.until = until
+      self.history = history
+    }
   }
 
   /// The oldest first. No list is empty.
@@ -18,9 +25,14 @@ public struct RetiredHistories<Log> {
   /// The ended calls in all histories.
   public private(set) var callCount = 0
 
-  public init() {}
+  private let callsExpire: Bool
+
+  /// Unless `callsExpire`, a history with calls stays until others push it out.
+  public init(callsExpire: Bool = true) { self.callsExpire = callsExpire }
 
   public var isEmpty: Bool { count == 0 }
+  public var names: [QueueName] { entries.map(\.name) }
+  public var nextExpiry: Instant { entries.reduce(.distantFuture) { min($0, $1.until) } }
   public var unserved: [QueueName] { entries.filter(\.history.isUnserved).map(\.name) }
   public var usages: [(name: QueueName, usage: HistoryBudget.Usage)] {
     entries.map { ($0.name, $0.history.usage) }
@@ -31,23 +43,32 @@ public struct RetiredHistories<Log> {
     byTenant[name.tenant]?.first { $0.name == name }?.history
   }
 
+  public func log(of name: QueueName) -> Log? {
+    byTenant[name.tenant]?.first { $0.name == name }?.log
+  }
+
   /// The name must have been taken out before.
   public mutating func add(_ history: QueueHistory, of name: QueueName, log: Log, at now: Now) {
     var history = history
     history.expire(hasCallers: false, at: now)
-    if history.isEmpty { return }
-    if let own = byTenant[name.tenant], own.count >= HistoryLimits.retiredQueuesOfTenant {
-      take(own[0].name)
-    } else if count >= HistoryLimits.retiredQueues,
-      let largest = byTenant.values.max(by: { ($0.count, $1[0].until) < ($1.count, $0[0].until) })
-    {
-      take(largest[0].name)
-    }
-    let until = (history.unsent.askedAt ?? now.monotonic) + HistoryLimits.retention
+    if history.isEmpty, callsExpire || history.departed.recent(at: now.monotonic).isEmpty { return }
+    let expiry: Instant = (history.unsent.askedAt ?? now.monotonic) + HistoryLimits.retention
+    let until: Instant = callsExpire || history.isEmpty ? expiry : .distantFuture
     byTenant[name.tenant, default: []].append(
       Entry(name: name, log: log, until: until, history: history))
     count += 1
     callCount += history.usage.calls
+    if let victim = surplus(afterAddingTo: name.tenant) { take(victim) }
+  }
+
+  /// The history that expires first, of the tenant that is over its bound or has the most.
+  private func surplus(afterAddingTo tenant: String) -> QueueName? {
+    var list: [Entry] = byTenant[tenant] ?? []
+    if list.count <= HistoryLimits.retiredQueuesOfTenant {
+      guard count > HistoryLimits.retiredQueues else { return nil }
+      list = byTenant.values.max { ($0.count, $1[0].until) < ($1.count, $0[0].until) } ?? []
+    }
+    return list.min { $0.until < $1.until }?.name
   }
 
   @discardableResult
@@ -74,9 +95,14 @@ public struct RetiredHistories<Log> {
     }
   }
 
-  public func calls(_ selection: CallSelection, at now: Now) -> [AdminCallRecord] {
-    entries.flatMap {
-      $0.history.messages(of: $0.history.records(selection, at: now), in: $0.name, at: now)
+  /// The selected calls of each history that has some.
+  public func calls(_ selection: CallSelection, at now: Now) -> [(
+    name: QueueName, calls: [AdminCallRecord]
+  )] {
+    entries.compactMap {
+      let records: [CallRecord] = $0.history.records(selection, at: now)
+      return records.isEmpty
+        ? nil : ($0.name, $0.history.messages(of: records, in: $0.name, at: now))
     }
   }
 

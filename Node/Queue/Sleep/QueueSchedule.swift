@@ -25,6 +25,8 @@ public struct QueueSchedule {
   private var byClient: [UInt64: Session] = [:]
   private var clockOffset: Int64
   private var tickedAt: Instant
+  /// The end of the pause that `nextTick` has allowed.
+  private var restsUntil: Instant = .zero
 
   public init(at now: Now) {
     timers = TickTimers(at: now.monotonic)
@@ -52,8 +54,12 @@ public struct QueueSchedule {
   /// For `QueueEngine.attach`.
   public func heartbeat(of client: UInt64) -> SessionHeartbeat? { byClient[client]?.heartbeat }
 
-  public func receiveHeartbeat(session: UInt64, stamp: UInt64, at now: Instant) {
-    sessions[session]?.heartbeat.receive(stamp: stamp, at: now)
+  /// Returns whether a queue waits for this heartbeat, and needs a tick.
+  @discardableResult
+  public func receiveHeartbeat(session id: UInt64, stamp: UInt64, at now: Instant) -> Bool {
+    guard let session = sessions[id] else { return false }
+    session.heartbeat.receive(stamp: stamp, at: now)
+    return session.sleepers[.nextHeartbeat] != nil
   }
 
   // MARK: queues
@@ -65,7 +71,7 @@ public struct QueueSchedule {
     if awake.insert(queue).inserted { endSleep(of: queue) }
   }
 
-  public mutating func wakeAll() { for queue in Array(asleep.keys) { wake(queue) } }
+  private mutating func wakeAll() { for queue in Array(asleep.keys) { wake(queue) } }
 
   public mutating func remove(_ queue: Int) {
     awake.remove(queue)
@@ -90,7 +96,7 @@ public struct QueueSchedule {
     }
   }
 
-  /// Called every `Limits.queueTickMilliseconds`. Returns the queues that are awake, in order.
+  /// Called at `nextTick`, and within a tick's time of `wake`. Returns the queues that are awake, in order.
   public mutating func tick(at now: Now) -> [Int] {
     if abs(now.clockOffset - clockOffset) > Self.clockTolerance {
       clockOffset = now.clockOffset
@@ -98,14 +104,32 @@ public struct QueueSchedule {
     }
     var due: [Int] = timers.takeDue(at: now.monotonic)
     for session in sessions.values {
-      session.heartbeat.tick(at: now.monotonic)
+      session.heartbeat.tick(at: now.monotonic, restedUntil: restsUntil)
       for (alarm, queues) in session.sleepers where isDue(alarm, session.heartbeat) {
         due += queues
       }
     }
     tickedAt = now.monotonic
+    restsUntil = .zero
     for queue in due { wake(queue) }
     return awake.sorted()
+  }
+
+  /// Follows `tick`. Returns the time of the next one; nil: nothing is due.
+  public mutating func nextTick() -> Instant? {
+    let tick: Interval = .milliseconds(Limits.queueTickMilliseconds)
+    guard awake.isEmpty else { return tickedAt + tick }
+    var end: Instant = timers.nextCheck ?? .distantFuture
+    // Ticks count the last part of a silence, so that a stall during the pause cannot complete it.
+    let margin: Int64 = SessionHeartbeat.longestTick.nanoseconds + 2 * tick.nanoseconds
+    for session in sessions.values {
+      for case .silence(let limit) in session.sleepers.keys {
+        let left: Int64 = limit.nanoseconds - session.heartbeat.silence.nanoseconds - margin
+        end = min(end, tickedAt + Interval(nanoseconds: left))
+      }
+    }
+    restsUntil = max(end, tickedAt)
+    return end == .distantFuture ? nil : restsUntil + tick
   }
 
   private func isDue(_ alarm: QueueSleep.Alarm, _ heartbeat: SessionHeartbeat) -> Bool {

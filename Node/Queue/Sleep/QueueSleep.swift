@@ -13,6 +13,8 @@ public struct QueueSleep {
   public private(set) var until: Instant?
   var alarms: [(session: UInt64, alarm: Alarm)] = []
 
+  public init() {}
+
   /// Ends the sleep at this time, unless it ends earlier.
   public mutating func end(by time: Instant?) {
     if let time, time < until ?? .distantFuture { until = time }

@@ -3,8 +3,8 @@ import Base
 /// The latest heartbeat of one agent's session. All queues of a loop share it, so a heartbeat costs the same for any number of
 /// skills.
 public final class SessionHeartbeat {
-  /// A longer gap between two ticks is a stall of the node, during which heartbeats lie unread.
-  private static let longestTick: Interval = .milliseconds(3 * Limits.queueTickMilliseconds)
+  /// A longer delay of a tick is a stall of the node, during which heartbeats lie unread.
+  static let longestTick: Interval = .milliseconds(3 * Limits.queueTickMilliseconds)
 
   let session: UInt64
   /// The newest time of the agent's clock.
@@ -25,8 +25,10 @@ public final class SessionHeartbeat {
     silence = .seconds(0)
   }
 
-  func tick(at now: Instant) {
-    let passed: Interval = now - exchange(&countedUntil, with: now)
-    silence.nanoseconds += min(passed, Self.longestTick).nanoseconds
+  /// `restedUntil`: no tick was planned before this time.
+  func tick(at now: Instant, restedUntil: Instant) {
+    let start: Instant = exchange(&countedUntil, with: now)
+    let end: Instant = min(now, max(start, restedUntil) + Self.longestTick)
+    silence.nanoseconds += (end - start).nanoseconds
   }
 }

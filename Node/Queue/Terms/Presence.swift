@@ -36,6 +36,8 @@ struct Presence {
   }
 
   var isRunning: Bool { state == .steady || state == .unsteady }
+  /// The ticks for which it stays `isRunning` without a renewal.
+  var runningTicksLeft: Int64 { isRunning ? Self.absenceTicks - silentTicks : 0 }
 
   /// Whether the state lasts for as long as the worker goes on being heard, or goes on being silent.
   func isAtRest(isHeard: Bool) -> Bool {

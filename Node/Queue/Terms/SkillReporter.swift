@@ -28,6 +28,8 @@ struct SkillReporter {
 
   mutating func tick() { creditTicks = min(creditTicks + 1, Self.burstTicks) }
 
+  /// The catalogue has the present state.
+  var isCurrent: Bool { !mayHaveChanged }
   var isAtRest: Bool { !mayHaveChanged && creditTicks == Self.burstTicks }
   var isDue: Bool { mayHaveChanged && creditTicks >= Self.ticksPerReport }
 

@@ -141,11 +141,24 @@ struct TermsElection {
 
   mutating func tick() {
     for replica in replicas.values { update(replica) { $0.tick() } }
+    expect(forTicks: expectedTicksLeft - 1)
+  }
+
+  /// Shortens the time for which the replicas of the last engine are expected.
+  mutating func expect(forTicks ticks: Int64) {
     guard expectedTicksLeft > 0 else { return }
-    expectedTicksLeft -= 1
+    expectedTicksLeft = min(max(ticks, 0), expectedTicksLeft)
     guard expectedTicksLeft == 0 else { return }
     for candidate in candidates.values { candidate.isExpected = false }
     isReviewDue = true
+  }
+
+  /// Whether the log has the result, and no other terms can come to hold without a stream.
+  var isUncontested: Bool { !isReviewDue && stored.rivals.isEmpty }
+
+  /// The ticks until no replica counts as running, if none is heard.
+  var expectedTicks: Int64 {
+    replicas.values.reduce(expectedTicksLeft) { max($0, $1.presence.runningTicksLeft) }
   }
 
   /// Whether ticks change nothing while the same workers are heard.

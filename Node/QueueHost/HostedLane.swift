@@ -1,0 +1,84 @@
+import ChannelMessages
+import DataPlane
+import NodeCore
+import Ownership
+import Queue
+
+/// The part of a `HostedQueue` that only a lane has: it follows the main queue and the ring.
+final class HostedLane {
+  /// The shard outlives its queues.
+  @safe private unowned(unsafe) let shard: Shard
+  private unowned let queue: HostedQueue
+  /// The stream to the main queue, while the engine wants one.
+  private var follower: LaneFollower?
+  /// Set while the ring does not allow this lane.
+  private var drain: LaneDrain?
+  private var name: QueueName { queue.record.name }
+  private var now: Now { shard.loop.now }
+
+  init(_ queue: HostedQueue, on shard: Shard) {
+    self.shard = shard
+    self.queue = queue
+  }
+
+  var isDraining: Bool { drain != nil }
+  var acceptsClients: Bool { drain == nil || queue.engine.facts(at: now).hasCallsOfClients }
+
+  /// Closes a lane that the ring does not allow, which returns its waiting calls to their callers.
+  func followRing() {
+    guard !shard.regions.hasLane(name) else {
+      // A new stream brings the main queue's word on whether the lane is open.
+      if drain.take() != nil { close() }
+      return
+    }
+    drain = drain ?? LaneDrain(at: now.monotonic)
+    queue.engine.receiveMain(QueueResponse(kind: .config, lanesClosed: true), at: now)
+  }
+
+  /// Erases a lane that has drained. Returns whether dead letters keep it instead, which they do unless the tenant's data must
+  /// leave the region.
+  func finishDrain(at host: QueueHost) -> Bool {
+    let facts: QueueFacts = queue.engine.facts(at: now)
+    let isBound: Bool = shard.regions[name.tenant]?.isBound == true
+    let hasClients: Bool = !queue.clients.isEmpty
+    guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
+    else { return false }
+    if facts.dead > 0, !isBound {
+      for id in queue.clients.sorted() {
+        host.loaded.end(id, .noLane(name))
+        queue.receive(.detach(id))
+      }
+      return true
+    }
+    if facts.dead + facts.running > 0 {
+      shard.node.log.warn(
+        "erasing a lane with calls, as its tenant is bound to a region",
+        [
+          "lane": .of(name.description), "running": .of(facts.running),
+          "dead_letters": .of(facts.dead),
+        ])
+    }
+    host.erase(queue, .noLane(name))
+    return false
+  }
+
+  func followMainQueue() {
+    let state: FollowState = inPlace(&queue.engine) { $0.followState }
+    if state == .none {
+      close()
+    } else if let follower {
+      follower.report(state)
+    } else {
+      follower = LaneFollower(of: name, in: state, on: shard) { [unowned self] in receiveMain($0) }
+    }
+  }
+
+  func close() { follower.take()?.close() }
+
+  private func receiveMain(_ response: QueueResponse) {
+    var response: QueueResponse = response
+    if isDraining { response.lanesClosed = true }
+    queue.engine.receiveMain(response, at: now)
+    queue.mark()
+  }
+}

@@ -1,0 +1,90 @@
+import DataPlane
+import Engine
+import Grpc
+import NodeCore
+import Ownership
+import Queue
+
+/// A queue's log, as a channel of the shard's engine.
+struct LogChannel {
+  /// The shard outlives its queues.
+  @safe private unowned(unsafe) let shard: Shard
+  let channel: ChannelRef
+  /// Its subscription keeps the channel in memory, and tells of the channel's end.
+  let session: SessionID
+
+  init(_ channel: ChannelRef, session: SessionID, on shard: Shard) {
+    self.shard = shard
+    self.channel = channel
+    self.session = session
+  }
+
+  var storedBytes: Int {
+    Int(inPlace(&shard.engine) { $0.channelState(channel.id)?.bytesStored } ?? 0)
+  }
+  var isTenantFull: Bool { inPlace(&shard.engine) { $0.isFull(channel) } }
+  var diskSpace: DiskSpace {
+    let space = DiskSpace(of: shard)
+    return space == .enough && inPlace(&shard.engine) { $0.isOverDiskShare(channel) }
+      ? .short : space
+  }
+  /// No write or trim is under way.
+  var isQuiet: Bool { inPlace(&shard.engine) { $0.isLogQuiet(channel.id) } }
+
+  func open() {
+    shard.engine.receiveSubscribe(
+      session, kind: .router, principal: .anyone, channel: channel, start: .live, at: shard.loop.now
+    )
+    shard.runEffects()
+  }
+
+  /// Returns the stored sequences; nil: the channel is being loaded, or has writes of an earlier engine under way.
+  func hold() -> Range<UInt64>? { shard.engine.holdLog(channel.id) }
+
+  func append(_ bytes: [UInt8]) {
+    let entry = Publication(
+      frame: framed(bytes), hasSuffix: false, type: 0, durability: shard.durability, token: 1)
+    shard.meter(channel.tenant)
+    shard.engine.receivePublish(
+      session, kind: .router, principal: .anyone, channel: channel, entry, at: shard.loop.now)
+    shard.runEffects()
+  }
+
+  func trim(before floor: UInt64) {
+    shard.engine.trimLog(channel.id, before: floor, at: shard.loop.now)
+    shard.runEffects()
+  }
+
+  func close() {
+    shard.engine.receiveClose(session, at: shard.loop.now)
+    shard.engine.forgetLog(channel.id)
+  }
+}
+
+extension Shard {
+  func log(of name: QueueName) -> ChannelRef { channel(ChannelName(logOf: name)) }
+
+  func route(of slot: UInt16) -> SlotRoute {
+    isSealed ? .nobody : far?.routes.route(of: slot, for: .sessions) ?? .here
+  }
+
+  func serves(_ log: ChannelRef) -> Bool {
+    route(of: log.id.slot) == .here && owner(of: log.id) == index
+  }
+
+  /// Nothing is written to a slot that is being handed over, outside a tenant's region, or for a tenant that is suspended or
+  /// being erased.
+  func mayWrite(to log: ChannelRef) -> Bool {
+    route(of: log.id.slot) == .here && admits(log) && !ended.tenants.contains(log.tenant)
+  }
+
+  func isSuspendedHere(_ record: QueueRecord) -> Bool {
+    route(of: record.slot) == .here && ended.tenants.contains(record.tenant)
+  }
+}
+
+/// Reads an engine where it lies. For a call through an addressor, the compiler copies the whole engine.
+@inline(never)
+func inPlace<Value, Answer>(_ value: inout Value, _ read: (inout Value) -> Answer) -> Answer {
+  read(&value)
+}
