@@ -38,6 +38,7 @@ struct SkillShellTests {
       ("skill serve a -- /", .notFound, "cannot find"),
       ("skill serve a -- /etc/passwd", .usage, "not executable"),
       ("skill serve a --result xml -- cat", .usage, "text, json or bytes"),
+      ("skill serve a --idle-life 0s -- cat", .usage, "--idle-life"),
       ("skill serve a --max-size 2GiB -- cat", .usage, "1GiB"),
       ("skill serve a --concurrency 0 -- cat", .usage, "1 to 128"),
       ("skill serve a --input-schema {} -- cat", .usage, "requires a file"),

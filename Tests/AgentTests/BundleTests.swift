@@ -47,6 +47,32 @@ struct BundleTests {
     #expect(stored == [2, 2, 1])
   }
 
+  /// Yields 200 parts of a job, 25 ms apart. Returns the number of pieces that leave, and the longest wait of a part.
+  private func pace(isUnread: Bool, deadline: Instant = .distantFuture) -> (
+    pieces: Int, milliseconds: Int
+  ) {
+    var bundler = ResultBundler(isEnabled: true, deadline: deadline)
+    bundler.noteReaders(in: QueueResponse(kind: .stored, keyed: true, unread: isUnread))
+    var waits: [Int] = []
+    for time in 0...5_200 {
+      let now = start + .milliseconds(Int64(time))
+      var sent = time % 40 == 0 ? bundler.releaseIfDue(at: now) : []
+      if time % 25 == 0, time < 5_000 { sent += bundler.add(part(time / 25), at: now) }
+      waits += sent.map { time - 25 * Int(PieceBundle.unpack($0)![0].data[0]) }
+    }
+    #expect(!bundler.isHolding)
+    return (waits.count, waits.max()!)
+  }
+
+  @Test("A job's paced parts wait for long only without a reader, and not near the deadline")
+  func pacedJob() {
+    let unread = pace(isUnread: true)
+    #expect(unread.pieces == 22 && unread.milliseconds <= 1_000)
+    let followed = pace(isUnread: false)
+    #expect(followed.pieces < 140 && followed.milliseconds <= 40)
+    #expect(pace(isUnread: true, deadline: start + .seconds(1)).milliseconds <= 40)
+  }
+
   @Test("A second attempt continues a stream, however it is bundled", arguments: [false, true])
   func secondAttempt(bundled: Bool) throws {
     var reader = ResultReader(keys, mayRestart: false)

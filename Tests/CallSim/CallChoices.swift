@@ -17,6 +17,8 @@ package struct CallChoices {
   var nests = false
   /// The result has a part for each piece of the request.
   package var streams = false
+  /// The result then goes on with enough small parts for the bundles of a job.
+  private(set) var hasTokens = false
   /// The program waits only until the request is stored, and fetches the result so much later.
   package var fetchesAfter: Interval?
   /// A second reader follows the stored call.
@@ -64,6 +66,11 @@ package struct CallChoices {
     reportsLoss = mix.draws(.reportsLoss, oneIn: 2)
     if mix.random.oneIn(4) { pieces = mix.random.within(2...4) }
     if mix.draws(.largePayload, oneIn: 6) { pieceBytes = 0...50_000 }
+    if mix.draws(.maxInput, oneIn: 12) {
+      pieces = 3
+      pieceBytes = 25_000...50_000
+    }
+    hasTokens = streams && isKeyed && mix.random.oneIn(3)
   }
 
   /// Ends the program's interest in the call after this time, whatever the queue does.

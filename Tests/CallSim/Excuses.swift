@@ -30,6 +30,7 @@ package struct Excuses {
     case "no_free_slot": call.parent != nil
     case "overloaded": configs.contains { $0.maxWaiting > 0 }
     case "forbidden": mayBeForbidden(call)
+    case "too_large": configs.contains(where: call.exceedsLimit)
     case "disk_full": disksMayFill
     case "not_found": mayBeForgotten(call, at: now)
     case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
@@ -48,6 +49,7 @@ package struct Excuses {
     guard call.submissions > 1 else { return false }
     return mayBeCancelled(call) || mayBeOverdue(call, at: now) || mayBeDead(call)
       || call.returned.contains { $0.outcome == .refusal }
+      || configs.contains(where: call.exceedsLimit)
   }
 
   /// Whether the call surely holds its first place in its group. The group goes on as soon as the queue has ended a call, which

@@ -58,6 +58,10 @@ package struct Release: CustomStringConvertible {
     if config.rate > 0 { options.rate = config.rate }
     if config.maxRunning > 0 { options.maxRunning = Int(config.maxRunning) }
     if config.maxWaiting > 0 { options.maxWaiting = Int(config.maxWaiting) }
+    if config.maxInput > 0 {
+      options.maxInput = Int(config.maxInput)
+      options.checks += " within \(config.maxInput)"
+    }
     if retryMilliseconds > 0 {
       options.retry = RetryPolicy(
         initial: .milliseconds(retryMilliseconds), factor: 2, maximum: .seconds(2))
@@ -78,10 +82,12 @@ package struct Release: CustomStringConvertible {
     release.config.rate = 0
     release.config.maxRunning = 0
     release.config.maxWaiting = 0
+    release.config.maxInput = 0
     return release
   }
 
   package func refuses(_ call: SimCall) -> Bool {
+    if call.exceedsLimit(of: config) { return true }
     let breaksSchema = record.inputSchema != nil && call.number % 8 == 0
     return call.isErratic && (breaksSchema || refusedDivisor.map(call.number.isMultiple) == true)
   }
@@ -129,6 +135,7 @@ package struct Release: CustomStringConvertible {
     draw(.maxRunning, oneIn: 2, \.config.maxRunning, [0, 2, 4])
     draw(.maxWaiting, oneIn: 2, \.config.maxWaiting, [0, 3, 12])
     draw(.canary, oneIn: 2, \.isBroken, [false, true])
+    draw(.maxInput, \.config.maxInput, [0, 15_000, 120_000])
     return pair
   }
 }

@@ -71,7 +71,14 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
 
   var key: String { "key \(number)" }
   /// The parts of its result, before the last piece.
-  var parts: [[UInt8]] { choices.streams ? request : [] }
+  var parts: [[UInt8]] {
+    let tokens: [[UInt8]] = choices.hasTokens ? (0..<24).map { [$0] } : []
+    return choices.streams ? request + tokens : []
+  }
+
+  func exceedsLimit(of config: QueueConfig) -> Bool {
+    config.maxInput > 0 && request.reduce(0) { $0 + $1.count } > config.maxInput
+  }
 
   var options: CallOptions {
     let affinity = choices.affinity == 0 ? nil : "\(choices.affinity)"

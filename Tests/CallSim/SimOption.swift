@@ -10,7 +10,7 @@ package enum SimOption: String, CaseIterable, Sendable {
   // `ServeOptions`.
   case description, tags, version, examples, inputSchema, outputSchema, isListed
   case concurrency, callers, attempts, lease, keep, idleLife, retry, attemptTimeout, grace
-  case rate, maxRunning, maxWaiting, checks
+  case rate, maxRunning, maxWaiting, maxInput, checks
   // The `situations`.
   case callAttempts, unequalAttempts, unequalCallers, canary, pauseSkill, pauseQueue, retryJobs
   case largePayload, silentAddress, webSocket, oldNode
@@ -23,7 +23,7 @@ package enum SimOption: String, CaseIterable, Sendable {
   ]
   /// The cases that need the queue's log, an operator or a model of a node. `simnodes` does not draw them.
   private static let modelled =
-    [.rate, .maxRunning, .maxWaiting, .checks, .reportsLoss] + modelledSituations
+    [.rate, .maxRunning, .maxWaiting, .maxInput, .checks, .reportsLoss] + modelledSituations
   package static let basic = allCases.filter { !modelled.contains($0) }
 
   /// The options that no seed varies, each with its reason.

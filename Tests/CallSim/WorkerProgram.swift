@@ -185,7 +185,8 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     handler.sentParts += 1
     agent.send([.add(Piece(form: form, data: part, isLast: false))], to: handler.claim.handle)
     // Parts without a pause leave in a bundle.
-    resume(handler, after: .milliseconds(Int64(mix.random.below(mix.random.pick([1, 100, 100])))))
+    let longest = call.choices.hasTokens ? 15 : mix.random.pick([1, 100, 100])
+    resume(handler, after: .milliseconds(Int64(mix.random.below(longest))))
   }
 
   private func raise(in handler: Handler, isRetryable: Bool) {

@@ -201,6 +201,17 @@ struct ClusterSessionTests {
     #expect((10..<20).contains(skill.opens))
   }
 
+  @Test(
+    "A node that lacks capacity is asked ever less often, unless calls wait",
+    arguments: ["overloaded", "disk_full", "quota_exceeded"], [false, true])
+  func lackOfCapacity(code: String, hasCalls: Bool) {
+    let skill = relay.attach(1, hasCalls: hasCalls)[0]
+    refuseLines(.unavailable, code: code, steps: 600)
+    #expect((hasCalls ? 45...65 : 6...9).contains(skill.opens))
+    #expect(skill.stream.lastError?.code == code)
+    #expect(relay.opened.count == 1)
+  }
+
   @Test("A line that fails at every node moves the session ever less often")
   func flapping() {
     relay.attach(1)

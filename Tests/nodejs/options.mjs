@@ -133,6 +133,20 @@ test("maxInput bounds the sum of a request's parts, and with streamInput each pa
   await assert.rejects(caller.call(own("parts"), [Buffer.alloc(1001)].values()), { code: "too_large" });
 });
 
+test("the relay refuses a job that is far beyond maxInput", async () => {
+  const { caller, skill } = await served((call) => call.input, { maxInput: 1000 });
+  await assert.rejects(caller.submit(skill, Buffer.alloc(200_000)), { code: "too_large", message: /more than 1000 bytes/ });
+});
+
+test("an unused skill is deleted after idleLifeMs", async () => {
+  const { worker, caller, skill } = await served((call) => call.input, { idleLifeMs: 1000 });
+  assert.throws(() => worker.skill(own("never"), () => 1, { idleLifeMs: 0 }), /idleLifeMs/);
+  const isListed = async () => (await caller.search(skill)).some(({ name }) => name.endsWith(skill));
+  await until(isListed);
+  await worker.close();
+  await until(async () => !(await isListed()));
+});
+
 test("a stream keeps its parts apart, however few, empty or large", async () => {
   const large = [randomBytes(1 << 20), randomBytes((1 << 20) + 1), "€".repeat(15e5)];
   const streams = [[], ["one"], ["", Buffer.alloc(0), null, 0, false, "a", "b"], large];

@@ -123,7 +123,7 @@ class Caller(Attachment):
             submitted_unix=int(time.time()),
             deadline_unix=math.ceil(deadline),
             replay_limit_unix=math.ceil(deadline),
-            reads_bundles=not keyed,
+            reads_bundles=True,
         )
         for piece in sealed:
             await self.until(self.has_room)

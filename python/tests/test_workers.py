@@ -13,7 +13,6 @@ from kit.node import poll
 from kit.package import SOON, code_of
 from kit.serving import echo
 from posthouse import Agent, BlockingAgent
-from posthouse._calls.worker import SkillOptions
 
 
 def state(worker):
@@ -264,10 +263,15 @@ def test_a_lease_is_renewed_and_its_handler_is_cancelled_when_it_cannot_be(sandb
     assert gate.wait_for(2).attempt == 2
 
 
-def test_a_queues_idle_life_counts_from_its_last_use(serving, show_queue):
-    # Only the queues of Skytale's tasks have this option, with a life of an hour.
-    with mock.patch("posthouse.agent_base.SkillOptions", functools.partial(SkillOptions, idle_life=2)):
-        worker = serving(echo, listed=False)
+@pytest.mark.parametrize(("life", "error"), [(0, ValueError), (-1, ValueError), ("1h", TypeError)])
+def test_an_idle_life_is_a_positive_time(serving, life, error):
+    with pytest.raises(error, match="idle_life"):
+        serving(echo, idle_life=life)
+
+
+def test_a_queues_idle_life_counts_from_its_last_use(skill, serving, show_queue):
+    worker = serving(echo, idle_life=2)
+    assert poll(SOON, lambda: worker.discover(skill)), "such a skill is listed"
     time.sleep(2.2)
     assert isinstance(show_queue(), dict), "a queue with a worker is not idle"
     last_use = time.monotonic()

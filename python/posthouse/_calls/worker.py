@@ -123,7 +123,8 @@ class Worker:
         self.is_async = inspect.iscoroutinefunction(handler) or inspect.isasyncgenfunction(handler)
         # The library bounds these by the skill's concurrency.
         self._attempts: set[Attempt] = set()
-        self._became_idle = asyncio.Event()
+        # Made for a stop, as an event takes a kilobyte of each idle skill.
+        self._became_idle: asyncio.Event | None = None
         self._wind_downs: list[asyncio.Task[None]] = []
         self.exchange = port.begin(frames.COMMAND_SERVE, options.serve_fields(skill))
         self.exchange.command(frames.COMMAND_SUPERVISE, options.supervise_fields())
@@ -176,6 +177,7 @@ class Worker:
         try:
             async with asyncio.timeout(CLEANUP_SECONDS):
                 while self._attempts:
+                    self._became_idle = self._became_idle or asyncio.Event()
                     self._became_idle.clear()
                     await self._became_idle.wait()
         except TimeoutError:
@@ -191,7 +193,7 @@ class Worker:
 
     def remove(self, attempt: Attempt) -> None:
         self._attempts.discard(attempt)
-        if not self._attempts:
+        if self._became_idle and not self._attempts:
             self._became_idle.set()
 
 
