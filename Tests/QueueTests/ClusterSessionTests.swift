@@ -203,7 +203,7 @@ struct ClusterSessionTests {
 
   @Test(
     "A node that lacks capacity is asked ever less often, unless calls wait",
-    arguments: ["overloaded", "disk_full", "quota_exceeded"], [false, true])
+    arguments: ["disk_full", "quota_exceeded"], [false, true])
   func lackOfCapacity(code: String, hasCalls: Bool) {
     let skill = relay.attach(1, hasCalls: hasCalls)[0]
     refuseLines(.unavailable, code: code, steps: 600)

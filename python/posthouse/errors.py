@@ -63,7 +63,7 @@ class UnknownChannelError(ChannelError, KeyError):
 
 
 class QuotaExceededError(PosthouseError):
-    """The tenant has used up its quota for the day (UTC), or has reached its limit of stored bytes."""
+    """The tenant has used up its quota for the day (UTC), or has reached its limit of stored bytes or of skills."""
 
 
 class MlsError(PosthouseError):

@@ -66,7 +66,7 @@ struct SilenceWatch {
 
 extension AgentError {
   static let silentRelay = AgentError(.transport, "unavailable", "the relay does not answer")
-  static let capacityCodes = ["overloaded", "disk_full", "quota_exceeded"]
+  static let capacityCodes = ["disk_full", "quota_exceeded"]
 
   var isLackOfCapacity: Bool { Self.capacityCodes.contains(code) }
 

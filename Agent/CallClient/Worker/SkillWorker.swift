@@ -383,7 +383,7 @@ final class SkillWorker: HubMember, QueueEnd {
 
   func receiveClosed(_ error: AgentError, isFinal: Bool) {
     receiveClosed(queues.main, error, isFinal: isFinal)
-    if isFinal || error.code == "overloaded", !isServing { close(error) }
+    if isFinal, !isServing { close(error) }
   }
 
   // MARK: all streams
