@@ -13,6 +13,7 @@ import pathlib
 import re
 import sys
 import time
+import urllib.request
 from collections.abc import Iterable
 from typing import Any
 
@@ -130,8 +131,12 @@ class OneNode:
 async def failover(report: Report, deployment: Deployment, count: int) -> None:
     cluster = deployment.cluster
 
+    def metrics(node: str) -> str:
+        with urllib.request.urlopen(f"http://{cluster.nodes[node]['http']}/metrics", timeout=10) as answer:
+            return answer.read().decode()
+
     def are_unloaded(*nodes: str) -> bool:
-        texts = [cluster.metrics(node) for node in nodes]
+        texts = [metrics(node) for node in nodes]
         owned = sum(gauge(text, "queues") or 0 for text in texts)
         return owned == count and all(gauge(text, "queues_loaded") == 0 for text in texts)
 
