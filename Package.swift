@@ -439,6 +439,7 @@ let package = Package(
       "StoreTests", ["TestKit"],
       linking: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=pread"])]),
     suite("EngineTests", ["TestKit"]),
+    suite("BudgetTests", ["Budget"]),
     suite("MonitoringTests", ["Monitoring"]),
     suite("SlimTests", ["Slim", "Seeded"]),
     suite("TokenTests", ["PeerCatalog", "TestKit"]),
@@ -490,6 +491,7 @@ let package = Package(
       [
         "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
         "Tasks", "Mcp", "Seeded", "SocketNetwork", "SessionWire", "CallVectors", "PortWire",
+        "QueueSim",
       ]),
   ],
   swiftLanguageModes: [.v6],

@@ -132,6 +132,7 @@ nav:
           - operating/failures.md
           - operating/runbooks/replicas.md
           - operating/disk.md
+          - operating/memory.md
           - operating/runbooks/stuck-channels.md
           - operating/runbooks/registry.md
   - Explanation:
@@ -208,6 +209,7 @@ nav:
               - internals/dispatch.md
               - internals/queue-loading.md
               - internals/sessions.md
+              - internals/payloads.md
               - internals/queue-faults.md
               - internals/lanes.md
               - internals/idle-skills.md

@@ -37,7 +37,7 @@ public struct MemoryBudget: Sendable {
   private var tenants: [String: Int] = [:]
   private var uses: [MemoryUse: Int] = [:]
   public private(set) var usedBytes: Int = 0
-  /// The bytes of the largest tenant at the last `review`.
+  /// The most bytes that a tenant has had since the last `review`.
   private var largestBytes: Int = 0
 
   /// A node of a cluster keeps a quarter of the budget back for the queues of a failed node.
@@ -49,6 +49,7 @@ public struct MemoryBudget: Sendable {
   /// Counts a change, in constant time. The levels of other tenants follow at the next `review`.
   public mutating func add(_ bytes: Int, to use: MemoryUse, of tenant: String) {
     let sum: Int = (tenants[tenant] ?? 0) + bytes
+    largestBytes = max(largestBytes, sum)
     tenants[tenant] = sum == 0 ? nil : sum
     uses[use, default: 0] += bytes
     usedBytes += bytes
@@ -80,9 +81,11 @@ public struct MemoryBudget: Sendable {
 
   /// The share of a tenant that has so many bytes.
   private func share(at bytes: Int) -> Int {
-    let leftByOthers: Int = budgetBytes - (usedBytes - bytes)
-    // Stored queues are always loaded, so after a failover the others may leave nothing.
-    let guaranteed: Int = budgetBytes / max(8, 2 * tenants.count)
+    // A tenant that a failover has taken beyond any share must not push out the smaller ones.
+    let excess: Int = bytes < largestBytes / 2 ? max(largestBytes - budgetBytes / 4 * 3, 0) : 0
+    let leftByOthers: Int = budgetBytes - max(usedBytes - bytes - excess, 0)
+    // Several large tenants together may leave nothing.
+    let guaranteed: Int = budgetBytes / max(64, 8 * tenants.count)
     var share: Int = max(leftByOthers / 4 * 3, guaranteed)
     if pressure == .critical { share = min(share, largestBytes / 2) }
     return max(share, Self.newcomerBytes)

@@ -61,6 +61,22 @@ struct CheckTests {
     #expect(line(.auth, health)?.text == "open: streams need no token")
   }
 
+  @Test("The memory's line warns near the limit and near the budget, and names refused tenants")
+  func memory() {
+    func judge(used: UInt64 = 50, counted: UInt64 = 10, refused: [String] = []) -> CheckLine? {
+      var health = three()
+      health.reports[0].status = AdminNodeStatus(
+        memoryLimitBytes: 100, memoryUsedBytes: used, memoryBudgetBytes: 36,
+        memoryBudgetUsedBytes: counted,
+        tenantsOverMemoryShare: refused)
+      return line(.memory, health)
+    }
+    #expect(judge()?.grade == .ok)
+    #expect(judge(used: 81)?.grade == .warning)
+    #expect(judge(counted: 25)?.grade == .warning)
+    #expect(judge(refused: ["acme"])?.text.hasSuffix("refused above their share: acme") == true)
+  }
+
   @Test("A disk below a large disk.min_free is not ok")
   func belowLargeMinimum() {
     var health = three()

@@ -211,6 +211,7 @@ private func fault(_ body: () throws -> Void) -> Fault? {
       (["--set", "token.ttl=31d", "--set", "token.max_ttl=31d"], "token.max_ttl is at most 30d"),
       (["--set", "token.ttl=2d", "--set", "token.max_ttl=1d"], "token.ttl is at least 1s"),
       (["--set", "stall_timeout=0"], "stall_timeout is at least 1s"),
+      (["--set", "memory.limit=512"], "memory.limit is 0, or at least 128MiB"),
       (["--admin-socket", String(repeating: "x", count: 108)], "admin_socket is longer than"),
     ])
   func together(_ arguments: [String], _ message: String) throws {

@@ -31,6 +31,30 @@ struct OrgLimitTests {
     #expect(rig.hear() == ["accepted 1 #1 2"])
   }
 
+  @Test("An org above its share of the disk is refused, but for the logs of its queues")
+  func diskShare() {
+    let rig = EngineRig()
+    let log = EngineRig.channel("acme//skill")
+    rig.engine.orgsOverDiskShare = [acme]
+    for (index, channel) in [ref, other, log].enumerated() { rig.publish(index + 1, channel, "a") }
+    #expect(rig.hear() == ["refused 1 #1 disk_full", "accepted 2 #1 1", "accepted 3 #1 1"])
+    #expect(rig.engine.isOverDiskShare(log) && !rig.engine.isOverDiskShare(other))
+  }
+
+  @Test("A queue's log has no tail, and is trimmed in small records with their exact bytes")
+  func queueLog() throws {
+    let rig = EngineRig()
+    let log = EngineRig.channel("acme//skill")
+    rig.writes = false
+    for _ in 1...10 { rig.publish(1, log, String(repeating: "a", count: 20_000)) }
+    rig.writes = true
+    rig.write()
+    let before = try #require(rig.engine.channelState(log.id))
+    #expect(before.last == 10 && before.tailBytes == 0)
+    rig.turn { $0.trimLog(log.id, before: 6, at: $1) }
+    #expect(rig.engine.channelState(log.id)?.bytesStored == before.bytesStored / 2)
+  }
+
   @Test("The growth adds up to the bytes kept, over retention and deletion")
   func growth() {
     var settings = EngineSettings()

@@ -156,6 +156,35 @@ struct AgentSessionTests {
     cluster.stop(0)
   }
 
+  @Test(
+    "A tenant above its share of the memory is refused new calls, while stored ones and other tenants go on"
+  )
+  func memoryShare() throws {
+    let cluster = try linked(1)
+    let node = cluster.nodes[0]
+    let memory = node.host.context.memory
+    let session = try TestSession(node)
+    try session.openWorker(1)
+    try session.openWorker(2, of: "globex/s")
+    session.openCaller(3)
+    session.openCaller(4, of: "globex/s")
+    session.submit(1, bytes: 1, on: 3)
+    let lease = try session.next(.lease, on: 1)
+    memory.add(memory.limitBytes, to: .catalogue, of: "acme")
+    try awaitThat { node.sum { $0.memoryLevels["acme"] == .exhausted ? 0 : 1 } == 0 }
+    session.submit(2, bytes: 1, on: 3)
+    #expect(try session.next(.ended, on: 3).code == "overloaded")
+    session.send(QueueRequest(kind: .output, tag: lease.tag, piece: lease.piece), on: 1)
+    #expect(try session.next(.data, on: 3).tag == 1)
+    session.submit(3, bytes: 1, on: 4)
+    #expect(try session.next(.stored, on: 4).tag == 3)
+    memory.add(-memory.limitBytes, to: .catalogue, of: "acme")
+    try awaitThat { node.sum { $0.memoryLevels.isEmpty ? 0 : 1 } == 0 }
+    session.submit(4, bytes: 1, on: 3)
+    #expect(try session.next(.lease, on: 1).id.first == 4)
+    cluster.stop(0)
+  }
+
   @Test("A throttled caller gets heartbeats, loses nothing, and does not slow a worker")
   func throttle() throws {
     let cluster = try linked(1)

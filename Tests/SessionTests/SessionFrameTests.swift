@@ -34,6 +34,21 @@ struct SessionFrameTests {
     #expect(frames == [wanted.framed()])
   }
 
+  @Test("Only large payloads have their ACK deferred, and one ACK covers them all")
+  func deferredAcks() throws {
+    var frames: [Bytes] = []
+    let wire = SessionWire { frames.append($0) }
+    wire.defersAcks = true
+    let small = SessionFrame(kind: .message, attachment: 1, data: [1], transfer: 9).encoded()
+    for frame in [small, fragment(1, bytes: 500), small] {
+      _ = try frame.withUnsafeBytes { try wire.receive($0, at: .zero) }
+    }
+    #expect(wire.owesAck && wire.partialBytes == 500 && frames.count == 1)
+    wire.sendOwedAck()
+    wire.sendOwedAck()
+    #expect(frames == [1, 502].map { SessionFrame(kind: .ack, bytes: $0).framed() })
+  }
+
   @Test("Malformed frames end the session, and unknown kinds do not")
   func malformed() {
     #expect(fault(after: [[0x1a, 9]]) == .badRequest)

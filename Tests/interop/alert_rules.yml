@@ -211,3 +211,35 @@ tests:
           - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1, loop: "0"}
             exp_annotations: {summary: "loop 0 of n1 keeps stalling its work for over 250 ms"}
       - {alertname: PosthouseLongTurns, eval_time: 30m, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'posthouse_memory_used_bytes{namespace="ns",service="posthouse-nodes",instance="n1"}'
+        values: 85x20 50x20
+      - series: 'posthouse_memory_used_bytes{namespace="ns",service="posthouse-nodes",instance="n2"}'
+        values: 75x40
+      - series: 'posthouse_memory_limit_bytes{namespace="ns",service="posthouse-nodes",instance="n1"}'
+        values: 100x40
+      - series: 'posthouse_memory_limit_bytes{namespace="ns",service="posthouse-nodes",instance="n2"}'
+        values: 100x40
+    alert_rule_test:
+      - alertname: PosthouseMemoryHigh
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1}
+            exp_annotations:
+              summary: "n1 uses over 80% of its memory limit; run posthouse check"
+      - {alertname: PosthouseMemoryHigh, eval_time: 30m, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'posthouse_memory_refused_tenants{namespace="ns",service="posthouse-nodes",instance="n1"}'
+        values: 1x17 0 1x1 0x20
+      - series: 'posthouse_memory_refused_tenants{namespace="ns",service="posthouse-nodes",instance="n2"}'
+        values: 0x18 1x2 0x20
+    alert_rule_test:
+      - alertname: PosthouseTenantOverMemoryShare
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1}
+            exp_annotations:
+              summary: "n1 refuses the new calls of a tenant above its share of the memory; posthouse check names it"
+      - {alertname: PosthouseTenantOverMemoryShare, eval_time: 30m, exp_alerts: []}

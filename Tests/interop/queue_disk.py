@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Calls on a volume that fills up: new calls are refused, while the backlog is read, worked off and purged, and its
-space comes back. The backlog is also loaded after a crash. Needs root (tmpfs)."""
+space comes back. The backlog is also loaded after a crash, and leaves space for another tenant. Needs root (tmpfs)."""
 
 import argparse
 import asyncio
@@ -23,12 +23,12 @@ DIGEST = hashlib.sha256(REQUEST).hexdigest()
 class Trial:
     """One node on the small volume, with its agents' directories elsewhere."""
 
-    def __init__(self, report: Report, node: Node, mount: str, home: str) -> None:
+    def __init__(self, report: Report, node: Node, mount: str, home: str, tenant: str = "acme") -> None:
         self.report = report
         self.node = node
         self.mount = mount
         self.home = home
-        self.key = node.create_tenant("acme")
+        self.key = node.create_tenant(tenant)
 
     def agent(self, name: str) -> Agent:
         return Agent(name, f"http://{self.node.http}", self.key, data_dir=f"{self.home}/{name}")
@@ -101,6 +101,19 @@ class Trial:
         await asyncio.sleep(3)
         await self.leave_free(MIN_FREE_MIB - 16)
         await self.expect_space("the space of calls that finished before the volume was full comes back")
+        await self.share_volume()
+
+    async def share_volume(self) -> None:
+        check = self.report.check
+        other = Trial(self.report, self.node, self.mount, tempfile.mkdtemp(dir=self.home), "globex")
+        await other.work([])
+        await self.submit("large", 160)
+        await self.leave_free(MIN_FREE_MIB + 12)
+        _, code = await self.submit("beyond", 1)
+        check("the tenant above its share is refused before the volume is full", code == "disk_full", code)
+        check("check reports that", "the disk is filling" in self.node.posthouse("check", check=False).stdout)
+        keys, code = await other.submit("small", 2)
+        check("another tenant goes on", await other.work(keys) == [DIGEST] * 2, code)
 
 
 def on_volume(a: argparse.Namespace, report: Report, mount: str) -> None:

@@ -42,6 +42,16 @@ groups:
         for: 10m
         annotations:
           summary: "loop {{ $labels.loop }} of {{ $labels.instance }} keeps stalling its work for over 250 ms"
+      - alert: PosthouseMemoryHigh
+        expr: posthouse_memory_used_bytes > 0.8 * posthouse_memory_limit_bytes
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} uses over 80% of its memory limit; run posthouse check"
+      - alert: PosthouseTenantOverMemoryShare
+        expr: max_over_time(posthouse_memory_refused_tenants[2m]) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} refuses the new calls of a tenant above its share of the memory; posthouse check names it"
       - alert: PosthouseTenantNearLimit
         expr: posthouse_tenants_near_limit > 0
         for: 15m
