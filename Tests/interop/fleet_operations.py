@@ -18,7 +18,6 @@ import sys
 import threading
 import time
 
-from dispatch_versions import RELEASE
 from kit.bulk_jobs import BulkJobs
 from kit.cluster import stopped
 from kit.history import build_release
@@ -29,6 +28,7 @@ from kit.relay import Relay
 from skill_crowd import SKILLS_OF_AGENT, serve
 
 QUEUE = "acme/s0"
+RELEASE = "3eed38b"
 UNREACHABLE = 5
 
 
@@ -135,10 +135,15 @@ def lists(report, a, stack):
     last = names[-1]
     BulkJobs(acme, last.partition("/")[2]).submit(node, 3)
 
+    def long_turns():
+        return sum(values(relay.running(), "posthouse_loop_long_turns_total"))
+
     def measured(name, action):
+        earlier = long_turns()
         before = relay.usage()
         found = action()
-        report.note(f"{name}: {(relay.usage() - before).cpu * 1e3:.0f} ms of the nodes' CPU")
+        used = relay.usage() - before
+        report.note(f"{name}: {used.cpu * 1e3:.0f} ms of the nodes' CPU, {long_turns() - earlier:.0f} long turns")
         return found
 
     listed = measured("queue ls", lambda: relay.ask("queue", "ls"))
@@ -156,6 +161,9 @@ def lists(report, a, stack):
     report.same("the console has that skill first", [row["name"] for row in shown[:2]], [last, names[0]])
     turns = values([node], "posthouse_loop_longest_turn_seconds")
     report.check("the loops have a longest turn", len(turns) >= 3 and max(turns) > 0, turns)
+    measured("tenant suspend", lambda: relay.ask("tenant", "suspend", "acme"))
+    relay.ask("tenant", "resume", "acme")
+    report.check("a resumed tenant has its skills", poll(120, lambda: len(relay.ask("queue", "ls")) == a.skills, 0.5))
     measured("tenant delete", lambda: relay.ask("tenant", "delete", "acme", "--yes"))
     report.check("an erased tenant leaves no queue", poll(60, lambda: relay.ask("queue", "ls") == [], 0.3))
 
