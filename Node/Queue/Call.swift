@@ -19,13 +19,31 @@ final class Call: Hashable, Comparable {
   /// Orders the calls of one run of the engine.
   let number: Int
   var row = QueueCall()
-  /// The serials of the newest entry on the call, and of its pieces. A piece is nil only while the log is being read.
-  var serial: Int?
-  var input: [Int?] = []
-  var output: [Int?] = []
-  /// The cost of each side's pieces.
-  var inputBytes = 0
-  var outputBytes = 0
+  /// Orders the calls of one caller: the time of the submission in nanoseconds, made unique.
+  var arrival: Int64 = 0
+  /// The newest entry on the call. If that entry has a piece, its bytes count with the piece.
+  var entry = LogPlace.end
+  var input = PieceList()
+  var output = PieceList()
+
+  /// Its index in `ResidentCalls`; nil: the call is deleted or paged out, and this object is of no further use.
+  var residentIndex: Int?
+  /// The scheduler and the timers know the call.
+  var isScheduled = false
+  /// The line holds its calls.
+  unowned var line: Line?
+  var awaitsLine = false
+  /// The call waits in its group's own line.
+  var staysWithGroup = false
+  /// The call's delay, or its pause before a retry, had not passed when the scheduler last placed it.
+  var isEarly = false
+  /// The number of tasks that need the call in memory.
+  var pins = 0
+  /// The numbers of the last checkpoint and the last walk that are done with the call.
+  var checkpoint = 0
+  var walk = 0
+  /// The sequences of the requests that were paged in with this one, in ascending order.
+  var neighbours: [UInt64] = []
 
   var cursors: [Cursor] = []
   /// The end of the lease.
@@ -36,11 +54,12 @@ final class Call: Hashable, Comparable {
   var ticket: ReadyCalls.Ticket?
   /// The region from which it was submitted; nil: an earlier owner has stored it.
   var region: String?
-  var isInGroup = false
+  /// Tells its entry in its group from those that it has left behind; 0: it is in no group.
+  var membership = 0
   var dormancy: DormantCalls.Cause?
   /// The number of leases that the queue had granted when the call was found unlikely to finish; nil: it has time.
   var lateSince: Int?
-  /// The releases that have refused the open call, sorted. A new owner offers the call to them again.
+  /// The releases that have refused the open call, sorted. A new owner may offer the call to them again.
   var refusedBy: [UInt64] = []
   /// The running attempt; nil: there is none, or an earlier owner has begun it.
   var attempt: Attempt?
@@ -59,7 +78,7 @@ final class Call: Hashable, Comparable {
   /// The worker has heard that the caller does not keep up with the result.
   var isReaderBehind = false
   /// For a small request of one piece: its entry, and that entry's place among the engine's effects.
-  var submissionEntry: (serial: Int, effect: Int)?
+  var submissionEntry: (sequence: UInt64, effect: Int)?
   /// `QueueHistory` writes it.
   var trace = CallTrace(at: .zero, readyAt: .zero)
 
@@ -74,9 +93,32 @@ final class Call: Hashable, Comparable {
     return now.monotonic + .milliseconds(min(max(unixMilliseconds &- time(now), -most), most))
   }
 
-  subscript(side: Side) -> [Int?] {
+  subscript(side: Side) -> PieceList {
     get { side == .input ? input : output }
     _modify { if side == .input { yield &input } else { yield &output } }
+  }
+
+  var isInGroup: Bool { membership != 0 }
+  /// No entry that the call needs lies before this place.
+  var floor: LogPlace { min(entry, min(input.floor, output.floor)) }
+  var entryBytes: Int { entry.bytes + input.entryBytes + output.entryBytes }
+
+  func sequence(ofPiece index: Int, _ side: Side) -> UInt64 {
+    guard let place = self[side].places[index] else {
+      invariantFailure("piece \(index) of a call is missing")
+    }
+    return place.sequence
+  }
+
+  func hasPiece(_ index: Int, at sequence: UInt64) -> Bool {
+    index < input.count && input.places[index]?.sequence == sequence
+      || index < output.count && output.places[index]?.sequence == sequence
+  }
+
+  /// Whether the call has every piece that its newest entry counts on this side.
+  func isWhole(_ side: Side) -> Bool {
+    let count = side == .input ? (row.keepsInput ? row.inputs : 0) : row.storedOutput.count
+    return self[side].count == count && !self[side].places.contains(nil)
   }
 
   static func == (a: Call, b: Call) -> Bool { a === b }

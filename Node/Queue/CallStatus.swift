@@ -46,9 +46,9 @@ extension QueueResponse {
         attempt == 0 ? "its delay has not passed" : "the pause before the next one has not passed"
       } else if obstacle <= .noWorker {
         obstacle.reason(tenant: call.row.tenant)
-      } else if call.ticket == nil, call.row.place != 0 {
+      } else if call.ticket == nil, call.isInGroup {
         "an earlier call of its group has not ended"
-      } else if call.ticket == nil, call.row.notBeforeUnixMs == 0 {
+      } else if call.ticket == nil, call.isResident, call.row.notBeforeUnixMs == 0 {
         "its caller has yet to confirm that it still waits"
       } else {
         obstacle.reason(tenant: call.row.tenant)

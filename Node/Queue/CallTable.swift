@@ -4,22 +4,18 @@ import ChannelMessages
 /// The durable state of a queue: what its log's entries add up to. New entries and those that are read at a start take the same
 /// way in.
 struct CallTable {
-  struct Usage {
-    var calls = 0
-    var bytes = 0
-
-    /// Returns the new number of calls.
-    fileprivate mutating func add(_ call: Call, _ sign: Int) -> Int {
-      calls += sign
-      bytes += sign * (call.inputBytes + call.outputBytes + call.row.progress.count)
-      return calls
-    }
-  }
-
+  private let tenant: String
   var log = QueueLog()
+  var pieces = EntryCache<[UInt8]>()
   private(set) var config = QueueConfig()
-  private var configSerial: Int?
-  private(set) var calls: [[UInt8]: Call] = [:]
+  private(set) var configPlace: LogPlace?
+  /// Each call is in one of the two.
+  var calls = ResidentCalls()
+  var pages: PageTable
+  private(set) var sums = CallSums()
+
+  // The next indexes and sums cover the calls in memory.
+
   /// The leased calls, by worker and lease. No table is empty.
   private(set) var leases: [UInt64: [UInt64: Call]] = [:]
   /// Those of them that have lost a worker before, by worker. No set is empty.
@@ -27,124 +23,256 @@ struct CallTable {
   /// The open calls that a handler of this queue has made.
   private(set) var nested: Set<Call> = []
   private(set) var deadLetters: Set<Call> = []
-  /// The calls whose request is stored, by key; and all calls by their caller's tenant. No entry is zero.
-  private(set) var keyUses: [UInt64: Int] = [:]
-  private(set) var usage: [String: Usage] = [:]
-  /// The bytes of the progress reports in all rows.
+  /// The bytes of the progress reports in the rows.
   private(set) var progressBytes = 0
-  /// The failed jobs that have their request.
-  private(set) var retainedCount = 0
-  private var counts: [QueueCallState: Int] = [:]
+  /// The memory of all calls, and of those of each other account. No entry is zero.
+  private var callBytes = 0
+  private(set) var guestBytes: [String: Int] = [:]
+
   private var lastNumber = 0
+  private var lastArrival: Int64 = 0
+  /// The highest place in any group.
+  private(set) var lastPlace: UInt64 = 0
+  /// The checkpoint that is being written.
+  var checkpoint: CheckpointWriter?
+  private var lastCheckpoint = 0
+  var lastWalk = 0
+  var steps = 0
 
-  func count(_ state: QueueCallState) -> Int { counts[state] ?? 0 }
+  init(of tenant: String, pages: PageTable) {
+    self.tenant = tenant
+    self.pages = pages
+  }
 
-  /// Returns the call that the entry is about. `omitted`: the bytes of data that its pieces have only on the disk.
+  /// Routes count too.
+  var count: Int { sums.count }
+  var isEmpty: Bool { count == 0 }
+  var openCount: Int { count(.uploading) + count(.waiting) + count(.leased) }
+
+  func count(_ state: QueueCallState) -> Int { sums.count(state) }
+
+  /// The oldest entry in use, or an older one; nil: the queue has no configuration.
+  var floor: LogPlace? {
+    configPlace.map { min($0, calls.floor ?? .end, pages.oldest?.floor ?? .end) }
+  }
+
+  /// The bytes of the entries in use.
+  var usedBytes: Int { sums.entryBytes + pages.entryBytes + configBytes }
+  private var configBytes: Int { configPlace?.bytes ?? 0 }
+
+  var memoryBytes: Int {
+    callBytes + pages.memoryBytes + pieces.bytes + log.uncommittedBytes + configBytes
+  }
+
+  /// An estimate of the size of a checkpoint.
+  var checkpointBytes: Int {
+    let extraBytes = callBytes - calls.count * Call.baseBytes
+    return calls.count * 160 + extraBytes / 2 + pages.checkpointBytes + configBytes
+  }
+
+  // MARK: entries
+
+  /// Returns the call that the entry is about, which must not be in a page. `writtenAt` nil: the entry is replayed.
   @discardableResult
-  mutating func apply(
-    _ entry: QueueEntry, bytes: Int, omitted: (input: Int, output: Int) = (0, 0), at now: Instant
-  ) -> Call? {
-    let serial = log.append(bytes: bytes)
+  mutating func apply(_ entry: QueueEntry, at place: LogPlace, writtenAt now: Instant?) -> Call? {
     if let next = entry.config {
-      log.release(exchange(&configSerial, with: serial))
-      log.retain(serial, for: nil)
+      configPlace = place
       config = next
     }
     guard let row = entry.call else { return nil }
     let call = calls[row.id] ?? makeCall(row.id)
-    index(call, -1)
-    let isNew = row.submission != call.row.submission
+    beginChange(of: call)
+    let isNew = row.submission != call.row.submission || call.row.state == .gone
     if isNew || !row.keepsInput { drop(.input, of: call) }
     if isNew || row.storedOutput.lease != call.row.storedOutput.lease { drop(.output, of: call) }
-    log.release(call.serial.take())
     call.row = row
     if row.state == .gone {
-      calls[row.id] = nil
+      calls.remove(call)
       return call
     }
-    call.serial = serial
-    log.retain(serial, for: call)
-    if let piece = entry.input ?? entry.retained {
-      add(piece, omitted: omitted.input, to: .input, of: call, serial, at: now)
-    }
-    if let piece = entry.output ?? entry.partial {
-      add(piece, omitted: omitted.output, to: .output, of: call, serial, at: now)
-    }
-    index(call, 1)
+    if isNew { noteArrival(of: call, isReplayed: now == nil) }
+    lastPlace = max(lastPlace, row.place)
+    call.entry = place
+    if let piece = entry.input ?? entry.retained { add(piece, to: .input, of: call, at: now) }
+    if let piece = entry.output ?? entry.partial { add(piece, to: .output, of: call, at: now) }
+    endChange(of: call)
     return call
   }
 
-  /// Replaces the row in a waiting call's newest entry, which then has so many bytes.
+  /// Replaces the row in the only entry of a waiting call, which then has so many bytes.
   mutating func amend(_ call: Call, to row: QueueCall, bytes: Int) {
-    index(call, -1)
+    beginChange(of: call)
     call.row = row
-    log.resize(call.serial!, to: bytes)
-    index(call, 1)
+    log.resize(call.entry.sequence, to: bytes)
+    var place = call.entry
+    place.bytes = bytes
+    call.input.set(0, to: place)
+    endChange(of: call)
   }
 
-  /// Whether the call has every piece that its newest entry counts on this side.
-  func isWhole(_ side: Call.Side, of call: Call) -> Bool {
-    let inputs = call.row.keepsInput ? call.row.inputs : 0
-    let count = side == .input ? inputs : call.row.storedOutput.count
-    return call[side].count == count && !call[side].contains(nil)
+  /// Follows the move of a call's pieces.
+  mutating func raiseFloor(of call: Call) {
+    steps += 1
+    call.input.raiseFloor()
+    call.output.raiseFloor()
+    calls.noteFloor(of: call)
   }
 
   private mutating func makeCall(_ id: [UInt8]) -> Call {
     lastNumber += 1
     let call = Call(number: lastNumber)
-    calls[id] = call
+    call.checkpoint = lastCheckpoint
+    calls.add(call, id: id)
     return call
   }
 
+  /// Compaction reorders the log, so a replay can trust the order of entries only within one millisecond.
+  private mutating func noteArrival(of call: Call, isReplayed: Bool) {
+    call.walk = lastWalk
+    if call.row.state == .route { return }
+    let created = call.row.createdUnixMs &* 1_000_000
+    let follows = lastArrival >= created && (!isReplayed || lastArrival &- created < 1_000_000)
+    call.arrival = follows ? lastArrival &+ 1 : created
+    lastArrival = max(lastArrival, call.arrival)
+  }
+
   private mutating func add(
-    _ piece: QueuePiece, omitted: Int, to side: Call.Side, of call: Call, _ serial: Int,
-    at now: Instant
+    _ piece: QueuePiece, to side: Call.Side, of call: Call, at now: Instant?
   ) {
-    let at = Int(piece.index)
-    while call[side].count <= at { call[side].append(nil) }
-    if let moved = exchange(&call[side][at], with: serial) {
-      log.release(moved, isPiece: true)
-    } else if side == .input {
-      call.inputBytes += piece.cost + omitted
+    if let moved = call[side].set(Int(piece.index), to: call.entry) {
+      pieces.remove(moved.sequence)
     } else {
-      call.outputBytes += piece.cost + omitted
+      call[side].cost += piece.cost
     }
-    log.retain(serial, for: call, piece: (side, at))
-    if omitted == 0 { log.cache(piece.data, of: serial, at: now) }
+    call.entry.bytes = 0
+    if let now { pieces.add(piece.data, bytes: piece.data.count, of: call.entry.sequence, at: now) }
   }
 
   private mutating func drop(_ side: Call.Side, of call: Call) {
-    for serial in exchange(&call[side], with: []) { log.release(serial, isPiece: true) }
-    if side == .input { call.inputBytes = 0 } else { call.outputBytes = 0 }
+    for case let place? in exchange(&call[side], with: PieceList()).places {
+      pieces.remove(place.sequence)
+    }
   }
 
-  /// Adds a call to the indexes and counts, or with -1 takes it out.
+  // MARK: pages
+
+  mutating func pageOut(
+    _ leaving: [Call], of line: Line, to contents: QueuePage, at place: LogPlace, clockOffset: Int64
+  ) -> Page {
+    for call in leaving {
+      raiseFloor(of: call)
+      checkpoint?.save(call)
+      index(call, -1)
+      calls.remove(call)
+    }
+    let state = QueuePageState(
+      sequence: place.sequence, bytes: UInt32(place.bytes), count: UInt32(leaving.count),
+      floor: leaving.lazy.map(\.floor).min()?.numbers ?? [],
+      dueUnixMs: contents.dueUnixMs.min() ?? 0, firstOrder: line.order(of: leaving[0]),
+      firstPlace: leaving.lazy.map(\.row.place).filter { $0 != 0 }.min() ?? 0,
+      keys: pages.keys(of: leaving, in: line.key, page: place.sequence))
+    guard let page = Page(state, in: line, clockOffset: clockOffset) else {
+      invariantFailure("a new page has \(leaving.count) calls")
+    }
+    page.checkpoint = lastCheckpoint
+    page.walk = lastWalk
+    pages.add(page)
+    return page
+  }
+
+  /// Returns nil if the slot is damaged.
+  mutating func pageIn(_ slot: Int, of page: Page, _ contents: QueuePage) -> Call? {
+    checkpoint?.save(page)
+    guard let stored = contents[slot], let row = stored.row,
+      pages.remove(row, at: slot, of: page), let call = restore(stored), call.mayLeaveMemory,
+      call.isWhole(.input), call.isWhole(.output)
+    else { return nil }
+    call.clockOffset = page.clockOffset
+    call.walk = page.walk
+    return call
+  }
+
+  // MARK: checkpoints
+
+  /// `config`: the encoded entry with the configuration.
+  mutating func beginCheckpoint(config: [UInt8]) {
+    guard let floor, let configPlace else { return }
+    var head = QueueCheckpoint(
+      start: log.end.numbers, floor: floor.numbers, config: config,
+      configPlace: configPlace.numbers, seed: pages.seed, lastArrival: lastArrival,
+      lastPlace: lastPlace)
+    sums.store(in: &head)
+    lastCheckpoint += 1
+    checkpoint = CheckpointWriter(
+      number: lastCheckpoint, span: Checkpoints.Span(floor: floor, start: log.end), head: head,
+      calls: calls.all, pages: pages.all)
+  }
+
+  /// Takes the head of a checkpoint. Its calls and pages follow.
+  mutating func restore(_ head: QueueCheckpoint, _ config: QueueConfig, at place: LogPlace) {
+    self.config = config
+    configPlace = place
+    sums = CallSums(head)
+    lastArrival = head.lastArrival
+    lastPlace = head.lastPlace
+    pages.restore(seed: head.seed, calls: sums.count)
+  }
+
+  /// Brings a call that the sums already count into memory. Returns nil if the message is malformed.
+  mutating func restore(_ stored: QueueStoredCall) -> Call? {
+    steps += 1
+    if let known = calls[stored.row?.id ?? []] {
+      index(known, -1)
+      defer { index(known, 1) }
+      return stored.place.isEmpty && known.addPieces(of: stored) ? known : nil
+    }
+    lastNumber += 1
+    guard let call = Call(stored, number: lastNumber) else { return nil }
+    call.checkpoint = lastCheckpoint
+    calls.add(call, id: call.row.id)
+    index(call, 1)
+    return call
+  }
+
+  // MARK: indexes
+
+  private mutating func beginChange(of call: Call) {
+    steps += 1
+    if call.row.state == .gone { return }
+    checkpoint?.save(call)
+    sums.add(call, -1)
+    index(call, -1)
+  }
+
+  private mutating func endChange(of call: Call) {
+    sums.add(call, 1)
+    index(call, 1)
+  }
+
+  /// Adds a call to the indexes of the calls in memory, or with -1 takes it out.
   private mutating func index(_ call: Call, _ sign: Int) {
-    let row = call.row
-    if row.state == .gone { return }
-    counts[row.state, default: 0] += sign
-    if row.state == .route { return }
-    progressBytes += sign * row.progress.count
-    if row.retainsRequest { retainedCount += sign }
+    if sign > 0 { calls.noteFloor(of: call) }
+    callBytes += sign * call.memoryBytes
+    let state = call.row.state
+    if state == .route { return }
+    progressBytes += sign * call.row.progress.count
+    if call.row.tenant != tenant {
+      let account = accountName(of: call.row.tenant)
+      let bytes = guestBytes[account, default: 0] + sign * call.memoryBytes
+      guestBytes[account] = bytes == 0 ? nil : bytes
+    }
     func list(in set: inout Set<Call>) {
       if sign > 0 { set.insert(call) } else { set.remove(call) }
     }
-    if row.parent != 0, row.state.isOpen { list(in: &nested) }
-    let account = accountName(of: row.tenant)
-    if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
-    if row.keepsInput {
-      let uses = (keyUses[row.keyID] ?? 0) + sign
-      keyUses[row.keyID] = uses == 0 ? nil : uses
-    }
-    if row.state == .leased {
-      leases[row.worker, default: [:]][row.lease] = sign > 0 ? call : nil
-      if leases[row.worker]!.isEmpty { leases[row.worker] = nil }
-      guard row.losses > 0 else { return }
-      list(in: &suspects[row.worker, default: []])
-      if suspects[row.worker]!.isEmpty { suspects[row.worker] = nil }
-    } else if row.state == .dead {
-      list(in: &deadLetters)
-    }
+    if call.row.parent != 0, state.isOpen { list(in: &nested) }
+    if state == .dead { list(in: &deadLetters) }
+    guard state == .leased else { return }
+    let worker = call.row.worker
+    leases[worker, default: [:]][call.row.lease] = sign > 0 ? call : nil
+    if leases[worker]!.isEmpty { leases[worker] = nil }
+    guard call.row.losses > 0 else { return }
+    list(in: &suspects[worker, default: []])
+    if suspects[worker]!.isEmpty { suspects[worker] = nil }
   }
 }
 

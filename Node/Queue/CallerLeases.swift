@@ -14,6 +14,7 @@ struct CallerLeases {
     private(set) var openedAt: UInt64 = 0
     private(set) var milliseconds = Limits.queueCallerLeaseMilliseconds
     fileprivate var silentMilliseconds: Int64 = 0
+    fileprivate var hasLapsed = false
     /// Its open calls.
     fileprivate var calls: Set<Call> = []
     /// In a lane: those of them that wait for a newer fence.
@@ -38,6 +39,7 @@ struct CallerLeases {
     /// Every request renews the lease. `milliseconds`: its new length.
     func renew(milliseconds: UInt64? = nil) {
       silentMilliseconds = 0
+      hasLapsed = false
       if let milliseconds { self.milliseconds = milliseconds }
     }
   }
@@ -75,7 +77,11 @@ struct CallerLeases {
     }
   }
 
-  /// Returns the open calls of the leases that have ended.
+  func hasLapsed(for call: Call) -> Bool {
+    leases[call.row.caller].map { $0.hasLapsed && $0.calls.contains(call) } ?? false
+  }
+
+  /// Returns the open calls of the leases that have just ended.
   mutating func tick() -> [Call] {
     ticks += 1
     guard ticks % Self.ticksPerRound == 0 else { return [] }
@@ -83,8 +89,8 @@ struct CallerLeases {
     for lease in leases.values {
       lease.silentMilliseconds += Self.ticksPerRound * Limits.queueTickMilliseconds
       guard lease.silentMilliseconds > lease.milliseconds else { continue }
-      orphans += lease.calls
-      if lease.client == nil { leases[lease.id] = nil }
+      if !exchange(&lease.hasLapsed, with: true) { orphans += lease.calls }
+      if lease.client == nil, lease.calls.isEmpty { leases[lease.id] = nil }
     }
     return orphans.sorted()
   }

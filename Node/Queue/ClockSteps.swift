@@ -10,31 +10,28 @@ struct ClockSteps {
   private static let tolerance: Int64 = 1_000
   /// The wall clock's least lead over the monotonic clock since the last step forward.
   private var offset: Int64
-  private var outdated: [Call] = []
 
   init(at now: Now) { offset = now.clockOffset }
 
-  var isAtRest: Bool { outdated.isEmpty }
-
-  /// Returns the next corrected rows, which the engine must write at once.
-  mutating func restamp(_ table: CallTable, at now: Now) -> [QueueCall] {
+  /// Returns true once for each step.
+  mutating func hasSteppedForward(at now: Now) -> Bool {
     offset = min(offset, now.clockOffset)
-    if now.clockOffset - offset > Self.tolerance {
-      offset = now.clockOffset
-      outdated = table.calls.values.sorted()
-    }
-    var rows: [QueueCall] = []
-    while rows.count < Limits.queueRestampCalls, let call = outdated.popLast() {
-      let step = now.unixMilliseconds - call.time(now)
-      guard step > 0, call.row.state != .gone else { continue }
-      var row = call.row
-      row.createdUnixMs += step
-      row.untilUnixMs += step
-      if row.notBeforeUnixMs != 0 { row.notBeforeUnixMs += step }
-      if row.failedUnixMs != 0 { row.failedUnixMs += step }
-      call.clockOffset = now.clockOffset
-      rows.append(row)
-    }
-    return rows
+    guard now.clockOffset - offset > Self.tolerance else { return false }
+    offset = now.clockOffset
+    return true
+  }
+}
+
+extension Call {
+  /// Returns the corrected row, which the engine must write at once.
+  func restamp(at now: Now) -> QueueCall {
+    let step = now.unixMilliseconds - time(now)
+    var next = row
+    next.createdUnixMs += step
+    next.untilUnixMs += step
+    if row.notBeforeUnixMs != 0 { next.notBeforeUnixMs += step }
+    if row.failedUnixMs != 0 { next.failedUnixMs += step }
+    clockOffset = now.clockOffset
+    return next
   }
 }

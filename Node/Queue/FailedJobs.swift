@@ -42,32 +42,3 @@ extension Call {
     return next
   }
 }
-
-/// The requests of retried jobs, which are written to the log once more. An owner of version 0.3.0 drops a request at the entry
-/// with which its job fails, and would find the retried job damaged.
-struct RewrittenRequests {
-  private var calls = Fifo<Call>()
-  /// The next piece of the first call.
-  private var index = 0
-  private var bytesLeft = Limits.queueCallWindow
-
-  var isEmpty: Bool { calls.isEmpty }
-
-  mutating func add(_ call: Call) { calls.append(call) }
-  mutating func tick() { bytesLeft = Limits.queueCallWindow }
-
-  /// The piece to write; nil: none in this tick.
-  mutating func next() -> (call: Call, index: Int)? {
-    while bytesLeft > 0, let call = calls.first {
-      if !call.row.retainsRequest, index < call.input.count { return (call, index) }
-      calls.pop()
-      index = 0
-    }
-    return nil
-  }
-
-  mutating func noteWritten(_ piece: QueuePiece) {
-    index += 1
-    bytesLeft -= piece.cost
-  }
-}

@@ -47,6 +47,15 @@ public struct JobSelection: Sendable, Equatable {
       && matchesVersion(row.workerVersion)
   }
 
+  func mayInclude(_ line: LineKey) -> Bool {
+    switch line.kind {
+    case .finished: false
+    case .failed: !states.isSubset(of: [.waiting, .dead])
+    case .dead: states.contains(.dead)
+    default: states.contains(.waiting) && tenant ?? line.tenant == line.tenant
+    }
+  }
+
   private func time(of row: QueueCall) -> Int64 {
     if row.state == .waiting { return row.createdUnixMs }
     // A dead letter of version 0.3.0 has only the end of its retention.

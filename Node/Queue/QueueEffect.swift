@@ -11,8 +11,12 @@ public enum QueueEffect: Sendable {
   indirect case sendSoon(QueueResponse, to: UInt64)
   /// End a client's stream. The engine has forgotten the client.
   case close(UInt64, Fault)
-  /// Read the log from this sequence on, about a piece's worth; then `receiveRead`.
-  case read(from: UInt64)
+  /// Answered by `receiveRead`.
+  case read(LogRead)
+  /// Discard the engine, and its further effects.
+  case failed(Fault)
+  /// Answers `search`.
+  case found(token: UInt64, PagedRows)
   /// The entries before this sequence may be deleted.
   case trim(before: UInt64)
   /// An operator's change of so many calls is durable.
@@ -73,6 +77,9 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case limitsIgnored = "limits-ignored"
   case heartbeatAssumed = "heartbeat-assumed"
   case sleepsThroughTimers = "sleeps-through-timers"
+  case pagesForgotten = "pages-forgotten"
+  case pagedGroupsIgnored = "paged-groups-ignored"
+  case walksInOneTurn = "walks-in-one-turn"
 }
 
 /// The figures of a queue.

@@ -4,6 +4,9 @@ import ChannelMessages
 
 // Callers follow and cancel calls; a call ends with a result or a failure.
 extension QueueEngine {
+  /// The jobs that one stream may follow while the tenant has no memory left.
+  private static let followedWhileExhausted = 256
+
   mutating func attachCaller(_ id: UInt64, _ open: CallerOpening) {
     clients[id]!.share = open.share != 0 ? open.share : id
     guard open.id != 0 else { return }
@@ -109,6 +112,14 @@ extension QueueEngine {
 
   /// Has a caller follow a call, whether or not the call has ended.
   mutating func watch(_ call: Call, _ cursor: Call.Cursor) {
+    announceReader(of: call)
+    // A job stays in memory while it is followed.
+    if memory == .exhausted, call.row.keyed, call.mayLeaveMemory,
+      clients[cursor.client]!.calls.count >= Self.followedWhileExhausted
+    {
+      let reason = "the job is stored, but the node has no memory for more callers that wait"
+      return sendOverloaded(cursor.tag, reason, retryAfter: .seconds(1), to: cursor.client)
+    }
     follow(call, cursor)
     endFinishedReaders(of: call)
   }

@@ -46,6 +46,7 @@ extension QueueEngine {
   /// Forgets a stream that has ended. A worker's leases last: it may come back.
   public mutating func detach(_ id: UInt64, at now: Now) {
     earlyCallers.remove(id)
+    if heldRequests.noteEnd(of: id) { return }
     guard let worker = forget(id)?.worker, fault == .leaseEndsWithStream else { return }
     for call in leases(of: worker.id) { endLease(of: call, .vanished, at: now) }
   }
@@ -56,7 +57,11 @@ extension QueueEngine {
 
   private mutating func forget(_ id: UInt64) -> Client? {
     guard let client = clients.removeValue(forKey: id) else { return nil }
-    for call in client.calls { call.cursors.removeAll { $0.client == id } }
+    heldRequests.remove(id)
+    for call in client.calls.sorted() {
+      call.cursors.removeAll { $0.client == id }
+      lines.update(call)
+    }
     if let worker = client.worker {
       followHeartbeat(of: worker)
       worker.detach()
@@ -78,11 +83,31 @@ extension QueueEngine {
         try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
       } else if followers.contains(id) {
         try receive(LaneMessage(request), from: id, at: now)
-      } else {
+      } else if request.id.isEmpty || !heldRequests.contains(id) && pageIn(request.id, at: now) {
         try receive(CallerMessage(request), from: id, identity, at: now)
+      } else {
+        try heldRequests.add(request, from: id)
       }
     } catch {
       close(id, error)
+    }
+  }
+
+  /// Takes the requests whose pages have been read.
+  mutating func resumeHeldRequests(at now: Now) {
+    for _ in 0..<4 * sizes.sliceCalls {
+      guard let (id, request) = heldRequests.next(), let identity = clients[id]?.identity else {
+        return
+      }
+      guard pageIn(request.id, at: now) else {
+        heldRequests.block(id)
+        continue
+      }
+      let hasEnded = heldRequests.finishFirst(of: id)
+      do throws(Fault) { try receive(CallerMessage(request), from: id, identity, at: now) } catch {
+        close(id, error)
+      }
+      if hasEnded { detach(id, at: now) }
     }
   }
 
@@ -93,10 +118,10 @@ extension QueueEngine {
 
   /// Bounds the answers that pile up while nothing is committed.
   private mutating func count(from id: UInt64) throws(Fault) {
-    let serial = table.log.committed
+    let sequence = table.log.committed
     let before = clients[id]!.asked
-    let isStalled = before.serial == serial && serial < table.log.next
-    clients[id]!.asked = (serial, isStalled ? before.count + 1 : 0)
+    let isStalled = before.sequence == sequence && sequence < table.log.next
+    clients[id]!.asked = (sequence, isStalled ? before.count + 1 : 0)
     if before.count > Limits.queueUnansweredRequests {
       throw Fault(.rateLimited, "the client does not wait for answers")
     }
@@ -115,11 +140,11 @@ extension QueueEngine {
   /// Answers a piece. `isAwaited`: a program waits for the confirmation, as for that of a job.
   mutating func sendStored(
     _ count: UInt32, after piece: QueuePiece, tag: UInt64, to id: UInt64, isAwaited: Bool = false,
-    isReaderBehind: Bool = false, at now: Now
+    isReaderBehind: Bool = false, readers: JobReaders = JobReaders(), at now: Now
   ) {
     let response = QueueResponse(
       kind: .stored, tag: tag, count: count, fence: fence(for: id, at: now),
-      readerBehind: isReaderBehind)
+      readerBehind: isReaderBehind, keyed: readers.isKeyed, unread: readers.isUnread)
     // After a larger piece, the program may wait for space in its window.
     let mayWait = !isAwaited && piece.isSmallPayload
     emit(mayWait ? .sendSoon(response, to: id) : .send(response, to: id), frees: piece.cost)
@@ -184,6 +209,7 @@ extension QueueEngine {
     }
     call.cursors.append(cursor)
     clients[cursor.client]?.calls.insert(call)
+    lines.update(call)
     markDirty(call)
   }
 
@@ -194,6 +220,7 @@ extension QueueEngine {
       clients[cursor.client]?.calls.remove(call)
       clients[cursor.client]?.starved.remove(call)
     }
+    if !gone.isEmpty { lines.update(call) }
   }
 
   mutating func addCredit(_ bytes: Int, to call: Call, tag: UInt64, of id: UInt64) {
@@ -219,8 +246,8 @@ extension QueueEngine {
           clients[cursor.client]!.starved.insert(call)
           break
         }
-        guard let piece = piece(cursor.next, cursor.side, of: call) else {
-          awaitingRead.append(call)
+        guard let piece = cachedPiece(cursor.next, cursor.side, of: call) else {
+          readPieces(from: cursor.next, cursor.side, of: call)
           break
         }
         cursor.next += 1

@@ -125,27 +125,36 @@ extension QueueEngine {
     where !scheduler.admits(client.identity.tenant) {
       close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
     }
-    let changed = table.usage.keys.filter { before.admits(name.guest($0)) != scheduler.admits($0) }
+    let changed = table.sums.usage.keys.filter {
+      before.admits(name.guest($0)) != scheduler.admits($0)
+    }
     if changed.isEmpty { return }
     let tenants = Set(changed)
-    let calls = table.calls.values.filter { $0.row.state.isOpen && tenants.contains($0.row.tenant) }
-    for call in calls.sorted() {
-      // This caller has just got `forbidden`, and nobody else can fetch the result.
-      if !call.row.keyed, call.row.caller != 0, !scheduler.admits(call.row.tenant) {
-        forbid(call, at: now)
-      } else {
-        reschedule(call, at: now)
-      }
+    // A paged call meets the new rights when it returns to memory.
+    let calls = table.calls.all.filter { $0.row.state.isOpen && tenants.contains($0.row.tenant) }
+    check(calls.sorted(), for: .changedRights, at: now)
+  }
+
+  mutating func applyRights(to call: Call, at now: Now) {
+    guard call.row.state.isOpen else { return }
+    // This caller has got `forbidden`, and nobody else can fetch the result.
+    if !call.row.keyed, call.row.caller != 0, !scheduler.admits(call.row.tenant) {
+      forbid(call, at: now)
+    } else {
+      reschedule(call, at: now)
     }
   }
 
   /// Ends the jobs that wait in vain for their tenant to be admitted again, as it is suspended or being deleted.
   public mutating func dismissTenants(where isGone: (String) -> Bool, at now: Now) {
-    let calls = scheduler.dormant.forbidden.filter { isGone($0.key) }.values.joined()
-    for call in calls.sorted() { forbid(call, at: now) }
+    // The host asks again at each tick.
+    guard walks.isEmpty else { return }
+    let paged = lines.pagedWaiting.keys.filter { !scheduler.admits($0) }
+    let tenants = (scheduler.dormant.forbidden.keys + paged).filter(isGone)
+    if !tenants.isEmpty { addWalk(.dismiss(Set(tenants))) }
   }
 
-  private mutating func forbid(_ call: Call, at now: Now) {
+  mutating func forbid(_ call: Call, at now: Now) {
     fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)
   }
 
@@ -153,7 +162,8 @@ extension QueueEngine {
   mutating func dropUnusedKeys(at now: Now) {
     var next = table.config
     guard next.keys.count > 2 else { return }
-    next.keys = next.keys.dropLast(2).filter { table.keyUses[$0.id] != nil } + next.keys.suffix(2)
+    next.keys =
+      next.keys.dropLast(2).filter { table.sums.keyUses[$0.id] != nil } + next.keys.suffix(2)
     if next != table.config { write(configEntry(next), at: now) }
   }
 

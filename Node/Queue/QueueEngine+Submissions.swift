@@ -4,6 +4,11 @@ import ChannelMessages
 
 // The admission and the storing of requests.
 extension QueueEngine {
+  /// The memory of another tenant's calls from which that tenant is refused first, so that it cannot lock the owner out.
+  private static let guestBytesWhileShort = 2 << 20
+  /// The pieces to which a request or a result may grow while the tenant has no memory left.
+  private static let piecesWhileExhausted: UInt32 = 16_384
+
   mutating func submit(_ request: Submission, from id: UInt64, _ caller: QueueClient, at now: Now)
     throws(Fault)
   {
@@ -25,7 +30,7 @@ extension QueueEngine {
       call = known
       if known.row.state == .uploading, piece.index >= known.row.inputs {
         do throws(Fault) {
-          try add(request, to: known.row, bytes: known.inputBytes, at: now)
+          try add(request, to: known.row, bytes: known.input.cost, at: now)
         } catch {
           fail(known, error.code.rawValue, error.detail, at: now)
         }
@@ -50,6 +55,11 @@ extension QueueEngine {
           budget: request.budget(within: table.config.maxAttempts), frees: piece.cost)
       }
       try admit(request, of: caller)
+      if lacksMemory(for: caller) {
+        let reason = "the calls to tenant \(name.tenant) fill its share of the node's memory"
+        return sendOverloaded(
+          request.tag, reason, retryAfter: .seconds(1), to: id, frees: piece.cost)
+      }
       if isBacklogFull { return refuseAsOverloaded(request, from: id, at: now) }
       if let known, known.row.state == .uploading {
         fail(
@@ -81,7 +91,7 @@ extension QueueEngine {
     row.caller = client.lease?.id ?? 0
     row.store(request.budget(within: table.config.maxAttempts))
     if row.starts > 0 { row.reason = LeaseEnd.queueLost(mayHaveStarted: true).reason }
-    if request.isGrouped, request.affinity != 0 { row.place = scheduler.groups.nextPlace() }
+    if request.isGrouped, request.affinity != 0 { row.place = table.lastPlace + 1 }
     if request.delayMilliseconds > 0 {
       row.notBeforeUnixMs = time + request.delayMilliseconds
     }
@@ -96,7 +106,15 @@ extension QueueEngine {
   }
 
   private var backlog: Int {
-    table.count(.waiting) + table.count(.uploading) - scheduler.dormant.count
+    let pagedDormant = lines.pagedWaiting.reduce(0) {
+      $0 + (scheduler.admits($1.key) ? $1.value.delayed : $1.value.all)
+    }
+    return table.count(.waiting) + table.count(.uploading) - scheduler.dormant.count - pagedDormant
+  }
+
+  private func lacksMemory(for caller: QueueClient) -> Bool {
+    guard memory == .short else { return memory == .exhausted }
+    return table.guestBytes[accountName(of: caller.tenant)] ?? 0 >= Self.guestBytesWhileShort
   }
 
   private var isBacklogFull: Bool {
@@ -110,13 +128,20 @@ extension QueueEngine {
     }
     let time = scheduler.limits.retryTime(
       backlog: backlog, slots: slots, runTime: scheduler.runTimes.mean, at: now.monotonic)
+    sendOverloaded(
+      request.tag, "the skill's backlog is full (max_waiting)", retryAfter: time, to: id,
+      frees: request.piece.cost)
+  }
+
+  mutating func sendOverloaded(
+    _ tag: UInt64, _ reason: String, retryAfter time: Interval, to id: UInt64, frees: Int = 0
+  ) {
     let tenths = (time.nanoseconds + 99_999_999) / 100_000_000
     let response = QueueResponse(
-      kind: .ended, tag: request.tag, code: "overloaded",
-      reason:
-        "the skill's backlog is full (max_waiting): try again in \(tenths / 10).\(tenths % 10) s",
+      kind: .ended, tag: tag, code: "overloaded",
+      reason: "\(reason): try again in \(tenths / 10).\(tenths % 10) s",
       retryAfterMs: UInt32(clamping: tenths * 100))
-    emit(.send(response, to: id), frees: request.piece.cost)
+    emit(.send(response, to: id), frees: frees)
   }
 
   private func admit(_ request: Submission, of caller: QueueClient) throws(Fault) {
@@ -132,9 +157,13 @@ extension QueueEngine {
       throw Fault(.quotaExceeded, "tenant \(name.tenant) has reached its limit of stored bytes")
     }
     let share =
-      caller.tenant == name.tenant ? 0 : table.usage[accountName(of: caller.tenant)]?.calls ?? 0
-    guard table.calls.count < Limits.queueCalls, share < Limits.queueCalls / 4 else {
-      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.calls.count) calls")
+      caller.tenant == name.tenant
+      ? 0 : table.sums.usage[accountName(of: caller.tenant)]?.openCalls ?? 0
+    guard table.openCount < Limits.queueCalls, share < Limits.queueCalls / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.openCount) open calls")
+    }
+    guard table.pages.count < PageTable.mostPages else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it stores \(table.count) calls")
     }
   }
 
@@ -144,9 +173,14 @@ extension QueueEngine {
       throw Fault(
         .tooLarge, "a request, and a result, have at most \(Limits.queueCallBytes >> 20) MiB")
     }
-    let share = tenant == name.tenant ? 0 : table.usage[accountName(of: tenant)]?.bytes ?? 0
-    guard table.log.usedBytes < Limits.queueBytes, share < Limits.queueBytes / 4 else {
-      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.log.usedBytes >> 20) MiB")
+    guard memory != .exhausted || piece.index < Self.piecesWhileExhausted else {
+      throw Fault(
+        .quotaExceeded,
+        "the call has \(piece.index) pieces, and tenant \(name.tenant) has no memory left for more")
+    }
+    let share = tenant == name.tenant ? 0 : table.sums.usage[accountName(of: tenant)]?.bytes ?? 0
+    guard table.usedBytes < Limits.queueBytes, share < Limits.queueBytes / 4 else {
+      throw Fault(.quotaExceeded, "queue \(name) is full: it has \(table.usedBytes >> 20) MiB")
     }
   }
 
@@ -162,7 +196,9 @@ extension QueueEngine {
     }
     guard diskSpace == .enough else {
       throw Fault(
-        .diskFull, "the node of queue \(name) is below disk.min_free, and stores no new calls")
+        .diskFull,
+        "the node of queue \(name) stores no new calls: it is below disk.min_free, "
+          + "or tenant \(name.tenant) is above its share of the filling disk")
     }
     try requireFit(of: piece, after: bytes, at: now)
     try admit(piece, bytes: bytes, of: row.tenant)

@@ -66,7 +66,8 @@ extension QueueEngine {
     case .output(let piece, let outcome, let code):
       let count = output(piece, outcome, code: code, of: call, worker, at: now)
       sendStored(
-        count, after: piece, tag: tag, to: id, isReaderBehind: call.isReaderBehind, at: now)
+        count, after: piece, tag: tag, to: id, isReaderBehind: call.isReaderBehind,
+        readers: JobReaders(of: call), at: now)
     case .follow(let next, let credit):
       follow(call, Call.Cursor(client: id, tag: tag, side: .input, next: next, credit: credit))
     case .read(let credit): addCredit(credit, to: call, tag: tag, of: id)
@@ -148,7 +149,7 @@ extension QueueEngine {
       let reason = "the queue has lost a part of the result"
       endLease(of: call, .retry(pause: .seconds(0), counts: true), reason, at: now)
     } else if piece.index == row.outputs, diskSpace == .critical,
-      call.outputBytes + piece.cost > call.inputBytes + DiskSpace.resultSlackBytes
+      call.output.cost + piece.cost > call.input.cost + DiskSpace.resultSlackBytes
     {
       awaitsSpace = true
       fail(
@@ -156,7 +157,7 @@ extension QueueEngine {
         keepsOutput: false, at: now)
     } else if piece.index == row.outputs {
       do throws(Fault) {
-        try admit(piece, bytes: call.outputBytes, of: name.tenant)
+        try admit(piece, bytes: call.output.cost, of: name.tenant)
         row.outputs += 1
         if piece.last {
           row.state = .done
@@ -199,26 +200,44 @@ extension QueueEngine {
   // MARK: granting and ending leases
 
   mutating func dispatch(at now: Now) {
+    background.isDispatchCut = false
     if awaitsSpace { return }
-    while let (call, worker) = scheduler.next(
-      in: table, at: now, hasCredit: { [clients] in clients[$0]!.credit > 0 })
-    {
-      // Timers fire only with a tick, and a worker can attach between the loading of a queue and the queue's first tick.
-      if call.row.untilUnixMs <= call.time(now) {
-        expire(call, at: now)
-        continue
-      }
-      if let caller = unfencedCaller(of: call, lease: worker.leaseMilliseconds, at: now) {
-        park(call, of: caller, at: now)
-        continue
-      }
-      guard let piece = piece(0, .input, of: call) else { return }
-      lastLease += 1
-      scheduler.noteLease(lastLease, of: call, to: worker, in: table, at: now.monotonic)
-      // A request that every release refuses must not move its session, so that route waits for the answer.
-      if call.refusedBy.isEmpty { route(call, to: worker, at: now) }
-      grant(call, piece, to: worker, at: now)
+    let end = steps + 8 * sizes.sliceCalls
+    while dispatchOne(at: now) {
+      table.steps += 1
+      if steps >= end { return background.isDispatchCut = true }
     }
+  }
+
+  /// Starts a call, or removes one obstacle. Returns false if no call can start before the next input or read.
+  private mutating func dispatchOne(at now: Now) -> Bool {
+    var precedence = pageInLeader(for: .leader, at: now)
+    guard precedence == .none else { return precedence == .pagedIn }
+    let next = scheduler.next(in: table, at: now) { [clients] in clients[$0]!.credit > 0 }
+    // A call that has changed tracks may have led a line.
+    guard let (call, worker) = next else { return !scheduler.movedCalls.isEmpty }
+    // Timers fire only with a tick, and a worker can attach between the loading of a queue and the queue's first tick.
+    if call.row.untilUnixMs <= call.time(now) {
+      expire(call, at: now)
+      return true
+    }
+    if catchUp(on: call, at: now) { return true }
+    if let caller = unfencedCaller(of: call, lease: worker.leaseMilliseconds, at: now) {
+      park(call, of: caller, at: now)
+      return true
+    }
+    precedence = pageInPredecessor(of: call, at: now)
+    guard precedence == .none else { return precedence == .pagedIn }
+    guard let piece = cachedPiece(0, .input, of: call) else {
+      readRequest(of: call)
+      return false
+    }
+    lastLease += 1
+    scheduler.noteLease(lastLease, of: call, to: worker, in: table, at: now.monotonic)
+    // A request that every release refuses must not move its session, so that route waits for the answer.
+    if call.refusedBy.isEmpty { route(call, to: worker, at: now) }
+    grant(call, piece, to: worker, at: now)
+    return true
   }
 
   private mutating func route(_ call: Call, to worker: Worker, at now: Now) {
@@ -237,6 +256,7 @@ extension QueueEngine {
     let budget = row.attempt(under: table.config)
     let isLast = budget.isSpent
     call.holderVersion = worker.version
+    call.neighbours = []
     row.outputs = 0
     row.notBeforeUnixMs = 0
     row.lease = lastLease

@@ -21,6 +21,11 @@ struct TickTimers<Element: Hashable & Comparable> {
     return first.map { Instant(nanoseconds: ($0 - 1) * Self.tickNanoseconds) }
   }
 
+  /// The same without that bound. The search takes time in proportion to the ticks that have timers.
+  var firstDue: Instant? {
+    timers.keys.min().map { Instant(nanoseconds: ($0 - 1) * Self.tickNanoseconds) }
+  }
+
   /// The tick at which a timer for this time fires.
   func tick(after time: Instant) -> Int64 {
     max(time.nanoseconds / Self.tickNanoseconds, lastTick) + 1

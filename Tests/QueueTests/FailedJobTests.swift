@@ -23,13 +23,13 @@ struct FailedJobTests {
     load.pass(milliseconds: 2_000)
   }
 
-  private func count(_ change: (inout JobSelection) -> Void = { _ in }) -> Int {
+  private mutating func count(_ change: (inout JobSelection) -> Void = { _ in }) -> Int {
     var selection = failed
     change(&selection)
-    return load.rig.engine.count(selection)
+    return load.rig.change(.count(selection))
   }
 
-  @Test func jobsAreSelectedByStateTimeCallerAndVersion() {
+  @Test mutating func jobsAreSelectedByStateTimeCallerAndVersion() {
     let middle = load.rig.now.wall.nanoseconds / 1_000_000 - 1_500
     #expect(count() == 3)
     #expect(count { $0.states = [.expired] } == 1)
@@ -56,15 +56,12 @@ struct FailedJobTests {
   @Test mutating func anOwnerThatDropsRetainedRequestsFindsRetriedJobsWhole() throws {
     load.drain(10)
     load.change(.retry(failed))
-    var older = QueueEngine(load.rig.engine.name, firstLease: 0, at: load.rig.now)
-    for (sequence, bytes) in load.rig.log {
-      var entry = try QueueEntry(decoding: bytes)
-      entry.retained = nil
-      entry.call?.retainsRequest = false
-      try older.replay(entry.encoded(), sequence: sequence, at: load.rig.now)
+    try load.rig.editLog {
+      $0.retained = nil
+      $0.call?.retainsRequest = false
     }
-    older.begin(at: load.rig.now)
-    #expect(older.facts(at: load.rig.now).waiting == 3)
+    try load.rig.reload()
+    #expect(load.rig.engine.facts(at: load.rig.now).waiting == 3)
   }
 
   @Test mutating func aCancellationAndAPurgeEndTheChanceOfARetry() {

@@ -45,10 +45,9 @@ import Testing
       rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(number), tag: 5))
     }
     rig.engine.diskSpace = .short
-    rig.engine.receiveTick(at: rig.now)
-    rig.engine.advance(at: rig.now)
-    var written = 0
-    for case .append(let bytes) in rig.engine.effects { written += bytes.count }
+    let before = rig.log.count
+    rig.pass(milliseconds: 100)
+    let written = rig.log[before...].reduce(0) { $0 + $1.bytes.count }
     #expect(written > 0 && written < 80_000)
   }
 

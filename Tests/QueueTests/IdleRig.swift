@@ -39,7 +39,7 @@ final class IdleRig {
     self.session = session
     queue = Rig(named: name)
     queue.engine = QueueEngine(queue.engine.name, firstLease: 0, at: queue.now, fault: fault)
-    queue.engine.begin(at: queue.now)
+    queue.engine.load(1..<1, at: queue.now)
     schedule = QueueSchedule(at: queue.now)
     worker = WorkerEngine(queue.engine.name, id: 2, leaseMilliseconds: lease, slots: 4)
     input { $0.openCaller() }

@@ -114,7 +114,7 @@ import Testing
   mutating func missing(isAsked: Bool) {
     rig.engine = QueueEngine(rig.engine.name, firstLease: 0, at: rig.now)
     if isAsked { rig.engine.repeatReport() }
-    rig.engine.begin(at: rig.now)
+    rig.engine.load(1..<1, at: rig.now)
     rig.pass(milliseconds: 100)
     #expect((rig.reports.last == .unlisted) == isAsked)
   }
@@ -122,12 +122,8 @@ import Testing
   @Test("stays absent after a node of 0.2.0 has written the configuration of an unlisted skill")
   mutating func unlistedAfterRollback() throws {
     rig.start(20, release: 1) { $0.listing = SkillListing(unlisted: true).encoded() }
-    let entries = rig.log.map(\.bytes) + [QueueEntry(config: rig.engine.config).encoded()]
-    rig.engine = QueueEngine(rig.engine.name, firstLease: 0, at: rig.now)
-    for (index, bytes) in entries.enumerated() {
-      try rig.engine.replay(bytes, sequence: UInt64(index + 1), at: rig.now)
-    }
-    rig.engine.begin(at: rig.now)
+    rig.log.append((UInt64(rig.log.count + 1), QueueEntry(config: rig.engine.config).encoded()))
+    try rig.reload()
     rig.settle()
     #expect(rig.reports.last == .unlisted)
   }

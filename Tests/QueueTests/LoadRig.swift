@@ -99,10 +99,7 @@ struct LoadRig {
     }
   }
 
-  mutating func change(_ change: QueueEngine.Change) {
-    rig.engine.change(change, token: 1, at: rig.now)
-    rig.settle()
-  }
+  mutating func change(_ change: QueueEngine.Change) { rig.change(change) }
 
   mutating func status(_ call: Int) -> QueueResponse {
     rig.send(1, QueueRequest(kind: .status, id: Self.id(call), tag: 6))

@@ -168,15 +168,11 @@ struct PartialResultTests {
   mutating func olderOwner() throws {
     stop(by: .drain)
     try compact()
-    rig.engine = QueueEngine(rig.engine.name, firstLease: 1 << 20, at: rig.now)
     for (sequence, bytes) in rig.log where sequence >= rig.trimmed {
-      var entry = try QueueEntry(decoding: bytes)
-      #expect(entry.output == nil)
-      entry.partial = nil
-      try rig.engine.replay(entry.encoded(), sequence: sequence, at: rig.now)
+      #expect(try QueueEntry(decoding: bytes).output == nil)
     }
-    rig.engine.begin(at: rig.now)
-    rig.attach(1, "acme")
+    try rig.editLog { $0.partial = nil }
+    try rig.failOver(from: rig.trimmed)
     #expect(read() == [])
     #expect(rig.status(1).stage == .waiting)
   }

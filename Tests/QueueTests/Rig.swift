@@ -1,6 +1,7 @@
 import Activity
 import Base
 import ChannelMessages
+import Codec
 import Queue
 import Testing
 
@@ -20,7 +21,21 @@ struct Rig {
   /// Every lease, in order.
   private(set) var leases: [(worker: UInt64, call: UInt8, response: QueueResponse)] = []
   private(set) var reports: [SkillReport] = []
-  private(set) var log: [(sequence: UInt64, bytes: [UInt8])] = []
+  /// Trimming deletes nothing here.
+  var log: [(sequence: UInt64, bytes: [UInt8])] = []
+  private var nextSequence: UInt64 = 1
+  private var loads: UInt64 = 0
+  /// The sizes for the next engine.
+  var sizes = PagingSizes()
+  /// The entries that the engines have read, and the most steps of one turn.
+  var readCount = 0
+  var longestTurn = 0
+  /// The last answers to a change and to a search.
+  private(set) var changed = 0
+  private(set) var found = PagedRows()
+  /// The engine is expected to give up.
+  var mayFail = false
+  private(set) var failure: FaultCode?
   /// The engine has given up the entries before this sequence.
   private(set) var trimmed: UInt64 = 0
   private let maxAttempts: UInt32
@@ -34,10 +49,11 @@ struct Rig {
   }
 
   /// A queue without clients.
-  init(named name: String) {
-    engine = QueueEngine(QueueName(queueOrLane: name)!, firstLease: 0, at: now)
+  init(named name: String, sizes: PagingSizes = PagingSizes()) {
+    self.sizes = sizes
+    engine = QueueEngine(QueueName(queueOrLane: name)!, firstLease: 0, sizes: sizes, at: now)
     maxAttempts = 3
-    engine.begin(at: now)
+    engine.load(1..<1, at: now)
   }
 
   static func id(_ number: UInt8) -> [UInt8] { .init(repeating: number, count: 16) }
@@ -123,20 +139,71 @@ struct Rig {
     attach(1, "acme")
   }
 
-  /// Gives a part of the log to a new engine without clients.
-  mutating func reload(_ part: Range<UInt64> = 0..<UInt64.max, nextSequence: UInt64? = nil) throws {
-    engine = QueueEngine(engine.name, firstLease: UInt64(log.count) << 20, at: now)
-    for (sequence, bytes) in log where part.contains(sequence) {
-      try engine.replay(bytes, sequence: sequence, at: now)
-    }
-    engine.begin(at: now, nextSequence: nextSequence)
+  /// Gives a part of the log to a new engine without clients. The entries behind that part are lost.
+  mutating func reload(
+    _ part: Range<UInt64> = 0..<UInt64.max, nextSequence: UInt64? = nil, usesCheckpoint: Bool = true
+  ) throws {
+    log.removeAll { $0.sequence >= part.upperBound }
+    self.nextSequence = nextSequence ?? (log.last?.sequence ?? 0) + 1
+    loads += 1
+    failure = nil
     renewing = [:]
+    engine = QueueEngine(engine.name, firstLease: loads << 30, seed: loads, sizes: sizes, at: now)
+    engine.load(
+      max(part.lowerBound, 1)..<self.nextSequence, usesCheckpoint: usesCheckpoint, at: now)
+    while !engine.isLoaded, runEffects() || engine.hasWork { work() }
+    try #require(engine.isLoaded || mayFail)
   }
 
-  mutating func settle() {
-    repeat {
-      engine.advance(at: now)
-    } while runEffects()
+  /// Changes the stored entries, as if another version had written them.
+  mutating func editLog(_ edit: (inout QueueEntry) -> Void) throws {
+    for index in log.indices {
+      var entry = try QueueEntry(decoding: log[index].bytes)
+      edit(&entry)
+      log[index].bytes = entry.encoded()
+    }
+  }
+
+  /// Returns the number of calls that the change has found.
+  @discardableResult
+  mutating func change(_ change: QueueEngine.Change) -> Int {
+    engine.change(change, token: 1, at: now)
+    settle()
+    return changed
+  }
+
+  mutating func settle() { while turn() {} }
+
+  /// Returns whether the engine needs another turn.
+  mutating func turn() -> Bool {
+    work()
+    return runEffects() || engine.hasWork
+  }
+
+  private mutating func work() {
+    let before = engine.steps
+    if engine.hasWork { engine.work(at: now) }
+    engine.advance(at: now)
+    longestTurn = max(longestTurn, engine.steps - before)
+  }
+
+  private func entries(in range: Range<UInt64>) -> ArraySlice<(sequence: UInt64, bytes: [UInt8])> {
+    func index(_ sequence: UInt64) -> Int {
+      let hasGap = log.last?.sequence != UInt64(log.count)
+      return hasGap ? log.count { $0.sequence < sequence } : min(Int(sequence) - 1, log.count)
+    }
+    return log[index(range.lowerBound)..<index(range.upperBound)]
+  }
+
+  private mutating func answer(_ read: LogRead) {
+    let found =
+      switch read {
+      case .start(let range): Array(entries(in: range).prefix(50))
+      case .end(let range): Array(entries(in: range).suffix(50))
+      case .entries(let sequences): sequences.flatMap { entries(in: $0..<$0 + 1) }
+      }
+    readCount += found.count
+    engine.receiveRead(read, found, at: now)
   }
 
   /// Returns whether there were any.
@@ -148,15 +215,19 @@ struct Rig {
         sent[id, default: []].append(response)
         if response.kind == .lease { leases.append((id, response.id[0], response)) }
       case .close(let id, let fault): closed[id] = fault.code
-      case .read(let start):
-        let entries = log.filter { $0.sequence >= start }
-        #expect(throws: Never.self) { try engine.receiveRead(entries, at: now) }
+      case .read(let read): answer(read)
       case .append(let bytes):
-        log.append((UInt64(log.count + 1), bytes))
-        engine.receiveCommit(sequence: UInt64(log.count))
+        log.append((nextSequence, bytes))
+        engine.receiveCommit(sequence: nextSequence)
+        nextSequence += 1
+      case .changed(_, let count): changed = count
+      case .found(_, let rows): found = rows
+      case .failed(let fault):
+        #expect(mayFail, "\(fault)")
+        failure = fault.code
+        return false
       case .trim(let before): trimmed = before
       case .report(let report): reports.append(report)
-      default: break
       }
     }
     return !effects.isEmpty

@@ -29,7 +29,7 @@ extension QueueEngine {
     .prefix(HistoryLimits.findings).map { message(of: $0, at: now) }
     figures.paused = table.config.paused
     figures.obstacles = obstacles(at: now)
-    figures.failedJobs = UInt64(table.retainedCount)
+    figures.failedJobs = UInt64(table.sums.retainedCount)
     figures.overloaded = overloadedCalls
     return figures
   }
@@ -57,12 +57,14 @@ extension QueueEngine {
   }
 
   /// A call may have several records, which `AdminQueueActivity(merging:limit:)` joins.
-  public func activity(_ selection: CallSelection, at now: Now) -> AdminQueueActivity {
+  public func activity(_ selection: CallSelection, paged: PagedRows = PagedRows(), at now: Now)
+    -> AdminQueueActivity
+  {
     let attached = scheduler.workers.attached.map { message(of: $0, at: now) }
     let gone = history.departed.recent(at: now.monotonic).map {
       $0.message(.gone, running: table.leases[$0.id]?.count ?? 0, at: now)
     }
-    let (calls, isCut) = records(selection, at: now)
+    let (calls, isCut) = records(selection, paged, at: now)
     var activity = history.activity(
       of: name, workers: attached + gone, calls: calls, limit: selection.limit, at: now)
     if isCut { activity.moreCalls = true }
@@ -70,23 +72,30 @@ extension QueueEngine {
   }
 
   /// The calls alone, in no order: for the search of an id in all queues.
-  public func calls(_ selection: CallSelection, at now: Now) -> [AdminCallRecord] {
-    history.messages(of: records(selection, at: now).records, in: name, at: now)
+  public func calls(_ selection: CallSelection, paged: PagedRows = PagedRows(), at now: Now)
+    -> [AdminCallRecord]
+  {
+    history.messages(of: records(selection, paged, at: now).records, in: name, at: now)
   }
 
-  private func records(_ selection: CallSelection, at now: Now) -> (
+  private func records(_ selection: CallSelection, _ paged: PagedRows, at now: Now) -> (
     records: [CallRecord], isCut: Bool
   ) {
     var records = history.records(selection, at: now)
-    let (candidates, isCut) = storedCalls(for: selection)
+    let resident = residentCalls(for: selection)
+    let candidates = resident.calls + rows(stillIn: paged).map { copy(of: $0, at: now) }
+    let isCut = resident.isCut || paged.isCut
     if candidates.isEmpty { return (records, isCut) }
-    // A dead letter or a stored result may be in the history too.
+    // A dead letter or a stored result may be in the history too. A page has its start only to the millisecond.
     let recorded = Dictionary(records.map { ($0.id, $0.trace.startedAt) }, uniquingKeysWith: max)
-    let stored = candidates.filter {
-      selection.includes(record(of: $0, at: now), at: now.monotonic)
-        && ($0.row.state.isOpen || recorded[$0.row.id] != $0.trace.startedAt)
+    let stored = candidates.filter { call in
+      let isRecorded = recorded[call.row.id].map { call.trace.startedAt - $0 < .milliseconds(5) }
+      return selection.includes(record(of: call, at: now), at: now.monotonic)
+        && (call.row.state.isOpen || isRecorded != true)
     }
-    let newest = stored.sorted { ($0.trace.startedAt, $0.number) > ($1.trace.startedAt, $1.number) }
+    let newest = stored.sorted {
+      ($0.trace.startedAt, $0.arrival) > ($1.trace.startedAt, $1.arrival)
+    }
     for call in newest.prefix(selection.limit) {
       var record = record(of: call, at: now)
       if call.row.state.isOpen {
@@ -98,7 +107,7 @@ extension QueueEngine {
   }
 
   /// The open calls and dead letters that may be meant. An id also finds a stored result.
-  private func storedCalls(for selection: CallSelection) -> (calls: [Call], isCut: Bool) {
+  private func residentCalls(for selection: CallSelection) -> (calls: [Call], isCut: Bool) {
     if selection.limit == 0 { return ([], false) }
     if let id = selection.id { return (table.calls[id].map { [$0] } ?? [], false) }
     let most = HistoryLimits.scannedCalls
@@ -110,11 +119,12 @@ extension QueueEngine {
     }
     if selection.states.contains(.dead) {
       calls += table.deadLetters.prefix(most)
-      total += table.count(.dead)
+      total += table.deadLetters.count
     }
-    let waiting = table.count(.waiting) + table.count(.uploading)
+    let paged = lines.pagedWaiting.values.reduce(0) { $0 + $1.all }
+    let waiting = table.count(.waiting) + table.count(.uploading) - paged
     if waiting > 0, !selection.states.isDisjoint(with: [.waiting, .delayed]) {
-      calls += table.calls.values.prefix(most).filter {
+      calls += table.calls.all.prefix(most).filter {
         $0.row.state == .waiting || $0.row.state == .uploading
       }
       total += waiting
@@ -122,7 +132,7 @@ extension QueueEngine {
     return (calls, calls.count < total)
   }
 
-  private func record(of call: Call, at now: Now) -> CallRecord {
+  func record(of call: Call, at now: Now) -> CallRecord {
     let state: CallState =
       switch call.row.state {
       case .uploading, .waiting: call.row.notBeforeUnixMs > call.time(now) ? .delayed : .waiting

@@ -18,7 +18,7 @@ struct Fences {
   var leaseMilliseconds: UInt32 = 0
   private let owner: UInt64
   /// The end of the log as it was loaded.
-  private var loaded: (sequence: UInt64, serial: Int) = (1, 0)
+  private var loadedEnd: UInt64 = 1
   private let fault: QueueFault?
 
   init(random: UInt64, fault: QueueFault?) {
@@ -31,17 +31,16 @@ struct Fences {
   mutating func replay(_ terms: QueueTerms) { history = terms.history }
 
   /// Ends the replay. Returns whether a new history begins, as the log is empty or ends in a gap.
-  mutating func begin(_ log: QueueLog, nextSequence: UInt64?) -> Bool {
-    let end = log.next > log.first ? log[log.next - 1].sequence + 1 : 1
-    loaded = (nextSequence ?? end, log.next)
-    guard history == 0 || loaded.sequence != end else { return false }
+  mutating func begin(replayedEnd: UInt64, next: UInt64) -> Bool {
+    loadedEnd = next
+    guard history == 0 || next != replayedEnd else { return false }
     history = owner
     return true
   }
 
   /// Whether the log may lack leases that were granted under this fence.
   func hasLostEntries(since fence: QueueFence) -> Bool {
-    fence.owner != owner && (fence.history != history || fence.sequence > loaded.sequence)
+    fence.owner != owner && (fence.history != history || fence.sequence > loadedEnd)
       && fault != .lostLaneTrusted
   }
 
@@ -58,7 +57,7 @@ struct Fences {
     if isCurrent(caller.fence.repeated, at: now) { return nil }
     caller.fence.issued = QueueFence(
       owner: owner, stamp: UInt64(clamping: now.nanoseconds), leaseMs: leaseMilliseconds,
-      history: history, sequence: loaded.sequence + UInt64(log.next - loaded.serial))
+      history: history, sequence: log.next)
     return caller.fence.issued
   }
 

@@ -20,7 +20,7 @@ extension QueueEngine {
     let before = (config: table.config, following: following, isClosed: isClosedLane)
     let main = response.config ?? QueueConfig()
     // The main queue may have expired without knowing of these calls. Its next worker can still open them.
-    let isOrphaned = main.identity.isEmpty && !table.calls.isEmpty
+    let isOrphaned = main.identity.isEmpty && !table.isEmpty
     following.receive(response, isOrphaned: isOrphaned)
     if QueueFeatures(of: response).hasLanes, !isOrphaned { adopt(main, at: now) }
     let hasTurned = isClosedLane != before.isClosed
@@ -28,36 +28,36 @@ extension QueueEngine {
       announceConfig(at: now)
     }
     guard hasTurned else { return }
-    for call in table.calls.values.sorted() { returnIfClosed(call, at: now) }
+    check(table.calls.all.sorted(), for: .closedLane, at: now)
   }
 
   private mutating func adopt(_ main: QueueConfig, at now: Now) {
     var next = main.identity.isEmpty ? QueueConfig() : main
     if next.identity != table.config.identity {
-      discardRequests("the skill's queue has been deleted", at: now) { _ in true }
+      discardRequests(for: Set(table.sums.keyUses.keys), "the skill's queue has been deleted")
       for client in clients.values { client.worker?.isConfigured = false }
     }
     // As in `dropUnusedKeys`. The main queue does not know which keys this lane's calls use.
     let newest = next.keys.suffix(2)
     let used = table.config.keys.filter { key in
-      table.keyUses[key.id] != nil && !newest.contains { $0.id == key.id }
+      next.identity == table.config.identity && table.sums.keyUses[key.id] != nil
+        && !newest.contains { $0.id == key.id }
     }
     next.keys = (used + newest).suffix(Limits.queueKeys)
-    for key in (used + newest).dropLast(Limits.queueKeys) {
-      discardRequests("the call's key has been replaced too often", at: now) { $0.keyID == key.id }
-    }
+    let dropped = (used + newest).dropLast(Limits.queueKeys).map(\.id)
+    discardRequests(for: Set(dropped), "the call's key has been replaced too often")
     guard next != table.config else { return }
     writeConfig(configEntry(next), at: now)
   }
 
   /// Ends the calls, and deletes the dead letters, that no worker could open any more.
-  private mutating func discardRequests(
-    _ reason: String, at now: Now, where isMeant: (QueueCall) -> Bool
-  ) {
-    for call in table.calls.values.sorted() where isMeant(call.row) {
-      if call.row.state.isOpen { fail(call, "call_lost", reason, at: now) }
-      if call.row.state == .dead { remove(call, at: now) }
-    }
+  private mutating func discardRequests(for keys: Set<UInt64>, _ reason: String) {
+    if !keys.isEmpty { addWalk(.discard(keys: keys, reason: reason)) }
+  }
+
+  mutating func discardRequest(of call: Call, _ reason: String, at now: Now) {
+    if call.row.state.isOpen { fail(call, "call_lost", reason, at: now) }
+    if call.row.state == .dead { remove(call, at: now) }
   }
 
   private mutating func announceConfig(at now: Now) {

@@ -6,6 +6,8 @@ import ChannelMessages
 /// Hashing keys onto workers would move some whenever a replica joins. So each key has a route: a row in the log, which
 /// survives a failover and expires as a result does. A full table forgets a route by the clock (second chance) algorithm.
 struct AffinityRoutes {
+  /// The routes that a queue keeps while its tenant is short of memory.
+  static let mostWhileShort = 4_096
   /// Milliseconds for which a used route is not written again.
   private static let slack: Int64 = 3_600_000
   /// The keys of all routes, in the order in which they are looked at. May name keys twice, or keys without a route.
@@ -33,15 +35,23 @@ struct AffinityRoutes {
     }
     defer { clock.append(id) }
     if clock.count > 2 * table.count(.route) + 64 { dropExpired(table.calls) }
-    while table.count(.route) >= Limits.queueRoutes, let oldest = clock.pop() {
-      guard let route = table.calls[oldest] else { continue }
-      guard exchange(&route.wasUsed, with: false) else { return [QueueCall(id: oldest), row] }
-      clock.append(oldest)
+    guard table.count(.route) >= Limits.queueRoutes, let removal = forgetOne(in: table) else {
+      return [row]
     }
-    return [row]
+    return [removal, row]
   }
 
-  private mutating func dropExpired(_ rows: [[UInt8]: Call]) {
+  /// Returns the row that removes a route which has not been used lately; nil: there is no route.
+  mutating func forgetOne(in table: CallTable) -> QueueCall? {
+    while let oldest = clock.pop() {
+      guard let route = table.calls[oldest] else { continue }
+      guard exchange(&route.wasUsed, with: false) else { return QueueCall(id: oldest) }
+      clock.append(oldest)
+    }
+    return nil
+  }
+
+  private mutating func dropExpired(_ rows: ResidentCalls) {
     var seen: Set<[UInt8]> = []
     clock = Fifo(clock.filter { rows[$0] != nil && seen.insert($0).inserted })
   }

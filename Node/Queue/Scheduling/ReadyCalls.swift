@@ -111,8 +111,7 @@ struct ReadyCalls {
     remove(call)
     count += 1
     lastTicket += 1
-    let age = call.time(now) &- call.row.createdUnixMs
-    let since = Instant(nanoseconds: (now.monotonicMilliseconds &- age) &* 1_000_000)
+    let since = Instant(nanoseconds: call.arrival)
     let order =
       track.isLate
       ? Instant(nanoseconds: -call.instant(call.row.untilUnixMs, now).nanoseconds) : since

@@ -18,6 +18,8 @@ struct Scheduler {
   private(set) var dormant = DormantCalls()
   private(set) var runTimes = RunTimes()
   private var outliers = Outliers()
+  /// The calls with a line that `firstCalls` has put into another track. The engine takes them.
+  var movedCalls: [Call] = []
   private var leaseCount = 0
   private let fault: QueueFault?
 
@@ -34,27 +36,32 @@ struct Scheduler {
 
   func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) }
 
-  /// Takes the rows of a log that was just read.
-  mutating func restore(_ calls: [Call]) {
-    for call in calls.filter({ $0.row.place != 0 }).sorted(by: { $0.row.place < $1.row.place }) {
-      groups.update(call)
-    }
-    for call in calls where call.row.state == .route || call.row.state == .leased {
-      if call.row.state == .route { routes.restore(call) }
-      workers.expect(call.row.worker, leaseMilliseconds: call.row.leaseMs)
-    }
+  /// Takes a row of a log that was just read.
+  mutating func restore(_ call: Call) {
+    guard call.row.state == .route || call.row.state == .leased else { return }
+    if call.row.state == .route { routes.restore(call) }
+    workers.expect(call.row.worker, leaseMilliseconds: call.row.leaseMs)
+  }
+
+  /// Forgets a call that leaves memory. Returns the call that has become the first of its group there.
+  mutating func withdraw(_ call: Call) -> Call? {
+    dormant.update(call, nil)
+    ready.remove(call)
+    return groups.remove(call)
   }
 
   /// Puts a call among the ready ones, or takes it out. Returns the time at which it has to be placed again.
   @discardableResult
   mutating func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
     let isWaiting = call.row.state == .waiting
+    call.isEarly = false
     guard isWaiting, admits(call.row.tenant) else {
       dormant.update(call, isWaiting ? .forbidden : nil)
       ready.remove(call)
       return nil
     }
     let isEarly = call.row.notBeforeUnixMs > call.time(now)
+    call.isEarly = isEarly
     dormant.update(call, isEarly && call.row.starts == 0 ? .delayed : nil)
     if isEarly || groups.obstacle(of: call) != nil && fault != .groupsUnordered {
       ready.remove(call)
@@ -279,6 +286,7 @@ struct Scheduler {
           break
         }
         place(call, in: table, at: now)
+        if call.line != nil { movedCalls.append(call) }
         hasMoved = true
       }
     }

@@ -30,7 +30,7 @@ extension QueueEngine {
       isLane ? earlyCallers.isEmpty : areTermsAtRest(at: time),
       var sleep = scheduler.workers.sleep(at: time)
     else { return nil }
-    if fault != .sleepsThroughTimers { sleep.end(by: timers.nextCheck) }
+    if fault != .sleepsThroughTimers { sleep.end(by: nextTimer) }
     sleep.end(by: history.expiry(at: now))
     sleep.end(by: following.nextChange(after: time))
     return sleep

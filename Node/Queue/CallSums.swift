@@ -1,0 +1,77 @@
+import Base
+import ChannelMessages
+
+/// Sums over all calls of a queue. They stay the same when a call moves between memory and a page.
+struct CallSums {
+  struct Usage {
+    var calls = 0
+    var openCalls = 0
+    var bytes = 0
+
+    /// Returns the new number of calls.
+    fileprivate mutating func add(_ call: Call, _ sign: Int) -> Int {
+      calls += sign
+      if call.row.state.isOpen { openCalls += sign }
+      bytes += sign * (call.input.cost + call.output.cost + call.row.progress.count)
+      return calls
+    }
+  }
+
+  /// By state. The states of later versions count as `gone`.
+  private var counts = SIMD8<Int>()
+  /// The calls whose request is stored, by key; and all calls by their caller's account. No entry is zero.
+  private(set) var keyUses: [UInt64: Int] = [:]
+  private(set) var usage: [String: Usage] = [:]
+  /// The failed jobs that have their request.
+  private(set) var retainedCount = 0
+  /// The bytes of the entries that the calls need.
+  private(set) var entryBytes = 0
+
+  init() {}
+
+  var count: Int { counts.wrappedSum() }
+
+  func count(_ state: QueueCallState) -> Int { counts[Int(state.rawValue)] }
+
+  /// Adds a call, or with -1 takes it out.
+  mutating func add(_ call: Call, _ sign: Int) {
+    let state = Int(call.row.state.rawValue)
+    counts[counts.indices.contains(state) ? state : 0] += sign
+    entryBytes += sign * call.entryBytes
+    if call.row.state == .route { return }
+    if call.row.retainsRequest { retainedCount += sign }
+    let account = accountName(of: call.row.tenant)
+    if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
+    guard call.row.keepsInput else { return }
+    let uses = (keyUses[call.row.keyID] ?? 0) + sign
+    keyUses[call.row.keyID] = uses == 0 ? nil : uses
+  }
+
+  // MARK: checkpoints
+
+  init(_ checkpoint: QueueCheckpoint) {
+    let size = LogPlace.size
+    for (state, count) in zip(counts.indices, checkpoint.counts) { counts[state] = size(count) }
+    retainedCount = size(checkpoint.retained)
+    entryBytes = size(checkpoint.entryBytes)
+    for at in stride(from: 1, to: checkpoint.keyUses.count, by: 2) {
+      keyUses[checkpoint.keyUses[at - 1]] = size(checkpoint.keyUses[at])
+    }
+    for use in checkpoint.accounts {
+      usage[use.account] = Usage(
+        calls: size(use.calls), openCalls: size(use.openCalls), bytes: size(use.bytes))
+    }
+  }
+
+  func store(in checkpoint: inout QueueCheckpoint) {
+    checkpoint.counts = counts.indices.map { UInt64(clamping: counts[$0]) }
+    checkpoint.retained = UInt64(clamping: retainedCount)
+    checkpoint.entryBytes = UInt64(clamping: entryBytes)
+    checkpoint.keyUses = keyUses.sorted(by: <).flatMap { [$0.key, UInt64(clamping: $0.value)] }
+    checkpoint.accounts = usage.sorted { $0.key < $1.key }.map { account, use in
+      QueueAccountUse(
+        account: account, calls: UInt64(clamping: use.calls),
+        openCalls: UInt64(clamping: use.openCalls), bytes: UInt64(clamping: use.bytes))
+    }
+  }
+}

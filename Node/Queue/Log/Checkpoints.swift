@@ -1,0 +1,43 @@
+import Base
+
+/// Decides when a queue writes a checkpoint, and how far the newest one lets the log be trimmed.
+struct Checkpoints {
+  /// A load from the checkpoint replays the entries from `start` on, and refers to those from `floor` on.
+  struct Span {
+    let floor: LogPlace
+    let start: LogPlace
+  }
+
+  /// The time to replay an entry and to read a page, as the number of bytes that take as long to read.
+  private static let entryCost = 384
+  private static let pageCost = 16 << 10
+
+  /// nil: a load replays the whole log.
+  var newest: Span?
+  /// The pages that were read since `newest`. A replay may have to read them again.
+  var pageReads = 0
+
+  /// Returns whether to write a checkpoint: to shorten the next load, or because the newest one holds back much of the log.
+  mutating func review(_ table: CallTable, _ sizes: PagingSizes, isShortOfSpace: Bool) -> Bool {
+    let size = table.checkpointBytes
+    let longest = max(sizes.tailBytes, sizes.checkpointRatio * size)
+    if newest == nil, cost(from: table.log.start, in: table.log) < longest { return false }
+    guard let floor = table.floor else { return false }
+    if cost(from: floor, in: table.log) < sizes.tailBytes {
+      newest = nil
+      pageReads = 0
+      return false
+    }
+    guard let newest else { return cost(from: floor, in: table.log) >= longest }
+    let heldBack = floor.offset - newest.floor.offset
+    return cost(from: newest.start, in: table.log) >= longest
+      || heldBack > Limits.queueSlackBytes + size * (isShortOfSpace ? 2 : sizes.checkpointRatio)
+  }
+
+  private func cost(from start: LogPlace, in log: QueueLog) -> Int {
+    // A lost disk leaves a gap of very many sequences.
+    let entries = Int(min(log.next - start.sequence, UInt64(UInt32.max)))
+    return log.end.offset - start.offset + entries * Self.entryCost
+      + min(pageReads, entries) * Self.pageCost
+  }
+}

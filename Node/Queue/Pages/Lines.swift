@@ -1,0 +1,243 @@
+import Base
+import ChannelMessages
+
+/// Sorts a queue's calls into lines, and decides which of them leave memory and when they return
+/// (docs/internals/queue-pages.md).
+struct Lines {
+  /// The state of the queue that decides how many calls stay in memory.
+  struct Demand: Equatable {
+    var hasWorkers = false
+    var isShortOfMemory = false
+  }
+
+  private static let lineMemoryBytes = 400
+
+  private let sizes: PagingSizes
+  /// No line is empty.
+  private var lines: [LineKey: Line] = [:]
+  /// The groups' own lines that have pages, by affinity. A group has one for each of its tenants.
+  private var pagedGroups: [UInt64: [Line]] = [:]
+  /// The paged calls that wait, and the delayed ones among them, by tenant. No entry is zero.
+  private(set) var pagedWaiting: [String: (all: Int, delayed: Int)] = [:]
+  /// Calls that have become able to leave memory. Most are leased or removed before they get a line.
+  private var newcomers = Fifo<Call>()
+  /// The lines by their `need`, and those that may have a page's worth of calls.
+  private var withoutLeader = Fifo<Line>()
+  private var searching = Fifo<Line>()
+  private var underReview = Fifo<Line>()
+  /// The calls in memory that have a line.
+  private var callCount = 0
+
+  var demand = Demand() {
+    didSet { if demand != oldValue { reviewAll() } }
+  }
+  private var lastNumber = 0
+
+  init(_ sizes: PagingSizes) { self.sizes = sizes }
+
+  var memoryBytes: Int { lines.count * Self.lineMemoryBytes }
+  var hasCallsToPageOut: Bool { !newcomers.isEmpty || !underReview.isEmpty }
+
+  mutating func line(_ key: LineKey) -> Line {
+    if let known = lines[key] { return known }
+    lastNumber += 1
+    let line = Line(key, number: lastNumber)
+    lines[key] = line
+    return line
+  }
+
+  // MARK: calls in memory
+
+  /// Follows any change of a call, of its readers, or of its place at the scheduler.
+  mutating func update(_ call: Call) {
+    if call.line != nil { return file(call) }
+    if call.mayLeaveMemory, !exchange(&call.awaitsLine, with: true) { newcomers.append(call) }
+  }
+
+  /// Returns the number of calls that it has looked at.
+  mutating func fileNewcomers(atMost count: Int) -> Int {
+    let count = min(count, newcomers.count)
+    for _ in 0..<count {
+      guard let call = newcomers.pop() else { break }
+      call.awaitsLine = false
+      file(call)
+    }
+    return count
+  }
+
+  /// Puts a call into the line that its state asks for, or into none.
+  mutating func file(_ call: Call) {
+    var key: LineKey?
+    if call.mayLeaveMemory, call.isScheduled {
+      let isWithGroup =
+        call.isInGroup && (call.staysWithGroup || pagedGroups[call.row.affinity] != nil)
+      key = LineKey(of: call, isWithGroup: isWithGroup)
+    }
+    if let old = call.line {
+      if call === old.leader { askForLeader(of: old) }
+      if old.key == key { return }
+      old.remove(call)
+      callCount -= 1
+      if old.isEmpty { lines[old.key] = nil }
+    }
+    let line = key.map { self.line($0) }
+    call.line = line
+    guard let line else { return }
+    line.add(call)
+    callCount += 1
+    review(line)
+  }
+
+  /// Moves a call to its group's own line, whose first call never leaves memory.
+  mutating func keepWithGroup(_ call: Call) {
+    call.staysWithGroup = true
+    file(call)
+  }
+
+  // MARK: paging out
+
+  /// The weight at a line's front that stays in memory. Many lines share what four could have.
+  private func front(of line: Line) -> Int {
+    let isInDemand = line.key.needsLeader && demand.hasWorkers && !demand.isShortOfMemory
+    let most = isInDemand ? sizes.frontCalls : sizes.frontCalls / 8
+    return max(min(4 * most / max(lines.count, 4), most), sizes.frontCalls / 128, 1)
+  }
+
+  /// A line's pages grow with the line, so that a long line has few pages and a short one few calls in memory.
+  private func pageWeight(of line: Line) -> Int {
+    let wanted = min(line.pagedCount / 8, sizes.fillingCalls / max(lines.count, 1))
+    let weight = demand.isShortOfMemory ? wanted / 4 : wanted
+    return min(max(weight, sizes.pageCalls.lowerBound), sizes.pageCalls.upperBound)
+  }
+
+  private func isFull(_ line: Line) -> Bool {
+    line.weight >= max(front(of: line), line.heldWeight) + pageWeight(of: line)
+  }
+
+  /// Follows a change that lets more calls leave memory.
+  mutating func reviewAll() {
+    for line in lines.values.sorted(by: { $0.number < $1.number }) {
+      line.heldWeight = 0
+      review(line)
+    }
+  }
+
+  private mutating func review(_ line: Line) {
+    guard !line.isUnderReview, isFull(line) else { return }
+    line.isUnderReview = true
+    underReview.append(line)
+  }
+
+  /// Returns the calls of the next full line that leave memory, in order; nil: no line is full.
+  /// `isHeld`: the call has to stay for the moment.
+  mutating func nextCallsToPageOut(beside pages: PageTable, isHeld: (Call) -> Bool) -> (
+    line: Line, calls: [Call]
+  )? {
+    guard let line = underReview.pop() else { return nil }
+    line.isUnderReview = false
+    guard isFull(line) else { return (line, []) }
+    var frontLeft = front(of: line)
+    var leaving: [Call] = []
+    for call in line.sortedCalls {
+      let isMixed = call.isInGroup && line.key.mixesGroups
+      if frontLeft > 0 {
+        // If it were paged here, the search for a leader would bring it back at once.
+        let isBlocked = isMixed && line.key.needsLeader && !line.key.mayBeLed(by: call)
+        if isBlocked { keepWithGroup(call) } else { frontLeft -= call.weight }
+      } else if isMixed, pages.candidates(group: call.row.affinity).count >= sizes.indexedGroupCalls
+      {
+        keepWithGroup(call)
+      } else if call.mayLeaveMemory, !isHeld(call) {
+        leaving.append(call)
+      }
+    }
+    var weight = leaving.reduce(0) { $0 + $1.weight }
+    if weight < sizes.pageCalls.lowerBound {
+      leaving = []
+      weight = 0
+    }
+    line.heldWeight = line.weight - weight
+    // The newest calls wait for their page to fill.
+    let most = sizes.pageCalls.upperBound
+    return (line, leaving.count > most ? leaving.dropLast(leaving.count % most) : leaving)
+  }
+
+  mutating func add(_ page: Page) {
+    let line = line(page.line)
+    if line.key.kind == .group, line.firstPage == nil {
+      pagedGroups[line.key.track, default: []].append(line)
+    }
+    line.insert(page)
+    count(page.liveCount, pagedIn: line)
+    if line.firstPage === page { askForLeader(of: line) }
+  }
+
+  private mutating func count(_ change: Int, pagedIn line: Line) {
+    line.pagedCount += change
+    guard line.key.isWaiting else { return }
+    var counts = pagedWaiting[line.key.tenant] ?? (all: 0, delayed: 0)
+    counts.all += change
+    if line.key.kind == .delayed { counts.delayed += change }
+    pagedWaiting[line.key.tenant] = counts.all > 0 ? counts : nil
+  }
+
+  // MARK: paging in
+
+  /// Follows the return of calls from a page. `firstOrder`: of the page's next call; nil: it is unchanged, or there is none.
+  mutating func noteReturn(of calls: Int, from page: Page, firstOrder: Int64?) {
+    let line = line(page.line)
+    count(-calls, pagedIn: line)
+    guard page.liveCount == 0 || firstOrder != nil else { return }
+    line.remove(page)
+    if let firstOrder {
+      page.firstOrder = firstOrder
+      return line.insert(page)
+    }
+    if line.isEmpty { lines[line.key] = nil }
+    guard line.key.kind == .group, line.firstPage == nil else { return }
+    let rest = pagedGroups[line.key.track, default: []].filter { $0 !== line }
+    pagedGroups[line.key.track] = rest.isEmpty ? nil : rest
+  }
+
+  /// The calls that one step pages in.
+  func refillCount(of line: Line) -> Int { max(front(of: line) / 2, 1) }
+
+  /// The group's own line, if that has a paged call before this one.
+  func groupLine(before call: Call) -> Line? {
+    pagedGroups[call.row.affinity]?.first { $0.firstPage?.firstOrder ?? .max < call.row.place }
+  }
+
+  private mutating func askForLeader(of line: Line) {
+    guard line.key.needsLeader, line.need == .nothing else { return }
+    line.need = .leader
+    withoutLeader.append(line)
+  }
+
+  /// A search gathers calls that cannot start, so it pauses while there are very many.
+  var isSearching: Bool {
+    !searching.isEmpty && callCount < sizes.fillingCalls * (demand.isShortOfMemory ? 1 : 2)
+  }
+
+  /// The first line with this need whose calls in memory cannot lead it.
+  mutating func firstLine(thatNeeds need: Line.Need) -> Line? {
+    while let line = need == .leader ? withoutLeader.first : searching.first {
+      guard line.electLeader() else { return line }
+      endNeed(of: line)
+    }
+    return nil
+  }
+
+  /// Follows the refill of the answer of `firstLine`.
+  mutating func noteRefill(of line: Line) {
+    endNeed(of: line)
+    if line.electLeader() { return }
+    line.need = .search
+    searching.append(line)
+  }
+
+  private mutating func endNeed(of line: Line) {
+    let first = line.need == .leader ? withoutLeader.pop() : searching.pop()
+    invariant(first === line, "a line is refilled out of turn")
+    line.need = .nothing
+  }
+}

@@ -1,0 +1,191 @@
+public import Base
+import ChannelMessages
+
+// A call is either in memory or in one slot of one page. It changes only in memory, so whoever needs it pages it in first.
+extension QueueEngine {
+  /// Bytes at which a page is full, however few calls it has.
+  private static let pageBytes = 128 << 10
+  /// Milliseconds by which the clock offsets of a page's calls may differ.
+  private static let pageClockTolerance: Int64 = 50
+
+  // MARK: the scheduler's view
+
+  /// Gives the scheduler a call that comes from the log.
+  mutating func schedule(_ call: Call, at now: Now) {
+    call.isScheduled = true
+    call.clockOffset = call.clockOffset ?? now.clockOffset
+    history.noteReload(of: call, holder: scheduler.workers[call.row.worker], at: now)
+    callerLeases.update(call)
+    let neighbour = scheduler.groups.update(call)
+    reschedule(call, at: now)
+    if let neighbour { reschedule(neighbour, at: now) }
+    lines.file(call)
+  }
+
+  /// Takes back a call that `mayLeaveMemory`.
+  mutating func unschedule(_ call: Call, at now: Now) {
+    guard exchange(&call.isScheduled, with: false) else { return }
+    timers.setTimer(of: call, to: nil)
+    lines.file(call)
+    if let successor = scheduler.withdraw(call) { reschedule(successor, at: now) }
+  }
+
+  // MARK: paging out
+
+  /// Pages out about as many calls as a turn can bring in.
+  mutating func pageOutSlice(at now: Now) {
+    lines.demand = Lines.Demand(
+      hasWorkers: scheduler.workers.count > 0, isShortOfMemory: memory != .enough)
+    guard lines.hasCallsToPageOut else { return }
+    table.steps += lines.fileNewcomers(atMost: 16 * sizes.sliceCalls)
+    let end = steps + 16 * sizes.sliceCalls
+    let walk = walks.first
+    while steps < end,
+      let (line, calls) = lines.nextCallsToPageOut(
+        beside: table.pages, isHeld: { walk?.awaits($0) == true })
+    {
+      table.steps += 1
+      var rest = calls[...]
+      while !rest.isEmpty { rest = rest.dropFirst(writePage(of: rest, in: line, at: now)) }
+      // From the back, so that no member of a group becomes its first on the way out.
+      for call in calls.reversed() { unschedule(call, at: now) }
+    }
+  }
+
+  /// Moves the first calls from the table to a new page, and returns their number.
+  private mutating func writePage(of candidates: ArraySlice<Call>, in line: Line, at now: Now)
+    -> Int
+  {
+    let clockOffset = candidates.first?.clockOffset ?? now.clockOffset
+    var contents = QueuePage()
+    var calls: [Call] = []
+    for call in candidates.prefix(sizes.pageCalls.upperBound) {
+      guard contents.calls.count < Self.pageBytes,
+        abs((call.clockOffset ?? clockOffset) - clockOffset) <= Self.pageClockTolerance
+      else { break }
+      contents.append(call.stored, dueUnixMs: line.key.dueUnixMs(of: call.row))
+      calls.append(call)
+    }
+    let place = write(QueueSupplement(page: contents))
+    let page = table.pageOut(calls, of: line, to: contents, at: place, clockOffset: clockOffset)
+    table.pages.cache.add(contents, bytes: place.bytes, of: place.sequence, at: now.monotonic)
+    lines.add(page)
+    if let keys = table.pages.takeKeys(ofAtLeast: sizes.keyPages, for: table.log.next) {
+      write(QueueSupplement(keys: keys))
+    }
+    return calls.count
+  }
+
+  // MARK: paging in
+
+  /// `slots`: in ascending order.
+  @discardableResult
+  mutating func pageIn(_ slots: [Int], of page: Page, _ contents: QueuePage, at now: Now) -> [Call]
+  {
+    let wasFirst = slots.first == page.firstLiveSlot
+    let calls = slots.compactMap { table.pageIn($0, of: page, contents) }
+    if calls.count < slots.count { giveUp(unreadable(page.sequence)) }
+    var firstOrder: Int64?
+    if wasFirst, page.line.needsLeader, let next = page.firstLiveSlot.flatMap({ contents[$0] }) {
+      firstOrder = page.line.order(of: next.row ?? QueueCall(), arrival: next.arrival)
+    }
+    lines.noteReturn(of: calls.count, from: page, firstOrder: firstOrder)
+    guard isLoaded else { return calls }
+    let neighbours = calls.compactMap { $0.input.places.first??.sequence }.sorted()
+    for call in calls {
+      call.neighbours = neighbours
+      if page.line.kind == .late { call.lateSince = 0 }
+      call.staysWithGroup = page.line.kind == .group
+      walks.first?.noteReturn(of: call)
+      schedule(call, at: now)
+    }
+    return calls
+  }
+
+  /// Brings a call into memory, if the queue has it. Returns false if a page has to be read first.
+  mutating func pageIn(_ id: [UInt8], at now: Now) -> Bool {
+    while !table.pages.isEmpty, table.calls[id] == nil,
+      let (page, slot) = table.pages.candidates(id: id).first
+    {
+      guard !hasFailed, let contents = contents(of: page) else { return false }
+      // The page's timer may be late, and nobody may see a call behind its time.
+      for call in pageIn([slot], of: page, contents, at: now) where isLoaded {
+        expire(call, at: now)
+      }
+    }
+    return true
+  }
+
+  /// Pages in the front of a line. Returns false if its page has to be read first.
+  private mutating func refill(_ line: Line, at now: Now) -> Bool {
+    guard !hasFailed, let page = line.firstPage, let contents = contents(of: page) else {
+      return false
+    }
+    pageIn(Array(page.liveSlots.prefix(lines.refillCount(of: line))), of: page, contents, at: now)
+    return true
+  }
+
+  /// The answer to the question whether a paged call has to go before those in memory.
+  enum Precedence {
+    case none
+    /// Such calls have returned to memory, and the scheduler has to choose again.
+    case pagedIn
+    case awaitsRead
+  }
+
+  mutating func pageInLeader(for need: Line.Need, at now: Now) -> Precedence {
+    while let call = scheduler.movedCalls.popLast() { lines.update(call) }
+    guard fault != .pagesForgotten, let line = lines.firstLine(thatNeeds: need) else {
+      return .none
+    }
+    guard refill(line, at: now) else { return .awaitsRead }
+    lines.noteRefill(of: line)
+    return .pagedIn
+  }
+
+  /// The scheduler knows only the members of a group that are in memory, so this check precedes each start.
+  mutating func pageInPredecessor(of call: Call, at now: Now) -> Precedence {
+    guard call.isInGroup, fault != .pagedGroupsIgnored else { return .none }
+    if let line = lines.groupLine(before: call) {
+      return refill(line, at: now) ? .pagedIn : .awaitsRead
+    }
+    let first = table.pages.candidates(group: call.row.affinity).min {
+      ($0.page.firstPlace, $0.index) < ($1.page.firstPlace, $1.index)
+    }
+    guard let (page, slot) = first, page.firstPlace < call.row.place else { return .none }
+    guard !hasFailed, let contents = contents(of: page) else { return .awaitsRead }
+    for member in pageIn([slot], of: page, contents, at: now) { lines.keepWithGroup(member) }
+    return .pagedIn
+  }
+
+  // MARK: timers
+
+  /// The time of the first timer of any call, or an earlier one; nil: there is none.
+  public var nextTimer: Instant? {
+    guard let page = table.pages.nextDue else { return timers.firstDue }
+    let due = min(max(table.pages.dueTime(of: page), 0), Int64.max / 2_000_000)
+    return min(.zero + .milliseconds(due), timers.firstDue ?? .distantFuture)
+  }
+
+  func duePage(at now: Now) -> Page? {
+    table.pages.nextDue.flatMap {
+      table.pages.dueTime(of: $0) <= now.monotonicMilliseconds ? $0 : nil
+    }
+  }
+
+  /// Pages in calls whose timers have fired. Returns false if their page has to be read first.
+  mutating func expirePagedSlice(at now: Now) -> Bool {
+    guard let page = duePage(at: now) else {
+      background.hasDuePages = false
+      return true
+    }
+    guard let contents = contents(of: page) else { return false }
+    let time = now.monotonicMilliseconds + page.clockOffset
+    let due = page.liveSlots.filter { contents.dueUnixMs[$0] <= time }.prefix(sizes.sliceCalls)
+    for call in pageIn(Array(due), of: page, contents, at: now) { expire(call, at: now) }
+    if let next = page.liveSlots.map({ contents.dueUnixMs[$0] }).min() {
+      table.pages.setDue(of: page, unixMilliseconds: next)
+    }
+    return true
+  }
+}
