@@ -39,12 +39,12 @@ final class IdleWorld {
   private let client: SimProcess
   private let servers: [SimProcess]
   private var skills: [Skill] = []
-  private let fault: QueueFault?
+  private let setup: QueueSetup
   private let trace: ((String) -> Void)?
   private var violation: String?
 
-  init(_ mix: OptionMix, fault: QueueFault?, trace: ((String) -> Void)?) {
-    self.fault = fault
+  init(_ mix: OptionMix, setup: QueueSetup, trace: ((String) -> Void)?) {
+    self.setup = setup
     self.trace = trace
     random = SimRandom(seed: mix.random.next())
     network = SimNetwork(mix)
@@ -221,11 +221,6 @@ final class IdleWorld {
   }
 
   private func load(_ skill: Skill) {
-    do throws(Fault) {
-      skill.owner = try SimOwner(
-        skill.log, of: skill.ledger.skill, firstLease: random.next(), at: network.now, fault: fault)
-    } catch {
-      violation = "\(error)"
-    }
+    skill.owner = SimOwner(skill.log, of: skill.ledger.skill, setup, at: network.now, &random)
   }
 }

@@ -23,7 +23,9 @@ struct LoadEpisodes {
   mutating func runCanary() {
     for _ in 0..<3 { startWorker() }
     let jobs = 200
-    for _ in 0..<jobs { call(CallChoices(isKeyed: true), work: 150) }
+    var choices = CallChoices(isKeyed: true)
+    if world.random.oneIn(2) { choices.fetchesAfter = .seconds(5) }
+    for _ in 0..<jobs { call(choices, work: 150) }
     pass(steps: world.random.below(100))
     release.isBroken = true
     let canary = startWorker()
@@ -33,9 +35,11 @@ struct LoadEpisodes {
     canary.become(.draining, at: time)
     pass(steps: 100)
     let owner = world.owners[0]
-    let failed = SimOperator.changeFailedJobs(isRetry: true, owner, world.ledger, at: world.now)
-    if failed > 20 { world.violate("a canary fails \(failed) of \(jobs) jobs") }
+    let retry = JobChange(.retry)
+    SimOperator.begin(retry, owner, world.ledger, at: world.now)
     pass(steps: 300)
+    guard let failed = retry.count else { return world.violate("a retry does not end") }
+    if failed > 20 { world.violate("a canary fails \(failed) of \(jobs) jobs") }
     let completed = owner.limits.rows.values.count {
       $0.state == .done && $0.outcome == .unspecified
     }

@@ -21,6 +21,7 @@ package final class QueueWorld {
     package var digest: UInt64 = 0
     /// The names of the options that were drawn.
     package var options: Set<String> = []
+    package var marks: Set<PagingMark> = []
     package var violation: String?
 
     mutating func add(_ ledger: CallLedger, failovers: Int) {
@@ -55,7 +56,9 @@ package final class QueueWorld {
   private var callers: [Caller] = []
   private var startedWorkers = 0
   private var audit: ScheduleAudit?
-  private let fault: QueueFault?
+  private let setup: QueueSetup
+  /// Many calls are jobs that no caller waits for at first. Only those can be paged while they wait.
+  private let favoursJobs: Bool
   /// The faults of the episode are over.
   var isCalm = false
   var isStormy: Bool { audit == nil }
@@ -65,9 +68,10 @@ package final class QueueWorld {
   /// Nothing makes an owner that is cut off write to its log, so it notices last of all.
   private(set) var sparesFormerOwners = false
 
-  private init(_ ledger: CallLedger, fault: QueueFault?) {
+  private init(_ ledger: CallLedger, setup: QueueSetup) {
     self.ledger = ledger
-    self.fault = fault
+    self.setup = setup
+    favoursJobs = ledger.mix.random.oneIn(2)
     random = SimRandom(seed: ledger.mix.random.next())
     network = SimNetwork(ledger.mix)
     network.route = { [unowned self] _, client, _ in network.link(client, to: pickOwner()) }
@@ -78,13 +82,15 @@ package final class QueueWorld {
     -> Outcome
   {
     let mix = OptionMix(seed: seed)
-    trace?("options: \(mix)")
+    let setup = QueueSetup(fault: fault, isSmall: !mix.random.oneIn(4), &mix.random)
+    setup.setCollisions(mix.random.oneIn(4))
+    trace?("options: \(mix)\n\(setup.sizes)")
     var outcome = Outcome()
     func episode(_ title: String, attempts: UInt32, _ run: (QueueWorld) -> Void) {
       guard outcome.violation == nil else { return }
       let ranges = Release.Ranges(
         leaseMilliseconds: [2_000, 1_500, 3_000], slots: [3, 1, 2, 5], attempts: attempts)
-      let world = QueueWorld(CallLedger(name, mix: mix, ranges: ranges), fault: fault)
+      let world = QueueWorld(CallLedger(name, mix: mix, ranges: ranges), setup: setup)
       trace?("\(title) with \(world.ledger.releases)")
       world.ledger.trace = trace
       run(world)
@@ -92,6 +98,8 @@ package final class QueueWorld {
       outcome.add(world.ledger, failovers: world.failovers)
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
+    // The other episodes have bounds on time, which leave none for reading all pages at each request.
+    setup.setCollisions(false)
     episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
     if seed % 4 == 1 { episode("two owners", attempts: 4) { $0.runTwoOwners() } }
     if seed % 4 == 3 {
@@ -105,8 +113,9 @@ package final class QueueWorld {
         if seed % 4 == 0 { load.runCanary() } else { load.runOverload() }
       }
     } else if outcome.violation == nil {
-      IdleWorld(mix, fault: fault, trace: trace).run(addingTo: &outcome)
+      IdleWorld(mix, setup: setup, trace: trace).run(addingTo: &outcome)
     }
+    outcome.marks = setup.marks
     return outcome
   }
 
@@ -123,7 +132,7 @@ package final class QueueWorld {
     failOver()
     let audit = ScheduleAudit(ledger, owners[0].limits)
     self.audit = audit
-    owners[0].audit = audit
+    owners[0].audits.schedule = audit
     // The faults here use up two attempts, or those that handlers have left.
     ledger.excuses.mayLoseAttempts = { [unowned audit, excuses = ledger.excuses] call in
       (excuses.fewestAttempts(of: call) <= 2 || call.spentAttempts > 0)
@@ -267,7 +276,11 @@ package final class QueueWorld {
 
   /// A keyed call is sometimes made by two callers.
   private func submit(from caller: Caller) {
-    let choices = CallChoices(drawnFrom: ledger.mix, caller: caller.program.number)
+    var choices = CallChoices(drawnFrom: ledger.mix, caller: caller.program.number)
+    if favoursJobs, !random.oneIn(4) {
+      choices.isKeyed = true
+      choices.fetchesAfter = .milliseconds(Int64(random.within(2_000...6_000)))
+    }
     let call = ledger.makeCall(choices, isErratic: true, at: now.monotonic)
     caller.program.start(call)
     if choices.isKeyed, !choices.isGrouped, isStormy, random.oneIn(3) {
@@ -313,7 +326,7 @@ package final class QueueWorld {
       if worker.program.runningCalls.isEmpty, random.oneIn(20) { worker.process.breakLinks() }
       return
     }
-    if random.oneIn(250) { failOver() }
+    if random.oneIn(owners.last!.engine.isLoaded ? 250 : 5) { failOver() }
     if random.oneIn(1_500), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
     if random.oneIn(100) { disconnect(random.pick(workers).process) }
     if random.oneIn(100) { disconnect(random.pick(callers).process) }
@@ -373,12 +386,8 @@ package final class QueueWorld {
       if isCalm || !sparesFormerOwners && random.oneIn(2) { owners.removeLast().crash() }
       failovers += 1
     }
-    do throws(Fault) {
-      owners.append(try SimOwner(log, firstLease: random.next(), at: now, fault: fault))
-      owners.last?.checksSleep = random.oneIn(2)
-    } catch {
-      violate("\(error)")
-    }
+    owners.append(SimOwner(log, setup, at: now, &random))
+    owners.last?.checksSleep = random.oneIn(2)
   }
 
   /// The owner, or now and then one that is cut off.

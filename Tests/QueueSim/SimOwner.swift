@@ -1,177 +1,172 @@
 import Base
 import ChannelMessages
-import Codec
 import Queue
 import Seeded
 
-/// The committed entries of a queue's log.
-final class SimLog {
-  private(set) var entries: [(sequence: UInt64, bytes: [UInt8])] = []
-  private(set) var last: UInt64 = 0
-  var bytes: Int { entries.reduce(0) { $0 + $1.bytes.count } }
-
-  func append(_ bytes: [UInt8]) -> UInt64 {
-    last += 1
-    entries.append((last, bytes))
-    return last
-  }
-
-  func copy() -> SimLog {
-    let copy = SimLog()
-    copy.entries = entries
-    copy.last = last
-    return copy
-  }
-
-  /// Leaves the gap of a lost disk.
-  func skipSequences() { last += 1 << 20 }
-
-  func trim(before floor: UInt64) { entries.removeAll { $0.sequence < floor } }
-}
-
-/// A client's stream: ordered in both directions, and either end may hear of its break first.
-final class SimStream {
-  enum Input {
-    indirect case request(QueueRequest)
-    /// A PING of the client's session.
-    case heartbeat(stamp: UInt64)
-  }
-
-  let id: UInt64
-  let client: QueueClient
-  var inputs = Fifo<Input>()
-  var responses = Fifo<QueueResponse>()
-  var isBroken = false
-  var stalledUntil = Instant.zero
-  /// The error with which the queue has closed the stream.
-  var refusal: Fault?
-
-  init(id: UInt64, client: QueueClient) {
-    self.client = client
-    self.id = id
-  }
-}
-
-/// The host of one run of the engine.
+/// The host of one run of the engine. Its log commits late, and answers reads late, in part and in any order.
 final class SimOwner {
   var engine: QueueEngine
   var streams: [SimStream] = []
-  var audit: ScheduleAudit?
-  let limits = LimitAudit()
+  let audits: LogAudits
   var reports: [SkillReport] = []
+  /// The answer to the last search.
+  private(set) var found: PagedRows?
   private(set) var uncommitted = Fifo<[UInt8]>()
-  /// nil: it is deposed, and commits nothing.
-  private var log: SimLog?
-  /// The entries among the engine's effects that the audits have seen.
-  private var audited: [[UInt8]] = []
   /// A sleeping engine gets its ticks anyway, and they must have no effect.
   var checksSleep = false
+  /// nil: it is deposed, and commits nothing.
+  private var log: SimLog?
+  private let setup: QueueSetup
   /// It has one queue, with the number 0.
   private var schedule: QueueSchedule
-  private var readFrom: UInt64?
+  private var reads: [LogRead] = []
   private var stalledUntil = Instant.zero
+  private var violation: String?
 
   init(
-    _ log: SimLog, of name: QueueName = QueueWorld.name, firstLease: UInt64, at now: Now,
-    fault: QueueFault?
-  ) throws(Fault) {
+    _ log: SimLog, of name: QueueName = QueueWorld.name, _ setup: QueueSetup, at now: Now,
+    _ random: inout SimRandom
+  ) {
     self.log = log
+    self.setup = setup
+    audits = LogAudits(of: log, isLane: name.lane != nil)
     schedule = QueueSchedule(at: now)
     schedule.wake(0)
-    engine = QueueEngine(name, firstLease: firstLease, at: now, fault: fault)
-    for (sequence, bytes) in log.entries { try engine.replay(bytes, sequence: sequence, at: now) }
-    for entry in log.entries.compactMap({ try? QueueEntry(decoding: $0.bytes) }) {
-      limits.apply(entry)
-    }
-    engine.begin(at: now, nextSequence: log.last + 1)
+    engine = QueueEngine(
+      name, firstLease: random.next(), seed: random.next(), sizes: setup.sizes, at: now,
+      fault: setup.fault)
+    if random.oneIn(4) { engine.memory = .short }
+    engine.load(log.sequences, usesCheckpoint: !random.oneIn(5), at: now)
   }
 
+  var limits: LimitAudit { audits.limits }
   var isAsleep: Bool { schedule.isAsleep(0) }
+
+  // MARK: commands
 
   /// Gives a lane a response of its main queue.
   func receiveMain(_ response: QueueResponse, at now: Now) {
-    schedule.wake(0)
-    engine.receiveMain(response, at: now)
+    input(at: now) { $0.receiveMain(response, at: now) }
   }
 
-  /// Carries out an operator's command. Returns the rows that it has changed.
-  @discardableResult
-  func change(_ change: QueueEngine.Change, at now: Now) -> [QueueCall] {
-    runAudits(at: now)
-    if change == .resume { limits.endThrottle() }
-    schedule.wake(0)
-    engine.change(change, token: 0, at: now)
-    return runAudits(at: now).compactMap(\.call)
+  func setPaused(_ isPaused: Bool, at now: Now) {
+    if !isPaused { limits.endThrottle() }
+    input(at: now) { $0.change(isPaused ? .pause : .resume, token: 0, at: now) }
   }
 
-  /// Gives the audits the entries of the last input. A lease that has replaced the entry of its request is placed by its number.
-  @discardableResult
-  private func runAudits(at now: Now) -> [QueueEntry] {
-    if engine.effects.isEmpty { return [] }
-    let written = engine.effects.compactMap {
-      if case .append(let bytes) = $0 { bytes } else { nil }
-    }
-    let seen = exchange(&audited, with: written)
-    var entries = written.dropFirst(seen.count).compactMap { try? QueueEntry(decoding: $0) }
-    for (bytes, before) in zip(written, seen) where bytes != before {
-      guard let entry = try? QueueEntry(decoding: bytes), let lease = entry.call?.lease else {
-        continue
-      }
-      // A submission is admitted after the leases that make space for it.
-      let place = entries.firstIndex {
-        guard let row = $0.call else { return false }
-        return row.state == .leased
-          ? row.lease >= lease : row.state == .waiting || row.state == .uploading
-      }
-      entries.insert(entry, at: place ?? entries.count)
-    }
-    for entry in entries {
-      limits.receive(entry, isLane: engine.name.lane != nil, at: now)
-      if let row = entry.call { audit?.receive(row, at: now) }
-    }
-    return entries
+  func begin(_ change: JobChange, at now: Now) {
+    audits.begin(change)
+    input(at: now) { $0.change(change.command, token: JobChange.token, at: now) }
   }
+
+  func search(_ query: PageQuery, at now: Now) {
+    found = engine.needsSearch(query) ? nil : PagedRows()
+    if found == nil { input(at: now) { $0.search(query, token: 0, at: now) } }
+  }
+
+  func setMemory(_ level: MemoryLevel, at now: Now) { input(at: now) { $0.memory = level } }
 
   func depose(keeping count: Int) {
+    if !engine.isLoaded { setup.marks.insert(.crashDuringLoad) }
     for bytes in uncommitted.prefix(count) { _ = log?.append(bytes) }
     log = nil
   }
 
   func crash() { for stream in streams { stream.isBroken = true } }
 
+  // MARK: turns
+
   /// Returns a violation.
   func advance(at now: Now, ticks: Bool, isCalm: Bool, _ random: inout SimRandom) -> String? {
-    for stream in streams { receive(from: stream, at: now, &random) }
     if !isCalm, random.oneIn(300) {
       stalledUntil = now.monotonic + .milliseconds(Int64(random.below(1_500)))
     }
-    if let log, now.monotonic >= stalledUntil, !random.oneIn(3) {
-      while !random.oneIn(30), let bytes = uncommitted.pop() {
-        schedule.wake(0)
-        engine.receiveCommit(sequence: log.append(bytes))
-      }
-      if let start = readFrom.take() {
-        schedule.wake(0)
-        let found = log.entries.drop { $0.sequence < start }.prefix(random.within(1...8))
-        do throws(Fault) { try engine.receiveRead(Array(found), at: now) } catch {
-          return "\(error)"
-        }
-      }
+    if !isCalm, random.oneIn(500), engine.memory != .exhausted {
+      setMemory(random.pick([.enough, .short]), at: now)
     }
-    if ticks { _ = schedule.tick(at: now) }
-    if isAsleep, !(ticks && checksSleep) { return nil }
-    if ticks { engine.receiveTick(at: now) }
-    runAudits(at: now)
-    engine.advance(at: now)
-    runAudits(at: now)
-    if isAsleep { return engine.effects.isEmpty ? nil : "a queue sleeps although it has work" }
-    if let violation = runEffects() { return violation }
-    if ticks, let sleep = engine.sleep(at: now) { schedule.put(0, to: sleep) }
-    return nil
+    if !engine.isLoaded { load(turns: isCalm ? 10_000 : random.below(200), at: now, &random) }
+    if engine.isLoaded { serve(at: now, ticks: ticks, &random) }
+    return violation ?? audits.violation
   }
 
-  private func runEffects() -> String? {
-    audited = []
+  private func load(turns: Int, at now: Now, _ random: inout SimRandom) {
+    guard let log, now.monotonic >= stalledUntil else { return }
+    for _ in 0..<turns where violation == nil {
+      runDisk(at: now, &random)
+      if engine.hasWork { turn("a load", at: now) { $0.work(at: now) } }
+      runEffects()
+      if engine.isLoaded { return checkLoad(of: log, at: now) }
+      if !engine.hasWork, reads.isEmpty, uncommitted.isEmpty { violate("a load waits for nothing") }
+    }
+  }
+
+  private func checkLoad(of log: SimLog, at now: Now) {
+    setup.marks.formUnion(PagingMark.reached(byLoadOf: engine))
+    let whole = log.copy()
+    for bytes in uncommitted { _ = whole.append(bytes) }
+    violate(StoredState.check(engine, against: whole, rows: limits.rows, at: now))
+  }
+
+  private func serve(at now: Now, ticks: Bool, _ random: inout SimRandom) {
+    for stream in streams { receive(from: stream, at: now, &random) }
+    if !random.oneIn(3) { runDisk(at: now, &random) }
+    if ticks { _ = schedule.tick(at: now) }
+    if isAsleep, !(ticks && checksSleep) { return }
+    if ticks { turn("a tick", at: now) { $0.receiveTick(at: now) } }
+    finishTurn(at: now)
+    while engine.hasWork, !random.oneIn(8) {
+      turn("background work", at: now) { $0.work(at: now) }
+      if random.oneIn(2) { answerReads(at: now, &random) }
+      finishTurn(at: now)
+    }
+    if ticks, !isAsleep, let sleep = engine.sleep(at: now) { schedule.put(0, to: sleep) }
+  }
+
+  private func finishTurn(at now: Now) {
+    turn("dispatch", at: now) { $0.advance(at: now) }
+    if isAsleep, !engine.effects.isEmpty { violate("a queue sleeps although it has work") }
+    runEffects()
+  }
+
+  private func input(at now: Now, _ body: (inout QueueEngine) -> Void) {
+    schedule.wake(0)
+    turn("an input", at: now, body)
+  }
+
+  /// Calls the engine once, and audits its entries and the amount of its work.
+  private func turn(_ kind: String, at now: Now, _ body: (inout QueueEngine) -> Void) {
+    let before = TurnGauges(of: engine)
+    body(&engine)
+    violate(setup.checkTurn(kind, from: before, to: TurnGauges(of: engine)))
+    audits.review(engine.effects, at: now)
+  }
+
+  private func violate(_ text: String?) { violation = violation ?? text }
+
+  // MARK: the log
+
+  private func runDisk(at now: Now, _ random: inout SimRandom) {
+    guard let log, now.monotonic >= stalledUntil else { return }
+    // A commit covers a batch, so the log keeps up with any number of pages.
+    for _ in 0..<(random.oneIn(4) ? random.below(uncommitted.count) : uncommitted.count) {
+      schedule.wake(0)
+      engine.receiveCommit(sequence: log.append(uncommitted.pop()!))
+    }
+    answerReads(at: now, &random)
+  }
+
+  private func answerReads(at now: Now, _ random: inout SimRandom) {
+    guard let log, now.monotonic >= stalledUntil else { return }
+    while !reads.isEmpty, !random.oneIn(8) {
+      let read = reads.remove(at: random.below(reads.count))
+      let entries = log.answer(read, atMost: random.within(1...random.pick([2, 8, 100])))
+      if entries.first?.bytes.isPage == true { setup.marks.insert(.pageRead) }
+      input(at: now) { $0.receiveRead(read, entries, at: now) }
+    }
+  }
+
+  private func runEffects() {
+    audits.noteEffectsTaken()
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
       case .append(let bytes): uncommitted.append(bytes)
@@ -180,24 +175,26 @@ final class SimOwner {
       case .close(let id, let fault):
         let stream = streams.first { $0.id == id }
         let isExcluded = fault.code == .forbidden && stream?.client.tenant != engine.name.tenant
-        if fault.code != .unavailable, !isExcluded { return "a stream is refused: \(fault)" }
+        if fault.code != .unavailable, !isExcluded { violate("a stream is refused: \(fault)") }
         stream?.isBroken = true
         stream?.refusal = fault
-      case .read(let start): readFrom = start
+      case .read(let read): reads.append(read)
+      case .failed(let fault): return violate("\(fault)")
+      case .found(_, let rows): found = rows
       case .trim(let floor): log?.trim(before: floor)
       case .report(let report): reports.append(report)
-      case .changed: break
+      case .changed(let token, let count):
+        if token == JobChange.token { audits.endChange(count: count) }
       }
     }
-    return limits.violation
   }
+
+  // MARK: streams
 
   private func receive(from stream: SimStream, at now: Now, _ random: inout SimRandom) {
     if stream.isBroken, random.oneIn(10) {
-      schedule.wake(0)
+      input(at: now) { $0.detach(stream.id, at: now) }
       schedule.detach(stream.id)
-      engine.detach(stream.id, at: now)
-      runAudits(at: now)
       return streams.removeAll { $0 === stream }
     }
     while !stream.inputs.isEmpty, now.monotonic >= stream.stalledUntil, !random.oneIn(6) {
@@ -210,15 +207,13 @@ final class SimOwner {
   }
 
   private func receive(_ request: QueueRequest, from stream: SimStream, at now: Now) {
-    schedule.wake(0)
     if request.kind == .open {
       if request.worker != 0 { schedule.attach(stream.id, session: stream.client.session) }
-      engine.attach(
-        stream.id, stream.client, request, heartbeat: schedule.heartbeat(of: stream.id), at: now)
+      let heartbeat = schedule.heartbeat(of: stream.id)
+      input(at: now) { $0.attach(stream.id, stream.client, request, heartbeat: heartbeat, at: now) }
     } else {
-      engine.receive(request, from: stream.id, at: now)
+      input(at: now) { $0.receive(request, from: stream.id, at: now) }
     }
-    runAudits(at: now)
     if request.kind == .throttle {
       let end = now.monotonic + .milliseconds(Int64(request.milliseconds))
       limits.throttle(until: end, isCertain: !stream.isBroken)

@@ -29,7 +29,7 @@ enum Child {
     let end = options.seconds > 0 ? monotonicSeconds() + Double(options.seconds) : .infinity
     var accepted: UInt64 = 0
     var number: UInt64 = 0
-    while number < options.count {
+    while number * T.inputWeight < options.count {
       progress[.current] = number
       do throws(Finding) {
         if try one(&target, &mutator, fence, options.seed, number) { accepted &+= 1 }

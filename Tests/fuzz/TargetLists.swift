@@ -17,7 +17,7 @@ var fuzzTargets: [any FuzzTarget.Type] {
     JsonTarget.self, JsonSchemaTarget.self, McpTarget.self,
     CallMessageTarget.self, SealedTarget.self, SignedTarget.self, HttpAnswerTarget.self,
     SocketTarget.self,
-    EncodingTarget.self, PortTarget.self,
+    EncodingTarget.self, PortTarget.self, QueueLogTarget.self,
   ]
 }
 

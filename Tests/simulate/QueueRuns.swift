@@ -3,8 +3,11 @@ import Glibc
 import Queue
 import QueueSim
 
-/// `simulate queue` and `simulate lanes`: queues with their callers and workers under a seed.
+/// `simulate queue`, `lanes` and `backlog`: queues with their callers and workers under a seed.
 struct QueueRuns {
+  /// A run of so many seeds must reach every `PagingMark`.
+  private static let seedsForMarks: UInt64 = 12
+
   private let world: String
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 500
@@ -36,12 +39,15 @@ struct QueueRuns {
     var failovers = 0
     var digest: UInt64 = 0
     var options: Set<String> = []
+    var marks: Set<PagingMark> = []
     let trace: ((String) -> Void)? = traces ? { print($0) } : nil
     for n in seed..<seed + seeds {
       let outcome =
-        world == "lanes"
-        ? LaneWorld.run(seed: n, fault: plant, trace: trace)
-        : QueueWorld.run(seed: n, fault: plant, trace: trace)
+        switch world {
+        case "lanes": LaneWorld.run(seed: n, fault: plant, trace: trace)
+        case "backlog": BacklogWorld.run(seed: n, fault: plant, trace: trace)
+        default: QueueWorld.run(seed: n, fault: plant, trace: trace)
+        }
       if let violation = outcome.violation {
         print("\(world) seed \(n): \(violation)")
         let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
@@ -55,9 +61,10 @@ struct QueueRuns {
       failovers += outcome.failovers
       digest ^= outcome.digest
       options.formUnion(outcome.options)
+      marks.formUnion(outcome.marks)
     }
     // A planted bug counts as found only by its own violation.
-    if plant == nil, let violation = SimOption.checkAll(areIn: options, seeds: seeds) {
+    if plant == nil, let violation = checkCoverage(options, marks) {
       print("\(world): \(violation)")
       exit(1)
     }
@@ -65,5 +72,14 @@ struct QueueRuns {
       "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations;",
       "digest \(String(digest, radix: 16))"
     )
+  }
+
+  /// A backlog has no options of the SDK, and few calls of `lanes` can be paged.
+  private func checkCoverage(_ options: Set<String>, _ marks: Set<PagingMark>) -> String? {
+    let wanted = world == "lanes" ? [.pageOut] : PagingMark.allCases
+    if seeds >= Self.seedsForMarks, let mark = wanted.first(where: { !marks.contains($0) }) {
+      return "no seed reaches the mark \(mark.rawValue)"
+    }
+    return world == "backlog" ? nil : SimOption.checkAll(areIn: options, seeds: seeds)
   }
 }

@@ -29,7 +29,7 @@ final class LaneCluster {
   var isCalm = true
   private(set) var failovers = 0
   private let mainRegion: String
-  private let fault: QueueFault?
+  let setup: QueueSetup
   private var logs: [QueueName: SimLog] = [:]
   /// The last load of each name owns its log.
   private var loads: [Load] = []
@@ -38,7 +38,8 @@ final class LaneCluster {
     random = SimRandom(seed: seed)
     mainRegion = random.pick(Self.regions)
     self.ledger = ledger
-    self.fault = fault
+    setup = QueueSetup(fault: fault, isSmall: !random.oneIn(4), &random)
+    setup.setCollisions(random.oneIn(4))
     network = SimNetwork(ledger.mix)
     network.route = { [unowned self] name, client, process in
       connect(client, to: name, path: name.lane == nil ? LanePath() : process.lanePath)
@@ -99,7 +100,7 @@ final class LaneCluster {
 
   private func followMain(_ load: Load) {
     let name = load.owner.engine.name
-    guard let region = name.lane else { return }
+    guard let region = name.lane, load.owner.engine.isLoaded else { return }
     let state = load.owner.engine.followState
     let hasChanged = exchange(&load.followState, with: state) != state
     if state == .none { load.link?.isGivenUp = true }
@@ -133,11 +134,6 @@ final class LaneCluster {
 
   private func load(_ name: QueueName, from log: SimLog) {
     logs[name] = log
-    do throws(Fault) {
-      loads.append(
-        Load(try SimOwner(log, of: name, firstLease: random.next(), at: now, fault: fault)))
-    } catch {
-      ledger.violate("\(error)")
-    }
+    loads.append(Load(SimOwner(log, of: name, setup, at: now, &random)))
   }
 }

@@ -49,6 +49,7 @@ package final class LaneWorld {
     if let violation = world.cluster.network.shutDown() { world.ledger.violate(violation) }
     var outcome = QueueWorld.Outcome()
     outcome.add(world.ledger, failovers: world.cluster.failovers)
+    outcome.marks = world.cluster.setup.marks
     outcome.violation?.append(
       " (second \(seconds), incident in \(world.victim.region))")
     return outcome

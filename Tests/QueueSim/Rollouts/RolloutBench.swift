@@ -35,7 +35,7 @@ final class RolloutBench {
   /// This caller does not renew its lease.
   var silent: Caller?
   private var callers: [Caller] = []
-  private var log: [[UInt8]] = []
+  private var log = SimLog()
   /// The rows of the log's first entries, which are decoded when they are needed.
   private var rows: [QueueCall?] = []
   private var lastID: UInt64 = 0
@@ -48,7 +48,7 @@ final class RolloutBench {
 
   /// The call as the log has it.
   func row(_ id: [UInt8]) -> QueueCall? {
-    for bytes in log[rows.count...] {
+    for (_, bytes) in log.entries[rows.count...] {
       rows.append(bytes.isEmpty ? nil : (try? QueueEntry(decoding: bytes))?.call)
     }
     return rows.last { $0?.id == id } ?? nil
@@ -85,16 +85,17 @@ final class RolloutBench {
   }
 
   /// Gives the log to a new owner. `lost`: the id of a call whose entries are missing, as after a restore.
-  func failOver(losing lost: [UInt8]? = nil) throws(Fault) {
+  func failOver(losing lost: [UInt8]? = nil) {
     if let lost, row(lost) != nil {
-      log = zip(log, rows).filter { $1?.id != lost }.map(\.0)
+      log = SimLog(zip(log.entries, rows).filter { $1?.id != lost }.map(\.0))
       rows.removeAll { $0?.id == lost }
     }
     queue = QueueEngine(queue.name, firstLease: nextID() << 20, at: now, fault: fault)
-    for (sequence, bytes) in zip(UInt64(1)..., log) {
-      try queue.replay(bytes, sequence: sequence, at: now)
+    queue.load(log.sequences, at: now)
+    while !queue.isLoaded {
+      exchange(&queue.effects, with: []).forEach(run)
+      queue.work(at: now)
     }
-    queue.begin(at: now)
     for worker in workers { connect(worker) }
     for caller in callers where caller.stream != 0 { connect(caller) }
   }
@@ -120,8 +121,9 @@ final class RolloutBench {
         caller.engine.flush(at: now.monotonic)
         send(&caller.engine.channel.outbox, on: caller.stream, as: caller.tenant)
       }
+      if queue.hasWork { queue.work(at: now) }
       queue.advance(at: now)
-      if queue.effects.isEmpty { return }
+      if queue.effects.isEmpty, !queue.hasWork { return }
       while !queue.effects.isEmpty { exchange(&queue.effects, with: []).forEach(run) }
     }
   }
@@ -150,9 +152,7 @@ final class RolloutBench {
 
   private func run(_ effect: QueueEffect) {
     switch effect {
-    case .append(let bytes):
-      log.append(bytes)
-      queue.receiveCommit(sequence: UInt64(log.count))
+    case .append(let bytes): queue.receiveCommit(sequence: log.append(bytes))
     case .send(let response, let stream), .sendSoon(let response, let stream):
       workers.first { $0.stream == stream }?.engine.receive(response, at: now.monotonic)
       callers.first { $0.stream == stream }?.engine.receive(response, at: now.monotonic)
@@ -162,13 +162,9 @@ final class RolloutBench {
         invariantFailure("the queue closes a stream: \(fault)")
       }
       disconnect(caller)
-    case .read(let sequence):
-      do throws(Fault) {
-        try queue.receiveRead([(sequence, log[Int(sequence) - 1])], at: now)
-      } catch {
-        invariantFailure("the queue cannot read its log: \(error)")
-      }
-    case .trim, .changed, .report: break
+    case .read(let read): queue.receiveRead(read, log.answer(read), at: now)
+    case .failed(let fault): invariantFailure("the queue fails: \(fault)")
+    case .trim, .found, .changed, .report: break
     }
   }
 }

@@ -70,7 +70,7 @@ final class RolloutRun {
       if let (worker, _) = endAttempt(counts: true) { replace(worker) }
     case .restartOld: restart(workers[0])
     case .restartNew: restart(workers[1])
-    case .failover: failOver()
+    case .failover: bench.failOver()
     case .restore: restore()
     case .lapse: lapse()
     }
@@ -122,10 +122,6 @@ final class RolloutRun {
     workers[worker === workers[0] ? 0 : 1] = bench.startWorker(worker.config)
   }
 
-  private func failOver(losing id: [UInt8]? = nil) {
-    do throws(Fault) { try bench.failOver(losing: id) } catch { violate("\(error)") }
-  }
-
   /// The caller knows only of its own losses, and has to assume the stricter worker.
   private func restore() {
     holder = nil
@@ -134,7 +130,7 @@ final class RolloutRun {
     counted = losses
     wasInterrupted = false
     limit = rollout.releases.map(\.maxAttempts).min()!
-    failOver(losing: Self.id)
+    bench.failOver(losing: Self.id)
   }
 
   private func lapse() {

@@ -11,6 +11,8 @@ protocol FuzzTarget {
   static var name: String { get }
   /// At least this share of inputs must be accepted, in millionths: fewer would prove little.
   static var wantedShare: Int { get }
+  /// One input counts as so many of those that a run asks for, as it takes far longer than other decoders' inputs.
+  static var inputWeight: UInt64 { get }
   init()
   /// Valid inputs, made by the encoders where there are some.
   var corpus: [[UInt8]] { get }
@@ -25,6 +27,7 @@ protocol FuzzTarget {
 
 extension FuzzTarget {
   static var wantedShare: Int { 1_000 }
+  static var inputWeight: UInt64 { 1 }
   var words: [[UInt8]] { [] }
 
   func check(_ holds: Bool, _ text: @autoclosure () -> String) throws(Finding) {
