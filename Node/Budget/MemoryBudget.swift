@@ -68,6 +68,12 @@ public struct MemoryBudget: Sendable {
     for (tenant, bytes) in tenants { decide(tenant, bytes: bytes) }
   }
 
+  /// New skills leave an eighth of a share free, so that the tenant can still call those that it has.
+  public func admitsSkill(of tenant: String) -> Bool {
+    let bytes: Int = tenants[tenant] ?? 0
+    return bytes <= share(at: bytes) / 8 * 7
+  }
+
   public func report(processBytes: Int) -> MemoryReport {
     let rows: [MemoryReport.Tenant] = tenants.map { name, bytes in
       MemoryReport.Tenant(

@@ -23,6 +23,10 @@ package final class NodeMemory: Sendable {
 
   package func level(of tenant: String) -> MemoryLevel { budget.withLock { $0.levels[tenant] } }
 
+  package func admitsSkill(of tenant: String) -> Bool {
+    budget.withLock { $0.admitsSkill(of: tenant) }
+  }
+
   /// Counts a change; negative bytes are released.
   package func add(_ bytes: Int, to use: MemoryUse, of tenant: String) {
     change { $0.add(bytes, to: use, of: tenant) }

@@ -92,7 +92,7 @@ final class QueueTable {
     let name: QueueName = record.name
     let creates: Bool = isWorker && name.lane == nil
     if record.standing == .stored || record.standing == .asked && !creates { return }
-    if shard.memoryLevels[name.tenant] == .exhausted {
+    if !shard.node.memory.admitsSkill(of: name.tenant) {
       throw name.lane == nil ? .overMemoryShare(name.tenant) : .noLane(name)
     }
     if creates {

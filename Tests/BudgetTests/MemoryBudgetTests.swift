@@ -50,6 +50,14 @@ struct MemoryBudgetTests {
     #expect(budget.report(processBytes: 0).tenants.map(\.level) == [.short])
   }
 
+  @Test("New skills are refused before calls are")
+  func skills() {
+    var budget = MemoryBudget(limitBytes: 512 * mib, isInCluster: false)
+    budget.add(127 * mib, to: .queues, of: "acme")
+    #expect(!budget.admitsSkill(of: "acme") && budget.levels["acme"] == .short)
+    #expect(budget.admitsSkill(of: "globex"))
+  }
+
   @Test("A hundred greedy tenants stay within the limit, and a newcomer is served")
   func crowd() {
     var budget = MemoryBudget(limitBytes: 512 * mib, isInCluster: false)
