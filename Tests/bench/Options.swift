@@ -67,6 +67,7 @@ struct Options {
       mls       an agent's encryption, beside mls-rs and OpenMLS
       agent     agents that talk through one node, beside skytale-sdk and slim-bindings
       calls     a program of its own, for calls from Python to Python: ops/dev/bench calls --help
+      fleet     the same for idle agents and stored jobs; `backlog` and `skills` load one node to its limits
       regions   nine nodes in three distant regions: calls, channels and idle traffic (needs root)
       p2p       libp2p over TCP and QUIC, beside go-libp2p (ops/dev/p2p_venv); tasks between two agents
       quic      HTTP/3: messages beside HTTP/2 with TLS, raw bytes beside ngtcp2's server

@@ -3,35 +3,24 @@
 import argparse
 import collections
 import contextlib
-import importlib.util
 import json
 import os
 import pathlib
 import shutil
-import signal
-import statistics
 import subprocess
 import sys
 import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
 
+from kit.comparison import OURS, isolate, print_table, programs, summarize, usable_nats
 from kit.node import ROOT
 from rows import ROWS, applies, idle, repeat
 from systems import JetStream, Posthouse
 
-OURS = "Posthouse"
 # Seconds for new servers to come to rest before the row `idle`.
 REST_SECONDS = 8
 WARM_UP_SECONDS = 0.5
-
-
-def programs(text):
-    folder = pathlib.Path(text).resolve()
-    for name in ("posthoused", "posthouse", "libposthouse_agent.so"):
-        if not (folder / name).exists():
-            raise argparse.ArgumentTypeError(f"{folder / name} does not exist")
-    return folder
 
 
 def row_list(text):
@@ -67,14 +56,8 @@ def parse_options():
         options.rounds = 3 if options.quick else 7
     if not (0 < options.secs <= 600 and options.rounds > 0):
         parser.error("--secs and --rounds must be positive, and --secs at most 600")
-    if options.nats == "off":
-        options.nats = None
-    elif not (options.nats and importlib.util.find_spec("nats")):
-        print("NOT RUN: JetStream requires nats-server and nats-py", file=sys.stderr)
-        options.nats = None
-    elif not shutil.which(options.nats):
-        parser.error(f"--nats: {options.nats} is not a program")
-    elif options.nodes != 1 and nats_version(options.nats) < (2, 11):
+    options.nats = usable_nats(parser, options.nats)
+    if options.nats and options.nodes != 1 and nats_version(options.nats) < (2, 11):
         parser.error("--nats: placing the leaders on three nodes requires nats-server 2.11 or newer")
     return options
 
@@ -125,57 +108,15 @@ def measure(options, nodes):
     return figures
 
 
-def summarize(figure, rounds):
-    """A ratio is ours over the other system's, taken round by round so that drift cancels out."""
-    ratios = {
-        name: statistics.median(ours / theirs for ours, theirs in zip(rounds[OURS], values, strict=True))
-        for name, values in rounds.items()
-        if name != OURS and OURS in rounds and all(values)
-    }
-    medians = {name: statistics.median(values) for name, values in rounds.items()}
-    return {"figure": figure, "medians": medians, "ratios": ratios, "rounds": rounds}
-
-
-def show(value, digits):
-    return "-" if value is None else f"{value:,.{digits}f}".replace(",", " ")
-
-
-def print_table(nodes, results, form):
-    others = dict.fromkeys(name for result in results for name in result["medians"] if name != OURS)
-    lines = [["one node" if nodes == 1 else "three nodes", OURS]]
-    for name in others:
-        lines[0] += [name, "ours over it"]
-    for result in results:
-        medians = result["medians"]
-        digits = 1 if min(medians.values()) < 100 else 0
-        line = [result["figure"], show(medians.get(OURS), digits)]
-        for name in others:
-            line += [show(medians.get(name), digits), show(result["ratios"].get(name), 2)]
-        lines.append(line)
-    if form == "markdown":
-        lines.insert(1, ["---"] + ["--:"] * (len(lines[0]) - 1))
-        for line in lines:
-            print(f"| {' | '.join(line)} |")
-    else:
-        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        for line in lines:
-            print(line[0].ljust(widths[0]), *map(str.rjust, line[1:], widths[1:]), sep="  ")
-    print(flush=True)
-
-
 def main():
     options = parse_options()
-    # A variable must not point the benchmark's agents or commands at another cluster.
-    for name in [name for name in os.environ if name.startswith(("POSTHOUSE_", "SKYTALE_"))]:
-        del os.environ[name]
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda number, _: sys.exit(128 + number))
+    isolate()
     report = []
     for nodes in [options.nodes] if options.nodes else [1, 3]:
         results = [summarize(figure, rounds) for figure, rounds in measure(options, nodes).items()]
         report += [{"nodes": nodes} | result for result in results]
         if options.output != "json":
-            print_table(nodes, results, options.output)
+            print_table("one node" if nodes == 1 else "three nodes", results, options.output)
     if options.output == "json":
         print(json.dumps({"seconds": options.secs, "calls": report}))
 

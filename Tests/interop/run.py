@@ -86,6 +86,12 @@ TESTS = [
     ("metrics-skills", ["metrics_skills.py"], (900, 900), "10,000 skills: /metrics under 2 MiB, labels for the busy ones"),
     ("alert-rules", ["alert_rules.py"], (300, 300), "promtool on the alerts, the chart's copy and the dashboard"),
     ("queue-restart", ["queue_restart.py"], (240, 240), "a restart under 1,000 skills of one key, and with a backlog"),
+    ("queue-paging", ["queue_paging.py"], (900, 900), "jobs on the disk keep their order and options, over kills and failovers"),
+    ("paging-versions", ["queue_paging.py", "--parts", "versions"], (3600, 3600), "jobs of 0.3.0: upgrade, rollback, upgrade"),
+    ("queue-backlog", ["queue_backlog.py"], (3600, 3600), "a backlog within a memory limit: restart, work, purge, failover"),
+    ("backlog-versions", ["queue_backlog.py", "--parts", "upgrade", "--jobs", "200000", "--limit-mib", "128"], (3600, 3600),
+     "a backlog of 0.3.0 opens within 128 MiB, and survives a rollback"),
+    ("skill-crowd", ["skill_crowd.py"], (1800, 1800), "abandoned and idle skills are found and called, also after kill -9"),
     ("session-limits", ["session_limits.py"], (240, 240), "65,536 attachments of one session; a key's budget; a dead owner"),
     ("slow-link", ["slow_link.py"], (240, 240), "at 1 Mbit/s, a large payload holds up neither small calls nor renewals"),
     ("queue-failover", ["queue_failover.py"], (600, 600), "calls follow a failover or a detour as channels do (root)"),
@@ -297,6 +303,7 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
         "python-websocket", "python-wasm", "agent-directory", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
+        "queue-paging", "queue-backlog", "skill-crowd",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
@@ -307,6 +314,9 @@ CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
                 "python-wasm": ["-m", "quick and not channels and not registry", "-n", "0"],
                 "nodejs-wasm": ["--parts", "suite", "--files", "backends.mjs,module.mjs,calls.mjs"],
                 "nodejs-suite": ["--websocket-files", "calls.mjs"],
+                "queue-paging": ["--parts", "restart", "--jobs", "2000"],
+                "queue-backlog": ["--parts", "purge", "--jobs", "60000", "--limit-mib", "128"],
+                "skill-crowd": ["--parts", "abandoned", "--abandoned", "2000"],
                 "queue-failover": ["--faults", "kill"],
                 "skill-lanes": ["--parts", "streams,locality,commands"]}
 
@@ -326,6 +336,7 @@ ALONE = {"idle-skills",
 # Several nodes under load: one of these at a time.
 HEAVY = {"silent-region", "nodejs-many", "compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
          "skill-lane-workers", "skill-dispatch", "dispatch-versions",
+         "queue-paging", "queue-backlog", "backlog-versions", "skill-crowd",
          "mcp-cluster", "call-causes", "call-causes-cluster", "fleet-operations", "fleet-versions",
          "skill-rollout", "skill-storm", "queue-failover", "queue-restart", "helm-chart", "helm-starts", "helm-changes",
          "helm-values", "helm-backups", "helm-worker", "helm-regions", "helm-package", "helm-podman",

@@ -33,12 +33,14 @@ def field(name: bytes, value: bytes) -> bytes:
     return b"\x00" + text(name) + text(value)  # literal, not indexed
 
 
-def request_head(authorization: bytes = b"") -> bytes:
+def request_head(
+    authorization: bytes = b"", path: bytes = b"/dataplane.proto.v1.DataPlaneService/OpenChannel"
+) -> bytes:
     head = (
         field(b":method", b"POST")
         + field(b":scheme", b"http")
         + field(b":authority", b"x")
-        + field(b":path", b"/dataplane.proto.v1.DataPlaneService/OpenChannel")
+        + field(b":path", path)
         + field(b"te", b"trailers")
         + field(b"content-type", b"application/grpc")
     )
