@@ -207,6 +207,7 @@ nav:
               - internals/queues.md
               - internals/queue-terms.md
               - internals/dispatch.md
+              - internals/queue-pages.md
               - internals/queue-loading.md
               - internals/sessions.md
               - internals/payloads.md
@@ -276,3 +277,4 @@ nav:
               - decisions/0020-client-core.md
               - decisions/0021-websocket.md
               - decisions/0022-webassembly.md
+              - decisions/0023-pages-in-the-log.md
