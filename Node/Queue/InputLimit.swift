@@ -3,8 +3,7 @@ import CallRules
 import ChannelMessages
 
 // A queue stops storing a request that every worker would refuse for its size. The queue sees only sealed
-// pieces, so it leaves each
-// doubtful case to the workers (docs/internals/dispatch.md).
+// pieces, so it leaves each doubtful case to the workers (docs/internals/dispatch.md).
 extension QueueEngine {
   /// Bytes that sealing adds to each piece: the nonce, the form and the tag.
   private static let sealingBytes = 29

@@ -83,9 +83,12 @@ extension QueueEngine {
         try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
       } else if followers.contains(id) {
         try receive(LaneMessage(request), from: id, at: now)
-      } else if request.id.isEmpty || !heldRequests.contains(id) && pageIn(request.id, at: now) {
+      } else if request.kind == .credit || !heldRequests.contains(id) && pageIn(request.id, at: now)
+      {
         try receive(CallerMessage(request), from: id, identity, at: now)
       } else {
+        // A renewal waits too, as its answer confirms the cancellations before it.
+        clients[id]!.lease?.renew()
         try heldRequests.add(request, from: id)
       }
     } catch {

@@ -125,13 +125,11 @@ extension QueueEngine {
     where !scheduler.admits(client.identity.tenant) {
       close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
     }
-    let changed = table.sums.usage.keys.filter {
-      before.admits(name.guest($0)) != scheduler.admits($0)
-    }
-    if changed.isEmpty { return }
-    let tenants = Set(changed)
     // A paged call meets the new rights when it returns to memory.
-    let calls = table.calls.all.filter { $0.row.state.isOpen && tenants.contains($0.row.tenant) }
+    let calls = table.calls.all.filter {
+      $0.row.state.isOpen
+        && before.admits(name.guest($0.row.tenant)) != scheduler.admits($0.row.tenant)
+    }
     check(calls.sorted(), for: .changedRights, at: now)
   }
 

@@ -10,6 +10,7 @@ extension PagingSizes {
     sizes.pageCalls = 2...16
     sizes.frontCalls = 8
     sizes.indexedGroupCalls = 6
+    sizes.callerLines = 16
     sizes.keyPages = 4
     sizes.sliceCalls = 4
     sizes.replayCalls = 16

@@ -1,6 +1,7 @@
 import Activity
 import Base
 import ChannelMessages
+import Codec
 import Queue
 import Seeded
 import Testing
@@ -56,6 +57,56 @@ import Testing
       (0..<100).allSatisfy { jobs.firstIndex(of: $0) ?? .max < jobs.firstIndex(of: $0 + 100) ?? 0 })
   }
 
+  @Test("of many callers stays paged when its delays end") mutating func manyCallers() {
+    for caller: UInt64 in 100..<400 {
+      queue.rig.attach(caller, "acme", agent: "c\(caller)")
+      queue.submit(from: caller) { $1.delayMs = 1_000 }
+      queue.rig.engine.detach(caller, at: queue.rig.now)
+    }
+    #expect(queue.restingBytes() < 150_000)
+    #expect(queue.run().sorted() == Array(0..<300))
+  }
+
+  @Test("of groups behind delayed jobs stays paged beside a free worker")
+  mutating func blockedGroups() {
+    var sizes = PagingSizes.small
+    sizes.fillingCalls = 32
+    queue = BacklogRig(sizes)
+    queue.submit(600) {
+      $1.join(group: $0 / 2)
+      if $0 % 2 == 0 { $1.delayMs = 60_000 }
+    }
+    queue.submit(50, from: 2)
+    #expect(queue.run() == Array(600..<650))
+    #expect(queue.restingBytes() < 300_000)
+    queue.skip(milliseconds: 60_000)
+    #expect(queue.run().sorted() == Array(0..<600))
+  }
+
+  @Test("with scattered delays runs without being paged again") mutating func overlap() {
+    queue.submit(400) { $1.delayMs = UInt64(100 + 100 * percentile(of: $0)) }
+    queue.rig.pass(milliseconds: 10_200)
+    let start = queue.rig.log.count
+    #expect(queue.run() == Array(0..<400))
+    let pages = queue.rig.log[start...].compactMap { try? QueueSupplement(decoding: $0.bytes).page }
+    // Each result is paged once.
+    #expect(pages.reduce(0) { $0 + $1.ends.count } < 450)
+  }
+
+  @Test("of a partner runs once the partner is admitted again") mutating func partner() throws {
+    queue.config.callers = ["globex@far"]
+    queue.configure()
+    queue.rig.attach(4, "globex@far")
+    queue.submit(50, from: 4)
+    queue.config.callers = []
+    queue.configure()
+    try queue.failOver()
+    #expect(queue.run() == [])
+    queue.config.callers = ["globex@far"]
+    queue.configure()
+    #expect(queue.run() == Array(0..<50))
+  }
+
   @Test("still recognises its idempotency keys") mutating func keys() {
     queue.submit(100)
     queue.run(50)
@@ -74,8 +125,10 @@ import Testing
     _ = queue.restingBytes()
     let cancel = QueueRequest(kind: .cancel, id: LoadRig.id(50))
     queue.rig.engine.receive(cancel, from: 1, at: queue.rig.now)
+    queue.rig.engine.receive(QueueRequest(kind: .renew, stamp: 1), from: 1, at: queue.rig.now)
     queue.rig.engine.detach(1, at: queue.rig.now)
-    #expect(queue.counts()[0] == 100)
+    // A caller takes the answer to a later renewal for the confirmation.
+    #expect(queue.counts()[0] == 100 && queue.rig.engine.effects.isEmpty)
     queue.rig.settle()
     #expect(queue.run() == (0..<100).filter { $0 != 50 })
   }

@@ -24,6 +24,8 @@ struct BackgroundWork {
   var isStalled = false
   /// `advance` has stopped before it had started every call that it could.
   var isDispatchCut = false
+  /// The end of the log after the last slice.
+  var writtenEnd: UInt64 = 0
   /// The tasks take turns.
   var turn = 0
 }
@@ -55,11 +57,16 @@ extension QueueEngine {
       if !isLane { pageOutSlice(at: now) }
       return
     }
+    // Uploads can keep the log congested for ever, so one slice at a time goes on regardless.
+    let mayWrite = !table.log.isCongested || table.log.committed >= background.writtenEnd
     for _ in Self.tasks {
       background.turn = (background.turn + 1) % Self.tasks.count
       let task = Self.tasks[background.turn]
-      guard isPending(task), task == .pageSearch || !table.log.isCongested else { continue }
-      if runSlice(of: task, at: now) { return background.isStalled = false }
+      guard isPending(task), mayWrite || task == .pageSearch, runSlice(of: task, at: now) else {
+        continue
+      }
+      background.writtenEnd = table.log.next
+      return background.isStalled = false
     }
     background.isStalled = hasTasks
   }

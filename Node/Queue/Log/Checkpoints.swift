@@ -18,7 +18,7 @@ struct Checkpoints {
   var pageReads = 0
 
   /// Returns whether to write a checkpoint: to shorten the next load, or because the newest one holds back much of the log.
-  mutating func review(_ table: CallTable, _ sizes: PagingSizes, isShortOfSpace: Bool) -> Bool {
+  mutating func review(_ table: CallTable, _ sizes: PagingSizes) -> Bool {
     let size = table.checkpointBytes
     let longest = max(sizes.tailBytes, sizes.checkpointRatio * size)
     if newest == nil, cost(from: table.log.start, in: table.log) < longest { return false }
@@ -31,7 +31,7 @@ struct Checkpoints {
     guard let newest else { return cost(from: floor, in: table.log) >= longest }
     let heldBack = floor.offset - newest.floor.offset
     return cost(from: newest.start, in: table.log) >= longest
-      || heldBack > Limits.queueSlackBytes + size * (isShortOfSpace ? 2 : sizes.checkpointRatio)
+      || heldBack > Limits.queueSlackBytes + 2 * sizes.checkpointRatio * size
   }
 
   private func cost(from start: LogPlace, in log: QueueLog) -> Int {

@@ -4,6 +4,8 @@ import Base
 struct Compaction {
   /// Bytes that a round writes while the disk has space.
   private static let roundBytes = 32 << 20
+  /// Bytes of checkpoints and keys that the move of a paged call leaves behind. They must not cause the next move.
+  private static let supplementBytes = 256
 
   var calls = RewrittenCalls()
   /// The round concerns the entries before this sequence; nil: the round is over.
@@ -49,6 +51,7 @@ struct Compaction {
     let isUrgent =
       space != .enough && movedBytes < DiskSpace.urgentMoveBytes
       && bytes <= max(Limits.queueSlackBytes, isConfig ? unused : 0)
-    return unused > used / (isUrgent ? 8 : 1) + Limits.queueSlackBytes
+    let urgentLimit = used / 8 + (isConfig ? 0 : table.pages.callCount * Self.supplementBytes)
+    return unused > (isUrgent ? min(urgentLimit, used) : used) + Limits.queueSlackBytes
   }
 }

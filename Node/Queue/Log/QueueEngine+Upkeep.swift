@@ -104,7 +104,7 @@ extension QueueEngine {
 
   mutating func reviewCheckpoint() {
     guard table.checkpoint == nil,
-      checkpoints.review(table, sizes, isShortOfSpace: diskSpace != .enough)
+      checkpoints.review(table, sizes)
     else { return }
     checkpoints.pageReads = 0
     // A lease must not become a part of an entry that the checkpoint replaces.

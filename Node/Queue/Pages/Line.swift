@@ -11,6 +11,8 @@ final class Line {
     case leader
     /// The last calls that were paged in cannot lead, and the search goes on in the background.
     case search
+    /// The next page has members of groups, and too many such calls wait in memory.
+    case space
   }
 
   let key: LineKey
@@ -35,6 +37,7 @@ final class Line {
 
   var isEmpty: Bool { weights.isEmpty && pages.isEmpty }
   var firstPage: Page? { pages.last }
+  var secondPage: Page? { pages.dropLast().last }
 
   var sortedCalls: [Call] {
     weights.keys.map { (rank: rank(of: $0), call: $0) }.sorted { $0.rank < $1.rank }.map(\.call)

@@ -44,6 +44,11 @@ struct LineKey: Hashable {
     QueueLine(kind: kind, tenant: tenant, agent: agent.text, share: share, track: track)
   }
 
+  var isOfOneCaller: Bool { share != 0 || !agent.text.isEmpty }
+
+  /// The line for the callers that get none of their own.
+  var shared: LineKey { LineKey(QueueLine(kind: kind, tenant: tenant, track: track)) }
+
   var isWaiting: Bool { kind != .finished && kind != .failed && kind != .dead }
   /// Whether the calls start in the line's order. Other lines return to memory by their timers.
   var needsLeader: Bool { kind == .ready || kind == .late || kind == .group }

@@ -24,9 +24,11 @@ struct Lines {
   /// The lines by their `need`, and those that may have a page's worth of calls.
   private var withoutLeader = Fifo<Line>()
   private var searching = Fifo<Line>()
+  private var withoutSpace = Fifo<Line>()
   private var underReview = Fifo<Line>()
-  /// The calls in memory that have a line.
-  private var callCount = 0
+  /// The calls in memory that wait in their groups' own lines.
+  private var groupedCount = 0
+  private var callerLineCount = 0
 
   var demand = Demand() {
     didSet { if demand != oldValue { reviewAll() } }
@@ -43,7 +45,14 @@ struct Lines {
     lastNumber += 1
     let line = Line(key, number: lastNumber)
     lines[key] = line
+    if key.isOfOneCaller { callerLineCount += 1 }
     return line
+  }
+
+  private mutating func dropIfEmpty(_ line: Line) {
+    guard line.isEmpty else { return }
+    lines[line.key] = nil
+    if line.key.isOfOneCaller { callerLineCount -= 1 }
   }
 
   // MARK: calls in memory
@@ -67,25 +76,27 @@ struct Lines {
 
   /// Puts a call into the line that its state asks for, or into none.
   mutating func file(_ call: Call) {
-    var key: LineKey?
-    if call.mayLeaveMemory, call.isScheduled {
-      let isWithGroup =
-        call.isInGroup && (call.staysWithGroup || pagedGroups[call.row.affinity] != nil)
-      key = LineKey(of: call, isWithGroup: isWithGroup)
-    }
+    let key = call.mayLeaveMemory && call.isScheduled ? key(of: call) : nil
     if let old = call.line {
       if call === old.leader { askForLeader(of: old) }
       if old.key == key { return }
       old.remove(call)
-      callCount -= 1
-      if old.isEmpty { lines[old.key] = nil }
+      if old.key.kind == .group { groupedCount -= 1 }
+      dropIfEmpty(old)
     }
     let line = key.map { self.line($0) }
     call.line = line
     guard let line else { return }
     line.add(call)
-    callCount += 1
+    if line.key.kind == .group { groupedCount += 1 }
     review(line)
+  }
+
+  private func key(of call: Call) -> LineKey {
+    let isWithGroup =
+      call.isInGroup && (call.staysWithGroup || pagedGroups[call.row.affinity] != nil)
+    let key = LineKey(of: call, isWithGroup: isWithGroup)
+    return callerLineCount < sizes.callerLines || lines[key] != nil ? key : key.shared
   }
 
   /// Moves a call to its group's own line, whose first call never leaves memory.
@@ -193,7 +204,7 @@ struct Lines {
       page.firstOrder = firstOrder
       return line.insert(page)
     }
-    if line.isEmpty { lines[line.key] = nil }
+    dropIfEmpty(line)
     guard line.key.kind == .group, line.firstPage == nil else { return }
     let rest = pagedGroups[line.key.track, default: []].filter { $0 !== line }
     pagedGroups[line.key.track] = rest.isEmpty ? nil : rest
@@ -213,16 +224,24 @@ struct Lines {
     withoutLeader.append(line)
   }
 
-  /// A search gathers calls that cannot start, so it pauses while there are very many.
-  var isSearching: Bool {
-    !searching.isEmpty && callCount < sizes.fillingCalls * (demand.isShortOfMemory ? 1 : 2)
+  /// Calls that turn out to wait for their groups gather in memory.
+  private var hasSpaceForGroups: Bool {
+    groupedCount / 2 < sizes.fillingCalls / (demand.isShortOfMemory ? 2 : 1)
   }
+
+  var isSearching: Bool { !searching.isEmpty || !withoutSpace.isEmpty && hasSpaceForGroups }
 
   /// The first line with this need whose calls in memory cannot lead it.
   mutating func firstLine(thatNeeds need: Line.Need) -> Line? {
+    if !withoutSpace.isEmpty, hasSpaceForGroups, let line = withoutSpace.pop() { search(line) }
     while let line = need == .leader ? withoutLeader.first : searching.first {
-      guard line.electLeader() else { return line }
+      let hasLeader = line.electLeader()
+      let mayGather = line.key.mixesGroups && line.firstPage?.firstPlace != 0
+      if !hasLeader, hasSpaceForGroups || !mayGather { return line }
       endNeed(of: line)
+      if hasLeader { continue }
+      line.need = .space
+      withoutSpace.append(line)
     }
     return nil
   }
@@ -230,7 +249,10 @@ struct Lines {
   /// Follows the refill of the answer of `firstLine`.
   mutating func noteRefill(of line: Line) {
     endNeed(of: line)
-    if line.electLeader() { return }
+    if !line.electLeader() { search(line) }
+  }
+
+  private mutating func search(_ line: Line) {
     line.need = .search
     searching.append(line)
   }

@@ -77,6 +77,12 @@ final class Page {
 
   func isLive(_ slot: Int) -> Bool { live[slot / 64] >> (slot % 64) & 1 == 1 }
 
+  /// The place of a slot's call in the order of its line; nil: the slot cannot be decoded.
+  func order(at slot: Int, in contents: QueuePage) -> Int64? {
+    guard let stored = contents[slot], let row = stored.row else { return nil }
+    return line.order(of: row, arrival: stored.arrival)
+  }
+
   func vacate(_ slot: Int) {
     invariant(isLive(slot), "a call leaves slot \(slot) of page \(sequence) twice")
     live[slot / 64] &= ~(1 << (slot % 64))

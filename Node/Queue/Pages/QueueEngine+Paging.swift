@@ -86,8 +86,8 @@ extension QueueEngine {
     let calls = slots.compactMap { table.pageIn($0, of: page, contents) }
     if calls.count < slots.count { giveUp(unreadable(page.sequence)) }
     var firstOrder: Int64?
-    if wasFirst, page.line.needsLeader, let next = page.firstLiveSlot.flatMap({ contents[$0] }) {
-      firstOrder = page.line.order(of: next.row ?? QueueCall(), arrival: next.arrival)
+    if wasFirst, page.line.needsLeader, let next = page.firstLiveSlot {
+      firstOrder = page.order(at: next, in: contents)
     }
     lines.noteReturn(of: calls.count, from: page, firstOrder: firstOrder)
     guard isLoaded else { return calls }
@@ -104,7 +104,7 @@ extension QueueEngine {
 
   /// Brings a call into memory, if the queue has it. Returns false if a page has to be read first.
   mutating func pageIn(_ id: [UInt8], at now: Now) -> Bool {
-    while !table.pages.isEmpty, table.calls[id] == nil,
+    while !table.pages.isEmpty, !id.isEmpty, table.calls[id] == nil,
       let (page, slot) = table.pages.candidates(id: id).first
     {
       guard !hasFailed, let contents = contents(of: page) else { return false }
@@ -121,7 +121,15 @@ extension QueueEngine {
     guard !hasFailed, let page = line.firstPage, let contents = contents(of: page) else {
       return false
     }
-    pageIn(Array(page.liveSlots.prefix(lines.refillCount(of: line))), of: page, contents, at: now)
+    var slots = Array(page.liveSlots.prefix(lines.refillCount(of: line)))
+    // Where pages overlap, calls behind the next page's first would only be paged out again.
+    func isAhead(_ slot: Int) -> Bool {
+      page.order(at: slot, in: contents) ?? .min <= line.secondPage?.firstOrder ?? .max
+    }
+    if let last = slots.last, !isAhead(last) {
+      slots = [slots[0]] + slots.dropFirst().prefix(while: isAhead)
+    }
+    pageIn(slots, of: page, contents, at: now)
     return true
   }
 
