@@ -59,7 +59,12 @@ struct QueueViews {
       while unserved.last?.isListed(before: record.name) == true {
         offer((unserved.removeLast(), .empty, true))
       }
-      if let view = view(of: record) { offer(view) }
+      if let view = view(of: record) {
+        offer(view)
+      } else if record.isUnreported {
+        // Until its first load, a stored queue is listed without figures.
+        offer((record.name, .empty, false))
+      }
       return skills <= atMost
     } done: {
       for name in unserved.reversed() { offer((name, .empty, true)) }
