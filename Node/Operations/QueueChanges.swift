@@ -145,7 +145,7 @@ struct QueueChanges: Sendable {
     if requested.kind == .pause, name.lane != nil {
       throw Fault(.badRequest, "only a main queue can be paused")
     }
-    let run = try node.runningChanges.start(request, requested.change, of: name, on: shard) {
+    let run = try node.runningChanges.start(request, requested, by: actor, of: name, on: shard) {
       count in
       switch count {
       case .success(0) where !request.id.isEmpty:

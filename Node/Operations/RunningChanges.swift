@@ -1,3 +1,4 @@
+import Activity
 import AdminMessages
 import BaseCrypto
 import DataPlane
@@ -9,6 +10,7 @@ import Queue
 package final class RunningChanges: Sendable {
   /// One change. On its queue's loop.
   final class Run: @unchecked Sendable {
+    fileprivate let actor: String
     private let shard: Shard
     private let row: AdminRunningChange
     fileprivate var handle: QueueChangeHandle?
@@ -19,7 +21,8 @@ package final class RunningChanges: Sendable {
     private var followers: [(number: Int, reply: QueueChanges.Reply, timer: TimerID)] = []
     private var lastFollower: Int = 0
 
-    fileprivate init(_ row: AdminRunningChange, on shard: Shard) {
+    fileprivate init(_ row: AdminRunningChange, by actor: String, on shard: Shard) {
+      self.actor = actor
       self.row = row
       self.shard = shard
     }
@@ -69,8 +72,9 @@ package final class RunningChanges: Sendable {
   private static let answerDelay: Interval = .seconds(1)
   /// The time for which a client can fetch the result of a long change.
   private static let resultLife: Interval = .minutes(5)
-  /// Changes of one queue that have not ended. Another one is refused with `conflict`.
-  private static let mostOfQueue: Int = 256
+  /// Unfinished changes of one queue by one key or operator, so that none locks another out. A further retry or purge is
+  /// refused with `conflict`. A pause does not wait for other changes, and is always accepted.
+  private static let mostOfActor: Int = 64
 
   /// The oldest first; no list is empty.
   private let runs: Guarded<[QueueName: [Run]]> = Guarded([:])
@@ -79,22 +83,26 @@ package final class RunningChanges: Sendable {
 
   /// `conclude` turns the queue's result into the clients'.
   func start(
-    _ request: AdminChangeQueueRequest, _ change: QueueEngine.Change, of name: QueueName,
+    _ request: AdminChangeQueueRequest, _ requested: RequestedChange, by actor: String,
+    of name: QueueName,
     on shard: Shard,
     conclude: @escaping (Result<Int, Fault>) -> Result<Int, Fault>
   ) throws(Fault) -> Run {
-    guard open(of: name).count < Self.mostOfQueue else {
+    guard
+      requested.kind.concernsPause
+        || open(of: name).count(where: { $0.actor == actor }) < Self.mostOfActor
+    else {
       throw Fault(
         .conflict,
-        "queue \(name) has \(Self.mostOfQueue) changes in progress: `posthouse queue show` lists them"
+        "queue \(name) has \(Self.mostOfActor) of your changes in progress: `posthouse queue show` lists them"
       )
     }
     let row: AdminRunningChange = AdminRunningChange(
       lane: name.lane ?? "", ticket: Random.uint64(), change: request.change, dryRun: request.dryRun
     )
-    let run: Run = Run(row, on: shard)
+    let run: Run = Run(row, by: actor, on: shard)
     runs.change { $0[name, default: []].append(run) }
-    run.handle = shard.queues.change(name, change) { [self] result in
+    run.handle = shard.queues.change(name, requested.change) { [self] result in
       run.end(conclude(result))
       guard run.isAnnounced else { return forget(run, of: name) }
       shard.loop.schedule(after: Self.resultLife) { self.forget(run, of: name) }
