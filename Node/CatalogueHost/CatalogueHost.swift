@@ -143,6 +143,11 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     let known: Result<CatalogueEntry, Fault> = currentEntry(name, for: viewer)
     guard case .failure = known, let queue = QueueName(name) else { return done(known) }
     if isLoading, owner(of: name) == .thisNode {
+      guard viewer.tenant == nil || viewer.tenant == queue.tenant else {
+        // The time that a load takes would tell another tenant whether the queue exists.
+        loadFirst([name])
+        return done(.failure(QueueQuestions.unanswered(queue)))
+      }
       questions.ask(queue) { [self] in done($0.flatMap { _ in currentEntry(name, for: viewer) }) }
     } else if nodes?.awaitsOwner(of: name) == true {
       done(.failure(QueueQuestions.unanswered(queue)))
@@ -160,7 +165,9 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   /// After a start, has these skills listed ahead of the others.
   package func loadFirst(_ names: some Sequence<String>) {
     guard isLoading else { return }
-    for name in names where storedItem(name) == nil && owner(of: name) == .thisNode { ask(name) }
+    for name in names where storedItem(name) == nil && owner(of: name) == .thisNode {
+      if let queue = QueueName(name) { questions.ask(queue, isAwaited: true) }
+    }
   }
 
   /// Gets the schemas of the item as it is at this call; they are empty where it has none. `done` runs on `loop`, perhaps at
@@ -223,7 +230,7 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
   private func owner(of name: String) -> Catalogue.Owner { nodes?.owner(of: name) ?? .thisNode }
 
   private func ask(_ name: String) {
-    if let queue = QueueName(name) { questions.ask(queue) }
+    if let queue = QueueName(name) { questions.ask(queue, isAwaited: false) }
     if let peer = QualifiedName(name)?.cluster { askedPeers.insert(peer) }
   }
 

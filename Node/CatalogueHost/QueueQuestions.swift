@@ -24,9 +24,9 @@ final class QueueQuestions {
     Fault(.unavailable, "the catalogue is still loading the entry of \(name): try again")
   }
 
-  func ask(_ name: QueueName) {
+  func ask(_ name: QueueName, isAwaited: Bool) {
     let shard: Shard = plane.shard(of: plane.node.regions.value.id(of: ChannelName(logOf: name)))
-    shard.loop.post { shard.queues.reportSkill(name) }
+    shard.loop.post { shard.queues.reportSkill(name, isAwaited: isAwaited) }
   }
 
   /// `done` gets the schemas of the queue's next report, which are empty if the skill is gone, or `unavailable`.
@@ -37,7 +37,7 @@ final class QueueQuestions {
         finish(name, .failure(Self.unanswered(name)))
       }
       open[name] = (timer, [])
-      ask(name)
+      ask(name, isAwaited: true)
     }
     open[name]?.replies.append(done)
     waitingCount += 1

@@ -163,7 +163,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     for queue in loaded.all { drop(queue, Fault(.draining)) }
   }
 
-  package func reportSkill(_ name: QueueName) {
+  package func reportSkill(_ name: QueueName, isAwaited: Bool) {
     let log: ChannelRef = shard.log(of: name)
     guard shard.serves(log) else { return }
     guard log.archived, !shard.ended.tenants.contains(log.tenant) else {
@@ -172,7 +172,12 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     }
     // A queue that has failed keeps its pause, and reports when it is loaded.
     if let record = table[name], record.stub == nil, record.timer != .distantFuture { return }
-    if shard.admits(log) { loader.demand(name, log: log).repeatReport() }
+    guard shard.admits(log) else { return }
+    guard !isAwaited, let record = table[name], record.standing == .stored else {
+      return loader.demand(name, log: log).repeatReport()
+    }
+    // Every load of a stored queue ends with a report.
+    if let queue = record.queue { queue.repeatReport() } else { loader.loadInBackground(record) }
   }
 
   // MARK: inputs

@@ -50,6 +50,8 @@ extension Registry {
       || grows && (refusesGrowth || footprint.foreign >= settings.foreignCapacityBytes)
     if !record.isTombstone, isFull {
       counts.refused += 1
+      // The outdated record may grant rights that the refused one withdraws.
+      if refusesGrowth, !adds, let existing { drop(existing) }
       return .refused("no space for more agents of other relays")
     }
     let source: UInt16

@@ -99,6 +99,11 @@ struct CatalogueBudgetTests {
       _ = node.takeChanges(at: now)
     }
     #expect((250_000..<255_000).contains(node.bytes))
+
+    older.claim(Self.item("t/s0", callers: ["partner"]), at: now)
+    let narrowing = older.registry.delta(beyond: node.registry.vector)
+    _ = node.registry.receive(narrowing, from: older.registry.vector, at: now)
+    #expect(node.registry.record(of: "t/s0") == nil)
   }
 
   @Test("The smallest node binds the catalogue until it leaves the ring")

@@ -21,8 +21,8 @@ package protocol ShardQueues: AnyObject, Sendable {
   /// Loads the queues of a tenant that is no longer suspended.
   func resume(_ tenant: TenantID)
   /// Has `listed` or `gone` sent to the `SkillSink`, and loads the queue for that. Nothing is sent unless this shard serves the
-  /// queue's slot and can read the log.
-  func reportSkill(_ name: QueueName)
+  /// queue's slot and can read the log. `isAwaited`: a request waits, so the load goes ahead of background loads.
+  func reportSkill(_ name: QueueName, isAwaited: Bool)
   /// Has `loaded` sent to the `SkillSink` as soon as no stored queue waits for its first load.
   func reportWhenLoaded()
   /// Forgets the queues of a slot that leaves this node.
