@@ -192,7 +192,9 @@ public struct Overview {
 
   private var queues: JsonValue {
     let reported = health.reports.flatMap { $0.activity?.queues ?? [] }
-    return .array(QueueRanking.first(of: reported).map(SkillDocuments.queue))
+    var ranking = QueueRanking()
+    for skill in reported.totalsBySkill { ranking.offer(skill) }
+    return .array(ranking.entries.map(SkillDocuments.queue))
   }
 
   private var tenants: JsonValue {
