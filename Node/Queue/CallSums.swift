@@ -39,7 +39,7 @@ struct CallSums {
     counts[counts.indices.contains(state) ? state : 0] += sign
     entryBytes += sign * call.entryBytes
     if call.row.state == .route { return }
-    if call.row.retainsRequest { retainedCount += sign }
+    if call.row.retainsRequest { retainedCount = max(retainedCount + sign, 0) }
     let account = accountName(of: call.row.tenant)
     if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
     guard call.row.keepsInput else { return }

@@ -184,6 +184,7 @@ struct CallTable {
   mutating func pageIn(_ slot: Int, of page: Page, _ contents: QueuePage) -> Call? {
     checkpoint?.save(page)
     guard let stored = contents[slot], let row = stored.row,
+      stored.liesWithin(page.floor.sequence..<page.sequence), !stored.place.isEmpty,
       pages.remove(row, at: slot, of: page), let call = restore(stored), call.mayLeaveMemory,
       call.isWhole(.input), call.isWhole(.output)
     else { return nil }
@@ -214,7 +215,7 @@ struct CallTable {
     configPlace = place
     sums = CallSums(head)
     lastArrival = head.lastArrival
-    lastPlace = head.lastPlace
+    lastPlace = UInt64(LogPlace.size(head.lastPlace))
     pages.restore(seed: head.seed, calls: sums.count)
   }
 

@@ -43,11 +43,14 @@ struct TickTimers<Element: Hashable & Comparable> {
 
   mutating func takeDue(at now: Instant) -> [Element] {
     let present: Int64 = now.nanoseconds / Self.tickNanoseconds
+    var due: [Element] = []
     // After a long sleep, there are fewer timers than ticks to look at.
     if present - lastTick > timers.count {
-      lastTick = min((timers.keys.min() ?? .max) - 1, present)
+      for tick in timers.keys.filter({ $0 <= present }).sorted() {
+        due += timers.removeValue(forKey: tick)?.sorted() ?? []
+      }
+      lastTick = present
     }
-    var due: [Element] = []
     while lastTick < present {
       lastTick += 1
       due += timers.removeValue(forKey: lastTick)?.sorted() ?? []

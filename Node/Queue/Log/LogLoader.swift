@@ -45,6 +45,8 @@ final class LogLoader {
 
   /// The sequence behind the last entry that was replayed.
   private(set) var replayedEnd: UInt64 = 1
+  /// The sequences of the pages of the checkpoint.
+  var restoredPages: Set<UInt64> = []
   /// The restored pages that lack their keys, by sequence.
   private(set) var pagesWithoutKeys: [UInt64: Page] = [:]
   /// The calls that have changed last, the oldest first. They stay in memory, as further entries on them are likely.
@@ -118,7 +120,8 @@ final class LogLoader {
     guard let found = try? QueueSupplement(decoding: entry.bytes).checkpoint,
       found.sequence == entry.sequence, let floor = LogPlace(found.floor),
       let start = LogPlace(found.start), unread.contains(floor.sequence),
-      unread.contains(start.sequence)
+      unread.contains(start.sequence), found.parts.allSatisfy(unread.contains),
+      zip(found.parts, found.parts.dropFirst()).allSatisfy(<)
     else { return false }
     steps.append(.restore(found))
     supplements = found.parts

@@ -29,6 +29,8 @@ struct LogReads {
   private var forClients = Fifo<LogRead>()
   /// By the first sequence of each unanswered read: the calls whose readers wait for it.
   private var waiting: [UInt64: Set<Call>] = [:]
+  /// Those of the sequences that have to be pages. The others have to be pieces.
+  private var pages: Set<UInt64> = []
   private var underWay = 0
 
   var isEmpty: Bool { waiting.isEmpty }
@@ -41,6 +43,13 @@ struct LogReads {
     }
     if let reader { waiting[sequence]?.insert(reader) }
   }
+
+  mutating func ask(forPage sequence: UInt64) {
+    pages.insert(sequence)
+    ask(for: sequence) { .entries([sequence]) }
+  }
+
+  func isForPage(_ read: LogRead) -> Bool { pages.contains(read.first) }
 
   /// Returns a read that may begin.
   mutating func next() -> LogRead? {
@@ -55,6 +64,7 @@ struct LogReads {
   mutating func finish(_ read: LogRead) -> [Call] {
     invariant(underWay > 0, "a read is answered that was not asked for")
     underWay -= 1
+    pages.remove(read.first)
     return waiting.removeValue(forKey: read.first)?.sorted() ?? []
   }
 }

@@ -31,6 +31,9 @@ extension QueueEngine {
         loader.noteReplayed()
       case .missing(let sequence): throw unreadable(sequence)
       case .finish:
+        guard table.count == table.calls.count + table.pages.callCount else {
+          throw Fault(.damaged, "the checkpoint of queue \(name) has a wrong number of calls")
+        }
         if scheduleNextCall(of: loader, at: now) { continue }
         begin(after: loader, at: now)
         return true
@@ -43,7 +46,7 @@ extension QueueEngine {
 
   private mutating func restore(_ checkpoint: QueueCheckpoint) throws(Fault) {
     guard let start = LogPlace(checkpoint.start), let floor = LogPlace(checkpoint.floor),
-      let configPlace = LogPlace(checkpoint.configPlace),
+      let configPlace = LogPlace(checkpoint.configPlace), floor <= configPlace, configPlace < start,
       let entry = try? QueueEntry(decoding: checkpoint.config), let config = entry.config
     else { throw unreadable(checkpoint.sequence) }
     try replayTerms(of: entry, at: checkpoint.sequence)
@@ -59,12 +62,16 @@ extension QueueEngine {
     guard let supplement = try? QueueSupplement(decoding: entry.bytes),
       supplement.part != nil || !supplement.keys.isEmpty
     else { throw damage }
+    let earlier = table.log.start.sequence..<max(entry.sequence, table.log.start.sequence)
     for stored in supplement.part?.calls ?? [] {
-      guard table.restore(stored) != nil else { throw damage }
+      guard stored.liesWithin(earlier), table.restore(stored) != nil else { throw damage }
     }
     for state in supplement.part?.pages ?? [] {
       let line = lines.line(LineKey(state.line ?? QueueLine()))
-      guard let page = Page(state, in: line, clockOffset: now.clockOffset) else { throw damage }
+      guard let page = Page(state, in: line, clockOffset: now.clockOffset),
+        earlier.contains(page.floor.sequence), earlier.contains(page.sequence),
+        state.keysSequence < entry.sequence, loader.restoredPages.insert(page.sequence).inserted
+      else { throw damage }
       table.pages.add(page)
       lines.add(page)
       table.steps += 1

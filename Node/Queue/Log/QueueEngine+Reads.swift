@@ -34,7 +34,7 @@ extension QueueEngine {
   /// Returns a page's calls, or has them read and returns nil.
   mutating func contents(of page: Page) -> QueuePage? {
     guard let contents = table.pages.cache[page.sequence] else {
-      reads.ask(for: page.sequence) { .entries([page.sequence]) }
+      reads.ask(forPage: page.sequence)
       return nil
     }
     if contents.holds(page.count) { return contents }
@@ -48,6 +48,7 @@ extension QueueEngine {
   ) {
     background.isStalled = false
     if loader?.receive(read, entries) == true { return }
+    let isForPage = reads.isForPage(read)
     for call in reads.finish(read) { markDirty(call) }
     heldRequests.noteRead()
     // The entry may have lost its use, and been trimmed, during the read.
@@ -55,12 +56,10 @@ extension QueueEngine {
     guard let first = entries.first, first.sequence == read.first else {
       return giveUp(Fault(.damaged, "entry \(read.first) is missing from the log of queue \(name)"))
     }
-    if SupplementKind(of: first.bytes) == .page,
-      let page = try? QueueSupplement(decoding: first.bytes).page
-    {
+    if isForPage, let page = try? QueueSupplement(decoding: first.bytes).page {
       table.pages.cache.add(page, bytes: first.bytes.count, of: first.sequence, at: now.monotonic)
       checkpoints.pageReads += 1
-    } else if let data = try? QueueEntry(decoding: first.bytes).piece?.data {
+    } else if !isForPage, let data = try? QueueEntry(decoding: first.bytes).piece?.data {
       table.pieces.add(data, bytes: data.count, of: first.sequence, at: now.monotonic)
       cachePieces(in: entries.dropFirst(), after: data.count, at: now)
     } else {

@@ -37,7 +37,9 @@ extension Call {
 
   /// Returns nil if the message is malformed.
   convenience init?(_ stored: QueueStoredCall, number: Int) {
-    guard let row = stored.row, row.state != .gone, let place = LogPlace(stored.place) else {
+    guard let row = stored.row, row.state != .gone, row.isWithinBounds,
+      let place = LogPlace(stored.place)
+    else {
       return nil
     }
     self.init(number: number)
@@ -54,5 +56,27 @@ extension Call {
   /// Returns false if the message is malformed.
   func addPieces(of stored: QueueStoredCall) -> Bool {
     input.append(numbers: stored.inputs) && output.append(numbers: stored.outputs)
+  }
+}
+
+extension QueueStoredCall {
+  func liesWithin(_ sequences: Range<UInt64>) -> Bool {
+    func check(_ numbers: [UInt64]) -> Bool {
+      stride(from: 0, to: numbers.count, by: LogPlace.numberCount).allSatisfy {
+        sequences.contains(numbers[$0])
+      }
+    }
+    return check(place) && check(inputs) && check(outputs)
+  }
+}
+
+extension QueueCall {
+  /// Whether arithmetic on the row's numbers is safe from overflow. Its times fit into nanoseconds.
+  fileprivate var isWithinBounds: Bool {
+    let times =
+      createdUnixMs.magnitude | untilUnixMs.magnitude | notBeforeUnixMs.magnitude
+      | failedUnixMs.magnitude | timeoutMs.magnitude
+    return times < 1 << 43 && place < 1 << 62 && inputs | outputs | losses < 1 << 31
+      && starts >= attempts
   }
 }

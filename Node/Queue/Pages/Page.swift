@@ -38,7 +38,8 @@ final class Page {
 
   /// Returns nil if the state is malformed.
   init?(_ state: QueuePageState, in line: Line, clockOffset: Int64) {
-    guard let floor = LogPlace(state.floor), (1...Self.mostCalls).contains(Int(state.count)),
+    guard let floor = LogPlace(state.floor), floor.sequence < state.sequence,
+      (1...Self.mostCalls).contains(Int(state.count)),
       state.live.isEmpty || state.live.count == live.scalarCount,
       state.keys?.fit(Int(state.count)) != false
     else { return nil }

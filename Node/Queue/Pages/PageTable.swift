@@ -73,7 +73,11 @@ struct PageTable {
   }
 
   private func slots(_ locations: [UInt32]) -> [Slot] {
-    locations.map { (all[Int($0) / Page.mostCalls]!, Int($0) % Page.mostCalls) }
+    // A damaged key of a group outlasts its call.
+    locations.compactMap { location in
+      let (number, slot) = Int(location).quotientAndRemainder(dividingBy: Page.mostCalls)
+      return all[number].flatMap { $0.isLive(slot) ? ($0, slot) : nil }
+    }
   }
 
   private func location(_ slot: Int, of page: Page) -> UInt32 {
