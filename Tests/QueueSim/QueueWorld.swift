@@ -83,7 +83,8 @@ package final class QueueWorld {
   {
     let mix = OptionMix(seed: seed)
     let setup = QueueSetup(fault: fault, isSmall: !mix.random.oneIn(4), &mix.random)
-    setup.setCollisions(mix.random.oneIn(4))
+    let fairSizes = setup.sizes
+    setup.drawExtremes(&mix.random)
     trace?("options: \(mix)\n\(setup.sizes)")
     var outcome = Outcome()
     func episode(_ title: String, attempts: UInt32, _ run: (QueueWorld) -> Void) {
@@ -98,8 +99,7 @@ package final class QueueWorld {
       outcome.add(world.ledger, failovers: world.failovers)
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
-    // The other episodes have bounds on time, which leave none for reading all pages at each request.
-    setup.setCollisions(false)
+    setup.sizes = fairSizes
     episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
     if seed % 4 == 1 { episode("two owners", attempts: 4) { $0.runTwoOwners() } }
     if seed % 4 == 3 {

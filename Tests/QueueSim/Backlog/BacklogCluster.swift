@@ -73,7 +73,7 @@ final class BacklogCluster {
   }
 
   private func attachClients() {
-    owner.audits.order = OrderAudit(rows)
+    owner.audits.order = OrderAudit(rows, checksTurns: setup.sizes.callerLines > 1)
     worker.attach(open(QueueClient(tenant: "acme")), at: now.monotonic)
     for caller in callers { caller.attach(open(caller.client)) }
   }

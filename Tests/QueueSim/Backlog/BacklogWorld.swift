@@ -43,6 +43,7 @@ package final class BacklogWorld {
     random = SimRandom(seed: seed)
     setup = QueueSetup(fault: fault, isSmall: true, &random)
     setup.sizes.hashMask = random.pick([.max, .max, 0x1ff])
+    if random.oneIn(6) { setup.sizes.callerLines = 1 }
     jobCount = 3 * setup.turnLimit
     cluster = BacklogCluster(setup, seed: random.next(), trace: trace)
   }

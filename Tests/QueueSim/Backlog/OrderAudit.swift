@@ -14,8 +14,13 @@ final class OrderAudit {
   private var startsOfOthers = 0
   /// The end of each waiting job's delay.
   private var waiting: [UInt64: Int64] = [:]
+  /// False: callers share a line of pages, which gives up their turns.
+  private let checksTurns: Bool
 
-  init(_ rows: [[UInt8]: QueueCall]) { for row in rows.values { apply(row) } }
+  init(_ rows: [[UInt8]: QueueCall], checksTurns: Bool) {
+    self.checksTurns = checksTurns
+    for row in rows.values { apply(row) }
+  }
 
   func receive(_ row: QueueCall, at now: Now) {
     if row.state == .leased, let earliest = waiting[BacklogJob.number(of: row.id)] {
@@ -30,6 +35,7 @@ final class OrderAudit {
     if let first = groups[row.affinity]?.min(), first != number {
       violation = "job \(number) starts while job \(first) of its group is open"
     }
+    guard checksTurns else { return }
     if let own = plainJobs[number], plainJobs.values.contains(where: { $0 < own }) {
       violation = "job \(number) overtakes an older job of its caller"
     }

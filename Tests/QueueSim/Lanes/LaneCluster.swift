@@ -39,7 +39,7 @@ final class LaneCluster {
     mainRegion = random.pick(Self.regions)
     self.ledger = ledger
     setup = QueueSetup(fault: fault, isSmall: !random.oneIn(4), &random)
-    setup.setCollisions(random.oneIn(4))
+    setup.drawExtremes(&random)
     network = SimNetwork(ledger.mix)
     network.route = { [unowned self] name, client, process in
       connect(client, to: name, path: name.lane == nil ? LanePath() : process.lanePath)

@@ -22,8 +22,12 @@ final class QueueSetup {
     sizes.checkpointRatio = random.pick([3, 8])
   }
 
-  /// The SDK's ids are truly random. So a seed repeats only if all of their hashes collide, or none.
-  func setCollisions(_ collides: Bool) { sizes.hashMask = collides ? 0 : .max }
+  /// Draws sizes under which a queue is safe and live, but neither quick nor fair.
+  func drawExtremes(_ random: inout SimRandom) {
+    // The SDK's ids are truly random. So a seed repeats only if all of their hashes collide, or none.
+    if random.oneIn(4) { sizes.hashMask = 0 }
+    if random.oneIn(4) { sizes.callerLines = 1 }
+  }
 
   /// The most steps, and the most effects, of one call of the engine. No term depends on the backlog.
   var turnLimit: Int {

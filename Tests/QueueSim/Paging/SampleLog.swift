@@ -70,6 +70,7 @@ package struct SampleLog {
       guard Self.runJobs(5, on: host, at: now) else { return .endless }
       if host.failure != nil { return .refused }
       _ = host.engine.facts(at: now)
+      _ = host.engine.figures(at: now)
       _ = host.engine.nextTimer
     }
     return .accepted
