@@ -44,9 +44,9 @@ final class HostedLane {
     guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
     else { return false }
     if facts.dead > 0, !isBound {
-      for id in queue.clients.sorted() {
+      for id in queue.clients.keys.sorted() {
         host.loaded.end(id, .noLane(name))
-        queue.receive(.detach(id))
+        queue.receive(.detach(id), from: id)
       }
       return true
     }

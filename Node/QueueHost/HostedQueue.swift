@@ -21,8 +21,6 @@ final class HostedQueue: @unchecked Sendable {
     case dropped
   }
 
-  /// Mails of the inbox that one job takes.
-  private static let mailBatch: Int = 128
   /// A log that takes longer to open waits for its slot's quorum, and lets the loads of other slots pass.
   private static let gateTimeout: Interval = .milliseconds(500)
   /// The memory of this object and of its channel.
@@ -44,14 +42,15 @@ final class HostedQueue: @unchecked Sendable {
   private let payloads: QueuePayloads
   private(set) var lane: HostedLane?
   private(set) var phase: Phase = .new
-  var clients: Set<UInt64> = []
+  /// With their tenants.
+  var clients: [UInt64: TenantID] = [:]
   /// The gates whose capacity its load uses.
-  var gates: [QueueLoader.Gate] = []
+  var gates: [QueueLoader.Ticket] = []
   /// A client, an operator or the catalogue has asked for the queue.
   var isAwaited: Bool = false
   /// `QueueTally` has all its events.
   var isTallied: Bool = true
-  private var inbox = QueueInbox()
+  private var inbox: QueueInbox
   private var commands = QueueCommands()
   private var idleLife: IdleLife
   private var vacancy = Vacancy()
@@ -68,6 +67,7 @@ final class HostedQueue: @unchecked Sendable {
     self.host = host
     self.record = record
     self.log = log
+    inbox = QueueInbox(host.inboxes)
     responses = ResponseSender(on: shard)
     payloads = QueuePayloads(of: record.name.tenant, on: shard)
     idleLife = IdleLife(unusedSince: record.unusedSince.take())
@@ -84,7 +84,7 @@ final class HostedQueue: @unchecked Sendable {
   private var isLoading: Bool { if case .loading = phase { true } else { false } }
   var exists: Bool { inPlace(&engine) { $0.exists } }
   var memoryBytes: Int {
-    Self.ownBytes + inbox.bytes
+    Self.ownBytes
       + inPlace(&engine) { $0.memoryBytes + $0.history.usage.calls * QueueHistories.callBytes }
   }
 
@@ -168,23 +168,21 @@ final class HostedQueue: @unchecked Sendable {
   // MARK: inputs
 
   /// `defers`: the turn has had enough mail of this kind.
-  func receive(_ mail: QueueMail, defers: Bool = false) {
+  func receive(_ mail: QueueMail, from client: UInt64, defers: Bool = false) {
     if isServing, inbox.isEmpty, !defers {
       if !isMarked { updateSpace() }
       deliver(mail)
       return mark()
     }
-    inbox.append(mail)
-    host.table.countMemory(of: record, tolerance: Self.memoryTolerance)
-    if isServing { return mark() }
-    let isShort: Bool = shard.memoryLevels[record.name.tenant] == .exhausted
-    if inbox.bytes > (isShort ? Limits.queueStreamWindow : Limits.queueLoadingBytes) {
-      // The load goes on, or clients that repeat their requests could keep it from ever ending.
-      inbox = QueueInbox()
-      for id in clients.sorted() {
-        host.loaded.refuse(id, Fault(.unavailable, "the queue is being loaded"))
-      }
+    // A client that detaches has left the list.
+    let sender: TenantID = clients[client] ?? .none
+    if case .request = mail, host.inboxes.isFull(for: sender) {
+      host.loaded.refuse(client, QueueHost.inboxesFull)
+      inbox.append(.detach(client), from: sender)
+    } else {
+      inbox.append(mail, from: sender)
     }
+    if isServing { mark() }
   }
 
   private func deliver(_ mail: QueueMail) {
@@ -195,7 +193,8 @@ final class HostedQueue: @unchecked Sendable {
       if !exchange(&hasTraffic, with: true) { host.planner.noteTraffic(of: record.tenant) }
       engine.receive(request, from: id, at: now)
     case .detach(let id): engine.detach(id, at: now)
-    case .response, .end, .heartbeat: invariantFailure("a queue gets mail that is not for it")
+    case .response, .largeResponse, .end, .heartbeat:
+      invariantFailure("a queue gets mail that is not for it")
     }
   }
 
@@ -280,10 +279,7 @@ final class HostedQueue: @unchecked Sendable {
     isMarked = false
     if hasMail {
       updateSpace()
-      for _ in 0..<Self.mailBatch {
-        guard let mail = inbox.pop() else { break }
-        deliver(mail)
-      }
+      for mail in inbox.nextBatch() { deliver(mail) }
       if hasMail { mark() }
     }
     advance()
@@ -379,6 +375,10 @@ final class HostedQueue: @unchecked Sendable {
       idleLife.noteAppend(bytes, at: shard.loop.now)
       payloads.noteAppend(bytes.count)
       log.append(bytes)
+    case .send(let response, let id)
+    where response.piece?.data.count ?? 0 >= ResponseSender.largeBytes:
+      payloads.noteLargeResponse()
+      responses.send(large: response, to: id)
     case .send(let response, let id): responses.send(response.framed(), to: id)
     case .sendSoon(let response, let id): responses.sendSoon(response.framed(), to: id)
     case .close(let id, let fault):
@@ -397,6 +397,7 @@ final class HostedQueue: @unchecked Sendable {
   /// Called by `QueueHost`, which calls `dismiss` once its tables are in order.
   func close() {
     phase = .dropped
+    inbox.removeAll()
     payloads.close()
     log.close()
   }
@@ -405,7 +406,7 @@ final class HostedQueue: @unchecked Sendable {
   func dismiss(_ fault: Fault) {
     responses.flushAll()
     lane?.close()
-    for id in clients.sorted() { host.loaded.end(id, fault) }
+    for id in clients.keys.sorted() { host.loaded.end(id, fault) }
     exchange(&commands, with: QueueCommands()).fail(fault)
   }
 }

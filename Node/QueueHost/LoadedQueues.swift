@@ -69,9 +69,9 @@ final class LoadedQueues {
   func heartbeat(of client: UInt64) -> SessionHeartbeat? { schedule.heartbeat(of: client) }
 
   /// `session` 0: the client needs no heartbeats.
-  func attach(_ client: UInt64, session: UInt64, to queue: HostedQueue) {
+  func attach(_ client: UInt64, of tenant: TenantID, session: UInt64, to queue: HostedQueue) {
     byClient[client] = queue
-    queue.clients.insert(client)
+    queue.clients[client] = tenant
     schedule.attach(client, session: session)
   }
 
@@ -79,7 +79,7 @@ final class LoadedQueues {
   func detach(_ client: UInt64) -> HostedQueue? {
     schedule.detach(client)
     let queue: HostedQueue? = byClient.removeValue(forKey: client)
-    queue?.clients.remove(client)
+    queue?.clients[client] = nil
     return queue
   }
 

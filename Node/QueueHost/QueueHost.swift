@@ -14,6 +14,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// Further ones go through the planner.
   private static let directSteps: Int = 8
   private static let directStreamChanges: Int = 32
+  static let inboxesFull = Fault(
+    .unavailable, "too many requests wait for queues that are being loaded")
 
   /// The shard holds it.
   @safe private unowned(unsafe) let shard: Shard
@@ -22,6 +24,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   let loaded: LoadedQueues
   let reads: ReadScheduler
   let histories: QueueHistories
+  let inboxes: InboxLedger
   let tally = QueueTally()
   private(set) lazy var loader = QueueLoader(on: shard, of: self)
   private(set) lazy var desk = QueueDesk(on: shard, of: self)
@@ -38,6 +41,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     table = QueueTable(on: shard, planner: planner)
     loaded = LoadedQueues(on: shard)
     reads = ReadScheduler(of: shard.node, on: shard.loop, planner: planner)
+    inboxes = InboxLedger(memoryOfLoop: shard.node.memory.limitBytes / shard.node.shardCount)
     histories = QueueHistories(on: shard)
   }
 
@@ -189,14 +193,17 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
       if let fault = refusal(of: client, at: name, log, isWorker: open.worker != 0) {
         return loaded.refuse(id, fault)
       }
-      let queue: HostedQueue = loader.demand(name, log: log)
-      loaded.attach(id, session: open.worker != 0 ? client.session : 0, to: queue)
-      queue.receive(mail, defers: countStreamChange())
+      let sender = TenantID(org: accountName(of: client.tenant))
+      if inboxes.isFull(for: sender) { return loaded.refuse(id, Self.inboxesFull) }
+      let queue: HostedQueue = loader.demand(name, log: log, by: sender)
+      loaded.attach(id, of: sender, session: open.worker != 0 ? client.session : 0, to: queue)
+      queue.receive(mail, from: id, defers: countStreamChange())
     case .request(let id, let request):
-      loaded.queue(of: id)?.receive(mail, defers: request.kind == .configure && countStreamChange())
-    case .detach(let id): loaded.detach(id)?.receive(mail, defers: countStreamChange())
+      loaded.queue(of: id)?.receive(
+        mail, from: id, defers: request.kind == .configure && countStreamChange())
+    case .detach(let id): loaded.detach(id)?.receive(mail, from: id, defers: countStreamChange())
     case .heartbeat(let session, let stamp): loaded.receiveHeartbeat(session: session, stamp: stamp)
-    case .response, .end: invariantFailure("a queue gets mail for a stream")
+    case .response, .largeResponse, .end: invariantFailure("a queue gets mail for a stream")
     }
   }
 

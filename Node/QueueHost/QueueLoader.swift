@@ -22,6 +22,9 @@ final class QueueLoader {
     fileprivate var isAwaited: Bool { self == .awaited || self == .awaitedLarge }
   }
 
+  /// A place in flight at a gate, and the tenant whose limit it uses.
+  typealias Ticket = (gate: Gate, tenant: TenantID)
+
   /// A log with more bytes takes several reads, and its load may hold megabytes.
   private static let largeBytes: Int = 256 << 10
   /// So many tenants can use their limits at once.
@@ -111,12 +114,12 @@ final class QueueLoader {
     enter(.background, record)
   }
 
-  /// Returns the queue, and has it loaded soon unless it is loaded.
-  func demand(_ name: QueueName, log: ChannelRef) -> HostedQueue {
+  /// Returns the queue, and has it loaded soon unless it is loaded. A guest waits in the line of its own tenant.
+  func demand(_ name: QueueName, log: ChannelRef, by tenant: TenantID? = nil) -> HostedQueue {
     let record: QueueRecord = host.table.record(of: name, log: log)
     let queue: HostedQueue = record.queue ?? host.makeQueue(of: record, log: log)
     if exchange(&queue.isAwaited, with: true) { return queue }
-    if queue.phase == .new { enter(.awaited, record) }
+    if queue.phase == .new { enter(.awaited, record, as: tenant) }
     if queue.phase == .opened { receiveOpened(queue) }
     return queue
   }
@@ -135,17 +138,17 @@ final class QueueLoader {
   }
 
   func leaveGates(_ queue: HostedQueue) {
-    for gate in exchange(&queue.gates, with: []) { leave(gate, queue.record) }
+    for ticket in exchange(&queue.gates, with: []) { leave(ticket) }
   }
 
-  private func enter(_ gate: Gate, _ record: QueueRecord) {
-    lines[gate.rawValue].add(record, of: record.tenant, cost: 1)
+  private func enter(_ gate: Gate, _ record: QueueRecord, as tenant: TenantID? = nil) {
+    lines[gate.rawValue].add(record, of: tenant ?? record.tenant, cost: 1)
     startLoads(at: gate)
   }
 
-  private func leave(_ gate: Gate, _ record: QueueRecord) {
-    lines[gate.rawValue].finish(cost: 1, of: record.tenant)
-    startLoads(at: gate)
+  private func leave(_ ticket: Ticket) {
+    lines[ticket.gate.rawValue].finish(cost: 1, of: ticket.tenant)
+    startLoads(at: ticket.gate)
   }
 
   private func startLoads(at gate: Gate) {
@@ -153,28 +156,29 @@ final class QueueLoader {
     if gate == .background, shard.skillSink?.isBusy == true {
       return alarm.set(by: shard.loop.now.monotonic + Self.poll)
     }
-    while let record = lines[gate.rawValue].start()?.element {
-      host.planner.add(gate.isAwaited ? .awaited : .background, of: record.tenant) {
+    while let (record, tenant, _) = lines[gate.rawValue].start() {
+      host.planner.add(gate.isAwaited ? .awaited : .background, of: tenant) {
         [unowned self] in
-        pass(gate, record)
+        pass((gate, tenant), record)
       }
     }
   }
 
-  private func pass(_ gate: Gate, _ record: QueueRecord) {
+  private func pass(_ ticket: Ticket, _ record: QueueRecord) {
+    let gate: Gate = ticket.gate
     if gate == .background {
       record.isInLine = false
       if record.queue == nil, !record.isRemoved { prepare(record) }
     }
     let opens: Bool = gate == .awaited || gate == .background
     guard let queue = record.queue, queue.phase == (opens ? .new : .opened) else {
-      return leave(gate, record)
+      return leave(ticket)
     }
     guard shard.mayWrite(to: queue.log.channel) else {
       host.drop(queue, .queueMoves)
-      return leave(gate, record)
+      return leave(ticket)
     }
-    queue.gates.append(gate)
+    queue.gates.append(ticket)
     if opens { queue.open() } else { queue.load() }
   }
 

@@ -12,6 +12,17 @@ final class QueueTable {
     case surveyed
   }
 
+  /// A guest can wait at a lane that does not exist, so lanes have a bound of their own.
+  private struct Share: Hashable {
+    let tenant: TenantID
+    let isLane: Bool
+
+    init(of record: QueueRecord) {
+      tenant = record.tenant
+      isLane = record.name.lane != nil
+    }
+  }
+
   /// A record with its places in the lists.
   private static let recordBytes: Int = 192
   /// Records in one job of a walk.
@@ -26,7 +37,7 @@ final class QueueTable {
   private(set) var skillCount: Int = 0
   private(set) var laneCount: Int = 0
   /// The records that are `asked`. No value is 0.
-  private var askedCounts: [TenantID: Int] = [:]
+  private var askedCounts: [Share: Int] = [:]
 
   init(on shard: Shard, planner: TurnPlanner) {
     self.shard = shard
@@ -97,7 +108,7 @@ final class QueueTable {
     }
     if creates {
       try shard.skillQuota.admitSkill(of: name.tenant)
-    } else if askedCounts[record.tenant] ?? 0 >= Limits.queuesOfTenant {
+    } else if askedCounts[Share(of: record)] ?? 0 >= Limits.queuesOfTenant {
       if name.lane != nil { throw .noLane(name) }
       throw Fault(
         .quotaExceeded,
@@ -117,8 +128,8 @@ final class QueueTable {
     switch record.standing {
     case .unknown: break
     case .asked:
-      let count: Int = askedCounts[record.tenant, default: 0] + change
-      askedCounts[record.tenant] = count > 0 ? count : nil
+      let count: Int = askedCounts[Share(of: record), default: 0] + change
+      askedCounts[Share(of: record)] = count > 0 ? count : nil
     case .stored where record.name.lane != nil: laneCount += change
     case .stored:
       skillCount += change

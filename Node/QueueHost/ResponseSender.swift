@@ -1,3 +1,4 @@
+import ChannelMessages
 import DataPlane
 import NodeCore
 
@@ -6,6 +7,8 @@ import NodeCore
 /// A confirmation that no program waits for leaves with the client's next response, which saves a packet and a wake-up on both
 /// sides. Without such a response it leaves after `longestDelay`.
 final class ResponseSender {
+  /// A response with a piece of this size is large.
+  static let largeBytes: Int = 16 << 10
   private static let longestDelay = Interval.milliseconds(5)
 
   /// The shard outlives its queues.
@@ -18,6 +21,11 @@ final class ResponseSender {
   func send(_ frame: Bytes, to client: UInt64) {
     flush(client)
     pass(frame, to: client)
+  }
+
+  func send(large response: QueueResponse, to client: UInt64) {
+    flush(client)
+    shard.queueStreams.send(.largeResponse(client, response), to: QueueStreams.loop(of: client))
   }
 
   func sendSoon(_ frame: Bytes, to client: UInt64) {

@@ -104,6 +104,25 @@ import Testing
     #expect(expiry == (isVisited ? rig.now.monotonic : start) + .seconds(60))
   }
 
+  @Test("voids the mark of its idle life when a lane comes into use") mutating func laneInUse()
+    throws
+  {
+    configure { $0.idleSeconds = 60 }
+    _ = try unload()
+    rig.attach(3, "acme", QueueRequest(kind: .open, revision: 2, follower: "eu"))
+    rig.pass(milliseconds: 2_000)
+    var life = IdleLife()
+    for hasCallers in [false, true] {
+      rig.send(3, QueueRequest(kind: .renew, hasCallers: hasCallers))
+      life.tick(&rig.engine, at: rig.now)
+      for case .append(let bytes) in rig.engine.effects { life.noteAppend(bytes, at: rig.now) }
+      rig.pass(milliseconds: 100)
+      var next = IdleLife()
+      next.receive(lastEntry: try #require(rig.log.last).bytes, at: rig.now)
+      #expect((next.unusedSince == nil) == hasCallers)
+    }
+  }
+
   @Test("does not expire with a stored job") mutating func storedJob() throws {
     configure { $0.idleSeconds = 1 }
     rig.stop(2)

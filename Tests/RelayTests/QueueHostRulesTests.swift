@@ -1,4 +1,7 @@
 import Base
+import ChannelMessages
+import DataPlane
+import Queue
 import Testing
 
 @testable import QueueHost
@@ -84,6 +87,23 @@ import Testing
     #expect([end(isCrowded: true), end(calls: 1)] == [1_550, 10_050].map(at))
     #expect([end(calls: 2_000_000), end(calls: 2_000_000, .short)] == [410_050, 41_050].map(at))
     #expect([5_000, 50_000].map { end(calls: 1, timer: at($0)) } == [15_000, 10_050].map(at))
+  }
+
+  @Test("Mail that waits for many queues counts against its sender") func inboxes() {
+    let ledger = InboxLedger(memoryOfLoop: 256 << 20)
+    var inboxes: [QueueInbox] = []
+    while !ledger.isFull(for: globex), let name = QueueName("acme/s\(inboxes.count)") {
+      var inbox = QueueInbox(ledger)
+      inbox.append(.attach(1, name, QueueClient(tenant: "globex"), QueueRequest()), from: globex)
+      inboxes.append(inbox)
+    }
+    #expect(inboxes.count == 512 && !ledger.isFull(for: acme))
+    inboxes[0].removeAll()
+    let piece = QueuePiece(data: Array(repeating: 0, count: 1 << 20))
+    for _ in 0..<16 { inboxes[0].append(.request(2, QueueRequest(piece: piece)), from: acme) }
+    #expect(ledger.isFull(for: acme) && !ledger.isFull(for: globex))
+    let batch = inboxes[0].nextBatch()
+    #expect(batch.count == 1 && !ledger.isFull(for: acme))
   }
 
   @Test("Names are listed in the order of their skills' texts") func order() {

@@ -40,6 +40,8 @@ public struct IdleLife {
 
   /// Follows each tick and its effects. It may write a mark.
   public mutating func tick(_ engine: inout QueueEngine, at now: Now) {
+    // A lane comes into use without an arrival at its main queue.
+    if isMarked, engine.hasUsers { engine.write(QueueEntry(), at: now) }
     noteUse(of: engine)
     guard engine.isIdle else { return }
     let since: Instant = unusedSince ?? now.monotonic

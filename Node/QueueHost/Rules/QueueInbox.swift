@@ -1,0 +1,74 @@
+import ChannelMessages
+import DataPlane
+import NodeCore
+import Queue
+
+/// Bounds the mail that one tenant's clients have in all inboxes of a loop. A client's rights are unknown until the load ends, so
+/// the sender pays, and not the queue's tenant.
+final class InboxLedger {
+  /// A sixteenth of the node's memory limit, within these bounds. The lower one has space for a stream's window.
+  private static let bounds: ClosedRange<Int> =
+    Limits.queueStreamWindow / 2 * 3...Limits.queueLoadingBytes
+
+  private let limitBytes: Int
+  /// No value is 0.
+  private var bytes: [TenantID: Int] = [:]
+
+  init(memoryOfLoop: Int) {
+    limitBytes = min(max(memoryOfLoop / 16, Self.bounds.lowerBound), Self.bounds.upperBound)
+  }
+
+  func isFull(for sender: TenantID) -> Bool { bytes[sender] ?? 0 >= limitBytes }
+
+  fileprivate func add(_ change: Int, for sender: TenantID) {
+    let sum: Int = bytes[sender, default: 0] + change
+    bytes[sender] = sum == 0 ? nil : sum
+  }
+}
+
+/// The mail that waits for a queue's load, or for its turn.
+struct QueueInbox {
+  /// An attachment may bring an engine into memory. That of a guest counts against another tenant's share, so it costs more.
+  private static let attachBytes: Int = 4 << 10
+  private static let guestAttachBytes: Int = 32 << 10
+  /// The cost of the mail that one job takes: up to 256 small requests.
+  private static let batchBytes: Int = 64 << 10
+
+  private let ledger: InboxLedger
+  private var mails = Fifo<(mail: QueueMail, sender: TenantID)>()
+
+  init(_ ledger: InboxLedger) { self.ledger = ledger }
+
+  var isEmpty: Bool { mails.isEmpty }
+
+  mutating func append(_ mail: QueueMail, from sender: TenantID) {
+    mails.append((mail, sender))
+    ledger.add(Self.cost(of: mail), for: sender)
+  }
+
+  mutating func nextBatch() -> [QueueMail] {
+    var batch: [QueueMail] = []
+    var bytes: Int = 0
+    while bytes < Self.batchBytes, let (mail, sender) = mails.pop() {
+      let cost: Int = Self.cost(of: mail)
+      ledger.add(-cost, for: sender)
+      bytes += cost
+      batch.append(mail)
+    }
+    if isEmpty { mails = Fifo() }
+    return batch
+  }
+
+  mutating func removeAll() {
+    while !isEmpty { _ = nextBatch() }
+  }
+
+  private static func cost(of mail: QueueMail) -> Int {
+    switch mail {
+    case .attach(_, let name, let client, let open):
+      (client.tenant == name.tenant ? attachBytes : guestAttachBytes) + open.encodedSize
+    case .request(_, let request): Limits.queuePieceCost + request.encodedSize
+    default: Limits.queuePieceCost
+    }
+  }
+}
