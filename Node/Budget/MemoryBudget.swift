@@ -35,6 +35,8 @@ public struct MemoryBudget: Sendable {
   public private(set) var pressure: MemoryPressure = .none
   /// No value is 0.
   private var tenants: [String: Int] = [:]
+  /// The share of each of the `tenants`.
+  private var shares: [String: Int] = [:]
   private var uses: [MemoryUse: Int] = [:]
   public private(set) var usedBytes: Int = 0
   /// The most bytes that a tenant has had since the last `review`.
@@ -77,7 +79,7 @@ public struct MemoryBudget: Sendable {
   public func report(processBytes: Int) -> MemoryReport {
     let rows: [MemoryReport.Tenant] = tenants.map { name, bytes in
       MemoryReport.Tenant(
-        name: name, bytes: bytes, shareBytes: share(at: bytes), level: levels[name])
+        name: name, bytes: bytes, shareBytes: shares[name] ?? 0, level: levels[name])
     }
     return MemoryReport(
       limitBytes: limitBytes, budgetBytes: budgetBytes, usedBytes: usedBytes,
@@ -85,7 +87,7 @@ public struct MemoryBudget: Sendable {
       tenants: rows.sorted { ($1.bytes, $0.name) < ($0.bytes, $1.name) })
   }
 
-  /// The share of a tenant that has so many bytes.
+  /// The share of a tenant that has so many bytes, regardless of its earlier share.
   private func share(at bytes: Int) -> Int {
     // A tenant that a failover has taken beyond any share must not push out the smaller ones.
     let excess: Int = bytes < largestBytes / 2 ? max(largestBytes - budgetBytes / 4 * 3, 0) : 0
@@ -100,7 +102,11 @@ public struct MemoryBudget: Sendable {
   /// A level is left below the bytes at which it is entered, so that it does not flap.
   private mutating func decide(_ tenant: String, bytes: Int) {
     let before: MemoryLevel = levels[tenant]
-    let sixteenth: Int = share(at: bytes) / 16
+    // Skills and stored results do not drain, so the growth of others leaves a tenant an eighth more than it has to work with.
+    let retained: Int = pressure == .critical ? 0 : min(shares[tenant] ?? 0, bytes + bytes / 8)
+    let share: Int = max(share(at: bytes), retained)
+    shares[tenant] = bytes == 0 ? nil : share
+    let sixteenth: Int = share / 16
     var level: MemoryLevel = .enough
     if bytes > sixteenth * (before == .exhausted ? 15 : 16) {
       level = .exhausted

@@ -55,15 +55,20 @@ public struct PayloadBudget: Sendable {
     used.replace(old, with: new)
   }
 
-  /// Each stage of a tenant may fill a fifth of what the other tenants leave.
-  public func share(of tenant: String) -> PayloadShare {
+  /// `host`: the tenant whose queue gets this tenant's requests, if that is another one.
+  public func share(of tenant: String, calling host: String? = nil) -> PayloadShare {
     let own: PayloadBytes = tenants[tenant] ?? PayloadBytes()
-    let leftByOthers: Int = budgetBytes - (used.total - own.total)
+    let ofHost: PayloadBytes = host.flatMap { tenants[$0] } ?? PayloadBytes()
     let isOverflowing: Bool =
       used.inStreams > budgetBytes && tenants.values.allSatisfy { $0.inStreams <= own.inStreams }
     return PayloadShare(
-      used: own, allowance: max(leftByOthers / 5, Self.leastAllowance),
-      isDiskBehind: used.writing > budgetBytes / 2, isOverflowing: isOverflowing)
+      used: own, allowance: allowance(at: own),
+      isHostBehind: ofHost.writing >= allowance(at: ofHost), isOverflowing: isOverflowing)
+  }
+
+  /// Each stage of a tenant may fill a fifth of what the other tenants leave.
+  private func allowance(at own: PayloadBytes) -> Int {
+    max((budgetBytes - (used.total - own.total)) / 5, Self.leastAllowance)
   }
 }
 
@@ -72,12 +77,15 @@ public struct PayloadShare: Sendable {
   public let used: PayloadBytes
   /// The bytes for each stage.
   public let allowance: Int
-  /// Too much of all tenants waits for commits. A tenant may be filling another tenant's queue.
-  public let isDiskBehind: Bool
+  /// The tenant calls another one, whose uncommitted entries fill their allowance.
+  public let isHostBehind: Bool
   /// Slowing has not kept the node within its budget, and this tenant has the most. It loses streams.
   public let isOverflowing: Bool
 
   public var admitsRead: Bool { used.leaving < allowance }
+
+  /// The same for a queue that sends no large pieces. Its pages and small calls need not wait for a slow reader of another queue.
+  public var admitsLightRead: Bool { used.leaving < allowance / 4 * 7 }
 
   /// Whether any stream may add to the incomplete messages. Otherwise one at a time does, so that messages are completed.
   public var admitsArrivals: Bool { used.arriving < allowance }
@@ -85,14 +93,14 @@ public struct PayloadShare: Sendable {
   /// Whether the later stages can take a large request. `mayForward`: it comes from an agent, and not from another node.
   public func admitsRequest(mayForward: Bool) -> Bool {
     // Reads fill one allowance of `leaving`, and must not starve requests.
-    guard !isDiskBehind, used.writing < allowance, used.leaving < 2 * allowance else {
+    guard !isHostBehind, used.writing < allowance, used.leaving < 2 * allowance else {
       return false
     }
     return !mayForward || used.forwarded < allowance
   }
 
   /// Whether a stream that goes on sending large requests is read no further.
-  public var stopsReading: Bool { isDiskBehind || used.writing >= 2 * allowance }
+  public var stopsReading: Bool { isHostBehind || used.writing >= 2 * allowance }
 
   /// Whether a stream with these bytes holds up other streams of its tenant.
   public func isHeldUp(by stream: PayloadBytes) -> Bool {

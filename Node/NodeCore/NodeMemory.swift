@@ -59,8 +59,8 @@ package final class NodeMemory: Sendable {
   /// The streams that were closed to free their payloads, ever.
   package var closedStreamCount: Int { closedStreams.load(ordering: .relaxed) }
 
-  package func payloadShare(of tenant: String) -> PayloadShare {
-    payloads.withLock { $0.share(of: tenant) }
+  package func payloadShare(of tenant: String, calling host: String? = nil) -> PayloadShare {
+    payloads.withLock { $0.share(of: tenant, calling: host) }
   }
 
   package func replace(_ old: PayloadBytes, with new: PayloadBytes, of tenant: String) {

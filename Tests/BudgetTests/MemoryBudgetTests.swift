@@ -36,18 +36,18 @@ struct MemoryBudgetTests {
     #expect(budget.report(processBytes: 0).uses == [.queues: 3 * mib, .catalogue: 30 * mib])
   }
 
-  @Test("A second tenant's growth refuses the first, and its release lets the first go on")
+  @Test("A neighbour's backlog shrinks a share, but leaves its tenant memory to work with")
   func neighbours() {
     var budget = MemoryBudget(limitBytes: 512 * mib, isInCluster: false)
-    budget.add(130 * mib, to: .queues, of: "acme")
-    budget.add(20 * mib, to: .queues, of: "globex")
+    budget.add(112 * mib, to: .catalogue, of: "acme")
+    #expect(fill(&budget, "globex") == 60)
+    budget.review()
     let before = budget.levels
-    budget.review()
+    #expect(fill(&budget, "acme") == 14)
     #expect(budget.levels.changed(since: before) == ["acme"])
-    #expect(budget.report(processBytes: 0).exhausted == ["acme"])
-    budget.add(-20 * mib, to: .queues, of: "globex")
+    budget.add(-14 * mib, to: .queues, of: "acme")
     budget.review()
-    #expect(budget.report(processBytes: 0).tenants.map(\.level) == [.short])
+    #expect(budget.report(processBytes: 0).exhausted == ["globex"])
   }
 
   @Test("New skills are refused before calls are")

@@ -24,17 +24,23 @@ struct PayloadBudgetTests {
   func leaving() {
     let shares = [9, 10, 20].map { share(PayloadBytes(leaving: $0 * mib)) }
     #expect(shares.map(\.admitsRead) == [true, false, false])
+    #expect(shares.map(\.admitsLightRead) == [true, true, false])
     #expect(shares.map { $0.admitsRequest(mayForward: false) } == [true, true, false])
     #expect(shares.map { $0.isHeldUp(by: PayloadBytes(leaving: 1)) } == [false, true, true])
     #expect(!shares[2].isHeldUp(by: PayloadBytes(arriving: 1)))
   }
 
-  @Test("Uncommitted entries slow their tenant, then pause it, and only then pause others")
+  @Test(
+    "Uncommitted entries slow their tenant, then pause it, and pause no other tenant but its callers"
+  )
   func writing() {
     let loads = [10, 20, 26].map { PayloadBytes(writing: $0 * mib) }
     #expect(!share(loads[0]).admitsRequest(mayForward: false))
     #expect(loads.map { share($0).stopsReading } == [false, true, true])
-    #expect(loads.map { share(PayloadBytes(), beside: $0).stopsReading } == [false, false, true])
+    #expect(loads.map { share(PayloadBytes(), beside: $0).stopsReading } == [false, false, false])
+    var budget = PayloadBudget(limitBytes: 200 * mib)
+    budget.replace(PayloadBytes(), with: loads[0], of: "globex")
+    #expect(budget.share(of: "acme", calling: "globex").stopsReading)
   }
 
   @Test("Beyond the budget the largest tenant loses streams, and another goes on")

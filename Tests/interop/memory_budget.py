@@ -12,12 +12,13 @@ import subprocess
 import sys
 import time
 import zlib
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 from kit.batch_stream import BatchStream, prefixed
 from kit.node import Node, Report, Stubs, arguments, poll
-from kit.relay import Relay
+from kit.program import Program
+from kit.relay import Relay, Tenant
 from kit.session_frames import frame
 
 PAYLOAD = os.urandom(1_000_000)
@@ -28,6 +29,30 @@ SERVICE = "/posthouse.v1.QueueService/"
 
 async def checksum(call: Any) -> str:
     return str(zlib.crc32(call.input))
+
+
+async def bystander(tenant: Tenant) -> AsyncIterator[float]:
+    """Makes large calls from the first step to the second, which returns the seconds of the longest."""
+    agent = await tenant.agent("other").open()
+    agent.skill("sum")(checksum)
+    await agent.start()
+    is_over = asyncio.Event()
+
+    async def call_steadily() -> float:
+        longest = 0.0
+        while not is_over.is_set():
+            sent = time.monotonic()
+            await agent.call("sum", PAYLOAD[:100_000], timeout=30)
+            longest = max(longest, time.monotonic() - sent)
+            await asyncio.sleep(0.1)
+        return longest
+
+    calls = asyncio.create_task(call_steadily())
+    yield 0
+    is_over.set()
+    seconds = await calls
+    await agent.close()
+    yield seconds
 
 
 def record_mib(node: Node) -> int:
@@ -58,20 +83,14 @@ class Trial:
 
     async def watch(self, name: str, load: Awaitable[None]) -> None:
         """Runs a load beside the other tenant's large calls, any failure of which ends the test."""
-        async with self.other.agent("other") as other:
-            other.skill("sum")(checksum)
-            await other.start()
-            task = asyncio.ensure_future(load)
-            began = time.monotonic()
-            longest = 0.0
-            while not task.done():
-                sent = time.monotonic()
-                await other.call("sum", PAYLOAD[:100_000], timeout=30)
-                longest = max(longest, time.monotonic() - sent)
-                await asyncio.wait([task], timeout=0.1)
-            await task
+        with Program(bystander, self.other) as calls:
+            calls.step()
+            before = self.relay.usage()
+            await load
+            used = self.relay.usage() - before
+            longest = calls.step()
         peak = max(node.usage().own_peak_mib for node in self.relay.running())
-        self.report.number(f"{name}: {time.monotonic() - began:.1f} s, peak {peak} MiB, longest call {longest:.2f} s")
+        self.report.number(f"{name}: {used.seconds:.0f} s, CPU {used.cpu:.1f} s, longest other call {longest:.2f} s")
         self.report.check(f"{name}: the node stays within its limit", peak <= self.limit_mib, f"{peak} MiB")
 
     async def work(self) -> None:

@@ -10,6 +10,8 @@ protocol PayloadStream: AnyObject {
   var meter: PayloadMeter? { get set }
   /// The tenant that the payloads count against.
   var payloadTenant: String { get }
+  /// The tenant whose queue has got the last large request, if that is another one.
+  var calledTenant: String? { get }
   var payloadBytes: PayloadBytes { get }
   /// This node has stopped the stream's large payloads, and `pace` can let them go on.
   var isSlowed: Bool { get }

@@ -17,6 +17,8 @@ package final class QueuePayloads {
   private var readBytes: Int = 0
   private var bytes = PayloadBytes()
   private var counted = PayloadBytes()
+  /// The queue has sent a large piece since a read last found the tenant within its allowance.
+  private var sendsLargePieces: Bool = false
   private var isClosed: Bool = false
 
   package init(of tenant: String, on shard: Shard) {
@@ -34,6 +36,8 @@ package final class QueuePayloads {
     bytes.writing -= entry.writing
     bytes.leaving -= entry.leaving
   }
+
+  package func noteLargeResponse() { sendsLargePieces = true }
 
   /// Follows the effects of the engine's `advance`.
   package func noteAdvance() {
@@ -56,8 +60,11 @@ package final class QueuePayloads {
       count()
       start()
     }
-    let isFirst: Bool = shard.payloads[tenant]?.hasWaitingReads != true
-    if isFirst, shard.node.memory.payloadShare(of: tenant).admitsRead { return begin() }
+    let share: PayloadShare = shard.node.memory.payloadShare(of: tenant)
+    if share.admitsRead, shard.payloads[tenant]?.hasWaitingReads != true {
+      sendsLargePieces = false
+    }
+    if !sendsLargePieces, share.admitsLightRead { return begin() }
     shard.payloads.tenant(tenant).awaitRead(begin)
   }
 

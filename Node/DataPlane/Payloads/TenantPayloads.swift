@@ -32,6 +32,10 @@ final class TenantPayloads {
   private var share: PayloadShare { shard.node.memory.payloadShare(of: name) }
   private var now: Instant { shard.loop.now.monotonic }
 
+  private func share(for meter: PayloadMeter) -> PayloadShare {
+    shard.node.memory.payloadShare(of: name, calling: meter.stream.calledTenant)
+  }
+
   func replace(_ old: PayloadBytes, with new: PayloadBytes) {
     shard.node.memory.replace(old, with: new, of: name)
   }
@@ -49,11 +53,12 @@ final class TenantPayloads {
     let before: PayloadBytes = meter.counted
     meter.measure(at: now)
     guard hasReceived || meter.counted != before || timer == nil else { return }
-    let share: PayloadShare = share
+    let share: PayloadShare = share(for: meter)
     if hasReceived {
       meter.stream.pace(by: share, mayArrive: share.admitsArrivals || meter === favoured)
     }
-    if share.isOverflowing { return scheduleReview(after: .seconds(0)) }
+    // One turn can send a result to hundreds of readers, so this does not wait for the review.
+    if share.isOverflowing { shedLargest() }
     scheduleReview(after: meter.stream.isSlowed ? Self.busyPeriod : Self.calmPeriod)
   }
 
@@ -101,7 +106,11 @@ final class TenantPayloads {
     where now - meter.activeAt > Self.stallTimeout && share.isHeldUp(by: meter.counted) {
       shed(meter, .stalledPayloads(of: name))
     }
-    guard share.isOverflowing else { return }
+    if share.isOverflowing { shedLargest() }
+  }
+
+  private func shedLargest() {
+    for meter in meters { meter.measure(at: now) }
     for meter in meters.sorted(by: { $0.counted.total > $1.counted.total }) {
       guard meter.counted.total > 0, share.isOverflowing else { return }
       shed(meter, .tooManyPayloads(of: name))
@@ -125,7 +134,7 @@ final class TenantPayloads {
     }
     for meter in meters.filter({ $0.stream.isSlowed }).sorted(by: { $0.movedAt < $1.movedAt }) {
       guard meter.stream.call.isOpen else { continue }
-      meter.stream.pace(by: share, mayArrive: freeBytes > 0 || meter === favoured)
+      meter.stream.pace(by: share(for: meter), mayArrive: freeBytes > 0 || meter === favoured)
       if !meter.stream.isSlowed { freeBytes -= Self.burstBytes }
     }
   }

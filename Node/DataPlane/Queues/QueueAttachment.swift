@@ -29,6 +29,8 @@ final class QueueAttachment: TrunkUser {
   private(set) var isWorker: Bool = false
   var isTicked: Bool = false
   private let session: QueueSession
+  /// The queue's tenant, after OPEN.
+  private var tenant: String = ""
   private var way: Way = .unopened
   /// The route at the time of OPEN.
   private var route: QueueRoute?
@@ -58,6 +60,9 @@ final class QueueAttachment: TrunkUser {
   // MARK: requests
 
   func receive(_ request: UnsafeRawBufferPointer) {
+    if request.count >= PayloadMeter.stepBytes {
+      session.noteLargeRequest(request.count, to: tenant)
+    }
     if held.isEmpty, unsafe take(request) { return }
     held.append(unsafe Bytes(request))
     heldBytes += request.count + SessionLimits.messageCost
@@ -153,6 +158,7 @@ final class QueueAttachment: TrunkUser {
     let (name, open) = try unsafe QueueStreams.opening(request)
     let principal: Principal = session.principal
     isWorker = open.worker != 0
+    tenant = name.tenant
     if principal.anonymous { session.assumedTenant = name.tenant }
     try session.bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
     if isWorker { try session.servedSkills?.require(name) }

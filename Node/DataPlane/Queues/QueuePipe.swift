@@ -143,7 +143,8 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver, PayloadStream {
 
   // MARK: PayloadStream
 
-  var payloadTenant: String { client.tenant }
+  var payloadTenant: String { accountName(of: client.tenant) }
+  var calledTenant: String? { nil }
   var payloadBytes: PayloadBytes { PayloadBytes(leaving: call.queuedBytes) }
   var isSlowed: Bool { false }
   var isPaused: Bool { false }

@@ -23,6 +23,8 @@ package class QueueSession: Session {
   final var assumedTenant: String = ""
   /// The bytes of requests that the attachments hold back, or have in their pipes.
   final var heldBytes: Int = 0
+  /// The bytes of large requests since the tenant's share last let the stream be read.
+  private var overrunBytes: Int = 0
   /// The stream is not read because of its tenant's payloads.
   private var isPausedForPayloads: Bool = false
 
@@ -61,17 +63,24 @@ package class QueueSession: Session {
 
   // MARK: payloads
 
-  override var payloadTenant: String { principal.anonymous ? assumedTenant : principal.org }
+  override var payloadTenant: String { principal.anonymous ? assumedTenant : super.payloadTenant }
   override var isSlowed: Bool { isPausedForPayloads }
 
   override var payloadBytes: PayloadBytes {
     PayloadBytes(arriving: call.bufferedBytes, forwarded: heldBytes, leaving: call.queuedBytes)
   }
 
-  /// A pause also holds up renewals and credit, so it waits only for stages that drain without this stream.
+  final func noteLargeRequest(_ bytes: Int, to tenant: String) {
+    overrunBytes += bytes
+    calledTenant = principal.anonymous || tenant == principal.org ? nil : tenant
+  }
+
+  /// A pause also holds up renewals and credit. So it is only for a stream that adds much to the load, and waits only for
+  /// stages that drain without this stream.
   override func pace(by share: PayloadShare, mayArrive: Bool) {
     let isPipeBehind: Bool = canPause && heldBytes > 0 && share.used.forwarded >= share.allowance
-    isPausedForPayloads = share.stopsReading || isPipeBehind
+    if !share.stopsReading { overrunBytes = 0 }
+    isPausedForPayloads = overrunBytes >= Limits.queuePieceBytes / 2 || isPipeBehind
     if isPausedForPayloads { pause(by: Session.mailPause) } else { resume(by: Session.mailPause) }
   }
 

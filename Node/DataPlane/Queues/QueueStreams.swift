@@ -101,6 +101,8 @@ package final class QueueStreams {
   func receive(_ mail: QueueMail) {
     switch mail {
     case .response(let id, let frame): attached[id]?.receiver.receiveResponse(frame)
+    case .largeResponse(let id, let response):
+      attached[id]?.receiver.receiveResponse(response.framed())
     case .end(let id, let fault): remove(id)?.receiver.receiveQueueEnd(fault)
     case .attach, .request, .detach, .heartbeat: shard.queues.receive(mail)
     }

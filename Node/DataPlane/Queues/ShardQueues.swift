@@ -81,6 +81,8 @@ package enum QueueMail: Sendable {
   /// A PING of a session that has workers at the receiving loop.
   case heartbeat(session: UInt64, stamp: UInt64)
   case response(UInt64, Bytes)
+  /// The client's loop encodes it, and counts the bytes at once. Until then all readers of a piece share its bytes.
+  indirect case largeResponse(UInt64, QueueResponse)
   case end(UInt64, Fault)
 }
 

@@ -30,12 +30,13 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
   /// Shards live as long as their node.
   @safe unowned(unsafe) let shard: Shard
   let call: GrpcCall
+  private(set) var calledTenant: String?
   weak var meter: PayloadMeter?
   private let server: SessionServer
   private let peer: NodeID
   private var client: QueueClient
-  /// The number in `QueueStreams` of each attachment.
-  private var clients: [UInt64: UInt64] = [:]
+  /// The number in `QueueStreams` of each attachment, and its queue's tenant.
+  private var clients: [UInt64: (id: UInt64, tenant: String)] = [:]
 
   /// nil: the call is refused.
   init?(_ call: GrpcCall, on shard: Shard, of links: LinkHost) {
@@ -67,12 +68,18 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
 
   private func receive(_ request: UnsafeRawBufferPointer, on number: UInt64) {
     do throws(Fault) {
-      if let id = clients[number] { return try unsafe shard.queueStreams.pass(request, from: id) }
+      if let (id, tenant) = clients[number] {
+        if request.count >= PayloadMeter.stepBytes {
+          calledTenant = tenant == client.tenant ? nil : tenant
+        }
+        return try unsafe shard.queueStreams.pass(request, from: id)
+      }
       guard server.admit(number, beside: clients.count) else { return }
       let (name, open) = try unsafe QueueStreams.opening(request)
       let attachment = Attachment(number: number, isWorker: open.worker != 0, of: self)
       client.roundTrip = shard.roundTrip(to: peer)
-      clients[number] = shard.queueStreams.attach(attachment, to: name, as: client, open)
+      let id: UInt64 = shard.queueStreams.attach(attachment, to: name, as: client, open)
+      clients[number] = (id, name.tenant)
     } catch {
       end(number, error)
     }
@@ -84,7 +91,7 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
   }
 
   private func detach(_ number: UInt64) {
-    if let id = clients.removeValue(forKey: number) { shard.queueStreams.detach(id) }
+    if let id = clients.removeValue(forKey: number)?.id { shard.queueStreams.detach(id) }
   }
 
   private func detachAll() {
@@ -97,7 +104,7 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
 
   // MARK: PayloadStream
 
-  var payloadTenant: String { client.tenant }
+  var payloadTenant: String { accountName(of: client.tenant) }
   var payloadBytes: PayloadBytes { server.payloadBytes }
   var isSlowed: Bool { server.owesAck }
   /// A paused trunk would fill the window of a connection that all tenants share.

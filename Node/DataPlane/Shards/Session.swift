@@ -45,6 +45,7 @@ package class Session: PayloadStream {
   package static let openingPause = 57
   static let farPause = 56
   static let movePause = 55
+  final var calledTenant: String?
   final weak var meter: PayloadMeter?
   /// Bytes of replies in the queue, and how many bytes have left when the last of them is gone.
   private var replies = (bytes: 0, until: 0)
@@ -220,7 +221,7 @@ package class Session: PayloadStream {
 
   // MARK: payloads
 
-  var payloadTenant: String { principal.org }
+  var payloadTenant: String { accountName(of: principal.org) }
   /// The messages for a channel's subscriber are shared with the others, and are not counted.
   var payloadBytes: PayloadBytes { PayloadBytes(arriving: call.bufferedBytes) }
   var isSlowed: Bool { false }
