@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import re
+import secrets
 import sys
 import time
 import urllib.request
@@ -55,7 +56,7 @@ class OneNode:
         return json.loads(self.node.posthouse(*words, "-o", "json").stdout)
 
     def queues(self) -> dict[str, Any]:
-        return {queue["name"].removeprefix("acme/"): queue for queue in self.ask("queue", "ls")}
+        return {queue["queue"].removeprefix("acme/"): queue for queue in self.ask("queue", "ls")}
 
     async def is_unloaded(self) -> bool:
         return await until(lambda: gauge(self.node.metrics(), "queues_loaded") == 0, 60)
@@ -163,6 +164,7 @@ def main() -> int:
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     report = Report("unloaded-skills")
     os.environ["POSTHOUSE_AGENT_LIBRARY"] = Version(pathlib.Path(a.bin).resolve(), ROOT / "python").library
+    os.environ["POSTHOUSE_SKILL_SECRET"] = secrets.token_hex(32)
     if "node" in chosen:
         with Node(a.bin, keep=a.keep) as node:
             asyncio.run(OneNode(report, node, a.skills).run())
