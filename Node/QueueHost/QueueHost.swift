@@ -10,8 +10,8 @@ package import Queue
 /// The queues whose logs are channels of one shard (docs/internals/idle-skills.md). It passes inputs to its parts, and moves
 /// queues into and out of memory.
 package final class QueueHost: ShardQueues, @unchecked Sendable {
-  /// Queues that advance at a turn's end without a look at the clock, and streams that attach, configure or detach at once.
-  /// Further ones go through the planner.
+  /// Queues that advance at a turn's end without a look at the clock, and streams that attach, configure, renew or detach at
+  /// once. Further ones go through the planner.
   private static let directSteps: Int = 8
   private static let directStreamChanges: Int = 32
   static let inboxesFull = Fault(
@@ -199,8 +199,10 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
       loaded.attach(id, of: sender, session: open.worker != 0 ? client.session : 0, to: queue)
       queue.receive(mail, from: id, defers: countStreamChange())
     case .request(let id, let request):
+      // An agent that starts, stalls or drains sends these for all its skills at once.
+      let isChange: Bool = request.kind == .configure || request.kind == .renew
       loaded.queue(of: id)?.receive(
-        mail, from: id, defers: request.kind == .configure && countStreamChange())
+        mail, from: id, defers: isChange && countStreamChange())
     case .detach(let id): loaded.detach(id)?.receive(mail, from: id, defers: countStreamChange())
     case .heartbeat(let session, let stamp): loaded.receiveHeartbeat(session: session, stamp: stamp)
     case .response, .largeResponse, .end: invariantFailure("a queue gets mail for a stream")
