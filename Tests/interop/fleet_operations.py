@@ -25,6 +25,7 @@ from kit.load_meter import LoadReport
 from kit.node import Stubs, arguments, dial, poll
 from kit.prometheus import Scrape
 from kit.relay import Relay
+from kit.usage import cpu_seconds
 from skill_crowd import SKILLS_OF_AGENT, serve
 
 QUEUE = "acme/s0"
@@ -179,9 +180,14 @@ def slowed(node):
     is_over = threading.Event()
 
     def throttle():
-        while not is_over.wait(0.005):
-            with stopped(node.pid):
-                is_over.wait(0.15)
+        with contextlib.suppress(OSError):
+            while not is_over.is_set():
+                # The share is counted in CPU time, so that a busy machine does not starve the node.
+                goal = cpu_seconds(node.pid) + 0.01
+                while cpu_seconds(node.pid) < goal and not is_over.wait(0.002):
+                    pass
+                with stopped(node.pid):
+                    is_over.wait(0.1)
 
     thread = threading.Thread(target=throttle)
     thread.start()
@@ -204,19 +210,25 @@ def changes(report, a, stack):
     BulkJobs(acme, f"s{number}").submit(owner, a.jobs)
     retry = ["retry", queue, "--state", "waiting"]
 
+    def says(what, command, text):
+        line = command.stderr.readline()
+        report.check(what, text in line, line)
+
     def running():
         return [change["change"] for change in relay.ask("queue", "show", queue).get("changes", [])]
 
+    relay.wait_for_replicas()
     with slowed(owner):
         first = start(relay, *retry, *operator)
-        report.check("the command explains Ctrl-C", "even if you interrupt" in first.stderr.readline())
-        report.check("and shows progress", "calls checked" in first.stderr.readline())
+        says("the command explains Ctrl-C", first, "even if you interrupt")
+        says("and shows progress", first, "calls checked")
         first.send_signal(signal.SIGINT)
         first.communicate(timeout=60)
         report.same("the change goes on", running(), ["retry_selected"])
         second = start(relay, *retry, *as_owner(entry, acme))
-        report.check("the skill's owner gets progress too", "even if you interrupt" in second.stderr.readline())
-    report.same("a second run ends with its own count", second.communicate(timeout=600)[0].split()[-1:], [str(a.jobs)])
+        says("the skill's owner gets progress too", second, "even if you interrupt")
+    output, error = second.communicate(timeout=600)
+    report.check("a second run ends with its own count", f"Retried: {a.jobs}" in output, error)
 
     admin = Stubs.admin()
     with dial(f"unix:{entry.admin}") as channel:
