@@ -145,7 +145,9 @@ struct CallTable {
       call[side].cost += piece.cost
     }
     call.entry.bytes = 0
-    if let now { pieces.add(piece.data, bytes: piece.data.count, of: call.entry.sequence, at: now) }
+    guard let now else { return }
+    pieces.add(piece.data, bytes: piece.data.count, of: call.entry.sequence, at: now)
+    pieces.markSpare(call.entry.sequence, bytes: piece.data.count)
   }
 
   private mutating func drop(_ side: Call.Side, of call: Call) {

@@ -249,7 +249,7 @@ extension QueueEngine {
           clients[cursor.client]!.starved.insert(call)
           break
         }
-        guard let piece = cachedPiece(cursor.next, cursor.side, of: call) else {
+        guard let piece = pieceToSend(cursor.next, cursor.side, of: call) else {
           readPieces(from: cursor.next, cursor.side, of: call)
           break
         }

@@ -228,7 +228,7 @@ extension QueueEngine {
     }
     precedence = pageInPredecessor(of: call, at: now)
     guard precedence == .none else { return precedence == .pagedIn }
-    guard let piece = cachedPiece(0, .input, of: call) else {
+    guard let piece = pieceToSend(0, .input, of: call) else {
       readRequest(of: call)
       return false
     }

@@ -4,10 +4,14 @@ import Base
 struct EntryCache<Value> {
   /// The bytes that an entry takes beside its contents.
   private static var overhead: Int { 96 }
+  /// A smaller entry is not worth a second read.
+  private static var leastSpareBytes: Int { 2 << 10 }
 
   private var values: [UInt64: (value: Value, bytes: Int)] = [:]
   /// The oldest first. A removed entry stays here until its time is over.
   private var order = Fifo<(sequence: UInt64, since: Instant)>()
+  /// The large entries among `values` that nobody waits for.
+  private var spare: Set<UInt64> = []
   private(set) var bytes = 0
 
   var isEmpty: Bool { order.isEmpty }
@@ -21,7 +25,18 @@ struct EntryCache<Value> {
   }
 
   mutating func remove(_ sequence: UInt64) {
-    if let old = values.removeValue(forKey: sequence) { bytes -= old.bytes + Self.overhead }
+    guard let old = values.removeValue(forKey: sequence) else { return }
+    bytes -= old.bytes + Self.overhead
+    if old.bytes >= Self.leastSpareBytes { spare.remove(sequence) }
+  }
+
+  /// Notes that an entry of this size was written or sent. One that was only read must stay, or it would be read for ever.
+  mutating func markSpare(_ sequence: UInt64, bytes size: Int) {
+    if size >= Self.leastSpareBytes { spare.insert(sequence) }
+  }
+
+  mutating func evictSpare(committed: UInt64) {
+    for sequence in spare where sequence < committed { remove(sequence) }
   }
 
   /// Drops the oldest entries. One that is not committed stays, as it could not be read again.

@@ -12,6 +12,13 @@ extension QueueEngine {
       index: UInt32(index), data: data, last: isComplete && index == call[side].count - 1)
   }
 
+  /// The same for a piece that is about to be sent.
+  mutating func pieceToSend(_ index: Int, _ side: Call.Side, of call: Call) -> QueuePiece? {
+    guard let piece = cachedPiece(index, side, of: call) else { return nil }
+    table.pieces.markSpare(call.sequence(ofPiece: index, side), bytes: piece.data.count)
+    return piece
+  }
+
   /// Reads a piece for a cursor, with the call's next pieces and no other entry.
   mutating func readPieces(from index: Int, _ side: Call.Side, of call: Call) {
     let committed = table.log.committed
@@ -90,6 +97,8 @@ extension QueueEngine {
   mutating func beginReadsAndEvict(at now: Now) {
     while let read = reads.next() { effects.append(.read(read)) }
     let committed = table.log.committed
+    // Even small caches add up when a tenant has many queues.
+    if memory != .enough { table.pieces.evictSpare(committed: committed) }
     table.pieces.evict(downTo: pieceCacheBytes, committed: committed, at: now.monotonic)
     table.pages.cache.evict(downTo: PageTable.cacheBytes, committed: committed, at: now.monotonic)
   }
