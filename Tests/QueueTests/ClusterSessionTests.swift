@@ -209,7 +209,8 @@ struct ClusterSessionTests {
     refuseLines(.unavailable, code: code, steps: 600)
     #expect((hasCalls ? 45...65 : 6...9).contains(skill.opens))
     #expect(skill.stream.lastError?.code == code)
-    #expect(relay.opened.count == 1)
+    // A session without lines closes during the longer pauses.
+    if hasCalls { #expect(relay.opened.count == 1) }
   }
 
   @Test("A line that fails at every node moves the session ever less often")

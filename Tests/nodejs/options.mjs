@@ -141,7 +141,7 @@ test("the relay refuses a job that is far beyond maxInput", async () => {
 test("an unused skill is deleted after idleLifeMs", async () => {
   const { worker, caller, skill } = await served((call) => call.input, { idleLifeMs: 1000 });
   assert.throws(() => worker.skill(own("never"), () => 1, { idleLifeMs: 0 }), /idleLifeMs/);
-  const isListed = async () => (await caller.search(skill)).some(({ name }) => name.endsWith(skill));
+  const isListed = async () => (await caller.discover(skill)).length > 0;
   await until(isListed);
   await worker.close();
   await until(async () => !(await isListed()));
