@@ -93,16 +93,16 @@ import Testing
     #expect(pages.reduce(0) { $0 + $1.ends.count } < 450)
   }
 
-  @Test("of a partner runs once the partner is admitted again") mutating func partner() throws {
-    queue.config.callers = ["globex@far"]
+  @Test("of another tenant runs once that tenant is admitted again") mutating func guest() throws {
+    queue.config.callers = ["globex"]
     queue.configure()
-    queue.rig.attach(4, "globex@far")
+    queue.rig.attach(4, "globex")
     queue.submit(50, from: 4)
     queue.config.callers = []
     queue.configure()
     try queue.failOver()
     #expect(queue.run() == [])
-    queue.config.callers = ["globex@far"]
+    queue.config.callers = ["globex"]
     queue.configure()
     #expect(queue.run() == Array(0..<50))
   }

@@ -54,6 +54,7 @@ struct QueueEngineTests {
     rig.configure(callers: [])
     #expect(rig.closed[4] == .forbidden && rig.engine.facts(at: rig.now).waiting == 1)
     rig.engine.dismissTenants(where: { $0 == "globex" }, at: rig.now)
+    rig.settle()
     #expect(rig.engine.facts(at: rig.now).waiting == 0)
   }
 
