@@ -28,8 +28,23 @@ package final class CatalogueApi: Sendable {
     on loop: EventLoop, encode: @escaping @Sendable (CataloguePage) -> [UInt8],
     _ reply: @escaping Reply
   ) {
-    run(for: caller, on: loop, reply) { [host] viewer, finish throws(Fault) in
-      finish(.success(encode(try host.index.search(query(), by: viewer))))
+    run(for: caller, on: loop, reply) { [self] viewer, finish throws(Fault) in
+      advance(try host.index.begin(query(), by: viewer), for: viewer) { finish($0.map(encode)) }
+    }
+  }
+
+  /// Does a slice of a search in the tenant's turn, and leaves the rest to its next turn.
+  private func advance(
+    _ search: SearchRun, for viewer: Viewer,
+    _ done: @escaping (Result<CataloguePage, Fault>) -> Void
+  ) {
+    var rest: SearchRun = search
+    do throws(Fault) {
+      if let page = try host.index.advance(&rest) { return done(.success(page)) }
+      turns.value.resume(
+        { [unowned self] in advance(rest, for: viewer, done) }, of: viewer.tenant ?? "")
+    } catch {
+      done(.failure(error))
     }
   }
 

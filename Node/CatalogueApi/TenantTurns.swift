@@ -20,6 +20,12 @@ struct TenantTurns<Work> {
     lines[tenant, default: Fifo()].append(work)
   }
 
+  /// Adds the rest of the work that `next` has just returned. It precedes the tenant's other work.
+  mutating func resume(_ work: Work, of tenant: String) {
+    if lines[tenant] == nil { order.append(tenant) }
+    lines[tenant] = Fifo([work] + Array(lines[tenant] ?? Fifo()))
+  }
+
   mutating func next() -> Work? {
     guard let tenant = order.pop() else { return nil }
     let work = lines[tenant]?.pop()

@@ -16,8 +16,8 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
 
   /// The pause between steps while there is work. The changes of one pause are gossiped together.
   private static let stepInterval = Interval.milliseconds(25)
-  /// A turn ends with the report or the change of the index that brings the items' costs to this sum, after 1 to 5 ms.
-  private static let sliceBytes: Int = 96 << 10
+  /// A turn ends with the report or the change of the index that brings the items' costs to this sum, after about 3 ms.
+  private static let sliceBytes: Int = 32 << 10
   /// The cost of a report or a change beyond its items.
   private static let changeBytes: Int = 256
   /// So many waiting reports make the catalogue busy. They have 40 KiB each at most.

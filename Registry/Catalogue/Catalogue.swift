@@ -37,6 +37,8 @@ public struct Catalogue: Sendable {
   private var items: NameMap<StoredItem>
   private var dropped: DroppedItems
   private var changes: [String] = []
+  /// Names whose records have changed, and whose items have yet to follow.
+  private var unapplied: [String] = []
   private var disputes: Disputes
   /// Names whose owner is still to be looked up, and the pass over `items` that looks up all.
   private var unchecked: [String] = []
@@ -91,7 +93,7 @@ public struct Catalogue: Sendable {
   /// False: one tick a second is enough.
   public var hasWork: Bool {
     !unchecked.isEmpty || !orphans.isEmpty || !disputes.isEmpty || !dropped.isEmpty
-      || !ownerSweep.isFinished || !excessSweep.isFinished
+      || !ownerSweep.isFinished || !excessSweep.isFinished || !unapplied.isEmpty
   }
 
   /// A skill as callers see it, with its small schemas.
@@ -170,8 +172,8 @@ public struct Catalogue: Sendable {
   /// Returns the skills to ask about: orphans, and those for whose records there is space again. The answer is `claim` or
   /// `remove`; without one, the question is repeated. The work does not grow with the catalogue.
   public mutating func receiveTick(at now: Now, owner: (String) -> Owner) -> [String] {
-    let batch = Array(unchecked.suffix(Self.batchNames))
-    if batch.count == unchecked.count { unchecked = [] } else { unchecked.removeLast(batch.count) }
+    for name in Self.takeBatch(of: &unapplied) { applyRecord(name, at: now) }
+    let batch: [String] = Self.takeBatch(of: &unchecked)
     for name in batch + ownerSweep.next(Self.batchNames, of: items) { lookUp(name, owner, at: now) }
     for name in excessSweep.next(Self.batchNames, of: claims) { cutIfExcessive(name, at: now) }
     for name in dropped.expired(among: Self.batchNames, at: now.monotonic) { show(name, nil) }
@@ -185,6 +187,12 @@ public struct Catalogue: Sendable {
     }
     let candidates: [String] = orphanSweep.nextInCycle(Self.batchNames, of: orphans)
     return candidates.filter { lookUp($0, owner, at: now) } + reviewBudget()
+  }
+
+  private static func takeBatch(of names: inout [String]) -> [String] {
+    if names.count <= batchNames { return exchange(&names, with: []) }
+    defer { names.removeLast(batchNames) }
+    return Array(names.suffix(batchNames))
   }
 
   // MARK: orphans
@@ -320,7 +328,9 @@ public struct Catalogue: Sendable {
 
   private mutating func applyRecords(at now: Now) {
     while case let names = registry.takeChangedDocuments(), !names.isEmpty {
-      for name in names { applyRecord(name, at: now) }
+      // More than a page changes only when all records of a node are dropped, and those precede the page.
+      unapplied += names.dropLast(Limits.gossipPageRecords)
+      for name in names.suffix(Limits.gossipPageRecords) { applyRecord(name, at: now) }
     }
   }
 

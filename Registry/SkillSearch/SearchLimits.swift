@@ -20,6 +20,8 @@ public enum SearchLimits {
   public static let hits = 100
   /// A page ends once its entries have this many bytes, well below gRPC's usual 4 MiB.
   public static let pageBytes = 512 << 10
+  /// Names that one slice of a search reads, in about 2 ms.
+  public static let sliceNames: Int = 4_096
   /// Words whose stems are cached. A full cache is emptied.
   static let cachedStems = 32 << 10
   /// A longer word is stemmed each time.

@@ -17,6 +17,9 @@ public struct SkillSearch: Sendable {
   private var sketches: [NameSketch] = []
   /// The hash of each name without its tenant and cluster, which namesakes share.
   private var skillHashes: [UInt64] = []
+  /// By number: the value of `lastSerial` with which it was assigned, or `Int.max` while it is free.
+  private var serials: [Int] = []
+  private var lastSerial: Int = 0
   private var freeNumbers: [Int] = []
   private var labels = PostingLists<Label>()
   private var words = WordIndex()
@@ -52,6 +55,7 @@ public struct SkillSearch: Sendable {
     guard let number = numbers.remove(name) else { return }
     replace(number, with: nil)
     names[number] = ""
+    serials[number] = .max
     freeNumbers.append(number)
     invariant(count > 0 || labels.isEmpty && words.isEmpty, "an empty index has no postings")
   }
@@ -64,7 +68,10 @@ public struct SkillSearch: Sendable {
       names.append("")
       sketches.append(NameSketch([]))
       skillHashes.append(0)
+      serials.append(0)
     }
+    lastSerial += 1
+    serials[number] = lastSerial
     numbers[name] = number
     names[number] = name
     sketches[number] = NameSketch(name.utf8)
@@ -107,12 +114,26 @@ public struct SkillSearch: Sendable {
       !viewer.denyingLabels.contains(where: { labels.contains(number, under: $0) }),
       viewer.reach.map({ $0.tenants.contains(name.tenant) || $0.names.contains(text) }) ?? true
     else { throw Fault(.notFound, "no skill \(text) is listed for this caller") }
-    return show(text, to: viewer)
+    guard var entry = items[number]?.decoded().entry else {
+      invariantFailure("a result has an entry")
+    }
+    // Only a skill's own tenant learns who else may call it.
+    if let tenant = viewer.tenant, tenant != name.tenant { entry.callers = [] }
+    return entry
   }
 
   /// Takes time linear in the catalogue and in the postings of the query's terms. Throws `bad_request` and `too_large`.
   public mutating func search(_ query: CatalogueQuery, by viewer: Viewer) throws(Fault)
     -> CataloguePage
+  {
+    var run: SearchRun = try begin(query, by: viewer)
+    while true {
+      if let page = try advance(&run) { return page }
+    }
+  }
+
+  /// Begins a search that `advance` finishes. The index may change meanwhile. Throws as `search` does.
+  public mutating func begin(_ query: CatalogueQuery, by viewer: Viewer) throws(Fault) -> SearchRun
   {
     try query.check()
     let terms = analyzer.terms(ofQuery: query.words)
@@ -121,20 +142,44 @@ public struct SkillSearch: Sendable {
     let statistics = token?.statistics ?? words.statistics(of: terms, among: selection)
     if !query.tenant.isEmpty { selection.keep([labels[.tenant(query.tenant)]]) }
     for (key, value) in query.tags { selection.keep([labels[.tag(key, value)]]) }
-    let scores = words.scores(for: terms, statistics)
-    let ranks = rank(selection, by: scores, for: query, viewer, after: token?.cursor(for: viewer))
+    let ownSkills = viewer.tenant.map { labels[.tenant($0)] } ?? []
+    let partners = Set(query.trusted).filter { $0 != viewer.tenant }.flatMap { name in
+      numbers[name].map { [Posting(number: $0)] } ?? labels[.tenant(name)]
+    }
+    let pattern = query.pattern.isEmpty ? nil : SkillPattern(query.pattern)
+    let plainScores: [Float] = words.scores(for: terms, statistics)
+    let scores = raising(ownSkills, toNamesakesAmong: partners, in: plainScores) {
+      selection.contains($0) && pattern?.matches(names[$0]) != false
+    }
+    return SearchRun(
+      query: query, viewer: viewer, statistics: statistics, pattern: pattern, selection: selection,
+      own: Selection(capacity: items.count, [ownSkills]),
+      trusted: Selection(capacity: items.count, [ownSkills, partners]), scores: scores,
+      serial: lastSerial,
+      ranking: Ranking(first: query.pageSize + 1, after: token?.cursor(for: viewer)))
+  }
 
+  /// Does one slice of a search, which reads up to `limit` names. Returns nil while more is left.
+  public mutating func advance(_ run: inout SearchRun, names limit: Int = SearchLimits.sliceNames)
+    throws(Fault) -> CataloguePage?
+  {
+    rank(&run, names: limit)
+    if run.nextNumber < run.scores.count { return nil }
+    let ranks: [Rank] = run.ranking.sorted()
     var page = CataloguePage()
     var bytes = 0
-    for rank in ranks.prefix(query.pageSize) where bytes < SearchLimits.pageBytes {
-      let entry = show(rank.name, to: viewer)
+    for rank in ranks.prefix(run.query.pageSize) where bytes < SearchLimits.pageBytes {
+      guard let entry = try? entry(rank.name, for: run.viewer) else {
+        // The viewer has lost a result between two slices. In one piece, the search is sure to end.
+        return try search(run.query, by: run.viewer)
+      }
       bytes += entry.encodedSize
       page.hits.append(CatalogueHit(entry: entry, score: Double(rank.score)))
     }
     if page.hits.count < ranks.count {
       let last = ranks[page.hits.count - 1]
-      let next = PageToken(last: (last.grade, last.name), statistics: statistics)
-      page.nextPageToken = next.text(for: query)
+      let next = PageToken(last: (last.grade, last.name), statistics: run.statistics)
+      page.nextPageToken = next.text(for: run.query)
     }
     return page
   }
@@ -149,36 +194,30 @@ public struct SkillSearch: Sendable {
     return visible
   }
 
-  /// Returns a page and one rank more, which tells whether another page follows.
-  private func rank(
-    _ selection: Selection, by scores: [Float], for query: CatalogueQuery, _ viewer: Viewer,
-    after cursor: Rank?
-  ) -> [Rank] {
-    let ownSkills = viewer.tenant.map { labels[.tenant($0)] } ?? []
-    let partners = Set(query.trusted).flatMap { name in
-      numbers[name].map { [Posting(number: $0)] } ?? labels[.tenant(name)]
-    }
-    let own = Selection(capacity: items.count, [ownSkills])
-    let trusted = Selection(capacity: items.count, [ownSkills, partners])
-    let pattern = query.pattern.isEmpty ? nil : SkillPattern(query.pattern)
-    let scores = raising(ownSkills, toNamesakesAmong: partners, in: scores) {
-      selection.contains($0) && pattern?.matches(names[$0]) != false
-    }
-    let pairs: UInt64 = pattern?.parts.reduce(0) { $0 | NameSketch($1).pairs } ?? 0
-    let lowestScore: Float = query.hasWords ? .leastNormalMagnitude : 0
-    var ranking = Ranking(first: query.pageSize + 1, after: cursor)
-    for number in names.indices {
-      let isOwn = own.contains(number)
-      let grade = Rank.grade(isTrusted: trusted.contains(number), score: scores[number])
+  private func rank(_ run: inout SearchRun, names limit: Int) {
+    let fixed: SearchRun = run
+    let pairs: UInt64 = fixed.pattern?.parts.reduce(0) { $0 | NameSketch($1).pairs } ?? 0
+    let lowestScore: Float = fixed.query.hasWords ? .leastNormalMagnitude : 0
+    var ranking: Ranking = fixed.ranking
+    var namesRead: Int = 0
+    run.nextNumber = fixed.scores.count
+    for number in fixed.nextNumber..<fixed.scores.count {
+      let isOwn = fixed.own.contains(number)
+      let grade = Rank.grade(isTrusted: fixed.trusted.contains(number), score: fixed.scores[number])
       let sketch = sketches[number]
       guard ranking.keys.contains(Rank.key(grade: grade, isOwn: isOwn, sketch)),
-        sketch.pairs & pairs == pairs,
-        scores[number] >= lowestScore, selection.contains(number)
+        sketch.pairs & pairs == pairs, fixed.scores[number] >= lowestScore,
+        fixed.selection.contains(number), serials[number] <= fixed.serial
       else { continue }
       let rank = Rank(grade: grade, isOwn: isOwn, name: names[number])
-      if ranking.accepts(rank), pattern?.matches(rank.name) != false { ranking.insert(rank) }
+      if ranking.accepts(rank), fixed.pattern?.matches(rank.name) != false { ranking.insert(rank) }
+      namesRead += 1
+      if namesRead == limit {
+        run.nextNumber = number + 1
+        break
+      }
     }
-    return ranking.sorted()
+    run.ranking = ranking
   }
 
   /// Gives each own match the score of its best namesake among the results, if that is higher. The own skill wins the tie.
@@ -188,7 +227,11 @@ public struct SkillSearch: Sendable {
   ) -> [Float] {
     if partners.isEmpty { return scores }
     var matches: [UInt64: Int] = [:]
-    for skill in own where scores[skill.number] > 0 {
+    // The table is as small as the smaller side.
+    let wanted: Set<UInt64>? =
+      partners.count < own.count ? Set(partners.map { skillHashes[$0.number] }) : nil
+    for skill in own
+    where scores[skill.number] > 0 && wanted?.contains(skillHashes[skill.number]) != false {
       matches[skillHashes[skill.number]] = skill.number
     }
     var scores = scores
@@ -199,13 +242,6 @@ public struct SkillSearch: Sendable {
       scores[match] = max(scores[match], scores[partner.number])
     }
     return scores
-  }
-
-  /// Only a skill's own tenant learns who else may call it.
-  private func show(_ name: String, to viewer: Viewer) -> CatalogueEntry {
-    guard var entry = item(name)?.entry else { invariantFailure("a result has an entry") }
-    if let tenant = viewer.tenant, tenant != SkillName(name)?.tenant { entry.callers = [] }
-    return entry
   }
 }
 

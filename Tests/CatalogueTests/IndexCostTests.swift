@@ -34,6 +34,22 @@ import Testing
     #expect(surcharge(SkillRecord(tags: ["k": "v"]), callers: ["t"]) == plain + 2 * 160 + 3)
   }
 
+  @Test(
+    "A search in slices shows no skill that was removed, hidden or added meanwhile",
+    arguments: [false, true])
+  func slices(losesResult: Bool) throws {
+    var skills = SearchFixture()
+    for number in 0..<5 { skills.put("bob/s\(number)", "weather", callers: ["*"]) }
+    var run = try skills.index.begin(CatalogueQuery(words: "weather"), by: SearchFixture.acme)
+    #expect(try skills.index.advance(&run, names: 2) == nil)
+    skills.index.remove("bob/s2")
+    skills.index.remove("bob/s3")
+    skills.put("acme/unrelated")
+    if losesResult { skills.put("bob/s0", "weather") }
+    let names = try skills.index.advance(&run)?.hits.map(\.entry?.name)
+    #expect(names == (losesResult ? ["bob/s1", "bob/s4"] : ["bob/s0", "bob/s1", "bob/s4"]))
+  }
+
   @Test("A long posting list stays sorted through changes in any order")
   func longList() {
     var lists = PostingLists<Int>()

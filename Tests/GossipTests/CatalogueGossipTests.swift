@@ -171,6 +171,18 @@ struct CatalogueGossipTests {
     #expect(a.registry.record(of: "t/s")?.body.base == a.storedItem("t/s")?.bytes.base)
   }
 
+  @Test("All items of a node that restarts empty expire, also beyond a page of gossip")
+  func manyDropped() {
+    var a = node("a")
+    var b = node("b")
+    for number in 0..<2_500 { a.claim(item("t/s\(number)"), at: at(0)) }
+    for _ in 0..<2 { copy(from: a, to: &b, at: at(0)) }
+    copy(from: Catalogue(origin: "a", seed: 2, at: at(1)), to: &b, at: at(1))
+    #expect(b.count == 2_500)
+    for second: Int64 in 1...30 { _ = b.receiveTick(at: at(second)) { _ in .anotherNode } }
+    #expect(b.count == 0 && b.bytes == 0 && !b.hasWork)
+  }
+
   @Test("A tick handles a bounded number of orphans, and each has its turn")
   func manyOrphans() {
     var a = node("a")

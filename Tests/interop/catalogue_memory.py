@@ -12,8 +12,10 @@ from kit.catalogue_client import CatalogueClient
 from kit.node import Node, Report, arguments, dial, poll
 
 LIMIT_MIB = 128
-WORDY_SKILLS = 700
-SCHEMA_SKILLS = 40
+# With its index, each counts as 69 kB. A tenant has space for about 365.
+WORDY_SKILLS = 380
+EXAMPLES = ["." * 2_000] * 14
+SCHEMA_SKILLS = 24
 
 
 def unique_words(number: int) -> str:
@@ -42,11 +44,15 @@ def has_schemas(client: CatalogueClient) -> bool:
 
 
 def fill(report: Report, node: Node, acme: CatalogueClient, bob: CatalogueClient) -> None:
+    def publish(number: int) -> None:
+        acme.publish(f"acme/s{number}", description=unique_words(number), examples=EXAMPLES)
+
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda n: acme.publish(f"acme/s{n}", description=unique_words(n)), range(WORDY_SKILLS)))
+        list(pool.map(publish, range(WORDY_SKILLS)))
         list(pool.map(lambda n: bob.publish(f"bob/s{n}", schema=schema(n)), range(SCHEMA_SKILLS)))
-    report.check("every skill is listed", poll(30, lambda: metric(node, "skills") == WORDY_SKILLS + SCHEMA_SKILLS))
-    report.check("`check` names the tenant whose records do not fit", poll(10, lambda: warns(node)))
+    is_listed = poll(60, lambda: metric(node, "skills") == WORDY_SKILLS + SCHEMA_SKILLS, 0.5)
+    report.check("every skill is listed", is_listed, metric(node, "skills"))
+    report.check("`check` names the tenant whose records do not fit", poll(10, lambda: warns(node), 0.5))
     last = f"acme/s{WORDY_SKILLS - 1}"
     report.check("its last skill has no record", not acme.describe(last).entry.HasField("signed"))
     report.check("and can be called", acme.may_call(last))
@@ -54,7 +60,7 @@ def fill(report: Report, node: Node, acme: CatalogueClient, bob: CatalogueClient
     report.check("the node is within its limit", anonymous_mib(node) < LIMIT_MIB, f"{anonymous_mib(node)} MiB")
 
     with ThreadPoolExecutor(4) as pool:
-        numbers = range(int(metric(node, "over_limit_skills")) + 20)
+        numbers = range(int(metric(node, "over_limit_skills")) + 3)
         list(pool.map(lambda n: node.posthouse("queue", "delete", f"acme/s{n}", "--yes"), numbers))
     report.check("deleting queues ends the warning", poll(60, lambda: not warns(node), 0.5))
     report.check("and lists the last record", acme.names(words=unique_words(WORDY_SKILLS - 1)[:20])[:1] == [last])
