@@ -169,13 +169,16 @@ final class HostedQueue: @unchecked Sendable {
 
   /// `defers`: the turn has had enough mail of this kind.
   func receive(_ mail: QueueMail, from client: UInt64, defers: Bool = false) {
+    // A client that outruns the planner is slowed by the loop itself, and not refused.
+    let mustDrain: Bool =
+      hasMail && (inbox.isLong || host.inboxes.isHalfFull(for: tenant(of: client)))
+    if mustDrain { for mail in inbox.nextBatch() { deliver(mail) } }
     if isServing, inbox.isEmpty, !defers {
       if !isMarked { updateSpace() }
       deliver(mail)
       return mark()
     }
-    // A client that detaches has left the list.
-    let sender: TenantID = clients[client] ?? .none
+    let sender: TenantID = tenant(of: client)
     if case .request = mail, host.inboxes.isFull(for: sender) {
       host.loaded.refuse(client, QueueHost.inboxesFull)
       inbox.append(.detach(client), from: sender)
@@ -184,6 +187,9 @@ final class HostedQueue: @unchecked Sendable {
     }
     if isServing { mark() }
   }
+
+  /// A client that detaches has left the list.
+  func tenant(of client: UInt64) -> TenantID { clients[client] ?? .none }
 
   private func deliver(_ mail: QueueMail) {
     switch mail {

@@ -14,6 +14,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// once. Further ones go through the planner.
   private static let directSteps: Int = 8
   private static let directStreamChanges: Int = 32
+  /// The same for all requests of a turn, while several tenants have traffic.
+  private static let directRequests: Int = 16
   static let inboxesFull = Fault(
     .unavailable, "too many requests wait for queues that are being loaded")
 
@@ -32,6 +34,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   var views: QueueViews { QueueViews(host: self, loop: shard.loop) }
   private var marked: [HostedQueue] = []
   private var streamChanges: Int = 0
+  private var requests: Int = 0
   /// The shard's published messages at the last look, plus the queues' entries since. Any more are the traffic of channels.
   private var knownMessages: Int = 0
 
@@ -201,8 +204,9 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     case .request(let id, let request):
       // An agent that starts, stalls or drains sends these for all its skills at once.
       let isChange: Bool = request.kind == .configure || request.kind == .renew
-      loaded.queue(of: id)?.receive(
-        mail, from: id, defers: isChange && countStreamChange())
+      guard let queue = loaded.queue(of: id) else { return }
+      let defers: Bool = isChange ? countStreamChange() : countRequest(from: id, to: queue)
+      queue.receive(mail, from: id, defers: defers)
     case .detach(let id): loaded.detach(id)?.receive(mail, from: id, defers: countStreamChange())
     case .heartbeat(let session, let stamp): loaded.receiveHeartbeat(session: session, stamp: stamp)
     case .response, .largeResponse, .end: invariantFailure("a queue gets mail for a stream")
@@ -213,6 +217,13 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   private func countStreamChange() -> Bool {
     streamChanges += 1
     return streamChanges > Self.directStreamChanges
+  }
+
+  /// Returns whether the request must wait for the planner, so that one tenant's burst does not fill the turn.
+  private func countRequest(from client: UInt64, to queue: HostedQueue) -> Bool {
+    requests += 1
+    return requests > Self.directRequests && planner.hasTraffic(beside: queue.record.tenant)
+      && !inboxes.isHalfFull(for: queue.tenant(of: client))
   }
 
   private func refusal(
@@ -245,6 +256,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
 
   package func endTurn() {
     streamChanges = 0
+    requests = 0
     if audit.isDue {
       audit.look()
       let published: Int = shard.counts.published

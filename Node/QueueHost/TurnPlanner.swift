@@ -30,6 +30,10 @@ final class TurnPlanner {
     traffic.recent.change { $0.note(tenant, at: loop.now.monotonic) }
   }
 
+  func hasTraffic(beside tenant: TenantID) -> Bool {
+    traffic.recent.value.hasOthers(than: tenant, at: loop.now.monotonic)
+  }
+
   func endTurn() {
     if plan.isEmpty { return }
     let recent: RecentTraffic = traffic.recent.value

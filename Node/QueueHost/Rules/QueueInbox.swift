@@ -20,6 +20,8 @@ final class InboxLedger {
 
   func isFull(for sender: TenantID) -> Bool { bytes[sender] ?? 0 >= limitBytes }
 
+  func isHalfFull(for sender: TenantID) -> Bool { bytes[sender] ?? 0 >= limitBytes / 2 }
+
   fileprivate func add(_ change: Int, for sender: TenantID) {
     let sum: Int = bytes[sender, default: 0] + change
     bytes[sender] = sum == 0 ? nil : sum
@@ -31,30 +33,38 @@ struct QueueInbox {
   /// An attachment may bring an engine into memory. That of a guest counts against another tenant's share, so it costs more.
   private static let attachBytes: Int = 4 << 10
   private static let guestAttachBytes: Int = 32 << 10
-  /// The cost of the mail that one job takes: up to 256 small requests.
+  /// The cost and the number of the mails that one job takes.
   private static let batchBytes: Int = 64 << 10
+  private static let batchCount: Int = 16
+  /// The cost from which a backlog of mail would delay the renewals in it.
+  private static let longBytes: Int = 2 << 20
 
   private let ledger: InboxLedger
   private var mails = Fifo<(mail: QueueMail, sender: TenantID)>()
+  private var waitingBytes: Int = 0
 
   init(_ ledger: InboxLedger) { self.ledger = ledger }
 
   var isEmpty: Bool { mails.isEmpty }
+  var isLong: Bool { waitingBytes >= Self.longBytes }
 
   mutating func append(_ mail: QueueMail, from sender: TenantID) {
     mails.append((mail, sender))
-    ledger.add(Self.cost(of: mail), for: sender)
+    let cost: Int = Self.cost(of: mail)
+    waitingBytes += cost
+    ledger.add(cost, for: sender)
   }
 
   mutating func nextBatch() -> [QueueMail] {
     var batch: [QueueMail] = []
     var bytes: Int = 0
-    while bytes < Self.batchBytes, let (mail, sender) = mails.pop() {
+    while bytes < Self.batchBytes, batch.count < Self.batchCount, let (mail, sender) = mails.pop() {
       let cost: Int = Self.cost(of: mail)
       ledger.add(-cost, for: sender)
       bytes += cost
       batch.append(mail)
     }
+    waitingBytes -= bytes
     if isEmpty { mails = Fifo() }
     return batch
   }
