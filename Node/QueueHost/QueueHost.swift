@@ -14,8 +14,6 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// once. Further ones go through the planner.
   private static let directSteps: Int = 8
   private static let directStreamChanges: Int = 32
-  /// The same for all requests of a turn, while several tenants have traffic.
-  private static let directRequests: Int = 16
   static let inboxesFull = Fault(
     .unavailable, "too many requests wait for queues that are being loaded")
 
@@ -34,7 +32,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   var views: QueueViews { QueueViews(host: self, loop: shard.loop) }
   private var marked: [HostedQueue] = []
   private var streamChanges: Int = 0
-  private var requests: Int = 0
+  private var bursts = Bursts()
   /// The shard's published messages at the last look, plus the queues' entries since. Any more are the traffic of channels.
   private var knownMessages: Int = 0
 
@@ -221,9 +219,13 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
 
   /// Returns whether the request must wait for the planner, so that one tenant's burst does not fill the turn.
   private func countRequest(from client: UInt64, to queue: HostedQueue) -> Bool {
-    requests += 1
-    return requests > Self.directRequests && planner.hasTraffic(beside: queue.record.tenant)
-      && !inboxes.isHalfFull(for: queue.tenant(of: client))
+    let tenant: TenantID = queue.record.tenant
+    guard planner.hasTraffic(beside: tenant) else { return false }
+    if bursts.count(requestOf: tenant, at: shard.loop.now.monotonic) {
+      return !inboxes.isHalfFull(for: queue.tenant(of: client))
+    }
+    if !bursts.isBursting(tenant) { planner.giveWay() }
+    return false
   }
 
   private func refusal(
@@ -251,12 +253,13 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   func planStep(of queue: HostedQueue) {
     loaded.wake(queue)
     if marked.count < Self.directSteps, !queue.hasMail { return marked.append(queue) }
-    planner.add(.awaited, of: queue.record.tenant, queue.step)
+    let tenant: TenantID = queue.record.tenant
+    planner.add(bursts.isBursting(tenant) ? .burst : .awaited, of: tenant, queue.step)
   }
 
   package func endTurn() {
     streamChanges = 0
-    requests = 0
+    bursts.endTurn(at: shard.loop.now.monotonic)
     if audit.isDue {
       audit.look()
       let published: Int = shard.counts.published

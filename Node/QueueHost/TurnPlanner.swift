@@ -7,7 +7,8 @@ final class TurnPlanner {
   private let loop: EventLoop
   private let traffic: QueueTraffic
   private var plan = TurnPlan<() -> Void>()
-  private var isWakePlanned: Bool = false
+  private var wakesAt: Instant = .distantFuture
+  private lazy var alarm = LoopAlarm(on: loop) { [weak self] in self?.wakesAt = .distantFuture }
 
   init(on loop: EventLoop, traffic: QueueTraffic) {
     self.loop = loop
@@ -15,7 +16,7 @@ final class TurnPlanner {
   }
 
   /// The next turn must come at once: to run a job, or to plan the end of a pause.
-  var hasWork: Bool { plan.nextStart.map { $0 <= loop.now.monotonic || !isWakePlanned } ?? false }
+  var hasWork: Bool { plan.nextStart.map { $0 <= loop.now.monotonic || $0 < wakesAt } ?? false }
 
   func add(_ kind: Kind, of tenant: TenantID = .none, _ job: @escaping () -> Void) {
     plan.add(job, kind, of: tenant)
@@ -34,6 +35,8 @@ final class TurnPlanner {
     traffic.recent.value.hasOthers(than: tenant, at: loop.now.monotonic)
   }
 
+  func giveWay() { plan.giveWay(at: Timestamp.monotonic()) }
+
   func endTurn() {
     if plan.isEmpty { return }
     let recent: RecentTraffic = traffic.recent.value
@@ -47,13 +50,9 @@ final class TurnPlanner {
     }
     if contended.nanoseconds > 0 { plan.pause(after: contended, at: now) }
     if let start = plan.nextStart, start > loop.now.monotonic {
-      wakeLoop(after: start - loop.now.monotonic)
+      wakesAt = min(wakesAt, start)
+      alarm.set(by: start)
     }
-  }
-
-  private func wakeLoop(after delay: Interval) {
-    if exchange(&isWakePlanned, with: true) { return }
-    loop.schedule(after: delay) { [self] in isWakePlanned = false }
   }
 }
 

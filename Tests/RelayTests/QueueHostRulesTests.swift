@@ -106,6 +106,29 @@ import Testing
     #expect(batch.count == 1 && !ledger.isFull(for: acme))
   }
 
+  @Test("Only the tenant with many requests in one turn has a burst") func bursts() {
+    var bursts = Bursts()
+    let waits = (0..<20).map { _ in bursts.count(requestOf: acme, at: .zero) }
+    let otherWaits = bursts.count(requestOf: globex, at: .zero)
+    #expect(waits.firstIndex(of: true) == Bursts.directRequests && !otherWaits)
+    bursts.endTurn(at: .zero)
+    #expect(bursts.isBursting(acme) && !bursts.isBursting(globex))
+    bursts.endTurn(at: .zero + .seconds(1))
+    #expect(!bursts.isBursting(acme))
+  }
+
+  @Test("A burst gives way to steady requests for a third of the time") func givingWay() {
+    var plan = TurnPlan<Int>()
+    var jobs = 0
+    for step in 0..<Int64(3_000) {
+      let now = Instant.zero + .milliseconds(1_000 + step)
+      plan.add(0, .burst, of: acme)
+      plan.giveWay(at: now)
+      if plan.next(inTurn: now, at: now) != nil { jobs += 1 }
+    }
+    #expect((1_900...2_100).contains(jobs))
+  }
+
   @Test("Names are listed in the order of their skills' texts") func order() {
     let names = ["a-b/x", "a/x", "a/x/eu", "a/x/us", "a/x-y", "ab/x"].map {
       QueueName(queueOrLane: $0)!

@@ -8,6 +8,8 @@ struct TurnPlan<Job> {
     case awaited
     /// A tick, or a slice of a walk over the queues.
     case routine
+    /// A part of one tenant's burst of requests, while another tenant has traffic.
+    case burst
     /// The job is followed by a pause while another tenant has traffic.
     case background
   }
@@ -17,19 +19,44 @@ struct TurnPlan<Job> {
   /// The pause after a background job, in multiples of its duration. The bound is for a job during which the node was stalled.
   private static var pauseFactor: Int64 { 2 }
   private static var longestPause: Interval { .milliseconds(50) }
+  /// The time for which bulk jobs give way to one request. Together they give up a third of the time at most.
+  private static var wayTime: Interval { .milliseconds(2) }
+  private static var mostWayCredit: Interval { .milliseconds(20) }
 
   private var queues: [FairQueue<Job>] = Kind.allCases.map { _ in FairQueue() }
   private var lastKind: Kind = .background
   private var count: Int = 0
   private var turn: (start: Instant, end: Instant)?
   private var pausedUntil: Instant = .zero
+  private var givesWayUntil: Instant = .zero
+  private var wayCredit: (nanoseconds: Int64, at: Instant) = (0, .zero)
 
   var isEmpty: Bool { count == 0 }
 
   /// When a turn can run a job; nil: there is none.
   var nextStart: Instant? {
     if isEmpty { return nil }
-    return queues.dropLast().contains { $0.canStart } ? .zero : pausedUntil
+    return Kind.allCases.lazy.filter { queues[$0.rawValue].canStart }.map(earliestStart).min()
+  }
+
+  private func earliestStart(of kind: Kind) -> Instant {
+    switch kind {
+    case .awaited, .routine: .zero
+    case .burst: givesWayUntil
+    case .background: max(givesWayUntil, pausedUntil)
+    }
+  }
+
+  /// Holds bulk jobs back for a moment after the request of a tenant without a burst. A call takes about eight turns, and would
+  /// wait for those jobs in each.
+  mutating func giveWay(at now: Instant) {
+    let earned: Int64 = (now - wayCredit.at).nanoseconds / 3
+    let credit: Int64 = min(wayCredit.nanoseconds + earned, Self.mostWayCredit.nanoseconds)
+    let start: Instant = max(givesWayUntil, now)
+    let time: Int64 = (now + Self.wayTime - start).nanoseconds
+    guard time <= credit else { return }
+    wayCredit = (credit - time, now)
+    givesWayUntil = start + Interval(nanoseconds: time)
   }
 
   mutating func add(_ job: Job, _ kind: Kind, of tenant: TenantID) {
@@ -49,7 +76,7 @@ struct TurnPlan<Job> {
     guard let turn, now < turn.end else { return nil }
     for _ in queues.indices {
       lastKind = Kind(rawValue: lastKind.rawValue + 1) ?? .awaited
-      if lastKind == .background, start < pausedUntil { continue }
+      if start < earliestStart(of: lastKind) { continue }
       guard let item = queues[lastKind.rawValue].start() else { continue }
       count -= 1
       return (item.element, lastKind, item.tenant)
