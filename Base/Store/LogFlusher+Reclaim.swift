@@ -137,9 +137,16 @@ extension LogFlusher {
         continue
       }
       for entry in entries {
-        try database.eachPiece(entry.table, from: entry.first, to: entry.last + [0]) { piece in
+        // A run's pieces begin within its keys. Without these bounds, each seek would pass all deleted pieces of a long log.
+        let first = RunPiece.key(entry.table, entry.first)
+        let cursor = Cursor(
+          database, database.runs, named: entry.table, lower: first,
+          upper: RunPiece.key(entry.table, entry.last + [0]), bulk: false, onePrefix: false)
+        cursor.seek(first)
+        while try cursor.hasRow() {
+          let piece = try RunPiece(key: cursor.key, value: cursor.value)
           if piece.place == entry.place { pieces.append(piece) }
-          return true
+          cursor.next()
         }
       }
     }
