@@ -211,7 +211,7 @@ struct Lines {
   }
 
   /// The calls that one step pages in.
-  func refillCount(of line: Line) -> Int { max(front(of: line) / 2, 1) }
+  func refillCount(of line: Line) -> Int { min(max(front(of: line) / 2, 1), sizes.sliceCalls) }
 
   /// The group's own line, if that has a paged call before this one.
   func groupLine(before call: Call) -> Line? {
