@@ -133,6 +133,7 @@ nav:
           - operating/runbooks/replicas.md
           - operating/disk.md
           - operating/memory.md
+          - operating/sizing.md
           - operating/runbooks/stuck-channels.md
           - operating/runbooks/registry.md
   - Explanation:
