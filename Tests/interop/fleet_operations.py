@@ -109,21 +109,25 @@ def older(report, a, stack):
         node.terminate(60)
         node.programs = pathlib.Path(programs).resolve()
         node.start()
-        relay.wait_for_replicas()
+
+    def shown_limit():
+        return (ask(node, "tenant", "show", own[0]) or {}).get("limits", {}).get("skills")
 
     def limited():
         return [name for name in names if relay.ask("tenant", "show", name)["limits"]["stored_bytes"]]
 
     restart(a.bin)
+    relay.wait_for_replicas()
     words = ["--skills", "7", "--stored", "1GiB"]
     errors = {name: node.posthouse("tenant", "quota", name, *words, check=False).stderr for name in names}
     own = [name for name, error in errors.items() if "older version" not in error]
     report.check("only the upgraded node's tenants take the limit", 0 < len(own) < len(names), own)
     report.same("an older node reads their other limit, and a refusal has changed nothing", limited(), own)
     restart(old)
+    relay.wait_for_replicas()
     report.same("the other limit outlasts a downgrade", limited(), own)
     restart(a.bin)
-    report.same("and so does the limit of skills", ask(node, "tenant", "show", own[0])["limits"]["skills"], 7)
+    report.check("and so does the limit of skills", poll(180, lambda: shown_limit() == 7, 1))
 
 
 def lists(report, a, stack):
