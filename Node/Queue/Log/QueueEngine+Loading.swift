@@ -94,9 +94,15 @@ extension QueueEngine {
     guard let entry = try? QueueEntry(decoding: stored.bytes),
       entry.piece?.index ?? 0 < Limits.queueCallBytes / Limits.queuePieceCost
     else { throw unreadable(stored.sequence) }
-    if let id = entry.call?.id {
-      guard pageIn(id, at: now) else { return false }
-      if let call = table.calls[id] { unschedule(call, at: now) }
+    if let row = entry.call {
+      guard pageIn(row.id, at: now) else { return false }
+      if let call = table.calls[row.id] {
+        unschedule(call, at: now)
+        // After a step of the clock, a trimmed log has only the corrected times of some calls.
+        if checkpoints.newest == nil {
+          call.arrival &+= (row.createdUnixMs &- call.row.createdUnixMs) &* 1_000_000
+        }
+      }
     }
     if entry.config != nil { try replayTerms(of: entry, at: stored.sequence) }
     let place = table.log.replay(bytes: stored.bytes.count, at: stored.sequence)
