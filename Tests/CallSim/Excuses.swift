@@ -67,7 +67,9 @@ package struct Excuses {
     }
     let end = min(
       call.deadline, call.returnedAt ?? call.deadline, call.cancelledAt ?? call.deadline)
-    return now + clockError >= end + shortestKeep
+    // The queue fails an oversized request while it arrives.
+    let earliestEnd = configs.contains(where: call.exceedsLimit) ? call.madeAt : end
+    return now + clockError >= earliestEnd + shortestKeep
   }
 
   private func mayBeOverdue(_ call: SimCall, at now: Instant) -> Bool {

@@ -66,6 +66,8 @@ final class SimOwner {
 
   func setMemory(_ level: MemoryLevel, at now: Now) { input(at: now) { $0.memory = level } }
 
+  func setDiskSpace(_ space: DiskSpace, at now: Now) { input(at: now) { $0.diskSpace = space } }
+
   func depose(keeping count: Int) {
     if !engine.isLoaded { setup.marks.insert(.crashDuringLoad) }
     for bytes in uncommitted.prefix(count) { _ = log?.append(bytes) }

@@ -13,6 +13,7 @@ final class BacklogCluster {
   var now = Now(monotonic: .zero + .seconds(100), wall: .zero + .seconds(1_800_000_000))
   /// No owner crashes.
   var isCalm = true
+  var diskSpace = DiskSpace.enough
   let log = SimLog()
   let worker = BacklogWorker()
   private(set) var callers: [BacklogCaller] = []
@@ -90,6 +91,7 @@ final class BacklogCluster {
       failOver()
     }
     skip(Self.step)
+    if owner.engine.diskSpace != diskSpace { owner.setDiskSpace(diskSpace, at: now) }
     let ticks = now.monotonic.nanoseconds % (Limits.queueTickMilliseconds * 1_000_000) == 0
     violate(owner.advance(at: now, ticks: ticks, isCalm: isCalm, &random))
     worker.advance(at: now.monotonic)

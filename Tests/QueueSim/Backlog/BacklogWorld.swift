@@ -87,6 +87,7 @@ package final class BacklogWorld {
     listOpenJobs()
     checkMemory()
     if random.oneIn(3) { exhaustMemory() }
+    if random.oneIn(4) { cluster.diskSpace = .short }
   }
 
   /// Each group may keep the front of a line of its own, and its route.
@@ -230,6 +231,7 @@ package final class BacklogWorld {
 
   private func workOff(_ expected: [BacklogJob]) {
     runJobs()
+    cluster.diskSpace = .enough
     let succeeded = cluster.rows.values.filter { $0.state == .done && $0.outcome == .unspecified }
     let ids = Set(expected.map(\.id))
     if Set(succeeded.map(\.id)) != ids {
