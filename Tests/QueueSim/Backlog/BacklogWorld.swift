@@ -7,7 +7,7 @@ import Seeded
 
 /// A backlog that has more jobs than a turn may handle. It meets one `Fate`, and the rest of it is worked off and expires.
 ///
-/// `SimOwner` bounds the work of each turn, and `OrderAudit` checks each start. The clients do without the SDK, so a job is cheap.
+/// `SimOwner` bounds the work of each turn, and `OrderAudit` checks each start. The clients use no SDK, so a job is cheap.
 package final class BacklogWorld {
   private enum Fate: CaseIterable {
     case purge, retry, expiry, delay, clockStep, purgeOfFailures
