@@ -5,7 +5,7 @@ import Queue
 
 /// An operator's retry, purge or dry run, and its audit.
 ///
-/// Jobs come and go between the slices of a change. A job that stays selected must be changed once. A job that is selected
+/// Jobs come and go during a change. A job that stays selected must be changed once. A job that is selected
 /// for a part of the time may be.
 final class JobChange {
   enum Kind { case count, retry, purge }
