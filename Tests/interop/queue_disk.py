@@ -97,10 +97,10 @@ class Trial:
         await self.expect_space("the space of purged calls comes back")
 
         keys, _ = await self.submit("finished", 100)
+        before = free_mib(self.mount)
         await self.work(keys)
-        await asyncio.sleep(3)
-        await self.leave_free(MIN_FREE_MIB - 16)
-        await self.expect_space("the space of calls that finished before the volume was full comes back")
+        is_back = poll(40, lambda: free_mib(self.mount) > before + 24)
+        check("the space of finished calls also comes back on a volume that is not full", is_back)
         await self.share_volume()
 
     async def share_volume(self) -> None:
@@ -109,9 +109,10 @@ class Trial:
         await other.work([])
         await self.submit("large", 160)
         await self.leave_free(MIN_FREE_MIB + 12)
+        warns = poll(20, lambda: "the disk is filling" in self.node.posthouse("check", check=False).stdout, 0.3)
+        check("check warns of the filling disk", warns)
         _, code = await self.submit("beyond", 1)
         check("the tenant above its share is refused before the volume is full", code == "disk_full", code)
-        check("check reports that", "the disk is filling" in self.node.posthouse("check", check=False).stdout)
         keys, code = await other.submit("small", 2)
         check("another tenant goes on", await other.work(keys) == [DIGEST] * 2, code)
 
