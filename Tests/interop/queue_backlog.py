@@ -32,6 +32,8 @@ SAMPLES = 10
 FAILOVER_SECONDS = 2
 # The store's files that do not shrink with its content, such as write-ahead logs.
 SPARE_DISK_MIB = 160
+# A cancelled job loses its request. Its row stays for the skill's `keep` time, in an entry and in a page.
+CANCELLED_BYTES = 512
 
 
 def request_of(key: str) -> bytes:
@@ -125,16 +127,14 @@ class Backlog:
 
     def purge(self, count: int) -> None:
         self.restart("start before the purge")
-        full_mib = self.node.disk_mib()
         with self.phase("purge", count):
             purged = self.relay.ask("queue", "purge", QUEUE, "--waiting", "--yes")["calls"]
         self.report.same("the purge counts every job", purged, count)
         self.report.same(
             "the SDK's jobs are cancelled", asyncio.run(self.states(self.samples[:SAMPLES])), {"cancelled"}
         )
-        # A cancelled job keeps its row, but not its request.
         with self.phase("after the purge", count):
-            self.check_space("purged", SPARE_DISK_MIB + full_mib // 3)
+            self.check_space("purged", SPARE_DISK_MIB + (count * CANCELLED_BYTES >> 20))
 
     def check_space(self, how: str, most_disk_mib: int) -> None:
         is_back = poll(180, lambda: self.node.disk_mib() <= most_disk_mib, 1)
