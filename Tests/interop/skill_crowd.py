@@ -60,10 +60,11 @@ async def is_usable(tenant: Tenant, number: int, is_served: bool) -> bool:
     """Finds a skill by a word of its description, and runs a job. An abandoned skill gets a worker afterwards."""
     async with tenant.agent("caller") as caller, contextlib.AsyncExitStack() as stack:
         deadline = time.monotonic() + 120
-        while not (page := await caller.search(f"topic{number}")) and time.monotonic() < deadline:
+        # While a node loads its queues, a search may find only skills with similar words.
+        while not (page := await caller.search(f"topic{number}")) or page[0].name != f"{tenant.name}/s{number}":
+            if time.monotonic() > deadline:
+                return False
             await asyncio.sleep(0.5)
-        if not page or page[0].name != f"{tenant.name}/s{number}":
-            return False
         job = await caller.submit(page[0].name, number)
         if not is_served:
             stack.push_async_callback((await serve(tenant, [number])).close)
