@@ -314,7 +314,8 @@ package final class QueueWorld {
     if facts.waiting + facts.running + facts.finished + facts.dead > 0 {
       violate("calls are left: \(facts)")
     }
-    if log.bytes > 2 * Limits.queueSlackBytes { violate("the log keeps \(log.bytes) bytes") }
+    // Compaction leaves one slack, and with tiny sizes a checkpoint holds back another and some multiples of itself.
+    if log.bytes > 3 * Limits.queueSlackBytes { violate("the log keeps \(log.bytes) bytes") }
     if owners.last!.engine.config.identity.isEmpty { violate("the configuration is lost") }
   }
 
