@@ -26,7 +26,7 @@ public struct NodeSettings: Sendable {
     public var tokens: UInt64
     public var storedBytes: UInt64 = 0
     public var callsPerSecond: UInt64 = 0
-    /// Of each tenant without a limit of its own; 0: no limit.
+    /// The most skills of each tenant without a limit of its own; 0: no limit.
     public var skills: UInt64 = 0
   }
   public struct Rate: Sendable, Equatable {

@@ -72,8 +72,8 @@ extension Shard {
     route(of: log.id.slot) == .here && owner(of: log.id) == index
   }
 
-  /// Nothing is written to a slot that is being handed over, outside a tenant's region, or for a tenant that is suspended or
-  /// being erased.
+  /// A queue writes nothing to a slot that is being handed over, outside a tenant's region, or for a tenant that is suspended
+  /// or being erased.
   func mayWrite(to log: ChannelRef) -> Bool {
     route(of: log.id.slot) == .here && admits(log) && !ended.tenants.contains(log.tenant)
   }

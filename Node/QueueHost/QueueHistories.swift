@@ -17,7 +17,8 @@ final class QueueHistories {
   /// The shard outlives its queues.
   @safe private unowned(unsafe) let shard: Shard
   private let budget: HistoryBudget
-  /// Of queues that do not exist, and of unloaded ones. A name is in at most one of them, and in neither while it is loaded.
+  /// The histories of queues that do not exist, and those of unloaded queues. A queue is in at most one of the two, and a
+  /// loaded queue is in neither.
   private(set) var retired = RetiredHistories<ChannelRef>()
   private(set) var unloaded = RetiredHistories<(log: ChannelRef, totals: QueueFacts.Totals)>(
     callsExpire: false)

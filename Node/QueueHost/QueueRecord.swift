@@ -37,7 +37,8 @@ final class QueueRecord {
   var isInLine: Bool = false
   /// A scan has found the queue, and no attempt to load it has ended.
   var isUnreported: Bool = false
-  /// It changes after each failure by damage, which may lie in the checkpoint or in the entries that the checkpoint skips.
+  /// The next load begins at the checkpoint. Loads that find damage alternate, as the damage may lie in the checkpoint or in
+  /// the entries that the checkpoint skips.
   var usesCheckpoint: Bool = true
 
   init(_ name: QueueName, log: ChannelRef) {

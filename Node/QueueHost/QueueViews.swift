@@ -92,7 +92,7 @@ struct QueueViews {
     }
   }
 
-  /// Of an unserved skill whose callers have left.
+  /// The view of an unserved skill whose callers have left.
   func unservedView(of name: QueueName) -> QueueView? {
     host.histories.retired[name]?.isUnserved == true ? (name, .empty, true) : nil
   }

@@ -43,7 +43,7 @@ public struct RevisionedTable<Value: Equatable & Sendable>: Sendable {
   }
 }
 
-/// What all nodes have said about their tenants' limits, stored bytes and skills, by the hash of the org. From it each node
+/// The reports of all nodes on their tenants' limits, stored bytes and skills, by the hash of the org. From them each node
 /// decides by itself which tenants are full, and which retention applies.
 public struct LimitBoard: Sendable {
   /// A node's retention rules expire when it has been silent for this long: an operator may have relaxed them.

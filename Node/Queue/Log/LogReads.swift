@@ -29,7 +29,7 @@ struct LogReads {
   private var forClients = Fifo<LogRead>()
   /// By the first sequence of each unanswered read: the calls whose readers wait for it.
   private var waiting: [UInt64: Set<Call>] = [:]
-  /// Those of the sequences that have to be pages. The others have to be pieces.
+  /// The sequences in `waiting` whose entries must be pages. The other entries must have pieces.
   private var pages: Set<UInt64> = []
   private var underWay = 0
 
