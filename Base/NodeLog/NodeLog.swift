@@ -199,6 +199,11 @@ public final class NodeLog: @unchecked Sendable {
   /// Frees the memory that waits for the next segments.
   public func releaseSpareMemory() { pool.removeAll() }
 
+  /// Deletes the files that wait for the next segments. Their rows are flushed, so a file that stays behind does no harm.
+  public func removeSpareFiles() {
+    for file in state.withLock({ exchange(&$0.free, with: []) }) { unlink(file.path) }
+  }
+
   /// Lets go of the oldest segment, whose rows are settled and on disk.
   public func release(_ segment: LogSegment) {
     state.withLock { state in

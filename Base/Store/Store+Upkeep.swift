@@ -51,6 +51,10 @@ extension Store {
   public func reclaimIfShort() {
     let spare = diskFree() - options.minFreeBytes
     if spare < options.minFreeBytes / 4 { committer.flushDeletions() }
+    // On a volume that is nearly full, the log needs its spare files to go on writing.
+    if spare < 0, diskFree() > max(options.minFreeBytes / 2, 2 * options.logSegmentBytes) {
+      log.removeSpareFiles()
+    }
     // Below the limit, files with fewer deleted rows are worth rewriting.
     if !wasShort.withLock({ exchange(&$0, with: spare < 0) }), spare < 0 { logFlusher.look() }
   }
