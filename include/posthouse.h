@@ -233,7 +233,8 @@ enum posthouse_command {
   ///    0 queue              text     The skill to serve.
   ///    1 concurrency        integer  The number of calls at a time.
   ///    2 attempts           integer  The number of attempts before a call becomes a dead letter.
-  ///    3 lease              time     The time without a renewal before a call is redelivered.
+  ///    3 lease              time     The time without a renewal before a call is redelivered. Since version 8, 0 is the
+  ///                                  cluster's default.
   ///    4 keep               time     The time for which the result of a call with a key is stored.
   ///    5 idle_life          time     The time after which an unused queue is deleted, or 0 for never.
   ///    6 requires_verified  flag     Only verified callers are served. An empty field means 1. With a credential, see

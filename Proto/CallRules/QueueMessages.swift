@@ -25,6 +25,8 @@ package struct CallerOpening {
 package struct WorkerOpening {
   package let id: UInt64
   package let leaseMilliseconds: UInt32
+  /// The worker's program has not chosen that length, so the queue may grant longer leases.
+  package let isLeaseDefault: Bool
   package let name: String
   package let version: String
   package let renewal: WorkerRenewal

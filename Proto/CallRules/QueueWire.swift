@@ -39,7 +39,8 @@ extension Opening {
     } else if Limits.queueLeaseMilliseconds.contains(open.milliseconds) {
       self = .worker(
         WorkerOpening(
-          id: open.worker, leaseMilliseconds: UInt32(open.milliseconds), name: open.workerName,
+          id: open.worker, leaseMilliseconds: UInt32(open.milliseconds),
+          isLeaseDefault: open.defaultLease, name: open.workerName,
           version: open.workerVersion, renewal: WorkerRenewal(open)))
     } else {
       let bounds: ClosedRange<UInt64> = Limits.queueLeaseMilliseconds

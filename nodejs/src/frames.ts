@@ -191,7 +191,7 @@ export interface ServeCommand {
   concurrency?: number;
   /** The number of attempts before a call becomes a dead letter. */
   attempts?: number;
-  /** The time without a renewal before a call is redelivered. */
+  /** The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default. */
   leaseMs?: number;
   /** The time for which the result of a call with a key is stored. */
   keepMs?: number;

@@ -156,7 +156,7 @@ struct ServeCommand {
   let concurrency: Int
   /// The number of attempts before a call becomes a dead letter.
   let attempts: Int
-  /// The time without a renewal before a call is redelivered.
+  /// The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default.
   let lease: Duration
   /// The time for which the result of a call with a key is stored.
   let keep: Duration

@@ -902,6 +902,9 @@ public struct QueueRequest: ProtoMessage {
   public var budget: QueueBudget?
   /// `release`, field 45. CONFIGURE: equal for workers that refuse the same requests and callers.
   public var release: UInt64 = 0
+  /// `default_lease`, field 47. A worker's OPEN: its program has not chosen `milliseconds`, so
+  /// leases may be longer.
+  public var defaultLease: Bool = false
   /// `idle`, field 46. In a session. a worker's RENEW: it asks that the session's heartbeats stand
   /// in for its further renewals.
   public var idle: Bool = false
@@ -955,6 +958,7 @@ public struct QueueRequest: ProtoMessage {
     unsent: [[UInt8]] = [],
     budget: QueueBudget? = nil,
     release: UInt64 = 0,
+    defaultLease: Bool = false,
     idle: Bool = false
   ) {
     self.kind = kind
@@ -1002,6 +1006,7 @@ public struct QueueRequest: ProtoMessage {
     self.unsent = unsent
     self.budget = budget
     self.release = release
+    self.defaultLease = defaultLease
     self.idle = idle
   }
 
@@ -1069,6 +1074,7 @@ public struct QueueRequest: ProtoMessage {
         try r.merge(into: &value)
         budget = value
       case 361: release = try r.fixed64()
+      case 376: defaultLease = try r.bool()
       case 368: idle = try r.bool()
       default: try r.skip(_tag)
       }
@@ -1124,6 +1130,7 @@ public struct QueueRequest: ProtoMessage {
     for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
     if let value = budget { n &+= 2 &+ WireSize.message(value) }
     if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
+    if defaultLease { n &+= 2 &+ WireSize.bool(defaultLease) }
     if idle { n &+= 2 &+ WireSize.bool(idle) }
     return n
   }
@@ -1310,6 +1317,10 @@ public struct QueueRequest: ProtoMessage {
       w.tag(361)
       w.fixed64(release)
     }
+    if defaultLease {
+      w.tag(376)
+      w.bool(defaultLease)
+    }
     if idle {
       w.tag(368)
       w.bool(idle)
@@ -1458,6 +1469,8 @@ public struct QueueResponse: ProtoMessage {
   public var cause: QueueCause = QueueCause()
   /// `retry_after_ms`, field 33. ENDED with `overloaded`.
   public var retryAfterMs: UInt32 = 0
+  /// `lease_ms`, field 37. LEASE, after `default_lease`: the length of this lease; 0: as in OPEN.
+  public var leaseMs: UInt32 = 0
   /// `idle`, field 34. In a session. RENEWED: heartbeats stand in for the worker's renewals.
   public var idle: Bool = false
   /// `keyed`, field 35. STORED, to a worker, which may then gather more parts in a bundle. the
@@ -1503,6 +1516,7 @@ public struct QueueResponse: ProtoMessage {
     budget: QueueBudget? = nil,
     cause: QueueCause = QueueCause(),
     retryAfterMs: UInt32 = 0,
+    leaseMs: UInt32 = 0,
     idle: Bool = false,
     keyed: Bool = false,
     unread: Bool = false
@@ -1540,6 +1554,7 @@ public struct QueueResponse: ProtoMessage {
     self.budget = budget
     self.cause = cause
     self.retryAfterMs = retryAfterMs
+    self.leaseMs = leaseMs
     self.idle = idle
     self.keyed = keyed
     self.unread = unread
@@ -1597,6 +1612,7 @@ public struct QueueResponse: ProtoMessage {
         budget = value
       case 256: cause = QueueCause(rawValue: try r.int32())
       case 264: retryAfterMs = try r.uint32()
+      case 296: leaseMs = try r.uint32()
       case 272: idle = try r.bool()
       case 280: keyed = try r.bool()
       case 288: unread = try r.bool()
@@ -1642,6 +1658,7 @@ public struct QueueResponse: ProtoMessage {
     if let value = budget { n &+= 2 &+ WireSize.message(value) }
     if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
     if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
+    if leaseMs != 0 { n &+= 2 &+ WireSize.uint32(leaseMs) }
     if idle { n &+= 2 &+ WireSize.bool(idle) }
     if keyed { n &+= 2 &+ WireSize.bool(keyed) }
     if unread { n &+= 2 &+ WireSize.bool(unread) }
@@ -1781,6 +1798,10 @@ public struct QueueResponse: ProtoMessage {
     if retryAfterMs != 0 {
       w.tag(264)
       w.uint32(retryAfterMs)
+    }
+    if leaseMs != 0 {
+      w.tag(296)
+      w.uint32(leaseMs)
     }
     if idle {
       w.tag(272)

@@ -176,7 +176,7 @@ def encode_serve(
     concurrency: int = 0,
     # The number of attempts before a call becomes a dead letter.
     attempts: int = 0,
-    # The time without a renewal before a call is redelivered.
+    # The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default.
     lease_ms: int = 0,
     # The time for which the result of a call with a key is stored.
     keep_ms: int = 0,
