@@ -44,7 +44,7 @@ final class CallerQueue: CustomStringConvertible {
     refusedAt = former?.refusedAt
   }
 
-  var description: String { name.lane.map { "the lane of region \($0)" } ?? "the main queue" }
+  var description: String { name.region.map { "the lane of region \($0)" } ?? "the main queue" }
 
   var acceptsCalls: Bool { config?.keys.isEmpty == false && keyProblem == nil && !isClosedLane }
 

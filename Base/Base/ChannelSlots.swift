@@ -22,9 +22,8 @@ public struct ChannelSlots: Hashable, Sendable {
   /// The id of the channel whose name hashes to `hashed`: only the slot's bits differ. Stored data depends on this function.
   public func place(_ hashed: ChannelID) -> ChannelID {
     guard isFinal, !contains(hashed.slot) else { return hashed }
-    let shift = UInt64(64 - Limits.slotBits)
     let slot = slots[Int(hashed.low % UInt64(slots.count))]
-    return ChannelID(high: UInt64(slot) << shift | hashed.high & (1 << shift - 1), low: hashed.low)
+    return ChannelID(high: SlotSpace.move(hashed.high, to: slot), low: hashed.low)
   }
 
   /// The refusal of a channel outside the set.

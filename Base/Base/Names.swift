@@ -59,8 +59,20 @@ public struct ChannelName: Hashable, Sendable, CustomStringConvertible {
 public struct QueueName: Hashable, Comparable, Sendable, CustomStringConvertible {
   public let tenant: String
   public let skill: String
-  /// The region of a lane, whose name is `tenant/skill/region`; nil: the skill's main queue.
+  /// The last part of a lane's name, `tenant/skill/lane`; nil: the skill's main queue.
   public private(set) var lane: String?
+
+  /// A lane is named after its region. This suffix follows where version 0.3.0 has stored other lanes under that name.
+  public static let laneSuffix: String = "~2"
+
+  /// The region of a lane; nil: the skill's main queue.
+  public var region: String? {
+    let suffix: String.UTF8View = Self.laneSuffix.utf8
+    guard let bytes = lane?.utf8, bytes.suffix(suffix.count).elementsEqual(suffix) else {
+      return lane
+    }
+    return String(decoding: bytes.dropLast(suffix.count), as: UTF8.self)
+  }
 
   public init?(tenant: String, skill: String) {
     let isPlain = skill.unicodeScalars.allSatisfy {
@@ -157,7 +169,6 @@ public struct ChannelID: Hashable, Sendable, Comparable {
   }
   public func hash(into hasher: inout Hasher) { hasher.combine(high ^ low) }
   public static func < (a: ChannelID, b: ChannelID) -> Bool { (a.high, a.low) < (b.high, b.low) }
-  /// The slot in a ring of `1 << Limits.slotBits` slots.
-  public var slot: UInt16 { UInt16(truncatingIfNeeded: high >> UInt64(64 - Limits.slotBits)) }
+  public var slot: UInt16 { SlotSpace.slot(of: high) }
   public var bytes: [UInt8] { bigEndianBytes(high) + bigEndianBytes(low) }
 }

@@ -8,7 +8,7 @@ extension ChannelID {
   /// still another channel.
   public init(family: Family, name: String) {
     let utf8 = Array(name.utf8)
-    let high = xxh64(utf8)
+    let high = SlotSpace.high(ofHash: xxh64(utf8))
     let digest = sha256([family.rawValue] + utf8 + bigEndianBytes(high))
     self.init(high: high, low: UInt64(bigEndianBytes: digest[..<8]))
   }

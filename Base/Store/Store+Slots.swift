@@ -15,15 +15,15 @@ public struct SlotRange: Sendable, Equatable {
     self.to = to
   }
 
-  /// Keys that begin with `prefix` and then a 64-bit hash whose top bits are the slot.
+  /// Keys that begin with `prefix` and then an id in the slot. The ids in table `tokens` are tenants', which have only hash slots.
   public init(_ table: Table, prefix: [UInt8] = [], slot: UInt16) {
-    invariant(Int(slot) < 1 << Limits.slotBits, "slot \(slot)")
-    let shift = UInt16(16 - Limits.slotBits)
+    let count: Int = table == .tokens ? SlotSpace.hashSlotCount : SlotSpace.slotCount
+    invariant(Int(slot) < count, "slot \(slot)")
     self.table = table
-    from = prefix + bigEndianBytes(slot << shift)
-    let (next, over) = ((slot << shift)).addingReportingOverflow(1 << shift)
-    // Behind the last slot: longer than any key.
-    to = over ? prefix + [UInt8](repeating: 0xff, count: 64) : prefix + bigEndianBytes(next)
+    from = prefix + SlotSpace.firstKey(of: slot)
+    // The bound behind the last slot is longer than any key.
+    let isLast: Bool = Int(slot) == count - 1
+    to = prefix + (isLast ? [UInt8](repeating: 0xff, count: 64) : SlotSpace.firstKey(of: slot + 1))
   }
 
   /// The slot's log.

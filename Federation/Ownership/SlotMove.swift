@@ -132,7 +132,7 @@ extension SlotMoveID: WireValue {
   public func put(into w: inout ByteWriter) { w.put(slot, attempt, epoch, source, target) }
   public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
     let id = try r.make(Self.init)
-    guard Int(id.slot) < 1 << Limits.slotBits else { throw .malformed }
+    guard Int(id.slot) < SlotSpace.slotCount else { throw .malformed }
     return id
   }
 }

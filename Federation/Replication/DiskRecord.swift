@@ -6,7 +6,7 @@ public import Ring
 public struct DiskRecord: Equatable, Sendable {
   /// The rank of each slot that needs an election if this node owns it. The map may be as old as the disk, so a start lists all.
   public var ranks: [UInt16: ReplicaRank] = [:]
-  /// The trust of each slot that is not intact.
+  /// The trust of each slot that is not intact. The first slot behind the map stands for all that newer maps add.
   public private(set) var doubts: [UInt16: ReplicaTrust] = [:]
   /// The slots that this node has asked to transfer. It must not serve them while the map has `promisedVersion`.
   public var promised: Set<UInt16> = []
@@ -50,7 +50,16 @@ public struct DiskRecord: Equatable, Sendable {
       case .sealed, .consistent, .ahead: ranks[slot] = replica.rank
       }
     }
+    lowerTrust(in: map.nextSlot, to: found)
     for (slot, epoch) in arrived { ranks[slot] = max(ranks[slot] ?? .none, handedOver(in: epoch)) }
+  }
+
+  /// Lists the slots that `map` adds, as the start would have: this disk may be older than rows that the node had in them.
+  mutating func addSlots(of map: RingMap, since before: RingMap) {
+    for slot in before.nextSlot..<map.nextSlot {
+      ranks[slot] = ranks[slot] ?? ReplicaRank.none
+      lowerTrust(in: slot + 1, to: trust(in: before.nextSlot))
+    }
   }
 
   /// Spares the slot an election of its own. `keepingDoubt`: its rows are still those of the start.

@@ -13,11 +13,12 @@ struct FollowerHistory: Sendable {
   mutating func receive(_ map: RingMap) {
     guard map.version > 0 else { return }
     defer { last = map }
-    if last?.version == map.version { return }
-    guard let last, last.version + 1 == map.version, last.slotCount == map.slotCount else {
+    if last?.version == map.version, since.count == map.slotCount { return }
+    guard let last, last.version + 1 == map.version, last.slotCount <= map.slotCount else {
       since = Array(repeating: map.version, count: map.slotCount)
       return
     }
+    since += repeatElement(map.version, count: map.slotCount - since.count)
     for slot in 0..<UInt16(clamping: map.slotCount)
     where last.epoch(of: slot) != map.epoch(of: slot)
       || last.followerSlice(of: slot).sorted() != map.followerSlice(of: slot).sorted()
@@ -28,7 +29,8 @@ struct FollowerHistory: Sendable {
 
   /// Whether a mark of the version `layout`, from the slot's present epoch, still holds in `map`.
   func holds(_ layout: UInt64, of slot: UInt16, in map: RingMap) -> Bool {
-    let earliest = last?.version == map.version ? since[Int(slot)] : map.version
+    let isKnown: Bool = last?.version == map.version && Int(slot) < since.count
+    let earliest = isKnown ? since[Int(slot)] : map.version
     return layout > 0 && (earliest...map.version).contains(layout)
   }
 }

@@ -51,6 +51,8 @@ public struct OwnerRecovery: Sendable {
   private let waitsForQuorum: Bool
   /// False: this node's slots have no replicas, whatever the map says (`cluster.copies`).
   private let replicates: Bool
+  /// The run began with a stored map, which may lack slots that this node has owned.
+  private var mayHaveOldMap: Bool
   private var polls: [UInt16: Poll] = [:]
   private var history = FollowerHistory()
   /// The epoch that each unclean election has begun which this run has won and recorded in the map.
@@ -60,6 +62,7 @@ public struct OwnerRecovery: Sendable {
   public init(own: NodeID, disk: DiskRecord, waitsForQuorum: Bool = true, replicates: Bool = true) {
     self.own = own
     self.disk = disk
+    mayHaveOldMap = !disk.ranks.isEmpty
     self.waitsForQuorum = waitsForQuorum
     self.replicates = replicates
   }
@@ -81,15 +84,20 @@ public struct OwnerRecovery: Sendable {
   @discardableResult
   public mutating func prepare(for map: RingMap, since before: RingMap) -> Bool {
     history.receive(before)
-    guard before.version > 0, before.slotCount == map.slotCount else { return false }
+    guard before.version > 0, before.slotBits == map.slotBits else { return false }
+    let addsSlots: Bool = mayHaveOldMap && map.slotCount > before.slotCount
+    if addsSlots { disk.addSlots(of: map, since: before) }
     // An operator who removes the followers has not proved the disk.
     let deserted = held(in: map).filter {
       disk.trust(in: $0) == .unproven
         && map.followerSlice(of: $0).count < min(before.followerSlice(of: $0).count, 2)
     }
     for slot in deserted { disk.lowerTrust(in: slot, to: .replaced) }
-    return !deserted.isEmpty
+    return addsSlots || !deserted.isEmpty
   }
+
+  /// Takes note that the map has long been current, so the slots that later maps add are new. The host forgets `map.nextSlot`.
+  public mutating func confirmMap() { mayHaveOldMap = false }
 
   // MARK: votes
 
@@ -134,6 +142,7 @@ public struct OwnerRecovery: Sendable {
       if trust.witnessed(own: rank, other: other) < trust { isSetBack = true }
     }
     if isSetBack { for slot in disk.ranks.keys { disk.lowerTrust(in: slot, to: .unproven) } }
+    if isSetBack, mayHaveOldMap { disk.lowerTrust(in: map.nextSlot, to: .unproven) }
     return isSetBack
   }
 

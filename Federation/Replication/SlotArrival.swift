@@ -20,10 +20,10 @@ public enum SlotArrival {
   public static func orphans(
     of own: NodeID, in map: RingMap, since before: RingMap, hasReplica: (UInt16) -> Bool
   ) -> [UInt16] {
-    guard before.version > 0, before.slotCount == map.slotCount else { return [] }
+    guard before.version > 0, before.slotBits == map.slotBits else { return [] }
     return (0..<UInt16(clamping: map.slotCount)).filter { slot in
       let last = before.owner(of: slot)
-      guard map.owner(of: slot) == own, last != own, last != .none else { return false }
+      guard map.owner(of: slot) == own, last != own else { return false }
       if isUnclean(slot, in: map) || map.lastChange(of: slot) == .cleanElection {
         return !hasReplica(slot)
       }

@@ -2,7 +2,7 @@ public import Base
 internal import Digest
 
 extension Limits {
-  /// Slots of one region's pool. Lanes spread over so many nodes, and one other name in 1,024 hashes into the pool.
+  /// Slots of one region's pool. Lanes spread over so many nodes.
   public static let poolSlots = 4
   /// Regions that ever had a pool. A further region has no lanes.
   public static let pools = 64
@@ -10,11 +10,13 @@ extension Limits {
 
 /// The slots that hold the lanes of one region. They never change, as the ids of the lanes' logs name them.
 ///
-/// A pool is stored as a binding under a reserved name, so version 0.2.0 reads it and keeps its slots in the region.
+/// A pool is stored as a binding under a reserved name.
 struct LanePool: Hashable, Sendable {
   let region: String
   let channels: ChannelSlots
-  /// False while the region takes no slots, is the only region, or some node runs a version without lanes.
+  /// Version 0.3.0 made the pool of hash slots, which other names share. The cluster's first private pool retires it for good.
+  let isShared: Bool
+  /// False while the pool is retired, the region takes no slots or is the only one, or some node runs a version without lanes.
   var isOpen: Bool
 
   private static let prefix = "0-lanes-"
@@ -26,13 +28,14 @@ struct LanePool: Hashable, Sendable {
   }
 
   /// The names under which the region's pool is stored. Stored data depends on this function.
-  static func names(of region: String) -> (open: String, closed: String) {
-    let name = prefix + Text.hex(Array(sha256(utf8: region).prefix(digestBytes)))
+  static func names(of region: String, isShared: Bool) -> (open: String, closed: String) {
+    let digest: String = Text.hex(Array(sha256(utf8: region).prefix(digestBytes)))
+    let name: String = prefix + digest + (isShared ? "" : "-private")
     return (name, name + "-closed")
   }
 
   var row: RegionBinding {
-    let names = Self.names(of: region)
+    let names = Self.names(of: region, isShared: isShared)
     return RegionBinding(
       org: isOpen ? names.open : names.closed, region: region, channels: channels, preparedAt: 0)
   }
@@ -42,9 +45,11 @@ extension LanePool {
   /// Returns nil for a tenant's binding.
   init?(_ row: RegionBinding) {
     guard row.isBound, Self.isReserved(row.org) else { return nil }
-    let names = Self.names(of: row.region)
+    let isShared: Bool = !row.org.split(separator: "-").contains("private")
+    let names = Self.names(of: row.region, isShared: isShared)
     guard row.org == names.open || row.org == names.closed else { return nil }
-    self.init(region: row.region, channels: row.channels, isOpen: row.org == names.open)
+    self.init(
+      region: row.region, channels: row.channels, isShared: isShared, isOpen: row.org == names.open)
   }
 }
 
@@ -56,25 +61,41 @@ extension [RingNode] {
   }
 }
 
-extension RingRegions {
-  /// Returns the same bindings with a pool for each region of `nodes`, as far as slots are left.
-  func addingPools(for nodes: [RingNode], slotCount: Int) -> RingRegions {
-    var next = self
-    for region in nodes.pooledRegions where pools[region] == nil {
-      // Version 0.2.0 lets an operator unbind a pool like a tenant. Its slots may still hold lanes.
-      let names = LanePool.names(of: region)
-      let former = self[names.open] ?? self[names.closed]
-      guard let slots = former?.channels.slots ?? next.slotsForPool(of: slotCount) else { continue }
-      let channels = ChannelSlots(Set(slots), isFinal: true)
-      next = next.setting(LanePool(region: region, channels: channels, isOpen: false))
+extension RingMap {
+  /// Returns the bindings with a private pool for each region of `nodes`, as far as slots are left. Their slots follow the map's.
+  func regions(withPoolsFor nodes: [RingNode]) -> RingRegions {
+    let size: Int = slotBits < Limits.slotBits ? 1 : Limits.poolSlots
+    var next: RingRegions = regions
+    var first: Int = slotCount
+    for region in nodes.pooledRegions where regions.currentPool(in: region)?.isShared ?? true {
+      guard next.pools.values.count(where: { !$0.isShared }) < Limits.pools,
+        first + size <= slotCapacity
+      else { break }
+      next = next.restoringSharedPool(of: region)
+      guard next.pools[next.privateLane(in: region)] == nil else { continue }
+      let slots = ChannelSlots(Set((first..<first + size).map { UInt16($0) }), isFinal: true)
+      next = next.setting(LanePool(region: region, channels: slots, isShared: false, isOpen: false))
+      first += size
     }
     return next
   }
+}
 
-  /// Returns the same bindings with the pools of these regions open, and all others closed.
+extension RingRegions {
+  /// Returns the name of the lanes in the region's private pool. One name must never stand for two logs, and the lanes of a
+  /// shared pool remain for their running calls and dead letters.
+  func privateLane(in region: String) -> String {
+    pools[region]?.isShared == true ? region + QueueName.laneSuffix : region
+  }
+
+  /// Returns the region's pool that is not retired.
+  func currentPool(in region: String) -> LanePool? { lane(in: region).flatMap { pools[$0] } }
+
+  /// Returns the same bindings with the current pools of these regions open, and all others closed.
   func opening(only regions: [String]) -> RingRegions {
+    let open: [String] = regions.compactMap(lane)
     var next = self
-    for var pool in pools.values where pool.isOpen != regions.contains(pool.region) {
+    for (name, var pool) in pools where pool.isOpen != open.contains(name) {
       pool.isOpen.toggle()
       next = next.setting(pool)
     }
@@ -86,31 +107,27 @@ extension RingRegions {
     if pools.isEmpty { return [:] }
     var out: [UInt16: String] = [:]
     for region in nodes.pooledRegions {
-      for slot in pool(of: region)?.slots ?? [] where regionsOfSlots[slot] == nil {
+      for slot in currentPool(in: region)?.channels.slots ?? [] where regionsOfSlots[slot] == nil {
         out[slot] = region
       }
     }
     return out
   }
 
-  /// The slots of pools, open or closed, that no tenant's binding has.
+  /// The slots of private pools, open or closed, which hold only lanes.
   var slotsOnlyOfPools: Set<UInt16> {
-    Set(pools.values.flatMap(\.channels.slots)).subtracting(bindings.flatMap(\.channels.slots))
+    Set(pools.values.filter { !$0.isShared }.flatMap(\.channels.slots))
   }
 
-  /// The highest free slots. At most half of the ring is ever taken, so slot 0, with the peers' accounts, is never among them.
-  private func slotsForPool(of slotCount: Int) -> [UInt16]? {
-    let count = slotCount < 1 << Limits.slotBits ? 1 : Limits.poolSlots
-    let used = rows.flatMap(\.channels.slots)
-    guard pools.count < Limits.pools, used.count + count <= min(Limits.regionSlots, slotCount / 2)
-    else { return nil }
-    let taken = Set(used)
-    let all = 0..<UInt16(min(slotCount, 1 << Limits.slotBits))
-    return Array(all.filter { !taken.contains($0) }.suffix(count))
+  /// Version 0.2.0 lets an operator unbind a pool like a tenant. Its slots may still hold lanes.
+  fileprivate func restoringSharedPool(of region: String) -> RingRegions {
+    let names = LanePool.names(of: region, isShared: true)
+    guard let slots = (self[names.open] ?? self[names.closed])?.channels else { return self }
+    return setting(LanePool(region: region, channels: slots, isShared: true, isOpen: false))
   }
 
-  private func setting(_ pool: LanePool) -> RingRegions {
-    let names = LanePool.names(of: pool.region)
+  fileprivate func setting(_ pool: LanePool) -> RingRegions {
+    let names = LanePool.names(of: pool.region, isShared: pool.isShared)
     return RingRegions(rows.filter { $0.org != names.open && $0.org != names.closed } + [pool.row])
   }
 }

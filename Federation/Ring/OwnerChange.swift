@@ -71,9 +71,13 @@ struct OwnerHistory: Hashable, Sendable {
 }
 
 extension RingMap {
+  func history(of slot: UInt16) -> OwnerHistory {
+    has(slot) ? histories[Int(slot)] : OwnerHistory()
+  }
+
   /// Returns the cause of the slot's present epoch; nil: it is not recorded.
   public func lastChange(of slot: UInt16) -> OwnerChange? {
-    let history = histories[Int(slot)]
+    let history = history(of: slot)
     guard history.epoch == epoch(of: slot), history.epoch > 0 else { return nil }
     if history.epoch == history.lastUnclean { return .uncleanElection(base: history.base) }
     if history.epoch == history.lastClean { return .cleanElection }
@@ -82,7 +86,7 @@ extension RingMap {
 
   /// Summarises the changes of the slot's owner after the epoch `earlier`.
   public func succession(of slot: UInt16, since earlier: UInt64) -> Succession {
-    let history = histories[Int(slot)]
+    let history = history(of: slot)
     if epoch(of: slot) <= earlier { return .unchanged }
     if history.lastUnclean > earlier { return .unclean }
     if history.epoch != epoch(of: slot) || history.lastUnknown > earlier { return .unknown }
@@ -95,17 +99,17 @@ extension RingMap {
     guard epoch(of: slot) == earlier &+ OwnerChange.cleanElection.epochIncrement else {
       return false
     }
-    return lastChange(of: slot) == .cleanElection || histories[Int(slot)].epoch <= earlier
+    return lastChange(of: slot) == .cleanElection || history(of: slot).epoch <= earlier
   }
 
   /// Returns the epoch that the slot's last election began; 0: none is recorded. nil: the last change is not recorded.
   public func lastElection(of slot: UInt16) -> UInt64? {
-    let history = histories[Int(slot)]
+    let history = history(of: slot)
     return history.epoch == epoch(of: slot) ? max(history.lastClean, history.lastUnclean) : nil
   }
 
   /// Returns the highest base that an unclean election of the slot has named; 0: none. The slot's rows may have a higher one.
-  public func base(of slot: UInt16) -> UInt64 { histories[Int(slot)].base }
+  public func base(of slot: UInt16) -> UInt64 { history(of: slot).base }
 
   /// The highest base that an unclean election of any slot has named; 0: none.
   public var highestBase: UInt64 { histories.reduce(0) { max($0, $1.base) } }

@@ -23,9 +23,8 @@ extension RingMap {
   }
 
   /// Whether a plan of the present nodes would create pools, or spread replicas over more regions.
-  /// `allowsLanes` is that of `RingLedger`.
-  public func needsRegionPlan(allowsLanes: Bool) -> Bool {
-    if allowsLanes, regions.addingPools(for: nodes, slotCount: slotCount) != regions { return true }
+  public func needsRegionPlan(at version: ClusterVersion) -> Bool {
+    if version >= .privateSlots, regions(withPoolsFor: nodes) != regions { return true }
     if regions.pools.isEmpty { return false }
     let takers = nodes.filter(\.acceptsSlots)
     let domains = FailureDomains(
@@ -75,7 +74,7 @@ extension RingRegions {
         exposure.slotsWithoutQuorum += count
       }
       exposure.tenants = bound.filter { $0.region == region }.map(\.org)
-      guard let pool = pools[region], pooled.contains(region) else { return exposure }
+      guard let pool = currentPool(in: region), pooled.contains(region) else { return exposure }
       exposure.hasLanes = pool.isOpen
       exposure.poolSlots = pool.channels.slots.filter { regionsOfSlots[$0] ?? region == region }
       exposure.displacedBy = bound.filter {

@@ -21,7 +21,7 @@ public struct RingChange: Sendable {
 }
 
 extension RingMap {
-  /// The changes from `old` to this map. Both must have equally many slots.
+  /// The changes from `old` to this map. Both must have equally many hash slots.
   public func changes(since old: RingMap) -> RingChange {
     invariant(slotBits == old.slotBits, "maps of 2^\(old.slotBits) and 2^\(slotBits) slots")
     var change = RingChange()
@@ -41,6 +41,7 @@ extension RingMap {
   }
 
   private func differs(_ slot: Int, from old: RingMap) -> Bool {
+    if slot >= old.slotCount { return true }
     if owners[slot] != old.owners[slot] || epochs[slot] != old.epochs[slot] { return true }
     if moves[UInt16(slot)] != old.moves[UInt16(slot)] { return true }
     return followerSlice(of: UInt16(slot)) != old.followerSlice(of: UInt16(slot))
@@ -49,13 +50,14 @@ extension RingMap {
   /// The bytes that turn `old` into this map, for a node that has `old`. A hand-over that ended takes some 40 bytes and the
   /// nodes.
   ///
-  ///     u8 format of the new map · u8 slot bits · u8 replicas · u32 CRC-32C of the old map's bytes · varint version,
-  ///     revision · nodes · in format 2 all bindings · varint slots; each: u16 slot · row as in the map ·
-  ///     u32 CRC-32C of all before
+  ///     u8 format of the new map · u8 slot bits · u8 replicas · u32 CRC-32C of the old map's bytes ·
+  ///     with private slots: varint all slots · varint version, revision · nodes · with bindings: all of them ·
+  ///     varint slots; each: u16 slot · row as in the map · u32 CRC-32C of all before
   public func encodedChanges(since old: RingMap) -> [UInt8] {
     invariant(slotBits == old.slotBits, "maps of 2^\(old.slotBits) and 2^\(slotBits) slots")
     var out = ByteWriter()
     out.put(ownFormat, UInt8(slotBits), UInt8(replicas), crc32c(old.encoded))
+    writeSlotCount(to: &out)
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
@@ -77,29 +79,33 @@ extension RingMap {
   }
 
   private func changed(from r: inout ByteReader) throws -> RingMap {
-    let hasRegions = try RingMap.readFormat(from: &r)
+    let parts: Parts = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
     let replicaCount = Int(try r.byte())
     let base = try r.bigEndian(UInt32.self)
     guard bits == slotBits, base == crc32c(encoded) else { throw RingCodecError.otherBase }
     guard (1...Limits.ringReplicas).contains(replicaCount) else { throw RingCodecError.damaged }
+    let count: Int = try readSlotCount(with: parts, from: &r)
+    guard count >= slotCount else { throw RingCodecError.otherBase }
     var next = self
+    next.grow(to: count)
     next.clusterVersion = .unrecorded
     next.version = try r.varint()
     next.revision = try r.varint()
     guard next.revision > revision, next.version >= version else { throw RingCodecError.damaged }
     next.nodes = try RingNode.read(from: &r)
-    next.regions = hasRegions ? try RingRegions(from: &r, slotCount: slotCount) : RingRegions()
+    next.regions =
+      parts.contains(.regions) ? try RingRegions(from: &r, slotCount: count) : RingRegions()
     next.widen(to: replicaCount)
     let ids = next.nodes.map(\.id)
     var last = -1
     var row = Placement(owner: .none, followers: [])
-    for _ in 0..<(try r.varint(atMost: slotCount)) {
+    for _ in 0..<(try r.varint(atMost: count)) {
       let slot = Int(try r.bigEndian(UInt16.self))
-      guard slot > last, slot < slotCount else { throw RingCodecError.damaged }
+      guard slot > last, slot < count else { throw RingCodecError.damaged }
       last = slot
       try next.readRow(slot, ids, &row, from: &r)
-      if next.epochs[slot] < histories[slot].epoch { next.histories[slot] = OwnerHistory() }
+      if next.epochs[slot] < next.histories[slot].epoch { next.histories[slot] = OwnerHistory() }
     }
     guard next.namesOnlyItsNodes else { throw RingCodecError.damaged }
     return next

@@ -5,7 +5,7 @@ extension RingMap {
   /// with a node that is gone are left out: they have no replica elsewhere, so their rows must stay as they are.
   public func slots(takenFrom node: NodeID, since earlier: RingMap) -> [UInt16] {
     guard earlier.slotBits == slotBits else { return [] }
-    return (0..<slotCount).filter {
+    return (0..<min(slotCount, earlier.slotCount)).filter {
       earlier.owners[$0] == node && owners[$0] != node && epochs[$0] > earlier.epochs[$0] + 1
         && succession(of: UInt16($0), since: earlier.epochs[$0]) != .handedOver
     }.map { UInt16($0) }

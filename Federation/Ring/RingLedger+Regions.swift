@@ -92,7 +92,8 @@ extension RingLedger {
     }
   }
 
-  /// The slot of the accounts and the used ones, then the following slots that no other binding and no pool has, up to `count`.
+  /// The slot of the accounts and the used ones, then new private slots up to `count`. While an older node runs, the
+  /// following hash slots that no other binding and no pool has take their place.
   private func slots(for org: String, region: String, used: [UInt16: String], count: Int?)
     throws(RegionError) -> Set<UInt16>
   {
@@ -102,13 +103,17 @@ extension RingLedger {
     if slots.count > Limits.regionTenantSlots { throw .tooManyChannels }
     try checkFree(slots.sorted(), for: org, region: region, names: used)
     let others = current.regions.rows.filter { $0.org != org }.flatMap(\.channels.slots)
+    let pooled: Int = current.regions.slotsOnlyOfPools.count
     let wanted = max(slots.count, min(count ?? Limits.regionDefaultSlots, Limits.regionTenantSlots))
-    let left = Limits.regionSlots - others.count
+    let left = Limits.regionSlots - (others.count - pooled)
     if wanted > left { throw .full(left: left) }
+    if lowestVersion >= .privateSlots {
+      return slots.union(current.nextSlot..<current.nextSlot + UInt16(wanted - slots.count))
+    }
     let taken = Set(others)
     var next = accountSlot(org)
     while slots.count < wanted {
-      next = UInt16((Int(next) + 1) % current.slotCount)
+      next = UInt16((Int(next) + 1) % current.hashSlotCount)
       if !taken.contains(next) { slots.insert(next) }
     }
     return slots
@@ -132,6 +137,7 @@ extension RingLedger {
     invariant(current.slotBits == Limits.slotBits, "a binding in 2^\(current.slotBits) slots")
     var next = current
     next.regions = current.regions.setting(binding, for: org)
+    next.grow(to: next.regions.slotCount)
     next.revision += 1
     receive(next)
   }

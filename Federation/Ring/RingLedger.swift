@@ -16,7 +16,7 @@ public struct RingLedger: Hashable, Sendable {
   private var allowsLanes: Bool { lowestVersion >= .lanes }
   /// Set from `postponeFirstPools` until the change is applied or discarded. Not stored.
   private var arePoolsPostponed = false
-  private var plansPools: Bool { allowsLanes && !arePoolsPostponed }
+  private var planVersion: ClusterVersion { arePoolsPostponed ? .unrecorded : lowestVersion }
 
   public init(
     current: RingMap = RingMap(), staged: [RingNode]? = nil, stagedReplicas: Int? = nil,
@@ -55,16 +55,33 @@ public struct RingLedger: Hashable, Sendable {
   public func plan() throws(RingError) -> RingPlan {
     let like = reverting.flatMap { version in history.last { $0.version == version } }
     return try current.plan(
-      nodes: wanted, replicas: stagedReplicas, like: like, allowsLanes: plansPools)
+      nodes: wanted, replicas: stagedReplicas, like: like, version: planVersion)
   }
 
   /// Whether `apply` has work with nothing staged: the layout was made by a version that ignored regions.
-  public var needsRegionPlan: Bool { current.needsRegionPlan(allowsLanes: plansPools) }
+  public var needsRegionPlan: Bool { current.needsRegionPlan(at: planVersion) }
 
   /// Keeps the next plan from creating a cluster's first pools. That plan also spreads all replicas over the regions, which
   /// must not be the side effect of a drain, a repair or a binding.
   public mutating func postponeFirstPools() {
     arePoolsPostponed = current.regions.pools.isEmpty
+  }
+
+  /// Whether pools of version 0.3.0 keep other names in one region, and every node is able to do without them.
+  public var canRetireSharedPools: Bool {
+    let isShared: Bool = current.nodes.pooledRegions.contains {
+      current.regions.currentPool(in: $0)?.isShared == true
+    }
+    return isShared && lowestVersion >= .privateSlots
+  }
+
+  /// Applies a plan of the present nodes, which gives the regions private pools. An operator's staged change stays staged.
+  public mutating func retireSharedPools() throws(RingError) {
+    guard canRetireSharedPools else { return }
+    var unstaged: RingLedger = self
+    unstaged.discard()
+    try unstaged.apply(version: current.version)
+    receive(unstaged.current)
   }
 
   /// Whether `updateClusterVersion` would change the map.

@@ -31,7 +31,7 @@ extension RingMap {
     var out = ByteWriter()
     writeAnnexHead(to: &out)
     out.append(bigEndian: crc32c(old.encodedAnnex))
-    let changed = (0..<slotCount).filter { histories[$0] != old.histories[$0] }
+    let changed = (0..<slotCount).filter { histories[$0] != old.history(of: UInt16($0)) }
     out.append(varint: UInt64(changed.count))
     for slot in changed {
       out.append(bigEndian: UInt16(slot))
@@ -78,9 +78,9 @@ extension RingMap {
       }
       var next = bare
       next.clusterVersion = head.version
-      for _ in 0..<(try r.varint(atMost: slotCount)) {
+      for _ in 0..<(try r.varint(atMost: bare.slotCount)) {
         let slot = Int(try r.bigEndian(UInt16.self))
-        guard slot < slotCount else { throw RingCodecError.damaged }
+        guard slot < bare.slotCount else { throw RingCodecError.damaged }
         next.histories[slot] = try OwnerHistory(from: &r)
       }
       guard head.revision == next.revision, next.hasFittingHistories else {

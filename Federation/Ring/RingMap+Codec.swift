@@ -3,9 +3,11 @@ internal import Digest
 
 // The map in bytes, as nodes keep it on disk and send it:
 //
-//   u8 format (1; with bindings 2) · u8 slot bits · u8 replicas · varint version, revision
+//   u8 format (1, plus 1 with bindings, plus 2 with private slots) · u8 slot bits · u8 replicas
+//   formats 3 and 4 only: varint slots
+//   varint version, revision
 //   varint nodes; each: u64 id · u8 state · varint weight · counted name, zone, region
-//   format 2 only: the bindings of `RingRegions`
+//   formats 2 and 4 only: the bindings of `RingRegions`
 //   each slot: row · u32 CRC-32C of all before
 //   row: varint 2 x owner (1 + index of the node, 0: nobody) + (1: a move) · the followers in the same
 //   form, 0 past the last · varint epoch · with a move: its owner, followers, varint attempt
@@ -23,22 +25,43 @@ public enum RingCodecError: Error, Equatable, Sendable {
 
 extension RingMap {
   static let format: UInt8 = 1
-  /// A release without regions would look for a bound tenant's channels in the wrong slots, and must refuse this format.
-  static let formatWithRegions: UInt8 = 2
 
-  var ownFormat: UInt8 { regions.isEmpty ? RingMap.format : RingMap.formatWithRegions }
+  /// The optional parts of a map. A release that does not know a part would look for channels in the wrong slots, so each
+  /// combination is a format that such a release refuses.
+  struct Parts: OptionSet {
+    let rawValue: UInt8
+    static let regions = Parts(rawValue: 1)
+    static let privateSlots = Parts(rawValue: 2)
+  }
 
-  /// Reads the format; true: bindings follow the nodes.
-  static func readFormat(from r: inout ByteReader) throws -> Bool {
-    let found = try r.byte()
-    guard found == format || found == formatWithRegions else { throw RingCodecError.unknownFormat }
-    return found == formatWithRegions
+  var ownFormat: UInt8 {
+    var parts: Parts = regions.isEmpty ? [] : .regions
+    if hasPrivateSlots { parts.insert(.privateSlots) }
+    return RingMap.format + parts.rawValue
+  }
+
+  static func readFormat(from r: inout ByteReader) throws -> Parts {
+    let parts = Parts(rawValue: try r.byte() &- format)
+    guard parts.isSubset(of: [.regions, .privateSlots]) else { throw RingCodecError.unknownFormat }
+    return parts
+  }
+
+  func writeSlotCount(to out: inout ByteWriter) {
+    if hasPrivateSlots { out.append(varint: UInt64(slotCount)) }
+  }
+
+  func readSlotCount(with parts: Parts, from r: inout ByteReader) throws -> Int {
+    guard parts.contains(.privateSlots) else { return hashSlotCount }
+    let count: Int = try r.varint(atMost: slotCapacity)
+    guard count > hashSlotCount else { throw RingCodecError.damaged }
+    return count
   }
 
   /// The map without its annex, with a checksum.
   public var encoded: [UInt8] {
     var out = ByteWriter(capacity: 32 << 10)
     out.put(ownFormat, UInt8(slotBits), UInt8(replicas))
+    writeSlotCount(to: &out)
     out.append(varint: version)
     out.append(varint: revision)
     RingNode.write(nodes, to: &out)
@@ -55,7 +78,7 @@ extension RingMap {
   }
 
   private init(from r: inout ByteReader) throws {
-    let hasRegions = try RingMap.readFormat(from: &r)
+    let parts: Parts = try RingMap.readFormat(from: &r)
     let bits = Int(try r.byte())
     let replicaCount = Int(try r.byte())
     guard Limits.ringSlotBits.contains(bits), (1...Limits.ringReplicas).contains(replicaCount)
@@ -63,10 +86,11 @@ extension RingMap {
       throw RingCodecError.damaged
     }
     self.init(slotBits: bits, replicas: replicaCount)
+    grow(to: try readSlotCount(with: parts, from: &r))
     version = try r.varint()
     revision = try r.varint()
     nodes = try RingNode.read(from: &r)
-    if hasRegions { regions = try RingRegions(from: &r, slotCount: slotCount) }
+    if parts.contains(.regions) { regions = try RingRegions(from: &r, slotCount: slotCount) }
     let ids = nodes.map(\.id)
     var row = Placement(owner: .none, followers: [])
     for slot in 0..<slotCount { try readRow(slot, ids, &row, from: &r) }

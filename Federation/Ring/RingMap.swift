@@ -41,8 +41,10 @@ public struct RingSlot: Hashable, Sendable {
 ///
 /// Two numbers tell maps apart. `version` counts layouts that operators applied. `revision` rises with every
 /// change, also when a hand-over ends: of two maps the larger revision is the newer.
+///
+/// Pools and bindings append private slots (`SlotSpace`). A slot that a map does not have yet has no owner in it, and epoch 0.
 public struct RingMap: Hashable, Sendable {
-  /// The map has `1 << slotBits` slots.
+  /// The map has `1 << slotBits` hash slots.
   public let slotBits: Int
   /// Copies wanted of each slot, its owner's counted. Fewer nodes: fewer copies.
   public internal(set) var replicas: Int
@@ -73,10 +75,18 @@ public struct RingMap: Hashable, Sendable {
     followers = Array(repeating: .none, count: (replicas - 1) << slotBits)
   }
 
-  public var slotCount: Int { 1 << slotBits }
+  public var hashSlotCount: Int { 1 << slotBits }
+  /// The hash slots and the private ones.
+  public var slotCount: Int { owners.count }
+  public var hasPrivateSlots: Bool { slotCount > hashSlotCount }
+  /// The number that the next private slot gets.
+  public var nextSlot: UInt16 { UInt16(clamping: slotCount) }
+  /// The bound of `slotCount`.
+  var slotCapacity: Int { max(hashSlotCount, min(2 * hashSlotCount, SlotSpace.slotCount)) }
 
-  /// The slot of a channel: the top bits of its id.
-  public func slot(of channel: ChannelID) -> UInt16 { slot(ofHash: channel.high) }
+  public func slot(of channel: ChannelID) -> UInt16 {
+    SlotSpace.isPrivate(channel.slot) ? channel.slot : slot(ofHash: channel.high)
+  }
   /// The slot of a tenant's accounts: the top bits of XXH64 of its org.
   public func slot(of tenant: TenantID) -> UInt16 { slot(ofHash: tenant.value) }
   /// The slot of a hash: its top bits.
@@ -85,20 +95,21 @@ public struct RingMap: Hashable, Sendable {
   }
 
   /// The node that orders a slot now, also while the slot is handed over. `none` in a map that was never planned.
-  public func owner(of slot: UInt16) -> NodeID { owners[Int(slot)] }
-  public func epoch(of slot: UInt16) -> UInt64 { epochs[Int(slot)] }
+  public func owner(of slot: UInt16) -> NodeID { has(slot) ? owners[Int(slot)] : .none }
+  public func epoch(of slot: UInt16) -> UInt64 { has(slot) ? epochs[Int(slot)] : 0 }
   public func move(of slot: UInt16) -> RingMove? { moves[slot] }
   public func placement(of slot: UInt16) -> Placement {
-    Placement(owner: owners[Int(slot)], followers: followers(of: Int(slot)))
+    Placement(owner: owner(of: slot), followers: followers(of: Int(slot)))
   }
   /// The slot's followers, without a copy of their list.
   public func followerSlice(of slot: UInt16) -> ArraySlice<NodeID> {
+    guard has(slot) else { return [] }
     let wide = replicas - 1
     return followers[Int(slot) * wide..<Int(slot) * wide + wide].prefix { $0 != .none }
   }
   public subscript(slot: UInt16) -> RingSlot {
     RingSlot(
-      placement: placement(of: slot), epoch: epochs[Int(slot)], move: moves[slot])
+      placement: placement(of: slot), epoch: epoch(of: slot), move: moves[slot])
   }
 
   /// The slots on their way, ascending.
@@ -181,6 +192,19 @@ public struct RingMap: Hashable, Sendable {
   }
 
   // MARK: inside
+
+  @inline(__always) func has(_ slot: UInt16) -> Bool { Int(slot) < owners.count }
+
+  /// Appends slots without an owner until the map has `count`.
+  mutating func grow(to count: Int) {
+    invariant(count <= slotCapacity, "a map of \(count) slots")
+    let added: Int = count - slotCount
+    guard added > 0 else { return }
+    owners += repeatElement(.none, count: added)
+    epochs += repeatElement(0, count: added)
+    histories += repeatElement(OwnerHistory(), count: added)
+    followers += repeatElement(.none, count: added * (replicas - 1))
+  }
 
   func place(of id: NodeID) -> Int? { RingMap.index(of: id, count: nodes.count) { nodes[$0].id } }
 

@@ -88,7 +88,7 @@ public enum RingError: Error, Equatable, Sendable {
   case nothingStaged
   /// The only archive of so many slots is on a node that is gone. `apply` goes on only when told to allow the loss.
   case wouldLose(slots: Int)
-  /// The same, where all these slots belong to pools and to no binding.
+  /// The same, where all these slots hold only lanes.
   case wouldLosePool(slots: [UInt16])
   /// The plan would put slots of bound tenants outside this region, as their nodes are gone.
   case wouldLeave(region: String)

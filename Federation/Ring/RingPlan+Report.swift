@@ -109,13 +109,12 @@ extension RingNote: CustomStringConvertible {
       "region \(region) holds \(replicaCount) replicas, not the \(share) of its weight: the replicas of a slot "
         + "span the regions, so the nodes of smaller regions hold more"
     case .newPool(let region, let replicas):
-      "region \(region) gets a pool for its lanes: about 1 in 1,024 channels, skills and tenants hash into it, "
-        + "and keep \(replicas == 1 ? "1 replica" : "\(replicas) replicas"), only in \(region)"
+      "region \(region) gets a pool for its lanes, with \(replicas == 1 ? "1 replica" : "\(replicas) replicas") in \(region)"
     case .noPool(let region):
-      "region \(region) gets no lanes: bindings and earlier pools have used up the slots for pools"
+      "region \(region) gets no lanes: earlier pools have used up the slots for pools"
     case .abandonedPool(let slots):
       "\(slots) of the slots that are given up held a region's lanes, and had no replica outside it: "
-        + "a channel, skill or tenant whose name hashes into them is given up too"
+        + "their dead letters are lost"
     case .nodeFull(let node, let replicaCount, let share):
       "node \(node) has a replica of each slot, \(replicaCount), not the \(share) of its weight"
     case .uneven(let nodes, let most, let replicaCount, let share):

@@ -90,6 +90,7 @@ public struct RingPlan: Hashable, Sendable {
     next.version += 1
     next.revision += 1
     next.regions = regions
+    next.grow(to: placements.count)
     next.widen(to: replicas)
     for (slot, target) in placements.enumerated() { next.head(for: target, slot, gone: isGone) }
     var named = Set(next.owners)
@@ -140,9 +141,11 @@ extension RingMap {
   /// slots among all nodes. In a cluster with pools and three regions, their replicas go to distinct regions first.
   ///
   /// `nodes` are all the nodes there are to be; one that is missing counts as gone. `like`: an earlier map whose
-  /// placements are preferred to the present ones (a revert). `allowsLanes`: creates and opens pools.
+  /// placements are preferred to the present ones (a revert). `version`: the cluster version, by which pools are created and
+  /// opened.
   public func plan(
-    nodes wanted: [RingNode], replicas: Int? = nil, like: RingMap? = nil, allowsLanes: Bool = false
+    nodes wanted: [RingNode], replicas: Int? = nil, like: RingMap? = nil,
+    version: ClusterVersion = .unrecorded
   )
     throws(RingError) -> RingPlan
   {
@@ -152,14 +155,15 @@ extension RingMap {
     let takers = nodes.filter(\.acceptsSlots)
     if takers.isEmpty { throw .noNode }
     let like = like.flatMap { $0.slotBits == slotBits ? $0 : nil }
-    let regions =
-      allowsLanes
-      ? regions.addingPools(for: nodes, slotCount: slotCount).opening(only: nodes.pooledRegions)
-      : regions.opening(only: [])
+    let addsPools: Bool = version >= .privateSlots
+    let regions: RingRegions = (addsPools ? regions(withPoolsFor: nodes) : regions)
+      .opening(only: version >= .lanes ? nodes.pooledRegions : [])
+    let slotCount: Int = max(slotCount, regions.slotCount)
     let free = regions.freeSlots(of: slotCount, among: nodes).map { Int($0) }
     var placements = Array(repeating: Placement(owner: .none, followers: []), count: slotCount)
     let shares = share(
-      free, among: takers, replicas: replicas, like: like, spansRegions: !regions.pools.isEmpty,
+      free, among: takers, replicas: replicas, like: like,
+      spansRegions: version >= .lanes || !regions.pools.isEmpty,
       &placements)
     for (region, slots) in Self.grouped(regions.pooledSlots(among: nodes)) {
       let inside = takers.filter { $0.region == region }
@@ -182,9 +186,10 @@ extension RingMap {
     plan.count()
     plan.explain(takers, shares, of: free.map { placements[$0] })
     plan.notes += plan.standings.compactMap(\.problem) + leaving
-    for region in nodes.pooledRegions where allowsLanes && self.regions.pools[region] == nil {
+    for region in nodes.pooledRegions
+    where addsPools && self.regions.currentPool(in: region)?.isShared ?? true {
       let replicaCount = min(replicas, takers.count { $0.region == region })
-      let isCreated = regions.pools[region] != nil
+      let isCreated = regions.currentPool(in: region)?.isShared == false
       plan.notes.append(
         isCreated ? .newPool(region: region, replicas: replicaCount) : .noPool(region: region))
     }
@@ -242,11 +247,12 @@ extension RingMap {
     out.reserveCapacity(wide * slots.count)
     for slot in slots {
       var row = Array(repeating: -1, count: wide)
+      let owner: NodeID = owner(of: UInt16(slot))
       let intended = (like ?? self).intended(UInt16(slot))
       // A move whose target takes nothing any more is given up: the owner keeps the slot.
-      row[0] = index[intended.owner] ?? index[owners[slot]] ?? -1
+      row[0] = index[intended.owner] ?? index[owner] ?? -1
       var others = intended.followers
-      if like == nil, owners[slot] != intended.owner { others.append(owners[slot]) }
+      if like == nil, owner != intended.owner { others.append(owner) }
       var next = 1
       for other in others {
         guard let node = index[other], !row.contains(node), next < wide else { continue }

@@ -22,8 +22,10 @@ public struct RingRegions: Hashable, Sendable {
   private(set) var rows: [RegionBinding] = []
   /// The tenants' bindings, by org, ascending.
   public private(set) var bindings: [RegionBinding] = []
-  /// By region.
+  /// The pools by the name of their lanes.
   private(set) var pools: [String: LanePool] = [:]
+  /// The name of the lanes in each region's pool that is not retired.
+  private var currentLanes: [String: String] = [:]
   /// The region of each slot that a tenant's binding keeps in one. No slot has two: `RingLedger.bind` refuses that.
   public private(set) var regionsOfSlots: [UInt16: String] = [:]
   /// Indexes of `bindings`, by tenant and by the hash that stands for the org in SLIM names.
@@ -34,9 +36,17 @@ public struct RingRegions: Hashable, Sendable {
 
   init(_ list: [RegionBinding]) {
     rows = list.sorted { $0.org.utf8.lexicographicallyPrecedes($1.org.utf8) }
+    var all: [LanePool] = []
     for row in rows {
-      if let pool = LanePool(row) { pools[pool.region] = pool } else { bindings.append(row) }
+      if let pool = LanePool(row) { all.append(pool) } else { bindings.append(row) }
     }
+    for pool in all where pool.isShared { pools[pool.region] = pool }
+    for pool in all where !pool.isShared {
+      let name: String = privateLane(in: pool.region)
+      pools[name] = pool
+      currentLanes[pool.region] = name
+    }
+    if currentLanes.isEmpty { currentLanes = pools.mapValues(\.region) }
     for (at, binding) in bindings.enumerated() {
       byTenant[TenantID(org: binding.org)] = at
       byComponent[componentHash(binding.org)] = at
@@ -78,19 +88,25 @@ public struct RingRegions: Hashable, Sendable {
     return slots(of: TenantID(org: name.org))?.place(hashed) ?? hashed
   }
 
-  /// The regions that have, or once had, a pool, ascending.
-  public var laneRegions: [String] { pools.keys.sorted() }
+  /// The names of the lanes of all pools, closed and retired ones too, ascending.
+  public var laneNames: [String] { pools.keys.sorted() }
 
-  /// The slots of the region's lanes, also when the pool is closed.
-  public func pool(of region: String) -> ChannelSlots? { pools[region]?.channels }
+  /// Returns the name of the lanes that the region's callers use while its pool is open; nil: the region has no pool.
+  public func lane(in region: String) -> String? { currentLanes[region] }
+
+  /// The slots of the lanes with this name, also when their pool is closed.
+  public func pool(of lane: String) -> ChannelSlots? { pools[lane]?.channels }
+
+  /// The number of slots that a map needs for these bindings and pools.
+  var slotCount: Int { rows.reduce(0) { max($0, Int($1.channels.slots.last!) + 1) } }
 
   /// Whether this lane may be used: its region's pool is open, its tenant is neither bound nor being bound, and no other
   /// tenant's binding has taken its slot out of the region. False for a main queue.
   public func hasLane(_ name: QueueName) -> Bool {
-    guard let region = name.lane, let pool = pools[region], pool.isOpen,
+    guard let lane = name.lane, let pool = pools[lane], pool.isOpen,
       self[name.tenant]?.region.isEmpty ?? true
     else { return false }
-    func isInside(_ slot: UInt16) -> Bool { regionsOfSlots[slot] ?? region == region }
+    func isInside(_ slot: UInt16) -> Bool { regionsOfSlots[slot] ?? pool.region == pool.region }
     return pool.channels.slots.allSatisfy(isInside)
       || isInside(id(of: ChannelName(logOf: name)).slot)
   }
@@ -122,7 +138,7 @@ extension RingRegions {
   public init(decoding bytes: [UInt8]) throws(RingCodecError) {
     self = try readChecked(bytes) { r in
       guard try r.byte() == RingRegions.format else { throw RingCodecError.unknownFormat }
-      return try RingRegions(from: &r, slotCount: 1 << Limits.slotBits)
+      return try RingRegions(from: &r, slotCount: SlotSpace.slotCount)
     }
   }
 
@@ -140,8 +156,8 @@ extension RingRegions {
   /// Reads at least one binding; orgs and slots ascend.
   init(from r: inout ByteReader, slotCount: Int) throws {
     var list: [RegionBinding] = []
-    var left = Limits.regionSlots
-    for _ in 0..<(try r.varint(atMost: Limits.regionSlots)) {
+    var left = Limits.regionSlots + Limits.pools * Limits.poolSlots
+    for _ in 0..<(try r.varint(atMost: left)) {
       let org = try r.countedUTF8(atMost: Limits.nodeLabelBytes)
       let region = try r.countedUTF8(atMost: Limits.nodeLabelBytes)
       let preparedAt = try r.varint()
@@ -162,7 +178,7 @@ extension RingRegions {
         RegionBinding(org: org, region: region, channels: channels, preparedAt: preparedAt))
     }
     self.init(list)
-    guard !isEmpty, bindings.isEmpty || slotCount == 1 << Limits.slotBits else {
+    guard !isEmpty, bindings.isEmpty || slotCount >= SlotSpace.hashSlotCount else {
       throw RingCodecError.damaged
     }
   }

@@ -44,15 +44,13 @@ extension Check {
         "some skills have no lane in \(region.name), as slots of its pool are bound elsewhere for \(tenants)",
         "their calls use the main queue; only unbinding \(tenants) frees the slots")
     }
-    let takers = ring.nodes.filter { $0.weight > 0 && $0.state == "serving" }
-    let wanted = min(Int(ring.replicas), takers.count)
-    for loss in losses where !loss.region.poolSlots.isEmpty {
-      let region = loss.region.name
-      let replicas = takers.count { $0.region == region }
-      guard replicas < wanted, let names = loss.pooled?.examples, !names.isEmpty else { continue }
+    for loss in losses {
+      guard let names = loss.namesAtRisk else { continue }
       warn(
-        "names in the pool of \(region) have \(replicas) of \(wanted) replicas, such as \(Readable.list(names))",
-        "add nodes in \(region), or use other names")
+        "these names have replicas only in \(loss.region.name): \(names)",
+        loss.hasSharedPool
+          ? "upgrade every node to 0.4 or later: the names then get replicas in other regions by themselves"
+          : "they share a slot with a bound tenant: use other names, or unbind that tenant")
     }
     guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }
     let isStable = !ring.needsRegionPlan && ring.moving == 0

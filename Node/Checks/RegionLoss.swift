@@ -1,4 +1,5 @@
 public import AdminMessages
+internal import Base
 
 /// What the loss of one region would stop, as `check` and `ring plan` say it.
 public struct RegionLoss: Sendable {
@@ -6,7 +7,7 @@ public struct RegionLoss: Sendable {
   /// The region has the embedded store, or so many of etcd's votes that the others are no majority.
   public let stopsMetadata: Bool
   private let isEmbedded: Bool
-  /// The names other than lanes in the region's pool; nil: they were not counted.
+  /// The unbound names that share a slot with the region's pool or its bound tenants; nil: they were not counted.
   let pooled: AdminPooledNames?
 
   public init(
@@ -23,7 +24,7 @@ public struct RegionLoss: Sendable {
     let sum = AdminPooledNames(
       channels: counts.reduce(0) { $0 &+ $1.channels },
       tenants: counts.reduce(0) { $0 &+ $1.tenants },
-      examples: Array(counts.flatMap(\.examples).prefix(3)))
+      examples: counts.flatMap(\.examples).sorted())
     pooled = counts.isEmpty ? nil : sum
   }
 
@@ -44,13 +45,25 @@ public struct RegionLoss: Sendable {
     return parts.isEmpty ? last : "\(Readable.list(parts)) and \(last)"
   }
 
+  /// Whether version 0.3.0 made the region's pool, so that other names hash into it.
+  var hasSharedPool: Bool { region.poolSlots.contains { $0 < SlotSpace.hashSlotCount } }
+
+  /// The names in `pooled`; nil: there are none.
+  var namesAtRisk: String? {
+    guard let pooled, !pooled.examples.isEmpty else { return nil }
+    let unlisted: Int = Int(pooled.tenants) + Int(pooled.channels) - pooled.examples.count
+    return Readable.list(pooled.examples) + (unlisted > 0 ? " and \(unlisted) more" : "")
+  }
+
   private var otherNames: [String] {
-    if region.poolSlots.isEmpty { return [] }
     guard let pooled else {
+      guard hasSharedPool else { return [] }
       return ["other names in its pool of \(Self.count(UInt32(region.poolSlots.count), "slot"))"]
     }
     return [(pooled.tenants, "tenant"), (pooled.channels, "channel or skill name")]
-      .filter { $0.0 > 0 }.map { "\(Self.count($0, $1)) in its pool" }
+      .filter { $0.0 > 0 }.map {
+        "\(Self.count($0, $1)) in its \(hasSharedPool ? "pool" : "bound slots")"
+      }
   }
 
   private static func count(_ number: UInt32, _ noun: String) -> String {

@@ -44,7 +44,7 @@ public struct Journal: Sendable {
     _ next: RingMap, at wall: Instant, isPlanned: (NodeID) -> Bool = { _ in false }
   ) {
     defer { map = next }
-    guard next.slotCount == map.slotCount else { return }
+    guard next.slotBits == map.slotBits else { return }
     for slot in (0..<next.slotCount).lazy.map({ UInt16($0) }) {
       let from = map.owner(of: slot)
       let to = next.owner(of: slot)

@@ -156,7 +156,7 @@ public struct SequenceLosses: Sendable, Equatable {
   }
 }
 
-/// The row of a slot that has lost messages: `b`, then the slot in the upper bits of a u16, so that it stands with the slot's
+/// The row of a slot that has lost messages: `b`, then its `SlotSpace.firstKey`, so that it stands with the slot's
 /// other rows. The value is u8 version, 1, base u64, wall clock of the loss i64, then why, in UTF-8.
 public struct SlotLossRow: Sendable, Equatable {
   /// Where channels of the slot go on.
@@ -171,13 +171,13 @@ public struct SlotLossRow: Sendable, Equatable {
   }
 
   public static func key(_ slot: UInt16) -> [UInt8] {
-    [StateKind.base] + bigEndianBytes(slot << UInt16(16 - Limits.slotBits))
+    [StateKind.base] + SlotSpace.firstKey(of: slot)
   }
 
   /// nil: the key of another row.
   public static func slot(ofKey key: [UInt8]) -> UInt16? {
-    guard key.count == 3, key[0] == StateKind.base else { return nil }
-    return UInt16(bigEndianBytes: key[1...]) >> UInt16(16 - Limits.slotBits)
+    let slot: UInt16 = SlotSpace.slot(ofKey: key.dropFirst())
+    return key == Self.key(slot) ? slot : nil
   }
 
   public var value: [UInt8] {

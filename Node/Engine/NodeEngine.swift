@@ -96,7 +96,7 @@ public struct NodeEngine {
   /// Parts that wait for copies, oldest first, by slot. No queue is empty.
   var unreleased: [UInt16: Ring<UnreleasedPart>] = [:]
   /// The position of the node's log up to which each slot is committed. Every part in `unreleased` lies above it.
-  var watermarks = [UInt64](repeating: 0, count: 1 << Limits.slotBits)
+  var watermarks = [UInt64](repeating: 0, count: SlotSpace.slotCount)
   /// Slots that have waited for copies longer than the hold time, and take no publishes.
   var overdueSlots: Set<UInt16> = []
   /// The refused publishes whose retries are awaited.
@@ -186,7 +186,7 @@ public struct NodeEngine {
     self.writer = writer
     self.settings = settings
     self.bases = bases
-    slotNext = [UInt64](repeating: 1, count: 1 << Limits.slotBits)
+    slotNext = [UInt64](repeating: 1, count: SlotSpace.slotCount)
     for head in slotHeads where Int(head.slot) < slotNext.count {
       slotNext[Int(head.slot)] = head.next
     }

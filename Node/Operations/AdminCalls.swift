@@ -194,7 +194,8 @@ final class AdminCalls: @unchecked Sendable {
     }
     if let binding = node.regions.value[view.org], binding.isBound { out.region = binding.region }
     if let map = node.cluster?.map.value {
-      out.pool = map.regions.pooledSlots(among: map.nodes)[view.id.slot] ?? ""
+      let shared: String? = out.region.isEmpty ? map.regions.regionsOfSlots[view.id.slot] : nil
+      out.pool = shared ?? map.regions.pooledSlots(among: map.nodes)[view.id.slot] ?? ""
     }
     return out
   }

@@ -44,7 +44,7 @@ struct QueueAdmin: Sendable {
         } catch {
           var row = AdminMissingNode(id, in: node.cluster, error)
           if let region = cluster.map.value.node(id)?.region,
-            node.regions.value.pool(of: region) != nil
+            node.regions.value.lane(in: region) != nil
           {
             row.why += " (region \(region))"
           }
@@ -95,7 +95,7 @@ struct QueueAdmin: Sendable {
     queue.retries = UInt64(facts.totals.retries)
     queue.oldestWaitingNs = facts.oldestWaitingMilliseconds * 1_000_000
     queue.figures = host.figures(of: view.name)
-    if let region = view.name.lane {
+    if let region = view.name.region {
       let lane = AdminQueueLane(
         region: region, node: queue.node, workers: queue.workers, waiting: queue.waiting,
         running: queue.running, dead: queue.dead, completed: queue.completed)
@@ -153,7 +153,7 @@ struct QueueAdmin: Sendable {
   func lanes(of skill: QueueName) -> [QueueName] {
     let regions = node.regions.value
     return regions[skill.tenant]?.isBound == true
-      ? [] : regions.laneRegions.compactMap(skill.inLane)
+      ? [] : regions.laneNames.compactMap(skill.inLane)
   }
 
   // MARK: one queue or lane of this node

@@ -54,7 +54,7 @@ struct QueueAnswers<Response: Sendable>: Sendable {
       && !missesOlderLanes:
       break
     case .failure(let error):
-      let part = name.lane.map { "the lane in region \($0)" } ?? "the main queue"
+      let part = name.region.map { "the lane in region \($0)" } ?? "the main queue"
       let isOlder = error.code == .badChannelName || error.code == .unimplemented
       let why = isOlder ? "its node runs an older version, and must be upgraded" : "\(error)"
       let named = Fault(error.code, "\(part): \(why)")

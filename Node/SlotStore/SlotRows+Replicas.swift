@@ -19,7 +19,7 @@ extension SlotRows {
     switch table {
     case .records:
       guard key.count >= 2 else { return nil }
-      return unsafe (UInt16(key[0]) << 8 | UInt16(key[1])) >> slotShift
+      return unsafe SlotSpace.slot(ofKey: key)
     case .slots:
       guard key.count >= 2 else { return nil }
       return unsafe UInt16(key[0]) << 8 | UInt16(key[1])
@@ -27,6 +27,7 @@ extension SlotRows {
       guard key.count >= 3 else { return nil }
       let kinds = table == .state ? replicatedKinds.state : replicatedKinds.tokens
       guard unsafe kinds.contains(key[0]) else { return nil }
+      if table == .state { return unsafe SlotSpace.slot(ofKey: key[1...]) }
       return unsafe (UInt16(key[1]) << 8 | UInt16(key[2])) >> slotShift
     case .meta, .registry: return nil
     }
@@ -58,7 +59,7 @@ extension SlotRows {
     switch table {
     case .records: key.count == 24
     case .slots: key.count == 10
-    case .state: unsafe key.count >= 17 || key.count == 3 && key[0] == StateKind.base
+    case .state: unsafe key.count >= 17 || SlotLossRow.slot(ofKey: [UInt8](key)) != nil
     case .tokens: key.count >= 9
     case .meta, .registry: false
     }
@@ -66,7 +67,7 @@ extension SlotRows {
 
   /// The slots that have any row here that a copy would have; usage apart, which every node counts. Blocks on the disk.
   static func used(in store: Store) throws(Fault) -> Set<UInt16> {
-    try used(of: Array(0..<UInt16(1 << Limits.slotBits)), in: store)
+    try used(of: Array(0..<UInt16(SlotSpace.slotCount)), in: store)
   }
 
   /// The same, among these slots. One read passes over all empty slots up to the next used one.
@@ -76,17 +77,20 @@ extension SlotRows {
     func range(_ table: Table, _ kind: [UInt8], _ slot: UInt16) -> SlotRange {
       table == .slots ? SlotRange(logOf: slot) : SlotRange(table, prefix: kind, slot: slot)
     }
+    func undecided(_ table: Table) -> [UInt16] {
+      asked.filter { !found.contains($0) && (table != .tokens || !SlotSpace.isPrivate($0)) }
+    }
     func look(_ table: Table, _ kind: [UInt8]) throws(Fault) {
       do throws(Fault) { try skim(table, kind) } catch {
         guard error.code == .damaged else { throw error }
         // Damage in one slot must not keep the other slots from having copies.
-        for slot in asked where !found.contains(slot) {
+        for slot in undecided(table) {
           if try hasRows(range(table, kind, slot), in: store) { found.insert(slot) }
         }
       }
     }
     func skim(_ table: Table, _ kind: [UInt8]) throws(Fault) {
-      var left = asked.filter { !found.contains($0) }[...]
+      var left = undecided(table)[...]
       while let first = left.first, let last = left.last {
         let from = range(table, kind, first).from
         let to = range(table, kind, last).to

@@ -28,12 +28,7 @@ package enum SlotRows {
 
   /// The accounts of the slot's tenants, with their usage.
   package static func accounts(_ slot: UInt16) -> [SlotRange] {
-    TokenRows.ranges(slot).map { range in
-      var made = SlotRange(.tokens, slot: slot)
-      made.from = range.from
-      made.to = range.to
-      return made
-    }
+    TokenRows.ranges(slot).map { SlotRange(.tokens, from: $0.from, to: $0.to) }
   }
 
   package static func producers(_ slot: UInt16) -> SlotRange {

@@ -79,7 +79,7 @@ public enum TokenRows {
     return (record.id, record.name)
   }
 
-  /// The keys of the records of a slot's tenants, one for each.
+  /// The keys of the records of a hash slot's tenants, one for each.
   public static func tenants(in slot: UInt16) -> (from: [UInt8], to: [UInt8]) {
     ranges(slot).first { $0.from[0] == RowKind.tenant }!
   }
@@ -92,6 +92,7 @@ public enum TokenRows {
 
   /// Keys of everything that tenants of a slot have, usage too: from the first on, before the second; in the order of keys.
   public static func ranges(_ slot: UInt16) -> [(from: [UInt8], to: [UInt8])] {
+    if SlotSpace.isPrivate(slot) { return [] }
     let shift = UInt64(64 - Limits.slotBits)
     let first = UInt64(slot) << shift
     let next = first &+ (1 << shift)

@@ -16,7 +16,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "Base": (
         "Base/Base",
         "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* "
-        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SplitMix StandardBase64 Text* "
+        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SlotSpace SplitMix StandardBase64 Text* "
         "UnreadyCause Varint Array+Capacity",
         *(f"{PRIMITIVES}/Base", "*"),
     ),

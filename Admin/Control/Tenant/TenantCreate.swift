@@ -60,7 +60,7 @@ enum TenantCreate: Command {
       members.append(JsonMember("pool", .string(tenant.pool)))
       notes.append(
         Note(
-          "This name hashes into the pool of \(tenant.pool), so the tenant's keys have replicas only there. "
+          "This name hashes into a slot that stays in \(tenant.pool), so the tenant's keys have replicas only there. "
             + "Choose another name if it must survive the loss of that region.", .bad))
     }
     if without {

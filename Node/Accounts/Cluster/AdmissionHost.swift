@@ -14,7 +14,7 @@ final class AdmissionHost: AccountsPart, @unchecked Sendable {
     let elsewhere = map.nodes.filter { !$0.region.isEmpty && $0.region != region }
     far = region.isEmpty ? [] : Set(elsewhere.map(\.id))
     admission.receive(
-      owners: (0..<map.slotCount).map { map.owner(of: UInt16($0)) }, at: loop.now.monotonic)
+      owners: (0..<map.hashSlotCount).map { map.owner(of: UInt16($0)) }, at: loop.now.monotonic)
   }
 
   /// Reads the logs of the nodes that have got slots.

@@ -199,7 +199,10 @@ package final class ClusterHost: @unchecked Sendable {
     if !status.isAside {
       if !hostsMetadata { syncer.everySecond() }
       if roster.host == own { admission.showSelf() }
-      if status.phase == .proved { admission.updateClusterVersion() }
+      if status.phase == .proved {
+        admission.updateClusterVersion()
+        admission.retireSharedPools()
+      }
     }
     etcd.everySecond()
     proof.showInTurn()

@@ -387,8 +387,8 @@ extension Fault {
       let numbers = slots.map { "\($0)" }.joined(separator: ", ")
       self.init(
         .notConfirmed,
-        "no reachable node has slots \(numbers) of a region's pool. A pool holds only lanes, and about 1 in "
-          + "1,024 other channels, skills and tenants: say --allow-loss")
+        "no reachable node has slots \(numbers) of a region's pool. A pool holds only lanes, whose dead letters "
+          + "would be lost: say --allow-loss")
     case .wouldLeave(let region):
       self.init(
         .conflict,

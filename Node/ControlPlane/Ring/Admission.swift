@@ -1,5 +1,6 @@
 package import ClusterMessages
 import Etcd
+import Membership
 package import NodeCore
 import PeerRpc
 
@@ -9,6 +10,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   private var joins: [PendingJoin] = []
   private var isJoining = false
   private var isUpdatingVersion = false
+  private static let migrationPause = Interval.seconds(10)
 
   private unowned let metadata: MetadataState
   private unowned let roster: Roster
@@ -89,6 +91,13 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     if known?.forgotten == true {
       throw Fault(.forbidden, "an operator had this node forgotten")
     }
+    if draft.ledger.current.hasPrivateSlots, ClusterVersion(release: relay.version) < .privateSlots
+    {
+      throw Fault(
+        .conflict,
+        "the cluster's ring requires version \(ClusterVersion.privateSlots) or later: upgrade this node"
+      )
+    }
     if known == nil, draft.relays.count >= Limits.clusterRelays {
       throw Fault(.conflict, "the cluster remembers \(Limits.clusterRelays) nodes already")
     }
@@ -150,6 +159,31 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     else { return }
     isUpdatingVersion = true
     keeper.change({ $0.ledger.updateClusterVersion() }) { [self] _ in isUpdatingVersion = false }
+  }
+
+  /// Migrates a ring of version 0.3.0. A slot cannot fail over just after it has got new followers, so the cluster must be at rest.
+  func retireSharedPools() {
+    guard let keeper = metadata.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
+      keeper.now.ledger.canRetireSharedPools, isAtRest(keeper.now.ledger.current)
+    else { return }
+    isUpdatingVersion = true
+    keeper.change({ draft throws(Fault) in
+      try asFault { () throws(RingError) in try draft.ledger.retireSharedPools() }
+    }) { [self] result in
+      let pause: Interval = result.fault == nil ? .seconds(0) : Self.migrationPause
+      loop.schedule(after: pause) { [self] in isUpdatingVersion = false }
+      if let fault = result.fault {
+        node.log.warn("the lanes cannot move to private slots", ["why": .of(fault)])
+      } else {
+        node.log.info("the lanes have moved to private slots: no other name depends on a pool")
+      }
+    }
+  }
+
+  private func isAtRest(_ map: RingMap) -> Bool {
+    let members: [NodeID: MemberState] = standing.value.members
+    return map.movingSlots.isEmpty && local.slots?.awaitsWitness != true
+      && map.nodes.allSatisfy { $0.id == own || !$0.acceptsSlots || members[$0.id] == .alive }
   }
 
   // MARK: vacancy

@@ -85,7 +85,7 @@ package struct RingAdmin: Sendable {
         Result { () throws(Fault) in
           var out = try ring(map, request)
           out.needsRegionPlan =
-            request.name.isEmpty && map.needsRegionPlan(allowsLanes: map.clusterVersion >= .lanes)
+            request.name.isEmpty && map.needsRegionPlan(at: map.clusterVersion)
           out.metadataHost = standing.backend.shownPlace(
             host: standing.nodes[standing.host]?.name ?? "")
           out.shownBy = local.name

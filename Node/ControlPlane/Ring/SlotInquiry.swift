@@ -112,7 +112,7 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     plane.gatherFacts { facts in
       guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
       node.store.read { store in
-        guard let heads = try? store.slotHeads(below: 1 << node.slotBits),
+        guard let heads = try? store.slotHeads(below: Int(slots.max() ?? 0) + 1),
           let lost = try? SlotLossRows(store: store).bases()
         else { return done([]) }
         let used = Set(heads.map(\.slot)).union(lost.keys).union(doubted)

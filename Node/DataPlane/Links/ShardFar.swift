@@ -161,7 +161,7 @@ package final class ShardFar: @unchecked Sendable {
     let before = (shard.regions, shard.ownRegion)
     guard routes.receive(next) else { return }
     shard.receive(next.regions)
-    shard.queueStreamBudget.scale = 1 + next.regions.laneRegions.count
+    shard.queueStreamBudget.scale = 1 + next.regions.laneNames.count
     if before != (shard.regions, shard.ownRegion) { shard.announceLanes() }
     followOwners()
   }

@@ -69,7 +69,7 @@ package final class LaneFollower: ForwardedStream {
     leave()
     route = QueueRoute(to: lane.main, from: shard)
     reopensAt = shard.loop.now.monotonic + Self.openTimeout
-    let client = QueueClient(tenant: lane.tenant, region: lane.lane ?? "")
+    let client = QueueClient(tenant: lane.tenant, region: lane.region ?? "")
     guard let request = state.request(.open, of: lane) else {
       invariantFailure("lane \(lane) has a follower that it does not need")
     }

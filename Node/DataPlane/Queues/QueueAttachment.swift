@@ -223,8 +223,8 @@ final class QueueAttachment: TrunkUser {
   /// Tells the client the region of its lane. This node answers alone, so that it works in a region that is cut off.
   func sendNearest(evenIfUnchanged: Bool = false) {
     guard let (skill, sent) = nearest else { return }
-    let region: String =
-      skill.inLane(shard.ownRegion).map(shard.regions.hasLane) == true ? shard.ownRegion : ""
+    let lane: String = shard.regions.lane(in: shard.ownRegion) ?? ""
+    let region: String = skill.inLane(lane).map(shard.regions.hasLane) == true ? lane : ""
     guard evenIfUnchanged || region != sent else { return }
     nearest = (skill, region)
     let frame: Bytes = QueueResponse(kind: .nearest, lane: region).framed()

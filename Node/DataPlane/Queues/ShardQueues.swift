@@ -99,6 +99,6 @@ extension Fault {
 
   /// To an agent this means only that it must use another of the skill's queues.
   package static func noLane(_ name: QueueName) -> Fault {
-    Fault(.notFound, "skill \(name.main) has no lane in region \(name.lane ?? "")")
+    Fault(.notFound, "skill \(name.main) has no lane in region \(name.region ?? "")")
   }
 }

@@ -58,12 +58,13 @@ package final class DataPlaneHost: @unchecked Sendable {
 
   /// Makes the shards from what the store has.
   package func open(faults: EngineFaults, queues: (Shard) -> any ShardQueues) throws(Fault) {
-    let heads = try node.store.slotHeads(below: 1 << node.slotBits)
     let losses = SlotLossRows(store: node.store)
     let bases = try losses.bases()
     node.highestBase.value = try losses.highest()
     // A node of a cluster refuses a damaged map when it joins; operators can still look at the directory.
-    node.regions.value = (try? ClusterRows(store: node.store).map())?.regions ?? RingRegions()
+    let map: RingMap? = try? ClusterRows(store: node.store).map()
+    node.regions.value = map?.regions ?? RingRegions()
+    let heads = try node.store.slotHeads(below: map?.slotCount ?? 1 << node.slotBits)
     var settings = node.settings.engineSettings
     settings.faults = faults
     shards = node.loops.map { loop in

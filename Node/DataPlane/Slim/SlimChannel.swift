@@ -71,7 +71,9 @@ package enum SlimChannel {
   }
 
   /// The first component of a name in the form above.
-  static func orgHash(ofText text: String) -> UInt64 { ChannelRef.orgHash(of: text, .slimA) }
+  package static func orgHash(ofText text: String) -> UInt64 {
+    ChannelRef.orgHash(of: text, .slimA)
+  }
 
   private static func word(_ text: String) -> UInt64? {
     text.utf8.count == 16 && text.utf8.allSatisfy { $0 != 0x2b && $0 != 0x2d }

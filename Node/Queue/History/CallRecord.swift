@@ -29,7 +29,7 @@ struct CallRecord {
   func message(in queue: QueueName, hasEvents: Bool, at now: Now) -> AdminCallRecord {
     let times = trace.times(at: now.monotonic)
     var record = AdminCallRecord(
-      id: Text.hex(id), queue: queue.main.description, lane: queue.lane ?? "", tenant: tenant,
+      id: Text.hex(id), queue: queue.main.description, lane: queue.region ?? "", tenant: tenant,
       agent: agent.displayable(bytes: Limits.queueReasonBytes), state: state.rawValue, code: code,
       reason: explanation, attempts: attempts, worker: trace.worker?.label ?? "",
       submittedUnixNs: now.unixNanoseconds(of: trace.startedAt),
@@ -44,7 +44,7 @@ struct CallRecord {
     record.events = events.map {
       AdminCallEvent(
         unixNs: now.unixNanoseconds(of: $0.time), kind: $0.kind.rawValue, attempt: $0.attempt,
-        worker: $0.worker?.label ?? "", workerID: $0.worker?.hexID ?? "", lane: queue.lane ?? "",
+        worker: $0.worker?.label ?? "", workerID: $0.worker?.hexID ?? "", lane: queue.region ?? "",
         detail: $0.detail.displayable(bytes: Limits.queueReasonBytes))
     }
     return record

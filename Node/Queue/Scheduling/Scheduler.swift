@@ -26,7 +26,7 @@ struct Scheduler {
   init(_ name: QueueName, fault: QueueFault?) {
     self.name = name
     self.fault = fault
-    workers = WorkerPool(home: name.lane)
+    workers = WorkerPool(home: name.region)
   }
 
   mutating func tick(_ table: CallTable, at now: Instant) {

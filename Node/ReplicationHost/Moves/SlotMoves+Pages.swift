@@ -176,7 +176,7 @@ extension SlotMoves {
         reply(
           Result { () throws(Fault) in
             var sum: UInt64 = 0
-            for slot in try SlotList.read(request) where Int(slot) < 1 << Limits.slotBits {
+            for slot in try SlotList.read(request) where Int(slot) < SlotSpace.slotCount {
               sum &+= try SlotRows.bytes(slot, in: store)
             }
             return bigEndianBytes(sum)

@@ -62,7 +62,7 @@ package final class SlotMoves: @unchecked Sendable {
     cluster = host.cluster
     node = cluster.node
     map = RingMap(slotBits: cluster.node.slotBits)
-    epochs = [UInt64](repeating: 0, count: map.slotCount)
+    epochs = [UInt64](repeating: 0, count: SlotSpace.slotCount)
     own = cluster.own
     loop = cluster.loop
     gate = cluster.gate
@@ -143,7 +143,7 @@ package final class SlotMoves: @unchecked Sendable {
 
   /// A newer map; it is on disk here.
   private func receive(_ next: RingMap) {
-    guard next.revision > map.revision || !hasBegun, next.slotCount == epochs.count else { return }
+    guard next.revision > map.revision || !hasBegun, next.slotBits == map.slotBits else { return }
     hasBegun = true
     if next.version != map.version { waiting.noteLayout(at: now) }
     map = next

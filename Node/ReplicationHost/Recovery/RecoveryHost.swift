@@ -79,6 +79,8 @@ package final class RecoveryHost: @unchecked Sendable {
   func forgetOthers() {
     let map = cluster.map.value
     forget(disk.ranks.keys.filter { map.owner(of: $0) != cluster.own }, keepingDoubts: true)
+    recovery.confirmMap()
+    forget([map.nextSlot])
   }
 
   /// Replication reads the disk behind this write, so no follower gets a rank of this run before the row is synced.

@@ -19,7 +19,7 @@ extension DamagedRun {
 extension SlotRows {
   fileprivate static func slot(of table: Table, key: [UInt8]) -> UInt16? {
     let found = unsafe key.withUnsafeBytes { unsafe slot(of: table, $0) }
-    return found.flatMap { Int($0) < 1 << Limits.slotBits ? $0 : nil }
+    return found.flatMap { Int($0) < SlotSpace.slotCount ? $0 : nil }
   }
 }
 

@@ -499,7 +499,7 @@ public struct AdminTenant: ProtoMessage {
   public var storedBytes: UInt64 = 0
   /// `skills`, field 15. That have a queue, on all nodes.
   public var skills: UInt64 = 0
-  /// `pool`, field 40. The region whose pool has its accounts, by the hash of its name.
+  /// `pool`, field 40. The region that has all replicas of its accounts, by the hash of its name.
   public var pool: String = ""
 
   public static var fullName: String { "posthouse.v1.Tenant" }
@@ -4713,7 +4713,8 @@ public struct AdminRingRegion: ProtoMessage {
   }
 }
 
-/// `posthouse.v1.PooledNames`. Names other than lanes that hash into a region's pool.
+/// `posthouse.v1.PooledNames`. Unbound names that hash into a slot which stays in one region, for a
+/// bound tenant or a pool of version 0.3.0.
 public struct AdminPooledNames: ProtoMessage {
   /// `channels`, field 1. With the main queues of skills.
   public var channels: UInt32 = 0
@@ -6740,7 +6741,7 @@ public struct AdminNodeReport: ProtoMessage {
   public var federation: TrustPeers?
   /// `issuers`, field 22. Of the node's tenants, at most 20, problems first.
   public var issuers: [TrustIssuerReport] = []
-  /// `pooled`, field 30. In the slots of its region's pool that the node owns.
+  /// `pooled`, field 30. In the slots that the node owns.
   public var pooled: AdminPooledNames?
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
