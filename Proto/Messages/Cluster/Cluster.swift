@@ -1591,16 +1591,20 @@ public struct ClusterMoveRequest: ProtoMessage {
   public var step: ClusterMoveRequestStep = ClusterMoveRequestStep()
   /// `tries`, field 2.
   public var tries: [ClusterSlotTry] = []
+  /// `borrower`, field 3.
+  public var borrower: UInt64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.MoveRequest" }
 
   public init() {}
   public init(
     step: ClusterMoveRequestStep = ClusterMoveRequestStep(),
-    tries: [ClusterSlotTry] = []
+    tries: [ClusterSlotTry] = [],
+    borrower: UInt64 = 0
   ) {
     self.step = step
     self.tries = tries
+    self.borrower = borrower
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1611,6 +1615,7 @@ public struct ClusterMoveRequest: ProtoMessage {
         var value = ClusterSlotTry()
         try r.merge(into: &value)
         tries.append(value)
+      case 25: borrower = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -1620,6 +1625,7 @@ public struct ClusterMoveRequest: ProtoMessage {
     var n = 0
     if step.rawValue != 0 { n &+= 1 &+ WireSize.int32(step.rawValue) }
     for value in tries { n &+= 1 &+ WireSize.message(value) }
+    if borrower != 0 { n &+= 1 &+ WireSize.fixed64(borrower) }
     return n
   }
 
@@ -1631,6 +1637,10 @@ public struct ClusterMoveRequest: ProtoMessage {
     for value in tries {
       w.tag(18)
       w.message(value)
+    }
+    if borrower != 0 {
+      w.tag(25)
+      w.fixed64(borrower)
     }
   }
 }
@@ -1647,12 +1657,18 @@ public struct ClusterMoveRequestStep: ProtoEnum {
   @inlinable public static var retry: Self { Self(rawValue: 2) }
   /// `STEP_CANCEL`.
   @inlinable public static var cancel: Self { Self(rawValue: 3) }
+  /// `STEP_LEND`. Begins moves of these slots of a pool to `borrower`; `attempt` is unused.
+  @inlinable public static var lend: Self { Self(rawValue: 4) }
+  /// `STEP_RECLAIM`. Begins the moves of the caller's lent slots back to the caller.
+  @inlinable public static var reclaim: Self { Self(rawValue: 5) }
   public var name: String? {
     switch rawValue {
     case 0: "STEP_UNSPECIFIED"
     case 1: "STEP_FINISH"
     case 2: "STEP_RETRY"
     case 3: "STEP_CANCEL"
+    case 4: "STEP_LEND"
+    case 5: "STEP_RECLAIM"
     default: nil
     }
   }
@@ -2063,6 +2079,9 @@ public struct ClusterCopyRequest: ProtoMessage {
   /// `after`, field 6. The request that was in flight when this one left, and must be applied
   /// first; 0: none.
   public var after: UInt64 = 0
+  /// `parcels`, field 7. In place of steps, with run 0 and `after` 1, which a follower of 0.3.0
+  /// refuses.
+  public var parcels: ClusterCopyParcels?
 
   public static var fullName: String { "posthouse.cluster.v1.CopyRequest" }
 
@@ -2073,7 +2092,8 @@ public struct ClusterCopyRequest: ProtoMessage {
     steps: [ClusterCopyStep] = [],
     synced: Bool = false,
     incarnation: UInt64 = 0,
-    after: UInt64 = 0
+    after: UInt64 = 0,
+    parcels: ClusterCopyParcels? = nil
   ) {
     self.run = run
     self.number = number
@@ -2081,6 +2101,7 @@ public struct ClusterCopyRequest: ProtoMessage {
     self.synced = synced
     self.incarnation = incarnation
     self.after = after
+    self.parcels = parcels
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2095,6 +2116,10 @@ public struct ClusterCopyRequest: ProtoMessage {
       case 32: synced = try r.bool()
       case 40: incarnation = try r.uint64()
       case 48: after = try r.uint64()
+      case 58:
+        var value = parcels ?? ClusterCopyParcels()
+        try r.merge(into: &value)
+        parcels = value
       default: try r.skip(_tag)
       }
     }
@@ -2108,6 +2133,7 @@ public struct ClusterCopyRequest: ProtoMessage {
     if synced { n &+= 1 &+ WireSize.bool(synced) }
     if incarnation != 0 { n &+= 1 &+ WireSize.uint64(incarnation) }
     if after != 0 { n &+= 1 &+ WireSize.uint64(after) }
+    if let value = parcels { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -2136,6 +2162,203 @@ public struct ClusterCopyRequest: ProtoMessage {
       w.tag(48)
       w.uint64(after)
     }
+    if let value = parcels {
+      w.tag(58)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.CopyParcels`. Bytes that the follower holds in memory until steps name
+/// them. They travel on a connection of their own.
+public struct ClusterCopyParcels: ProtoMessage {
+  /// `run`, field 1. The owner's process.
+  public var run: UInt64 = 0
+  /// `fragments`, field 2.
+  public var fragments: [ClusterCopyFragment] = []
+  /// `released`, field 3. Parcels that no further step names.
+  public var released: [UInt64] = []
+  /// `floor`, field 4. All parcels below this one are released.
+  public var floor: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.CopyParcels" }
+
+  public init() {}
+  public init(
+    run: UInt64 = 0,
+    fragments: [ClusterCopyFragment] = [],
+    released: [UInt64] = [],
+    floor: UInt64 = 0
+  ) {
+    self.run = run
+    self.fragments = fragments
+    self.released = released
+    self.floor = floor
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: run = try r.fixed64()
+      case 18:
+        var value = ClusterCopyFragment()
+        try r.merge(into: &value)
+        fragments.append(value)
+      case 24: released.append(try r.uint64())
+      case 26:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        released += values
+      case 32: floor = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
+    for value in fragments { n &+= 1 &+ WireSize.message(value) }
+    if !released.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(released) { WireSize.uint64($0) })
+    }
+    if floor != 0 { n &+= 1 &+ WireSize.uint64(floor) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if run != 0 {
+      w.tag(9)
+      w.fixed64(run)
+    }
+    for value in fragments {
+      w.tag(18)
+      w.message(value)
+    }
+    if !released.isEmpty {
+      w.tag(26)
+      w.length(WireSize.packed(released) { WireSize.uint64($0) })
+      for value in released { w.uint64(value) }
+    }
+    if floor != 0 {
+      w.tag(32)
+      w.uint64(floor)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.CopyFragment`.
+public struct ClusterCopyFragment: ProtoMessage {
+  /// `parcel`, field 1.
+  public var parcel: UInt64 = 0
+  /// `offset`, field 2.
+  public var offset: UInt32 = 0
+  /// `data`, field 3.
+  public var data: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.CopyFragment" }
+
+  public init() {}
+  public init(
+    parcel: UInt64 = 0,
+    offset: UInt32 = 0,
+    data: [UInt8] = []
+  ) {
+    self.parcel = parcel
+    self.offset = offset
+    self.data = data
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: parcel = try r.uint64()
+      case 16: offset = try r.uint32()
+      case 26: data = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if parcel != 0 { n &+= 1 &+ WireSize.uint64(parcel) }
+    if offset != 0 { n &+= 1 &+ WireSize.uint32(offset) }
+    if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if parcel != 0 {
+      w.tag(8)
+      w.uint64(parcel)
+    }
+    if offset != 0 {
+      w.tag(16)
+      w.uint32(offset)
+    }
+    if !data.isEmpty {
+      w.tag(26)
+      w.bytes(data)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.CopyPart`. A part of a step's rows: `data`, and then the whole of a
+/// parcel.
+public struct ClusterCopyPart: ProtoMessage {
+  /// `data`, field 1.
+  public var data: [UInt8] = []
+  /// `parcel`, field 2. 0: none.
+  public var parcel: UInt64 = 0
+  /// `parcel_bytes`, field 3.
+  public var parcelBytes: UInt32 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.CopyPart" }
+
+  public init() {}
+  public init(
+    data: [UInt8] = [],
+    parcel: UInt64 = 0,
+    parcelBytes: UInt32 = 0
+  ) {
+    self.data = data
+    self.parcel = parcel
+    self.parcelBytes = parcelBytes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: data = try r.bytes()
+      case 16: parcel = try r.uint64()
+      case 24: parcelBytes = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
+    if parcel != 0 { n &+= 1 &+ WireSize.uint64(parcel) }
+    if parcelBytes != 0 { n &+= 1 &+ WireSize.uint32(parcelBytes) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !data.isEmpty {
+      w.tag(10)
+      w.bytes(data)
+    }
+    if parcel != 0 {
+      w.tag(16)
+      w.uint64(parcel)
+    }
+    if parcelBytes != 0 {
+      w.tag(24)
+      w.uint32(parcelBytes)
+    }
   }
 }
 
@@ -2153,6 +2376,8 @@ public struct ClusterCopyStep: ProtoMessage {
   public var position: UInt64 = 0
   /// `layout`, field 6. With a vouch: the map's version; 0: the owner does not wait for this copy.
   public var layout: UInt64 = 0
+  /// `parts`, field 7. In place of `rows`.
+  public var parts: [ClusterCopyPart] = []
 
   public static var fullName: String { "posthouse.cluster.v1.CopyStep" }
 
@@ -2163,7 +2388,8 @@ public struct ClusterCopyStep: ProtoMessage {
     epoch: UInt64 = 0,
     rows: [UInt8] = [],
     position: UInt64 = 0,
-    layout: UInt64 = 0
+    layout: UInt64 = 0,
+    parts: [ClusterCopyPart] = []
   ) {
     self.kind = kind
     self.slot = slot
@@ -2171,6 +2397,7 @@ public struct ClusterCopyStep: ProtoMessage {
     self.rows = rows
     self.position = position
     self.layout = layout
+    self.parts = parts
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2182,6 +2409,10 @@ public struct ClusterCopyStep: ProtoMessage {
       case 34: rows = try r.bytes()
       case 40: position = try r.uint64()
       case 48: layout = try r.uint64()
+      case 58:
+        var value = ClusterCopyPart()
+        try r.merge(into: &value)
+        parts.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -2195,6 +2426,7 @@ public struct ClusterCopyStep: ProtoMessage {
     if !rows.isEmpty { n &+= 1 &+ WireSize.bytes(rows) }
     if position != 0 { n &+= 1 &+ WireSize.uint64(position) }
     if layout != 0 { n &+= 1 &+ WireSize.uint64(layout) }
+    for value in parts { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -2222,6 +2454,10 @@ public struct ClusterCopyStep: ProtoMessage {
     if layout != 0 {
       w.tag(48)
       w.uint64(layout)
+    }
+    for value in parts {
+      w.tag(58)
+      w.message(value)
     }
   }
 }
@@ -2291,6 +2527,8 @@ public struct ClusterCopyResponse: ProtoMessage {
   /// `changes`, field 7. To an owner of another region: counters by NewsBoard.Topic, which spare it
   /// polls.
   public var changes: [UInt32] = []
+  /// `accepts_parcels`, field 8.
+  public var acceptsParcels: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyResponse" }
 
@@ -2302,7 +2540,8 @@ public struct ClusterCopyResponse: ProtoMessage {
     declinesSlots: Bool = false,
     window: UInt32 = 0,
     heartbeatMs: UInt32 = 0,
-    changes: [UInt32] = []
+    changes: [UInt32] = [],
+    acceptsParcels: Bool = false
   ) {
     self.run = run
     self.holdings = holdings
@@ -2311,6 +2550,7 @@ public struct ClusterCopyResponse: ProtoMessage {
     self.window = window
     self.heartbeatMs = heartbeatMs
     self.changes = changes
+    self.acceptsParcels = acceptsParcels
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2330,6 +2570,7 @@ public struct ClusterCopyResponse: ProtoMessage {
         var values: [UInt32] = []
         try r.packed { r throws(WireError) in values.append(try r.uint32()) }
         changes += values
+      case 64: acceptsParcels = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -2346,6 +2587,7 @@ public struct ClusterCopyResponse: ProtoMessage {
     if !changes.isEmpty {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(changes) { WireSize.uint32($0) })
     }
+    if acceptsParcels { n &+= 1 &+ WireSize.bool(acceptsParcels) }
     return n
   }
 
@@ -2378,6 +2620,10 @@ public struct ClusterCopyResponse: ProtoMessage {
       w.tag(58)
       w.length(WireSize.packed(changes) { WireSize.uint32($0) })
       for value in changes { w.uint32(value) }
+    }
+    if acceptsParcels {
+      w.tag(64)
+      w.bool(acceptsParcels)
     }
   }
 }
