@@ -20,7 +20,7 @@ struct RegionCheckTests {
       list.metadata?.members.append(AdminMetadataMember(node: name, state: "follower"))
       health.reports.append(AdminNodeReport(name: name, nodeID: name, pooled: AdminPooledNames()))
       health.ring.regions.append(
-        AdminRingRegion(name: region, nodes: [name], poolSlots: [1], hasLanes: true))
+        AdminRingRegion(name: region, nodes: [name], poolSlots: [4_096], hasLanes: true))
     }
     health.members = list
   }
@@ -39,25 +39,23 @@ struct RegionCheckTests {
     health.missing.append(missing)
   }
 
-  @Test("Bound tenants and other names in a pool are listed, and are no problem")
+  @Test("Bound tenants and lanes are listed, and are no problem")
   mutating func healthy() throws {
     health.ring.regions[0].tenants = ["acme"]
-    health.reports[0].pooled?.tenants = 2
     #expect(try line("regions").grade == .ok)
     #expect(
       try line("regions").text
-        == "the loss of eu would stop the bound tenant acme, its lanes and 2 tenants in its pool; "
+        == "the loss of eu would stop the bound tenant acme and its lanes; "
         + "the loss of us or ap would stop its lanes")
   }
 
-  @Test("Other names in a pool with too few replicas are a warning")
-  mutating func smallPool() throws {
-    health.ring.nodes = ["eu", "us", "ap"].map {
-      AdminRingNode(weight: 1, region: $0, state: "serving")
-    }
-    #expect(try line("regions").grade == .ok)
-    health.reports[1].pooled = AdminPooledNames(tenants: 1, examples: ["acme"])
-    #expect(try line("regions").text.contains("pool of us have 1 of 3 replicas, such as acme"))
+  @Test("Names that depend on one region by their hash are a warning", arguments: [false, true])
+  mutating func namesAtRisk(isInSharedPool: Bool) throws {
+    if isInSharedPool { health.ring.regions[1].poolSlots = [4_095] }
+    health.reports[1].pooled = AdminPooledNames(tenants: 6, examples: ["a", "b", "c", "d"])
+    let found = try line("regions")
+    #expect(found.grade == .warning && found.text.contains("only in us: a, b, c, d and 2 more"))
+    #expect(found.advice.contains(isInSharedPool ? "upgrade every node" : "unbind"))
   }
 
   @Test("An upgraded cluster is told to apply a plan")

@@ -47,6 +47,24 @@ import Testing
     return recovery.verdicts(in: map, at: .zero + .seconds(seconds)).keys.first
   }
 
+  @Test("A backup is doubted also in slots that were added after it", arguments: [false, true])
+  func addedSlots(isMapConfirmed: Bool) {
+    var disk = DiskRecord()
+    // The node stops once before it hears the newer map.
+    for trust in [ReplicaTrust.restored, .intact] {
+      disk.start(as: a, in: map, trust: trust, replicas: { _ in nil }, lastRun: (7, 10))
+    }
+    var recovery = OwnerRecovery(own: a, disk: disk)
+    if isMapConfirmed { recovery.confirmMap() }
+    var grown = map
+    grown.grow(to: map.slotCount + 2)
+    let added = map.nextSlot + 1
+    grown.set(Placement(owner: a, followers: [b, c]), of: Int(added))
+    recovery.prepare(for: grown, since: map)
+    #expect(recovery.held(in: grown).contains(added) == !isMapConfirmed)
+    #expect(recovery.disk.trust(in: added) == (isMapConfirmed ? .intact : .restored))
+  }
+
   @Test("It sends writes before its own sync only where a failover can prove the newer replicas")
   func sendsBeforeSync() {
     func sends(_ followers: [NodeID], quorum: Bool = true, mayFailOver: Bool = true) -> Bool {

@@ -8,7 +8,7 @@ extension RingLedger {
   /// Nodes n1, n2, ... in these regions, each in a zone of its own.
   init(regions: [String], slotBits: Int = 6, replicas: Int = 3, allowsLanes: Bool = true) throws {
     self.init(current: RingMap(slotBits: slotBits, replicas: replicas))
-    lowestVersion = allowsLanes ? .lanes : .unrecorded
+    lowestVersion = allowsLanes ? .privateSlots : .unrecorded
     for region in regions { try add(region) }
     try apply(version: 0)
   }
@@ -25,11 +25,11 @@ extension RingLedger {
     ([current.owner(of: slot)] + current.followerSlice(of: slot)).compactMap(current.node)
   }
 
-  fileprivate func hasLane(_ text: String) -> Bool {
+  func hasLane(_ text: String) -> Bool {
     current.regions.hasLane(QueueName(queueOrLane: text)!)
   }
 
-  fileprivate func slot(_ text: String) -> UInt16 {
+  func slot(_ text: String) -> UInt16 {
     current.regions.id(of: ChannelName(logOf: QueueName(queueOrLane: text)!)).slot
   }
 }
@@ -44,7 +44,7 @@ struct PoolTests {
     try ledger.add("us")
     try RegionTests.settle(&ledger)
     let map = ledger.current
-    #expect(map.regions.laneRegions == ["eu", "us"] && map.regions.bindings.isEmpty)
+    #expect(map.regions.laneNames == ["eu", "us"] && map.regions.bindings.isEmpty)
     #expect(
       ledger.hasLane("acme/s/eu") && !ledger.hasLane("acme/s/ap") && !ledger.hasLane("acme/s"))
     #expect(ledger.holders(ledger.slot("acme/s/eu")).map(\.region) == ["eu", "eu"])
@@ -60,7 +60,7 @@ struct PoolTests {
   func upgrade() throws {
     var ledger = try RingLedger(regions: ["eu", "eu", "eu", "us", "ap"], allowsLanes: false)
     #expect(throws: RingError.nothingStaged) { try ledger.apply(version: 1) }
-    ledger.lowestVersion = .lanes
+    ledger.lowestVersion = .privateSlots
     ledger.updateClusterVersion()
     #expect(ledger.needsRegionPlan && ledger.current.regions.isEmpty)
     #expect(ledger.current.exposures.contains { $0.slotsWithoutQuorum > 0 })
@@ -74,22 +74,6 @@ struct PoolTests {
     try ledger.stageRevert(to: 1)
     try RegionTests.settle(&ledger)
     #expect(ledger.hasLane("acme/s/eu") && !ledger.needsRegionPlan)
-  }
-
-  @Test("An older node closes the pools until it is upgraded, and nothing moves")
-  func olderNode() throws {
-    var ledger = try RingLedger(regions: ["eu", "us", "ap", "ap"])
-    let before = ledger
-    for allowsLanes in [false, true] {
-      ledger.lowestVersion = allowsLanes ? .lanes : .unrecorded
-      ledger.updateClusterVersion()
-      #expect(ledger.hasLane("acme/s/eu") == allowsLanes)
-      #expect(ledger.slot("acme/s/eu") == before.slot("acme/s/eu"))
-      #expect(
-        try ledger.plan().isEmpty
-          && RingMap(ledger.current.encoded, annex: ledger.current.encodedAnnex) == ledger.current)
-    }
-    #expect(ledger.current.revision == before.current.revision + 2)
   }
 
   @Test("A pool lets its region's last node go, and returns with the region", arguments: 0..<4)
@@ -110,47 +94,46 @@ struct PoolTests {
     #expect(ledger.holders(slot).map(\.name) == ["n4"])
   }
 
-  @Test("Pools avoid bound slots, and a later binding wins a slot without changing a lane's id")
+  @Test(
+    "No name loses its quorum with a region, or its replicas to a new one",
+    arguments: [["eu", "us", "ap"], ["eu", "eu", "us", "us", "ap"], ["eu", "eu", "eu", "us"]])
+  func names(regions: [String]) throws {
+    var ledger = try RingLedger(regions: [regions[0]], slotBits: Limits.slotBits)
+    for region in regions.dropFirst() {
+      try ledger.add(region)
+      try RegionTests.settle(&ledger)
+    }
+    let holders = (0..<4_096).map(ledger.holders)
+    #expect(holders.allSatisfy { $0.count == 3 })
+    #expect(Set(regions).count < 3 || holders.allSatisfy { Set($0.map(\.region)).count == 3 })
+    #expect(Set((0..<40).map { ledger.slot("acme/s\($0)/eu") }) == Set(4_096...4_099))
+  }
+
+  @Test("A new binding takes only the slot of its accounts from other names, and gets no lanes")
   func bindings() throws {
-    var ledger = try RingLedger(regions: ["eu", "eu"], slotBits: Limits.slotBits, replicas: 1)
-    try RegionTests.bind("globex", "eu", used: [4095: "globex/a/b"], &ledger)
-    try ledger.add("us")
-    try RegionTests.settle(&ledger)
-    let lanes = (0..<40).map { "acme/s\($0)/eu" }
-    let slots = lanes.map(ledger.slot)
-    #expect(Set(slots) == Set(4091...4094) && Set(slots.map(ledger.current.owner)).count == 2)
-    #expect(!ledger.hasLane("globex/s/eu") && slots.contains(ledger.slot("globex/s/eu")))
-    try ledger.prepare("hooli", region: "us", used: [4091: "hooli/a/b"], slots: nil)
-    #expect(!ledger.hasLane("hooli/s/us"))
-    try ledger.bind("hooli", preparedAt: ledger.current.revision, used: [:], slots: nil)
-    try RegionTests.settle(&ledger)
-    #expect(RegionTests.regions(of: "hooli", ledger.current) == ["us"])
+    var ledger = try RingLedger(regions: ["eu", "us"], slotBits: Limits.slotBits)
+    try RegionTests.bind("globex", "eu", &ledger)
+    let map = ledger.current
     #expect(
-      lanes.map(ledger.slot) == slots && lanes.map(ledger.hasLane) == slots.map { $0 != 4091 })
-    #expect(ledger.current.exposures.map(\.displacedBy) == [["hooli"], []])
-    #expect(!ledger.current.regions.slotsOnlyOfPools.contains(4091))
-    try ledger.rebind("hooli", region: "")
-    #expect((lanes + ["hooli/s/us"]).allSatisfy(ledger.hasLane))
+      map.regions["globex"]?.channels.slots == [RegionTests.slot("globex"), 4_104, 4_105, 4_106])
+    #expect(RegionTests.regions(of: "globex", map) == ["eu"])
+    #expect(!ledger.hasLane("globex/s/eu") && ledger.hasLane("acme/s/eu"))
+    #expect(
+      try RingMap(map.with(RingRegions()).encoded, annex: map.encodedAnnex).with(map.regions) == map
+    )
+    try ledger.add("ap")
+    try RegionTests.settle(&ledger)
+    #expect(ledger.current.regions.pool(of: "ap")?.slots == Array(4_107...4_110))
     #expect(throws: RegionError.reservedName) {
-      try ledger.prepare(LanePool.names(of: "ap").open, region: "eu", used: [:], slots: nil)
+      try ledger.prepare(
+        LanePool.names(of: "sa", isShared: false).open, region: "eu", used: [:], slots: nil)
     }
   }
 
-  @Test("A pool is stored under a tenant's name, and keeps its slots if 0.2.0 has unbound it")
-  func storage() throws {
-    let names = LanePool.names(of: "abc")
-    #expect(names.open == "0-lanes-ba7816bf8f01cfea414140de5dae2223" && isOrgName(names.closed))
-    let slots = ChannelSlots([7], isFinal: true)
-    let unbound = RegionBinding(org: names.open, region: "", channels: slots, preparedAt: 0)
-    let nodes = [RegionTests.node(1, "abc"), RegionTests.node(2, "us")]
-    let regions = RingRegions([unbound]).addingPools(for: nodes, slotCount: 4096)
-    #expect(regions.pool(of: "abc") == slots && regions.bindings.isEmpty)
-  }
-
-  @Test("Pools take at most half of the ring")
+  @Test("A map has at most as many private slots as hash slots")
   func full() throws {
-    let ledger = try RingLedger(regions: (1...9).map { "r\($0)" }, slotBits: 4)
-    #expect(ledger.current.regions.slotsOnlyOfPools == Set(8...15) && !ledger.needsRegionPlan)
-    #expect(try ledger.plan().notes.contains(.noPool(region: "r9")))
+    let ledger = try RingLedger(regions: (10...26).map { "r\($0)" }, slotBits: 4)
+    #expect(ledger.current.regions.slotsOnlyOfPools == Set(16...31) && !ledger.needsRegionPlan)
+    #expect(try ledger.plan().notes.contains(.noPool(region: "r26")))
   }
 }

@@ -18,7 +18,7 @@ struct SpreadTests {
 
   /// Replicas in `after` on nodes that had none in `before`.
   private static func copied(from before: RingLedger, to after: RingLedger) -> Int {
-    (0..<UInt16(after.current.slotCount)).reduce(0) { sum, slot in
+    (0..<UInt16(before.current.slotCount)).reduce(0) { sum, slot in
       sum + Set(after.holders(slot).map(\.id)).subtracting(before.holders(slot).map(\.id)).count
     }
   }
@@ -47,7 +47,7 @@ struct SpreadTests {
     var ledger = try RingLedger(regions: Self.regions([3, 3, 3]), slotBits: 9, allowsLanes: false)
     var before = ledger
     let missing = Self.holders(ledger).reduce(0) { $0 + 3 - Set($1.map(\.region)).count }
-    ledger.lowestVersion = .lanes
+    ledger.lowestVersion = .privateSlots
     try RegionTests.settle(&ledger)
     #expect(Self.copied(from: before, to: ledger) <= missing * 105 / 100)
     before = ledger
@@ -69,9 +69,9 @@ struct SpreadTests {
   @Test("Where a region must hold a majority, its exposure says so")
   func exposed() throws {
     let uneven = try RingLedger(regions: Self.regions([4, 1, 1]), replicas: 5)
-    #expect(uneven.current.exposures.map(\.slotsWithoutQuorum) == [61, 0, 0])
+    #expect(uneven.current.exposures.map(\.slotsWithoutQuorum) == [64, 0, 0])
     let two = try RingLedger(regions: Self.regions([3, 3]))
-    #expect(two.current.exposures.reduce(0) { $0 + $1.slotsWithoutQuorum } == 62)
+    #expect(two.current.exposures.reduce(0) { $0 + $1.slotsWithoutQuorum } == 64)
     #expect(!uneven.needsRegionPlan && !two.needsRegionPlan)
   }
 

@@ -2,7 +2,7 @@
 """Four nodes in three regions get pools and spread their replicas as they join. `check` names a region that falls
 silent, and its nodes can be forgotten.
 
---old DIR   instead, a cluster of version 0.2.0 is upgraded, planned and rolled back; `--old build` builds that version
+--old DIR   instead, a cluster of version 0.2.0 is upgraded and planned; `--old build` builds that version
 """
 
 import functools
@@ -20,8 +20,8 @@ from kit.node import Node, Publisher, Report, arguments, poll, read_channel
 RELEASE = "d2d7aae"
 NODES = ("eu1", "us1", "ap1", "ap2")
 CHANNELS = [f"acme/rooms/r{number}" for number in range(20)]
-# One name in each of the first three pools: slots 4092 to 4095, 4088 to 4091, and 4084 to 4087.
-POOLED = ["acme/rooms/p79", "acme/rooms/p501", "acme/rooms/p117"]
+# These names hash into slots 4084 to 4095, which version 0.3.0 takes for pools.
+HIGHEST = ["acme/rooms/p79", "acme/rooms/p501", "acme/rooms/p117"]
 
 
 def make_node(programs: str, name: str, _: str, extra: list[str], **options: Any) -> Node:  # noqa: ANN401
@@ -45,8 +45,8 @@ def publish(f: Fleet, key: str, channels: list[str]) -> None:
     f.report.check("messages are acknowledged", not publisher.refused and not publisher.error, publisher.error)
 
 
-def check_messages(f: Fleet, key: str, channels: list[str]) -> None:
-    node = f.nodes["eu1"]
+def check_messages(f: Fleet, key: str, channels: list[str], at: str = "eu1") -> None:
+    node = f.nodes[at]
     token = node.token(key)
     lost = [name for name in channels if [one.payload for one in read_channel(node.grpc, token, name)] != [b"stored"]]
     f.report.check("no message is lost", not lost, lost)
@@ -58,7 +58,7 @@ def grow(f: Fleet, programs: str) -> str:
         f.add(name, make=functools.partial(make_node, programs, name))
         settle(f)
     key = f.json("eu1", "tenant", "create", "acme")["api_key"]
-    publish(f, key, CHANNELS + POOLED[:2])
+    publish(f, key, CHANNELS + HIGHEST)
     return key
 
 
@@ -72,14 +72,12 @@ def check_layout(f: Fleet) -> None:
         slot
         for slot in slots
         if {name[:2] for name in [slot["owner"], *slot["followers"]]}
-        != ({slot["pool"]} if slot["pool"] else {"eu", "us", "ap"})
+        != ({slot["pool"]} if slot["slot"] >= 4096 else {"eu", "us", "ap"})
     ]
     f.report.check("pools stay in their regions, and other slots span three", not wrong, wrong[:3])
     f.report.check("every region has lanes", lanes(f) == ["ap", "eu", "us"])
     found = line(f, "eu1", "regions")
-    counted = "would stop its lanes and 1 channel or skill name in its pool"
-    f.report.check("check says what each loss would stop", counted in found, found)
-    f.report.check("it warns of names with too few replicas", found.startswith("warning") and POOLED[0] in found)
+    f.report.check("check says what each loss would stop", "or us would stop its lanes" in found, found)
 
 
 def owned(f: Fleet, *names: str) -> int:
@@ -104,14 +102,12 @@ def lose_region(f: Fleet) -> None:
     f.expect("membership misses both", lambda: all(name in line(f, "eu1", "members") for name in ("ap1", "ap2")))
     for name in ("ap1", "ap2"):
         refusal = f.run("eu1", "node", "forget", name, "--yes").stderr
-        # A replica from before the pool existed may not have been deleted yet.
         is_explained = "of a region's pool" in refusal or "without messages that only their owner had" in refusal
         f.report.check("the loss of a pool requires --allow-loss", is_explained, refusal)
         f.report.check(f"{name} is forgotten", f.succeeds("eu1", "node", "forget", name, "--yes", "--allow-loss"))
     settle(f)
     f.report.check("the other regions keep their lanes", lanes(f) == ["eu", "us"])
-    publish(f, key, POOLED[2:])
-    check_messages(f, key, CHANNELS + POOLED)
+    check_messages(f, key, CHANNELS + HIGHEST)
 
 
 def switch(f: Fleet, name: str, programs: str) -> None:
@@ -134,15 +130,7 @@ def upgrade(f: Fleet, old: str) -> None:
     f.report.check("it is applied with nothing staged", applied.returncode == 0, applied.stderr)
     settle(f)
     check_layout(f)
-    switch(f, "us1", old)
-    f.expect("a node of 0.2.0 closes the lanes", lambda: not lanes(f))
-    switch(f, "eu1", old)
-    states = [binding["state"] for binding in f.json("eu1", "ring", "show")["bindings"]]
-    f.report.check("0.2.0 keeps the pools as bindings", states == ["kept"] * 3, states)
-    check_messages(f, key, CHANNELS + POOLED[:2])
-    for name in ("us1", "eu1"):
-        switch(f, name, f.a.bin)
-    check_layout(f)
+    check_messages(f, key, CHANNELS + HIGHEST)
 
 
 def main() -> int:

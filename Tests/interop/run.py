@@ -281,7 +281,8 @@ TESTS = [
     ("region-traffic", ["region_traffic.py"], (300, 600), "idle regions send little, and still hear of changes"),
     ("region-layout", ["region_layout.py"], (400, 600), "three regions get pools; a lost one is named and forgotten"),
     ("recovery-versions", ["recovery.py", "--old", "build"], (3600, 3600), "a restore that 0.2.0 left undecided"),
-    ("region-versions", ["region_layout.py", "--old", "build"], (3600, 3600), "regions of 0.2.0: upgrade, plan, rollback"),
+    ("region-versions", ["region_layout.py", "--old", "build"], (3600, 3600), "regions of 0.2.0: upgrade and plan"),
+    ("pool-migration", ["pool_migration.py"], (3600, 3600), "names leave the pools of 0.3.0, and survive a region"),
     ("regions", ["regions.py"], (240, 600), "a bound tenant's messages and keys are on its region's disks alone"),
     ("failover", ["failover.py"], (400, 25200), "an owner killed, paused, cut off, its disk deleted: others serve (root)"),
     ("cluster-power", ["cluster_powercut.py"], (400, 3600), "all nodes lose power, and one its disk: nothing synced is lost"),
@@ -347,7 +348,7 @@ HEAVY = {"silent-region", "nodejs-many", "compose", "release-upgrade", "catalogu
          "console-skills", "console-many",
          "agent-regions",
          "failover", "python-slow", "tenant-flood", "switchover", "peer-clusters",
-         "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "lane-loss", "lane-versions",
+         "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "pool-migration", "lane-loss", "lane-versions",
          "assistant-peer", "assistant-nodes"}
 
 # The tests of --http3. docs/internals/quic.md says why others are not among them.
