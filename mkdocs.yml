@@ -279,3 +279,4 @@ nav:
               - decisions/0021-websocket.md
               - decisions/0022-webassembly.md
               - decisions/0023-pages-in-the-log.md
+              - decisions/0024-private-slots.md
