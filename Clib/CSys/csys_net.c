@@ -371,8 +371,11 @@ ssize_t sys_recv(int fd, void *to, size_t room) {
 }
 
 ssize_t sys_send(int fd, const void *from, size_t count) {
+  // TCP adds up to 64 KiB to an unsent buffer without regard to TCP_NOTSENT_LOWAT, unless MSG_EOR has ended the buffer. Small
+  // writes still share their packets.
+  int flags = MSG_NOSIGNAL | (count >= 4096 && count <= 32768 ? MSG_EOR : 0);
   ssize_t n;
-  do n = send(fd, from, count, MSG_NOSIGNAL);
+  do n = send(fd, from, count, flags);
   while (n < 0 && errno == EINTR);
   return n < 0 ? -errno : n;
 }

@@ -1,8 +1,9 @@
 // TCP and epoll without a kernel. Packets of a connection arrive in order; a cut holds them back, as retransmission would.
-// Every event is edge-triggered, and a socket takes any number of bytes.
-#include "shared.h"
+// Every event is edge-triggered, and a socket takes any number of bytes unless its connection crosses a link.
+#include "links.h"
 #include <errno.h>
 #include <openssl/ssl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -12,8 +13,14 @@
 #define MOST_DESCRIPTORS (1 << 16)
 /// `SYS_PEER_LOOPBACK`.
 #define PEER_LOOPBACK 1
+/// Across a link, a sender stops at so many bytes that its peer has not read.
+#define RECEIVE_WINDOW (3 << 20)
+/// The processor time of a send or a receive, of each of its bytes in nanoseconds, and of one side's flight in a TLS handshake.
+#define CALL_COST (20 * MICROSECONDS)
+#define BYTE_COST 5
+#define FLIGHT_COST (1500 * MICROSECONDS)
 
-enum packet_kind { SYN, SYN_ACK, DATA, FIN, RST };
+enum packet_kind { SYN, SYN_ACK, DATA, FIN, RST, ACK };
 struct packet {
   struct packet *next;
   struct file *from, *to;
@@ -43,6 +50,12 @@ struct file {
   int64_t last_arrival;
   bool is_connected, has_ended, is_shut;
   int error;
+  struct flow flow;
+  /// The segments that wait for the flow's windows.
+  struct queue unsent;
+  size_t unsent_bytes, unread_bytes;
+  /// A send has found the buffer full, and no event has reported free space since.
+  bool is_blocked;
 };
 
 static struct file *files[MOST_DESCRIPTORS];
@@ -85,7 +98,8 @@ static void notify(struct file *file) {
 static uint32_t events_of(const struct file *file) {
   if (file->kind != STREAM) return EPOLLIN;
   if (file->error) return EPOLLIN | EPOLLERR | EPOLLHUP;
-  return (file->is_connected ? EPOLLOUT : 0) | (file->inbox.first ? EPOLLIN : 0) | (file->has_ended ? EPOLLIN | EPOLLRDHUP : 0);
+  bool is_writable = file->is_connected && !file->is_blocked;
+  return (is_writable ? EPOLLOUT : 0) | (file->inbox.first ? EPOLLIN : 0) | (file->has_ended ? EPOLLIN | EPOLLRDHUP : 0);
 }
 
 int __wrap_sys_epoll_create(void) { return make_file(POLLER, current_machine())->descriptor; }
@@ -120,23 +134,76 @@ int __wrap_sys_epoll_wait(int descriptor, struct epoll_event *events, int room, 
 
 // MARK: packets
 
-static void transmit(struct file *from, enum packet_kind kind, const void *bytes, size_t count) {
-  struct packet *packet = zeroed(sizeof *packet + count);
-  *packet = (struct packet){.from = from, .to = from->peer, .kind = kind, .count = count};
-  if (count) memcpy(packet->bytes, bytes, count);
-  int64_t usual = latencies[from->machine][from->peer->machine];
-  int64_t arrival = current_time() + draw_delay(usual ? usual : 100 * MICROSECONDS);
-  arrival += distances[from->machine][from->peer->machine];
-  if (arrival > from->last_arrival) from->last_arrival = arrival;
-  packet->arrival = from->last_arrival;
+static void schedule(struct packet *packet, int64_t arrival) {
+  packet->arrival = arrival;
   struct packet **link = &in_flight;
-  while (*link && (*link)->arrival <= packet->arrival) link = &(*link)->next;
+  while (*link && (*link)->arrival <= arrival) link = &(*link)->next;
   packet->next = *link;
   *link = packet;
 }
 
+static void launch(struct packet *packet) {
+  struct file *from = packet->from, *to = packet->to;
+  int64_t usual = latencies[from->machine][to->machine];
+  int64_t arrival = current_time() + draw_delay(usual ? usual : 100 * MICROSECONDS) + distances[from->machine][to->machine];
+  if (from->flow.link) arrival += flow_send(&from->flow, packet->count, !from->unsent.first);
+  if (from->flow.link && packet->count) {
+    // Acknowledgements are selective, so this one waits for no earlier segment.
+    struct packet *ack = zeroed(sizeof *ack);
+    *ack = (struct packet){.from = to, .to = from, .kind = ACK, .count = packet->count};
+    schedule(ack, arrival + flow_acknowledgement_delay(&from->flow));
+  }
+  if (arrival > from->last_arrival) from->last_arrival = arrival;
+  schedule(packet, from->last_arrival);
+}
+
+static size_t free_space(const struct file *stream) {
+  size_t size = flow_buffer_bytes(&stream->flow), used = stream->unsent_bytes + stream->flow.unacknowledged;
+  return size > used ? size - used : 0;
+}
+
+/// Sends the segments that the windows allow. As in Linux, a blocked writer wakes when a third of the buffer is free.
+static void flush(struct file *stream) {
+  while (stream->unsent.first && flow_may_send(&stream->flow) && stream->unread_bytes < RECEIVE_WINDOW) {
+    struct packet *packet = stream->unsent.first;
+    stream->unsent.first = packet->next;
+    stream->unsent_bytes -= packet->count;
+    stream->unread_bytes += packet->count;
+    launch(packet);
+  }
+  if (!stream->is_blocked || 3 * free_space(stream) < flow_buffer_bytes(&stream->flow)) return;
+  stream->is_blocked = false;
+  notify(stream);
+}
+
+static void drop_unsent(struct file *stream) {
+  for (struct packet *packet; (packet = stream->unsent.first); free(packet)) stream->unsent.first = packet->next;
+  stream->unsent_bytes = 0;
+}
+
+static struct packet *make_packet(struct file *from, enum packet_kind kind, const char *bytes, size_t count) {
+  struct packet *packet = zeroed(sizeof *packet + count);
+  *packet = (struct packet){.from = from, .to = from->peer, .kind = kind, .count = count};
+  if (count) memcpy(packet->bytes, bytes, count);
+  return packet;
+}
+
+static void transmit(struct file *from, enum packet_kind kind, const char *bytes, size_t count) {
+  if (!from->flow.link || kind == RST) {
+    drop_unsent(from);
+    launch(make_packet(from, kind, bytes, count));
+    return;
+  }
+  from->unsent_bytes += count;
+  for (; count > SEGMENT_BYTES; count -= SEGMENT_BYTES, bytes += SEGMENT_BYTES)
+    append(&from->unsent, make_packet(from, kind, bytes, SEGMENT_BYTES));
+  append(&from->unsent, make_packet(from, kind, bytes, count));
+  flush(from);
+}
+
 static void reset(struct file *stream, int error) {
   if (!stream->error) stream->error = error;
+  drop_unsent(stream);
   notify(stream);
 }
 
@@ -149,6 +216,11 @@ static struct file *listener_at(const char *address) {
 /// Returns true when the packet has gone into a queue.
 static bool receive(struct packet *packet) {
   struct file *to = packet->to;
+  if (packet->kind == ACK) {
+    flow_acknowledge(&to->flow, packet->count);
+    flush(to);
+    return false;
+  }
   if (packet->kind == SYN) {
     struct file *listener = listener_at(packet->from->address);
     to->is_closed = listener->is_closed;
@@ -160,6 +232,7 @@ static bool receive(struct packet *packet) {
     return true;
   }
   if (to->is_closed) {
+    if (packet->kind == RST) drop_unsent(to);
     if (packet->kind == DATA) transmit(to, RST, NULL, 0);
     return false;
   }
@@ -177,7 +250,8 @@ void network_deliver(void) {
   struct packet *packet = in_flight;
   in_flight = packet->next;
   int from = packet->from->machine, to = packet->to->machine;
-  if (is_cut[from][to] || is_off[to]) append(&held, packet);
+  bool lacks_segment = packet->kind == ACK && (is_cut[to][from] || is_off[from]);
+  if (is_cut[from][to] || is_off[to] || lacks_segment) append(&held, packet);
   else if (!receive(packet)) free(packet);
 }
 
@@ -217,6 +291,7 @@ static void close_file(struct file *file) {
   if (file->is_closed) return;
   file->is_closed = true;
   file->poller = NULL;
+  if (is_off[file->machine]) drop_unsent(file);
   if (file->kind == STREAM && !is_off[file->machine]) transmit(file, file->inbox.first ? RST : FIN, NULL, 0);
   if (file->kind != LISTENER) return;
   for (struct packet *waiting = file->inbox.first; waiting; waiting = waiting->next) close_file(waiting->to);
@@ -253,6 +328,9 @@ int __wrap_sys_connect_tcp(const char *host, uint16_t port, int *kind) {
   near->peer = far;
   far->peer = near;
   far->is_closed = true;
+  int64_t round_trip = distances[near->machine][far->machine] + distances[far->machine][near->machine];
+  near->flow = flow_between(near->machine, far->machine, round_trip);
+  far->flow = flow_between(far->machine, near->machine, round_trip);
   *kind = PEER_LOOPBACK;
   transmit(near, SYN, NULL, 0);
   return near->descriptor;
@@ -275,6 +353,12 @@ int __wrap_sys_accept(int descriptor, char *text, size_t room, int *kind, uint32
 ssize_t __wrap_sys_send(int descriptor, const void *bytes, size_t count) {
   struct file *stream = file_of(descriptor);
   if (stream->error || stream->is_shut || stream->is_closed) return -EPIPE;
+  if (stream->flow.link && count > free_space(stream)) {
+    stream->is_blocked = true;
+    count = free_space(stream);
+    if (!count) return -EAGAIN;
+  }
+  charge(CALL_COST + BYTE_COST * (int64_t)count);
   transmit(stream, DATA, bytes, count);
   return (ssize_t)count;
 }
@@ -292,6 +376,11 @@ ssize_t __wrap_sys_recv(int descriptor, void *to, size_t room) {
     stream->inbox.first = packet->next;
     free(packet);
   }
+  charge(CALL_COST + BYTE_COST * (int64_t)done);
+  if (stream->peer->flow.link) {
+    stream->peer->unread_bytes -= done;
+    flush(stream->peer);
+  }
   return done > 0 || stream->has_ended ? (ssize_t)done : -EAGAIN;
 }
 
@@ -301,6 +390,16 @@ void __wrap_sys_shutdown_write(int descriptor) {
 }
 
 void __wrap_sys_quickack(int descriptor) {}
+
+int __wrap_sys_read_flow(int descriptor, void *flow) { return -ENOPROTOOPT; }
+
+/// The product polls a single socket, without waiting, to see whether its peer has hung up.
+int __real_poll(struct pollfd *, nfds_t, int);
+int __wrap_poll(struct pollfd *sockets, nfds_t count, int milliseconds) {
+  if (count != 1 || sockets->fd < FIRST_DESCRIPTOR) return __real_poll(sockets, count, milliseconds);
+  sockets->revents = (short)events_of(file_of(sockets->fd)) & (sockets->events | POLLERR | POLLHUP);
+  return sockets->revents != 0;
+}
 
 // MARK: TLS
 
@@ -314,18 +413,32 @@ static int bio_read(BIO *bio, char *to, int room) {
 }
 
 static int bio_write(BIO *bio, const char *bytes, int count) {
-  return __wrap_sys_send(descriptor_of(bio), bytes, (size_t)count) < 0 ? -1 : count;
+  ssize_t sent = __wrap_sys_send(descriptor_of(bio), bytes, (size_t)count);
+  BIO_clear_retry_flags(bio);
+  if (sent == -EAGAIN) BIO_set_retry_write(bio);
+  return sent < 0 ? -1 : (int)sent;
 }
 
 static long bio_control(BIO *bio, int command, long number, void *pointer) {
+  if (command == BIO_C_GET_FD) return *(int *)pointer = descriptor_of(bio);
   return command == BIO_CTRL_EOF ? file_of(descriptor_of(bio))->has_ended : command == BIO_CTRL_FLUSH;
+}
+
+/// A step that reads and writes nothing is free. A resumed session needs no signatures.
+int __real_SSL_do_handshake(SSL *);
+int __wrap_SSL_do_handshake(SSL *ssl) {
+  await_processor();
+  OSSL_HANDSHAKE_STATE before = SSL_get_state(ssl);
+  int result = __real_SSL_do_handshake(ssl);
+  if (SSL_get_state(ssl) != before) charge(SSL_session_reused(ssl) ? FLIGHT_COST / 3 : FLIGHT_COST);
+  return result;
 }
 
 /// OpenSSL would read and write the descriptor by itself.
 int __wrap_SSL_set_fd(SSL *ssl, int descriptor) {
   static BIO_METHOD *method;
   if (!method) {
-    method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "machine");
+    method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK | BIO_TYPE_DESCRIPTOR, "machine");
     BIO_meth_set_read(method, bio_read);
     BIO_meth_set_write(method, bio_write);
     BIO_meth_set_ctrl(method, bio_control);

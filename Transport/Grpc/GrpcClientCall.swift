@@ -185,6 +185,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   public var addressFilter: AddressFilter?
   /// True once a server has sent its SETTINGS.
   public private(set) var hasConnected = false
+  /// The socket for the next call; nil before the first call, after its loss, and over QUIC.
+  public var connection: Connection? { session?.connection }
 
   /// `tls` gets the server's name, as in `{ context.makeWire(serverName: $0) }`. `dialer` replaces TCP, `tls` and
   /// `proxy`: see `Http3Dialer` and `WebSocketDialer`.

@@ -27,10 +27,14 @@ private func borrowed(_ pointer: UnsafeMutableRawPointer) -> Unmanaged<HttpStrea
 }
 
 /// nghttp2 asks how much a stream has to send; the bytes themselves follow in `sendCallback`.
-let readCallback: nghttp2_data_source_read_callback = { handle, id, _, space, flags, source, _ in
+let readCallback: nghttp2_data_source_read_callback = {
+  handle, id, _, window, flags, source, user in
   borrowed(source.unsafelyUnwrapped.pointee.ptr)._withUnsafeGuaranteedRef { s in
     let waiting = s.ring.bytes
     if waiting > 0 {
+      let space: Int = Unmanaged<Http2Session>.fromOpaque(user.unsafelyUnwrapped)
+        ._withUnsafeGuaranteedRef { min(window, $0.admittedBytes(of: s)) }
+      if space == 0 { return Int(NGHTTP2_ERR_DEFERRED.rawValue) }
       flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_NO_COPY.rawValue)
       if waiting <= space, s.isEnding, s.outgoingTrailers == nil {
         flags.unsafelyUnwrapped.pointee |= UInt32(NGHTTP2_DATA_FLAG_EOF.rawValue)
@@ -56,7 +60,7 @@ private let sendCallback: nghttp2_send_data_callback = { _, _, frameHead, length
     Unmanaged<Http2Session>.fromOpaque(user.unsafelyUnwrapped)._withUnsafeGuaranteedRef { session in
       session.dirt.unsafelyUnwrapped._withUnsafeGuaranteedRef { connection in
         // Full: nghttp2 keeps the frame and returns to `fill`.
-        if connection.output.count >= Limits.connectionQueueBytes {
+        if connection.output.count >= connection.outputLimit {
           return Int32(NGHTTP2_ERR_WOULDBLOCK.rawValue)
         }
         if s.ring.bytes < length { return Int32(NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE.rawValue) }

@@ -21,7 +21,12 @@ public final class Http2Session: HttpSession {
   private var timer = TimerID.none
   private var keepalive: Keepalive = Keepalive()
   private var lastStreamEnd = Instant.zero
+  private var turns = StreamTurns()
+  /// The bytes of a share in one round; nil: the connection is not slow.
+  private var quantum: Int?
   var controls: Allowance
+  /// The largest DATA frame that nghttp2 makes.
+  private static let frameBytes: Int = 16 << 10
   private static let clientMagic: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
   public override init(isServer: Bool, owner: HttpOwner, settings: HttpSettings = HttpSettings()) {
@@ -263,16 +268,35 @@ public final class Http2Session: HttpSession {
   func fill() {
     // A server says nothing before it knows that the client speaks HTTP/2.
     if refusal != nil || (isServer && prefaceSeen < 24) { return }
-    while socket.output.count < Limits.connectionQueueBytes {
+    let limit: Int = socket.outputLimit
+    quantum = socket.isSlow ? min(limit, Self.frameBytes) : nil
+    // A stream without a turn might never leave the connection idle.
+    if quantum == nil { _ = beginRound() }
+    while socket.output.count < limit {
       var bytes: UnsafePointer<UInt8>?
       let n = nghttp2_session_mem_send(handle, &bytes)
       if n < 0 {
         socket.close("HTTP/2: \(String(cString: nghttp2_strerror(Int32(n))))")
         return
       }
-      if n == 0 { return }
+      if n == 0, socket.output.count >= limit || !beginRound() { return }
       socket.output.append(UnsafeRawBufferPointer(start: bytes, count: n))
     }
+  }
+
+  /// Returns the most bytes of a stream's next frame; 0: the stream waits for a later round.
+  @inline(__always) func admittedBytes(of stream: HttpStream) -> Int {
+    guard let quantum else { return .max }
+    return turns.admit(stream, quantum: quantum) ? quantum : 0
+  }
+
+  /// False: no stream waits for its turn.
+  private func beginRound() -> Bool {
+    let resumed: [HttpStream] = turns.nextRound(quantum: quantum ?? .max)
+    for stream in resumed where stream.session === self {
+      nghttp2_session_resume_data(handle, stream.id)
+    }
+    return !resumed.isEmpty
   }
 
   func receiveFlushed() {

@@ -36,6 +36,12 @@ open class HttpStream: @unchecked Sendable {
   final var consumable = 0
   /// Bytes of the bodies that have arrived or left, ever.
   public internal(set) final var movedBytes: Int = 0
+  /// Those of them that have arrived.
+  public private(set) final var receivedBytes: Int = 0
+  /// On a slow connection between nodes, streams with the same share, such as a tenant, divide one part of its rate.
+  public final var share: String = ""
+  /// `StreamTurns` has admitted the stream's next frame.
+  final var hasTurn: Bool = false
 
   public init() {}
 
@@ -173,6 +179,7 @@ open class HttpStream: @unchecked Sendable {
   @inline(__always) package final func deliverData(_ bytes: UnsafeRawBufferPointer) {
     unconsumed &+= bytes.count
     movedBytes &+= bytes.count
+    receivedBytes &+= bytes.count
     receiveData(bytes)
   }
 

@@ -32,6 +32,8 @@ public final class Connection: EventSource, @unchecked Sendable {
   private var timer = TimerID.none
   /// Set while the connection waits for its socket.
   private var pendingDial: TcpDial?
+  /// Set on an open connection between nodes.
+  private var tuner: FlowTuner?
   /// Called once when the descriptor is given up.
   var onClosed: (() -> Void)?
 
@@ -43,6 +45,12 @@ public final class Connection: EventSource, @unchecked Sendable {
   public private(set) var lastWrite: Instant
   /// When a full socket last took bytes again. Unlike a write, this proves that the peer acknowledges.
   public private(set) var lastDrain = Instant.zero
+  /// The bytes that were read, and that the socket has taken.
+  public private(set) var transferredBytes: Int = 0
+  /// The bytes up to which a driver fills `output`. Between nodes, it follows the rate of the path.
+  public private(set) var outputLimit: Int = Limits.connectionQueueBytes
+  /// The path to another node was slower than about 40 Mbit/s when it was last saturated, or is long and has not been faster.
+  public var isSlow: Bool { outputLimit < Limits.connectionQueueBytes }
 
   static let events = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
   /// The reasons for an orderly end by the peer, and for a reset or another error of the socket.
@@ -142,6 +150,7 @@ public final class Connection: EventSource, @unchecked Sendable {
         connecting: false)
       moved.descriptor = descriptor
       moved.state = .open
+      moved.tuner = tuner
       moved.onClosed = onClosed
       moved.start()
       moved.markDirty()
@@ -185,6 +194,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   }
 
   private func opened() {
+    if peerNode != nil { tuner = FlowTuner(descriptor, at: loop.now.monotonic) }
     loop.cancel(timer)
     driver.receiveOpened()
     markDirty()
@@ -235,6 +245,7 @@ public final class Connection: EventSource, @unchecked Sendable {
       let n = wireIsBroken ? readPlain(buffer) : wire?.read(into: buffer) ?? readPlain(buffer)
       if n > 0 {
         lastRead = loop.now.monotonic
+        transferredBytes &+= n
         if state == .open { driver.receiveBytes(UnsafeRawBufferPointer(rebasing: buffer[..<n])) }
         if readHeldSecrets {
           readHeldSecrets = false
@@ -310,6 +321,10 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   public override func flush() {
     guard state == .open else { return }
+    if let tuner, let wire {
+      outputLimit = min(
+        tuner.update(at: loop.now.monotonic, for: wire), Limits.connectionQueueBytes)
+    }
     output.borrow(from: &loop.spareOutput)
     var rounds = 0
     while isWritable {
@@ -324,6 +339,7 @@ public final class Connection: EventSource, @unchecked Sendable {
         break
       }
     }
+    if !isWritable { tuner?.noteFullSocket() }
     if state == .open { driver.receiveFlushed() }
     if output.isEmpty {
       output.giveBack(to: &loop.spareOutput)
@@ -339,6 +355,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     let n = wire?.write(bytes) ?? Wire.send(bytes, to: descriptor)
     if n > 0 || (n == 0 && bytes.isEmpty) {
       output.consume(n)
+      transferredBytes &+= n
       hasAnswered = true
       lastWrite = loop.now.monotonic
       if isPending || (wire == nil && n < bytes.count) { isWritable = false }

@@ -33,6 +33,8 @@ open class Wire {
   open var isPending: Bool { false }
   /// Says goodbye in the protocol's way, if the socket takes it.
   open func shutdown() {}
+  /// Takes the latest measurements of a connection to a `peerNode`. `lacksBbr`: the path is long, and the kernel refused BBR.
+  open func receiveFlow(_ counts: FlowCounts, lacksBbr: Bool) {}
 
   public static let later = -1
   public static let broken = -2

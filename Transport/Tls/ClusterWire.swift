@@ -76,6 +76,10 @@ final class ClusterWire: TlsWire {
     return outbox.send(to: descriptor) == Wire.broken ? Wire.broken : taken
   }
 
+  override func receiveFlow(_ counts: FlowCounts, lacksBbr: Bool) {
+    outbox?.counter.add(counts, lacksBbr: lacksBbr)
+  }
+
   override func shutdown() {
     super.shutdown()
     _ = outbox?.send(to: descriptor)

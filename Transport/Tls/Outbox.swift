@@ -7,7 +7,7 @@ internal import Loop
 final class Outbox {
   private let held: UnsafeMutablePointer<posthouse_outbox>
   private var sent = 0
-  private let counter: PeerTraffic.Counter
+  let counter: PeerTraffic.Counter
 
   nonisolated(unsafe) private static let method = posthouse_outbox_method()
 

@@ -1,4 +1,5 @@
 internal import Base
+internal import Loop
 internal import Report
 internal import Synchronization
 
@@ -8,6 +9,14 @@ final class PeerTraffic: Sendable {
   /// Shared by all connections to one node, so that a write takes no lock.
   final class Counter: Sendable {
     fileprivate let bytes = Atomic<Int>(0)
+    fileprivate let flow = Lock<(counts: FlowCounts, lacksBbr: Bool)>((FlowCounts(), false))
+
+    func add(_ counts: FlowCounts, lacksBbr: Bool) {
+      flow.withLock {
+        $0.counts.add(counts)
+        $0.lacksBbr = lacksBbr
+      }
+    }
 
     func add(_ count: Int) { bytes.wrappingAdd(count, ordering: .relaxed) }
   }
@@ -20,6 +29,10 @@ final class PeerTraffic: Sendable {
       $0[node] = counter
       return counter
     }
+  }
+
+  func flow(to node: NodeID) -> (counts: FlowCounts, lacksBbr: Bool) {
+    counters.withLock { $0[node] }?.flow.withLock { $0 } ?? (FlowCounts(), false)
   }
 
   var sent: [NodeID: Int] {

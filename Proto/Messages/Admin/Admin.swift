@@ -7542,6 +7542,15 @@ public struct AdminPeerReport: ProtoMessage {
   /// `through`, field 9. The name of the node that carries a detour to the peer; empty: the way is
   /// direct.
   public var through: String = ""
+  /// `limited_bytes_per_second`, field 10. Measured in the last minute or two, towards the peer. a
+  /// connection's rate while data waited for the link; 0: none waited for long.
+  public var limitedBytesPerSecond: UInt64 = 0
+  /// `sent_segments`, field 11. Of TCP.
+  public var sentSegments: UInt64 = 0
+  /// `lost_segments`, field 12.
+  public var lostSegments: UInt64 = 0
+  /// `lacks_bbr`, field 13. The path is long, and the kernel refuses this congestion control.
+  public var lacksBbr: Bool = false
 
   public static var fullName: String { "posthouse.v1.PeerReport" }
 
@@ -7555,7 +7564,11 @@ public struct AdminPeerReport: ProtoMessage {
     clockErrorNs: Int64 = 0,
     rttMedianNs: Int64 = 0,
     congested: Bool = false,
-    through: String = ""
+    through: String = "",
+    limitedBytesPerSecond: UInt64 = 0,
+    sentSegments: UInt64 = 0,
+    lostSegments: UInt64 = 0,
+    lacksBbr: Bool = false
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -7566,6 +7579,10 @@ public struct AdminPeerReport: ProtoMessage {
     self.rttMedianNs = rttMedianNs
     self.congested = congested
     self.through = through
+    self.limitedBytesPerSecond = limitedBytesPerSecond
+    self.sentSegments = sentSegments
+    self.lostSegments = lostSegments
+    self.lacksBbr = lacksBbr
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7580,6 +7597,10 @@ public struct AdminPeerReport: ProtoMessage {
       case 56: rttMedianNs = try r.int64()
       case 64: congested = try r.bool()
       case 74: through = try r.string()
+      case 80: limitedBytesPerSecond = try r.uint64()
+      case 88: sentSegments = try r.uint64()
+      case 96: lostSegments = try r.uint64()
+      case 104: lacksBbr = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -7596,6 +7617,10 @@ public struct AdminPeerReport: ProtoMessage {
     if rttMedianNs != 0 { n &+= 1 &+ WireSize.int64(rttMedianNs) }
     if congested { n &+= 1 &+ WireSize.bool(congested) }
     if !through.isEmpty { n &+= 1 &+ WireSize.string(through) }
+    if limitedBytesPerSecond != 0 { n &+= 1 &+ WireSize.uint64(limitedBytesPerSecond) }
+    if sentSegments != 0 { n &+= 1 &+ WireSize.uint64(sentSegments) }
+    if lostSegments != 0 { n &+= 1 &+ WireSize.uint64(lostSegments) }
+    if lacksBbr { n &+= 1 &+ WireSize.bool(lacksBbr) }
     return n
   }
 
@@ -7635,6 +7660,22 @@ public struct AdminPeerReport: ProtoMessage {
     if !through.isEmpty {
       w.tag(74)
       w.string(through)
+    }
+    if limitedBytesPerSecond != 0 {
+      w.tag(80)
+      w.uint64(limitedBytesPerSecond)
+    }
+    if sentSegments != 0 {
+      w.tag(88)
+      w.uint64(sentSegments)
+    }
+    if lostSegments != 0 {
+      w.tag(96)
+      w.uint64(lostSegments)
+    }
+    if lacksBbr {
+      w.tag(104)
+      w.bool(lacksBbr)
     }
   }
 }
