@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
 
-from kit import region_lab
+from kit import region_lab, wan
 from kit import region_timing as timing
 from kit.node import arguments
 from kit.region_timing import names, now
@@ -65,7 +65,7 @@ async def tenant_rows(lab, region):
         ("message in a channel", "eu", "eu", time_delivery, "room", tenants),
     ):
         figures = await lab.site[source].run(timing.milliseconds_by_name, step, keys, names(prefix), *more)
-        rows.append(row(f"{kind}: {what}, {source} to {target}, ms", figures, region_lab.round_trip_ms(source, target)))
+        rows.append(row(f"{kind}: {what}, {source} to {target}, ms", figures, wan.round_trip_ms(source, target)))
     return rows
 
 

@@ -11,8 +11,9 @@ import sys
 from kit import region_lab
 from kit import region_timing as timing
 from kit.node import Report, arguments
-from kit.region_lab import REGIONS, ROUND_TRIP_MS, SiteProcess, round_trip_ms
+from kit.region_lab import SiteProcess
 from kit.region_timing import names, now
+from kit.wan import REGIONS, ROUND_TRIP_MS, round_trip_ms
 
 # A further round trip between any two regions would add at least this.
 SHORTEST_TRIP_MS = min(ROUND_TRIP_MS.values())

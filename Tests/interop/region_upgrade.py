@@ -10,7 +10,7 @@ import functools
 import pathlib
 import sys
 
-from kit import region_lab
+from kit import region_lab, wan
 from kit import region_workload as workload
 from kit.history import build_release
 from kit.node import Report, arguments
@@ -21,7 +21,7 @@ RELEASE = "d2d7aae"
 
 async def far_probes(lab):
     """Returns the probes of local skills that have not had a call without a round trip between regions."""
-    trip = min(region_lab.ROUND_TRIP_MS.values()) / 1000
+    trip = min(wan.ROUND_TRIP_MS.values()) / 1000
     histories = (await lab.everywhere(workload.history)).values()
     calls = [step for found in histories for step in found.steps if step.kind == "call"]
     near = {step.probe for step in calls if step.ended and not step.error and step.ended - step.began < trip}

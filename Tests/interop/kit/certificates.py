@@ -1,16 +1,18 @@
 """A CA and a node's certificate for clients that come by TLS."""
 
 import subprocess
+from collections.abc import Iterable
 
 
-def certificates(folder: str, *names: str) -> tuple[str, str, str]:
-    """(authority, certificate, key): an authority of its own signs for 127.0.0.1, localhost and `names`."""
+def certificates(folder: str, *names: str, addresses: Iterable[str] = ()) -> tuple[str, str, str]:
+    """(authority, certificate, key): a new CA signs for 127.0.0.1, localhost, `names` and `addresses`."""
 
     def openssl(*words: str) -> None:
         subprocess.run(["openssl", *words], check=True, capture_output=True, cwd=folder)
 
     with open(f"{folder}/san", "w") as file:
-        file.write("subjectAltName=IP:127.0.0.1,DNS:localhost" + "".join(f",DNS:{name}" for name in names) + "\n")
+        others = [f",DNS:{name}" for name in names] + [f",IP:{address}" for address in addresses]
+        file.write("subjectAltName=IP:127.0.0.1,DNS:localhost" + "".join(others) + "\n")
     curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     openssl("req", "-x509", *curve, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=tests", "-days", "2")
     openssl("req", *curve, "-keyout", "node.key", "-out", "node.csr", "-subj", "/CN=localhost")
