@@ -204,7 +204,7 @@ extension RingMap {
 
   /// Places these slots on these nodes.
   @discardableResult
-  private func share(
+  func share(
     _ slots: [Int], among takers: [RingNode], replicas: Int, like: RingMap?,
     spansRegions: Bool = false, _ placements: inout [Placement]
   ) -> RingShares {

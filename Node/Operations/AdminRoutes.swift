@@ -141,12 +141,24 @@ package struct AdminRoutes {
     }
   }
 
+  private static func askKeeper(
+    of node: any OperatedNode, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
+    _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
+  ) {
+    let ask: BindingGuard.Verdict = { refusal in
+      if let refusal { return reply(.failure(refusal)) }
+      RingAdmin.ask(node.cluster?.admin, method, request, home, reply)
+    }
+    guard method == AdminService.bindTenant else { return ask(nil) }
+    BindingGuard(node: node, home: home).check(request, ask)
+  }
+
   private func registerCluster(on server: GrpcServer) {
     let node = node
     for method in RingAdmin.forwarded {
       guarded(server, method) { caller in
         unaryCall { call, bytes, reply in
-          RingAdmin.ask(node.cluster?.admin, method, bytes, call.loop) { result in
+          Self.askKeeper(of: node, method, bytes, call.loop) { result in
             if case .success = result, !Self.reading.contains(method.path) {
               node.audit.record(
                 AuditEntry(

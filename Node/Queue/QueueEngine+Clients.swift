@@ -182,7 +182,7 @@ extension QueueEngine {
       rank: client.worker.map { election.rank(of: $0.id) } ?? 0, fence: fence(for: id, at: now))
     if client.features.hasLanes {
       response.lanes = client.worker == nil ? [] : followers.lanesInUse
-      response.lanesClosed = isLane ? isClosedLane : followers.areLanesClosed
+      response.lanesClosed = isLane ? isClosedLane || intake != .open : followers.areLanesClosed
     }
     emit(.send(response, to: id))
   }

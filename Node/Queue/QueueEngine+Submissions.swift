@@ -48,7 +48,7 @@ extension QueueEngine {
       }
     } else {
       guard piece.index == 0 else { throw Fault(.notFound, "the queue does not have the call") }
-      if isClosedLane {
+      if isLane, diverts(piece, of: caller) {
         let (code, reason) = Self.laneClosed
         return sendEnded(
           request.tag, code, reason, to: id,
@@ -115,6 +115,13 @@ extension QueueEngine {
   private func lacksMemory(for caller: QueueClient) -> Bool {
     guard memory == .short else { return memory == .exhausted }
     return table.guestBytes[accountName(of: caller.tenant)] ?? 0 >= Self.guestBytesWhileShort
+  }
+
+  /// Whether a lane sends the call with this first piece to the main queue, whose node may have what this one lacks.
+  private func diverts(_ piece: QueuePiece, of caller: QueueClient) -> Bool {
+    if isClosedLane { return true }
+    // A longer request was on its way when the lane closed, and may be too large to be sent again.
+    return piece.last && intake != .open || diskSpace != .enough || lacksMemory(for: caller)
   }
 
   private var isBacklogFull: Bool {

@@ -51,6 +51,8 @@ public struct QueueEngine {
   }
   /// The use that the queue's tenant makes of its share of the node's memory.
   public var memory = MemoryLevel.enough
+  /// The least length of a new lease in a main queue, unless the worker's program has chosen one. It may change at any time.
+  public var defaultLeaseMilliseconds: UInt32 = 0
   /// A result has not fitted on the disk. No lease is granted, as further calls would run in vain.
   var awaitsSpace = false
   let fault: QueueFault?
@@ -83,6 +85,7 @@ public struct QueueEngine {
   /// Only a main queue uses this part, and only a lane the next three.
   var followers = Followers()
   var following = Following()
+  var intake: LaneIntake = .open
   var earlyCallers = EarlyCallers()
   var fences: Fences
   var timers: TickTimers<Call>

@@ -24,15 +24,24 @@ final class HostedLane {
   var isDraining: Bool { drain != nil }
   var acceptsClients: Bool { drain == nil || queue.engine.facts(at: now).hasCallsOfClients }
 
-  /// Closes a lane that the ring does not allow, which returns its waiting calls to their callers.
+  /// Tells the engine which calls the ring and this node allow.
   func followRing() {
-    guard !shard.regions.hasLane(name) else {
-      // A new stream brings the main queue's word on whether the lane is open.
-      if drain.take() != nil { close() }
-      return
+    drain = shard.regions.hasLane(name) ? nil : drain ?? LaneDrain(at: now.monotonic)
+    let next: LaneIntake = intake
+    queue.engine.setIntake(next, at: now)
+  }
+
+  private var intake: LaneIntake {
+    if isDraining { return .draining }
+    if shard.isStopping {
+      // If the loan does not finish in time, the calls that are still here are lost.
+      let isLent: Bool = shard.far?.routes.map?.followerSlice(of: queue.record.slot).count ?? 0 < 2
+      return isLent ? .draining : .diverting
     }
-    drain = drain ?? LaneDrain(at: now.monotonic)
-    queue.engine.receiveMain(QueueResponse(kind: .config, lanesClosed: true), at: now)
+    let isShort: Bool = inPlace(&queue.engine) {
+      $0.diskSpace != .enough || $0.memory == .exhausted
+    }
+    return isShort || shard.ownRegion != name.region ? .diverting : .open
   }
 
   /// Erases a lane that has drained. Returns whether dead letters keep it instead, which they do unless the tenant's data must
@@ -41,6 +50,10 @@ final class HostedLane {
     let facts: QueueFacts = queue.engine.facts(at: now)
     let isBound: Bool = shard.regions[name.tenant]?.isBound == true
     let hasClients: Bool = !queue.clients.isEmpty
+    // A caller may read a long result slowly.
+    if facts.finished > 0, inPlace(&queue.engine, { $0.hasCallers }) {
+      drain?.noteUse(at: now.monotonic)
+    }
     guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
     else { return false }
     if facts.dead > 0, !isBound {
@@ -76,8 +89,6 @@ final class HostedLane {
   func close() { follower.take()?.close() }
 
   private func receiveMain(_ response: QueueResponse) {
-    var response: QueueResponse = response
-    if isDraining { response.lanesClosed = true }
     queue.engine.receiveMain(response, at: now)
     queue.mark()
   }

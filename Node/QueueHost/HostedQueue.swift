@@ -111,7 +111,7 @@ final class HostedQueue: @unchecked Sendable {
   func load() {
     guard let sequences = log.hold() else { return host.drop(self, .queueMoves) }
     phase = .loading(end: sequences.upperBound)
-    updateSpace()
+    updateSurroundings()
     let totals: QueueFacts.Totals = host.histories.totals(of: record.name)
     host.tally.resume(self, from: totals)
     engine.inherit(host.histories.take(record.name), totals: totals)
@@ -174,7 +174,7 @@ final class HostedQueue: @unchecked Sendable {
       hasMail && (inbox.isLong || host.inboxes.isHalfFull(for: tenant(of: client)))
     if mustDrain { for mail in inbox.nextBatch() { deliver(mail) } }
     if isServing, inbox.isEmpty, !defers {
-      if !isMarked { updateSpace() }
+      if !isMarked { updateSurroundings() }
       deliver(mail)
       return mark()
     }
@@ -215,9 +215,10 @@ final class HostedQueue: @unchecked Sendable {
     vacancy.noteVisit()
   }
 
-  private func updateSpace() {
+  private func updateSurroundings() {
     engine.isFull = log.isTenantFull
     engine.diskSpace = log.diskSpace
+    engine.defaultLeaseMilliseconds = shard.far?.defaultLeaseMilliseconds ?? 0
     engine.memory = shard.memoryLevels[record.name.tenant]
   }
 
@@ -260,12 +261,6 @@ final class HostedQueue: @unchecked Sendable {
   func change(
     _ change: QueueEngine.Change, token: UInt64, _ done: @escaping (Result<Int, Fault>) -> Void
   ) {
-    if case .retry(let selection) = change, lane?.isDraining == true {
-      let refusal = Fault(.conflict, "lane \(record.name) is closed, and has no workers")
-      return self.change(.count(selection), token: token) { count in
-        done(count.flatMap { $0 > 0 ? .failure(refusal) : .success(0) })
-      }
-    }
     commands.changes[token] = done
     engine.change(change, token: token, at: now)
     mark()
@@ -284,7 +279,7 @@ final class HostedQueue: @unchecked Sendable {
   func step() {
     isMarked = false
     if hasMail {
-      updateSpace()
+      updateSurroundings()
       for mail in inbox.nextBatch() { deliver(mail) }
       if hasMail { mark() }
     }
@@ -296,7 +291,7 @@ final class HostedQueue: @unchecked Sendable {
     host.planner.add(isLoading && isAwaited ? .awaited : .background, of: record.tenant) { [self] in
       isWorkPlanned = false
       if isDropped { return }
-      updateSpace()
+      updateSurroundings()
       engine.work(at: now)
       host.loaded.wake(self)
       advance()
@@ -313,7 +308,7 @@ final class HostedQueue: @unchecked Sendable {
 
   private func tick() {
     hasTraffic = false
-    updateSpace()
+    updateSurroundings()
     engine.receiveTick(at: now)
     if !shard.ended.tenants.isEmpty {
       engine.dismissTenants(where: { shard.ended.tenants.contains(TenantID(org: $0)) }, at: now)

@@ -9,6 +9,7 @@ import Queue
 final class QueueAudit {
   private struct Changes {
     var routes: Bool = false
+    /// The bindings, the pools or the node's region have changed, or the node has begun to stop.
     var regions: Bool = false
     var tenants: Bool = false
     /// The level of disk space has changed, or the wall clock has stepped forward.
@@ -58,6 +59,8 @@ final class QueueAudit {
       now.wall - (then.wall + (now.monotonic - then.monotonic)) > Self.clockTolerance
     if present.routeChanges != before.routeChanges { changes.routes = true }
     if present.regions != before.regions { changes.regions = true }
+    if present.ownRegion != before.ownRegion { changes.regions = true }
+    if present.isStopping != before.isStopping { changes.regions = true }
     if present.endedTenants != before.endedTenants { changes.tenants = true }
     if present.diskSpace != before.diskSpace || hasStepped { changes.storedCalls = true }
     if present.orgsOverDiskShare != before.orgsOverDiskShare { changes.storedCalls = true }
@@ -98,7 +101,7 @@ final class QueueAudit {
     let name: QueueName = queue.record.name
     let mayShrink: Bool = queue.clients.isEmpty || queue.record.countedBytes > Self.smallQueueBytes
     if changes.tenants || changes.storedCalls || changes.regions && name.lane != nil
-      || mayShrink && changes.memory.contains(name.tenant)
+      || (mayShrink || name.lane != nil) && changes.memory.contains(name.tenant)
     {
       host.loaded.wake(queue)
     }

@@ -9,6 +9,8 @@ import Queue
 struct QueueSurroundings {
   let routeChanges: UInt64?
   let regions: RingRegions
+  let ownRegion: String
+  let isStopping: Bool
   let endedTenants: Set<TenantID>
   let diskSpace: DiskSpace
   let orgsOverDiskShare: Set<OrgHash>
@@ -17,6 +19,8 @@ struct QueueSurroundings {
   init(of shard: Shard) {
     routeChanges = shard.far?.routes.changeCount
     regions = shard.regions
+    ownRegion = shard.ownRegion
+    isStopping = shard.isStopping
     endedTenants = shard.ended.tenants
     diskSpace = DiskSpace(of: shard)
     orgsOverDiskShare = shard.engine.orgsOverDiskShare

@@ -25,7 +25,7 @@ extension NodeHost {
   }
 
   /// Stops accepting, lets open calls end, ends agents' streams, closes the store. Blocks for at most the
-  /// drain time and a little. In the first half of that time the node hands its slots over, as long as `goOn` says so.
+  /// drain time and a little. The node first hands its slots over, as long as `goOn` says so.
   public func drain(handingOverWhile goOn: () -> Bool = { false }) {
     var order = drainOrder.withLock { held in
       let order =
@@ -40,9 +40,11 @@ extension NodeHost {
     // The successor of a hot restart serves the same slots within milliseconds.
     if order.reason != .successor, goOn() {
       let began = Timestamp.monotonic()
-      let half = order.grace.nanoseconds / 2
-      handOverSlots(within: Interval(nanoseconds: half), while: goOn)
-      let spent = min((Timestamp.monotonic() - began).nanoseconds, half)
+      let half = Interval(nanoseconds: order.grace.nanoseconds / 2)
+      let extra = Interval(nanoseconds: order.grace.nanoseconds / 8 * 3)
+      handOverSlots(within: half, extraForLanes: extra, while: goOn)
+      let spent = min(
+        (Timestamp.monotonic() - began).nanoseconds, half.nanoseconds + extra.nanoseconds)
       order.grace = Interval(nanoseconds: order.grace.nanoseconds - spent)
     }
     readiness.setDraining(isMoving: order.reason != .ending)
@@ -77,14 +79,18 @@ extension NodeHost {
     finishDrain()
   }
 
-  /// The node serves as ever meanwhile.
-  private func handOverSlots(within limit: Interval, while goOn: () -> Bool) {
+  /// The node serves as ever meanwhile, but its lanes take no new calls. A lent slot gets more time, as it cannot fail over.
+  private func handOverSlots(
+    within limit: Interval, extraForLanes extra: Interval, while goOn: () -> Bool
+  ) {
     guard let cluster, let switchover = slots?.switchover else { return }
     let before = cluster.map.value.load(of: cluster.own).owned
+    plane.eachShard { $0.beginStop() }
     cluster.loop.post { switchover.beginStop(within: limit) }
     waitUntil(limit) {
       switchover.isFinished.value || !goOn()
     }
+    if switchover.isLending.value { waitUntil(extra) { switchover.isFinished.value || !goOn() } }
     let why = goOn() ? "timeout" : "a second signal"
     _ = cluster.loop.call { switchover.abandon(why: why) }
     guard cluster.map.value.load(of: cluster.own).owned < before else { return }

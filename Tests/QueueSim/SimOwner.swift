@@ -49,6 +49,10 @@ final class SimOwner {
     input(at: now) { $0.receiveMain(response, at: now) }
   }
 
+  func setIntake(_ intake: LaneIntake, at now: Now) {
+    input(at: now) { $0.setIntake(intake, at: now) }
+  }
+
   func setPaused(_ isPaused: Bool, at now: Now) {
     if !isPaused { limits.endThrottle() }
     input(at: now) { $0.change(isPaused ? .pause : .resume, token: 0, at: now) }

@@ -10,6 +10,7 @@ package struct ClusterStanding: Sendable {
   var fault: Fault?
   package var nodes: [NodeID: ClusterRelay] = [:]
   package var members: [NodeID: MemberState] = [:]
+  package var absentMembers: [NodeID] { members.filter { $0.value != .alive }.map(\.key) }
   package var roundTrips: [NodeID: (least: Int64, median: Int64)] = [:]
   package var host = NodeID.none
   package var backend: any MetadataBackend = EmbeddedBackend()

@@ -215,7 +215,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     local.serve(ClusterService.move) { [unowned self] in serveMove($0, from: $1, $2) }
   }
 
-  /// A slot's owner, and nobody else, says how its hand-over went.
+  /// A slot's owner, and nobody else, lends the slot or says how its hand-over went.
   private func serveMove(
     _ request: ClusterMoveRequest, from: NodeID,
     _ reply: @escaping ClusterCalls.Answer<ClusterMoveResponse>
@@ -234,6 +234,10 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     let step = request.step
     let tries = request.tries.map { (slot: UInt16(clamping: $0.slot), attempt: $0.attempt) }
     keeper.change({ draft throws(Fault) in
+      if step == .reclaim { return draft.ledger.reclaim(for: from) }
+      if step == .lend {
+        return draft.ledger.lend(tries.map(\.slot), of: from, to: NodeID(request.borrower))
+      }
       var map = draft.ledger.current
       for (slot, attempt) in tries {
         guard Int(slot) < map.slotCount, map.move(of: slot)?.attempt == attempt else {
@@ -266,10 +270,12 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   /// asks for no such move any more.
   package func move(
     _ step: ClusterMoveRequestStep, _ tries: [(slot: UInt16, attempt: UInt64)],
-    on home: EventLoop, _ done: @escaping @Sendable (Result<RingMap, Fault>) -> Void
+    borrower: NodeID = .none, on home: EventLoop,
+    _ done: @escaping @Sendable (Result<RingMap, Fault>) -> Void
   ) {
     var request = ClusterMoveRequest()
     request.step = step
+    request.borrower = borrower.value
     request.tries = tries.map { ClusterSlotTry(slot: UInt32($0.slot), attempt: $0.attempt) }
     loop.post { [self, request] in
       calls.ask(

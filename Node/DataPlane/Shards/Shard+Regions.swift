@@ -15,6 +15,12 @@ extension Shard {
     plane.accounts.receive(next)
   }
 
+  /// Has the lanes take no new calls.
+  package func beginStop() {
+    isStopping = true
+    queues.reviewSurroundings()
+  }
+
   /// Tells the clients of queues whose nearest lane has changed.
   func announceLanes() { sessions.forEach { ($0 as? QueueSession)?.announceLanes() } }
 
@@ -30,7 +36,7 @@ extension Shard {
   func region(of node: NodeID) -> String? { far?.routes.map?.nodes.first { $0.id == node }?.region }
 
   /// Empty: the node is in no cluster.
-  var ownRegion: String {
+  package var ownRegion: String {
     far.flatMap { region(of: $0.routes.own) } ?? node.settings.cluster?.region ?? ""
   }
 

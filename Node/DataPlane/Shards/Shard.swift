@@ -57,6 +57,8 @@ package final class Shard: @unchecked Sendable {
   @LoopBound private var channels: [ExactText: ChannelRef]
   /// The bindings of tenants to regions, by this loop's map.
   package internal(set) var regions: RingRegions
+  /// The node hands its slots over before it stops.
+  package internal(set) var isStopping: Bool = false
   /// Keys and tenants that may not open streams: revoked, suspended, deleted.
   @LoopBound package var ended: RevokedPrincipals
   /// The callers that wait for the end of a channel's deletion, by token.

@@ -13,6 +13,8 @@ extension Limits {
   static let laneIdleSeconds: UInt32 = 600
   /// Milliseconds after which a lane asks a caller to repeat a newer fence.
   static let laneFenceMilliseconds: Int64 = 2_000
+  /// Bytes of a request that its caller keeps, and can submit elsewhere. A draining lane runs a larger one itself.
+  static let laneResendableBytes: Int = 8 << 20
   /// Milliseconds that a call waits before it goes to a farther region: the round trip, within these bounds.
   static let laneSpillMilliseconds: ClosedRange<Int64> = 10...1_000
 }

@@ -12,6 +12,16 @@ extension QueueEngine {
   /// A lane that cannot reach its main queue knows from its stored configuration that it must not start calls.
   var isClosedLane: Bool { following.isClosed || isLane && table.config.needsOneQueue }
 
+  /// Whether a caller is attached to the lane.
+  public var hasCallers: Bool { clients.values.contains { $0.worker == nil } }
+
+  /// The host sets a lane's intake after the load, and whenever it may have changed.
+  public mutating func setIntake(_ next: LaneIntake, at now: Now) {
+    guard isLane, exchange(&intake, with: next) != next else { return }
+    if !following.isWaiting { announceConfig(at: now) }
+    if next == .draining { check(table.calls.all.sorted(), for: .closedLane, at: now) }
+  }
+
   // MARK: the main queue
 
   /// Takes the main queue's CONFIG. One of a node without lanes only closes the lane.
@@ -68,9 +78,11 @@ extension QueueEngine {
     }
   }
 
-  /// In a closed lane, gives a call that no worker holds back to its caller.
+  /// In a closed or draining lane, gives a call that no worker holds back to its caller.
   mutating func returnIfClosed(_ call: Call, at now: Now) {
-    guard isClosedLane, call.row.caller != 0,
+    let isResendable: Bool =
+      call.row.state == .waiting && call.input.cost <= Limits.laneResendableBytes
+    guard isClosedLane || intake == .draining && isResendable, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }
     fail(call, Self.laneClosed.code, Self.laneClosed.reason, at: now)
@@ -79,7 +91,7 @@ extension QueueEngine {
   mutating func tickLane(at now: Now) {
     following.noteUse(
       hasClients: !clients.isEmpty || !earlyCallers.isEmpty,
-      hasCallers: hasOpenCalls || clients.values.contains { $0.worker == nil }, at: now.monotonic)
+      hasCallers: hasOpenCalls || hasCallers, at: now.monotonic)
     if exists, following.giveUpWaiting(at: now.monotonic) { announceConfig(at: now) }
     for id in earlyCallers.overdue(at: now.monotonic) { close(id, EarlyCallers.refusal) }
     fences.leaseMilliseconds = scheduler.workers.longestLeaseMilliseconds

@@ -16,11 +16,13 @@ struct LaneDrain {
     unboundAt = now
   }
 
+  mutating func noteUse(at now: Instant) { openAt = now }
+
   /// Called at each tick.
   mutating func isOver(_ facts: QueueFacts, hasClients: Bool, isBound: Bool, at now: Instant)
     -> Bool
   {
-    if facts.waiting + facts.running > 0 { openAt = now }
+    if facts.waiting + facts.running > 0 { noteUse(at: now) }
     if !isBound { unboundAt = now }
     if now - unboundAt > Self.boundTimeout || now - openAt > Self.linger { return true }
     return !hasClients && !facts.hasCallsOfClients

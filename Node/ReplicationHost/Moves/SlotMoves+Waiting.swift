@@ -207,6 +207,7 @@ extension SlotMoves {
     if isOver || cluster.status.phase != .proved { return }
     waiting.persistProgress(
       to: Set(sources.values.map(\.id.target)).union(waiting.beginning.values))
+    beginLoans()
     // Slots that nobody has looked into may be in use: empty ones wait for them.
     if waiting.unseen.isEmpty {
       var taken = placesTaken()
@@ -228,6 +229,15 @@ extension SlotMoves {
     }
     refreshFacts()
     tick()
+  }
+
+  /// The few slots that a stopping node lends need no place, as the stop waits for them.
+  private func beginLoans() {
+    guard host.switchover.isStopping else { return }
+    for id in map.lendableSlots.compactMap(wanted) {
+      waiting.beginning[id.slot] = id.target
+      beginSource(id)
+    }
   }
 
   private func placesTaken() -> [NodeID: SlotsWaiting.Places] {

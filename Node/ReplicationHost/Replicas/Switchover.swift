@@ -31,16 +31,21 @@ package final class Switchover: @unchecked Sendable {
   private unowned let cluster: ClusterHost
   private let loop: EventLoop
   private var pressure: DiskPressure
+  private let loans: PoolLoans
   private var run: Run?
   /// The time until which a node that stops waits for its switchover; nil: the node does not stop.
   private var stopDeadline: Instant?
+  private var isAbandoned: Bool = false
   /// The switchover of a stop has ended. From any thread.
   package let isFinished = Guarded(false)
+  /// The node stops, and slots of lanes are still on their way to a borrower. From any thread.
+  package let isLending = Guarded(false)
 
   init(host: SlotHost) {
     self.host = host
     cluster = host.cluster
     loop = cluster.loop
+    loans = PoolLoans(host: host)
     pressure = DiskPressure(minFree: cluster.node.settings.diskMinFreeBytes)
   }
 
@@ -60,7 +65,10 @@ package final class Switchover: @unchecked Sendable {
     pressure.observe(free: free, isRefusing: isRefusing, at: now)
     // An embedded store on a disk without any space could neither commit the promises nor end them.
     let canCommit = !cluster.hostsMetadata || free > Limits.replicationPageBytes
-    if pressure.isFull, canCommit, run == nil, !isStopping { begin() }
+    if !declinesSlots { loans.reclaim() }
+    guard pressure.isFull, canCommit, !isStopping else { return }
+    loans.lend()
+    if run == nil { begin() }
   }
 
   /// Begins the switchover of a stop, after the one under way.
@@ -68,12 +76,30 @@ package final class Switchover: @unchecked Sendable {
     stopDeadline = now + limit
     host.follower.refresh()
     if run == nil { begin() }
+    lendForStop()
+  }
+
+  /// Goes on for as long as the rounds do, as a lent slot may have been on its way back.
+  private func lendForStop() {
+    if isAbandoned { return }
+    loans.lend { [self] areLeaving in
+      isLending.value = areLeaving
+      guard areLeaving || run != nil else { return finishStop() }
+      loop.schedule(after: .milliseconds(Limits.moveTickMilliseconds)) { [self] in lendForStop() }
+    }
+  }
+
+  private func finishStop() {
+    // Other nodes' sealed slots would wait for etcd's election.
+    guard ownedCount == 0 else { return isFinished.value = true }
+    cluster.etcd.resign { [isFinished] in isFinished.value = true }
   }
 
   /// Gives the switchover up, as the node stops now. Sealed slots are served again.
   package func abandon(why: String) {
-    guard let run = run.take() else { return }
-    host.moves.release(run.slots)
+    isAbandoned = true
+    guard run != nil || isLending.value else { return }
+    host.moves.release(run.take()?.slots ?? [])
     cluster.node.log.warn(
       "the hand-over of slots is cut short", ["left": .of(ownedCount), "why": .of(why)])
   }
@@ -99,10 +125,7 @@ package final class Switchover: @unchecked Sendable {
           "why": .of(obstacle.map { "\(cause); \($0)" } ?? cause),
         ])
     }
-    guard run.isForStop else { return isStopping ? begin() : () }
-    // Other nodes' sealed slots would wait for etcd's election.
-    guard left == 0 else { return isFinished.value = true }
-    cluster.etcd.resign { [isFinished] in isFinished.value = true }
+    if isStopping, !run.isForStop { begin() }
   }
 
   // MARK: a round

@@ -14,6 +14,7 @@ final class LaneCluster {
     var endsAt = Instant.distantFuture
     var link: QueueLink?
     var followState = FollowState.none
+    var intake = LaneIntake.open
 
     init(_ owner: SimOwner) { self.owner = owner }
   }
@@ -26,6 +27,8 @@ final class LaneCluster {
   let network: SimNetwork
   /// No message enters or leaves this region until then.
   var cut = (region: "", until: Instant.zero)
+  /// The lane of this region takes no new calls until then.
+  var closure = (region: "", intake: LaneIntake.open, until: Instant.zero)
   var isCalm = true
   private(set) var failovers = 0
   private let mainRegion: String
@@ -101,6 +104,8 @@ final class LaneCluster {
   private func followMain(_ load: Load) {
     let name = load.owner.engine.name
     guard let region = name.lane, load.owner.engine.isLoaded else { return }
+    let intake = region == closure.region && time < closure.until ? closure.intake : .open
+    if exchange(&load.intake, with: intake) != intake { load.owner.setIntake(intake, at: now) }
     let state = load.owner.engine.followState
     let hasChanged = exchange(&load.followState, with: state) != state
     if state == .none { load.link?.isGivenUp = true }

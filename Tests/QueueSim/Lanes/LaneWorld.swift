@@ -251,6 +251,10 @@ package final class LaneWorld {
     if every(seconds: 8) {
       cluster.random.pick(callers.map(\.process) + workers.map(\.process)).resetConnections()
     }
+    if every(seconds: 20) {
+      let intake: LaneIntake = cluster.random.pick([.diverting, .draining])
+      cluster.closure = (victim.region, intake, cluster.later(0...8_000))
+    }
     if every(seconds: 15) { cluster.failOver(lane) }
     if every(seconds: 60) { cluster.failOver(lane, to: SimLog()) }
     if every(seconds: 30) { cluster.failOver(lane.main, endsFormer: true) }
