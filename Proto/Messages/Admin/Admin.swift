@@ -7011,6 +7011,9 @@ public struct AdminFollowerReport: ProtoMessage {
   public var newer: UInt32 = 0
   /// `too_old`, field 10. Its version has no replication.
   public var tooOld: Bool = false
+  /// `limited_bytes_per_second`, field 11. The link's rate, if it has limited replication in the
+  /// last minute.
+  public var limitedBytesPerSecond: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.FollowerReport" }
 
@@ -7025,7 +7028,8 @@ public struct AdminFollowerReport: ProtoMessage {
     stalled: Bool = false,
     trouble: String = "",
     newer: UInt32 = 0,
-    tooOld: Bool = false
+    tooOld: Bool = false,
+    limitedBytesPerSecond: UInt64 = 0
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -7037,6 +7041,7 @@ public struct AdminFollowerReport: ProtoMessage {
     self.trouble = trouble
     self.newer = newer
     self.tooOld = tooOld
+    self.limitedBytesPerSecond = limitedBytesPerSecond
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7052,6 +7057,7 @@ public struct AdminFollowerReport: ProtoMessage {
       case 66: trouble = try r.string()
       case 72: newer = try r.uint32()
       case 80: tooOld = try r.bool()
+      case 88: limitedBytesPerSecond = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -7069,6 +7075,7 @@ public struct AdminFollowerReport: ProtoMessage {
     if !trouble.isEmpty { n &+= 1 &+ WireSize.string(trouble) }
     if newer != 0 { n &+= 1 &+ WireSize.uint32(newer) }
     if tooOld { n &+= 1 &+ WireSize.bool(tooOld) }
+    if limitedBytesPerSecond != 0 { n &+= 1 &+ WireSize.uint64(limitedBytesPerSecond) }
     return n
   }
 
@@ -7112,6 +7119,10 @@ public struct AdminFollowerReport: ProtoMessage {
     if tooOld {
       w.tag(80)
       w.bool(tooOld)
+    }
+    if limitedBytesPerSecond != 0 {
+      w.tag(88)
+      w.uint64(limitedBytesPerSecond)
     }
   }
 }
