@@ -110,6 +110,8 @@ TESTS = [
     ("skill-dispatch", ["skill_dispatch.py"], (1200, 1200), "workers that differ, a canary, overload and a rate limit"),
     ("dispatch-versions", ["dispatch_versions.py"], (3600, 3600), "agents of 0.3.0 and failed jobs: upgrade and rollback"),
     ("lane-loss", ["skill_lane_loss.py"], (600, 600), "a lane's node freezes or dies in mid-call: no overlap, one result"),
+    ("lane-drain", ["lane_drain.py"], (900, 900), "a lone node restarts, fills its disk or retires: no call fails (root)"),
+    ("lane-drain-pairs", ["lane_drain.py", "--layout", "2+2+1", "--parts", "restart,disk"], (900, 900), "two such nodes"),
     ("lane-versions", ["skill_lane_loss.py", "--only", "versions"], (3600, 3600), "agents of 0.2.0 in a cluster with lanes"),
     ("skill-libraries", ["skill_libraries.py"], (240, 240), "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"),
     ("a2a-skills", ["a2a_skills.py"], (300, 300), "a2a-sdk over two replicas: tasks, losses, slots, errors, cards, 0.2.0"),
@@ -329,7 +331,7 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"idle-skills",
+ALONE = {"idle-skills", "lane-drain", "lane-drain-pairs",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}

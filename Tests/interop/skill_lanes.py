@@ -192,6 +192,8 @@ async def commands(r: Report, skill: Skill) -> None:
     for call_id, status in (("0" * 32, 3), ("zz", 2)):
         done = skill.nodes.run("us", "queue", "retry", skill.name, call_id)
         r.check(f"retry of {call_id} exits with {status}", done.returncode == status, done.stderr)
+    done = skill.nodes.run("us", "tenant", "region", skill.tenant, "eu")
+    r.check("dead letters in lanes prevent a binding", done.returncode == 6 and skill.name in done.stderr, done.stderr)
     skill.is_broken = False
     r.check("retry covers all lanes", change("retry") == 3)
     r.check("the retried calls run", await soon(lambda: skill.started.count("fragile") == 7), skill.started)
