@@ -233,8 +233,7 @@ enum posthouse_command {
   ///    0 queue              text     The skill to serve.
   ///    1 concurrency        integer  The number of calls at a time.
   ///    2 attempts           integer  The number of attempts before a call becomes a dead letter.
-  ///    3 lease              time     The time without a renewal before a call is redelivered. Since version 8, 0 is the
-  ///                                  cluster's default.
+  ///    3 lease              time     The time without a renewal before a call is redelivered.
   ///    4 keep               time     The time for which the result of a call with a key is stored.
   ///    5 idle_life          time     The time after which an unused queue is deleted, or 0 for never.
   ///    6 requires_verified  flag     Only verified callers are served. An empty field means 1. With a credential, see
@@ -314,6 +313,8 @@ enum posthouse_command {
   ///    2 max_waiting        integer  The waiting calls beyond which new ones fail with overloaded, or 0 for no limit.
   ///    3 max_input          integer  The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay
   ///                                  then stops storing a request that is clearly larger.
+  ///    4 is_lease_default   flag     The user has not chosen the lease in SERVE. A cluster of several regions then lengthens
+  ///                                  it to outlast a region's failover.
   POSTHOUSE_COMMAND_LIMIT = 15
 };
 

@@ -42,7 +42,8 @@ enum ServeCommand: AgentCommand {
       CommandOption(
         "--attempt-timeout", value: "DURATION", "Stop a command after this time, and try again."),
       CommandOption(
-        "--lease", value: "DURATION", "How long a silent worker keeps its calls. Default: 10s."),
+        "--lease", value: "DURATION",
+        "How long a silent worker keeps its calls. Default: 10s, or longer in several regions."),
       CommandOption(
         "--keep", value: "DURATION", "How long results with a key are stored. Default: 1d."),
       CommandOption(
@@ -127,7 +128,7 @@ enum ServeCommand: AgentCommand {
     options.maxRunning = try call.number("--max-running", in: 1...Int(UInt32.max)).map { Int($0) }
     options.maxWaiting = try call.number("--max-waiting", in: 1...Int(UInt32.max)).map { Int($0) }
     options.attemptTimeout = try call.duration("--attempt-timeout")
-    options.lease = try call.duration("--lease") ?? options.lease
+    if let lease = try call.duration("--lease") { options.lease = lease }
     options.keep = try call.duration("--keep", allowsZero: true) ?? options.keep
     options.idleLife = try call.duration("--idle-life")
     options.grace = try call.duration("--grace", allowsZero: true) ?? options.grace

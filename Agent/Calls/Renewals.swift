@@ -12,7 +12,7 @@ struct Renewals {
     case granted
   }
 
-  /// The length of a lease at the worker.
+  /// The length of a lease at the worker, unless its grant states a longer one.
   let duration: Interval
   /// The newest renewal's stamp: nanoseconds of the monotonic clock. Each one is above the last.
   private(set) var stamp: UInt64 = 0
@@ -25,8 +25,12 @@ struct Renewals {
   private var askedFrom: UInt64 = 0
 
   init(leaseMilliseconds: UInt64) {
-    // A tick may be late, and the clocks may differ in their rates.
-    duration = .milliseconds(Int64(leaseMilliseconds) * 19 / 20 - 2 * Limits.queueTickMilliseconds)
+    duration = Self.duration(ofLease: leaseMilliseconds)
+  }
+
+  /// The part of a lease that the worker uses: a tick may be late, and the clocks may differ in their rates.
+  static func duration(ofLease milliseconds: UInt64) -> Interval {
+    .milliseconds(Int64(milliseconds) * 19 / 20 - 2 * Limits.queueTickMilliseconds)
   }
 
   var pause: Interval { min(Interval(nanoseconds: duration.nanoseconds / 5), .seconds(2)) }
@@ -67,18 +71,18 @@ struct Renewals {
     counted = nil
   }
 
-  /// The end of a lease that counts from the stamp of a renewal or a heartbeat. Neither lies in the future.
-  func end(from known: UInt64, at now: Instant) -> Instant {
+  /// The time of the stamp of a renewal or a heartbeat. Neither lies in the future.
+  func time(of known: UInt64, at now: Instant) -> Instant {
     let newest: UInt64 = max(stamp, UInt64(clamping: now.nanoseconds))
-    return Instant(nanoseconds: Int64(min(known, newest))) + duration
+    return Instant(nanoseconds: Int64(min(known, newest)))
   }
 
-  /// The end of a new lease. An answer that came before the grant is older than the lease, or has extended it: had the lease
+  /// The start of a new lease. An answer that came before the grant is older than the lease, or has extended it: had the lease
   /// ended, the answer would have stayed behind its ENDED.
-  func end(of grant: borrowing QueueResponse, at now: Instant) -> Instant {
+  func start(of grant: borrowing QueueResponse, at now: Instant) -> Instant {
     guard let counted, !counted.unrenewed.contains(grant.tag) else {
-      return end(from: grant.stamp, at: now)
+      return time(of: grant.stamp, at: now)
     }
-    return end(from: max(grant.stamp, counted.stamp), at: now)
+    return time(of: max(grant.stamp, counted.stamp), at: now)
   }
 }

@@ -17,11 +17,15 @@ package final class ServedQueue {
   /// The relay has refused the last stream.
   var isRefused = false
 
-  init(_ name: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel?) {
+  init(
+    _ name: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool, slots: Int,
+    label: WorkerLabel?
+  ) {
     self.name = name
     self.id = id
     engine = WorkerEngine(
-      name, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
+      name, id: id, leaseMilliseconds: leaseMilliseconds, isLeaseDefault: isLeaseDefault,
+      slots: slots, label: label)
   }
 
   var needsTicks: Bool { engine.needsTicks || unlistedSince != nil || !account.isAtRest }

@@ -45,6 +45,8 @@ package struct WorkerEngine {
     var phase = Phase.waiting
     /// When the grant came.
     let since: Instant
+    /// The time for which a renewal holds. It never changes, as the queue's log has it for later owners.
+    let duration: Interval
     var until: Instant
     let group: UInt64
     let budget: AttemptBudget
@@ -60,11 +62,15 @@ package struct WorkerEngine {
     var isProgressSent = false
     var backpressure: Backpressure
 
-    init(_ grant: QueueResponse, _ budget: AttemptBudget, until: Instant, at now: Instant) {
+    init(
+      _ grant: QueueResponse, _ budget: AttemptBudget, from start: Instant, for duration: Interval,
+      at now: Instant
+    ) {
       self.grant = grant
       self.grant?.budget = budget.message
       self.budget = budget
-      self.until = until
+      self.duration = duration
+      until = start + duration
       since = now
       group = grant.group
       hasAllInput = grant.piece?.last ?? false
@@ -117,14 +123,15 @@ package struct WorkerEngine {
   /// The stamp of the first renewal after `drain`.
   private var drainedAt: UInt64?
 
-  /// `id`: random, and not 0.
+  /// `id`: random, and not 0. `isLeaseDefault`: the queue may grant longer leases.
   package init(
-    _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel? = nil
+    _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool = false,
+    slots: Int, label: WorkerLabel? = nil
   ) {
     open = QueueRequest(
       kind: .open, queue: queue.description, milliseconds: leaseMilliseconds, worker: id,
       revision: Limits.queueRevision, workerName: label?.name ?? "",
-      workerVersion: label?.version ?? "")
+      workerVersion: label?.version ?? "", defaultLease: isLeaseDefault)
     renewals = Renewals(leaseMilliseconds: leaseMilliseconds)
     concurrency = slots
     name = queue
@@ -360,7 +367,7 @@ package struct WorkerEngine {
       let unrenewed = Set(response.unrenewed)
       for (tag, lease) in leases
       where lease.renewedFrom ?? .max <= response.stamp && !unrenewed.contains(tag) {
-        lease.until = max(lease.until, renewals.end(from: response.stamp, at: now))
+        lease.until = max(lease.until, renewals.time(of: response.stamp, at: now) + lease.duration)
       }
     case .ended:
       isRenewalDue = isRunningLimited
@@ -440,7 +447,8 @@ package struct WorkerEngine {
       leases.count < concurrency + WorkerLimits.unconfirmedLeases
     else { return }
     let budget = grant.leaseBudget(queueLimit: queueLimit).lowered(to: terms?.attempts ?? .max)
-    let lease = Lease(grant, budget, until: renewals.end(of: grant, at: now), at: now)
+    let lease = Lease(
+      grant, budget, from: renewals.start(of: grant, at: now), for: duration(of: grant), at: now)
     lease.download.receive(piece)
     leases[grant.tag] = lease
     channel.beginUpload(QueueRequest(kind: .output, tag: grant.tag))
@@ -461,6 +469,12 @@ package struct WorkerEngine {
       activate(grant.tag, lease)
       proceed(grant.tag, lease, at: now)
     }
+  }
+
+  private func duration(of grant: borrowing QueueResponse) -> Interval {
+    let stated: UInt64 = min(UInt64(grant.leaseMs), Limits.queueLeaseMilliseconds.upperBound)
+    guard open.defaultLease, stated > open.milliseconds else { return duration }
+    return Renewals.duration(ofLease: stated)
   }
 
   /// Only a dishonest relay, or one of version 0.3.0, leases a call against the worker's terms.

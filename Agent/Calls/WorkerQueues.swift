@@ -31,6 +31,7 @@ package struct WorkerQueues {
   /// The main queue, and then the lanes.
   package private(set) var all: [ServedQueue]
   private let leaseMilliseconds: UInt64
+  private let isLeaseDefault: Bool
   private let label: WorkerLabel?
   private var slots: SharedSlots
   private var lastID: UInt64
@@ -45,15 +46,18 @@ package struct WorkerQueues {
 
   /// `id`: random, and not 0. The worker's ids in lanes derive from it.
   package init(
-    _ skill: QueueName, id: UInt64, leaseMilliseconds: UInt64, slots: Int, label: WorkerLabel? = nil
+    _ skill: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool = false,
+    slots: Int, label: WorkerLabel? = nil
   ) {
     invariant(skill.lane == nil, "a worker is made for the lane \(skill)")
     main = ServedQueue(
-      skill, id: id, leaseMilliseconds: leaseMilliseconds, slots: slots, label: label)
+      skill, id: id, leaseMilliseconds: leaseMilliseconds, isLeaseDefault: isLeaseDefault,
+      slots: slots, label: label)
     all = [main]
     lastID = id
     self.label = label
     self.leaseMilliseconds = leaseMilliseconds
+    self.isLeaseDefault = isLeaseDefault
     self.slots = SharedSlots(count: slots)
   }
 
@@ -214,7 +218,8 @@ package struct WorkerQueues {
     // The low 48 bits stay the same: by them, `queue workers` recognises one worker in all of its queues.
     lastID &+= 1 << 48
     let lane = ServedQueue(
-      name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds, slots: slots.count,
+      name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds,
+      isLeaseDefault: isLeaseDefault, slots: slots.count,
       label: label)
     lane.engine.setStalled(isStalled, at: now)
     all.append(lane)

@@ -247,6 +247,12 @@ extension QueueEngine {
     }
   }
 
+  /// A lane never fails over to another region, and its callers wait for its longest lease before they move their calls.
+  private func leaseMilliseconds(for worker: Worker) -> UInt32 {
+    guard worker.isLeaseDefault, !isLane else { return worker.leaseMilliseconds }
+    return max(worker.leaseMilliseconds, defaultLeaseMilliseconds)
+  }
+
   private mutating func grant(_ call: Call, _ piece: QueuePiece, to worker: Worker, at now: Now) {
     guard let id = worker.client, let terms = worker.terms else {
       invariantFailure("a worker without a stream or terms gets a lease")
@@ -261,7 +267,7 @@ extension QueueEngine {
     row.notBeforeUnixMs = 0
     row.lease = lastLease
     row.worker = worker.id
-    row.leaseMs = worker.leaseMilliseconds
+    row.leaseMs = leaseMilliseconds(for: worker)
     // The row's stamp has to be below that of the worker's next OPEN, which a heartbeat's need not be.
     row.stamp = worker.stamp
     worker.answeredStamp = worker.leaseStamp
@@ -278,7 +284,7 @@ extension QueueEngine {
       stamp: worker.leaseStamp, attempt: row.starts, tenant: row.tenant, agent: row.agent,
       milliseconds: UInt64(max(row.untilUnixMs - call.time(now), 0)), uncounted: row.uncounted,
       group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
-      budget: budget.message)
+      budget: budget.message, leaseMs: row.leaseMs == worker.leaseMilliseconds ? 0 : row.leaseMs)
     emit(.send(lease, to: id))
     if piece.last { return }
     let credit = Limits.queueCallWindow - piece.cost

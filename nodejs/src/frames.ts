@@ -191,7 +191,7 @@ export interface ServeCommand {
   concurrency?: number;
   /** The number of attempts before a call becomes a dead letter. */
   attempts?: number;
-  /** The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default. */
+  /** The time without a renewal before a call is redelivered. */
   leaseMs?: number;
   /** The time for which the result of a call with a key is stored. */
   keepMs?: number;
@@ -405,6 +405,11 @@ export interface LimitCommand {
    * request that is clearly larger.
    */
   maxInput?: number;
+  /**
+   * The user has not chosen the lease in SERVE. A cluster of several regions then lengthens it to outlast a region's
+   * failover.
+   */
+  isLeaseDefault?: boolean;
 }
 
 export function encodeLimit(command: LimitCommand): string {
@@ -413,6 +418,7 @@ export function encodeLimit(command: LimitCommand): string {
     command.maxRunning ?? 0,
     command.maxWaiting ?? 0,
     command.maxInput ?? 0,
+    command.isLeaseDefault ? 1 : 0,
   ].join("\0");
 }
 

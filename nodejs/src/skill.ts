@@ -110,7 +110,7 @@ export interface SkillOptions {
   maxWaiting?: number;
   /** Attempts before a call is a dead letter. Default: 5. */
   attempts?: number;
-  /** Time until a silent worker loses its calls. Default: 10 s. */
+  /** Time until a silent worker loses its calls. Default: 10 s, or longer in a cluster of several regions. */
   leaseMs?: number;
   /** Time for which the result of a call with a key is stored. Default: a day. */
   keepMs?: number;

@@ -41,8 +41,15 @@ function superviseFields(options: SkillOptions): string {
   });
 }
 
-function limitFields({ rate, maxRunning, maxWaiting, streamInput, maxInput = MAX_INPUT }: SkillOptions): string {
-  return encodeLimit({ rate: rate?.toString(), maxRunning, maxWaiting, maxInput: streamInput ? 0 : maxInput });
+function limitFields(options: SkillOptions): string {
+  const { rate, maxRunning, maxWaiting, streamInput, maxInput = MAX_INPUT } = options;
+  return encodeLimit({
+    rate: rate?.toString(),
+    maxRunning,
+    maxWaiting,
+    maxInput: streamInput ? 0 : maxInput,
+    isLeaseDefault: options.leaseMs === undefined,
+  });
 }
 
 export class Worker {

@@ -223,7 +223,7 @@ class AgentBase:
         max_running: int | None = None,
         max_waiting: int | None = None,
         attempts: int = SkillOptions.attempts,
-        lease: float = SkillOptions.lease,
+        lease: float | None = SkillOptions.lease,
         keep: float = SkillOptions.keep,
         idle_life: float | None = None,
         stream_input: bool = False,
@@ -256,7 +256,8 @@ class AgentBase:
             max_running: How many calls run at a time, over all workers and regions. None sets no limit.
             max_waiting: How many calls may wait before further ones fail with ``overloaded``. None sets no limit.
             attempts: How many attempts may fail before a call becomes a dead letter.
-            lease: Seconds without a renewal before a call is redelivered.
+            lease: Seconds without a renewal before a call is redelivered. Default: 10, or in a cluster of several
+                regions long enough to outlast a region's failover.
             keep: Seconds for which the result of a call with a key is stored.
             idle_life: Seconds without workers, callers and stored calls after which the relay deletes the skill. None
                 means never.

@@ -31,8 +31,10 @@ public struct ServeOptions: Sendable {
   public var allowsUnverified = false
   /// After so many attempts without a result a call becomes a dead letter: 1 to 100.
   public var attempts = 5
-  /// How long a silent worker keeps its calls: 1 second to 10 minutes.
-  public var lease = Duration.seconds(10)
+  /// How long a silent worker keeps its calls: 1 second to 10 minutes. Unless you set it, a cluster of several regions makes
+  /// it long enough to outlast a region's failover.
+  public var lease = Duration.seconds(10) { didSet { isLeaseDefault = false } }
+  package var isLeaseDefault = true
   /// How long the result of a call with an idempotency key is stored: at most 7 days.
   public var keep = Duration.seconds(86_400)
   /// The relay deletes the skill after so long without workers, callers and stored calls, but at least a second; nil: never.

@@ -76,6 +76,7 @@ final class SkillWorker: HubMember, QueueEnd {
     queues = WorkerQueues(
       queue, id: hub.context.loop.random() | 1,
       leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
+      isLeaseDefault: options.isLeaseDefault,
       slots: options.concurrency, label: label)
     main = QueueLeases(queues.main, options, admission, in: hub)
     stream = QueueStream(

@@ -145,6 +145,7 @@ package enum CommandReader {
     options.maxRunning = given(command.maxRunning)
     options.maxWaiting = given(command.maxWaiting)
     options.maxInput = given(command.maxInput)
+    options.isLeaseDefault = command.isLeaseDefault
     return options
   }
 

@@ -156,7 +156,7 @@ struct ServeCommand {
   let concurrency: Int
   /// The number of attempts before a call becomes a dead letter.
   let attempts: Int
-  /// The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default.
+  /// The time without a renewal before a call is redelivered.
   let lease: Duration
   /// The time for which the result of a call with a key is stored.
   let keep: Duration
@@ -346,12 +346,16 @@ struct LimitCommand {
   /// The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay then stops storing a
   /// request that is clearly larger.
   let maxInput: Int
+  /// The user has not chosen the lease in SERVE. A cluster of several regions then lengthens it to outlast a region's
+  /// failover.
+  let isLeaseDefault: Bool
 
   init(_ fields: PortFields) {
     rate = fields.text(at: 0)
     maxRunning = fields.integer(at: 1)
     maxWaiting = fields.integer(at: 2)
     maxInput = fields.integer(at: 3)
+    isLeaseDefault = fields.flag(at: 4)
   }
 }
 

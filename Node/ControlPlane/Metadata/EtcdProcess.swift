@@ -49,8 +49,8 @@ final class EtcdProcess: @unchecked Sendable {
   }
 
   private var arguments: [String] {
-    // A follower campaigns after one to two time-outs; etcd wants at least five heartbeats in one.
-    let election = settings.profile == .wan ? 1_500 : 400
+    // etcd requires at least five heartbeats in one timeout.
+    let election: Int64 = settings.failoverTimes.etcdElectionMilliseconds
     let peers = etcd.members.map { "\($0.name)=\($0.peerUrl)" }.joined(separator: ",")
     return [
       "--name=\(member.name)", "--data-dir=\(data)",

@@ -57,6 +57,8 @@ package final class ShardFar: @unchecked Sendable {
   /// The time for which the next tick is set.
   private var tickAt = Instant.distantFuture
   private(set) var stray = 0
+  /// The lease that outlasts a region's failover, by the newest map; 0: workers' own defaults hold.
+  package private(set) var defaultLeaseMilliseconds: UInt32 = 0
   /// The requests that wait for slots on their way.
   @LoopBound var held: [UInt16: HeldSlot]
 
@@ -161,6 +163,8 @@ package final class ShardFar: @unchecked Sendable {
     let before = (shard.regions, shard.ownRegion)
     guard routes.receive(next) else { return }
     shard.receive(next.regions)
+    defaultLeaseMilliseconds =
+      shard.node.settings.cluster?.failoverTimes.leaseMilliseconds(among: next.nodes) ?? 0
     shard.queueStreamBudget.scale = 1 + next.regions.laneNames.count
     if before != (shard.regions, shard.ownRegion) { shard.announceLanes() }
     followOwners()

@@ -22,6 +22,8 @@ final class Worker {
   /// Leases whose calls have ended under their handlers, until a renewal counts those handlers as `lingering`.
   var revoked: [UInt64] = []
   fileprivate(set) var leaseMilliseconds: UInt32 = 0
+  /// The worker accepts longer leases than it has asked for.
+  private(set) var isLeaseDefault = false
   private(set) var slots = 0
   /// Further slots that return once cancelled handlers have ended.
   private(set) var lingering = 0
@@ -90,6 +92,7 @@ final class Worker {
     self.features = features
     version = open.version.displayable(bytes: HistoryLimits.versionBytes)
     leaseMilliseconds = open.leaseMilliseconds
+    isLeaseDefault = open.isLeaseDefault
   }
 
   func detach() {

@@ -176,7 +176,7 @@ def encode_serve(
     concurrency: int = 0,
     # The number of attempts before a call becomes a dead letter.
     attempts: int = 0,
-    # The time without a renewal before a call is redelivered. Since version 8, 0 is the cluster's default.
+    # The time without a renewal before a call is redelivered.
     lease_ms: int = 0,
     # The time for which the result of a call with a key is stored.
     keep_ms: int = 0,
@@ -410,6 +410,9 @@ def encode_limit(
     # The bytes of a request beyond which the program refuses it, or 0 for no limit. The relay then stops storing a
     # request that is clearly larger.
     max_input: int = 0,
+    # The user has not chosen the lease in SERVE. A cluster of several regions then lengthens it to outlast a region's
+    # failover.
+    is_lease_default: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_LIMIT."""
     encoded = (
@@ -417,8 +420,9 @@ def encode_limit(
         f"\0{max_running}"
         f"\0{max_waiting}"
         f"\0{max_input}"
+        f"\0{'1' if is_lease_default else '0'}"
     ).encode()
-    if encoded.count(0) != 3:
+    if encoded.count(0) != 4:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 

@@ -38,6 +38,7 @@ MOST_SLOTS = 4_096
 
 # The lease of the handler that runs in this context, or 0. The library ties nested calls to it.
 current_lease = contextvars.ContextVar("posthouse lease", default=0)
+DEFAULT_LEASE_MS = 10_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,7 +52,7 @@ class SkillOptions:
     callers: Sequence[str] = ()
     requires_verified: bool | None = None
     attempts: int = 5
-    lease: float = 10.0
+    lease: float | None = None
     keep: float = 86_400.0
     stream_input: bool = False
     max_input: int = 64 << 20
@@ -77,6 +78,7 @@ class SkillOptions:
             max_running=_arguments.limit(self.max_running, "max_running"),
             max_waiting=_arguments.limit(self.max_waiting, "max_waiting"),
             max_input=0 if self.stream_input else _arguments.count(self.max_input, "max_input"),
+            is_lease_default=self.lease is None,
         )
 
     def serve_fields(self, skill: str) -> bytes:
@@ -87,7 +89,7 @@ class SkillOptions:
             queue=skill,
             concurrency=concurrency,
             attempts=_arguments.count(self.attempts, "attempts"),
-            lease_ms=milliseconds(self.lease, "lease"),
+            lease_ms=DEFAULT_LEASE_MS if self.lease is None else milliseconds(self.lease, "lease"),
             keep_ms=milliseconds(self.keep, "keep"),
             idle_life_ms=math.ceil(_arguments.interval(self.idle_life, "idle_life") * 1000),
             requires_verified=bool(self.requires_verified),
