@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/epoll.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -225,11 +226,23 @@ void sys_probe_path(int fd, int idle, int gap, int probes) {
   setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
 }
 
+void sys_probe_path_rarely(int fd) { sys_probe_path(fd, 60, 15, 4); }
+
+int sys_unacknowledged(int fd) {
+  struct tcp_info info;
+  socklen_t size = sizeof info;
+  int bytes;
+  if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &size) != 0 || ioctl(fd, TIOCOUTQ, &bytes) != 0) return -errno;
+  if (info.tcpi_state != TCP_ESTABLISHED) return -ENOTCONN;
+  // One probe may be under way.
+  return info.tcpi_retransmits > 0 || info.tcpi_probes > 1 ? -ETIMEDOUT : bytes;
+}
+
 static void tune(int fd) {
   int one = 1;
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
   setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
-  sys_probe_path(fd, 60, 15, 4);
+  sys_probe_path_rarely(fd);
 }
 
 int sys_share_port(int fd) {

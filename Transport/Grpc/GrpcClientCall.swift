@@ -65,7 +65,10 @@ public final class GrpcClientCall: GrpcStream, @unchecked Sendable {
   public func cancel() { end(.cancelled, "cancelled here") }
 
   /// Ends a call that never reached the wire.
-  func fail(_ why: String) { end(.unavailable, why) }
+  func fail(_ why: String, reason: FaultReason?) {
+    self.reason = reason
+    end(.unavailable, why)
+  }
 
   private func end(_ ending: CallEnding) {
     reason = ending.reason ?? reason
@@ -177,6 +180,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   private var session: HttpSession?
   /// Connections whose servers take no new calls (GOAWAY), until those under way have ended.
   private var leaving: [HttpSession] = []
+  /// Set once this client has dialled another node of its cluster.
+  private var backoff: RefusalBackoff?
   /// Sent with every call.
   public var metadata: [(String, String)] = []
   /// A connection over TCP that has had no call for so long is closed when its next PING is due; nil: it stays.
@@ -252,6 +257,9 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
   private func begin(
     _ call: GrpcClientCall, _ fields: [(String, String)], _ timeout: Interval?
   ) {
+    if session == nil, let refusal = backoff?.refusal(at: loop.now.monotonic) {
+      return failLater(call, refusal.text, reason: refusal.reason)
+    }
     do throws(SocketError) {
       let session = try connected()
       if session.open(call, HeaderBlock(fields), end: false) {
@@ -264,8 +272,8 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     }
   }
 
-  private func failLater(_ call: GrpcClientCall, _ why: String) {
-    loop.schedule(after: Interval(nanoseconds: 0)) { call.fail(why) }
+  private func failLater(_ call: GrpcClientCall, _ why: String, reason: FaultReason? = nil) {
+    loop.schedule(after: Interval(nanoseconds: 0)) { call.fail(why, reason: reason) }
   }
 
   private func connected() throws(SocketError) -> HttpSession {
@@ -285,6 +293,7 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     var name = "localhost"
     if case .tcp(let host, _) = endpoint { name = host }
     let wire = makeWire.map { $0(name) ?? Wire() }
+    if backoff == nil, wire?.isBetweenNodes == true { backoff = RefusalBackoff() }
     _ = try Connection.dial(
       endpoint, on: loop, wire: wire, driver: next.makeDriver(), through: proxy, only: addressFilter
     )
@@ -301,11 +310,29 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     }
   }
 
+  /// See `Connection.probePath`.
+  public func probePath() -> Connection.PathState { connection?.probePath() ?? .doubtful }
+
+  /// Closes after a timeout, unless the server is a node that is only slow: another handshake would slow it further.
+  public func closeUnlessSlow() { if probePath() == .doubtful { close() } }
+
+  /// Calls `giveUp` if `isWaiting` still holds after the timeout. A node that is only slow gets further timeouts.
+  public func wait(
+    _ timeout: Interval, while isWaiting: @escaping () -> Bool, giveUp: @escaping () -> Void
+  ) {
+    loop.schedule(after: timeout) { [self] in
+      guard isWaiting() else { return }
+      if probePath() == .doubtful { return giveUp() }
+      wait(timeout, while: isWaiting, giveUp: giveUp)
+    }
+  }
+
   public override func receiveReady(_ session: HttpSession) { hasConnected = true }
 
   public override func idleTimeout(of session: HttpSession) -> Interval? { closesWhenIdleFor }
 
   public override func receiveClosed(_ closed: HttpSession, reason: String) {
+    backoff?.receiveClosed(reason, reason: closed.closeCause, at: loop.now.monotonic)
     if session === closed { session = nil }
     leaving.removeAll { $0 === closed }
   }

@@ -191,11 +191,16 @@ public final class Http2Session: HttpSession {
       socket.close("the peer does not speak HTTP/2 (no h2 in ALPN)")
       return
     }
+    awaitPreface()
+    socket.markDirty()
+  }
+
+  private func awaitPreface() {
     timer = loop.schedule(after: settings.headTimeout) { [unowned self] in
+      if socket.probePath() != .doubtful { return awaitPreface() }
       TransportCounts.shared.headTimeouts.increment()
       socket.close(isServer ? "no HTTP/2 preface in time" : "the peer does not answer in HTTP/2")
     }
-    socket.markDirty()
   }
 
   func receiveBytes(_ bytes: UnsafeRawBufferPointer) {

@@ -29,6 +29,10 @@ public final class Connection: EventSource, @unchecked Sendable {
   /// The loop will ask for an acknowledgement.
   private var willAcknowledge = false
   private var closesWhenSent = false
+  /// The next step of the handshake waits for a later turn.
+  private var isHandshakeDeferred: Bool = false
+  /// The kernel probes the path every second, until bytes arrive.
+  private var isProbingPath: Bool = false
   private var timer = TimerID.none
   /// Set while the connection waits for its socket.
   private var pendingDial: TcpDial?
@@ -131,6 +135,34 @@ public final class Connection: EventSource, @unchecked Sendable {
   /// a ping of their own.
   public func probePathOften() { if isTcp { sys_probe_path(descriptor, 15, 5, 3) } }
 
+  /// What TCP knows about the path to a node that does not answer.
+  public enum PathState: Sendable {
+    /// The node's host has acknowledged every byte, so its process is slow or stopped.
+    case acknowledged
+    /// Bytes are under way, and none is overdue.
+    case sending
+    /// The path may be dead, and a new connection would find it healed sooner than TCP's retransmissions.
+    case doubtful
+  }
+
+  /// Tells a slow node from a dead path when an answer is overdue, and has the kernel watch the path until bytes arrive. Always
+  /// `doubtful` if the peer is no node, and after `Limits.slowPeerTimeout`.
+  public func probePath() -> PathState {
+    guard isOpen, descriptor >= 0, wire?.isBetweenNodes == true,
+      loop.now.monotonic - lastRead < Limits.slowPeerTimeout
+    else { return .doubtful }
+    let bytes: Int32 = sys_unacknowledged(descriptor)
+    if bytes < 0 { return .doubtful }
+    // With nothing to send, TCP would not notice a cut that begins later.
+    if !exchange(&isProbingPath, with: true) { sys_probe_path(descriptor, 1, 1, 4) }
+    return bytes == 0 ? .acknowledged : .sending
+  }
+
+  private func stopProbingPath() {
+    isProbingPath = false
+    sys_probe_path_rarely(descriptor)
+  }
+
   /// Hands the connection to another driver, which gets the bytes that come next.
   public func replaceDriver(_ next: ConnectionDriver) {
     next.connection = self
@@ -190,6 +222,7 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   public override func readOn() {
     readPending = false
+    if exchange(&isHandshakeDeferred, with: false), state == .handshaking { return stepHandshake() }
     if state == .open || state == .lingering { readSome() }
   }
 
@@ -201,10 +234,19 @@ public final class Connection: EventSource, @unchecked Sendable {
   }
 
   private func stepHandshake() {
-    guard let wire else { return }
-    switch wire.handshake() {
+    guard let wire, !isHandshakeDeferred else { return }
+    guard loop.handshakeNanoseconds > 0 else {
+      isHandshakeDeferred = true
+      return loop.addReader(self)
+    }
+    let began: Int64 = sys_monotonic_ns()
+    let step: Wire.Step = wire.handshake()
+    loop.handshakeNanoseconds -= sys_monotonic_ns() - began
+    switch step {
     case .needsMoreIO: break
     case .done:
+      lastRead = loop.now.monotonic
+      if isProbingPath { stopProbingPath() }
       state = .open
       isWritable = true
       opened()
@@ -226,6 +268,7 @@ public final class Connection: EventSource, @unchecked Sendable {
 
   private func armTimer() {
     timer = loop.schedule(after: .seconds(Int64(Limits.headTimeoutSeconds))) { [unowned self] in
+      if probePath() != .doubtful { return armTimer() }
       TransportCounts.shared.headTimeouts.increment()
       finish(timeoutReason ?? "timed out")
     }
@@ -246,6 +289,7 @@ public final class Connection: EventSource, @unchecked Sendable {
       if n > 0 {
         lastRead = loop.now.monotonic
         transferredBytes &+= n
+        if isProbingPath { stopProbingPath() }
         if state == .open { driver.receiveBytes(UnsafeRawBufferPointer(rebasing: buffer[..<n])) }
         if readHeldSecrets {
           readHeldSecrets = false

@@ -17,6 +17,12 @@ extension Limits {
   static let dialAddresses = 32
   /// Time to connect to any address of a name; then the dial fails.
   package static let connectTimeout = Interval.seconds(Int64(headTimeoutSeconds))
+  /// The silence for which a connection to another node outlasts its timeouts while that node's host acknowledges. Then it is
+  /// closed, because the acknowledgements may be those of a proxy.
+  static let slowPeerTimeout: Interval = .seconds(30)
+  /// Time of one turn for TLS handshakes, or half of the last turn if that is more. Further handshakes wait for the next turn,
+  /// so that open connections are served between them.
+  static let handshakeTurnTime: Interval = .milliseconds(20)
   /// Time for a proxy's answer to CONNECT, which includes the proxy's own lookup and connect; then the dial fails.
   package static let proxyTimeout = Interval.seconds(20)
   /// Bytes of the head of that answer; more fail the dial.

@@ -262,6 +262,17 @@ public final class EventLoop: @unchecked Sendable {
   /// From any thread. The times are wall time, and include the work of `runAfterTurn` that the loop has waited for.
   public var turnTimes: TurnTimes { turns.withLock { $0 } }
 
+  /// The factor by which timeouts grow while this loop lacks processor time, from 1 to 4. It requires frequent timers.
+  public var slowdown: Int64 { slowness.factor }
+  private var slowness = Slowness()
+  /// What is left of this turn's `Limits.handshakeTurnTime`.
+  var handshakeNanoseconds: Int64 = Limits.handshakeTurnTime.nanoseconds
+
+  /// Returns the timeout times `slowdown`. Work that is repeated because the loop was late would make it later still.
+  public func stretch(_ timeout: Interval) -> Interval {
+    Interval(nanoseconds: timeout.nanoseconds * slowdown)
+  }
+
   // MARK: the turn
 
   private func run() {
@@ -295,6 +306,7 @@ public final class EventLoop: @unchecked Sendable {
     let end: Instant = Instant(nanoseconds: sys_monotonic_ns())
     let spent: Interval = end - now.monotonic
     worked.store(worked.load(ordering: .relaxed) &+ spent.nanoseconds, ordering: .relaxed)
+    handshakeNanoseconds = max(Limits.handshakeTurnTime.nanoseconds, spent.nanoseconds / 2)
     if spent <= unrecorded.upTo, end < unrecorded.before { return }
     unrecorded = turns.withLock { $0.record(spent, at: end) }
   }
@@ -356,6 +368,9 @@ public final class EventLoop: @unchecked Sendable {
 
   private func runTimers() {
     let time = now.monotonic.nanoseconds
+    if let due = timers.next, due <= time {
+      slowness.record(due: Instant(nanoseconds: due), at: now.monotonic)
+    }
     while let work = timers.pop(due: time) { work() }
   }
 

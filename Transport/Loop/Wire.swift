@@ -31,6 +31,8 @@ open class Wire {
   open func write(_ bytes: UnsafeRawBufferPointer) -> Int { Wire.broken }
   /// Bytes were taken that are not on the socket yet: `write`, with nothing more, goes on with them.
   open var isPending: Bool { false }
+  /// True if this end calls another node of its cluster, or has answered a ClientHello on the cluster's port.
+  open var isBetweenNodes: Bool { false }
   /// Says goodbye in the protocol's way, if the socket takes it.
   open func shutdown() {}
   /// Takes the latest measurements of a connection to a `peerNode`. `lacksBbr`: the path is long, and the kernel refused BBR.

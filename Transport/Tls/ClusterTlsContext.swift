@@ -73,6 +73,9 @@ public final class ClusterTlsContext: Sendable {
   /// Handshakes refused since the context was made, every reason once.
   public var refusals: [(reason: LinkRefusal.Reason, count: Int)] { counts.all }
 
+  /// Handshakes begun since the context was made, as a client or as a server.
+  public var handshakes: Int { traffic.handshakes }
+
   /// The bytes sent to each other node since the context was made: TLS records, without handshakes and TCP/IP headers.
   public var sentBytes: [NodeID: Int] { traffic.sent }
 

@@ -13,6 +13,7 @@ final class ClusterWire: TlsWire {
   private var peer = PeerAddress(kind: .remote, text: "?")
   private var node: NodeIdentity?
   private var verdict: Verdict?
+  private var hasBegun: Bool = false
   private var descriptor: Int32 = -1
   /// Records on their way to the socket; nil during the handshake.
   private var outbox: Outbox?
@@ -39,7 +40,12 @@ final class ClusterWire: TlsWire {
 
   override var peerNode: NodeIdentity? { isDone ? node : nil }
 
+  override var isBetweenNodes: Bool {
+    isDone || SSL_is_server(ssl) == 0 || BIO_number_written(SSL_get_wbio(ssl)) > 0
+  }
+
   override func handshake() -> Step {
+    if !exchange(&hasBegun, with: true) { traffic.countHandshake() }
     let step = super.handshake()
     guard case .done = step else { return step }
     // A client that offers no protocol at all is not asked for one.

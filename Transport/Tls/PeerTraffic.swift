@@ -22,6 +22,11 @@ final class PeerTraffic: Sendable {
   }
 
   private let counters = Lock<[NodeID: Counter]>([:])
+  private let begun = Atomic<Int>(0)
+
+  var handshakes: Int { begun.load(ordering: .relaxed) }
+
+  func countHandshake() { begun.wrappingAdd(1, ordering: .relaxed) }
 
   func counter(of node: NodeID) -> Counter {
     counters.withLock {

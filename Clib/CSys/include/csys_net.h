@@ -40,6 +40,11 @@ int sys_connect_tcp(const char *host, uint16_t port, int *kind);
 int sys_connect_tcp_from(uint16_t own, const char *host, uint16_t port, int *kind);
 /// Sets TCP's keepalive: seconds of silence until the first probe, seconds between probes, and how many may stay unanswered.
 void sys_probe_path(int fd, int idle, int gap, int probes);
+/// Restores the keepalive of a new socket.
+void sys_probe_path_rarely(int fd);
+/// The bytes that the peer's host has yet to acknowledge, or -errno. -ETIMEDOUT: a retransmission timer has expired, or probes
+/// are unanswered.
+int sys_unacknowledged(int fd);
 /// Lets this user's connections leave from the port that the socket listens at. 0 or -errno.
 int sys_share_port(int fd);
 int sys_connect_unix(const char *path);
