@@ -46,6 +46,7 @@ extension Check {
             advice: advice(report.name, peer.name), node: report.name))
       }
     }
+    found += reports.flatMap(slowLinks)
     return found.isEmpty
       ? [Finding(check: "links", grade: .ok, text: "no two nodes are cut from each other")] : found
   }

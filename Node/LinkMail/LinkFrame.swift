@@ -14,8 +14,8 @@ public enum LinkFrame: Sendable {
   case mails(first: UInt64, [LinkMail])
 
   /// Version 1 has a frame for each mail; version 2 has `mails`, and `LinkMail.answers`; version 3 has publishes with a
-  /// `GroupRequest`.
-  public static let versions: ClosedRange<UInt32> = 1...3
+  /// `GroupRequest`; version 4 has `LinkMail.part`.
+  public static let versions: ClosedRange<UInt32> = 1...4
 
   /// - Returns: the whole gRPC frame.
   public func encoded(_ writer: inout ByteWriter) -> Bytes {

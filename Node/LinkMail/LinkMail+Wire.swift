@@ -27,6 +27,9 @@ extension LinkMail {
       w.append(6, session)
       w.append(bigEndian: bytes)
     case .closed(let session): w.append(7, session)
+    case .part(let part):
+      w.put(kind: 25, part.transfer, part.offset, part.isLast)
+      w.append(counted: part.bytes)
     default: writeBack(&w)
     }
   }
@@ -164,6 +167,9 @@ extension LinkMail {
       var publication = try r.publication()
       publication.request = try r.request()
       self = .request(id, channel: channel, .publish(publication))
+    case 25:
+      self = try .part(
+        MailPart(transfer: r.get(), offset: r.get(), isLast: r.get(), bytes: Bytes(r.counted())))
     default: throw .malformed
     }
   }

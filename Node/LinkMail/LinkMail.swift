@@ -33,11 +33,15 @@ public enum LinkMail: Sendable {
   case slimReplay(SessionID, Family, SlimName)
   /// Answers the session's node: there is something to replay.
   case slimReplayable(SessionID, Family, SlimName)
+  /// A part of any other mail, on a slow link.
+  case part(MailPart)
 }
 
 extension LinkMail {
   /// The first version of the link that reads publishes with a `GroupRequest`.
   public static let groupVersion: UInt32 = 3
+  /// The first version that reads a mail in parts.
+  public static let partVersion: UInt32 = 4
 }
 
 /// A SLIM message for the subscribers of the receiving node.

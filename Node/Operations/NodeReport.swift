@@ -7,6 +7,7 @@ import DataPlane
 import NodeCore
 import PeerRpc
 import RegistryHost
+import Tls
 import Token
 
 // How this node is, and how the others say they are: `posthouse check` judges by it.
@@ -106,6 +107,10 @@ extension AdminCalls {
             cluster.roster.detoured[link.node].flatMap { cluster.roster.relays[$0.helper]?.name }
             ?? ""
           peer.congested = link.isCongested
+          peer.limitedBytesPerSecond = UInt64(link.flow.limitedBytesPerSecond)
+          peer.sentSegments = UInt64(link.flow.sentSegments)
+          peer.lostSegments = UInt64(link.flow.lostSegments)
+          peer.lacksBbr = cluster.tls.flow(to: link.node).lacksBbr
           peer.rttMedianNs = roundTrips[link.node]?.median ?? 0
           peer.sinceNs = (now - link.since).nanoseconds
           if let clock = cluster.members.clocks.reading(

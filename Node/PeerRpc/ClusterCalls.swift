@@ -14,6 +14,10 @@ package final class ClusterCalls: @unchecked Sendable {
   static let streamPath = prefix + ClusterService.copyStream.name
   /// The SNI of a connection that carries only that method, and so may be served on any loop.
   package static let replicationName = "replication"
+  /// The methods that copy stored data. They have a connection of their own, so that no buffer holds a vote behind them.
+  static let bulk: Set<String> = [
+    BinaryCall.slotMove.name, ClusterService.repair.name, ClusterService.chains.name,
+  ]
   /// Answers a call, from any thread, once.
   package typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
   /// Called on loop 0; that of `streamed` on any. `from` is proved by its certificate.
@@ -82,6 +86,7 @@ package final class ClusterCalls: @unchecked Sendable {
           reply(.failure(Fault(.forbidden, "node \(from) was forgotten by an operator")))
           return
         }
+        call.share = method
         let answer = LoopBound(Optional(reply), on: call.loop)
         let loop = call.loop
         handler(from, request) { result in

@@ -17,14 +17,17 @@ final class ClusterPeer: @unchecked Sendable {
   private var stream: CallStream?
   /// The node's version takes these calls only one by one.
   private var lacksStreams = false
+  /// Carries the calls of `ClusterCalls.bulk`, and connects with the first; nil: this is that connection.
+  private let bulk: ClusterPeer?
 
   /// `expecting` nil: whichever node of the cluster answers.
   init(
     _ address: HostPort, _ expecting: NodeID?, _ tls: ClusterTlsContext, _ loop: EventLoop,
-    serverName: String? = nil
+    serverName: String? = nil, isBulk: Bool = false
   ) {
     self.address = address
     self.loop = loop
+    bulk = isBulk ? nil : ClusterPeer(address, expecting, tls, loop, isBulk: true)
     var settings = Http2Settings()
     settings.keepalive = .seconds(10)
     settings.keepaliveTimeout = .seconds(5)
@@ -33,9 +36,13 @@ final class ClusterPeer: @unchecked Sendable {
       loop: loop, endpoint: .tcp(host: address.host, port: address.port),
       tls: { _ in tls.makeClientWire(expecting: expecting, serverName: serverName) },
       settings: settings)
+    if isBulk { client.closesWhenIdleFor = .seconds(10) }
   }
 
   func ask(_ method: String, _ request: [UInt8], _ timeout: Interval, _ done: @escaping Done) {
+    if let bulk, ClusterCalls.bulk.contains(method) {
+      return bulk.ask(method, request, timeout, done)
+    }
     if underWay >= Limits.clusterCalls {
       return done(.failure(Fault(.unavailable, "too many calls wait for \(address)")), nil)
     }
@@ -65,9 +72,12 @@ final class ClusterPeer: @unchecked Sendable {
     _ method: String, _ request: [UInt8], _ timeout: Interval,
     _ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void
   ) {
-    client.ask(
-      ClusterCalls.prefix + method, framed(request), timeout: timeout,
-      limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), PeerAnswer(done))
+    let answer = PeerAnswer(done)
+    let call: GrpcClientCall = client.ask(
+      ClusterCalls.prefix + method, framed(request), timeout: max(timeout, CallDeadline.longest),
+      limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), answer)
+    call.share = method
+    answer.watch(call, CallDeadline(timeout: timeout), countsConnection: bulk == nil)
   }
 
   private func readyStream() -> CallStream {
@@ -95,11 +105,15 @@ final class ClusterPeer: @unchecked Sendable {
     }
   }
 
-  func close() { client.close() }
+  func close() {
+    client.close()
+    bulk?.close()
+  }
 
   func drain() {
     stream.take()?.end()
     client.drain()
+    bulk?.drain()
   }
 }
 
@@ -107,8 +121,27 @@ final class ClusterPeer: @unchecked Sendable {
 final class PeerAnswer: GrpcClientHandler {
   private var answer: [UInt8]?
   private var node: NodeID?
+  private var timer = TimerID.none
+  /// Set when the deadline has passed.
+  private var lateness: Fault?
   private let done: (Result<[UInt8], Fault>, NodeID?) -> Void
   init(_ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void) { self.done = done }
+
+  /// Ends the call at its deadline. `countsConnection`: the call may wait behind others, whose bytes defer the deadline too.
+  func watch(_ call: GrpcClientCall, _ deadline: CallDeadline, countsConnection: Bool) {
+    if call.isOver { return }
+    timer = call.loop.schedule(after: deadline.pause) { [self] in
+      let socket: Connection? = call.isOpen ? call.session?.connection : nil
+      let moved: Int = countsConnection ? socket?.transferredBytes ?? 0 : call.movedBytes
+      var next: CallDeadline = deadline
+      guard next.hasPassed(movedBytes: moved) else {
+        return watch(call, next, countsConnection: countsConnection)
+      }
+      let step: String = socket?.timeoutReason.map { ": \($0)" } ?? ""
+      lateness = Fault(.deadlineExceeded, "the deadline of the call passed" + step)
+      call.cancel()
+    }
+  }
 
   func receiveHeaders(on call: GrpcClientCall) { node = call.peerNode?.node }
 
@@ -118,11 +151,12 @@ final class PeerAnswer: GrpcClientHandler {
   }
 
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
+    call.loop.cancel(timer)
     if status == .ok, let answer {
       done(.success(answer), node)
       return
     }
-    done(.failure(PeerAnswer.fault(status, message, of: call)), node)
+    done(.failure(lateness ?? PeerAnswer.fault(status, message, of: call)), node)
   }
 
   /// The node's own fault, or what kept its answer away.

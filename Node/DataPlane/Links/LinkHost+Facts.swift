@@ -13,7 +13,7 @@ extension LinkHost {
       facts.since = link.since
       if let session = link.session {
         facts.isUp = session.isUp
-        facts.queuedBytes = session.queuedBytes
+        facts.queuedBytes = session.queuedBytes + link.turns.bytes
         facts.counts = session.counts
         switch session.state {
         case .down: facts.state = "down"
@@ -28,6 +28,7 @@ extension LinkHost {
       facts.proxies = link.near.count
       facts.isCongested = link.isCongested
       facts.traffic = link.traffic
+      facts.flow = link.flow
       return facts
     }
   }
@@ -56,6 +57,17 @@ extension LinkHost {
     }
     gauge("posthouse_link_congested", "1 while publishers to the node wait") {
       $0.isCongested ? 1 : 0
+    }
+    gauge(
+      "posthouse_link_limited_bytes_per_second",
+      "The recent rate of a connection to the node while data waited for it; 0: none waited"
+    ) { $0.flow.limitedBytesPerSecond }
+    node.metrics.gauge(
+      "posthouse_link_loss_ratio", "The recent share of TCP segments to the node that were lost",
+      labels
+    ) {
+      let flow: RecentFlow = facts.value.flow
+      return Double(flow.lostSegments) / Double(max(1, flow.sentSegments))
     }
     gauge("posthouse_link_sessions", "Sessions of the node that use channels here") { $0.proxies }
     counter("posthouse_link_connections_total", "Connections that came to stand") {

@@ -98,6 +98,7 @@ extension LinkHost {
       hand(id, channel, link) { .notOwner(id, channel: $0, token: token, revision: revision) }
     case .live, .interest, .sync, .synced, .slimReplay, .slimReplayable:
       slim.receive(mail, on: link)
+    case .part(let part): receive(part, on: link)
     }
   }
 
@@ -163,6 +164,7 @@ extension LinkMail {
     case .deliver(let sessions, _, let delivery): 160 + 8 * sessions.count + delivery.frame.count
     case .live(let message): 160 + message.frame.count
     case .interest(let list): 64 + 48 * list.count
+    case .part(let part): 64 + part.bytes.count
     default: 64
     }
   }

@@ -216,30 +216,25 @@ package final class LinkHost: @unchecked Sendable {
     _ = enqueue(mail, on: link)
   }
 
-  /// Queues mail, on loop 0. Publishes are taken only up to the queue's bound; all else is bounded
+  /// Gives mail to the link's session. Publishes are taken only up to the queue's bound; all else is bounded
   /// by what sessions are owed, and when even that is far too much, the state shared with the peer
   /// is void and begins anew.
-  func enqueue(
-    _ mail: LinkMail, on link: NodeLink
+  func number(
+    _ mail: LinkMail, isEssential: Bool, on link: NodeLink
   ) -> LinkSession<LinkMail>.Admission {
     if link.isOwn {
       receive(mail, on: link)
       return .taken
     }
-    var isPublish = false
-    switch mail {
-    case .request(_, _, .publish), .live: isPublish = true
-    default: break
-    }
     var made: [LinkEffect<LinkMail>] = []
     swap(&made, &spare)
     let admission =
-      link.session?.enqueue(mail, bytes: mail.cost, isEssential: !isPublish, into: &made)
+      link.session?.enqueue(mail, bytes: mail.cost, isEssential: isEssential, into: &made)
       ?? .unreachable
     run(link, &made)
     made.removeAll(keepingCapacity: made.count <= 4_096)
     swap(&made, &spare)
-    if admission == .full, !isPublish {
+    if admission == .full, isEssential {
       node.log.error("link gives up: far too much waits", ["peer": .of(link.name)])
       abandon(link)
     }
@@ -334,6 +329,9 @@ package final class LinkHost: @unchecked Sendable {
     link.generation &+= 1
     link.answers = nil
     link.refused = []
+    link.introduced = [:]
+    link.assembly = MailAssembly()
+    slim.lost(link.turns.takeAll())
     closeProxies(of: link)
     tellShards(input(link.generation))
   }
@@ -490,6 +488,7 @@ package final class LinkHost: @unchecked Sendable {
       if link.isDue { flushAnswers(link) }
       if link.hasHeard && !link.isHeld { confirm(link) }
       link.isDue = false
+      takeTurns(on: link)
       link.stream?.flush()
     }
   }
@@ -564,6 +563,8 @@ package final class LinkHost: @unchecked Sendable {
       for link in links {
         guard let stream = link.stream, stream.isOpen, link.session?.isUp == true else { continue }
         if wasStalled { stream.excuseSilence() }
+        stream.noteArrivals()
+        link.flow.receive(total: tls.flow(to: link.peer).counts, at: now)
         // A far peer that answers this node's heartbeats hears these instead.
         let hearsHeartbeats = news.isFar(link.peer) && news.answeredAt(link.peer) != nil
         let pause = Limits.linkSilenceMilliseconds / (hearsHeartbeats ? 2 : 8)

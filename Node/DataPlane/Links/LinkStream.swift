@@ -14,6 +14,8 @@ final class LinkStream: GrpcHandler, GrpcClientHandler {
   private(set) var isOpen = false
   private(set) var lastHeard: Instant
   private(set) var lastSaid: Instant
+  /// The bytes that had arrived at `lastHeard`.
+  private var heardBytes: Int = 0
   /// Mail that waits until the connection has taken what was sent: it is not encoded before.
   private var backlog: [(sequence: UInt64, mail: LinkMail)] = []
   private var head = 0
@@ -34,6 +36,22 @@ final class LinkStream: GrpcHandler, GrpcClientHandler {
 
   /// This node stood still: the silence was its own.
   func excuseSilence() { lastHeard = host.loop.now.monotonic }
+
+  /// Counts the bytes of an incomplete frame as a sign of life.
+  func noteArrivals() {
+    let count: Int = call?.receivedBytes ?? heardBytes
+    if exchange(&heardBytes, with: count) != count { lastHeard = host.loop.now.monotonic }
+  }
+
+  private var call: GrpcStream? { served ?? made }
+
+  /// The bytes of mail that can leave without a wait; unlimited unless the connection is slow.
+  var freeBytes: Int {
+    guard let call, call.isOpen, let socket = call.session?.connection, socket.isSlow else {
+      return .max
+    }
+    return socket.outputLimit - call.queuedBytes - batch.bytes
+  }
 
   /// Bytes sent and not yet on the socket.
   var queuedBytes: Int { served?.queuedBytes ?? made?.queuedBytes ?? 0 }
@@ -114,6 +132,7 @@ final class LinkStream: GrpcHandler, GrpcClientHandler {
 
   private func receive(_ bytes: UnsafeRawBufferPointer) {
     lastHeard = host.loop.now.monotonic
+    heardBytes = call?.receivedBytes ?? 0
     unsafe host.receive(bytes, on: self)
   }
 
@@ -141,8 +160,13 @@ final class LinkStream: GrpcHandler, GrpcClientHandler {
     host.receiveDisconnected(self, message.isEmpty ? "\(status)" : message)
   }
 
-  func receiveDrained(_ bytes: Int, on call: GrpcCall) { if waiting > 0 { sendOn() } }
-  func receiveDrained(_ bytes: Int, on call: GrpcClientCall) { if waiting > 0 { sendOn() } }
+  func receiveDrained(_ bytes: Int, on call: GrpcCall) { refill() }
+  func receiveDrained(_ bytes: Int, on call: GrpcClientCall) { refill() }
+
+  private func refill() {
+    if waiting > 0 { sendOn() }
+    host.takeTurns(on: link)
+  }
 
   /// Agents' streams may be waited for; this one ends with its node.
   var owesAnswer: Bool { false }

@@ -21,6 +21,12 @@ package final class NodeLink {
   var session: LinkSession<LinkMail>?
   var stream: LinkStream?
   var client: GrpcClient?
+  /// Mail that waits for a slow connection, and has no sequence yet.
+  var turns = MailTurns()
+  var assembly = MailAssembly()
+  /// The channels that this node has numbered for the peer, which accepts at most `Limits.linkChannels`.
+  var introduced: [UInt32: (family: Family, name: String)] = [:]
+  var flow = RecentFlow()
   /// Rises whenever the state shared with the peer became void.
   var generation: UInt32 = 0
   var near: NearProxies
@@ -182,6 +188,7 @@ package struct LinkFacts: Sendable {
   /// Sessions of the peer that use channels here.
   var proxies = 0
   package var isCongested = false
+  package var flow = RecentFlow()
   var counts = LinkCounts()
   var traffic = LinkTraffic()
 }

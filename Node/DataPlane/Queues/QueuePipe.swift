@@ -26,6 +26,7 @@ final class QueuePipe: GrpcClientHandler {
     var metadata: [(String, String)] = client.metadata
     if stream.isFollower { metadata.append((Self.followerField, "1")) }
     call = connection.client.call(Self.path, metadata: metadata, limits: Self.limits, self)
+    call?.share = accountName(of: client.tenant)
   }
 
   var isOpen: Bool { stream != nil }
@@ -115,6 +116,7 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver, PayloadStream {
     streams = shard.queueStreams
     self.call = call
     client = stated
+    call.share = accountName(of: stated.tenant)
     isFollower = call.metadata(QueuePipe.followerField) != nil
   }
 

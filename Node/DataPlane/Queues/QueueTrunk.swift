@@ -110,6 +110,7 @@ final class QueueTrunk: GrpcClientHandler {
     if isClosed { return }
     let call: GrpcClientCall = connection.client.call(
       Self.path, metadata: client.metadata, limits: QueuePipe.limits, self)
+    call.share = accountName(of: client.tenant)
     // A connection that cannot even be begun has failed the call already.
     if !isClosed { stream = (call, SessionWire { call.send($0) }) }
     stream?.wire.defersAcks = true

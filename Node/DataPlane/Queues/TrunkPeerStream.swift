@@ -1,5 +1,6 @@
 import ChannelMessages
 import Grpc
+import Http
 import NodeCore
 import Queue
 import SessionWire
@@ -48,6 +49,7 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
     server = SessionServer(call)
     peer = node
     client = stated
+    call.share = accountName(of: stated.tenant)
     client.session = shard.queueStreams.nextNumber()
   }
 
