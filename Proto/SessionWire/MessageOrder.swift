@@ -1,4 +1,4 @@
-import ChannelMessages
+package import ChannelMessages
 import Codec
 
 /// The way in which a message uses the window.
@@ -12,7 +12,7 @@ enum Weight {
 
 /// The place of a request or a response among the waiting messages of its attachment. docs/internals/sessions.md gives the
 /// reason for each rule.
-struct MessageOrder {
+package struct MessageOrder {
   enum Rule {
     /// The message passes all waiting ones.
     case passes
@@ -33,10 +33,11 @@ struct MessageOrder {
   /// A hash of the id in a caller's request; nil in other messages.
   private var id: UInt64?
   /// The affinity of a grouped SUBMIT.
-  private(set) var group: UInt64?
+  package private(set) var group: UInt64?
   private var pieceIndex: UInt32?
 
-  var call: UInt64 { id ?? tag }
+  package var call: UInt64 { id ?? tag }
+  package var passesAll: Bool { rule == .passes }
 
   /// All later pieces are bulk, as many small ones make a large payload too.
   func weight(size: Int) -> Weight {
@@ -44,7 +45,7 @@ struct MessageOrder {
     return pieceIndex > 0 || size > SessionLimits.smallBytes ? .bulk : .small
   }
 
-  init(_ request: borrowing QueueRequest) {
+  package init(_ request: borrowing QueueRequest) {
     tag = request.tag
     id = unsafe request.id.withUnsafeBytes { unsafe Self.hash($0) }
     group = request.grouped ? request.affinity : nil
