@@ -103,7 +103,7 @@ public final class EtcdClient {
     }
   }
 
-  /// Calls `method`, such as `KV/Range`. `done` is called once, within `Limits.etcdRequestMilliseconds`.
+  /// Calls `method`, such as `KV/Range`. `done` is called once, within `Limits.etcdRequestMilliseconds` on a healthy loop.
   func ask<Response: ProtoMessage>(
     _ method: String, _ body: [UInt8], hedged: Bool, for type: Response.Type,
     _ done: @escaping (Result<Response, EtcdFailure>) -> Void
@@ -119,7 +119,9 @@ public final class EtcdClient {
           return .success(response)
         })
     }
-    request.deadline = loop.schedule(after: .milliseconds(Limits.etcdRequestMilliseconds)) {
+    request.deadline = loop.schedule(
+      after: loop.stretch(.milliseconds(Limits.etcdRequestMilliseconds))
+    ) {
       self.expire(request)
     }
     attempt(request)
@@ -152,7 +154,8 @@ public final class EtcdClient {
     request.attempts.append((target, call))
     guard request.isHedged else { return }
     let factor: Int64 = request.attempts.count < endpoints.count + Limits.etcdQuickAttempts ? 1 : 4
-    request.retry = loop.schedule(after: .milliseconds(factor * attemptMilliseconds)) {
+    request.retry = loop.schedule(after: loop.stretch(.milliseconds(factor * attemptMilliseconds)))
+    {
       self.attempt(request)
     }
   }

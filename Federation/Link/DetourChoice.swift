@@ -26,12 +26,30 @@ public struct DetourChoice: Sendable {
   /// The third node that the search tries, and since when.
   private var trial: (node: NodeID, since: Instant)?
   private var ticks = 0
+  private var tickedAt: Instant = .zero
   /// The time at which the budget of trials is full again.
   private var rested = Instant.zero
+  /// The last time at which a direct ping was known to wait at the peer's host; nil: it has been answered.
+  private var waitedAt: Instant?
+  /// The peer counts as slow until then: it is new, or has answered a ping that had to wait.
+  private var slowUntil: Instant
 
   public init(timeout: Interval, at now: Instant) {
     self.timeout = timeout
     heardAt = now
+    slowUntil = now + Interval(nanoseconds: timeout.nanoseconds * Limits.detourEagerPatiences)
+  }
+
+  /// Notes, before a tick, that TCP has delivered the direct ping and the peer has not answered it yet.
+  public mutating func noteWaitingPing(at now: Instant) {
+    waitedAt = now
+    if isBusy(at: now) { streaks[.direct]?.last = now }
+  }
+
+  /// Whether a slow peer has a ping to answer. A detour would end at the same process, and cost it handshakes. For a peer that
+  /// has been quick, a proxy may have acknowledged the ping.
+  private func isBusy(at now: Instant) -> Bool {
+    now < slowUntil && waitedAt.map { now - $0 <= timeout } ?? false
   }
 
   /// True while the peer answers directly, so that it can carry detours to others.
@@ -41,8 +59,10 @@ public struct DetourChoice: Sendable {
   /// `isFar`: the peer is in another region, so its trials have a budget.
   public mutating func tick(at now: Instant, helpers: [NodeID], isFar: Bool = false) -> Set<Way> {
     ticks += 1
+    // A peer that has answered since the last tick owes nothing, however late this node's tick is.
+    let hasAnswered: Bool = heardAt > exchange(&tickedAt, with: now)
     streaks = streaks.filter { [timeout] in now - $0.value.last <= timeout }
-    guard isSilent(at: now) else {
+    guard isSilent(at: now), !hasAnswered, !isBusy(at: now) else {
       trial = nil
       return [way, .direct]
     }
@@ -57,6 +77,9 @@ public struct DetourChoice: Sendable {
   }
 
   public mutating func receiveAnswer(over other: Way, at now: Instant) {
+    if other == .direct, waitedAt.take() != nil {
+      slowUntil = now + timeout(times: Limits.detourSlowTimeouts)
+    }
     if other == way {
       // The answer to a heartbeat may be reported after that to a later ping.
       heardAt = max(heardAt, now)
@@ -113,6 +136,8 @@ extension Limits {
   /// After a silence of so many patiences, a detour is sought only on every `detourLazyTicks`th tick.
   static let detourEagerPatiences: Int64 = 20
   static let detourLazyTicks = 8
+  /// The time for which a late answer marks a peer as slow, in multiples of the timeout.
+  static let detourSlowTimeouts: Int64 = 120
   /// Trials for a peer of another region: a burst of this many or one for each helper, then one in `detourTrialPatiences`.
   /// Each costs the peer a TLS handshake. A region's nodes fall silent together, and on busy nodes the handshakes of so many
   /// searches delay the pings, which starts further searches.

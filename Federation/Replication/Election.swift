@@ -74,7 +74,7 @@ public struct Election: Sendable {
   public var effects: [Effect] = []
   public var watch: OwnerWatch
   /// The silence after which an owner's slots fail over; 0: they never do.
-  private let timeout: Interval
+  private var timeout: Interval { watch.timeout }
   /// The longest time that a change of the metadata takes.
   private let commitTimeout: Interval
   /// At most one round for the silence of each owner.
@@ -86,7 +86,6 @@ public struct Election: Sendable {
   private var plannedAt: [NodeID: Instant] = [:]
 
   public init(own: NodeID, timeout: Interval, commitTimeout: Interval) {
-    self.timeout = timeout
     self.commitTimeout = commitTimeout
     watch = OwnerWatch(own: own, timeout: timeout)
   }
@@ -175,7 +174,7 @@ public struct Election: Sendable {
     if let roundTrip { rounds[id]!.ballot!.receive(roundTrip: roundTrip, from: voter) }
     rounds[id]!.unanswered -= 1
     let ballot = rounds[id]!.ballot!
-    rounds[id]!.hasWinners = !ballot.winners.isEmpty
+    rounds[id]!.hasWinners = ballot.hasWinners
     if rounds[id]!.unanswered == 0 || ballot.slots.allSatisfy(ballot.isClean) {
       count(id, at: now)
     }
@@ -243,8 +242,8 @@ public struct Election: Sendable {
   /// Whether to end the promises by a new version of the map: their failover has not come, and their owner is back.
   /// `promised`: the owners to whom promises bind this node.
   public mutating func shouldReopen(at now: Instant, promised: () -> Set<NodeID>) -> Bool {
-    guard let since = promisedAt, now - since >= .milliseconds(Limits.failoverPromiseMilliseconds)
-    else { return false }
+    let wait: Interval = .milliseconds(Limits.failoverPromiseMilliseconds * watch.slowdown)
+    guard let since = promisedAt, now - since >= wait else { return false }
     let owners = promised()
     // The owner of a switchover speaks throughout, so its commit gets all the time that the owner waits for it.
     if now - since < timeout, owners.contains(where: { isPlanned($0, at: now) }) { return false }

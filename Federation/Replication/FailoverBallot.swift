@@ -92,6 +92,8 @@ public struct FailoverBallot: Sendable {
     return winners
   }
 
+  var hasWinners: Bool { slots.contains { !candidates(for: $0).isEmpty } }
+
   /// Sorts the decided slots for a switchover. `outranked`: the winner would lack space while another voter has some.
   /// `requiresSpace`: slots whose voters all lack space are left out.
   public func switchover(requiresSpace: Bool) -> (ready: [UInt16], outranked: [UInt16]) {
@@ -120,7 +122,9 @@ public struct FailoverBallot: Sendable {
   }
 
   private func candidates(for slot: UInt16) -> [NodeID] {
-    switch outcome(of: slot) {
+    // One vote never meets every quorum, and most polls for an owner that is only slow get no more.
+    guard votes[slot]?.count ?? 0 > 1 else { return [] }
+    return switch outcome(of: slot) {
     case .clean(let nodes), .unclean(let nodes): nodes
     case .wait, .needsOperator: []
     }

@@ -10,7 +10,11 @@ public struct OwnerWatch: Sendable {
     var pauseMilliseconds = Limits.failoverRetryMilliseconds.lowerBound
   }
   private let own: NodeID
-  private let timeout: Interval
+  private let usualTimeout: Interval
+  /// The factor by which the timeout and the pauses grow while this node lacks processor time. It then hears its owners late,
+  /// and a failover would add to its work.
+  public var slowdown: Int64 = 1
+  var timeout: Interval { Interval(nanoseconds: usualTimeout.nanoseconds * slowdown) }
   /// The owners of the slots that this node follows.
   private var owners: [NodeID: Owner] = [:]
   private var heard: [NodeID: Instant] = [:]
@@ -21,7 +25,7 @@ public struct OwnerWatch: Sendable {
   /// `timeout` 0: no owner ever counts as silent.
   public init(own: NodeID, timeout: Interval) {
     self.own = own
-    self.timeout = timeout
+    usualTimeout = timeout
   }
 
   /// Watches the owners whose slots this node follows. An owner that is new among them gets the whole timeout.
@@ -81,7 +85,7 @@ public struct OwnerWatch: Sendable {
   /// Puts the next try off, for longer each time.
   public mutating func receiveTried(_ owner: NodeID, at now: Instant) {
     guard let pause = owners[owner]?.pauseMilliseconds else { return }
-    owners[owner]!.nextTry = now + .milliseconds(pause)
+    owners[owner]!.nextTry = now + .milliseconds(pause * slowdown)
     owners[owner]!.pauseMilliseconds = min(2 * pause, Limits.failoverRetryMilliseconds.upperBound)
   }
 

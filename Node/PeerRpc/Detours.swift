@@ -107,7 +107,9 @@ package final class Detours: @unchecked Sendable {
     for (id, peer) in peers {
       // After a cut, TCP would repeat itself ever more rarely on the old connection.
       peer.silentTicks = peer.choice.canHelp(at: now) ? 0 : peer.silentTicks + 1
-      if peer.silentTicks > Limits.detourCarrierTicks { peer.carrier?.close() }
+      if peer.silentTicks > Limits.detourCarrierTicks { peer.carrier?.closeUnlessSlow() }
+      if peer.probes[.direct]?.waitsAtPeer() == true { peer.choice.noteWaitingPing(at: now) }
+      for probe in peer.probes.values { probe.expire(at: now) }
       let old = peer.choice.way
       let ways = peer.choice.tick(at: now, helpers: helpers, isFar: !near.contains(id))
       if peer.choice.way != old { onChange(Change(peer: id, detour: nil, oldWayWorks: false)) }
@@ -219,6 +221,7 @@ private final class WayProbe: GrpcClientHandler {
   /// The listener at `address`, when the way is a detour.
   private let entrance: Listener?
   private var onAnswer: (() -> Void)?
+  private var deadline: Instant = .zero
   var isWaiting: Bool { onAnswer != nil }
 
   init(_ address: HostPort, _ client: GrpcClient, entrance: Listener?) {
@@ -230,8 +233,18 @@ private final class WayProbe: GrpcClientHandler {
   func ping(timeout: Interval, _ onAnswer: @escaping () -> Void) {
     if isWaiting { return }
     self.onAnswer = onAnswer
-    client.ask(
-      ClusterCalls.prefix + ClusterService.ping.name, framed([UInt8]()), timeout: timeout, self)
+    deadline = client.loop.now.monotonic + timeout
+    client.ask(ClusterCalls.prefix + ClusterService.ping.name, framed([UInt8]()), self)
+  }
+
+  /// Whether the peer's host has acknowledged a ping that is unanswered.
+  func waitsAtPeer() -> Bool { isWaiting && client.probePath() == .acknowledged }
+
+  /// Ends an overdue ping with its connection: TCP would repeat itself ever more rarely, and a new connection finds a healed way
+  /// at once. On a detour, TCP tells nothing about the peer.
+  func expire(at now: Instant) {
+    guard isWaiting, now >= deadline else { return }
+    if entrance == nil { client.closeUnlessSlow() } else { client.close() }
   }
 
   /// Connections that the entrance has accepted go on.
@@ -246,9 +259,7 @@ private final class WayProbe: GrpcClientHandler {
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
     let answer = onAnswer.take()
     // Any status of the peer is an answer: a node of an earlier release has no `Ping`.
-    if call.trailers.contains("grpc-status") { return answer?() ?? () }
-    // TCP would repeat itself ever more rarely. A new connection finds a healed way at once.
-    if status == .deadlineExceeded { client.close() }
+    if call.trailers.contains("grpc-status") { answer?() }
   }
 }
 

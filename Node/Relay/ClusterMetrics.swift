@@ -57,6 +57,10 @@ extension NodeHost {
       ) { Double(taken.value) }
     }
     let tls = host.tls
+    metrics.counter(
+      "posthouse_cluster_handshakes_total",
+      "Handshakes between nodes that this node began or accepted"
+    ) { Double(tls.handshakes) }
     for reason in LinkRefusal.Reason.allCases {
       metrics.counter(
         "posthouse_cluster_handshakes_refused_total", "Handshakes between nodes that failed",

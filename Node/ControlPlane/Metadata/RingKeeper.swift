@@ -234,8 +234,8 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
 
   private func enqueue(_ change: Change, at place: Int) {
     queue.insert(change, at: place)
-    change.deadline = loop.schedule(after: .milliseconds(Limits.etcdRequestMilliseconds)) {
-      [self] in
+    let timeout: Interval = loop.stretch(.milliseconds(Limits.etcdRequestMilliseconds))
+    change.deadline = loop.schedule(after: timeout) { [self] in
       guard isShared else { return }
       if current === change { return finish(change, .failure(Self.silence)) }
       queue.removeAll { $0 === change }

@@ -6,7 +6,7 @@ import PeerRpc
 
 /// Makes the changes of the map that nodes ask of a keeper: joins, and the ends of hand-overs.
 package final class Admission: ClusterPart, @unchecked Sendable {
-  /// Joins wait for each other: each changes the plan of the next.
+  /// Joins wait for each other: each changes the plan of the next. At most one of each other node.
   private var joins: [PendingJoin] = []
   private var isJoining = false
   private var isUpdatingVersion = false
@@ -32,7 +32,15 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   /// asked first.
   func enqueue(_ join: PendingJoin) {
     loop.assertCurrent()
-    joins.append(join)
+    // A node asks again when its call has timed out. Behind its earlier calls, the new one would time out too.
+    if join.request != nil,
+      let place = joins.firstIndex(where: { $0.relay.nodeID == join.relay.nodeID })
+    {
+      let earlier: PendingJoin = exchange(&joins[place], with: join)
+      earlier.reply(.failure(Fault(.unavailable, "the node has asked again")))
+    } else {
+      joins.append(join)
+    }
     advanceJoins()
   }
 

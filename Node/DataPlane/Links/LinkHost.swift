@@ -367,8 +367,8 @@ package final class LinkHost: @unchecked Sendable {
     let stream = LinkStream(self, link)
     link.stream = stream
     stream.calls(client.call(Self.path, limits: Self.limits, stream))
-    loop.schedule(after: settings.greeting) { [self] in
-      guard link.stream === stream, !stream.isOpen else { return }
+    let isUnanswered: () -> Bool = { link.stream === stream && !stream.isOpen }
+    client.wait(settings.greeting, while: isUnanswered) { [self] in
       drop(stream, "no answer to the call")
     }
   }
@@ -437,7 +437,7 @@ package final class LinkHost: @unchecked Sendable {
     guard let stream = link.stream else { return }
     link.stream = nil
     stream.close()
-    link.client?.close()
+    if why == .silent { link.client?.closeUnlessSlow() } else { link.client?.close() }
   }
 
   // MARK: receiving

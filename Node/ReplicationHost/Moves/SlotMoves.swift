@@ -51,6 +51,8 @@ package final class SlotMoves: @unchecked Sendable {
   var isBeginning = false
   /// When the log last told of a target that is too old for what a slot has.
   var oldTargetNotedAt: Instant?
+  /// Each slot's last message, until its call ends.
+  private var unanswered: [UInt16: [UInt8]] = [:]
   private var isTicking = false
   private var isFlushing = false
   private(set) var isOver = false
@@ -192,7 +194,8 @@ package final class SlotMoves: @unchecked Sendable {
   func tick() {
     if isTicking || isOver || (sources.isEmpty && targets.isEmpty && waiting.count == 0) { return }
     isTicking = true
-    let due = now + .milliseconds(Limits.moveTickMilliseconds)
+    // A tick looks at every move. On a starved node it must become rarer than the loop's turns, which are long already.
+    let due = now + .milliseconds(Limits.moveTickMilliseconds * loop.slowdown * loop.slowdown)
     loop.schedule(after: due - now) { [self] in
       isTicking = false
       if isOver { return }
@@ -270,11 +273,15 @@ package final class SlotMoves: @unchecked Sendable {
     }
   }
 
-  /// Sends a message to the other side of a hand-over; lost ones are sent again.
+  /// Sends a message to the other side of a hand-over; lost ones are sent again. A message that still waits at a slow node is
+  /// not repeated.
   func tell(_ peer: NodeID, _ call: SlotMoveCall) {
+    let request: [UInt8] = call.encoded
+    if unanswered.updateValue(request, forKey: call.id.slot) == request { return }
     cluster.calls.ask(
-      peer, .slotMove, call.encoded, timeout: .milliseconds(Limits.moveCallMilliseconds)
+      peer, .slotMove, request, timeout: .milliseconds(Limits.moveCallMilliseconds)
     ) { [self] result in
+      if unanswered[call.id.slot] == request { unanswered[call.id.slot] = nil }
       if case .failure(let fault) = result { noteUnheard(call.id, fault) }
     }
   }

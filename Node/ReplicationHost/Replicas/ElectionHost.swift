@@ -79,6 +79,7 @@ package final class ElectionHost: @unchecked Sendable {
   func tick() {
     if cluster.isSealed { return }
     host.follower.refresh()
+    followSlowdown()
     update { election in
       if !host.isFit { election.watch.excuse(at: now) }
       election.receiveTick(at: now) { owner in
@@ -91,6 +92,12 @@ package final class ElectionHost: @unchecked Sendable {
     }
     reopenIfDue()
     loop.schedule(after: .milliseconds(Limits.failoverTickMilliseconds)) { [self] in tick() }
+  }
+
+  private func followSlowdown() {
+    election.watch.slowdown = loop.slowdown
+    guard loop.slowdown > 1, cluster.silence.isNews("slowdown", at: now) else { return }
+    cluster.node.log.warn("this node lacks processor time; its timeouts are extended")
   }
 
   // MARK: the leader
