@@ -76,7 +76,7 @@ let simulatedCalls = """
   rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families
   SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_epoll_create sys_epoll_ctl
   sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send
-  sys_read_flow sys_shutdown_write sys_wake
+  sys_limit_unsent sys_read_flow sys_use_bbr sys_shutdown_write sys_unacknowledged sys_wake
   """.split(whereSeparator: \.isWhitespace)
 
 let package = Package(
@@ -262,7 +262,7 @@ let package = Package(
       "QueueHost", "Node/QueueHost",
       [
         "Digest", "BaseCrypto", "ChannelMessages", "Grpc", "Ownership", "Engine", "Queue",
-        "NodeCore", "DataPlane",
+        "NodeCore", "DataPlane", "SessionWire", "Replication",
       ]),
     room(
       "ControlPlane", "Node/ControlPlane",
@@ -466,7 +466,7 @@ let package = Package(
     suite("HouseTests", ["Base"]),
     program("simulate", "Tests/simulate", ["AgentSim", "QueueSim", "CatalogueSim"]),
     .target(
-      name: "machine", path: "Tests/machine", cSettings: loadSettings,
+      name: "machine", dependencies: ["CSys"], path: "Tests/machine", cSettings: loadSettings,
       linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
     program("simnodes", "Tests/simnodes", ["CallSim", "AgentHost", "Relay", "TestKit", "machine"]),
     program(

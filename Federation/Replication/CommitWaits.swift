@@ -16,6 +16,7 @@ struct CommitWaits: Sendable {
   /// The slots that each request still waits for. None is empty.
   private var waiters: [(id: UInt64, slots: [UInt16], position: UInt64)] = []
 
+  var slotsWithWrites: [UInt16] { uncommitted.keys }
   var slotCount: Int { Set(uncommitted.keys + waiters.flatMap(\.slots)).count }
 
   mutating func addWrite(to slot: UInt16, at position: UInt64, isOwned: Bool) {

@@ -5,6 +5,8 @@ public struct FollowerLink: Sendable {
   struct Call {
     var request: ReplicaRequest
     var sentAt = Instant.zero
+    /// The bytes in flight when the request was made, its own included.
+    var load: Int
     /// An answer that has overtaken that of an earlier request.
     var answer: ReplicaAnswer?
   }
@@ -19,6 +21,12 @@ public struct FollowerLink: Sendable {
   public internal(set) var sender: ReplicaSender
   public internal(set) var health = FollowerHealth()
   var pace = FollowerPace()
+  var link = LinkWindow()
+  private var acceptsParcels: Bool = false
+  /// The last time at which the follower has reported that a request is still arriving.
+  private var progressAt: Instant = .zero
+  /// Bytes of a long request, or of parcels, have arrived since the leader's last tick.
+  var hasMoved = (stream: false, parcels: false)
   /// The follower's version has no replication.
   public internal(set) var isOld = false
   /// The requests without an answer, oldest first. Each is sent until it is answered, always the same.
@@ -48,17 +56,30 @@ public struct FollowerLink: Sendable {
 
   /// The start of the oldest call without an answer, or of the one that has just failed.
   private var calledAt: Instant? { inFlight > 0 || retryAt != nil ? calls.first?.sentAt : nil }
+  /// The time since which a call has made no progress.
+  private var waitingSince: Instant? { calledAt.map { max($0, progressAt) } }
   var isCalling: Bool { calledAt != nil }
   /// Whether the follower has confirmed all changes that were handed in.
   public var isCaughtUp: Bool { calls.isEmpty && sender.waitingBytes == 0 }
 
   public func isUnreachable(at now: Instant) -> Bool {
-    health.isUnreachable(at: now, called: calledAt, hasRequest: !calls.isEmpty)
+    health.isUnreachable(at: now, called: waitingSince, hasRequest: !calls.isEmpty)
   }
   public func isSilent(at now: Instant) -> Bool {
-    FollowerHealth.isSilent(at: now, called: calledAt)
+    FollowerHealth.isSilent(at: now, called: waitingSince)
   }
-  public func isStalled(at now: Instant) -> Bool { health.isStalled(at: now, called: calledAt) }
+  public func isStalled(at now: Instant) -> Bool { health.isStalled(at: now, called: waitingSince) }
+
+  /// The link's bytes per second, if it has limited replication in the last minute.
+  public func slowRate(at now: Instant) -> Int? {
+    sender.queue.parcels.rate.bytesPerSecond(at: now)
+  }
+
+  /// Whether the follower has come nearer to the slot's last write since the leader's last tick.
+  func isAdvancing(in slot: UInt16, at now: Instant) -> Bool {
+    guard health.problem.isEmpty, !isStalled(at: now) else { return false }
+    return hasMoved.stream || hasMoved.parcels && sender.queue.hasBacklog(slot)
+  }
 
   /// Estimates the nanoseconds that the next answer takes.
   func delay(at now: Instant) -> Int64 {
@@ -88,7 +109,7 @@ public struct FollowerLink: Sendable {
       if inFlight > 0 {
         // An owner that can send but not receive must fall silent: each further request would put its failover off.
         if isSilent(at: now) { return nil }
-        guard sender.mayPipeline, isDue(pace.pipelineDue(bytes: sender.waitingBytes)) else {
+        guard sender.mayPipeline, isDue(pace.pipelineDue(bytes: sender.queue.readyBytes)) else {
           return nil
         }
       } else if sender.hasFewChanges, !isDue(pace.batchDue) {
@@ -104,7 +125,7 @@ public struct FollowerLink: Sendable {
       // Numbers rise over all followers, so that they never go back for one that is dropped and added again.
       last.number += 1
       request.header = last
-      calls.append(Call(request: request))
+      calls.append(Call(request: request, load: sender.queue.inFlightBytes))
     }
     calls[inFlight].request.header.after =
       inFlight > 0 ? calls[inFlight - 1].request.header.number : 0
@@ -122,17 +143,38 @@ public struct FollowerLink: Sendable {
     else { invariantFailure("request \(number) to \(id) is not in flight") }
     calls[at].answer = answer
     while let answer = calls.first?.answer {
-      let sentAt = calls.removeFirst().sentAt
+      let call: Call = calls.removeFirst()
+      let sentAt: Instant = call.sentAt
       inFlight -= 1
       isOld = false
       window = min(max(answer.window, 1), Limits.replicaWindow)
       heartbeat = min(max(answer.heartbeat, Self.heartbeats.lowerBound), Self.heartbeats.upperBound)
-      health.noteAnswer(toCallAt: sentAt, at: now)
+      health.noteAnswer(toCallAt: max(sentAt, progressAt), at: now)
       health.declinesSlots = answer.declinesSlots
       pace.noteAnswer(after: now - sentAt)
+      acceptsParcels = answer.acceptsParcels
+      link.receiveAnswer(after: now - sentAt, load: call.load, isOfDisk: true, at: now)
+      updateWindow()
       sender.receiveTaken(
         run: answer.run, answer.holdings, passedOver: answer.passedOver, at: now, into: &reads)
     }
+  }
+
+  /// Takes the follower's word that a request is still arriving.
+  mutating func receiveProgress(at now: Instant) {
+    guard let calledAt else { return }
+    progressAt = now
+    silentTicks = 0
+    hasMoved.stream = true
+    link.receiveProgress(after: now - calledAt)
+    updateWindow()
+  }
+
+  /// Splitting writes by slots costs time, which a near follower that is down would not repay.
+  private mutating func updateWindow() {
+    let isUnlimited: Bool =
+      !acceptsParcels || link.isAmple || link.isNear && !health.problem.isEmpty
+    sender.queue.window = isUnlimited ? nil : link.bytes
   }
 
   /// Ends the attempt. Returns whether the follower would refuse the request however often it came; all replicas are then
@@ -145,6 +187,13 @@ public struct FollowerLink: Sendable {
     inFlight = 0
     window = 1
     for at in calls.indices { calls[at].answer = nil }
+    defer { updateWindow() }
+    // The follower has lost a parcel, as in a restart.
+    if fault.code == .notFound {
+      calls = []
+      sender.receiveRefused(until: now)
+      return false
+    }
     guard lasting.contains(fault.code) else {
       health.noteProblem("\(fault)", at: now)
       retryAt = now + .milliseconds(Limits.replicationRetryMilliseconds)
@@ -156,5 +205,33 @@ public struct FollowerLink: Sendable {
     calls = []
     sender.receiveRefused(until: now + .seconds(Limits.replicationRefusedSeconds))
     return true
+  }
+
+  // MARK: parcels
+
+  /// As `next`, for the bulk connection.
+  mutating func nextParcels(run: UInt64, at now: Instant, wake: inout Instant) -> (
+    number: UInt64, batch: ParcelBatch
+  )? {
+    guard !sender.queue.parcels.isIdle, acceptsParcels, health.problem.isEmpty else { return nil }
+    return sender.queue.parcels.next(run: run, window: link.bytes, at: now, wake: &wake)
+  }
+
+  mutating func receiveParcels(_ number: UInt64, isTaken: Bool, at now: Instant) {
+    guard isTaken else { return sender.queue.parcels.receiveFailure(of: number, at: now) }
+    hasMoved.parcels = true
+    for slot in sender.queue.parcels.receiveAnswer(to: number, &link, at: now) {
+      sender.queue.advance(slot)
+    }
+    updateWindow()
+  }
+
+  /// Whether the write of a value would reach the follower quickly; nil: waiting would not change that.
+  func isReady(for token: UInt64, in slot: UInt16, at now: Instant) -> Bool? {
+    guard health.problem.isEmpty else { return nil }
+    guard let parcel = sender.queue.ahead.parcel(of: token) else {
+      return link.isAmple && sender.isInSync(slot) && !isStalled(at: now) ? true : nil
+    }
+    return sender.queue.parcels.hasArrived(parcel)
   }
 }

@@ -19,6 +19,8 @@ public struct ReplicaLeader: Sendable {
     public var held: Set<UInt16> = []
     /// The ring has several regions, so it matters which of two equal replicas wins a failover.
     public var levelsRanks = false
+    /// The nodes of other regions.
+    public var far: Set<NodeID> = []
     public init() {}
   }
 
@@ -32,6 +34,10 @@ public struct ReplicaLeader: Sendable {
   public enum Effect: Sendable {
     /// Send the request. Its result goes to `receiveAnswer` or `receiveFault`.
     case send(ReplicaRequest, CallID)
+    /// Send the batch on the follower's bulk connection. Its result goes to `receiveParcels`.
+    case sendParcels(ParcelBatch, number: UInt64, to: NodeID)
+    /// The value of `sendAhead` may be written.
+    case sentAhead(token: UInt64)
     /// Read the disk for a follower, after every write that was handed in is visible.
     case read(ReplicaRead, for: NodeID)
     /// A quorum has all changes of each slot up to its position.
@@ -64,6 +70,9 @@ public struct ReplicaLeader: Sendable {
   private var hasNews = false
   private var lastHeader: ReplicaRequest.Header
   private var lastAttempt: UInt64 = 0
+  private var lastLink: UInt64 = 0
+  /// The values that are on their way to a quorum, oldest first.
+  private var valuesAhead: [(token: UInt64, slot: UInt16)] = []
   /// Memory for the votes on one slot.
   private var votes: [ReplicaVote] = []
 
@@ -91,9 +100,13 @@ public struct ReplicaLeader: Sendable {
     followers.removeAll { next.slots[$0.id] == nil && $0.sender.wantedCount == 0 && !$0.isCalling }
     for id in next.slots.keys.sorted() where index(of: id) == nil {
       lastAttempt += 1
-      followers.append(FollowerLink(id, sender: blankSender, attempt: lastAttempt))
+      lastLink += 1
+      var sender: ReplicaSender = blankSender
+      sender.queue.parcels = ParcelSender(link: lastLink)
+      followers.append(FollowerLink(id, sender: sender, attempt: lastAttempt))
     }
     for at in followers.indices {
+      followers[at].link.isInOtherRegion = next.far.contains(followers[at].id)
       followers[at].sender.position = position
       followers[at].sender.receiveWanted(next.slots[followers[at].id] ?? [:])
     }
@@ -127,6 +140,16 @@ public struct ReplicaLeader: Sendable {
     for at in followers.indices { followers[at].sender.position = next }
     // Without a quorum to wait for, no answer will come that commits the write.
     hasNews = true
+  }
+
+  /// Announces the size of the current write. `endWrite` follows its operations.
+  public mutating func beginWrite(bytes: Int) {
+    for at in followers.indices { followers[at].sender.queue.beginWrite(bytes: bytes) }
+  }
+
+  /// `tenant`: the one whose share of a slow link a slot uses, if it is known.
+  public mutating func endWrite(tenant: (UInt16) -> TenantID?) {
+    for at in followers.indices { followers[at].sender.endWrite(tenant: tenant) }
   }
 
   /// Announces operations of the current write on a slot. `isAwaited`: the slot's shard waits for their watermark.
@@ -173,7 +196,67 @@ public struct ReplicaLeader: Sendable {
 
   public mutating func cancel(waiter: UInt64) { waits.remove(waiter) }
 
+  // MARK: values ahead of their writes
+
+  /// The bytes that the slowest working link carries without delaying other writes; nil: no link limits them.
+  public var window: Int? {
+    var least: Int?
+    for at in followers.indices where followers[at].health.problem.isEmpty {
+      if let bytes = followers[at].sender.queue.window { least = min(least ?? bytes, bytes) }
+    }
+    return least
+  }
+
+  /// Sends bytes to the slot's followers before they are written, so that their write commits as fast as a small one.
+  /// `sentAhead` follows once a quorum has them, or no further follower will get them.
+  public mutating func sendAhead(_ value: ValueAhead) {
+    for at in listeners[value.slot] ?? []
+    where followers[at].sender.queue.window != nil && followers[at].health.problem.isEmpty
+      && followers[at].sender.slots[value.slot]?.phase == .inSync
+    {
+      followers[at].sender.queue.sendAhead(value)
+    }
+    valuesAhead.append((value.token, value.slot))
+    hasNews = true
+  }
+
+  /// Stops sending a value that will not be written.
+  public mutating func recall(_ token: UInt64) {
+    for at in followers.indices { followers[at].sender.queue.recall(token) }
+    hasNews = true
+  }
+
+  private mutating func releaseValues(at now: Instant) {
+    for (token, slot) in exchange(&valuesAhead, with: []) {
+      let following: [Int] = listeners[slot] ?? []
+      var missing: Int = following.count > 1 ? ReplicaVote.needed(of: following.count) : 0
+      var isUnderWay: Bool = false
+      for at in following {
+        guard let isReady = followers[at].isReady(for: token, in: slot, at: now) else { continue }
+        if isReady { missing -= 1 } else { isUnderWay = true }
+      }
+      if missing > 0, isUnderWay {
+        valuesAhead.append((token, slot))
+        continue
+      }
+      for at in followers.indices { followers[at].sender.queue.expectWrite(of: token, in: slot) }
+      effects.append(.sentAhead(token: token))
+    }
+  }
+
   // MARK: followers' results
+
+  /// Takes a follower's word that a request is still arriving.
+  public mutating func receiveProgress(from id: NodeID, at now: Instant) {
+    if let at = index(of: id) { followers[at].receiveProgress(at: now) }
+  }
+
+  public mutating func receiveParcels(
+    _ number: UInt64, of id: NodeID, isTaken: Bool, at now: Instant
+  ) {
+    if let at = index(of: id) { followers[at].receiveParcels(number, isTaken: isTaken, at: now) }
+    hasNews = true
+  }
 
   public mutating func receiveAnswer(_ answer: ReplicaAnswer, to call: CallID, at now: Instant) {
     guard let at = index(of: call.follower), followers[at].attempt == call.attempt else { return }
@@ -296,6 +379,7 @@ public struct ReplicaLeader: Sendable {
       self.waits = waits
       if !watermarks.isEmpty { effects.append(.committed(watermarks)) }
       for waiter in waiters { effects.append(.confirmed(waiter: waiter, true)) }
+      if !valuesAhead.isEmpty { releaseValues(at: now) }
     }
     wake = .distantFuture
     if isDiskHung { return }
@@ -304,6 +388,11 @@ public struct ReplicaLeader: Sendable {
         let call = CallID(
           follower: followers[at].id, attempt: followers[at].attempt, number: request.header.number)
         effects.append(.send(request, call))
+      }
+      while let (number, batch) = followers[at].nextParcels(
+        run: lastHeader.run, at: now, wake: &wake)
+      {
+        effects.append(.sendParcels(batch, number: number, to: followers[at].id))
       }
     }
   }
@@ -323,6 +412,18 @@ public struct ReplicaLeader: Sendable {
     return nil
   }
 
+  /// Returns the slots whose writes wait for a quorum that has received more of their bytes since the last call.
+  public mutating func takeAdvancingSlots(at now: Instant) -> [UInt16] {
+    guard followers.contains(where: { $0.hasMoved != (false, false) }) else { return [] }
+    defer { for at in followers.indices { followers[at].hasMoved = (false, false) } }
+    return waits.slotsWithWrites.filter { slot in
+      let following: [Int] = listeners[slot] ?? []
+      let working: Int = following.count { !followers[$0].isStalled(at: now) }
+      return working >= ReplicaVote.needed(of: following.count)
+        && following.contains { followers[$0].isAdvancing(in: slot, at: now) }
+    }
+  }
+
   /// Renews the in-sync marks; every write that was acknowledged by an earlier plan must have been handed in. Called every
   /// `Limits.replicationTickMilliseconds`.
   /// - Returns: the slots whose quorum has been silent for the hold time, again after each further one. Another node may
@@ -333,6 +434,7 @@ public struct ReplicaLeader: Sendable {
     let layout = followers.contains(where: \.isOld) ? 0 : plan.layout
     for at in followers.indices {
       followers[at].sender.receiveLayout(layout)
+      followers[at].sender.queue.receiveTick()
       followers[at].silentTicks =
         followers[at].sender.wantedCount > 0 ? followers[at].silentTicks + 1 : 0
     }

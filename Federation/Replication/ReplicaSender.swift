@@ -54,24 +54,19 @@ public struct ReplicaSender: Sendable {
   public private(set) var nextClaim = Instant.distantFuture
   /// The position of this node's log up to which changes were handed in.
   public var position: UInt64 = 0
-  /// The positions up to which changes are sent, and taken. `takenPosition <= sentPosition <= position`.
+  /// The positions up to which changes are sent, and taken, but for deferred ones. `takenPosition <= sentPosition <= position`.
   private var sentPosition: UInt64 = 0
   private var takenPosition: UInt64 = 0
   /// The position of the last change that must be synced.
   private var syncPosition: UInt64 = 0
   /// Slots that requests wait for: their logs are read first.
   private var urgent: Set<UInt16> = []
-  private var queue: [ReplicaStep] = []
-  private var queuedBytes = 0
+  var queue: StepQueue
   private var heldBytes = 0
-  /// Changes that came last, to go out as one step.
-  private var changes = OperationPieces()
   /// `sentPosition` as of each request in flight, oldest first.
   private var inFlight: [UInt64] = []
   /// The request in flight has more than complete changes, so no other may follow it yet.
   private var isExclusive = false
-  /// The last step that went out has a part of a write, and the queue begins with the rest.
-  private var isOpen = false
   /// The slots of claims that are under way.
   private var asked: Set<UInt16> = []
   /// The slots whose replicas are in sync with the request that is under way.
@@ -86,7 +81,7 @@ public struct ReplicaSender: Sendable {
   private var toRead: [UInt16] = []
   private var reading: (slot: UInt16, ticket: UInt64)?
   private var lastTicket: UInt64 = 0
-  /// How often all that waited was dropped, as it was too much.
+  /// How often steps were dropped, as too many waited.
   public private(set) var overflows = 0
 
   private let pageBytes: Int
@@ -101,6 +96,7 @@ public struct ReplicaSender: Sendable {
     waitingBytes: Int = Limits.replicationWaitingBytes
   ) {
     self.pageBytes = pageBytes
+    queue = StepQueue(pageBytes: pageBytes)
     self.requestBytes = requestBytes
     waitingMost = waitingBytes
   }
@@ -111,9 +107,9 @@ public struct ReplicaSender: Sendable {
   public var inSyncCount: Int { slots.values.count { $0.isConfirmed } }
   public var wantedCount: Int { slots.count }
   /// Bytes that wait to be sent.
-  public var waitingBytes: Int { queuedBytes + heldBytes + changes.bytes }
+  public var waitingBytes: Int { queue.bytes + heldBytes }
   /// Whether changes wait, less than a page of them, and no other step.
-  public var hasFewChanges: Bool { queue.isEmpty && changes.bytes > 0 && changes.bytes < pageBytes }
+  public var hasFewChanges: Bool { queue.hasFewChanges }
   public var wantedSlots: [UInt16] { slots.keys }
   /// A replica that the node had is being replaced as a whole.
   public func isReplacing(_ slot: UInt16) -> Bool {
@@ -127,6 +123,9 @@ public struct ReplicaSender: Sendable {
   public func vote(on slot: UInt16) -> ReplicaVote {
     guard let state = slots[slot] else { return .missing }
     if state.isConfirmed {
+      if let deferred = queue.firstUnconfirmed(of: slot) {
+        return .has(min(deferred - 1, takenPosition))
+      }
       return .has(state.lastChange <= takenPosition ? position : takenPosition)
     }
     if state.phase == .newer { return .exempt }
@@ -187,33 +186,15 @@ public struct ReplicaSender: Sendable {
     if let layout { put(.mark(slot, layout: layout)) }
   }
 
-  /// Takes the steps of slots out of the queue. Their changes are among others there, and lack what went before them: the node is
-  /// told first to pass over them.
+  /// Ends the reads and the steps of slots.
   private mutating func drop(_ gone: Set<UInt16>) {
     toRead.removeAll(where: gone.contains)
     if let slot = reading?.slot, gone.contains(slot) { reading = nil }
     asked.subtract(gone)
-    var leaving: Set<UInt16> = []
-    queue.removeAll { step in
-      guard let slot = step.slot, gone.contains(slot) else { return false }
-      if case .leave = step { leaving.insert(slot) }
-      return true
+    let followed: Set<UInt16> = gone.filter {
+      if case .waiting = slots[$0]?.phase { false } else { true }
     }
-    for slot in gone {
-      if case .waiting = slots[slot]?.phase {} else { leaving.insert(slot) }
-    }
-    putFirst(leaving.sorted().map { .leave($0) })
-    queuedBytes = queue.reduce(0) { $0 + $1.bytes }
-  }
-
-  /// Puts steps in front of all others, but for the rest of a write that has gone out in part.
-  private mutating func putFirst(_ steps: [ReplicaStep]) {
-    var at = 0
-    if isOpen {
-      while at < queue.count, case .changes(_, isOpen: true, _) = queue[at] { at += 1 }
-      at = min(at + 1, queue.count)
-    }
-    queue.insert(contentsOf: steps, at: at)
+    queue.drop(gone, followed: followed)
   }
 
   /// Begins slots anew, at this time at the earliest. Sealed slots only stop counting: the map may name the node as their
@@ -248,9 +229,9 @@ public struct ReplicaSender: Sendable {
   ) {
     switch slots[slot]?.phase {
     case .inSync:
-      unsafe changes.append(operation, of: position, pageBytes: pageBytes)
+      let isInStream: Bool = unsafe queue.add(operation, of: slot, at: position, isSynced: isSynced)
       slots[slot]!.lastChange = position
-      if isSynced { syncPosition = position }
+      if isSynced, isInStream { syncPosition = position }
     case .comparing, .joining:
       unsafe held[slot, default: OperationPieces()].append(
         operation, of: position, pageBytes: pageBytes)
@@ -258,16 +239,27 @@ public struct ReplicaSender: Sendable {
     case .sealed: slots[slot]!.isConfirmed = false
     default: return
     }
-    if waitingBytes > waitingMost { overflow() }
+    if waitingBytes > waitingMost { shed() }
+  }
+
+  /// Follows the last operation of a write. `tenant`: the one whose turns a slot's parcels take.
+  mutating func endWrite(tenant: (UInt16) -> TenantID?) {
+    guard queue.endWrite(tenant: tenant) else { return }
+    if waitingBytes > waitingMost { shed() }
+  }
+
+  /// Has the slots with the largest backlogs catch up from the disk, so that the others stay in sync.
+  private mutating func shed() {
+    for slot in queue.backloggedSlots where waitingBytes > waitingMost / 4 * 3 {
+      restart([slot], at: .zero)
+    }
+    if waitingBytes > waitingMost { overflow() } else { overflows += 1 }
   }
 
   /// Far too much waits for the node: everything begins anew, from what it has then.
   public mutating func overflow() {
     overflows += 1
-    queue = []
-    queuedBytes = 0
-    changes = OperationPieces()
-    isOpen = false
+    queue.removeAll()
     restart(Set(slots.keys), at: .zero)
   }
 
@@ -320,7 +312,7 @@ public struct ReplicaSender: Sendable {
         .readState(slot, after: through, isFresh: isFresh, ticket: read(slot)))
     } else {
       slots[slot]!.phase = .copying(after: through, anew: false)
-      if let page { put(page) }
+      if let page { queue.put(catchUp: [page], of: slot, isUrgent: urgent.contains(slot)) }
       // Urgent slots take turns, so that a large one keeps no small one waiting.
       toRead.insert(slot, at: urgent.contains(slot) ? toRead.count : 0)
       readNext(into: &effects)
@@ -333,10 +325,11 @@ public struct ReplicaSender: Sendable {
     _ parts: [[UInt8]], log: [UInt8], ticket: UInt64, into effects: inout [ReplicaRead]
   ) {
     guard let slot = take(ticket), slots[slot]?.phase == .joining else { return }
-    if let page = lastPages.removeValue(forKey: slot) { put(page) }
-    if !log.isEmpty { put(.log(slot, log, anew: false)) }
-    for (at, part) in parts.enumerated() { put(.state(slot, part, isFirst: at == 0)) }
-    finish(slot)
+    var steps: [ReplicaStep] = []
+    if let page = lastPages.removeValue(forKey: slot) { steps.append(page) }
+    if !log.isEmpty { steps.append(.log(slot, log, anew: false)) }
+    for (at, part) in parts.enumerated() { steps.append(.state(slot, part, isFirst: at == 0)) }
+    finish(slot, after: steps)
     readNext(into: &effects)
   }
 
@@ -364,10 +357,11 @@ public struct ReplicaSender: Sendable {
     return slot
   }
 
-  /// What was read is queued: the changes that were held follow it.
-  private mutating func finish(_ slot: UInt16) {
+  /// Queues the steps with what was read last, and the changes that were held behind them.
+  private mutating func finish(_ slot: UInt16, after read: [ReplicaStep] = []) {
     slots[slot]!.phase = .inSync
-    for step in takeHeld(slot) { put(step) }
+    let steps: [ReplicaStep] = read + takeHeld(slot)
+    if !steps.isEmpty { queue.put(catchUp: steps, of: slot, isUrgent: urgent.contains(slot)) }
     put(.inSync(slot, position: position))
     putMark(slot)
     slots[slot]!.isLearner = false
@@ -380,25 +374,20 @@ public struct ReplicaSender: Sendable {
     return pieces.take()
   }
 
-  mutating func put(_ step: ReplicaStep) {
-    // Changes that came before it go before it.
-    closeChanges()
-    queue.append(step)
-    queuedBytes += step.bytes
-  }
+  mutating func put(_ step: ReplicaStep) { queue.put(step) }
 
-  private mutating func closeChanges() {
-    for step in changes.take() {
-      queue.append(step)
-      queuedBytes += step.bytes
-    }
-  }
-
-  /// Has the next slot read, unless the node has enough to take.
+  /// Has the next slot read, unless the node has enough to take. An urgent slot does not wait for the parcels of a few others.
   private mutating func readNext(into effects: inout [ReplicaRead]) {
-    guard reading == nil, queuedBytes < requestBytes, !toRead.isEmpty else { return }
-    let slot = toRead.remove(
-      at: urgent.isEmpty ? 0 : toRead.firstIndex(where: urgent.contains) ?? 0)
+    guard reading == nil, queue.queuedBytes < requestBytes, !toRead.isEmpty else { return }
+    var next: Int?
+    if !urgent.isEmpty, queue.catchUpBytes < 4 * requestBytes {
+      next = toRead.firstIndex { urgent.contains($0) && !queue.hasBacklog($0) }
+    }
+    if next == nil, queue.catchUpBytes < requestBytes {
+      next = toRead.firstIndex { !queue.hasBacklog($0) } ?? 0
+    }
+    guard let next else { return }
+    let slot = toRead.remove(at: next)
     guard case .copying(let after, _) = slots[slot]?.phase else {
       return readNext(into: &effects)
     }
@@ -408,27 +397,18 @@ public struct ReplicaSender: Sendable {
   // MARK: to the node
 
   /// Whether complete changes are next to go, behind requests in flight that have nothing else.
-  var mayPipeline: Bool {
-    guard !isExclusive, !isOpen else { return false }
-    return queue.first.map(\.isCompleteChanges) ?? (changes.bytes > 0 && changes.pieces.isEmpty)
-  }
+  var mayPipeline: Bool { !isExclusive && queue.beginsWithCompleteChanges }
 
   /// Returns the next request; nil: it must wait for those in flight, or there are no steps and `evenEmpty` is false.
   public mutating func next(at now: Instant, evenEmpty: Bool = false) -> ReplicaRequest? {
     if inFlight.isEmpty, nextClaim <= now { claimDue(at: now) }
     // Changes that never cease must not keep a claim waiting.
     guard inFlight.isEmpty || mayPipeline && now < nextClaim else { return nil }
-    closeChanges()
-    if queue.isEmpty, !evenEmpty { return nil }
-    var count = stepsThatFit()
-    if !inFlight.isEmpty { count = queue[..<count].prefix(while: \.isCompleteChanges).count }
-    var request = ReplicaRequest(
-      steps: Array(queue[..<count]), isSynced: syncPosition > sentPosition)
+    if queue.readyBytes == 0, !evenEmpty { return nil }
+    var request: ReplicaRequest = queue.nextRequest(bytes: requestBytes)
+    if syncPosition > sentPosition { request.isSynced = true }
     isExclusive = !request.steps.allSatisfy(\.isCompleteChanges)
-    queue.removeFirst(count)
     for step in request.steps {
-      queuedBytes -= step.bytes
-      isOpen = false
       switch step {
       case .claim(let slot, _): asked.insert(slot)
       case .inSync(let slot, let position):
@@ -441,7 +421,6 @@ public struct ReplicaSender: Sendable {
         request.isSynced = true
       case .mark: request.isSynced = true
       case .changes(_, let hasMore, let position):
-        isOpen = hasMore
         if !hasMore { sentPosition = max(sentPosition, position) }
       case .leave, .log, .state: break
       }
@@ -466,23 +445,6 @@ public struct ReplicaSender: Sendable {
     }
   }
 
-  /// Counts the steps of the next request. A replica cannot be served between the step that replaces its rows and `whole`, so a
-  /// request ends between the two only when they fit no request together.
-  private func stepsThatFit() -> Int {
-    var bytes = 0
-    var replacing: Int?
-    for (at, step) in queue.enumerated() {
-      bytes += step.bytes
-      if at > 0, bytes > requestBytes { return replacing.flatMap { $0 > 0 ? $0 : nil } ?? at }
-      switch step {
-      case .log(_, _, anew: true), .state(_, _, isFirst: true): replacing = replacing ?? at
-      case .inSync: replacing = nil
-      default: break
-      }
-    }
-    return queue.count
-  }
-
   /// Takes the answer to the oldest request in flight. `run`: the node's process. `holdings`: answers to claims, and slots that
   /// the node does not follow. `passedOver`: slots whose changes the node did not make.
   public mutating func receiveTaken(
@@ -491,6 +453,7 @@ public struct ReplicaSender: Sendable {
   ) {
     invariant(!inFlight.isEmpty, "an answer without a request")
     takenPosition = inFlight.removeFirst()
+    queue.endRequest()
     isExclusive = false
     for slot in ending where slots[slot]?.phase == .inSync {
       if !slots[slot]!.isConfirmed { caughtUp.insert(slot) }
@@ -501,6 +464,7 @@ public struct ReplicaSender: Sendable {
     if run != next {
       // Another process of the node knows nothing of the slots that the last one followed.
       if run != 0 { restart(Set(slots.keys).subtracting(asked), at: now) }
+      queue.recallAll()
       run = next
     }
     // In other phases such changes are older than the slot's claim.
@@ -542,14 +506,13 @@ public struct ReplicaSender: Sendable {
 
   /// The request cannot be taken as it is, and is not sent again: everything begins anew, at this time.
   public mutating func receiveRefused(until time: Instant) {
+    for _ in inFlight { queue.endRequest() }
+    queue.recallAll()
     inFlight = []
     isExclusive = false
     asked = []
     ending = []
-    queue = []
-    queuedBytes = 0
-    changes = OperationPieces()
-    isOpen = false
+    queue.removeAll()
     restart(Set(slots.keys), at: time)
   }
 }

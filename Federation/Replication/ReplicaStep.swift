@@ -22,11 +22,11 @@ public enum ReplicaStep: Sendable, Equatable {
   /// `position`: of the last write among them.
   case changes([UInt8], isOpen: Bool, position: UInt64)
 
-  var bytes: Int {
+  var bytes: Int { 32 + rows.count }
+  var rows: [UInt8] {
     switch self {
-    case .claim, .leave, .inSync, .seal, .mark: 32
-    case .log(_, let rows, _), .state(_, let rows, _): 32 + rows.count
-    case .changes(let rows, _, _): 32 + rows.count
+    case .claim, .leave, .inSync, .seal, .mark: []
+    case .log(_, let rows, _), .state(_, let rows, _), .changes(let rows, _, _): rows
     }
   }
   var isCompleteChanges: Bool {
@@ -65,6 +65,8 @@ public struct ReplicaRequest: Sendable, Equatable {
   public var steps: [ReplicaStep]
   /// The follower answers once the steps are on its disk.
   public var isSynced: Bool
+  /// The rows that need not be sent, by the index of their step.
+  public var parcels: [Int: [ParcelRange]] = [:]
 
   public init(
     _ header: Header = Header(run: 0, incarnation: 0, number: 0), steps: [ReplicaStep],
@@ -91,6 +93,8 @@ public struct ReplicaAnswer: Sendable, Equatable {
   public var window: Int
   /// The follower is stopping, or its disk is full.
   public var declinesSlots = false
+  /// False: the follower runs version 0.3.0 or older.
+  public var acceptsParcels: Bool = false
   /// The longest pause between requests that the follower asks for; 0: it names none.
   public var heartbeat = Interval(nanoseconds: 0)
 

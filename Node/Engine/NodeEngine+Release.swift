@@ -4,6 +4,7 @@ public import Base
 struct UnreleasedPart {
   /// The position of its write in the node's log.
   var position: UInt64
+  /// The time of its write, or of the last progress of its slot's replication.
   var since: Instant
   var part: Part
 }
@@ -119,6 +120,15 @@ extension NodeEngine {
     guard !isQuorumTimerSet, !unreleased.isEmpty else { return }
     isQuorumTimerSet = true
     timers.set(now.monotonic + .milliseconds(Limits.replicationTickMilliseconds), .quorum)
+  }
+
+  /// Starts the hold time of these slots again: their quorums are slow, but receive bytes.
+  public mutating func receiveQuorumProgress(in slots: [UInt16], at now: Now) {
+    for slot in slots {
+      guard var queue = unreleased.removeValue(forKey: slot) else { continue }
+      for at in 0..<queue.count { queue[at].since = now.monotonic }
+      unreleased[slot] = queue
+    }
   }
 
   /// Ends the streams that wait in slots whose oldest part is older than the hold time. The parts stay: they are in the log, and

@@ -5,21 +5,42 @@ import NodeCore
 // Calls of one method between two nodes on one bidirectional stream. A request is a message, and so is its answer; answers come
 // in the order of their requests, and a fault ends the stream. That spares each call three header blocks and a packet. Version
 // 0.1.0 accepts one call at a time.
+//
+// No answer is empty. An empty message says that a request is still arriving, and goes only to a caller that has asked for it.
 
 /// The called node's end of a stream of calls.
 final class CallStreamServer: GrpcHandler {
   typealias Serve = (GrpcCall, [UInt8], @escaping GrpcServer.Reply<[UInt8]>) -> Void
   /// More calls than a follower's window has.
   private static let mostCalls = 16
+  /// The pause between reports of progress: less than that between heartbeats.
+  private static let progressPause: Interval = .milliseconds(200)
   private let serve: Serve
+  private let onArriving: (GrpcCall) -> Void
+  /// The time of the next such report; nil: no long request is arriving.
+  private var progressDue: Instant?
   /// One place for each request whose answer is not sent, oldest first.
   private var results: [Result<[UInt8], Fault>?] = []
   private var answered = 0
   var owesAnswer: Bool { !results.isEmpty }
 
-  init(_ serve: @escaping Serve) { self.serve = serve }
+  init(_ serve: @escaping Serve, onArriving: @escaping (GrpcCall) -> Void) {
+    self.serve = serve
+    self.onArriving = onArriving
+  }
+
+  func receiveBuffered(on call: GrpcCall) {
+    let now: Instant = call.loop.now.monotonic
+    guard now >= progressDue ?? now else { return }
+    onArriving(call)
+    let isSlow: Bool = exchange(&progressDue, with: now + Self.progressPause) != nil
+    if isSlow, !call.isFinished, call.metadata(CallStream.progressField) != nil {
+      call.send(framed([UInt8]()))
+    }
+  }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
+    progressDue = nil
     if results.count == Self.mostCalls {
       return call.finish(Fault(.badRequest, "too many requests wait for their answers"))
     }
@@ -47,13 +68,22 @@ final class CallStreamServer: GrpcHandler {
 /// The calling node's end of a stream of calls.
 final class CallStream: GrpcClientHandler {
   typealias Done = (Result<[UInt8], Fault>) -> Void
+  fileprivate static let progressField: String = "posthouse-progress"
   /// nil: the stream has ended.
   private var call: GrpcClientCall?
   /// The calls without an answer, oldest first.
-  private var waiting: [(done: Done, deadline: TimerID)] = []
+  private var waiting: [Done] = []
+  /// The time since which calls have waited without a message from the called node.
+  private var silentSince: Instant = .zero
+  /// Set while calls wait, and a little longer.
+  private var timer: TimerID?
+  private let onProgress: () -> Void
 
-  init(_ path: String, on client: GrpcClient) {
-    call = client.call(path, limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), self)
+  init(_ path: String, on client: GrpcClient, onProgress: @escaping () -> Void) {
+    self.onProgress = onProgress
+    call = client.call(
+      path, metadata: [(Self.progressField, "1")],
+      limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), self)
   }
 
   /// Whether the stream takes a request: it is open, and the called node is not leaving.
@@ -63,17 +93,26 @@ final class CallStream: GrpcClientHandler {
   }
 
   /// Sends a request over a new or ready stream. `done` is called once, never before this returns.
+  /// All calls fail after `timeout` without an answer or progress.
   func ask(_ request: [UInt8], timeout: Interval, _ done: @escaping Done) {
     guard let call else { invariantFailure("the stream accepts no request") }
-    let deadline = call.loop.schedule(after: timeout) { [self] in
-      let late = takeAll(on: call)
+    if waiting.isEmpty { silentSince = call.loop.now.monotonic }
+    waiting.append(done)
+    if timer == nil { watch(call, timeout: timeout) }
+    call.send(framed(request))
+  }
+
+  private func watch(_ call: GrpcClientCall, timeout: Interval) {
+    timer = call.loop.schedule(after: silentSince + timeout - call.loop.now.monotonic) { [self] in
+      timer = nil
+      if waiting.isEmpty { return }
+      if call.loop.now.monotonic < silentSince + timeout { return watch(call, timeout: timeout) }
+      let late: [Done] = takeAll(on: call)
       call.cancel()
       for done in late {
         done(.failure(Fault(.deadlineExceeded, "the deadline of the call passed")))
       }
     }
-    waiting.append((done, deadline))
-    call.send(framed(request))
   }
 
   /// Ends the stream after the answers that are under way.
@@ -81,8 +120,9 @@ final class CallStream: GrpcClientHandler {
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
     if waiting.isEmpty { return }
-    let (done, deadline) = waiting.removeFirst()
-    call.loop.cancel(deadline)
+    silentSince = call.loop.now.monotonic
+    if bytes.count == 0 { return onProgress() }
+    let done: Done = waiting.removeFirst()
     // The called node sends nothing but answers, so no acknowledgement is urgent.
     call.session.connection?.answerFollows = true
     done(.success(unsafe [UInt8](bytes)))
@@ -95,7 +135,7 @@ final class CallStream: GrpcClientHandler {
 
   private func takeAll(on ended: GrpcClientCall) -> [Done] {
     call = nil
-    for one in waiting { ended.loop.cancel(one.deadline) }
-    return exchange(&waiting, with: []).map(\.done)
+    if let timer = timer.take() { ended.loop.cancel(timer) }
+    return exchange(&waiting, with: [])
   }
 }

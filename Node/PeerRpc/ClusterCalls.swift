@@ -45,6 +45,10 @@ package final class ClusterCalls: @unchecked Sendable {
   /// Another run has taken this node's place: others are shown this one's data directory, and hear
   /// nothing else from it. On the cluster's loop.
   package var isMuted = false
+  /// Hears, on any loop, that a node's request of `streamed` is still arriving here. Set before the node listens.
+  package var onArriving: @Sendable (NodeID) -> Void = { _ in }
+  /// Hears that this node's request of `streamed` is still arriving at another. Set before any address.
+  package var onProgress: @Sendable (NodeID) -> Void = { _ in }
 
   package init(
     own: NodeID, tls: ClusterTlsContext, loop: EventLoop, tap: Tap? = nil, serverName: String? = nil
@@ -102,7 +106,11 @@ package final class ClusterCalls: @unchecked Sendable {
       guard method == ClusterCalls.streamed else { continue }
       replicas.registerUnary(ClusterCalls.prefix + method, limits: limits, serve)
       for one in [server, replicas] {
-        one.register(ClusterCalls.streamPath, limits: limits) { _ in CallStreamServer(serve) }
+        one.register(ClusterCalls.streamPath, limits: limits) { [onArriving, barred] _ in
+          CallStreamServer(serve) { call in
+            if let from = call.peerNode?.node, !barred.value.contains(from) { onArriving(from) }
+          }
+        }
       }
     }
   }
@@ -182,8 +190,9 @@ package final class ClusterCalls: @unchecked Sendable {
     guard peer != own, !isStopped, let direct = addresses[peer] else { return nil }
     let address = detours[peer] ?? direct
     if peers[peer]?.address == address { return nil }
-    return peers.updateValue(
-      ClusterPeer(address, peer, tls, loop, serverName: serverName), forKey: peer)
+    let next = ClusterPeer(address, peer, tls, loop, serverName: serverName)
+    next.onProgress = { [onProgress] in onProgress(peer) }
+    return peers.updateValue(next, forKey: peer)
   }
 
   /// Ends the calls under way to a node as `unreachable`; the next call connects anew. On the cluster's loop.

@@ -15,6 +15,8 @@ final class ClusterPeer: @unchecked Sendable {
   private var lastSilence = Instant.zero
   /// Carries the calls of `ClusterCalls.streamed`.
   private var stream: CallStream?
+  /// Hears that a request on that stream is still arriving.
+  var onProgress: () -> Void = {}
   /// The node's version takes these calls only one by one.
   private var lacksStreams = false
   /// Carries the calls of `ClusterCalls.bulk`, and connects with the first; nil: this is that connection.
@@ -50,6 +52,7 @@ final class ClusterPeer: @unchecked Sendable {
       return done(.failure(Fault(.tooLarge, "a call of \(request.count) bytes")), nil)
     }
     underWay += 1
+    let timeout: Interval = loop.stretch(timeout)
     let began = loop.now.monotonic
     func finish(_ result: Result<[UInt8], Fault>, _ node: NodeID?) {
       underWay -= 1
@@ -83,7 +86,7 @@ final class ClusterPeer: @unchecked Sendable {
   private func readyStream() -> CallStream {
     if let stream, stream.isReady { return stream }
     stream?.end()
-    let next = CallStream(ClusterCalls.streamPath, on: client)
+    let next = CallStream(ClusterCalls.streamPath, on: client, onProgress: onProgress)
     stream = next
     return next
   }
@@ -101,7 +104,7 @@ final class ClusterPeer: @unchecked Sendable {
     lastSilence = loop.now.monotonic
     if silent >= Limits.clusterSilentCalls {
       silent = 0
-      client.close()
+      client.closeUnlessSlow()
     }
   }
 

@@ -51,6 +51,8 @@ public struct QueueEngine {
   }
   /// The use that the queue's tenant makes of its share of the node's memory.
   public var memory = MemoryLevel.enough
+  /// The bytes that the links to the followers carry without delaying later entries; nil: any number.
+  public var linkWindow: Int?
   /// The least length of a new lease in a main queue, unless the worker's program has chosen one. It may change at any time.
   public var defaultLeaseMilliseconds: UInt32 = 0
   /// A result has not fitted on the disk. No lease is granted, as further calls would run in vain.
@@ -139,6 +141,10 @@ public struct QueueEngine {
   }
   /// A lane whose main queue was deleted has a log, although it does not exist.
   public var hasLog: Bool { !table.log.isEmpty }
+  /// The sequences of the entries that wait for their commit.
+  public var uncommitted: Range<UInt64> { table.log.committed..<table.log.next }
+  /// nil: the queue has not accepted the stream, or has closed it.
+  public func identity(of client: UInt64) -> QueueClient? { clients[client]?.identity }
   /// Whether a call has no outcome yet.
   public var hasOpenCalls: Bool { table.openCount > 0 }
 

@@ -6,6 +6,7 @@ import Engine
 import Grpc
 import NodeCore
 import Queue
+import Replication
 
 /// Runs one `QueueEngine` on its log. Any failure discards both: the clients attach again, and a new engine reads the log.
 final class HostedQueue: @unchecked Sendable {
@@ -51,6 +52,7 @@ final class HostedQueue: @unchecked Sendable {
   /// `QueueTally` has all its events.
   var isTallied: Bool = true
   private var inbox: QueueInbox
+  private var pieceGate = PieceGate()
   private var commands = QueueCommands()
   private var idleLife: IdleLife
   private var vacancy = Vacancy()
@@ -197,8 +199,11 @@ final class HostedQueue: @unchecked Sendable {
       do throws(Fault) { try attach(id, client, open) } catch { host.loaded.refuse(id, error) }
     case .request(let id, let request):
       if !exchange(&hasTraffic, with: true) { host.planner.noteTraffic(of: record.tenant) }
-      engine.receive(request, from: id, at: now)
-    case .detach(let id): engine.detach(id, at: now)
+      lane?.followDistances()
+      if !holdForFollowers(request, from: id) { engine.receive(request, from: id, at: now) }
+    case .detach(let id):
+      dropHeldRequests(of: id)
+      engine.detach(id, at: now)
     case .response, .largeResponse, .end, .heartbeat:
       invariantFailure("a queue gets mail that is not for it")
     }
@@ -239,6 +244,58 @@ final class HostedQueue: @unchecked Sendable {
   func repeatReport() {
     engine.repeatReport()
     if isServing { mark() }
+  }
+
+  // MARK: slow links
+
+  /// Returns whether the request waits at the `PieceGate`.
+  private func holdForFollowers(_ request: QueueRequest, from id: UInt64) -> Bool {
+    let bytes: Int = request.piece?.data.count ?? 0
+    let window: Int? = bytes < Limits.aheadLeastBytes ? nil : shard.node.quorum?.window.value
+    guard window != nil || !pieceGate.isEmpty, let quorum = shard.node.awaitedQuorum,
+      let session = inPlace(&engine, { $0.identity(of: id)?.session })
+    else { return false }
+    defer { runGate() }
+    if !pieceGate.mustFollow(request, from: id, isOfSession: session != 0) {
+      let uncommitted: Range<UInt64> = inPlace(&engine) { $0.uncommitted }
+      guard let window,
+        !pieceGate.admit(pieceBytes: bytes, window: window, uncommitted: uncommitted)
+      else {
+        return false
+      }
+    }
+    var token: UInt64?
+    if window != nil, let data = request.piece?.data {
+      token = quorum.sendAhead(data, to: log.channel.id.slot, tenant: tenant(of: id), client: id) {
+        [self, loop = shard.loop] token in loop.post { self.receiveArrival(of: token, from: id) }
+      }
+    }
+    pieceGate.hold(request, from: id, token: token)
+    return true
+  }
+
+  private func receiveArrival(of token: UInt64, from id: UInt64) {
+    guard isServing else { return }
+    updateSurroundings()
+    pieceGate.receiveArrival(of: token, from: id)
+    runGate()
+    host.loaded.wake(self)
+    mark()
+  }
+
+  private func dropHeldRequests(of id: UInt64) {
+    pieceGate.remove(id)
+    runGate()
+  }
+
+  private func runGate() {
+    payloads.noteHeld(bytes: pieceGate.bytes)
+    for effect in exchange(&pieceGate.effects, with: []) {
+      switch effect {
+      case .deliver(let request, let id): engine.receive(request, from: id, at: now)
+      case .recall(let token): shard.node.quorum?.recall(token)
+      }
+    }
   }
 
   // MARK: operators
@@ -292,6 +349,7 @@ final class HostedQueue: @unchecked Sendable {
       isWorkPlanned = false
       if isDropped { return }
       updateSurroundings()
+      engine.linkWindow = shard.node.quorum?.window.value
       engine.work(at: now)
       host.loaded.wake(self)
       advance()
@@ -383,6 +441,7 @@ final class HostedQueue: @unchecked Sendable {
     case .send(let response, let id): responses.send(response.framed(), to: id)
     case .sendSoon(let response, let id): responses.sendSoon(response.framed(), to: id)
     case .close(let id, let fault):
+      dropHeldRequests(of: id)
       responses.flush(id)
       host.loaded.end(id, fault)
     case .read(let read): start(read)
@@ -399,6 +458,8 @@ final class HostedQueue: @unchecked Sendable {
   func close() {
     phase = .dropped
     inbox.removeAll()
+    pieceGate.removeAll()
+    runGate()
     payloads.close()
     log.close()
   }

@@ -15,6 +15,7 @@ package final class QueuePayloads {
   private var entries = Fifo<(writing: Int, leaving: Int)>()
   /// The bytes that were read since the last `noteAdvance`.
   private var readBytes: Int = 0
+  private var heldBytes: Int = 0
   private var bytes = PayloadBytes()
   private var counted = PayloadBytes()
   /// The queue has sent a large piece since a read last found the tenant within its allowance.
@@ -35,6 +36,11 @@ package final class QueuePayloads {
     guard let entry = entries.pop() else { return }
     bytes.writing -= entry.writing
     bytes.leaving -= entry.leaving
+  }
+
+  /// Takes the sum of the requests that wait in front of the queue for a slow link.
+  package func noteHeld(bytes count: Int) {
+    bytes.writing += count - exchange(&heldBytes, with: count)
   }
 
   package func noteLargeResponse() { sendsLargePieces = true }

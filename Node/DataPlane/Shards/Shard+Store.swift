@@ -46,6 +46,7 @@ extension Shard {
   func load(_ channel: ChannelRef) {
     guard channel.archived, !engine.isSealed(channel.id.slot), let quorum = node.awaitedQuorum
     else { return load(channel, unless: nil) }
+    quorum.noteTenant(channel.tenant, of: channel.id.slot)
     quorum.confirm([channel.id.slot], at: 0) { [self] fault in load(channel, unless: fault) }
   }
 

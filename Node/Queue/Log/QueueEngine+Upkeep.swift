@@ -72,6 +72,10 @@ extension QueueEngine {
   }
 
   private mutating func rewriteSlice(of calls: inout RewrittenCalls, at now: Now) -> Bool {
+    // On a slow link, a renewal waits behind one rewritten piece at most.
+    if let linkWindow, table.log.uncommittedBytes >= max(linkWindow, Limits.queuePieceBytes) {
+      return false
+    }
     let before = (steps: steps, offset: table.log.end.offset)
     var hasTime: Bool {
       steps < before.steps + 2 * sizes.sliceCalls

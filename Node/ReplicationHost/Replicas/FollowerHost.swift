@@ -16,7 +16,7 @@ package final class FollowerHost: @unchecked Sendable {
     var requests: [(request: ReplicaRequest, reply: ClusterCalls.Reply)] = []
     /// Work that waits until no request is being written. Meanwhile none is planned.
     var whenIdle: [() -> Void] = []
-    /// The time of the owner's last request, or of the answer to it; nil: `takeWords` has passed it on.
+    /// The time of the owner's last bytes, or of the last answer to it; nil: `takeWords` has passed it on.
     var heardAt: Instant?
     let chain = WriteChain()
   }
@@ -43,6 +43,7 @@ package final class FollowerHost: @unchecked Sendable {
   /// The pause between heartbeats that owners of other regions are asked for.
   private let farHeartbeatMilliseconds: UInt32
   private let shared: Lock<Shared>
+  private let parcels = Lock<[NodeID: ParcelStore]>([:])
 
   /// Before the node listens for others.
   init(host: SlotHost) {
@@ -56,10 +57,16 @@ package final class FollowerHost: @unchecked Sendable {
     farHeartbeatMilliseconds = UInt32(
       clamping: (timeout > 0 ? timeout : Limits.failoverWanMilliseconds) / 3)
     shared = Lock(Shared(follower: ReplicaFollower(own: cluster.own, run: Random.uint64() | 1)))
+    cluster.calls.onArriving = { [self] owner in noteBytes(of: owner) }
     cluster.calls.serve(BinaryCall(ClusterService.copy)) { [self] owner, bytes, reply in
-      guard let request = (try? ClusterCopyRequest(decoding: bytes)).map(ReplicaRequest.init) else {
+      guard var message = try? ClusterCopyRequest(decoding: bytes) else {
         return reply(.failure(Fault(.badRequest, "a replication request that cannot be read")))
       }
+      if let batch = message.parcels { return receive(ParcelBatch(batch), from: owner, reply) }
+      do throws(Fault) {
+        try message.unpack { parcels.withLock { $0[owner] ?? ParcelStore() } }
+      } catch { return reply(.failure(error)) }
+      let request = ReplicaRequest(message)
       let isFar = news.receiveRequest(from: owner)
       // A near owner gets news only for heartbeats, so that its writes do not pay for them.
       let reply = isFar || request.steps.isEmpty ? addingNews(to: reply, isFar: isFar) : reply
@@ -73,6 +80,22 @@ package final class FollowerHost: @unchecked Sendable {
         serve(owner, inbox, &shared, in: nil)
       }
     }
+  }
+
+  private func receive(_ batch: ParcelBatch, from owner: NodeID, _ reply: ClusterCalls.Reply) {
+    noteBytes(of: owner)
+    parcels.withLock { $0[owner, default: ParcelStore()].receive(batch, at: Timestamp.monotonic()) }
+    reply(.success(ClusterCopyResponse(acceptsParcels: true).encoded()))
+  }
+
+  /// An owner whose bytes arrive is not silent.
+  private func noteBytes(of owner: NodeID) {
+    _ = news.receiveRequest(from: owner)
+    shared.withLock { $0.inbox(of: owner).heardAt = Timestamp.monotonic() }
+  }
+
+  func dropAbandonedParcels() {
+    parcels.withLock { $0 = $0.filter { !$0.value.isAbandoned(at: Timestamp.monotonic()) } }
   }
 
   /// Appends the counters of changes when the answer leaves, so that a repeated answer has fresh ones too.

@@ -34,9 +34,15 @@ package struct ReplicationFacts: Sendable, Equatable {
 /// Hosts the `ReplicaLeader`: feeds it the log, makes its calls and reads, and passes its watermarks to the shards. Its methods
 /// may be called from any thread.
 package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
+  /// The time without a parcel after which a bulk connection is closed.
+  private static let bulkIdleTime: Interval = .seconds(60)
+
   package let loop: EventLoop
   /// The calls of this loop; the cluster's own calls go beside them.
   let calls: ClusterCalls
+  /// The calls with parcels. Their connections are separate, so that no heartbeat or small write waits behind their bytes.
+  let bulkCalls: ClusterCalls
+  package let window = Guarded<Int?>(nil)
   package let isAwaited: Guarded<Bool>
   /// The most followers that a slot of this node has had in this run.
   let mostFollowers = Guarded(0)
@@ -55,12 +61,19 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   /// Whether this run has held a slot: its writes then wait for watermarks, whatever the number of replicas.
   private let hasHeld = Guarded(false)
   private let isStopped = Lock(false)
+  /// The tenant of the channel that each slot has loaded last.
+  private let tenants = Lock(SlotTable<TenantID>())
+  private let lastToken = Lock<UInt64>(0)
 
   // On `loop`.
   private var leader: ReplicaLeader
   private var turnEnd: TurnEnd!
   private var waiters: [UInt64: (timer: TimerID, done: @Sendable (Fault?) -> Void)] = [:]
   private var lastWaiter: UInt64 = 0
+  private var valuesAhead: [UInt64: @Sendable (UInt64) -> Void] = [:]
+  /// The value of `window`, without its lock.
+  private var lastWindow: Int?
+  private var bulkUsedAt: [NodeID: Instant] = [:]
   private var seals: [UInt16: @Sendable () -> Void] = [:]
   private var wakeAt = Instant.distantFuture
   private var meter = ReplicationMeter()
@@ -80,6 +93,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     self.loop = loop
     calls = ClusterCalls(
       own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
+    bulkCalls = ClusterCalls(
+      own: cluster.own, tls: cluster.tls, loop: loop, serverName: ClusterCalls.replicationName)
     reader = ReplicaReader(node: cluster.node, loop: loop, calls: cluster.calls)
     isAwaited = Guarded(cluster.settings.waitsForQuorum || mayHold)
     // The largest write must fit, or it would restart each follower's replicas.
@@ -93,6 +108,10 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     turnEnd = TurnEnd(on: loop) { [unowned self] in advance() }
     feed = CommitFeed(mostBytes: fit(Limits.replicationFeedBytes)) { [unowned self] in
       loop.post { [self] in turnEnd.request() }
+    }
+    calls.onProgress = { [unowned self] follower in
+      leader.receiveProgress(from: follower, at: now)
+      turnEnd.request()
     }
     node.store.observe { [feed] entry in feed!.receive(entry) }
     loop.post { [self] in tick() }
@@ -142,6 +161,28 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     }
   }
 
+  package func noteTenant(_ tenant: TenantID, of slot: UInt16) {
+    tenants.withLock { $0[slot] = tenant }
+  }
+
+  package func sendAhead(
+    _ data: [UInt8], to slot: UInt16, tenant: TenantID, client: UInt64,
+    _ done: @escaping @Sendable (UInt64) -> Void
+  ) -> UInt64 {
+    let token: UInt64 = lastToken.withLock {
+      $0 += 1
+      return $0
+    }
+    update { [self] leader in
+      valuesAhead[token] = done
+      leader.sendAhead(
+        ValueAhead(token: token, data: data, slot: slot, tenant: tenant, client: client))
+    }
+    return token
+  }
+
+  package func recall(_ token: UInt64) { update { $0.recall(token) } }
+
   /// Seals the target's replica, and calls `done` once the target has every change on its disk.
   func seal(_ slot: UInt16, on target: NodeID, _ done: @escaping @Sendable () -> Void) {
     update { [self] leader in
@@ -167,6 +208,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       advance()
       isOver = true
       calls.stop()
+      bulkCalls.stop()
     }
     if node.loops.contains(where: { $0 === loop }) { return }
     loop.stop()
@@ -183,7 +225,9 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     if let end = batch.droppedThrough { leader.receiveGap(through: end) }
     for entry in batch.entries {
       leader.receivePosition(entry.position)
+      leader.beginWrite(bytes: entry.sets.reduce(0) { $0 + $1.bytes.count })
       for (set, isSynced) in zip(entry.sets, entry.requiresSync) { pass(set, isSynced: isSynced) }
+      leader.endWrite { slot in tenants.withLock { $0[slot] } }
     }
   }
 
@@ -209,6 +253,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     drain()
     leader.advance(at: now)
     for effect in exchange(&leader.effects, with: []) { carry(effect) }
+    if exchange(&lastWindow, with: leader.window) != lastWindow { window.value = lastWindow }
     let due = leader.wake
     guard due < wakeAt else { return }
     wakeAt = due
@@ -222,6 +267,9 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   private func carry(_ effect: ReplicaLeader.Effect) {
     switch effect {
     case .send(let request, let call): send(request, call)
+    case .sendParcels(let batch, let number, let follower):
+      send(batch, number: number, to: follower)
+    case .sentAhead(let token): valuesAhead.removeValue(forKey: token)?(token)
     case .committed(let watermarks): if isAwaited.value { report(watermarks) }
     case .read(let read, let follower):
       reader.read(read, for: follower, hasQuorum: needsQuorum) { [self] result in
@@ -265,6 +313,19 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     }
   }
 
+  private func send(_ batch: ParcelBatch, number: UInt64, to follower: NodeID) {
+    let bytes: [UInt8] = ClusterCopyRequest(batch).encoded()
+    bulkUsedAt[follower] = now
+    bulkCalls.ask(
+      follower, BinaryCall(ClusterService.copy), bytes,
+      timeout: .milliseconds(Limits.replicationCallMilliseconds)
+    ) { [self, count = bytes.count] result in
+      if result.fault == nil { bytesSent += count }
+      leader.receiveParcels(number, of: follower, isTaken: result.fault == nil, at: now)
+      turnEnd.request()
+    }
+  }
+
   /// Gives each shard the watermarks of its slots, in one hand-off.
   private func report(_ watermarks: [SlotWatermark]) {
     let count = node.shardCount
@@ -285,6 +346,14 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     if isOver { return }
     leader.isDiskHung = node.readiness.isDiskHung
     drain()
+    for id in bulkUsedAt.keys.sorted() where now - bulkUsedAt[id]! > Self.bulkIdleTime {
+      bulkUsedAt[id] = nil
+      bulkCalls.disconnect(id)
+    }
+    let advancing: [UInt16] = leader.takeAdvancingSlots(at: now)
+    if !advancing.isEmpty {
+      plane.eachShard { $0.engine.receiveQuorumProgress(in: advancing, at: $0.loop.now) }
+    }
     let cutOff = leader.receiveTick()
     // Another node may serve these slots, and their readers here would wait for ever.
     if !cutOff.isEmpty, needsQuorum, cluster.settings.failoverAfter.nanoseconds > 0 {

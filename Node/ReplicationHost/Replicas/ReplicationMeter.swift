@@ -51,6 +51,7 @@ struct ReplicationMeter {
     report.trouble = one.health.problem
     report.newer = UInt32(one.sender.newerCount)
     report.tooOld = one.isOld
+    report.limitedBytesPerSecond = UInt64(one.slowRate(at: now) ?? 0)
     return report
   }
 

@@ -11,6 +11,48 @@ extension ClusterCopyRequest {
       run: header.run, number: header.number, steps: request.steps.map(ClusterCopyStep.init),
       synced: request.isSynced,
       incarnation: header.incarnation, after: header.after)
+    for (at, parcels) in request.parcels { steps[at].replace(parcels) }
+  }
+
+  /// A follower that was rolled back to version 0.3.0 finds the request out of order.
+  init(_ batch: ParcelBatch) {
+    self.init(after: 1)
+    let fragments: [ClusterCopyFragment] = batch.fragments.map {
+      ClusterCopyFragment(parcel: $0.parcel, offset: UInt32($0.offset), data: $0.data)
+    }
+    parcels = ClusterCopyParcels(
+      run: batch.run, fragments: fragments, released: batch.released, floor: batch.floor)
+  }
+
+  /// Rebuilds the rows of the steps that name parcels.
+  mutating func unpack(from store: () -> ParcelStore) throws(Fault) {
+    var total: Int = 0
+    for at in steps.indices where !steps[at].parts.isEmpty {
+      let parts: [ClusterCopyPart] = exchange(&steps[at].parts, with: [])
+      let bytes: Int = parts.reduce(0) { $0 + $1.data.count + Int($1.parcelBytes) }
+      total += bytes
+      guard total <= 2 * Limits.replicationWaitingBytes else {
+        throw Fault(.tooLarge, "a replication request names \(total) bytes of parcels")
+      }
+      var rows: [UInt8] = []
+      rows.reserveCapacity(bytes)
+      for part in parts {
+        rows += part.data
+        try store().append(part.parcel, count: Int(part.parcelBytes), of: run, to: &rows)
+      }
+      steps[at].rows = rows
+    }
+  }
+}
+
+extension ParcelBatch {
+  init(_ one: ClusterCopyParcels) {
+    self.init(
+      run: one.run,
+      fragments: one.fragments.map {
+        Fragment(parcel: $0.parcel, offset: Int($0.offset), data: $0.data)
+      },
+      released: one.released, floor: one.floor)
   }
 }
 
@@ -29,6 +71,7 @@ extension ReplicaAnswer {
       passedOver: try SlotList.read(one.passedOver),
       window: Int(one.window))
     declinesSlots = one.declinesSlots
+    acceptsParcels = one.acceptsParcels
     heartbeat = .milliseconds(Int64(one.heartbeatMs))
   }
 
@@ -36,7 +79,7 @@ extension ReplicaAnswer {
     ClusterCopyResponse(
       run: run, holdings: holdings.map(ClusterCopyHolding.init),
       passedOver: SlotList.write(passedOver),
-      declinesSlots: declinesSlots, window: UInt32(window)
+      declinesSlots: declinesSlots, window: UInt32(window), acceptsParcels: true
     ).encoded()
   }
 }
@@ -57,6 +100,19 @@ extension ClusterCopyStep {
     case .changes(let rows, let isOpen, let position):
       self.init(kind: isOpen ? .changesOpen : .changes, rows: rows, position: position)
     }
+  }
+
+  /// Names parcels in place of their rows.
+  fileprivate mutating func replace(_ parcels: [ParcelRange]) {
+    var start: Int = 0
+    for one in parcels {
+      let data: [UInt8] = Array(rows[start..<one.range.lowerBound])
+      parts.append(
+        ClusterCopyPart(data: data, parcel: one.parcel, parcelBytes: UInt32(one.range.count)))
+      start = one.range.upperBound
+    }
+    if start < rows.count { parts.append(ClusterCopyPart(data: Array(rows[start...]))) }
+    rows = []
   }
 }
 

@@ -161,6 +161,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     updateReplicationTargets()
     recovery.advance()
     setAside?.report()
+    follower.dropAbandonedParcels()
     secondsInTouch =
       isFit && (cluster.status.hasJoined || cluster.hostsMetadata) ? secondsInTouch + 1 : 0
     if secondsInTouch == Limits.recoverySeconds { recovery.forgetOthers() }
@@ -168,7 +169,7 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
   }
 
   package func updateCalls(_ change: @escaping @Sendable (ClusterCalls) -> Void) {
-    leader.loop.post { [calls = leader.calls] in change(calls) }
+    leader.loop.post { [all = [leader.calls, leader.bulkCalls]] in all.forEach(change) }
   }
 
   package func abstain(for id: NodeID) {
