@@ -15,8 +15,13 @@ package protocol ClusterAccess: AnyObject {
   var peer: String? { get }
   /// Why the cluster is out of reach, also while a `reach` still retries; nil: no such failure is known.
   var outage: AgentError? { get }
+  /// The agent's own node has no quorum, and the agent has a *bypass*: a way to a node that has one.
+  var hasBypass: Bool { get }
+  /// Calls back whenever the stream of a channel or of a queue's log has to begin or to stop using the bypass.
+  func watchRoute(of name: String, usesBypass: Bool, _ onChange: @escaping (Bool) -> Void)
+    -> Cancellation
   /// Signs in, and chooses a node and a carrier. An error with `isMisconfigured` says that no address can ever work.
-  func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void)
+  func reach(usingBypass: Bool, _ done: @escaping (Result<any NodeAccess, AgentError>) -> Void)
   /// Puts a failure into the agent's log and its `ConnectionState`.
   func noteFailure(_ error: AgentError)
   /// Runs the work after half to all of the pause, or as soon as the agent has moved away from the node that has failed.

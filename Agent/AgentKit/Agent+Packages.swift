@@ -119,7 +119,8 @@ extension Agent {
         request.channel = link.localName(name)
         request.keyPackageRef = package
         do throws(AgentError) {
-          let found: GetWelcomeResponse = try await link.ask("GetWelcome", request)
+          let found: GetWelcomeResponse = try await link.ask(
+            "GetWelcome", request, about: request.channel)
           return try await self.join(name, welcome: found.welcome)
         } catch {
           if error.code != "not_found" { throw error }

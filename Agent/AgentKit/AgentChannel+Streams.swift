@@ -97,7 +97,7 @@ extension AgentChannel {
 
   private func publish() async {
     do throws(AgentError) {
-      let feed = try await link.publish()
+      let feed = try await link.publish(to: localName)
       defer { feed.cancel() }
       if Task.isCancelled { return }
       streams.feed = feed
@@ -133,7 +133,7 @@ extension AgentChannel {
     request.sequence = commit.sequence
     var failure: AgentError?
     do throws(AgentError) {
-      let _: RepairEpochResponse = try await link.ask("RepairEpoch", request)
+      let _: RepairEpochResponse = try await link.ask("RepairEpoch", request, about: localName)
     } catch {
       failure = error
     }

@@ -25,13 +25,17 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
   private var hasHeardNode = false
   private var unanswered = 0
   private var timer = Cancellation()
+  private var routeWatch = Cancellation()
   private var firstAnswerTimer = Cancellation()
   /// Messages and bytes that may wait for the taker before the call is paused.
   private static let most = 256
   private static let mostBytes = 1 << 20
 
   /// Begins the call on the loop.
-  init(_ path: String, at node: ReachedNode, isAnswered: Bool, on loop: AgentLoop) {
+  init(
+    _ path: String, of channel: String, in cluster: ClusterLink, at node: ReachedNode,
+    isAnswered: Bool, on loop: AgentLoop
+  ) {
     self.loop = loop
     self.node = node
     self.isAnswered = isAnswered
@@ -45,6 +49,9 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
     loop.post { [self] in
       withExtendedLifetime(dropped) { hasBegun = true }
       call = node.openForChannel(path, self)
+      routeWatch = cluster.watchRoute(of: channel, usesBypass: node.isBypass) { [self] _ in
+        abort(RpcEnd(.unavailable, "the channel's stream moves to another node"))
+      }
     }
   }
 
@@ -148,6 +155,7 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
     guard let call = call.take() else { return }
     timer.cancelAndClear()
     firstAnswerTimer.cancelAndClear()
+    routeWatch.cancelAndClear()
     if end.blamesNode { node.noteFault(isSilent: false) }
     let error = end.status == .ok ? nil : end.error
     let logEnd = LogEnd(

@@ -84,7 +84,7 @@ final class LetterPublisher: Sendable {
     while !isClosed {
       let moves = link.moves
       do throws(AgentError) {
-        let opened = try await link.publish()
+        let opened = try await link.publish(to: channel)
         if !begin(opened) { return opened.cancel() }
         while let batch = try await opened.next() {
           pause = .milliseconds(100)

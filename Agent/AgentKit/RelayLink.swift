@@ -95,25 +95,25 @@ final class RelayLink: Sendable {
   }
 
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {
-    let feed = try await begin("/posthouse.v1.ChannelService/Read")
+    let feed = try await begin("/posthouse.v1.ChannelService/Read", of: request.channel)
     feed.send(request.framed())
     feed.halfClose()
     return feed
   }
 
-  func publish() async throws(AgentError) -> CallFeed {
-    try await begin("/posthouse.v1.ChannelService/Publish", isAnswered: true)
+  func publish(to channel: String) async throws(AgentError) -> CallFeed {
+    try await begin("/posthouse.v1.ChannelService/Publish", of: channel, isAnswered: true)
   }
 
   /// Sends a request that may be repeated, and returns its answer. A request that a move cut short is repeated.
   func ask<Request: ProtoMessage, Response: ProtoMessage>(
-    _ method: String, _ request: Request
+    _ method: String, _ request: Request, about channel: String
   ) async throws(AgentError) -> Response {
     while true {
       let before = moves
       do throws(AgentError) {
         return try await answer(
-          to: request, on: begin("/posthouse.v1.ChannelService/\(method)"), of: method)
+          to: request, on: begin("/posthouse.v1.ChannelService/\(method)", of: channel), of: method)
       } catch {
         if error.kind != .transport || moves == before { throw error }
       }
@@ -139,10 +139,11 @@ final class RelayLink: Sendable {
   }
 
   /// `isAnswered`: each request has an answer, so a node that gives none has failed.
-  private func begin(_ path: String, isAnswered: Bool = false) async throws(AgentError) -> CallFeed
+  private func begin(_ path: String, of channel: String, isAnswered: Bool = false)
+    async throws(AgentError) -> CallFeed
   {
     monitor.receiveAttempt()
-    let node = try await loop.ask { [cluster] in cluster.reachNode($0) }
-    return CallFeed(path, at: node, isAnswered: isAnswered, on: loop)
+    let node = try await loop.ask { [cluster] in cluster.reachNode(ofChannel: channel, $0) }
+    return CallFeed(path, of: channel, in: cluster, at: node, isAnswered: isAnswered, on: loop)
   }
 }

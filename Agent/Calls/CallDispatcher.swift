@@ -76,6 +76,13 @@ package struct CallDispatcher {
   /// After `flush`. If false, no tick is needed until the next input, and unused streams stay open until then.
   package var needsTicks: Bool { !isIdle || !blocked.isEmpty || queues.needsTicks }
 
+  /// The caller's region is cut off, and the caller reaches the main queue through another region. Workers there cannot reach
+  /// its lane, so no call waits in a lane without workers.
+  package var hasBypass: Bool {
+    get { queues.hasBypass }
+    set { queues.hasBypass = newValue }
+  }
+
   package var usesLanes: Bool { queues.usesLanes }
 
   /// What holds up the call that has waited longest for a queue.
@@ -308,7 +315,7 @@ package struct CallDispatcher {
 
   package mutating func flush(at now: Instant) {
     for queue in queues.all {
-      let requests = queue.flush(at: now)
+      let requests = queue.flush(recalls: queues.isDeserted(queue), at: now)
       if !requests.isEmpty { queues.effects.append(.send(queue.id, requests)) }
     }
   }

@@ -16,6 +16,8 @@ final class CallerQueue: CustomStringConvertible {
   var hasNamedNearest = false
   /// The configuration on the present stream.
   private(set) var config: QueueConfig?
+  /// The number of healthy workers, by the last word on the present stream.
+  private(set) var workers: UInt32?
   private var isClosedLane = false
   /// Why the host cannot seal to the queue's key.
   var keyProblem: String?
@@ -116,6 +118,7 @@ final class CallerQueue: CustomStringConvertible {
   private func disconnect() {
     engine.receiveClosed()
     config = nil
+    workers = nil
     keyProblem = nil
     hasNamedNearest = false
   }
@@ -125,6 +128,7 @@ final class CallerQueue: CustomStringConvertible {
     heardAt = now
     silentSince = nil
     if isLane { fences.receive(response, at: now) }
+    if response.kind == .config || response.kind == .renewed { workers = response.workers }
     guard response.kind == .config else { return }
     config = response.config ?? QueueConfig()
     isClosedLane = isLane && response.lanesClosed
@@ -141,14 +145,19 @@ final class CallerQueue: CustomStringConvertible {
     engine.ping()
   }
 
-  /// Returns the requests to send.
-  func flush(at now: Instant) -> [QueueRequest] {
+  /// Returns the requests to send. `recalls`: renewals ask the lane to return the waiting calls.
+  func flush(recalls: Bool, at now: Instant) -> [QueueRequest] {
     engine.flush(at: now)
     var requests = takeRequests()
     // The upload lease would delay a move by minutes, so it ends with the upload.
     if isLane, config != nil, !calls.isEmpty, fences.isUrgent(at: now) || engine.hasSpareLease {
       engine.ping()
       requests += takeRequests()
+    }
+    if recalls {
+      for index in requests.indices where requests[index].kind == .renew {
+        requests[index].recalls = true
+      }
     }
     if requests.contains(where: { $0.tag != 0 }) { sentAt = now }
     if silentSince == nil, requests.contains(where: { $0.kind == .renew || $0.kind == .submit }) {

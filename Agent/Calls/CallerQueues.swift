@@ -4,6 +4,8 @@ import ChannelMessages
 /// The queues of one skill that a caller uses. It chooses among them, and opens and closes their streams on demand.
 struct CallerQueues {
   var effects: [CallDispatcher.Effect] = []
+  /// As in `CallDispatcher`.
+  var hasBypass = false
   /// The main queue, then at most one lane for each region.
   private(set) var all: [CallerQueue]
   /// The region of the caller's lane, by the latest word of its own node.
@@ -32,6 +34,9 @@ struct CallerQueues {
 
   // MARK: the choice
 
+  /// Whether this is a lane that has no worker, and that those of other regions cannot reach.
+  func isDeserted(_ queue: CallerQueue) -> Bool { hasBypass && queue.isLane && queue.workers == 0 }
+
   /// The regions of the queues that a call prefers, in order. nil stands for a parent's main queue.
   private func preferences(of call: RoutedCall) -> [String?] {
     var lanes: [String?] = []
@@ -49,6 +54,10 @@ struct CallerQueues {
       if queue.refusedAt != nil { continue }
       if queue.isSilent(at: now) {
         isInOutage = true
+      } else if isDeserted(queue) {
+        isInOutage = true
+        // Only the answer to a renewal tells of a new worker.
+        queue.isAwaited = true
       } else if queue.acceptsCalls {
         return queue
       } else if queue.config == nil {

@@ -11,8 +11,8 @@ package enum AccessLimits {
   /// The time until WebSocket is tried beside a silent HTTP/2. A way that has worked before is probably only busy.
   static let fallbackDelay = Interval.milliseconds(500)
   static let provenFallbackDelay = Interval.seconds(2)
-  /// The pause before a failed attempt is repeated, while its race waits for silent ones.
-  static let attemptPause = Interval.milliseconds(500)
+  /// The pause before a failed attempt is repeated, while its race waits for silent ones. It grows with each failure.
+  static let attemptPauses = Interval.milliseconds(500)...Interval.seconds(2)
   /// How long a doubtful way waits for a better one.
   static let doubtWait = Interval.seconds(3)
   /// The pauses between the attempts to leave WebSocket for HTTP/2.
@@ -75,6 +75,29 @@ package enum AccessLimits {
   static let fartherAfter = Interval.seconds(10)
   /// While other near nodes are silent too, only this alarm moves an agent farther away. It comes 6 s after the first.
   static let alarmsBeforeFarther = 3
+
+  /// After this many recent alarms, each further one doubles the heartbeats' grace, up to 16 times. One is forgiven in each period.
+  static let freeAlarms = 2
+  static let graceDoublings = 4
+  static let alarmPeriod = Interval.seconds(30)
+  /// The pauses between the searches for a nearer node that is down. One that has never answered gets up to `fullSurveyPause`.
+  static let searchPauses = Interval.seconds(2)...Interval.seconds(5)
+  /// An agent returns to a nearer node once that has served for so long. The time doubles, up to `betterFor`, with each return
+  /// that follows another within `flapMemory`.
+  static let returnAfter = Interval.seconds(3)
+  static let flapMemory = Interval.minutes(2)
+
+  // MARK: the bypass
+
+  /// The pauses between the searches for a node with a quorum. They start anew after `flapMemory` without a search.
+  static let bypassPauses = Interval.seconds(1)...Interval.seconds(16)
+  /// The time in which that node must confirm its quorum. It grows with those pauses, as the node may only be slow.
+  static let bypassTimeout = Interval.seconds(3)
+  /// A bypass ends when the agent's own node has had its quorum for so long, in which that node learns the new owners.
+  static let bypassLinger = Interval.seconds(3)
+  /// The open questions about names, and the time that each name adds to the pause between two rounds of them.
+  static let nameQuestions = 16
+  static let namePause = Interval.milliseconds(20)
 
   // MARK: the token API
 

@@ -20,6 +20,11 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private var locator: RelayLocator
   /// nil until the first call knows the relay's ports.
   private var selector: NodeSelector?
+  private let router: NameRouter
+  /// Set from the first token on.
+  private var tenantWatch: Cancellation?
+  /// The token API and unary requests use the bypass.
+  private var isTenantBypassed = false
   /// The retries that a move brings forward.
   private let retries = Waiters<Void>()
   private let closing = Waiters<Void>()
@@ -34,6 +39,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     self.peer = peer
     self.loop = loop
     self.network = network
+    router = NameRouter(on: loop)
     let first = (settings.relays + settings.apis).first.flatMap { try? ServiceAddress($0) }
     monitor = ConnectionMonitor(address: first?.origin ?? peer ?? "", log: settings.log, on: loop)
     api = TokenCalls(ApiClient(apis, settings, monitor, on: loop), settings)
@@ -46,6 +52,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
 
   func close() {
     closing.resume(with: ())
+    router.close()
     locator.close()
     selector.take()?.close()
     api.close()
@@ -136,9 +143,9 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     selector = made
     made.onMove = { [self] in receiveMove() }
     made.onTarget = { [self] target in
-      if let place = target.api { api.client.follow(place) }
-      registry = (target.registry, registry.version + 1)
+      if !isTenantBypassed { follow(target) }
     }
+    made.bypass.onChange = { [self] in receiveBypassChange() }
     guard seeksNearest else { return made }
     var mayWarn = peer == nil && relays.count == 1
     locator.watch { [monitor] list in
@@ -156,12 +163,69 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     loop.soon { [retries] in retries.resume(with: ()) }
   }
 
+  private func follow(_ target: RelayTarget) {
+    if let place = target.api { api.client.follow(place) }
+    registry = (target.registry, registry.version + 1)
+  }
+
+  // MARK: the bypass
+
+  package var hasBypass: Bool { selector?.bypass.node != nil }
+
+  package func watchRoute(of name: String, usesBypass: Bool, _ onChange: @escaping (Bool) -> Void)
+    -> Cancellation
+  {
+    router.watch(name, usesBypass: usesBypass, onChange)
+  }
+
+  private func receiveBypassChange() {
+    receiveMove()
+    guard let own = selector?.way else { return router.stop() }
+    guard let other = selector?.bypass.node?.way else {
+      monitor.inform("the agent uses only \(own.address)")
+      return router.stop()
+    }
+    monitor.warn("\(own.address) has no quorum, so the agent also uses \(other.address)")
+    router.start { HealthCheck.askIsCutOff(from: $0, on: own, $1) }
+  }
+
+  private func watchTenant(in token: String) {
+    guard tenantWatch == nil, let tenant = try? RelayClaims.read(token).get().org else { return }
+    tenantWatch = router.watch(tenant) { [self] usesBypass in
+      isTenantBypassed = usesBypass
+      if let target = usesBypass ? selector?.bypass.node?.target : selector?.presentTarget {
+        follow(target)
+      }
+    }
+  }
+
+  /// Like `reachNode`, but gives the bypass if the agent's own node is cut off from the channel.
+  package func reachNode(ofChannel name: String, _ done: @escaping ResultCallback<ReachedNode>)
+    -> Cancellation
+  {
+    let steps = Steps(done)
+    steps.current = reachNode(
+      steps.then { [self] own in
+        guard hasBypass else { return steps.finish(.success(own)) }
+        steps.current = HealthCheck.askIsCutOff(from: name, on: own.way) { isCutOff in
+          steps.finish(.success(isCutOff == true ? own.bypass ?? own : own))
+        }
+      })
+    return steps.cancellation
+  }
+
   // MARK: reaching a node
 
-  package func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void) {
+  package func reach(
+    usingBypass: Bool, _ done: @escaping (Result<any NodeAccess, AgentError>) -> Void
+  ) {
+    func choose(beside own: ReachedNode) -> Result<ReachedNode, AgentError> {
+      guard usingBypass else { return checkSessions(at: own) }
+      return own.bypass.map { .success($0) } ?? .failure(.noQuorum)
+    }
     monitor.receiveAttempt()
     _ = reachNode { [self] result in
-      switch result.flatMap(checkSessions) {
+      switch result.flatMap(choose) {
       case .success(let node): done(.success(node))
       case .failure(var error):
         if error.isMisconfigured, error.reason == .httpPort {
@@ -182,6 +246,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   package func reachNode(_ done: @escaping ResultCallback<ReachedNode>) -> Cancellation {
     let steps = Steps(done)
     func find(bearing token: String?) {
+      if let token { watchTenant(in: token) }
       steps.current = select(
         steps.then { [self] selector in
           selector.metadata = SignIn.metadata(bearing: token)
@@ -216,7 +281,8 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   ) -> Cancellation {
     let steps = Steps(done)
     steps.current = reachNode(
-      steps.then { [loop] node in
+      steps.then { [self] own in
+        let node: ReachedNode = isTenantBypassed ? own.bypass ?? own : own
         steps.current = FirstAnswer.ask(
           path, frame, metadata: node.metadata + metadata, on: node.way, within: node.answerTimeout,
           of: loop
@@ -249,7 +315,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     if let node, let way = selector?.way, way.address != node.address { return loop.soon(work) }
     let steps = Steps<Void> { _ in work() }
     let move = retries.add { steps.finish(.success(())) }
-    let timer = loop.schedule(after: pause.scaled(by: 0.5 + loop.randomFraction() / 2)) {
+    let timer = loop.schedule(after: loop.jittered(pause)) {
       steps.finish(.success(()))
     }
     steps.current = Cancellation {

@@ -74,6 +74,8 @@ package final class ConnectionMonitor: Sendable {
   var hasFallenBack: Bool { state.withLock { $0.hasFallenBack } }
   var hasConnected: Bool { state.withLock { $0.hasConnected } }
 
+  func inform(_ text: String) { log?(AgentEvent(level: .info, text: text)) }
+
   package func warn(_ text: String) { log?(AgentEvent(level: .warning, text: text)) }
 
   /// Adds the address and the last cause to a timeout; other errors stay as they are.

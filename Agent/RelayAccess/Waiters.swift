@@ -61,6 +61,9 @@ extension Cancellation {
 }
 
 extension HostLoop {
+  /// Returns half to all of the pause, so that agents that have failed together do not retry together.
+  func jittered(_ pause: Interval) -> Interval { pause.scaled(by: 0.5 + randomFraction() / 2) }
+
   /// Runs the work once the present callback has returned.
   @discardableResult
   package func soon(_ work: @escaping () -> Void) -> Cancellation {

@@ -16,10 +16,14 @@ struct CallerLeases {
     fileprivate var silentMilliseconds: Int64 = 0
     fileprivate var hasLapsed = false
     /// Its open calls.
-    fileprivate var calls: Set<Call> = []
+    fileprivate(set) var calls: Set<Call> = []
     /// In a lane: those of them that wait for a newer fence.
     var parked: Set<Call> = []
     var fence = CallerFence()
+    /// In a lane: the last renewal has asked for the waiting calls, and has found no healthy worker.
+    var recalls = false
+    /// Its calls are not searched for that again before this time.
+    var nextRecall: Instant = .zero
 
     fileprivate init(id: UInt64) { self.id = id }
 

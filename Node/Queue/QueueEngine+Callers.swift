@@ -36,12 +36,13 @@ extension QueueEngine {
     let lease = clients[id]!.lease
     lease?.renew()
     switch message {
-    case .renew(let stamp, let milliseconds, let unsent, let fence):
+    case .renew(let stamp, let milliseconds, let unsent, let fence, let recalls):
       lease?.renew(milliseconds: milliseconds)
       receive(fence, from: id, at: now)
       if !exists, !isLane, !unsent.isEmpty {
         history.unsent.receive(unsent, from: caller, at: now.monotonic)
       }
+      if isLane, let lease { recallCalls(of: lease, isAsked: recalls, at: now) }
       sendRenewed(stamp, to: id, at: now)
     case .credit(let bytes): addCredit(bytes, of: id)
     case .submit(let request, let fence):

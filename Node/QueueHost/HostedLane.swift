@@ -13,6 +13,7 @@ final class HostedLane {
   private var follower: LaneFollower?
   /// Set while the ring does not allow this lane.
   private var drain: LaneDrain?
+  private var nextDistanceUpdate: Instant = .zero
   private var name: QueueName { queue.record.name }
   private var now: Now { shard.loop.now }
 
@@ -73,6 +74,13 @@ final class HostedLane {
     }
     host.erase(queue, .noLane(name))
     return false
+  }
+
+  /// Gives the engine the round trips that membership publishes each second. Requests cause this, so an idle lane needs no timer.
+  func followDistances() {
+    guard now.monotonic >= nextDistanceUpdate else { return }
+    nextDistanceUpdate = now.monotonic + .seconds(1)
+    queue.engine.updateDistances(by: shard.roundTrip(toRegion:))
   }
 
   func followMainQueue() {

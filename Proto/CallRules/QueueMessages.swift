@@ -34,7 +34,8 @@ package struct WorkerOpening {
 
 package enum CallerMessage {
   /// `unsent`: the ids of the calls that wait for the skill's first worker.
-  case renew(stamp: UInt64, leaseMilliseconds: UInt64?, unsent: [[UInt8]], fence: QueueFence?)
+  case renew(
+    stamp: UInt64, leaseMilliseconds: UInt64?, unsent: [[UInt8]], fence: QueueFence?, recalls: Bool)
   case credit(bytes: Int)
   case submit(Submission, fence: QueueFence?)
   /// `tag`: of the caller's submission or question.

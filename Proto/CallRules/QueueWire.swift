@@ -56,7 +56,7 @@ extension CallerMessage {
     case .renew:
       self = .renew(
         stamp: request.stamp, leaseMilliseconds: request.callerLease, unsent: request.unsent,
-        fence: request.fence)
+        fence: request.fence, recalls: request.recalls)
     case .credit: self = .credit(bytes: request.credit)
     case .submit: self = .submit(try Submission(request), fence: request.fence)
     default: self = .call(id: request.id, tag: request.tag, try CallAction(request))

@@ -263,6 +263,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     warnOfWaiting()
     let unsent = dispatcher.unsent.compactMap { calls[$0].flatMap(id(of:)) }
     dispatcher.report(unsent: unsent)
+    dispatcher.hasBypass = streams.contains { $0.stream.hasBypass }
     dispatcher.receiveTick(at: now)
     wake()
   }
@@ -309,7 +310,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     switch effect {
     case .open(let id, let name):
       let stream = QueueStream(
-        hub.context.sessions, at: skill.cluster, isLane: name.lane != nil, warn: hub.warnOfOwner)
+        hub.context.sessions, at: skill.cluster, to: name, warn: hub.warnOfOwner)
       streams.append(CallerStream(id, isLane: name.lane != nil, stream, of: self))
     case .close(let id):
       stream(id)?.stream.close()

@@ -39,6 +39,12 @@ final class ClusterSession: @unchecked Sendable {
   }
 
   let cluster: any ClusterAccess
+  /// The session leads to the agent's bypass, and not to its own node.
+  let isBypass: Bool
+  /// The session for the queues that this one's node is cut off from.
+  private(set) lazy var bypass = ClusterSession(cluster, isBypass: true, on: loop)
+  /// The last lane that the node has named in a NEAREST.
+  var lane: String?
   private let loop: any HostLoop
   private var phase = Phase.unused
   private var urgent: [any LineUser] = []
@@ -50,7 +56,8 @@ final class ClusterSession: @unchecked Sendable {
   private var doubtsFrom = Instant.zero
   private var doubtPause = ClusterSession.doubtPauses.lowerBound
 
-  init(_ cluster: any ClusterAccess, on loop: any HostLoop) {
+  init(_ cluster: any ClusterAccess, isBypass: Bool = false, on loop: any HostLoop) {
+    self.isBypass = isBypass
     self.cluster = cluster
     self.loop = loop
     cluster.whenClosed { [self] in _ = leave() + takeWaiting() }
@@ -73,12 +80,14 @@ final class ClusterSession: @unchecked Sendable {
   }
 
   private func takeWaiting() -> [any LineUser] {
-    (exchange(&urgent, with: []) + exchange(&patient, with: Fifo())).filter { !$0.isClosed }
+    (exchange(&urgent, with: []) + exchange(&patient, with: Fifo())).filter {
+      $0.awaitsLine(of: self)
+    }
   }
 
   private func reach() {
     phase = .reaching
-    cluster.reach { [self] result in
+    cluster.reach(usingBypass: isBypass) { [self] result in
       switch result {
       case .success(let node): open(to: node)
       case .failure(let error): fail(error, isFinal: error.barsAccess(toPeer: cluster.peer != nil))
@@ -100,9 +109,9 @@ final class ClusterSession: @unchecked Sendable {
       interrupt(AgentError(.transport, "unavailable", "the agent has new rights"), isFinal: false)
       return reach()
     }
-    for user in exchange(&urgent, with: []) where !user.isClosed { session.attach(user) }
+    for user in exchange(&urgent, with: []) where user.awaitsLine(of: self) { session.attach(user) }
     while linesLeft > 0, let user = patient.pop() {
-      if !user.isClosed { session.attach(user) }
+      if user.awaitsLine(of: self) { session.attach(user) }
       linesLeft -= 1
       // The heartbeat leaves behind this round's requests, and its answer begins the next round.
       if linesLeft == 0 { session.ping() }
@@ -126,7 +135,9 @@ final class ClusterSession: @unchecked Sendable {
       _ = leave()
       retries = Retries()
       node.noteAnswer()
-      for user in takeWaiting() { user.receive(SingleLine(to: node, for: user)) }
+      for user in takeWaiting() where user.awaitsLine(of: self) {
+        user.receive(SingleLine(to: node, for: user))
+      }
     case .ended(let end, let wasAnswered):
       let error = end.error
       if error.kind == .transport, end.code == nil || !wasAnswered {
@@ -145,7 +156,7 @@ final class ClusterSession: @unchecked Sendable {
     }
     doubtsFrom = loop.now.monotonic + doubtPause
     node.noteFault(isSilent: false)
-    cluster.reach { [self] result in
+    cluster.reach(usingBypass: isBypass) { [self] result in
       guard case .success(let other) = result, other.address != node.address,
         case .open(let session) = phase, session.node === node
       else { return }
@@ -169,7 +180,7 @@ final class ClusterSession: @unchecked Sendable {
     phase = .reaching
     for user in users {
       user.receiveOutage(error, isFinal: isFinal)
-      if !user.isClosed { enqueue(user) }
+      if user.awaitsLine(of: self) { enqueue(user) }
     }
   }
 
@@ -183,6 +194,6 @@ final class ClusterSession: @unchecked Sendable {
       return
     }
     if isRepeated || error.kind == .auth { cluster.noteFailure(error) }
-    _ = cluster.retry(after: retries.nextPause(), failedAt: node, reach)
+    _ = cluster.retry(after: retries.nextSessionPause(), failedAt: isBypass ? nil : node, reach)
   }
 }

@@ -17,7 +17,8 @@ protocol QueueLine: AnyObject {
 
 /// A stream that asks a session for a line, and gets the line's responses.
 protocol LineUser: RpcReceiver {
-  var isClosed: Bool { get }
+  /// False: the user has closed, has a line, or has gone to another session.
+  func awaitsLine(of session: ClusterSession) -> Bool
   /// Calls wait for the line, so it comes before those of idle skills.
   var isUrgent: Bool { get }
   /// The longest pause between the session's heartbeats.

@@ -22,12 +22,14 @@ final class QueueStream: LineUser {
   private(set) var isNodeSilent = false
   private let sessions: ClusterSessions
   private let cluster: String?
-  private let isLane: Bool
+  private let name: QueueName
   private let warn: (String) -> Void
   /// nil: the stream is closed.
   private var end: (any QueueEnd)?
-  /// nil until `cluster` is known to be a peer or the agent's own.
-  private var session: ClusterSession?
+  /// The session at the agent's own node; nil until `cluster` is known to be a peer or the agent's own.
+  private var home: ClusterSession?
+  private var usesBypass = false
+  private var routeWatch: Cancellation?
   private var line: (any QueueLine)?
   private var retries = Retries()
   private var capacity = CapacityBackoff()
@@ -43,15 +45,17 @@ final class QueueStream: LineUser {
   private var isOwnerDown = false
   /// The time at which the owner's absence is logged; nil: the owner answers.
   private var warnsAt: Instant?
+  private var session: ClusterSession? { usesBypass ? home?.bypass : home }
+  private var isLane: Bool { name.lane != nil }
   private var now: Instant { sessions.loop.now.monotonic }
 
   init(
-    _ sessions: ClusterSessions, at cluster: String? = nil, isLane: Bool,
+    _ sessions: ClusterSessions, at cluster: String? = nil, to name: QueueName,
     heartbeat: Interval = NodeSession.longestHeartbeat, warn: @escaping (String) -> Void
   ) {
     self.sessions = sessions
     self.cluster = cluster
-    self.isLane = isLane
+    self.name = name
     self.heartbeat = heartbeat
     self.warn = warn
   }
@@ -59,6 +63,7 @@ final class QueueStream: LineUser {
   /// The cluster at which the agent is a guest. Valid from `receiveOpened` on.
   var peer: String? { session?.cluster.peer }
   var lastError: AgentError? { retries.lastError ?? (line == nil ? session?.cluster.outage : nil) }
+  var hasBypass: Bool { home?.cluster.hasBypass == true }
   var isClosed: Bool { end == nil }
   var isUrgent: Bool { end?.hasCalls == true }
   var needsTicks: Bool { silence.since != nil }
@@ -80,7 +85,10 @@ final class QueueStream: LineUser {
     sessions.find(cluster) { [self] found in
       switch found {
       case .success(let known):
-        session = known
+        if isClosed { return }
+        home = known
+        routeWatch = known.cluster.watchRoute(
+          of: ChannelName(logOf: name).description, usesBypass: false, changeRoute)
         connect()
       case .failure(let error):
         receiveOutage(error, isFinal: error.barsAccess(toPeer: true))
@@ -88,6 +96,19 @@ final class QueueStream: LineUser {
         nextAttempt = sessions.loop.schedule(after: retries.nextPause(), connect)
       }
     }
+  }
+
+  private func changeRoute(usesBypass: Bool) {
+    self.usesBypass = usesBypass
+    nextAttempt.take()?.cancel()
+    retries.resetPause()
+    if let line {
+      line.cancel()
+      forgetLine()
+      end?.receiveClosed(
+        AgentError(.transport, "unavailable", "the stream moves to another node"), isFinal: false)
+    }
+    connect()
   }
 
   func send(_ requests: [QueueRequest]) {
@@ -122,6 +143,7 @@ final class QueueStream: LineUser {
 
   func close() {
     end = nil
+    routeWatch.take()?.cancel()
     nextAttempt.take()?.cancel()
     line.take()?.cancel()
   }
@@ -136,6 +158,10 @@ final class QueueStream: LineUser {
   }
 
   // MARK: the session
+
+  func awaitsLine(of session: ClusterSession) -> Bool {
+    !isClosed && line == nil && session === self.session
+  }
 
   func receive(_ line: any QueueLine) {
     self.line = line
@@ -160,16 +186,25 @@ final class QueueStream: LineUser {
   // MARK: the line
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer) {
-    guard let response = try? unsafe QueueResponse(decoding: bytes),
+    guard var response = try? unsafe QueueResponse(decoding: bytes),
       response.config?.isOversized != true
     else { return }
     switch response.kind {
     case .unspecified: receiveNodeHeartbeat()
     // NEAREST comes from the agent's own node, and says nothing of the queue's owner.
-    case .nearest: hasReachedNode = true
+    case .nearest:
+      hasReachedNode = true
+      response.lane = ownLane(named: response.lane)
     default: noteOwnerAnswer(isRenewal: response.kind == .renewed)
     }
     end?.receive(response)
+  }
+
+  /// The agent keeps the lane of its own node, whichever one a bypass names.
+  private func ownLane(named lane: String) -> String {
+    if lane.isEmpty { return lane }
+    if !usesBypass { home?.lane = lane }
+    return home?.lane ?? lane
   }
 
   private func noteOwnerAnswer(isRenewal: Bool) {
@@ -232,7 +267,7 @@ final class QueueStream: LineUser {
     if error.concernsToken { node?.dropToken() }
     if isRepeated && !isBeyondNode || error.kind == .auth { cluster.noteFailure(error) }
     // A refusal renews the token, whose successor may have the missing right.
-    if error.kind == .auth { cluster.reach { _ in } }
+    if error.kind == .auth { cluster.reach(usingBypass: false) { _ in } }
     let pause: Interval =
       error.isLackOfCapacity ? capacity.nextPause(isUrgent: isUrgent, at: now) : retries.nextPause()
     // The session may stay at a node that the agent has left, so that is no reason to skip the pause.

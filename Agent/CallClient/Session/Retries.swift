@@ -4,6 +4,8 @@ import Base
 /// The failures in a row of a session or a line, and the pause before its next attempt.
 struct Retries {
   private static let pauses: ClosedRange<Int64> = 20...1_000
+  /// A session's attempt may cost a handshake. After so many, which outlast a lease, its pauses grow up to four times as long.
+  private static let promptSessions = 30
   private static let finalCodes = [
     "forbidden", "bad_request", "too_large", "unimplemented", "quota_exceeded", "damaged",
   ]
@@ -11,6 +13,7 @@ struct Retries {
   /// Why the last attempt has failed; nil once the relay answers.
   var lastError: AgentError?
   private var milliseconds = Retries.pauses.lowerBound
+  private var sessions = 0
 
   /// Whether another attempt would get this refusal too. A token may have expired, so only its second refusal is final.
   func isFinal(_ error: AgentError) -> Bool {
@@ -19,6 +22,11 @@ struct Retries {
 
   mutating func nextPause() -> Interval {
     .milliseconds(exchange(&milliseconds, with: min(2 * milliseconds, Self.pauses.upperBound)))
+  }
+
+  mutating func nextSessionPause() -> Interval {
+    sessions = min(sessions + 1, 4 * Self.promptSessions)
+    return nextPause().scaled(by: max(Double(sessions) / Double(Self.promptSessions), 1))
   }
 
   mutating func resetPause() { milliseconds = Self.pauses.lowerBound }

@@ -80,7 +80,7 @@ final class SkillWorker: HubMember, QueueEnd {
       slots: options.concurrency, label: label)
     main = QueueLeases(queues.main, options, admission, in: hub)
     stream = QueueStream(
-      hub.context.sessions, isLane: false, heartbeat: queues.heartbeatPause, warn: hub.warnOfOwner)
+      hub.context.sessions, to: queue, heartbeat: queues.heartbeatPause, warn: hub.warnOfOwner)
     stream.open(for: self)
   }
 
@@ -330,7 +330,8 @@ final class SkillWorker: HubMember, QueueEnd {
     case .attach(let served):
       let leases = QueueLeases(served, options, admission, in: hub)
       let stream = QueueStream(
-        hub.context.sessions, isLane: true, heartbeat: queues.heartbeatPause, warn: hub.warnOfOwner)
+        hub.context.sessions, to: served.name, heartbeat: queues.heartbeatPause,
+        warn: hub.warnOfOwner)
       lanes.append(WorkerLane(leases, of: self, stream))
     case .detach(let served):
       guard let index = lanes.firstIndex(where: { $0.leases.queue === served }),

@@ -6,6 +6,8 @@ internal import GrpcMessages
 
 /// The probes of a node. They have no deadline of their own.
 enum HealthCheck {
+  private static let quorumService: String = "posthouse.quorum"
+
   /// Calls `grpc.health.v1.Health/Check`, without a credential.
   @discardableResult
   static func run(
@@ -31,10 +33,34 @@ enum HealthCheck {
     }
   }
 
-  /// Tells `done` what the node says of itself.
-  static func askFitness(on way: Way, _ done: @escaping (NodeFitness) -> Void) {
-    _ = ask("posthouse.entry", on: way) { answer, _ in
-      done(answer == .serving ? .sound : answer == .notServing ? .isolated : .unknown)
+  /// Tells `done` what the node says of itself; nil: it has not answered.
+  static func askFitness(on way: Way, _ done: @escaping (NodeFitness?) -> Void) {
+    func followUp(with service: String, ifServing fitness: NodeFitness) {
+      _ = ask(service, on: way) { answer, _ in
+        done(answer.map { $0 == .serving ? fitness : $0 == .notServing ? .isolated : .unknown })
+      }
+    }
+    _ = ask(quorumService, on: way) { answer, end in
+      if answer == .notServing { return followUp(with: "posthouse.lanes", ifServing: .regional) }
+      // A node of 0.3.0 has only one judgement.
+      if end.status == .notFound { return followUp(with: "posthouse.entry", ifServing: .sound) }
+      done(answer.map { $0 == .serving ? .sound : .unknown })
+    }
+  }
+
+  /// Passes if the node says that it has a quorum.
+  static func tryQuorum(on way: Way, _ done: @escaping (ProbeVerdict) -> Void) -> Cancellation {
+    ask(quorumService, on: way) { answer, _ in
+      done(answer == .serving ? .passed : .failed(.noQuorum))
+    }
+  }
+
+  /// Asks a node without a quorum whether it is cut off from a channel, a queue's log or a tenant; nil: it does not say.
+  static func askIsCutOff(from name: String, on way: Way, _ done: @escaping (Bool?) -> Void)
+    -> Cancellation
+  {
+    ask(quorumService + "/" + name, on: way) { answer, _ in
+      done(answer == .serving ? false : answer == .notServing ? true : nil)
     }
   }
 
@@ -60,6 +86,11 @@ enum HealthCheck {
       done(message.flatMap { try? HealthCheckResponse(decoding: $0) }?.status, end)
     }
   }
+}
+
+extension AgentError {
+  static let noQuorum = AgentError(
+    .transport, "unavailable", "the agent reaches no node that has a quorum")
 }
 
 extension RpcEnd {

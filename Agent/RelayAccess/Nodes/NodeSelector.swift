@@ -7,6 +7,7 @@ internal import Base
 /// races only choose the carrier. Any other agent races its addresses again after each failure.
 final class NodeSelector {
   let policy: RelayPolicy
+  let bypass: Bypass
   /// Hears of the node in use after each move and each list, so that sign-in and the registry can follow.
   var onTarget: ((RelayTarget) -> Void)?
   var onMove: (() -> Void)?
@@ -19,13 +20,15 @@ final class NodeSelector {
   /// nil: the named addresses are an order of preference, or the selector is closed.
   private var choice: RelayChoice?
   private var targets: [RelayTarget]
-  /// The last winner; nil before the first.
+  /// The last winner; nil before the first, and after `close`.
   private(set) var way: Way?
   /// A stream has had no answer, so a health check does not prove a way.
   private var triesStreams = false
   private var survey: NodeSurvey?
   private var heartbeat = Cancellation()
   private var timer = Cancellation()
+  /// The next question for the fitness of a node, if there is no `choice` that asks.
+  private var fitnessTimer = Cancellation()
 
   init(
     _ policy: RelayPolicy, seeksNearest: Bool, leads: [String], _ monitor: ConnectionMonitor,
@@ -36,10 +39,14 @@ final class NodeSelector {
     self.monitor = monitor
     self.loop = loop
     targets = named
-    choice = seeksNearest ? RelayChoice(named: named.map { $0.route }) : nil
+    bypass = Bypass(on: loop)
+    choice =
+      seeksNearest
+      ? RelayChoice(named: named.map { $0.route }, pace: 1 - loop.randomFraction() / 4) : nil
     finder = WayFinder(
       named.map { policy.entrance(to: $0, of: named.count) }, keepsOrder: !seeksNearest, on: loop)
     finder.leads = leads
+    bypass.candidates = { [self] in bypassCandidates() }
     finder.probe = { [self] in probe($0, $1) }
     finder.onWin = { [self] in receiveWinner($0, replacing: $1) }
     finder.onSilence = { [self] in monitor.receiveFailure(finder.entrances[0].ways[0].silence) }
@@ -54,6 +61,9 @@ final class NodeSelector {
     timer.cancelAndClear()
     heartbeat.cancelAndClear()
     survey.take()?.close()
+    fitnessTimer.cancelAndClear()
+    way = nil
+    bypass.close()
     finder.close(error)
   }
 
@@ -135,6 +145,8 @@ final class NodeSelector {
     monitor.receiveWay(
       winner, isFallback: finder.entrance(of: winner)?.ways[0].carrier != winner.carrier)
     if before === winner { return }
+    bypass.stop()
+    scheduleFitnessCheck(after: .seconds(0))
     replaced?.disconnect()
     // Calls follow to a better carrier, and away from one that buffers them. Other calls may still end well where they are.
     if finder.entrance(of: winner)?.has(before) == true, winner.carrier == .http2 || triesStreams {
@@ -149,6 +161,41 @@ final class NodeSelector {
     if before != nil { choice?.restartHeartbeats(at: now) }
     advanceSoon()
     onMove?()
+  }
+
+  // MARK: the bypass
+
+  /// The node in use.
+  var presentTarget: RelayTarget? {
+    guard let route = choice?.current else {
+      return targets.first { $0.place.address == finder.entrance(of: way)?.place.address }
+    }
+    return target(route)
+  }
+
+  private func bypassCandidates() -> [Bypass.Candidate] {
+    func distance(_ target: RelayTarget) -> Interval {
+      choice?.roundTrip(of: target.route) ?? AccessLimits.longestSurvey
+    }
+    let own: String? = presentTarget?.route.relay
+    let others = targets.filter { $0.route.relay != own && $0.route.quic == nil }
+    var policy: RelayPolicy = policy
+    // The proxy that has made the agent fall back may pass health checks over HTTP/2, and no streams.
+    if way?.carrier == .websocket, triesStreams { policy.carriers = .websocket }
+    return others.sorted { distance($0) < distance($1) }.map {
+      ($0, policy.entrance(to: $0, of: targets.count, mayFallBack: mayFallBack(to: $0)))
+    }
+  }
+
+  /// An agent does not give up HTTP/2 for a listed node.
+  private func mayFallBack(to target: RelayTarget) -> Bool {
+    target.route.isNamed || way?.carrier == .websocket
+  }
+
+  private func scheduleFitnessCheck(after pause: Interval) {
+    guard choice == nil, targets.count > 1 else { return }
+    fitnessTimer.cancelAndClear()
+    fitnessTimer = loop.schedule(after: pause) { [self] in if let way { askFitness(on: way) } }
   }
 
   // MARK: the effects of the choice
@@ -194,12 +241,19 @@ final class NodeSelector {
 
   private func askFitness() {
     _ = finder.find { [self] result in
-      guard case .success(let asked) = result else { return }
-      HealthCheck.askFitness(on: asked) { [self] fitness in
-        guard asked === way, let route = choice?.current else { return }
-        choice?.receiveFitness(fitness, of: route, at: now)
-        advanceSoon()
-      }
+      if case .success(let way) = result { askFitness(on: way) }
+    }
+  }
+
+  private func askFitness(on asked: Way) {
+    HealthCheck.askFitness(on: asked) { [self] answer in
+      guard asked === way else { return }
+      if let answer { bypass.receive(answer) }
+      let fitness: NodeFitness = answer ?? .unknown
+      if let route = choice?.current { choice?.receiveFitness(fitness, of: route, at: now) }
+      scheduleFitnessCheck(
+        after: fitness == .unknown ? AccessLimits.surveyPause : AccessLimits.fitnessPause)
+      advanceSoon()
     }
   }
 
@@ -213,9 +267,8 @@ final class NodeSelector {
       advanceSoon()
     }
     for target in routes.compactMap({ target($0) }) {
-      // An agent does not give up HTTP/2 for a listed node.
-      let mayFallBack = target.route.isNamed || way?.carrier == .websocket
-      let entrance = policy.entrance(to: target, of: targets.count, mayFallBack: mayFallBack)
+      let entrance = policy.entrance(
+        to: target, of: targets.count, mayFallBack: mayFallBack(to: target))
       survey?.measure(target.route, at: entrance)
     }
   }

@@ -23,15 +23,17 @@ final class NodeSurvey {
     finders.append((route, finder))
     finder.probe = { [self] way, done in
       let sent = loop.now.monotonic
-      var fitness = NodeFitness.unknown
-      // The question goes first, so that its answer is known with the first sample.
+      var fitness: NodeFitness?
+      // The question goes first, so that its answer is known before the last sample.
       HealthCheck.askFitness(on: way) { [self] said in
-        fitness = said
-        if way === finder.current { report?(.fitness(said), route) }
+        fitness = said ?? .unknown
+        if way === finder.current { report?(.fitness(said ?? .unknown), route) }
       }
       return HealthCheck.run(on: way, mayBeFiltered: route.isNamed) { [self] verdict in
         // A node that refuses the probe no longer counts as sound.
-        if finder.current == nil { report?(.fitness(fitness), route) }
+        if finder.current == nil, fitness != nil || verdict != .passed {
+          report?(.fitness(fitness ?? .unknown), route)
+        }
         if verdict == .passed { report?(.sample(loop.now.monotonic - sent), route) }
         done(verdict)
       }

@@ -23,6 +23,12 @@ package final class ReachedNode: NodeAccess, @unchecked Sendable {
     metadata = SignIn.metadata(bearing: token)
   }
 
+  /// Returns the node of the agent's bypass, with the same token; nil: there is none.
+  var bypass: ReachedNode? {
+    selector.bypass.node.map { ReachedNode($0.way, token: token, selector, keeper, monitor) }
+  }
+
+  package var isBypass: Bool { way === selector.bypass.node?.way }
   package var address: String { way.address }
   package var hasOutdatedRights: Bool { token.map(keeper.hasOtherRights) ?? false }
 

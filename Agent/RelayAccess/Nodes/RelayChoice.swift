@@ -1,3 +1,4 @@
+internal import AgentBase
 internal import Base
 
 /// Decides which route an agent uses. An engine: the host calls `advance` after each input and at `deadline`.
@@ -19,6 +20,7 @@ struct RelayChoice: Sendable {
   }
 
   private struct Survey {
+    let routes: [RelayRoute]
     var pending: Set<RelayRoute>
     var roundTrips: [RelayRoute: Interval] = [:]
     /// From then on one route that has answered is enough to decide.
@@ -36,6 +38,13 @@ struct RelayChoice: Sendable {
   private var survey: Survey?
   private var nextSurvey = Instant.zero
   private var nextFullSurvey = Instant.zero
+  private var missing = MissingRoutes()
+  /// From then on a routine survey includes the missing routes that have never answered.
+  private var nextSearch = Instant.zero
+  /// The lowest round trip of the route in use since the last full survey.
+  private var baseline: Interval?
+  /// Scales the pauses after failures, so that agents do not retry in step.
+  private let pace: Double
   /// Surveys left in which a better route is taken at once.
   private var openingSurveys = AccessLimits.openingSurveys
   private var hasCompleteList = false
@@ -47,6 +56,7 @@ struct RelayChoice: Sendable {
   /// When all routes are surveyed unless a heartbeat is answered first, and how many such surveys came in a row.
   private var alarm: Instant?
   private var alarms = 0
+  private var grace = HeartbeatGrace()
   /// Times of recent failed calls on the route in use.
   private var failures: [Instant] = []
   /// Routes that passed health checks while calls failed, and the end of their rest.
@@ -56,8 +66,9 @@ struct RelayChoice: Sendable {
   private var nextFitnessCheck = Instant.zero
 
   /// Starts on the first route.
-  init(named: [RelayRoute]) {
+  init(named: [RelayRoute], pace: Double = 1) {
     invariant(!named.isEmpty, "an agent without an address")
+    self.pace = pace
     routes = named
     current = named[0]
   }
@@ -75,6 +86,7 @@ struct RelayChoice: Sendable {
     routes = all
     roundTrips = roundTrips.filter { all.contains($0.key) }
     fitness = fitness.filter { all.contains($0.key) }
+    missing.keepOnly(all)
     guard reopens else { return }
     endSurvey(&effects)
     openingSurveys = AccessLimits.openingSurveys
@@ -84,7 +96,9 @@ struct RelayChoice: Sendable {
   mutating func receiveHeartbeat(isServing: Bool, at now: Instant) {
     guard let sent = heartbeatSent else { return }
     heartbeatSent = nil
-    nextHeartbeat = now + AccessLimits.heartbeatPause
+    // A failed heartbeat has made a connection.
+    let backoff: Double = isServing ? 1 : max(Double(min(alarms, 5)) * pace, 1)
+    nextHeartbeat = now + AccessLimits.heartbeatPause.scaled(by: backoff)
     survey?.hasHeartbeat = isServing
     if isServing {
       fastestHeartbeat = min(fastestHeartbeat ?? now - sent, now - sent)
@@ -129,9 +143,10 @@ struct RelayChoice: Sendable {
 
   mutating func receiveFitness(_ said: NodeFitness, of route: RelayRoute, at now: Instant) {
     let wasIsolated = fitness.updateValue(said, forKey: route) == .isolated
-    if said == .sound || wasIsolated { restsUntil[route] = nil }
-    guard route == current, said == .isolated else { return }
-    nextSurvey = min(nextSurvey, wasIsolated ? now + AccessLimits.surveyWait : now)
+    if said == .sound || said == .regional || wasIsolated { restsUntil[route] = nil }
+    guard route == current else { return }
+    guard said == .isolated else { return missing.remove(route) }
+    if !wasIsolated { nextSurvey = now }
   }
 
   /// Notes a failed call on the route in use. Failures within one second count once.
@@ -161,6 +176,7 @@ struct RelayChoice: Sendable {
     if let ended = survey, let end = surveyEnd, end <= now {
       endSurvey(&effects)
       decide(ended, at: now, &effects)
+      planSearch(after: ended, at: now)
     }
     if deadline == nil { return }
     if let due = alarm, due <= now {
@@ -171,7 +187,7 @@ struct RelayChoice: Sendable {
     if heartbeatSent == nil, nextHeartbeat <= now {
       heartbeatSent = now
       // A heartbeat may have to make the connection first: three round trips with TLS.
-      alarm = alarm ?? now + AccessLimits.heartbeatGrace + currentRoundTrips(3)
+      alarm = alarm ?? now + grace.length(at: now) + currentRoundTrips(3)
       effects.append(.heartbeat)
       if nextFitnessCheck <= now {
         nextFitnessCheck = now + AccessLimits.fitnessPause
@@ -181,7 +197,7 @@ struct RelayChoice: Sendable {
   }
 
   /// Returns the lower of the last two measurements: queues only ever add delay, so a single slow one says little.
-  private func roundTrip(of route: RelayRoute) -> Interval? { roundTrips[route]?.suffix(2).min() }
+  func roundTrip(of route: RelayRoute) -> Interval? { roundTrips[route]?.suffix(2).min() }
 
   private func currentRoundTrips(_ count: Int64) -> Interval {
     Interval(nanoseconds: (roundTrip(of: current)?.nanoseconds ?? 0) * count)
@@ -197,7 +213,8 @@ struct RelayChoice: Sendable {
 
   private mutating func raiseAlarm(at now: Instant, _ effects: inout [Effect]) {
     alarms += 1
-    alarm = now + min(.seconds(Int64(alarms) * 2), AccessLimits.surveyPause)
+    if alarms == 1 { grace.noteAlarm(at: now) }
+    alarm = now + min(.seconds(Int64(alarms) * 2), AccessLimits.surveyPause).scaled(by: pace)
     // The first alarm replaces a survey under way, whose answers may be older than the fault.
     if alarms > 1, survey != nil { return }
     endSurvey(&effects)
@@ -207,25 +224,58 @@ struct RelayChoice: Sendable {
   /// Measures the routes that were better in a recent measurement, and now and then all that could be.
   private mutating func beginRoutineSurvey(at now: Instant, _ effects: inout [Effect]) {
     let isOpening = openingSurveys > 0
-    let isFull = isOpening || nextFullSurvey <= now
+    let own = fastestHeartbeat.take() ?? roundTrip(of: current)
+    // A node that has become slower may no longer be the nearest.
+    let hasSlowed: Bool = own.map { Self.isClearlyFaster(baseline ?? $0, than: $0) } ?? false
+    let isFull = isOpening || nextFullSurvey <= now || hasSlowed
+    baseline = isFull ? own : [baseline, own].compactMap { $0 }.min()
     if isFull { nextFullSurvey = now + AccessLimits.fullSurveyPause }
     nextSurvey = now + (isOpening ? AccessLimits.surveyWait : AccessLimits.surveyPause)
     restsUntil = restsUntil.filter { now < $0.value }
-    let own = fastestHeartbeat ?? roundTrip(of: current)
-    fastestHeartbeat = nil
     let rivals = routes.filter { route in
       if route == current { return false }
       guard let own, isUsable(current) else { return true }
-      guard let hoped = isFull ? Interval(nanoseconds: 0) : roundTrips[route]?.min() else {
-        return false
-      }
-      return Self.prefers(route, hoped, to: current, own)
+      if isFull { return Self.prefers(route, .seconds(0), to: current, own) }
+      let isDue: Bool = roundTrips[route] != nil || missing.contains(route) && nextSearch <= now
+      return isDue && mayBeBetter(route, than: own)
     }
     if rivals.isEmpty {
       betterSince = [:]
       openingSurveys = 0
     } else {
-      beginSurvey([current] + rivals, wait: AccessLimits.surveyWait, at: now, &effects)
+      // A search for missing nodes costs the node in use no handshake.
+      let isSearch: Bool =
+        !isFull && isUsable(current) && roundTrips[current] != nil
+        && rivals.allSatisfy(missing.contains)
+      beginSurvey(
+        isSearch ? rivals : [current] + rivals, wait: AccessLimits.surveyWait, at: now, &effects)
+    }
+  }
+
+  private func mayBeBetter(_ route: RelayRoute, than own: Interval) -> Bool {
+    Self.prefers(route, roundTrips[route]?.min() ?? .seconds(0), to: current, own)
+  }
+
+  /// Notes the routes that could not serve, and brings the next survey forward if a better node may soon be available.
+  private mutating func planSearch(after survey: Survey, at now: Instant) {
+    let own: Interval = roundTrip(of: current) ?? .seconds(0)
+    for route in survey.routes where routes.contains(route) {
+      let serves: Bool =
+        survey.roundTrips[route] != nil && isUsable(route) && fitness[route] != .regional
+      let isAwaited: Bool =
+        route == current
+        ? fitness[route] == .isolated
+        : route.relay != current.relay && mayBeBetter(route, than: own)
+      if !isAwaited { missing.remove(route) } else if !serves { missing.insert(route, at: now) }
+      guard missing.contains(route) else { continue }
+      let pauses: ClosedRange<Interval> = AccessLimits.searchPauses
+      let isKnown: Bool = roundTrips[route] != nil
+      let longest: Interval =
+        serves ? pauses.lowerBound : isKnown ? pauses.upperBound : AccessLimits.fullSurveyPause
+      let due: Instant =
+        now + missing.searchPause(for: route, atMost: longest, at: now).scaled(by: pace)
+      nextSurvey = min(nextSurvey, due)
+      if !isKnown { nextSearch = nextSearch > now ? min(nextSearch, due) : due }
     }
   }
 
@@ -233,7 +283,7 @@ struct RelayChoice: Sendable {
     _ surveyed: [RelayRoute], wait: Interval, at now: Instant, _ effects: inout [Effect]
   ) {
     survey = Survey(
-      pending: Set(surveyed),
+      routes: surveyed, pending: Set(surveyed),
       decidesAt: now + min(max(wait, currentRoundTrips(5)), AccessLimits.longestSurvey),
       expiresAt: now + AccessLimits.longestSurvey)
     effects.append(.beginSurvey(surveyed))
@@ -257,6 +307,7 @@ struct RelayChoice: Sendable {
         AccessLimits.retainedSurveys)
       answering[route] = roundTrip(of: route)
     }
+    if !survey.routes.contains(current) { answering[current] = roundTrip(of: current) }
     let isOpening = openingSurveys > 0
     if isOpening { openingSurveys -= 1 }
     restsUntil = restsUntil.filter { now < $0.value }
@@ -268,7 +319,10 @@ struct RelayChoice: Sendable {
       for (route, roundTrip) in usable where Self.prefers(route, roundTrip, to: current, own) {
         let since = before[route] ?? now
         betterSince[route] = since
-        if isOpening || now - since >= AccessLimits.betterFor { targets[route] = roundTrip }
+        let isBack: Bool = missing.contains(route) && fitness[route] != .regional
+        let wait: Interval =
+          isBack ? missing.returnWait(for: route, at: now) : AccessLimits.betterFor
+        if isOpening || now - since >= wait { targets[route] = roundTrip }
       }
     } else if answering[current] == nil, alarms > 0, !survey.hasHeartbeat {
       targets = (usable.isEmpty ? answering : usable).filter {
@@ -291,6 +345,11 @@ struct RelayChoice: Sendable {
   }
 
   private mutating func switchRoute(to route: RelayRoute, at now: Instant) {
+    // An agent that has started at its nearest node has had no reason to survey it.
+    if let own = baseline.take() ?? fastestHeartbeat, roundTrips[current] == nil {
+      roundTrips[current] = [own]
+    }
+    missing.noteMove(to: route, at: now)
     current = route
     betterSince = [:]
     failures = []
@@ -300,7 +359,8 @@ struct RelayChoice: Sendable {
   /// Whether a farther route, with this round trip, has to wait. A region's nodes can be busy together, as when a cut
   /// heals, and an agent that leaves them pauses its local calls.
   private func awaitsRegion(_ survey: Survey, over time: Interval) -> Bool {
-    guard fitness[current] == .sound, alarms < AccessLimits.alarmsBeforeFarther,
+    guard fitness[current] == .sound || fitness[current] == .regional,
+      alarms < AccessLimits.alarmsBeforeFarther,
       Self.isClearlyFaster(roundTrip(of: current) ?? Interval(nanoseconds: 0), than: time)
     else { return false }
     return survey.pending.contains { route in

@@ -12,9 +12,13 @@ struct RelayRoute: Hashable, Sendable {
 
 /// What a node says of itself (`EntryFitness` at the node).
 enum NodeFitness: Sendable {
-  /// It hears a quorum of its region or of its cluster. Calls that fail there have their cause at other nodes.
+  /// It hears the quorum of the data that spans regions. Calls that fail there have their cause at other nodes.
   case sound
+  /// It hears only a quorum of its region, so it serves lanes and bound tenants. Other data needs a `Bypass`.
+  case regional
   case isolated
   /// The node is of version 0.2.0, its cluster has one region, or it has not answered.
   case unknown
+
+  var lacksQuorum: Bool { self == .regional || self == .isolated }
 }

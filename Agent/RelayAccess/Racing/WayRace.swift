@@ -45,6 +45,7 @@ final class WayRace {
     let row: Int
     let column: Int
     var isStarted = false
+    var pause: Interval = AccessLimits.attemptPauses.lowerBound
     var verdict: ProbeVerdict?
     /// nil unless the probe runs.
     var probe: Cancellation?
@@ -157,7 +158,8 @@ final class WayRace {
     if rows.joined().allSatisfy({ $0.verdict != nil }) { return conclude() }
     if isFirstVerdict, attempt.column == 0 { startNextAddress() }
     // A node that restarts must not wait for the timeout of a silent one.
-    attempt.timer = loop.schedule(after: AccessLimits.attemptPause) { [self] in run(attempt) }
+    attempt.timer = loop.schedule(after: loop.jittered(attempt.pause)) { [self] in run(attempt) }
+    attempt.pause = min(attempt.pause.scaled(by: 1.5), AccessLimits.attemptPauses.upperBound)
     guard attempt.isDoubtful, doubt == nil else { return }
     doubt = loop.schedule(after: AccessLimits.doubtWait) { [self] in
       doubt = nil

@@ -132,7 +132,8 @@ final class ApiExchange<Answer> {
   private func waitOut(_ error: AgentError) {
     failures += 1
     client.noteOutage(error)
-    retry(after: min(.milliseconds(200 * Int64(failures)), AccessLimits.apiPause), or: error)
+    let pause: Interval = min(.milliseconds(200 * Int64(failures)), AccessLimits.apiPause)
+    retry(after: loop.jittered(pause), or: error)
   }
 
   private func retry(after pause: Interval, or error: AgentError) {

@@ -4,22 +4,50 @@ package import NodeCore
 package enum EntryFitness: Sendable {
   /// Failures of calls have their cause at other nodes, so agents stay.
   case sound
+  /// The node can serve its region's lanes and bound tenants, but lacks the quorum of other data. Agents stay, and use a sound
+  /// node for that data.
+  case regional
   /// Agents leave for a node that is not isolated.
   case isolated
   /// Agents judge by their calls.
   case unknown
 
   /// `nodes`: all nodes of the cluster. This one is among them, and is heard.
-  package init(region: String, nodes: [(region: String, isHeard: Bool)]) {
+  package init(region: String, nodes: [(region: String, isHeard: Bool)], hasQuorum: Bool) {
     let heard = nodes.count { $0.isHeard }
     let local = nodes.filter { $0.region == region }
     if region.isEmpty || nodes.allSatisfy({ $0.region == region || $0.region.isEmpty }) {
       self = 2 * heard < nodes.count ? .isolated : .unknown
       return
     }
-    // The only node of a region cannot tell its own isolation from its region's. Its agents can: they reach others, or do not.
-    let hearsRegion = local.count > 1 && 2 * local.count { $0.isHeard } > local.count
-    self = hearsRegion || 2 * heard > nodes.count ? .sound : .isolated
+    let hearsRegion: Bool = 2 * local.count { $0.isHeard } > local.count
+    self = hasQuorum ? .sound : hearsRegion ? .regional : .isolated
+  }
+}
+
+extension RingMap {
+  private static let sampledSlots: UInt64 = 64
+
+  /// Whether these nodes have the quorum of a quarter of the unbound slots, by a sample. A count of nodes would not tell: each
+  /// of three regions has one replica, whatever its size. Either of two equal regions passes, as it has half of the quorums.
+  package func hasQuorum(among heard: Set<NodeID>) -> Bool {
+    // Fibonacci hashing spreads the sample over any periodic layout.
+    let sample: [UInt16] = (0..<Self.sampledSlots)
+      .map { slot(ofHash: $0 &* 0x9E37_79B9_7F4A_7C15) }
+      .filter { regions.regionsOfSlots[$0] == nil }
+    return 4 * sample.count { hasQuorum(of: $0, among: heard) } >= sample.count
+  }
+
+  /// Whether these nodes can commit a write to the slot without a failover.
+  package func canCommit(to slot: UInt16, among heard: Set<NodeID>) -> Bool {
+    heard.contains(owner(of: slot)) && hasQuorum(of: slot, among: heard)
+  }
+
+  private func hasQuorum(of slot: UInt16, among heard: Set<NodeID>) -> Bool {
+    let followers: ArraySlice<NodeID> = followerSlice(of: slot)
+    let votes: Int =
+      followers.count(where: heard.contains) + (heard.contains(owner(of: slot)) ? 1 : 0)
+    return 2 * votes > 1 + followers.count
   }
 }
 

@@ -1,5 +1,5 @@
 package import Engine
-import NodeCore
+package import NodeCore
 import Ownership
 
 // A loop gives channels their ids by the bindings of the last map that it has.
@@ -26,7 +26,11 @@ extension Shard {
 
   /// The shortest round trip to any node of a peer's region, so that a region's workers rank alike.
   func roundTrip(to peer: NodeID) -> Interval {
-    guard let far, let region = region(of: peer), region != ownRegion else { return .seconds(0) }
+    region(of: peer).map(roundTrip(toRegion:)) ?? .seconds(0)
+  }
+
+  package func roundTrip(toRegion region: String) -> Interval {
+    guard let far, region != ownRegion else { return .seconds(0) }
     let measured = far.links.roundTrips.value
     let trips = far.routes.map?.nodes.compactMap { $0.region == region ? measured[$0.id] : nil }
     return trips?.min() ?? NodeLimits.unmeasuredRoundTrip

@@ -78,14 +78,29 @@ extension QueueEngine {
     }
   }
 
-  /// In a closed or draining lane, gives a call that no worker holds back to its caller.
+  /// Gives a call that no worker holds back to its caller, if the lane is closed or draining, or the caller recalls it.
   mutating func returnIfClosed(_ call: Call, at now: Now) {
     let isResendable: Bool =
       call.row.state == .waiting && call.input.cost <= Limits.laneResendableBytes
-    guard isClosedLane || intake == .draining && isResendable, call.row.caller != 0,
+    let isUnwanted: Bool =
+      intake == .draining || isLane && callerLeases[call.row.caller]?.recalls == true
+    guard isClosedLane || isUnwanted && isResendable, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }
     fail(call, Self.laneClosed.code, Self.laneClosed.reason, at: now)
+  }
+
+  /// A caller that reaches the main queue through another region takes its calls back from a lane without workers.
+  mutating func recallCalls(of caller: CallerLeases.Lease, isAsked: Bool, at now: Now) {
+    caller.recalls = isAsked && workerCount(at: now) == 0
+    guard caller.recalls, now.monotonic >= caller.nextRecall else { return }
+    caller.nextRecall = now.monotonic + .seconds(1)
+    check(caller.calls.sorted(), for: .closedLane, at: now)
+  }
+
+  /// Takes the present round trip to the region of each worker.
+  public mutating func updateDistances(by roundTrip: (String) -> Interval) {
+    scheduler.workers.updateDistances(by: roundTrip)
   }
 
   mutating func tickLane(at now: Now) {

@@ -198,13 +198,23 @@ struct WorkerPool {
 
   /// Takes the place of a worker that has attached. The newest round trip holds for all workers of its region.
   mutating func locate(_ worker: Worker, roundTrip: Interval) {
+    setDistance(of: worker.region, to: roundTrip)
+    spansRegions = order.contains { $0.client != nil && $0.region != worker.region }
+  }
+
+  /// Takes the present round trip to each region that has workers.
+  func updateDistances(by roundTrip: (String) -> Interval) {
+    guard spansRegions else { return }
+    for region in Set(order.lazy.map(\.region)) { setDistance(of: region, to: roundTrip(region)) }
+  }
+
+  private func setDistance(of region: String, to roundTrip: Interval) {
     let bounds = Limits.laneSpillMilliseconds
     let distance = min(
       max(roundTrip, .milliseconds(bounds.lowerBound)), .milliseconds(bounds.upperBound))
-    for other in order where other.region == worker.region {
-      other.distance = worker.region == home ? .seconds(0) : distance
+    for worker in order where worker.region == region {
+      worker.distance = region == home ? .seconds(0) : distance
     }
-    spansRegions = order.contains { $0.client != nil && $0.region != worker.region }
   }
 
   /// Gives a worker of the last owner time to attach before its affinity keys move.

@@ -902,6 +902,9 @@ public struct QueueRequest: ProtoMessage {
   public var budget: QueueBudget?
   /// `release`, field 45. CONFIGURE: equal for workers that refuse the same requests and callers.
   public var release: UInt64 = 0
+  /// `recalls`, field 50. A caller's RENEW in a lane: without a healthy worker, the lane returns
+  /// the waiting calls.
+  public var recalls: Bool = false
   /// `default_lease`, field 47. A worker's OPEN: its program has not chosen `milliseconds`, so
   /// leases may be longer.
   public var defaultLease: Bool = false
@@ -958,6 +961,7 @@ public struct QueueRequest: ProtoMessage {
     unsent: [[UInt8]] = [],
     budget: QueueBudget? = nil,
     release: UInt64 = 0,
+    recalls: Bool = false,
     defaultLease: Bool = false,
     idle: Bool = false
   ) {
@@ -1006,6 +1010,7 @@ public struct QueueRequest: ProtoMessage {
     self.unsent = unsent
     self.budget = budget
     self.release = release
+    self.recalls = recalls
     self.defaultLease = defaultLease
     self.idle = idle
   }
@@ -1074,6 +1079,7 @@ public struct QueueRequest: ProtoMessage {
         try r.merge(into: &value)
         budget = value
       case 361: release = try r.fixed64()
+      case 400: recalls = try r.bool()
       case 376: defaultLease = try r.bool()
       case 368: idle = try r.bool()
       default: try r.skip(_tag)
@@ -1130,6 +1136,7 @@ public struct QueueRequest: ProtoMessage {
     for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
     if let value = budget { n &+= 2 &+ WireSize.message(value) }
     if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
+    if recalls { n &+= 2 &+ WireSize.bool(recalls) }
     if defaultLease { n &+= 2 &+ WireSize.bool(defaultLease) }
     if idle { n &+= 2 &+ WireSize.bool(idle) }
     return n
@@ -1316,6 +1323,10 @@ public struct QueueRequest: ProtoMessage {
     if release != 0 {
       w.tag(361)
       w.fixed64(release)
+    }
+    if recalls {
+      w.tag(400)
+      w.bool(recalls)
     }
     if defaultLease {
       w.tag(376)
