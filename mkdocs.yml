@@ -244,6 +244,7 @@ nav:
               - internals/etcd.md
               - internals/links.md
               - internals/detours.md
+              - internals/starvation.md
               - internals/slot-moves.md
               - internals/copies.md
               - internals/failover.md

@@ -13,10 +13,13 @@ import Testing
     var isFar = false
     var pings: [Way: Int] = [:]
 
-    /// Lets time pass, in which the `open` ways answer. Returns the way afterwards.
-    @discardableResult mutating func run(_ milliseconds: Int, open: [Way]) -> Way {
+    /// Lets time pass, in which the `open` ways answer. `waits`: TCP delivers the direct ping. Returns the way afterwards.
+    @discardableResult mutating func run(_ milliseconds: Int, open: [Way], waits: Bool = false)
+      -> Way
+    {
       for _ in 0..<milliseconds / 200 {
         now = now + .milliseconds(200)
+        if waits { choice.noteWaitingPing(at: now) }
         let ways = choice.tick(at: now, helpers: [NodeID(2), NodeID(3)], isFar: isFar)
         for way in ways { pings[way, default: 0] += 1 }
         for way in open where ways.contains(way) { choice.receiveAnswer(over: way, at: now) }
@@ -57,6 +60,32 @@ import Testing
     #expect(world.run(10_000, open: [Self.c]) == Self.c)
     world = World(isFar: true)
     #expect(world.run(1_600, open: [Self.c]) == Self.c)
+  }
+
+  @Test("No detour is sought while pings wait at a slow peer, but after a cut") func slowPeer() {
+    var world = World()
+    for _ in 0..<30 {
+      world.run(5_000, open: [], waits: true)
+      world.run(200, open: [.direct])
+    }
+    #expect(Array(world.pings.keys) == [.direct])
+    #expect(world.run(1_000, open: [Self.b]) == Self.b)
+  }
+
+  @Test("A proxy's acknowledgements do not delay the detour to a quick peer") func proxy() {
+    var world = World()
+    world.run(10_000, open: [.direct])
+    #expect(world.run(1_000, open: [Self.b], waits: true) == Self.b)
+  }
+
+  @Test("A late tick starts no search for a peer that has answered") func lateTick() {
+    var world = World()
+    world.run(200, open: [])
+    world.choice.receiveAnswer(over: .direct, at: world.now + .milliseconds(1))
+    world.now = world.now + .seconds(3)
+    world.run(200, open: [])
+    #expect(world.pings == [.direct: 2])
+    #expect(world.run(600, open: [Self.b]) == Self.b)
   }
 
   @Test("A helper that fails is replaced, by the direct way too") func helperFails() {

@@ -87,6 +87,9 @@ private let seeds =
     now = now + .seconds(30)
     #expect(!watch.isSilent(a, at: now))
     #expect(nextTry() == 1_550)
+    watch.slowdown = 3
+    watch.receiveWord(of: a, at: now)
+    #expect([nextTry(), nextTry(), nextTry()] == [4_500, 150, 300])
   }
 
   private func run(_ seed: UInt64, _ plant: FailoverPlant?) -> FailoverWorld {

@@ -135,6 +135,7 @@ TESTS = [
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
+    ("starved-cluster", ["starved_cluster.py"], (900, 900), "a region joins nodes with 7 % of a core each (root)"),
     ("region-upgrade", ["region_upgrade.py"], (3600, 3600), "three regions are upgraded from 0.2.0 under load (root)"),
     ("agent-regions", ["agent_regions.py"], (360, 360), "agents stay near, and take sign-in and the registry along (root)"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
@@ -331,7 +332,7 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"idle-skills", "lane-drain", "lane-drain-pairs",
+ALONE = {"starved-cluster", "idle-skills", "lane-drain", "lane-drain-pairs",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
