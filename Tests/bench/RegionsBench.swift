@@ -21,7 +21,7 @@ struct RegionsBench {
       directory: options.data)
     defer { child.end() }
     return try JSONDecoder().decode(
-      [Row].self, from: Data(try child.nextLine(timeoutSeconds: 900).utf8))
+      [Row].self, from: Data(try child.nextLine(timeoutSeconds: 1800).utf8))
   }
 
   static func table(_ rows: [Row]) -> Table {

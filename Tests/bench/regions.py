@@ -1,4 +1,4 @@
-"""Measures for `bench regions`, and prints the rows as one line of JSON. Each figure covers 12 names of 4 tenants."""
+"""Measures for `bench regions`, and prints the rows as one line of JSON. A call's time covers 12 names of 4 tenants."""
 
 import asyncio
 import json
@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
 
-from kit import region_lab, wan
+from kit import region_lab, region_transfer, wan
 from kit import region_timing as timing
 from kit.node import arguments
 from kit.region_timing import names, now
@@ -69,8 +69,22 @@ async def tenant_rows(lab, region):
     return rows
 
 
+async def slow_link_rows(lab, mib=region_transfer.MIB):
+    """Leaves the links slow."""
+    region_transfer.slow_down(lab)
+    found = await region_transfer.transfer(lab, "near-request", mib)
+    if failures := found.large.failures() + found.neighbour.failures():
+        raise RuntimeError(f"jobs failed on slow links: {failures[:3]}")
+    return [
+        row(f"slow links: job of {mib:g} MiB, eu to eu, s", [found.seconds]),
+        row("slow links: another tenant's small jobs meanwhile, p99 ms", [1000 * found.small_seconds(0.99)], 0),
+        row("slow links: failovers meanwhile", [len(found.failovers)]),
+    ]
+
+
 async def measure(lab):
-    return [await idle_row(lab), *await tenant_rows(lab, None), *await tenant_rows(lab, "eu")]
+    rows = [await idle_row(lab), *await tenant_rows(lab, None), *await tenant_rows(lab, "eu")]
+    return rows + await slow_link_rows(lab)
 
 
 if __name__ == "__main__":

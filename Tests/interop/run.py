@@ -136,6 +136,14 @@ TESTS = [
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
     ("starved-cluster", ["starved_cluster.py"], (900, 900), "a region joins nodes with 7 % of a core each (root)"),
+    ("region-slow-links", ["region_slow_links.py", "--mib", "6"], (1500, 1500), "large jobs on lossy links: no failover (root)"),
+    ("region-slow-timed", ["region_slow_links.py", "--timed", "1"], (4200, 4200), "32 MiB; small jobs take 3 s at most (root)"),
+    ("region-slow-bbr", ["region_slow_links.py", "--timed", "1", "--congestion", "bbr"], (4200, 4200), "that with BBR (root)"),
+    ("region-restart", ["region_restart.py"], (900, 900), "a rolling restart of 1+1+1 interrupts no call (root)"),
+    ("region-restart-221", ["region_restart.py", "--layout", "2+2+1"], (1200, 1200), "nor does one of 2+2+1 (root)"),
+    ("region-restart-31", ["region_restart.py", "--layout", "3+1"], (1200, 1200), "nor does one of 3+1 (root)"),
+    ("region-cut-jobs", ["region_cut_jobs.py"], (900, 900), "jobs outlast the failover of their queue's region (root)"),
+    ("region-cut-late", ["region_cut_jobs.py", "--failover-after", "10s"], (900, 900), "and a later failover too (root)"),
     ("region-upgrade", ["region_upgrade.py"], (3600, 3600), "three regions are upgraded from 0.2.0 under load (root)"),
     ("agent-regions", ["agent_regions.py"], (360, 360), "agents stay near, and take sign-in and the registry along (root)"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
@@ -326,6 +334,7 @@ CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
 
 # Only with --counts proof, or when --only names them.
 PROOF = {"a2a-tck", "arm64", "python-wire",
+         "region-slow-timed", "region-slow-bbr", "region-restart-221", "region-restart-31",
          "slim-versions", "cluster-cut", "p2p-peers", "p2p-relay", "upgrade", "etcd-members", "etcd-moves",
          "etcd-leader", "agent-loss", "grpc-http3", "debian13", "cluster-power", "join-million", "p2p-hostile", "slim-slow",
          "slim-windows", "cluster-moves", "move-stall", "stop-stall"}
@@ -333,12 +342,14 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"starved-cluster", "idle-skills", "lane-drain", "lane-drain-pairs",
+         "region-slow-links", "region-slow-timed", "region-slow-bbr", "region-cut-jobs", "region-cut-late",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
 HEAVY = {"silent-region", "nodejs-many", "compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
+         "region-restart", "region-restart-221", "region-restart-31",
          "skill-lane-workers", "skill-dispatch", "dispatch-versions",
          "queue-paging", "queue-backlog", "backlog-versions", "skill-crowd",
          "mcp-cluster", "call-causes", "call-causes-cluster", "fleet-operations", "fleet-versions",
