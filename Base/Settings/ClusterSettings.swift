@@ -30,6 +30,8 @@ extension NodeSettings {
     public var failoverAfter: Interval
     /// Connections to a node that does not answer directly go through a third node.
     public var detours: Bool
+    /// False: this node gives the ring no first private slots, so that version 0.3.0 can still read it.
+    public var allowsPrivateSlots: Bool
   }
   /// How far nodes are from each other.
   public enum Profile: String, Sendable { case local, lan, wan }
@@ -62,6 +64,7 @@ extension NodeSettings.Cluster {
     scrubInterval = s.duration("cluster.scrub_interval")
     replicates = s.flag("cluster.copies")
     waitsForQuorum = replicates && s.flag("cluster.majority")
+    allowsPrivateSlots = s.flag("cluster.private_slots")
     detours = s.flag("cluster.detours")
     failoverAfter = s.duration("cluster.failover_after")
     if profile == .wan, s["cluster.failover_after"].origin == .standard {

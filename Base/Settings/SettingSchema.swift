@@ -378,6 +378,10 @@ extension SettingSchema {
       "Reach a node through a third one while the direct way is cut, and carry such detours for others."
     ),
     SettingKey(
+      "cluster.private_slots", .boolean, "true",
+      "Give lanes slots that no other name shares. False on every node keeps a rollback to 0.3.0 possible."
+    ),
+    SettingKey(
       "cluster.found_after", .duration, "\(Limits.clusterFoundSeconds)s",
       "A first node waits so long for others that know it, then it bootstraps the cluster; local: 1.5 s."
     ),

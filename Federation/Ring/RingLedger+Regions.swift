@@ -107,7 +107,7 @@ extension RingLedger {
     let wanted = max(slots.count, min(count ?? Limits.regionDefaultSlots, Limits.regionTenantSlots))
     let left = Limits.regionSlots - (others.count - pooled)
     if wanted > left { throw .full(left: left) }
-    if lowestVersion >= .privateSlots {
+    if layoutVersion >= .privateSlots {
       return slots.union(current.nextSlot..<current.nextSlot + UInt16(wanted - slots.count))
     }
     let taken = Set(others)
@@ -145,6 +145,7 @@ extension RingLedger {
   private mutating func stageCurrentNodes() {
     var next = RingLedger(current: current, staged: current.nodes, history: history)
     next.lowestVersion = lowestVersion
+    next.allowsPrivateSlots = allowsPrivateSlots
     next.postponeFirstPools()
     self = next
   }

@@ -13,10 +13,16 @@ public struct RingLedger: Hashable, Sendable {
   public private(set) var reverting: UInt64?
   /// The lowest version that any node last ran, which the map's cluster version follows. Not stored: the host derives it.
   public var lowestVersion = ClusterVersion.unrecorded
+  /// False: an operator holds back the map's first private slots. Not stored: the host sets it.
+  public var allowsPrivateSlots: Bool = true
+  /// The version whose features a layout may use.
+  var layoutVersion: ClusterVersion {
+    allowsPrivateSlots || current.hasPrivateSlots ? lowestVersion : min(lowestVersion, .lanes)
+  }
   private var allowsLanes: Bool { lowestVersion >= .lanes }
   /// Set from `postponeFirstPools` until the change is applied or discarded. Not stored.
   private var arePoolsPostponed = false
-  private var planVersion: ClusterVersion { arePoolsPostponed ? .unrecorded : lowestVersion }
+  private var planVersion: ClusterVersion { arePoolsPostponed ? .unrecorded : layoutVersion }
 
   public init(
     current: RingMap = RingMap(), staged: [RingNode]? = nil, stagedReplicas: Int? = nil,
@@ -72,7 +78,7 @@ public struct RingLedger: Hashable, Sendable {
     let isShared: Bool = current.nodes.pooledRegions.contains {
       current.regions.currentPool(in: $0)?.isShared == true
     }
-    return isShared && lowestVersion >= .privateSlots
+    return isShared && layoutVersion >= .privateSlots
   }
 
   /// Applies a plan of the present nodes, which gives the regions private pools. An operator's staged change stays staged.

@@ -49,7 +49,7 @@ extension Check {
       warn(
         "these names have replicas only in \(loss.region.name): \(names)",
         loss.hasSharedPool
-          ? "upgrade every node to 0.4 or later: the names then get replicas in other regions by themselves"
+          ? "upgrade every node to 0.4 or later, with cluster.private_slots on: the names then get replicas elsewhere"
           : "they share a slot with a bound tenant: use other names, or unbind that tenant")
     }
     guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }

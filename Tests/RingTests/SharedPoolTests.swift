@@ -43,8 +43,15 @@ struct SharedPoolTests {
     #expect(ledger.holders(4_095).count == 3 && !ledger.hasLane("acme/s/eu"))
   }
 
-  @Test("Until then a new region takes no slot from other names, and the map keeps its format")
-  mutating func newRegion() throws {
+  @Test(
+    "Until then a new region takes no slot from other names, and the map keeps its format",
+    arguments: [false, true])
+  mutating func newRegion(isHeldBack: Bool) throws {
+    if isHeldBack {
+      ledger.lowestVersion = .privateSlots
+      ledger.allowsPrivateSlots = false
+    }
+    #expect(!ledger.canRetireSharedPools)
     try ledger.add("sa")
     try RegionTests.settle(&ledger)
     try RegionTests.bind("globex", "eu", &ledger)

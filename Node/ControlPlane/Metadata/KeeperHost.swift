@@ -87,6 +87,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
   }
 
   private func install(_ keeper: RingKeeper) {
+    keeper.allowsPrivateSlots = settings.allowsPrivateSlots
     metadata.keeper = keeper
     keeper.onChange = { [unowned self] in receiveChange() }
     keeper.onWritten = { [unowned self, unowned keeper] before in

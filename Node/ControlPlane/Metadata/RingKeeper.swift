@@ -64,6 +64,10 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
   var onWritten: ((Draft) -> Void)?
   /// Returns the reason why this node may change nothing now.
   var refusal: () -> Fault? = { nil }
+  /// The value of `cluster.private_slots`, which every ledger gets that is read.
+  var allowsPrivateSlots: Bool = true {
+    didSet { now.ledger.allowsPrivateSlots = allowsPrivateSlots }
+  }
   private var queue: [Change] = []
   private var current: Change?
   private var isAdvancing = false
@@ -147,6 +151,7 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
     let isOneGone = rows.keys.contains { $0.starts(with: RingRows.relay) && relays[$0] == nil }
     changed = isShared ? newest : isOneGone ? revision : max(changed, newest)
     now = draft
+    now.ledger.allowsPrivateSlots = allowsPrivateSlots
     rows = next
     head = revision
     onChange?()
