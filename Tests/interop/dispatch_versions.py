@@ -27,6 +27,12 @@ def change_queue(deployment, *words):
     return json.loads(subprocess.check_output([deployment.version.programs / "posthouse", "queue", *words, *target]))
 
 
+def configure(deployment, settings):
+    """Gives the nodes these settings from their next start on."""
+    path = pathlib.Path(deployment.cluster.home, "cluster.json")
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"set": settings}))
+
+
 async def check_differing_workers(report, deployment, agent, version, skill):
     strict = await deployment.serve(version, skills=[skill], attempts=1, concurrency=4)
     lenient = await deployment.serve(version, skills=[skill], attempts=5, concurrency=4)
@@ -43,7 +49,8 @@ async def run(report, deployment, old):
     workers = [await deployment.serve(old, skills=["old", "both"]), await deployment.serve(skills=["new", "both"])]
     callers = [deployment.start("caller", version, skills=SKILLS, stop_file=str(stop_file)) for version in (old, None)]
 
-    async def roll(version, what):
+    async def roll(version, what, *settings):
+        configure(deployment, settings)
         for node in NODES:
             is_up = await upgrade(deployment, node, str(version.programs))
             # A lane prefers the worker of its own region, so not every worker answers every caller.
@@ -53,7 +60,7 @@ async def run(report, deployment, old):
         await check_differing_workers(report, deployment, agent, None, "new-at-old")
         said = await outcome(agent.call("new", {"id": "limited"}, attempts=1))
         report.check("an old node refuses a call's own limit clearly", "upgrade" in said, said)
-        await roll(deployment.version, "upgrade")
+        await roll(deployment.version, "upgrade", "cluster.private_slots=false")
         await check_differing_workers(report, deployment, agent, old, "old-at-new")
 
         broken = await deployment.serve(old, program=PROGRAMS["python"], skill="jobs", flaw="fails")
