@@ -105,7 +105,7 @@ extension NodeHost {
   private var servers: [GrpcServer] {
     [
       listeners.agents, listeners.edge?.grpc, listeners.admin, listeners.registry,
-      listeners.cluster, listeners.replicas, listeners.webSockets,
+      listeners.cluster, listeners.replicas, listeners.etcdTunnels, listeners.webSockets,
     ]
     .compactMap { $0 }
   }

@@ -42,6 +42,7 @@ struct Listeners {
   var probes: HttpServer?
   package var cluster: GrpcServer?
   var replicas: GrpcServer?
+  var etcdTunnels: GrpcServer?
   var adminListener: Listener?
   /// By the names of their settings, in the order in which a successor gets them.
   var named: [Named] = []
@@ -294,7 +295,7 @@ extension NodeHost {
     addresses.p2p = relay.address
   }
 
-  /// Listens for other nodes: owners replicate to any loop, and all else comes to loop 0.
+  /// Listens for other nodes: owners replicate to any loop, etcd's tunnel has its own, and all else comes to loop 0.
   private func listenCluster(_ host: ClusterHost) throws {
     // Parked calls of the token API hold their streams, and must leave room for the other calls.
     var http: Http2Settings = host.news.isWan ? .betweenRegions : .betweenNodes
@@ -304,16 +305,20 @@ extension NodeHost {
     let replicas = GrpcServer(loops: Array(spread), settings: http)
     host.calls.register(on: server, home: loops[0], replicas: replicas)
     links?.register(on: server)
+    let tunnels = GrpcServer(loops: [host.etcd.tunnelLoop], settings: http)
+    EtcdTunnel.register(on: tunnels, offer: host.etcd.offer)
+    // The tunnels of version 0.3.0 send no server name.
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
     host.roster.detours?.register(on: server)
     let tls = host.tls
     addresses.cluster = try listen("cluster.listen", host.settings.listen, share: .nodes) {
       server.listen(
         $0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8,
-        passing: ClusterCalls.replicationName, to: replicas)
+        passing: [ClusterCalls.replicationName: replicas, EtcdTunnel.serverName: tunnels])
     }
     listeners.cluster = server
     listeners.replicas = replicas
+    listeners.etcdTunnels = tunnels
     guard let place = HostPort(addresses.cluster) else {
       throw Fault(.internal, "listening on \(addresses.cluster)")
     }

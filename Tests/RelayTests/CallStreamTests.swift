@@ -117,7 +117,7 @@ struct CallStreamTests {
     follower.register(on: server, home: loops[0], replicas: replicas)
     let listener = server.listen(
       try ListenSocket(.tcp(host: "127.0.0.1", port: 0)), tls: { tls[1].makeServerWire() },
-      maximumConnections: 9, passing: name, to: replicas)
+      maximumConnections: 9, passing: [name: replicas])
     let address = try #require(HostPort("127.0.0.1:\(listener.port)"))
     let served = try [name, nil, name, name].flatMap { name -> [UInt8] in
       let owner = ClusterCalls(own: NodeID(1), tls: tls[0], loop: loops[0], serverName: name)

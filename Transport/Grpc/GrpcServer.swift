@@ -148,19 +148,25 @@ public final class GrpcServer: @unchecked Sendable {
     return listener
   }
 
-  /// Listens with TLS. Connections that ask for `name` by SNI are served by `other`, on its loops in turn.
+  /// Listens with TLS. Connections that ask by SNI for a name in `others` are served by that server, on its loops in turn.
   public func listen(
     _ socket: ListenSocket, tls: @escaping @Sendable () -> Wire?, maximumConnections: Int,
-    passing name: String, to other: GrpcServer
+    passing others: [String: GrpcServer]
   ) -> Listener {
-    other.routes.sealed = true
-    let turn = Lock(0)
+    for other in others.values { other.routes.sealed = true }
+    let turns = Lock<[String: Int]>([:])
     let listener = Listener(socket, loops: loops, maximumConnections: maximumConnections) {
       [self] loop, _ in
       let wire = tls() ?? Wire()
       let driver = MovingDriver { [self] in
-        guard wire.serverName == name else { return (loop, { self.makeDriver(on: loop) }) }
-        let home = other.loops[turn.withLock { exchange(&$0, with: ($0 + 1) % other.loops.count) }]
+        guard let name = wire.serverName, let other = others[name] else {
+          return (loop, { self.makeDriver(on: loop) })
+        }
+        let home: EventLoop = turns.withLock { turns in
+          let turn: Int = turns[name] ?? 0
+          turns[name] = (turn + 1) % other.loops.count
+          return other.loops[turn]
+        }
         return (home, { other.makeDriver(on: home) })
       }
       return (driver, wire)

@@ -239,6 +239,8 @@ package final class ClusterHost: @unchecked Sendable {
       loop.stop()
     }
     loop.join()
+    etcd.tunnelLoop.stop()
+    etcd.tunnelLoop.join()
   }
 
 }

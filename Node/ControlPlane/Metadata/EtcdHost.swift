@@ -35,6 +35,8 @@ package final class EtcdHost: @unchecked Sendable {
   /// For an external etcd.
   package let tls: TlsClientContext?
   package let offer = Guarded(EtcdTunnel.Offer())
+  /// Runs this node's tunnel and the ends of other nodes' tunnels. It stops with the cluster's loop.
+  package let tunnelLoop: EventLoop
   private(set) var access: Access?
   private(set) var process: EtcdProcess?
   private var lease: CoordinatorLease?
@@ -79,6 +81,11 @@ package final class EtcdHost: @unchecked Sendable {
     settings = local.settings.metadata
     programs = EtcdPrograms(name: settings.program, loop: local.loop, log: local.node.log)
     tls = try Self.tls(settings)
+    do {
+      tunnelLoop = try EventLoop.start(index: local.loop.index + 3, name: "etcd")
+    } catch {
+      throw Fault(.unavailable, "\(error)")
+    }
   }
 
   package static func tls(_ settings: NodeSettings.MetadataStorage) throws(Fault)
@@ -210,7 +217,7 @@ package final class EtcdHost: @unchecked Sendable {
     }
     offer.value = offered
     if tunnel == nil {
-      tunnel = try EtcdTunnel(folder: folder, tls: local.tls, index: loop.index + 3)
+      tunnel = EtcdTunnel(folder: folder, tls: local.tls, loop: tunnelLoop)
     }
     try tunnel?.open(wanted)
   }

@@ -6,8 +6,10 @@ import PeerRpc
 import Tls
 
 /// Makes the sockets of other nodes' etcd members appear in this node's folder. Each connection to one becomes a gRPC stream to
-/// that node's cluster port. Has a loop of its own, so that planning a ring delays no heartbeat.
+/// that node's cluster port. Both ends run on a loop of their own, so that the work after a failover delays no heartbeat or vote.
 package final class EtcdTunnel: @unchecked Sendable {
+  /// The SNI by which the other node moves a connection to its tunnel's loop.
+  package static let serverName = "etcd"
   private static let method = ClusterCalls.prefix + "EtcdTunnel"
   private static let socketField = "posthouse-socket"
   /// A stream that is not accepted in this time has its TCP connection made anew.
@@ -46,10 +48,10 @@ package final class EtcdTunnel: @unchecked Sendable {
   /// On the tunnel's loop.
   private var clients: [Target: GrpcClient] = [:]
 
-  init(folder: EtcdFolder, tls: ClusterTlsContext, index: Int) throws(SocketError) {
+  init(folder: EtcdFolder, tls: ClusterTlsContext, loop: EventLoop) {
     self.folder = folder
     self.tls = tls
-    loop = try EventLoop.start(index: index, name: "etcd")
+    self.loop = loop
   }
 
   /// Listens on exactly these sockets. On the cluster's loop.
@@ -76,7 +78,7 @@ package final class EtcdTunnel: @unchecked Sendable {
       clients[target]
       ?? GrpcClient(
         loop: loop, endpoint: .tcp(host: target.address.host, port: target.address.port),
-        tls: { [tls] _ in tls.makeClientWire(expecting: target.node) },
+        tls: { [tls] _ in tls.makeClientWire(expecting: target.node, serverName: Self.serverName) },
         settings: target.carriesRaft ? Self.raftSettings : HttpSettings())
     clients[target] = client
     let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
@@ -87,11 +89,7 @@ package final class EtcdTunnel: @unchecked Sendable {
   }
 
   /// On the cluster's loop.
-  func stop() {
-    try? open([:])
-    loop.stop()
-    loop.join()
-  }
+  func stop() { try? open([:]) }
 
   /// Serves other nodes' tunnels: connects each stream to the socket that it names.
   package static func register(on server: GrpcServer, offer: Guarded<Offer>) {
