@@ -243,6 +243,7 @@ nav:
               - internals/ring-and-membership.md
               - internals/etcd.md
               - internals/links.md
+              - internals/slow-links.md
               - internals/detours.md
               - internals/starvation.md
               - internals/slot-moves.md

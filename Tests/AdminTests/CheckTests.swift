@@ -100,6 +100,25 @@ struct CheckTests {
   }
 
   @Test(
+    "A slow or lossy link is named with its figures",
+    arguments: [
+      (300_000, 50, "slow link to n2 (2.4 Mbit/s for a connection, 0.5 % of packets lost"),
+      (0, 200, "lossy link to n2 (2.0 % of packets lost"), (0, 10, nil), (50_000_000, 200, nil),
+    ] as [(UInt64, UInt64, String?)])
+  func slowLink(rate: UInt64, lost: UInt64, text: String?) throws {
+    var health = three()
+    health.reports[0].peers[0].limitedBytesPerSecond = rate
+    health.reports[0].peers[0].sentSegments = 10_000
+    health.reports[0].peers[0].lostSegments = lost
+    health.reports[0].peers[0].rttMedianNs = 80_000_000
+    health.reports[0].peers[0].lacksBbr = true
+    let found = try #require(line(.links, health))
+    #expect(found.grade == (text == nil ? .ok : .warning))
+    #expect(found.advice.contains("tcp_bbr") == (text != nil))
+    if let text { #expect(found.text == "n1: \(text), round trip 80 ms)") }
+  }
+
+  @Test(
     "Two nodes are cut from each other when both say so for a while and a third reaches both",
     arguments: [
       // Seconds that the link between n1 and n2 is down, whether n2 still hears n1, and n3 both.

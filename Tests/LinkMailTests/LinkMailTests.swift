@@ -112,6 +112,7 @@ import Testing
       SlimInterest(family: .slimB, name: name.any, count: 0),
     ]), .interest([]), .sync(91), .synced(92), .slimReplay(session, .slimA, name),
     .slimReplayable(session, .slimB, name.any),
+    .part(MailPart(transfer: 93, offset: 94, isLast: true, bytes: frame(9))),
     .answers(session, channel: 1, token: 101, sequence: 102, count: 103),
     .event(
       session,
@@ -179,7 +180,7 @@ import Testing
 
   @Test("Each kind has a number of its own") func numbers() {
     let kinds = Set(Self.all.map { mail in encoded(.mail(sequence: 1, mail))[14] })
-    #expect(kinds == Set(1...24))
+    #expect(kinds == Set(1...25))
   }
 
   @Test("Bytes that end early, or go on, are refused", arguments: 0..<frames.count)

@@ -44,13 +44,13 @@ struct ClusterLinkTests {
     #expect(live.texts == texts(50..<60))
   }
 
-  @Test("A node of the previous version and the others serve each other", arguments: [0, 1, 2])
+  @Test("A node of an earlier version and the others serve each other", arguments: [0, 1, 2])
   func older(which: Int) throws {
     let cluster = try LinkedNodes(3, older: which)
     #expect(cluster.waitUntilUp())
     for (at, node) in cluster.nodes.enumerated() {
       let last = LinkHost.linkSettings.versions.upperBound
-      let spoken = node.facts().map { at == which || $0.name == "n\(which + 1)" ? last - 1 : last }
+      let spoken = node.facts().map { at == which || $0.name == "n\(which + 1)" ? 2 : last }
       #expect(node.facts().map(\.version) == spoken)
     }
     _ = try publishAndRead(cluster, 300)

@@ -57,7 +57,7 @@ final class LinkedNodes {
     let id = NodeID(UInt64(index + 1))
     var settings = settings
     if index == older {
-      let last = settings.versions.upperBound - 1
+      let last = LinkMail.groupVersion - 1
       settings.versions = last...last
     }
     return try LinkedNode(

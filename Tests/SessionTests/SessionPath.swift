@@ -10,6 +10,7 @@ final class SessionPath {
     var frames = Fifo<(due: Int64, frame: Bytes)>()
     var freeAt: Int64 = 0
     var count = 0
+    var packets = 0
   }
 
   struct Arrival<Message> {
@@ -22,6 +23,8 @@ final class SessionPath {
   let down = Direction()
   var megabits: Int64
   var roundTripMilliseconds: Int64
+  /// One in so many packets is lost. Its frame comes 1.25 round trips late, and later frames wait for it, as over TCP.
+  var packetsPerLoss = Int.max
   private(set) var now = Instant.zero
   private(set) lazy var client = SessionWire { [unowned self] in carry($0, up) }
   private(set) lazy var node = SessionWire { [unowned self] in carry($0, down) }
@@ -78,7 +81,10 @@ final class SessionPath {
     direction.count += 1
     direction.freeAt =
       max(direction.freeAt, now.nanoseconds) + Int64(frame.count) * 8_000 / megabits
-    direction.frames.append((direction.freeAt + roundTripMilliseconds * 500_000, frame))
+    direction.packets += 1 + frame.count / 1_448
+    let delay: Int64 = direction.packets >= packetsPerLoss ? 1_750_000 : 500_000
+    direction.packets %= packetsPerLoss
+    direction.frames.append((direction.freeAt + roundTripMilliseconds * delay, frame))
   }
 }
 

@@ -51,6 +51,13 @@ struct SessionWindowTests {
     #expect(try upload(megabytes: 16, over: path) < 350 + 2 * roundTrip)
   }
 
+  @Test("At 0.5 % loss, the window uses over a quarter of 20 Mbit/s", arguments: [80, 200])
+  func lossyPath(roundTrip: Int64) throws {
+    let path = SessionPath(megabits: 20, roundTripMilliseconds: roundTrip)
+    path.packetsPerLoss = 200
+    #expect(try upload(megabytes: 16, over: path) < 4 * 6_700)
+  }
+
   @Test("The window recovers when the path has become longer")
   func longerPath() throws {
     let path = SessionPath(megabits: 100, roundTripMilliseconds: 2)

@@ -134,6 +134,7 @@ TESTS = [
     ("silent-region-timed", ["silent_region.py", "--most-delay", "1"], (900, 900), "each such region costs them 1 s at most"),
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
+    ("region-link-shares", ["region_link_shares.py"], (400, 400), "tenants share a slow link between nodes (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
     ("starved-cluster", ["starved_cluster.py"], (900, 900), "a region joins nodes with 7 % of a core each (root)"),
     ("region-slow-links", ["region_slow_links.py", "--mib", "6"], (1500, 1500), "large jobs on lossy links: no failover (root)"),
@@ -343,6 +344,7 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"starved-cluster", "idle-skills", "lane-drain", "lane-drain-pairs",
          "region-slow-links", "region-slow-timed", "region-slow-bbr", "region-cut-jobs", "region-cut-late",
+         "region-link-shares",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}

@@ -138,6 +138,11 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} reaches a node only through a third one; run posthouse check"
+      - alert: PosthouseLinkSlow
+        expr: posthouse_link_limited_bytes_per_second > 0 and posthouse_link_limited_bytes_per_second < 5000000
+        for: 15m
+        annotations:
+          summary: "The link from {{ $labels.instance }} to {{ $labels.peer }} is slow; run posthouse check"
       - alert: PosthouseClocksDiffer
         expr: posthouse_cluster_clock_difference_seconds > 1
         for: 5m
