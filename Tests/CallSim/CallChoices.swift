@@ -32,7 +32,7 @@ package struct CallChoices {
   var attempts: UInt32?
   var reportsLoss = false
   /// The pieces of the request.
-  var pieces = 1
+  package var pieces = 1
   package var pieceBytes = 0...3_000
 
   /// A call without further options.

@@ -60,7 +60,7 @@ package struct Excuses {
   }
 
   /// Whether the queue may have lost the call, or have removed it at the end of its retention.
-  func mayBeForgotten(_ call: SimCall, at now: Instant) -> Bool {
+  package func mayBeForgotten(_ call: SimCall, at now: Instant) -> Bool {
     if call.mayBeLost { return true }
     guard call.choices.isKeyed else {
       return now + clockError >= call.deadline + .seconds(Limits.queueGraceSeconds)

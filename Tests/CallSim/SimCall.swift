@@ -66,6 +66,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   }
 
   package var description: String { "call \(number)" }
+  package var hasResult: Bool { result != nil }
   /// That of its first submission.
   var deadline: Instant { madeAt + choices.delay + choices.timeout }
 

@@ -14,7 +14,8 @@
 
 #define STACK_BYTES (1 << 20)
 #define MOST_FIBERS 1024
-#define SECOND 1000000000LL
+/// The processor time of a thread between two waits, apart from its sockets.
+#define TURN_COST (80 * MICROSECONDS)
 /// The clocks at the start: an hour of uptime, and 2027-01-01.
 #define FIRST_MONOTONIC (3600 * SECOND)
 #define WALL_OFFSET (1798761600 * SECOND - FIRST_MONOTONIC)
@@ -78,6 +79,34 @@ void __wrap_swift_stdlib_random(void *to, size_t count) {
   else __real_swift_stdlib_random(to, count);
 }
 
+// MARK: slow processors
+
+static int processor_shares[MACHINES];
+/// No fiber of the machine runs before this time.
+static int64_t busy_until[MACHINES];
+
+void machine_set_processor(int machine, int thousandths) { processor_shares[machine] = thousandths; }
+
+void charge(int64_t nanoseconds) {
+  int machine = running->machine;
+  if (!processor_shares[machine]) return;
+  if (busy_until[machine] < now) busy_until[machine] = now;
+  busy_until[machine] += nanoseconds * 1000 / processor_shares[machine];
+}
+
+void await_processor(void) {
+  if (busy_until[running->machine] > now) machine_sleep(0);
+}
+
+static int64_t start_of(const struct fiber *fiber) {
+  return fiber->due > busy_until[fiber->machine] ? fiber->due : busy_until[fiber->machine];
+}
+
+/// On a busy machine, the fiber that has waited longest runs first.
+static bool precedes(const struct fiber *one, const struct fiber *other) {
+  return start_of(one) == start_of(other) ? one->due < other->due : start_of(one) < start_of(other);
+}
+
 // MARK: the scheduler
 
 int current_machine(void) { return running ? running->machine : -1; }
@@ -123,6 +152,7 @@ static void enter(void) {
 
 static void run_until_it_waits(struct fiber *fiber) {
   running = fiber;
+  charge(TURN_COST);
   if (!_setjmp(scheduler)) {
     if (fiber->has_begun) _longjmp(fiber->place, 1);
     fiber->has_begun = true;
@@ -163,7 +193,7 @@ static struct fiber *earliest(void) {
       continue;
     }
     fibers[kept++] = one;
-    if (one->due != NEVER && !is_paused[one->machine] && (!first || one->due < first->due)) first = one;
+    if (one->due != NEVER && !is_paused[one->machine] && (!first || precedes(one, first))) first = one;
   }
   fiber_count = kept;
   return first;
@@ -176,7 +206,7 @@ bool machine_run(uint64_t seed, machine_work work, void *argument) {
   struct fiber *first = make_fiber(0, work, argument);
   while (!first->has_ended) {
     struct fiber *next = earliest();
-    int64_t arrival = network_next(), due = next && next->due < arrival ? next->due : arrival;
+    int64_t arrival = network_next(), due = next && start_of(next) < arrival ? start_of(next) : arrival;
     if (due == NEVER) return false;
     if (due > now) now = due;
     if (due == arrival) {

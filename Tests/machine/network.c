@@ -1,5 +1,6 @@
 // TCP and epoll without a kernel. Packets of a connection arrive in order; a cut holds them back, as retransmission would.
 // Every event is edge-triggered, and a socket takes any number of bytes unless its connection crosses a link.
+#include "csys_flow.h"
 #include "links.h"
 #include <errno.h>
 #include <openssl/ssl.h>
@@ -15,6 +16,7 @@
 #define PEER_LOOPBACK 1
 /// Across a link, a sender stops at so many bytes that its peer has not read.
 #define RECEIVE_WINDOW (3 << 20)
+#define KERNEL_BUFFER_BYTES (32 << 10)
 /// The processor time of a send or a receive, of each of its bytes in nanoseconds, and of one side's flight in a TLS handshake.
 #define CALL_COST (20 * MICROSECONDS)
 #define BYTE_COST 5
@@ -54,6 +56,8 @@ struct file {
   /// The segments that wait for the flow's windows.
   struct queue unsent;
   size_t unsent_bytes, unread_bytes;
+  /// TCP_NOTSENT_LOWAT; 0: it is not set.
+  size_t unsent_limit;
   /// A send has found the buffer full, and no event has reported free space since.
   bool is_blocked;
 };
@@ -162,7 +166,16 @@ static size_t free_space(const struct file *stream) {
   return size > used ? size - used : 0;
 }
 
-/// Sends the segments that the windows allow. As in Linux, a blocked writer wakes when a third of the buffer is free.
+/// The limit on unsent bytes applies between the kernel's buffers, so a send may exceed it by one of them.
+static size_t sendable_bytes(const struct file *stream) {
+  if (!stream->unsent_limit) return free_space(stream);
+  if (stream->unsent_bytes >= stream->unsent_limit) return 0;
+  size_t allowed = stream->unsent_limit - stream->unsent_bytes + KERNEL_BUFFER_BYTES;
+  return allowed < free_space(stream) ? allowed : free_space(stream);
+}
+
+/// Sends the segments that the windows allow. As in Linux, a blocked writer wakes when a third of the buffer is free, and half
+/// of the limit on unsent bytes.
 static void flush(struct file *stream) {
   while (stream->unsent.first && flow_may_send(&stream->flow) && stream->unread_bytes < RECEIVE_WINDOW) {
     struct packet *packet = stream->unsent.first;
@@ -172,6 +185,7 @@ static void flush(struct file *stream) {
     launch(packet);
   }
   if (!stream->is_blocked || 3 * free_space(stream) < flow_buffer_bytes(&stream->flow)) return;
+  if (stream->unsent_limit && 2 * stream->unsent_bytes >= stream->unsent_limit) return;
   stream->is_blocked = false;
   notify(stream);
 }
@@ -353,9 +367,9 @@ int __wrap_sys_accept(int descriptor, char *text, size_t room, int *kind, uint32
 ssize_t __wrap_sys_send(int descriptor, const void *bytes, size_t count) {
   struct file *stream = file_of(descriptor);
   if (stream->error || stream->is_shut || stream->is_closed) return -EPIPE;
-  if (stream->flow.link && count > free_space(stream)) {
+  if (stream->flow.link && count > sendable_bytes(stream)) {
     stream->is_blocked = true;
-    count = free_space(stream);
+    count = sendable_bytes(stream);
     if (!count) return -EAGAIN;
   }
   charge(CALL_COST + BYTE_COST * (int64_t)count);
@@ -391,7 +405,36 @@ void __wrap_sys_shutdown_write(int descriptor) {
 
 void __wrap_sys_quickack(int descriptor) {}
 
-int __wrap_sys_read_flow(int descriptor, void *flow) { return -ENOPROTOOPT; }
+int __wrap_sys_unacknowledged(int descriptor) {
+  const struct file *stream = file_of(descriptor);
+  if (!stream->is_connected || stream->error || stream->peer->is_closed) return -ENOTCONN;
+  int near = stream->machine, far = stream->peer->machine;
+  return is_cut[near][far] || is_cut[far][near] || is_off[far] ? -ETIMEDOUT : 0;
+}
+
+/// Only a connection across a link has figures.
+int __wrap_sys_read_flow(int descriptor, struct sys_flow *figures) {
+  const struct file *stream = file_of(descriptor);
+  const struct flow *flow = &stream->flow;
+  if (!flow->link) return -ENOPROTOOPT;
+  *figures = (struct sys_flow){
+      .acknowledged_bytes = flow->acknowledged,
+      .unsent_bytes = (int64_t)stream->unsent_bytes,
+      .busy_us = (flow->busy_time + (flow->unacknowledged ? current_time() - flow->busy_since : 0)) / MICROSECONDS,
+      .shortest_round_trip_us = flow->round_trip / MICROSECONDS,
+      .sent_segments = flow->sent_packets,
+      .lost_segments = flow->lost_packets,
+  };
+  return 0;
+}
+
+void __wrap_sys_limit_unsent(int descriptor, int bytes) {
+  file_of(descriptor)->unsent_limit = (size_t)bytes;
+  flush(file_of(descriptor));
+}
+
+/// The machines have only CUBIC, which suffers more from losses.
+int __wrap_sys_use_bbr(int descriptor) { return -ENOENT; }
 
 /// The product polls a single socket, without waiting, to see whether its peer has hung up.
 int __real_poll(struct pollfd *, nfds_t, int);

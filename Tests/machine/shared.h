@@ -5,6 +5,7 @@
 #define NEVER INT64_MAX
 #define MICROSECONDS 1000LL
 #define MILLISECONDS 1000000LL
+#define SECOND 1000000000LL
 
 /// The machine of the running fiber; -1 on a real thread and outside `machine_run`.
 int current_machine(void);
@@ -18,6 +19,10 @@ bool wait_for(const void *address, int64_t until);
 void wake(const void *address);
 /// Lets other fibers run now and then, as a scheduler may.
 void preempt(void);
+/// Charges the running machine for work that takes a whole core so long. Only a slow processor feels it.
+void charge(int64_t nanoseconds);
+/// Waits until the machine has done the work that it was charged for.
+void await_processor(void);
 void *zeroed(size_t bytes);
 
 /// The time at which the next packet arrives.

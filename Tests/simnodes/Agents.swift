@@ -94,7 +94,8 @@ final class Publisher {
     for message in open {
       stream.send(
         PublishRequest(
-          channel: ledger.name, payload: message.payload, producerID: hasProducerID ? identity : 0,
+          channel: ledger.name, payload: message.payload + ledger.padding,
+          producerID: hasProducerID ? identity : 0,
           producerSequence: hasProducerID ? message.number : 0,
           durability: world.isSynced ? .synced : .written))
     }

@@ -32,7 +32,7 @@ final class CallLoad {
       : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
     let mix = OptionMix(seed: world.seed, among: SimOption.basic)
     site = AgentSite(tenant: tenant, mix, in: world)
-    regions = hasRegions ? Region.allCases : [nil, nil]
+    regions = world.plan?.regions ?? [nil, nil]
     ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
     ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
     // Later handlers stay within any attempt timeout, or a call would be retried until its deadline.
@@ -82,15 +82,24 @@ final class CallLoad {
   @discardableResult
   func call(from region: Region, isKeyed: Bool = false, work: Interval = .seconds(0)) -> SimCall {
     let call = ledger.makeCall(CallChoices(isKeyed: isKeyed), at: elapsed)
-    start(call, work: work, from: callers[Int(region.rawValue)])
+    start(call, work: work, from: callers[regions.firstIndex(of: region)!])
     world.expect("\(call) from \(region) has an outcome", within: .seconds(150)) { call.hasEnded }
     return call
+  }
+
+  /// The call has its result, and no handler of it was interrupted, unless the options of a release have caused that.
+  func expectUndisturbed(_ call: SimCall, by fault: String) {
+    if ledger.excuses.mayBeForgotten(call, at: elapsed) { return }
+    if call.starts.count > call.spentAttempts + 1 { world.fail("\(fault) restarts \(call)") }
+    if !call.hasResult, call.spentAttempts == 0 { world.fail("\(fault) fails \(call)") }
   }
 
   private func callWithOptions(from caller: CallerProgram) {
     var choices = CallChoices(drawnFrom: ledger.mix, caller: caller.number)
     // An owner whose clock is behind may hold a stored call back for hours.
     if world.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
+    // A large payload may slow its own sender, and this tenant is the one whose small calls are timed.
+    if world.plan?.episode == .bulk { choices.pieceBytes = CallChoices().pieceBytes }
     let work = world.random.below(world.random.pick([1, 1, 300, 3_000]))
     start(
       ledger.makeCall(choices, isErratic: true, at: elapsed), work: .milliseconds(Int64(work)),

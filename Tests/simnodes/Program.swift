@@ -120,7 +120,7 @@ enum Scenario {
   case mixed
   /// Every episode is a restore.
   case restores
-  /// Three distant regions, of which one is lost.
+  /// Distant regions, with the layout, the links and the episode of a `RegionPlan`.
   case regions
 }
 

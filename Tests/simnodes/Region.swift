@@ -6,6 +6,8 @@ import machine
 enum Region: Int32, CaseIterable {
   case eu, us, ap
 
+  var name: String { "\(self)" }
+
   /// The machine of the region's callers and workers.
   var site: Int32 { Int32(SimulatedNode.most) + 1 + rawValue }
 
@@ -21,19 +23,6 @@ enum Region: Int32, CaseIterable {
   func nodes(in world: World) -> [SimulatedNode] { world.nodes.filter { $0.region == self } }
 
   func machines(in world: World) -> [Int32] { nodes(in: world).map(\.number) + [site] }
-
-  /// Returns the region of each node. Large clusters are rare, as a run's cost grows with the pairs of nodes.
-  static func drawLayout(_ random: inout SimRandom) -> [Region] {
-    let sizes =
-      switch random.below(32) {
-      case 0: [3, 3, 3]
-      case 1: [2, 2, 2]
-      case 2...7: random.pick([[3, 1, 1], [1, 3, 1], [1, 1, 3]])
-      case 8...11: random.pick([[2, 1, 1], [1, 1, 2]])
-      default: [1, 1, 1]
-      }
-    return zip(allCases, sizes).flatMap { repeatElement($0, count: $1) }
-  }
 
   /// etcd stands for a quorum over all regions: each request costs the shortest round trip between two of them.
   static func setDistances(in world: World) {

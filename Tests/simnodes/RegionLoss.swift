@@ -1,10 +1,9 @@
 import Base
 import CallSim
-import Ring
 import TestKit
 import machine
 
-/// The episode of a run with `--regions`: agents call a skill in every region, and one region is lost and returns.
+/// An episode in which one region is lost and returns.
 final class RegionLoss {
   private enum Kind: CaseIterable { case cut, kill, powerOff, pause }
 
@@ -12,69 +11,29 @@ final class RegionLoss {
   private static let recoveryLimit = Interval.seconds(15)
   private static let localLimit = Interval.seconds(5)
   private let episodes: Episodes
+  private let plan: RegionPlan
   private unowned let world: World
   /// The regions whose calls are held to `localLimit`.
   private var timedRegions = Set(Region.allCases)
-  private var isOver = false
 
-  init(episodes: Episodes, in world: World) {
+  init(_ plan: RegionPlan, episodes: Episodes, in world: World) {
+    self.plan = plan
     self.episodes = episodes
     self.world = world
   }
 
   func run() {
-    checkPlacement()
-    together(Region.allCases.map { region in { self.expectLocalCall(in: region) } })
-    let callers = Region.allCases.flatMap { region in
-      [{ self.makeShortCalls(from: region) }, { self.makeLongCalls(from: region) }]
-    }
-    together(callers + [faults])
-  }
-
-  private func checkPlacement() {
-    let map = world.newestMap
-    if map.regions.laneRegions.count != Region.allCases.count { world.fail("a region has no pool") }
-    for slot in 0..<UInt16(map.slotCount) {
-      let regions = Set(
-        ([map.owner(of: slot)] + map.followerSlice(of: slot)).map { world.node($0).region })
-      if regions.count != (world.isInPool(slot) ? 1 : 3) {
-        world.fail("slot \(slot) has its replicas in \(regions.count) regions")
+    RegionCalls(regions: plan.regions, world: world).run(during: faults) {
+      [self] call, region, time in
+      if timedRegions.contains(region), call.work == .seconds(0), time > Self.localLimit {
+        world.fail("\(call) within \(region) takes \(time)")
       }
     }
   }
-
-  // MARK: calls
-
-  private func expectLocalCall(in region: Region) {
-    world.expect("a call in \(region) needs no other region", within: .seconds(5)) {
-      let began = elapsed
-      return world.calls.call(from: region).starts == ["\(region)"]
-        && elapsed - began < Region.eu.roundTrip(to: .us)
-    }
-  }
-
-  private func makeShortCalls(from region: Region) {
-    while !isOver {
-      let began = elapsed
-      let number = world.calls.call(from: region).number
-      if timedRegions.contains(region), elapsed - began > Self.localLimit {
-        world.fail("call \(number) within \(region) takes \(elapsed - began)")
-      }
-      world.rest(upTo: 600)
-    }
-  }
-
-  private func makeLongCalls(from region: Region) {
-    while !isOver {
-      world.calls.call(from: region, work: episodes.duration(upTo: 6_000))
-    }
-  }
-
-  // MARK: faults
 
   /// A quarter of the runs have further faults of single nodes, and no time limits.
   private func faults() {
-    let lost = world.random.pick(Region.allCases)
+    let lost = world.random.pick(plan.regions)
     let kind = world.random.pick(Kind.allCases + [.cut])
     let time = Interval.milliseconds(
       Int64(world.random.pick([0, 4, 4, 10, 26]) * 1_000 + world.random.below(8_000)))
@@ -88,7 +47,6 @@ final class RegionLoss {
       { isAlone ? self.expectRecovery(without: lost) : self.episodes.overlappingFaults() },
     ])
     episodes.undoLateDrains()
-    isOver = true
   }
 
   private func strike(_ kind: Kind, _ region: Region, for time: Interval) {
@@ -113,8 +71,9 @@ final class RegionLoss {
 
   /// Every channel, and the skill's main queue, answer in another region.
   private func expectRecovery(without lost: Region) {
+    guard plan.survivesLoss(of: lost) else { return }
     let began = elapsed
-    let region = world.random.pick(Region.allCases.filter { $0 != lost })
+    let region = world.random.pick(plan.regions.filter { $0 != lost })
     let entry = world.random.pick(region.nodes(in: world))
     let publishers = world.channels.map { channel in
       { [world] in

@@ -22,6 +22,8 @@ import machine
 /// One run: two to nine nodes and an etcd, agents, callers, workers and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {
   static let slotBits = 4
+  /// Names hash into the slots below this number. The pools of regions follow.
+  static let hashSlotCount: UInt16 = 1 << slotBits
   let seed: UInt64
   let home: String
   var folder: String { "\(home)/\(seed)" }
@@ -41,6 +43,8 @@ final class World: @unchecked Sendable {
   /// A pair whose nodes do not take a restored owner's slots without an operator.
   var isManualPair: Bool { isPair && seed % 2 == 0 }
   let scenario: Scenario
+  /// nil: the nodes have no regions.
+  let plan: RegionPlan?
   /// The mark that this run must reach, and those that it has reached.
   let goal: Mark?
   var marks: Set<Mark> = []
@@ -81,8 +85,9 @@ final class World: @unchecked Sendable {
     hasRegistry = random.oneIn(4)
     // The time limits on calls need clocks that agree.
     hasWildClocks = random.oneIn(4) && scenario != .regions
-    if scenario == .regions {
-      nodes = zip(1..., Region.drawLayout(&random)).map { SimulatedNode($0, region: $1, in: self) }
+    plan = scenario == .regions ? RegionPlan(seed: seed, &random) : nil
+    if let plan {
+      nodes = zip(1..., plan.layout).map { SimulatedNode($0, region: $1, in: self) }
     } else {
       let count = goal?.nodeCount ?? random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])
       nodes = (1...count).map { SimulatedNode($0, in: self) }
@@ -109,8 +114,8 @@ final class World: @unchecked Sendable {
     for agent in skilled { spawn(agent.run) }
     let faults = { [self] in
       let episodes = Episodes(in: self)
-      if scenario == .regions {
-        RegionLoss(episodes: episodes, in: self).run()
+      if let plan {
+        plan.runEpisode(with: episodes, in: self)
       } else if let goal {
         goal.reach(by: episodes, in: self)
       } else {
@@ -126,6 +131,7 @@ final class World: @unchecked Sendable {
     keys.check()
     if hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
+    plan?.checkPlacement(in: self)
     ClusterCheck(in: self).expectHealthy()
     outcome.digest = machine_digest()
   }
@@ -141,7 +147,7 @@ final class World: @unchecked Sendable {
         fail("\(error)")
       }
     }
-    if scenario == .regions { Region.setDistances(in: self) }
+    plan?.shapeMachines(in: self)
     for node in nodes {
       setClock(of: node)
       for other in nodes where other !== node {
@@ -164,17 +170,14 @@ final class World: @unchecked Sendable {
     machine_set_clock_offset(node.number, Int64(random.within(-most...most)) * 1_000_000)
   }
 
-  /// Draws a name whose slot the small ring has, outside the regions' pools.
+  /// Draws a name whose slot the small ring has. With regions, half of the names lie in the three slots next to the pools.
   func name(_ prefix: String, slot: (String) -> UInt16) -> String {
-    (random.below(1 << 30)...).lazy.map { prefix + String($0) }
-      .first { Int(slot($0)) < 1 << World.slotBits && !isInPool(slot($0)) }!
+    let lowest: UInt16 = plan != nil && random.oneIn(2) ? Self.hashSlotCount - 3 : 0
+    return (random.below(1 << 30)...).lazy.map { prefix + String($0) }
+      .first { (lowest..<Self.hashSlotCount).contains(slot($0)) }!
   }
 
-  func isInPool(_ slot: UInt16) -> Bool {
-    newestMap.regions.laneRegions.contains {
-      newestMap.regions.pool(of: $0)?.contains(slot) == true
-    }
-  }
+  func isInPool(_ slot: UInt16) -> Bool { slot >= Self.hashSlotCount }
 
   // MARK: reports
 
@@ -260,7 +263,8 @@ final class World: @unchecked Sendable {
   }
 
   private func count(changesTo map: RingMap) {
-    for slot in 0..<UInt16(map.slotCount) where map.owner(of: slot) != newestMap.owner(of: slot) {
+    for slot in 0..<UInt16(newestMap.slotCount)
+    where map.owner(of: slot) != newestMap.owner(of: slot) {
       let isHandOver = map.epoch(of: slot) == newestMap.epoch(of: slot) + 1
       if isHandOver { outcome.handOvers += 1 } else { outcome.failovers += 1 }
     }
@@ -295,6 +299,10 @@ final class World: @unchecked Sendable {
   var unrest: String? {
     if let node = nodes.first(where: { $0.host == nil }) { return "\(node.name) does not serve" }
     if !newestMap.movingSlots.isEmpty { return "slots \(newestMap.movingSlots) are to move" }
+    for (slot, region) in newestMap.regions.pooledSlots(among: newestMap.nodes)
+    where owner(of: slot).region?.name != region {
+      return "slot \(slot) of the pool of \(region) is at \(owner(of: slot).name)"
+    }
     for host in clusterHosts {
       let map = host.map.value
       let copies = host.slotHost.leader.facts.value

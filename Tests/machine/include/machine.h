@@ -23,6 +23,8 @@ void machine_power_off(int machine, bool keeps_writes);
 /// Stops or continues the machine's fibers, as SIGSTOP and SIGCONT do.
 void machine_pause(int machine, bool paused);
 void machine_set_clock_offset(int machine, int64_t nanoseconds);
+/// Gives the machine so many thousandths of a core. With 0, the default, its work takes no time.
+void machine_set_processor(int machine, int thousandths);
 
 /// Holds back, or lets pass again, the packets of one direction.
 void machine_cut(int from, int to, bool cut);
@@ -32,6 +34,19 @@ void machine_reset_connections(int one, int other);
 void machine_set_latency(int from, int to, int64_t nanoseconds);
 /// Sets a fixed time that each packet needs on top of that.
 void machine_set_distance(int from, int to, int64_t nanoseconds);
+
+/// One direction between two sites.
+struct machine_link {
+  int64_t bytes_per_second;
+  /// The link drops packets while its queue needs longer than this to empty.
+  int64_t queue_nanoseconds;
+  /// The link also drops so many packets at random.
+  int64_t losses_per_million;
+};
+/// Moves the machine from site 0 to another one below `MACHINES`.
+void machine_set_site(int machine, int site);
+/// Leads later connections between two sites across a link. Without one, a path loses nothing and has no limit.
+void machine_set_link(int from, int to, struct machine_link shape);
 
 /// Blocks, or lets go on, the machine's writes and syncs.
 void machine_hang_disk(int machine, bool hangs);

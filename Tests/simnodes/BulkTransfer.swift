@@ -1,0 +1,118 @@
+import AdminMessages
+import Base
+import CallSim
+import Digest
+import Grpc
+import TestKit
+import Token
+
+/// An episode in which a second tenant sends megabytes across slow links. No node is at fault, so no slot may fail over, and the
+/// first tenant's small writes must pass.
+struct BulkTransfer {
+  private enum Kind {
+    /// A call with a key, whose request is replicated across the regions.
+    case job
+    /// A call in a lane, whose worker is in another region.
+    case call
+    case messages
+  }
+
+  /// Only one small write in a hundred, rounded up, may exceed the first limit, and none the second.
+  private static let usualLimit: Interval = .seconds(3)
+  private static let hardLimit: Interval = .seconds(5)
+  private static let transferLimit: Interval = .seconds(150)
+  let regions: [Region]
+  let episodes: Episodes
+  unowned let world: World
+
+  func run() {
+    var times: [Interval] = []
+    var isOver: Bool = false
+    func record(_ write: String, _ time: Interval) {
+      world.note("world", "\(write) takes \(time)")
+      if time > Self.hardLimit { world.fail("\(write) takes \(time) beside a large transfer") }
+      times.append(time)
+    }
+    let transfer: () -> Void = {
+      send(world.random.pick([.job, .job, .call, .messages]))
+      isOver = true
+    }
+    let publish: () -> Void = {
+      let publishers: [Publisher] = world.channels.map { Publisher($0, in: world) }
+      while !isOver {
+        let began: Instant = elapsed
+        let entry: SimulatedNode = world.random.pick(world.nodes)
+        world.random.pick(publishers).insist(at: entry)
+        record("a publish at \(entry.name)", elapsed - began)
+        world.rest(upTo: 300)
+      }
+    }
+    spawn {
+      while world.outcome.failovers == 0 { sleep(.milliseconds(100)) }
+      world.fail("a slow link makes a healthy node's slots fail over")
+    }
+    let calls = RegionCalls(regions: regions, includesKeyed: true, world: world)
+    calls.run(during: { together([transfer, publish]) }) { call, region, time in
+      world.calls.expectUndisturbed(call, by: "a large transfer")
+      if call.work == .seconds(0) { record("\(call) from \(region)", time) }
+    }
+    let slow: Int = times.count { $0 > Self.usualLimit }
+    if slow > (times.count + 99) / 100 {
+      world.fail("\(slow) of \(times.count) small writes take over \(Self.usualLimit)")
+    }
+  }
+
+  private func send(_ kind: Kind) {
+    let tenant: String = world.name("bulk-") { TenantID(org: $0).slot }
+    let made: AdminCreateTenantResponse? = try? NodeClients(in: world).any().unary(
+      AdminService.createTenant, AdminCreateTenantRequest(tenant: tenant, withoutKey: true))
+    if made == nil { world.fail("a cluster at rest makes no tenant") }
+    if kind == .messages { publish(as: tenant) } else { call(as: tenant, isKeyed: kind == .job) }
+    world.note("world", "the large transfer has ended")
+  }
+
+  private func call(as tenant: String, isKeyed: Bool) {
+    let log: String = world.name("\(tenant)//skill") { ChannelID(family: .skytale, name: $0).slot }
+    let mix = OptionMix(seed: world.seed, among: [])
+    let ranges = Release.Ranges(leaseMilliseconds: [10_000], slots: [1])
+    let ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
+    if world.isVerbose { ledger.trace = { world.note("bulk", $0) } }
+    let site = AgentSite(tenant: tenant, mix, in: world)
+    let source: Region = world.random.pick(regions)
+    let target: Region = world.random.pick(regions.filter { isKeyed || $0 != source })
+    let caller = CallerProgram(1, in: site.startAgent("sender", in: source), ledger)
+    let worker = WorkerProgram(
+      ledger.releases[0], in: site.startAgent("receiver", in: target), ledger)
+    world.expect("the worker of large calls serves") { worker.isReady }
+
+    var choices = CallChoices(isKeyed: isKeyed)
+    // A streamed result echoes the request.
+    choices.streams = world.random.oneIn(4)
+    choices.pieces = choices.streams ? 3 : world.random.pick([4, 6])
+    choices.pieceBytes = 900_000...1_000_000
+    let slot: UInt16 = ChannelID(family: .skytale, name: log).slot
+    episodes.announce("a large call in slot \(slot) from \(source) to \(target), keyed: \(isKeyed)")
+    let call: SimCall = ledger.makeCall(choices, at: elapsed)
+    caller.start(call)
+    world.expect("the large call ends", within: Self.transferLimit) { call.hasEnded }
+    if let violation = ledger.violation { world.fail("the large \(violation)") }
+    if !call.hasResult || call.starts.count != 1 {
+      world.fail("the large call does not succeed in its first attempt")
+    }
+  }
+
+  private func publish(as tenant: String) {
+    let name: String = world.name("\(tenant)/sim/") { ChannelID(family: .skytale, name: $0).slot }
+    let channel = ChannelLedger(name, in: world)
+    let count: Int = world.random.pick([3, 6, 24])
+    channel.padding = [UInt8](repeating: 7, count: 2_700_000 / count)
+    let entry: SimulatedNode = world.random.pick(world.nodes)
+    episodes.announce("\(count) large messages in slot \(channel.slot) at \(entry.name)")
+    let publishOne: () -> Void = {
+      if Publisher(channel, in: world).publishOnce(at: entry, within: Self.transferLimit) { return }
+      channel.fail("a large message is not acknowledged")
+    }
+    together(Array(repeating: publishOne, count: count))
+    channel.checkArchive()
+  }
+}
