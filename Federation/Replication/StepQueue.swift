@@ -1,7 +1,7 @@
 import Base
 import Ring
 
-/// The steps that wait for one follower (docs/internals/slow-links.md).
+/// The steps that wait for one follower (docs/internals/slow-replication.md).
 ///
 /// Steps join the *ordered stream* at once while it has less than the link's window. Beyond that, their rows travel as parcels,
 /// and they wait in their slot's *backlog* until these have arrived. So slots pass each other, and each keeps its own order.

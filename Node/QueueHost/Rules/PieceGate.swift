@@ -3,7 +3,7 @@ import Codec
 import NodeCore
 import SessionWire
 
-/// Holds pieces in front of a queue while their bytes travel to the followers (docs/internals/slow-links.md).
+/// Holds pieces in front of a queue while their bytes travel to the followers (docs/internals/slow-replication.md).
 ///
 /// Every answer of a queue waits for all earlier entries, so a large entry on a slow link would hold up renewals and other
 /// calls. To a client the gate is a part of the way to the queue: requests pass pieces by the rules of `MessageOrder`.
