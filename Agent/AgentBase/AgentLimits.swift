@@ -9,6 +9,11 @@ package enum AgentLimits {
   /// With several addresses, a connection that says nothing for so long is asked whether it lives, and given up when it does
   /// not answer for as long again. With one address `AccessLimits.soleSilence` applies.
   package static let silence = Interval.seconds(5)
+  /// Adds the time that a message of a channel needs at 50 kB/s. An agent cannot see a message move between nodes, and another
+  /// attempt would begin at its first byte.
+  package static func extend(_ timeout: Interval, forBytes bytes: Int) -> Interval {
+    Interval(nanoseconds: timeout.nanoseconds + Int64(bytes / 50_000) * 1_000_000_000)
+  }
 
   /// A call that waits for its retry looks this often whether the agent has moved.
   package static let moveCheck = Duration.milliseconds(100)

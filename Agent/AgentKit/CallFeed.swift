@@ -23,7 +23,8 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
   private var call: (any HostStream)?
   private var hasBegun = false
   private var hasHeardNode = false
-  private var unanswered = 0
+  /// The size of each request that has no answer.
+  private var unanswered = Fifo<Int>()
   private var timer = Cancellation()
   private var routeWatch = Cancellation()
   private var firstAnswerTimer = Cancellation()
@@ -62,18 +63,21 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
     if frames.isEmpty { return }
     loop.post { [self] in
       for frame in frames { call?.send(frame) }
-      if unanswered == 0 { expectAnswer() }
-      unanswered += frames.count
+      guard isAnswered else { return }
+      let wasIdle: Bool = unanswered.isEmpty
+      for frame in frames { unanswered.append(frame.count) }
+      if wasIdle { expectAnswer() }
     }
   }
 
   private func expectAnswer() {
-    guard isAnswered, call != nil else { return }
+    guard let bytes = unanswered.first, call != nil else { return }
     if !hasHeardNode {
-      firstAnswerTimer = loop.schedule(after: AgentLimits.silence, node.doubtStreams)
+      let wait: Interval = AgentLimits.extend(AgentLimits.silence, forBytes: bytes)
+      firstAnswerTimer = loop.schedule(after: wait, node.doubtStreams)
     }
     guard let timeout = node.answerTimeout else { return }
-    timer = loop.schedule(after: timeout) { [self] in
+    timer = loop.schedule(after: AgentLimits.extend(timeout, forBytes: bytes)) { [self] in
       abort(RpcEnd(.deadlineExceeded, "the node does not answer"))
     }
   }
@@ -136,9 +140,9 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
       firstAnswerTimer.cancelAndClear()
       node.noteSignOfLife()
     }
-    unanswered -= 1
+    unanswered.pop()
     timer.cancelAndClear()
-    if unanswered > 0 { expectAnswer() }
+    expectAnswer()
     let message = [UInt8](bytes)
     var pauses = false
     wake { state in

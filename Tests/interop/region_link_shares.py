@@ -50,7 +50,7 @@ async def messages(site, keys, names):
 
     async def echo(room, joined, size):
         payload = os.urandom(size // 2).hex()
-        await room.send(payload.encode())
+        await room.send(payload.encode(), timeout=100)
         message = await joined.receive(timeout=100)
         assert message and message.decode() == payload, f"the message of {size} bytes has not arrived"
 

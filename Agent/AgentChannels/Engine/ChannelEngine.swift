@@ -30,8 +30,9 @@ package enum ChannelEffect {
 /// read on, its inbox gets an error in the message's place, or the channel ends for it.
 package final class ChannelEngine {
   package static let suite = CipherSuite.x25519Aes128Ed25519
-  /// The longest wait for the log to show an entry that the relay has named. The log is then read anew.
-  private static let logTimeout = Interval.seconds(5)
+  /// The longest wait for the log to show an entry that the relay has named. The log is then read anew, and the wait
+  /// doubles until the cursor moves, as another member's large message may be crossing a slow link.
+  private static let logSeconds: ClosedRange<Int64> = 5...160
   /// The pause before a scheduled update of keys is tried again that has failed, or lost its epoch.
   private static let keyUpdateRetry = Interval.seconds(60)
 
@@ -57,6 +58,7 @@ package final class ChannelEngine {
   private var nextKeyUpdate: Instant?
   /// The cursor when the deadline was set.
   private var deadlineCursor: UInt64 = 0
+  private var logSeconds: Int64 = ChannelEngine.logSeconds.lowerBound
   /// More can be published. The host carries out the effects first, so that the relay works while the next are encrypted, and
   /// then calls `advance`.
   package var hasMoreToPublish = false
@@ -212,6 +214,7 @@ package final class ChannelEngine {
 
   package func receiveTick(at now: Now) {
     guard let deadline, deadline <= now.monotonic else { return }
+    logSeconds = min(2 * logSeconds, Self.logSeconds.upperBound)
     reconnect()
   }
 
@@ -267,7 +270,9 @@ package final class ChannelEngine {
       return
     }
     if deadline != nil, deadlineCursor == group.cursor { return }
-    deadline = now.monotonic + ChannelEngine.logTimeout
+    if deadlineCursor != group.cursor { logSeconds = Self.logSeconds.lowerBound }
+    let bytes: Int = window.inFlight.first?.publish.payload.count ?? 0
+    deadline = now.monotonic + AgentLimits.extend(.seconds(logSeconds), forBytes: bytes)
     deadlineCursor = group.cursor
   }
 
