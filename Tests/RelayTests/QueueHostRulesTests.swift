@@ -50,6 +50,17 @@ import Testing
     #expect(run(turn: 20, from: 50) == ["purge", "call", "attach", "attach"])
   }
 
+  @Test("Jobs get half of an overloaded loop, but no more time after one stall") func overload() {
+    var plan = TurnPlan<Int>()
+    for job in 0..<1_000 { plan.add(job, .awaited, of: acme) }
+    func run(turn: Int64, after rest: Int64) -> Int {
+      (rest..<1_000).count { plan.next(inTurn: at(turn), at: at(turn + $0)) != nil }
+    }
+    #expect(run(turn: 0, after: 300) == 4)
+    #expect(run(turn: 1_000, after: 300) == 300)
+    #expect(run(turn: 2_000, after: 10) == 4)
+  }
+
   @Test("A pause holds only background jobs, and a stall does not lengthen it") func pause() {
     var plan = TurnPlan<String>()
     plan.add("purge", .background, of: acme)

@@ -145,7 +145,10 @@ TESTS = [
     ("region-restart-31", ["region_restart.py", "--layout", "3+1"], (1200, 1200), "nor does one of 3+1 (root)"),
     ("region-cut-jobs", ["region_cut_jobs.py"], (900, 900), "jobs outlast the failover of their queue's region (root)"),
     ("region-cut-late", ["region_cut_jobs.py", "--failover-after", "10s"], (900, 900), "and a later failover too (root)"),
+    ("starved-crowd", ["skill_crowd.py", "--parts", "served", "--share", "0.25"], (600, 600), "a slow node relists its skills"),
     ("region-upgrade", ["region_upgrade.py"], (3600, 3600), "three regions are upgraded from 0.2.0 under load (root)"),
+    ("agent-bypass", ["agent_bypass.py"], (600, 600), "agents pass a region without a quorum, and return (root)"),
+    ("agent-bypass-pairs", ["agent_bypass.py", "--layout", "2+2+1", "--parts", "cut", "--tls", "yes"], (600, 600), "over TLS"),
     ("agent-regions", ["agent_regions.py"], (360, 360), "agents stay near, and take sign-in and the registry along (root)"),
     ("agent-quic", ["agent_quic.py"], (180, 600), "agents on QUIC: UDP blocked, UDP cut, a change of address"),
     ("networks", ["networks.py"], (240, 240), "names with many addresses, proxies, CA stores, a changed IP address (root)"),
@@ -342,9 +345,10 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
-ALONE = {"starved-cluster", "idle-skills", "lane-drain", "lane-drain-pairs",
+ALONE = {"starved-cluster", "starved-crowd", "idle-skills", "lane-drain", "lane-drain-pairs",
          "region-slow-links", "region-slow-timed", "region-slow-bbr", "region-cut-jobs", "region-cut-late",
          "region-link-shares",
+         "agent-bypass", "agent-bypass-pairs",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}

@@ -5,7 +5,7 @@ abandoned  --abandoned skills whose workers have left; the SDK serves the sample
 served     --served skills whose workers are idle
 
 The skills belong to --tenants tenants. With --timed 1, as in `ops/dev/bench skills`, the script also measures the
-resting node, and a time beyond its bound is a failure."""
+resting node, and a time beyond its bound is a failure. --share 0.25 leaves the restarted node a quarter of a core."""
 
 import argparse
 import asyncio
@@ -21,6 +21,7 @@ from kit.load_meter import LoadReport, echo
 from kit.node import arguments
 from kit.program import Program
 from kit.relay import Relay, Tenant
+from kit.slow_processor import SlowProcessor
 from kit.usage import watch
 
 if TYPE_CHECKING:
@@ -82,6 +83,7 @@ class Crowd:
         self.node = relay.nodes["n1"]
         self.tenants = [relay.create_tenant(f"team{number}") for number in range(a.tenants)]
         self.stack = stack
+        self.share: float = a.share
 
     def samples(self, offset: int) -> range:
         return range(self.count - 1 - offset, -1, -max(2, self.count // SAMPLES))
@@ -135,6 +137,9 @@ class Crowd:
         self.node.kill9()
         began = time.monotonic()
         self.node.start()
+        if self.share:
+            assert self.node.process
+            self.stack.callback(SlowProcessor(self.node.process.pid, self.share).close)
         self.report.same("other samples are found and called after kill -9", asyncio.run(self.unusable(1)), [])
         self.report.note(f"that takes {time.monotonic() - began:.1f} s, and {self.node.usage().cpu:.1f} s of CPU")
         self.rest("after the restart")
@@ -149,7 +154,9 @@ def served(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitStac
 
 
 def main() -> int:
-    a = arguments(__doc__, parts="abandoned,served", abandoned=100_000, served=10_000, tenants=1, limit_mib=0, timed=0)
+    a = arguments(
+        __doc__, parts="abandoned,served", abandoned=100_000, served=10_000, tenants=1, limit_mib=0, timed=0, share=0.0
+    )
     if min(a.abandoned, a.served) < 2 or a.tenants < 1:
         sys.exit("--abandoned and --served must be at least 2, and --tenants positive")
     logging.getLogger("posthouse").setLevel(logging.CRITICAL)

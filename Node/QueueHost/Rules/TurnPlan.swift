@@ -16,6 +16,9 @@ struct TurnPlan<Job> {
 
   /// The jobs get as much time as the rest of the turn has taken, within these bounds.
   private static var allowance: ClosedRange<Interval> { .milliseconds(2) ... .milliseconds(4) }
+  /// The same from the second turn in a row whose rest is so long. Such a loop is overloaded, often by the retries of the clients
+  /// that wait for these jobs.
+  private static var overloadAllowance: ClosedRange<Interval> { .milliseconds(50) ... .seconds(1) }
   /// The pause after a background job, in multiples of its duration. The bound is for a job during which the node was stalled.
   private static var pauseFactor: Int64 { 2 }
   private static var longestPause: Interval { .milliseconds(50) }
@@ -27,6 +30,8 @@ struct TurnPlan<Job> {
   private var lastKind: Kind = .background
   private var count: Int = 0
   private var turn: (start: Instant, end: Instant)?
+  /// The time that the last turn took before its jobs.
+  private var lastRest: Interval = .seconds(0)
   private var pausedUntil: Instant = .zero
   private var givesWayUntil: Instant = .zero
   private var wayCredit: (nanoseconds: Int64, at: Instant) = (0, .zero)
@@ -69,8 +74,11 @@ struct TurnPlan<Job> {
     job: Job, kind: Kind, tenant: TenantID
   )? {
     if turn?.start != start {
-      let time: Interval = min(
-        max(now - start, Self.allowance.lowerBound), Self.allowance.upperBound)
+      let rest: Interval = now - start
+      let isOverloaded: Bool = min(rest, lastRest) >= Self.overloadAllowance.lowerBound
+      let bounds: ClosedRange<Interval> = isOverloaded ? Self.overloadAllowance : Self.allowance
+      let time: Interval = min(max(rest, bounds.lowerBound), bounds.upperBound)
+      lastRest = rest
       turn = (start, now + time)
     }
     guard let turn, now < turn.end else { return nil }
