@@ -173,6 +173,7 @@ nav:
       - specification/callers.md
       - specification/workers.md
       - specification/lanes.md
+      - specification/nodes.md
       - specification/queue-keys.md
       - specification/sealing.md
       - specification/trust.md

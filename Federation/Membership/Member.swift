@@ -75,6 +75,10 @@ public struct RoundTrip: Hashable, Sendable {
   public var count: Int { samples.count }
   /// The shortest: the time of the way itself, when neither end is busy.
   public var least: Interval? { samples.min().map { Interval(nanoseconds: $0) } }
+  /// The shorter of the last two. It ignores one slow answer, and still follows a way that has become longer.
+  public var recent: Interval? {
+    (samples[next...] + samples[..<next]).suffix(2).min().map { Interval(nanoseconds: $0) }
+  }
   /// The middle one.
   public var median: Interval? {
     samples.isEmpty ? nil : Interval(nanoseconds: samples.sorted()[samples.count / 2])

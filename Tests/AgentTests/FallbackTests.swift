@@ -84,7 +84,9 @@ struct FallbackTests {
   func noSessions(reason: FaultReason?) throws {
     host.script = { $1 == .http2 ? .dropsGrpc : .fails(reason) }
     var failure: AgentError?
-    try behindProxy().reach { if case .failure(let error) = $0 { failure = error } }
+    try behindProxy().reach(usingBypass: false) {
+      if case .failure(let error) = $0 { failure = error }
+    }
     host.run(100)
     #expect(failure?.isMisconfigured == (reason != nil))
   }

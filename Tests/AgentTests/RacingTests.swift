@@ -141,7 +141,7 @@ struct RacingTests {
     _ = try host.wait(link.reachNode)
     host.run(20_000)
     ports["n0"] = .fails(nil)
-    link.reach { try? $0.get().noteFault(isSilent: false) }
+    link.reach(usingBypass: false) { try? $0.get().noteFault(isSilent: false) }
     host.run(1_500)
     #expect(link.monitor.connection.address == "http://n2:2")
   }
@@ -216,8 +216,8 @@ struct RacingTests {
     do {
       let clusters = try host.open()
       monitor = clusters.home.monitor
-      clusters.home.reach { _ in }
-      clusters.guest(at: "far").reach { _ in }
+      clusters.home.reach(usingBypass: false) { _ in }
+      clusters.guest(at: "far").reach(usingBypass: false) { _ in }
       host.run(time)
       clusters.close()
     }

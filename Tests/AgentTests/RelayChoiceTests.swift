@@ -1,5 +1,4 @@
 import Base
-import DataPlane
 import Testing
 
 @testable import RelayAccess
@@ -188,7 +187,7 @@ struct RelayChoiceTests {
   }
 
   @Test(
-    "A silent or draining node is left in time, and used again 60 s after its return",
+    "A silent or draining node is left in time, and used again within seconds of its return",
     arguments: [true, false], [0, 150, 300, 450, 600, 750])
   func failover(isSilent: Bool, phase: Int) {
     var network = regions
@@ -198,7 +197,7 @@ struct RelayChoiceTests {
     #expect(network.moves == [near, middle])
     network.run(30_000)
     network.paths[near] = .answers(5)
-    network.run(60_000)
+    network.run(3_000)
     #expect(network.moves == [near, middle])
     network.run(12_000)
     #expect(network.moves == [near, middle, near])
@@ -289,7 +288,7 @@ struct RelayChoiceTests {
     network.run(400_000)
     #expect(network.moves == [near, middle])
     network.fitness[near] = .sound
-    network.run(72_000)
+    network.run(10_000)
     #expect(network.moves == [near, middle, near])
   }
 
@@ -306,17 +305,60 @@ struct RelayChoiceTests {
     #expect(network.moves == [near])
   }
 
-  /// Each letter is a node and its region, in upper case if the judging node, which is in `e`, hears it.
-  @Test(
-    "A node is sound while it hears a quorum of its region or of a cluster of several regions",
-    arguments: [
-      ("EEEuuuaaa", EntryFitness.sound), ("EEeuuuaaa", .sound), ("EeeUUUAAA", .sound),
-      ("EUa", .sound), ("EEuu", .sound), ("Eeeuuuaaa", .isolated), ("Eua", .isolated),
-      ("Eee", .isolated), ("EEe", .unknown), ("EEee", .unknown), ("E", .unknown),
-    ])
-  func judgement(nodes: String, expected: EntryFitness) {
-    let heard = nodes.map { (region: $0.lowercased(), isHeard: $0.isUppercase) }
-    #expect(EntryFitness(region: "e", nodes: heard) == expected)
+  @Test("An agent stays at a node that serves only its region")
+  func regional() {
+    var network = regions
+    network.fitness[near] = .regional
+    network.failCalls(seconds: 200)
+    #expect(network.moves == [near] && network.probes == 3)
+  }
+
+  @Test("An agent returns to the node at which it has started", arguments: [5_000, 3_600_000])
+  func restart(outage: Int64) {
+    var network = Network([near: .answers(1), named: .answers(90)])
+    network.paths[near] = .refuses
+    network.run(outage)
+    network.paths[near] = .answers(1)
+    network.run(10_000)
+    #expect(network.moves == [named, near])
+  }
+
+  @Test("An agent that has started during an outage soon finds its nearest node")
+  func startInOutage() {
+    var network = Network([named: .answers(90), near: .refuses], for: 30_000)
+    network.paths[near] = .answers(1)
+    network.run(10_000)
+    #expect(network.moves == [near])
+  }
+
+  @Test("A node that keeps failing has to serve for longer each time")
+  func crashLoop() {
+    var network = regions
+    for _ in 0..<8 {
+      network.paths[near] = .refuses
+      network.run(3_000)
+      network.paths[near] = .answers(5)
+      network.run(12_000)
+    }
+    #expect(network.moves == [near, middle, near, middle, near, middle])
+  }
+
+  @Test("An agent whose node becomes slower measures the others")
+  func longerWay() {
+    var network = Network([near: .answers(1), named: .answers(40)], for: 30_000)
+    network.paths[near] = .answers(150)
+    network.run(95_000)
+    #expect(network.moves == [named])
+  }
+
+  @Test("Late heartbeats cause ever fewer handshakes", arguments: [500, 1_500, 4_000])
+  func slowNode(delay: Int64) {
+    var network = regions
+    network.backlog = delay
+    network.run(60_000)
+    let probes = network.probes
+    network.run(60_000)
+    #expect(network.probes - probes <= 27)
   }
 
   @Test("A node that left the list is kept while it works, and is no target")

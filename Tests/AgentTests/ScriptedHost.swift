@@ -27,6 +27,8 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
 
   /// nil: the port answers after 10 ms.
   var script: (ServicePlace, Carrier) -> Port? = { _, _ in nil }
+  /// Takes a host and a service. nil: the node has no such service.
+  var health: (String, String) -> HealthServingStatus? = { _, _ in .serving }
   var carriers: [Carrier] = [.http2, .http3, .websocket]
   var key = "key"
   /// The leases that the program has claimed in the host's table.
@@ -172,7 +174,8 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
     func open(_ path: String, metadata: [(String, String)], _ receiver: any RpcReceiver)
       -> any HostStream
     {
-      let call = begin(path) { port in
+      let stream = Stream()
+      stream.call = begin(path) { [self] port in
         switch port {
         case .fails(let reason):
           receiver.receiveEnd(RpcEnd(.unavailable, "refused", reason: reason))
@@ -180,20 +183,25 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
           .dropsHealth where path == HealthService.check.path:
           receiver.receiveEnd(RpcEnd(.unimplemented, "404", reason: .wrongService))
         default:
-          HealthCheckResponse(status: .serving).encoded().withUnsafeBytes(receiver.receiveMessage)
+          guard let status = host.health(place.host, stream.service) else {
+            return receiver.receiveEnd(RpcEnd(.notFound, "no such service"))
+          }
+          HealthCheckResponse(status: status).encoded().withUnsafeBytes(receiver.receiveMessage)
           receiver.receiveEnd(RpcEnd(.ok, ""))
         }
       }
-      return Stream(call)
+      return stream
     }
   }
 
   private final class Stream: HostStream {
-    private let call: Cancellation
-    init(_ call: Cancellation) { self.call = call }
+    var call = Cancellation()
+    var service = ""
 
     func cancel() { call.cancel() }
-    func send(_ frame: Bytes) {}
+    func send(_ frame: Bytes) {
+      service = (try? HealthCheckRequest(decoding: frame.array(5..<frame.count)))?.service ?? ""
+    }
     func halfClose() {}
     func pauseReading() {}
     func resumeReading() {}

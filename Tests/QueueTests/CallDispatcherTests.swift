@@ -133,6 +133,20 @@ struct CallDispatcherTests {
     host.failures.count == 1 && words.allSatisfy { host.failures[0].firstRange(of: $0) != nil }
   }
 
+  @Test("leaves a lane without workers only while it has a bypass")
+  func desertedLane() {
+    host.call(1)
+    host.pass(seconds: 3)
+    #expect(!host.sent.contains { $0.request.recalls })
+    host.dispatcher.hasBypass = true
+    host.call(2)
+    host.pass(seconds: 3)
+    #expect(host.sent.contains { $0.request.recalls })
+    host.receive(QueueResponse(kind: .renewed, workers: 1), from: "eu")
+    host.call(3)
+    #expect(host.route == ["eu", "main", "eu"])
+  }
+
   @Test("needs ticks only until its last call is finished", arguments: ["eu", nil])
   func ticks(nearest: String?) {
     host.nearest = nearest

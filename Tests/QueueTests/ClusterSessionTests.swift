@@ -49,6 +49,8 @@ private final class Relay: ClusterDirectory, ClusterAccess, @unchecked Sendable 
   let peer: String? = nil
   var visits: [Visit] = []
   var reaches = 0
+  let hasBypass = false
+  var routes: [(Bool) -> Void] = []
   var isDown = false
   var outage: AgentError?
   var onClose: (() -> Void)?
@@ -76,7 +78,14 @@ private final class Relay: ClusterDirectory, ClusterAccess, @unchecked Sendable 
     _ = loop.schedule(after: .seconds(0)) { done(.success(self)) }
   }
 
-  func reach(_ done: @escaping (Result<any NodeAccess, AgentError>) -> Void) {
+  func watchRoute(of name: String, usesBypass: Bool, _ onChange: @escaping (Bool) -> Void)
+    -> Cancellation
+  {
+    routes.append(onChange)
+    return Cancellation()
+  }
+
+  func reach(usingBypass: Bool, _ done: @escaping (Result<any NodeAccess, AgentError>) -> Void) {
     reaches += 1
     _ = loop.schedule(after: .seconds(0)) { [self] in
       if isDown { return done(.failure(.silentRelay)) }
@@ -99,10 +108,11 @@ private final class Skill: QueueEnd {
   let stream: QueueStream
   let hasCalls: Bool
   var opens = 0
+  var lanes: [String] = []
 
   init(_ sessions: ClusterSessions, hasCalls: Bool) {
     self.hasCalls = hasCalls
-    stream = QueueStream(sessions, isLane: false) { _ in }
+    stream = QueueStream(sessions, to: QueueName("acme/echo")!) { _ in }
     stream.open(for: self)
   }
 
@@ -111,7 +121,7 @@ private final class Skill: QueueEnd {
     stream.send([QueueRequest(kind: .open)])
   }
 
-  func receive(_ response: QueueResponse) {}
+  func receive(_ response: QueueResponse) { lanes.append(response.lane) }
   func receiveClosed(_ error: AgentError, isFinal: Bool) {}
   func wake() {}
 }
@@ -163,6 +173,34 @@ struct ClusterSessionTests {
     relay.isDown = false
     relay.run(steps: 12)
     #expect(skills.allSatisfy { $0.opens == 1 })
+  }
+
+  @Test("A long outage costs ever fewer attempts")
+  func longOutage() {
+    relay.isDown = true
+    relay.attach(1)
+    relay.run(steps: 3_000)
+    relay.reaches = 0
+    relay.run(steps: 400)
+    #expect((9...10).contains(relay.reaches))
+  }
+
+  @Test("A line moves to the bypass and back alone, and keeps the lane of the agent's own node")
+  func bypass() {
+    func name(_ lane: String) {
+      let nearest = QueueResponse(kind: .nearest, lane: lane).encoded()
+      relay.opened.last?.answer(SessionFrame(kind: .message, attachment: 1, data: nearest))
+    }
+    let skills = relay.attach(2)
+    relay.run(steps: 2)
+    name("eu")
+    relay.routes[0](true)
+    relay.run(steps: 2)
+    name("us")
+    relay.routes[0](false)
+    relay.run(steps: 2)
+    #expect(skills.map(\.opens) == [3, 1] && skills[0].lanes == ["eu", "eu"])
+    #expect(relay.opened.map { $0.count(.message) } == [3, 1])
   }
 
   @Test("A skill knows the cause of an outage before its first attempt has failed")

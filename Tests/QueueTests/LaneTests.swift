@@ -133,6 +133,28 @@ import Testing
     #expect(rig.configs(1).last?.lanesClosed == true && !rig.engine.hasOpenCalls)
   }
 
+  @Test(
+    "returns the waiting calls of a caller that recalls them, unless it has a worker",
+    arguments: [true, false])
+  func recall(hasWorker: Bool) {
+    var rig = Rig.lane()
+    if hasWorker { rig.openWorker(2) }
+    rig.call(1)
+    rig.call(2)
+    rig.send(1, QueueRequest(kind: .renew, stamp: rig.stamp, recalls: true))
+    #expect(rig.endings(1) == (hasWorker ? [] : ["lane_closed", "lane_closed"]))
+  }
+
+  @Test("follows a change of distance")
+  func newDistance() {
+    var rig = Rig.lane()
+    rig.openWorker(3, in: "us")
+    rig.openWorker(4, in: "ap")
+    rig.engine.updateDistances { .milliseconds($0 == "us" ? 600 : 400) }
+    rig.call(1)
+    #expect(rig.holders == [4])
+  }
+
   @Test("spills over to each region after its round trip")
   func spill() {
     var rig = Rig.lane()

@@ -40,7 +40,7 @@ def scenario(world: World) -> None:
     flow.survive("packets dropped", near.cable.drop, middle.url)
     if world.is_proof:
         report.check("the token API is reached though its named node is not", local_channel.invite(timeout=60))
-        flow.come_back(near.cable, near.url)
+        flow.come_back(near.cable, near.url, earliest=3)
         flow.survive("kill -9", near.kill9, middle.url)
         near.cable.drop()
         near.start()

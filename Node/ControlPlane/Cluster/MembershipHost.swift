@@ -169,6 +169,7 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     loop.assertCurrent()
     var states: [NodeID: MemberState] = [:]
     var trips: [NodeID: (least: Int64, median: Int64)] = [:]
+    var distances: [NodeID: Interval] = [:]
     for id in roster.relays.keys {
       guard let membership, let member = membership.member(id) else {
         continue
@@ -176,9 +177,10 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
       states[id] = member.state
       if let trip = membership.roundTrip(to: id), let least = trip.least, let median = trip.median {
         trips[id] = (least.nanoseconds, median.nanoseconds)
+        distances[id] = trip.recent
       }
     }
-    local.links.roundTrips.value = trips.mapValues { Interval(nanoseconds: $0.least) }
+    local.links.roundTrips.value = distances
     let relays = roster.relays
     let host = roster.host
     let difference = clocks.largest(at: loop.now.monotonic)

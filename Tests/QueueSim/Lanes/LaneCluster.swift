@@ -31,7 +31,7 @@ final class LaneCluster {
   var closure = (region: "", intake: LaneIntake.open, until: Instant.zero)
   var isCalm = true
   private(set) var failovers = 0
-  private let mainRegion: String
+  let mainRegion: String
   let setup: QueueSetup
   private var logs: [QueueName: SimLog] = [:]
   /// The last load of each name owns its log.

@@ -35,6 +35,7 @@ package final class LaneWorld {
     world.checkSpillover()
     world.cluster.isCalm = false
     switch seed % 5 {
+    case 0 where seed % 2 == 1 && world.victim.region != world.cluster.mainRegion: world.cutNodes()
     case 0: world.cutRegion()
     case 1: world.loseLog()
     case 2: world.deployDuringIsolation()
@@ -179,6 +180,32 @@ package final class LaneWorld {
       pass(2_000)
     }
     cluster.isCalm = false
+  }
+
+  /// The region's nodes are cut off, and its agents still reach those of the main queue's region.
+  private func cutNodes() {
+    func expectCall(isKeyed: Bool, _ what: String) {
+      let call = victim.call(taking: 0, isKeyed: isKeyed)
+      expect(within: 10_000, what) { call.hasEnded && !call.starts.isEmpty }
+    }
+    cluster.isCalm = true
+    ledger.excuses.callersMayLapse = true
+    cluster.cut = (victim.region, .distantFuture)
+    let inside = [victim.process] + workers.filter { $0.region == victim.region }.map(\.process)
+    for process in inside { process.bypass = (cluster.mainRegion, nil) }
+    expectCall(isKeyed: true, "a call with a key has not used the bypass")
+    expectCall(isKeyed: false, "a local call is open beside a bypass")
+    killWorkers { $0.region == victim.region }
+    pass(6_000)
+    expectCall(isKeyed: false, "a call stays in a lane that no worker reaches")
+    cluster.isCalm = false
+    pass(10_000, each: disturb)
+    cluster.cut.until = cluster.time
+    for process in inside {
+      process.bypass = nil
+      process.resetConnections()
+    }
+    startWorker(in: victim.region)
   }
 
   /// The lane loses its whole log, returns to a backup, or loses its newest entries with a disk.

@@ -33,11 +33,11 @@ final class NodeEnd {
   private var highestNumber: UInt64 = 0
   private var now: Instant { process.time }
 
-  init(of stream: SimRpc, isSession: Bool, for process: SimProcess) {
+  init(of stream: SimRpc, isSession: Bool, for process: SimProcess, at host: String) {
     self.stream = stream
     self.process = process
     wire = isSession ? SessionWire(write: stream.answer) : nil
-    client = process.client
+    client = process.client(at: host)
     if isSession { client.session = process.world.makeNumber() }
   }
 

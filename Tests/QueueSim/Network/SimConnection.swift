@@ -10,10 +10,12 @@ final class SimConnection: HostConnection {
   enum State { case open, silent, refusesCarrier, closed }
 
   private var state: State
+  private let host: String
   private let process: SimProcess
   private var streams: [SimRpc] = []
 
-  init(_ state: State, of process: SimProcess) {
+  init(_ state: State, to host: String, of process: SimProcess) {
+    self.host = host
     self.state = state
     self.process = process
   }
@@ -37,11 +39,19 @@ final class SimConnection: HostConnection {
 
   private func serve(_ path: String, on stream: SimRpc) {
     switch path {
+    case HealthService.check.path where process.bypass != nil:
+      stream.onRequest = { [unowned stream, unowned process, host] frame in
+        let request = try? HealthCheckRequest(decoding: frame.array(5..<frame.count))
+        let serves = process.serves(request?.service ?? "", at: host)
+        stream.answer(HealthCheckResponse(status: serves ? .serving : .notServing).framed())
+        stream.finish(RpcEnd(.ok, ""))
+      }
     case HealthService.check.path:
       stream.answer(HealthCheckResponse(status: .serving).framed())
       stream.finish(RpcEnd(.ok, ""))
     case QueueService.session.path where process.hasSessions, QueueService.attach.path:
-      stream.node = NodeEnd(of: stream, isSession: path == QueueService.session.path, for: process)
+      stream.node = NodeEnd(
+        of: stream, isSession: path == QueueService.session.path, for: process, at: host)
     default: stream.finish(RpcEnd(.unimplemented, "unknown method \(path)"))
     }
   }

@@ -20,6 +20,8 @@ final class SimProcess: SimPlatform, HostNetwork, @unchecked Sendable {
   var predatesLanes = false
   let lanePath = LanePath()
   var isFrozen = false
+  /// Set while its node has no quorum: the region to which its other address leads, and the host of that node once it is known.
+  var bypass: (region: String, ownHost: String?)?
   /// No frame passes between the agent and its node until then.
   var stalledUntil = Instant.zero
   /// For each stream and direction.
@@ -75,6 +77,20 @@ final class SimProcess: SimPlatform, HostNetwork, @unchecked Sendable {
   /// Each attachment ends, and the session stays.
   func breakLinks() { for link in links { link.stream.isBroken = true } }
 
+  // MARK: a node without a quorum
+
+  func client(at host: String) -> QueueClient {
+    guard let bypass, bypass.ownHost ?? host != host else { return client }
+    return QueueClient(tenant: client.tenant, region: bypass.region)
+  }
+
+  func serves(_ service: String, at host: String) -> Bool {
+    guard service.hasPrefix("posthouse.quorum"), let known = bypass else { return true }
+    // An agent asks its own node first.
+    bypass?.ownHost = known.ownHost ?? host
+    return bypass?.ownHost != host || service.hasSuffix("/" + client.region)
+  }
+
   // MARK: the host
 
   var loop: any HostLoop { ownLoop }
@@ -93,7 +109,8 @@ final class SimProcess: SimPlatform, HostNetwork, @unchecked Sendable {
   func connect(to place: ServicePlace, over carrier: Carrier, _ timeouts: ConnectionTimeouts)
     -> any HostConnection
   {
-    if place.host.hasPrefix("silent") { return SimConnection(.silent, of: self) }
-    return SimConnection(passesHttp2 || carrier == .websocket ? .open : .refusesCarrier, of: self)
+    if place.host.hasPrefix("silent") { return SimConnection(.silent, to: place.host, of: self) }
+    return SimConnection(
+      passesHttp2 || carrier == .websocket ? .open : .refusesCarrier, to: place.host, of: self)
   }
 }

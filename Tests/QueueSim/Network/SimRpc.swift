@@ -20,6 +20,8 @@ final class SimRpc: HostStream {
 
   /// nil: no node reads the requests.
   var node: NodeEnd?
+  /// Takes the request of a unary call.
+  var onRequest: ((Bytes) -> Void)?
   private var receiver: (any RpcReceiver)?
   private var requests = Direction()
   private var responses = Direction()
@@ -58,6 +60,7 @@ final class SimRpc: HostStream {
   func deliverRequests(bytes: Int) {
     requests.carried += bytes
     while let frame = requests.takeArrived() {
+      onRequest.take()?(frame)
       unsafe frame.withMessage { unsafe node?.receive($0) }
     }
     if receiver == nil, requests.frames.isEmpty { node.take()?.close() }

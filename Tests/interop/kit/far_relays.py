@@ -149,12 +149,12 @@ class Flow(threading.Thread):
         if self.world.is_proof:
             self.world.report.check(f"{what}: within 3 s", self.reader.longest < 3)
 
-    def come_back(self, cable: Cable, address: str) -> None:
+    def come_back(self, cable: Cable, address: str, earliest: int = 60) -> None:
         began = time.monotonic()
         cable.heal()
         self.expect(f"healed: the agents return to {address}", address, 150)
         seconds = time.monotonic() - began
-        self.world.report.check("but not before 60 s", seconds >= 60)
+        self.world.report.check(f"but not before {earliest} s", seconds >= earliest)
         self.world.report.number(f"return after {seconds:.0f} s")
 
     def finish(self) -> None:
