@@ -76,7 +76,8 @@ package enum AccessLimits {
   /// While other near nodes are silent too, only this alarm moves an agent farther away. It comes 6 s after the first.
   static let alarmsBeforeFarther = 3
 
-  /// After this many recent alarms, each further one doubles the heartbeats' grace, up to 16 times. One is forgiven in each period.
+  /// After this many recent alarms, each further one doubles the heartbeats' grace, up to 16 times. One is
+  /// forgiven in each period.
   static let freeAlarms = 2
   static let graceDoublings = 4
   static let alarmPeriod = Interval.seconds(30)

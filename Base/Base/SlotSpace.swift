@@ -1,6 +1,6 @@
 /// Divides the high halves of channel ids among the slots, in ascending order. Stored data depends on this division.
 ///
-/// A *hash slot*, 0 to 4,095, has the ids that begin with its 12 bits. A *private slot*, from 4,096, has the ids that begin with 48
+/// A *hash slot*, 0 to 4,095, has the ids that begin with its 12 bits. A *private slot*, from 4,096, has those that begin with 48
 /// one bits and then its index. No name hashes to such an id, so a private slot holds only what the ring's map places there.
 public enum SlotSpace {
   @inlinable public static var hashSlotCount: Int { 1 << 12 }

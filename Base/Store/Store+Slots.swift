@@ -15,7 +15,7 @@ public struct SlotRange: Sendable, Equatable {
     self.to = to
   }
 
-  /// Keys that begin with `prefix` and then an id in the slot. The ids in table `tokens` are tenants', which have only hash slots.
+  /// Keys that begin with `prefix` and then an id in the slot. Ids in table `tokens` are tenants', which have only hash slots.
   public init(_ table: Table, prefix: [UInt8] = [], slot: UInt16) {
     let count: Int = table == .tokens ? SlotSpace.hashSlotCount : SlotSpace.slotCount
     invariant(Int(slot) < count, "slot \(slot)")

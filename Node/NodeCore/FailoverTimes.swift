@@ -3,7 +3,7 @@ package struct FailoverTimes {
   /// The rounds of an election in etcd that a lease allows for: two split votes, and the one that succeeds.
   private static let electionRounds: Int64 = 3
   /// The change of the map, the queue's load and a worker's new stream: about seven round trips of 200 ms.
-  private static let takeoverMilliseconds: Int64 = 1_500
+  private static let newOwnerMilliseconds: Int64 = 1_500
   /// The age of a worker's last answered renewal when the owner is lost, and the wait for its first answer afterwards.
   private static let renewalMilliseconds: Int64 = 4_000
 
@@ -20,7 +20,7 @@ package struct FailoverTimes {
   /// The time until the queues of a lost region work again. A poll waits an eighth of the silence for the lost voters.
   private var regionMilliseconds: Int64 {
     let election: Int64 = Self.electionRounds * 2 * etcdElectionMilliseconds
-    return silenceMilliseconds * 9 / 8 + election + Self.takeoverMilliseconds
+    return silenceMilliseconds * 9 / 8 + election + Self.newOwnerMilliseconds
   }
 
   /// Returns the lease, in whole seconds, that outlasts a region's failover; 0: a cluster of these nodes has no such failover.

@@ -169,7 +169,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     keeper.change({ $0.ledger.updateClusterVersion() }) { [self] _ in isUpdatingVersion = false }
   }
 
-  /// Migrates a ring of version 0.3.0. A slot cannot fail over just after it has got new followers, so the cluster must be at rest.
+  /// Migrates a ring of version 0.3.0. A slot cannot fail over just after getting new followers, so the cluster must be at rest.
   func retireSharedPools() {
     guard let keeper = metadata.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
       keeper.now.ledger.canRetireSharedPools, isAtRest(keeper.now.ledger.current)

@@ -5,7 +5,7 @@ import Engine
 package import NodeCore
 import Token
 
-/// Finds the names that depend on one region by their hash: they share a slot with a pool of version 0.3.0, or with a bound tenant.
+/// Finds the names that depend on one region by their hash: they share a slot with a pool of version 0.3.0 or a bound tenant.
 package enum PoolCensus {
   /// Rows that one count reads in a slot and table. A fuller slot is undercounted.
   private static let rowLimit = 10_000
