@@ -165,7 +165,7 @@ class Trial:
             await node.stop()
             stored = volume.rename(node.home / "stored")
             volume.mkdir()
-            shell("mount", "-t", "tmpfs", "-o", "size=1g,mode=0700", "tmpfs", volume)
+            shell("mount", "-t", "tmpfs", "-o", "size=8g,mode=0700", "tmpfs", volume)
             shell("cp", "-aT", stored, volume)
             await node.start()
             await self.lab.settle()
@@ -174,7 +174,7 @@ class Trial:
                 shell("mount", "-o", f"remount,size={shutil.disk_usage(volume).used + (100 << 20)}", volume)
             self.r.check("the lanes leave the full disks", await soon(self.has_pool_left, 30))
             for volume in volumes:
-                shell("mount", "-o", "remount,size=1g", volume)
+                shell("mount", "-o", "remount,size=8g", volume)
             self.r.check("and return with free space", await soon(self.is_pool_home))
             await self.lab.settle()
 
