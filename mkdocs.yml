@@ -249,7 +249,7 @@ nav:
               - internals/starvation.md
               - internals/slot-moves.md
               - internals/copies.md
-              - Replication over slow links: internals/slow-replication.md
+              - internals/slow-replication.md
               - internals/failover.md
               - internals/switchover.md
               - internals/regions.md

@@ -84,6 +84,23 @@ struct QuorumReleaseTests {
     #expect(rig.heldWrites.isEmpty && rig.engine.counters.pendingBytes == 0)
   }
 
+  @Test("The hold time counts from the last progress of a slow quorum")
+  func slowQuorum() {
+    rig.publish(1, ref, "a")
+    let first = rig.writeLocally()
+    rig.publish(2, ref, "b")
+    _ = rig.writeLocally()
+    for _ in 0..<3 {
+      rig.pass(.seconds(8))
+      rig.turn { $0.receiveQuorumProgress(in: [ref.id.slot], at: $1) }
+    }
+    copied(ref, first)
+    rig.pass(.seconds(9))
+    #expect(rig.hear() == ["deliver 9 1 a", "accepted 1 #1 1"])
+    rig.pass(.seconds(2))
+    #expect(rig.hear() == ["end 2 unavailable"])
+  }
+
   @Test("A cut-off owner ends the readers of the named slots, but for the spared one")
   func cutOff() throws {
     let other = EngineRig.channel("acme/ns/other")

@@ -42,12 +42,14 @@ private struct CatchUpWorld {
   var sealed: Set<UInt16> = []
   /// The follower's rows as of its last sync.
   var synced: [UInt16: Rows] = [:]
-  var checked = (votes: 0, seals: 0, pipelined: 0)
+  var checked = (votes: 0, seals: 0, pipelined: 0, parcels: 0, lostParcels: 0)
 
   var follower: [UInt16: Rows] = [:]
   var engine = ReplicaFollower(own: NodeID(2), run: 1)
   var map = RingMap.simple(owner: NodeID(1), followers: [NodeID(2)])
   var run: UInt64 = 1
+  var parcels = ParcelStore()
+  var batches: [(number: UInt64, batch: ParcelBatch)] = []
 
   var now = Instant.zero
   var effects: [ReplicaRead] = []
@@ -82,12 +84,14 @@ private struct CatchUpWorld {
       }
     }
     var changed: Set<UInt16> = []
+    sender.queue.beginWrite(bytes: set.bytes.count)
     set.forEachOperation { op, table, key, value, whole in
       let slot = UInt16(bigEndianBytes: [UInt8](key)[0..<2])
       changed.insert(slot)
       owner[slot, default: Rows()].apply(op, table, [UInt8](key), [UInt8](value))
       sender.receiveChange(of: slot, whole, isSynced: isSynced)
     }
+    sender.endWrite { TenantID(UInt64($0 / 2)) }
     for slot in changed {
       past[slot, default: [Rows()]].append(owner[slot]!)
       changes[slot, default: []].append((writes, isSynced))
@@ -117,6 +121,34 @@ private struct CatchUpWorld {
       {
         trouble = "slot \(slot) counts for a synced write that is not on the disk"
       }
+    }
+  }
+
+  /// Checks that each replica has all changes up to its rank, by which it would win a failover.
+  private mutating func checkRanks() {
+    for slot in consistent {
+      let position = engine.replicas[slot]!.position
+      let count = changes[slot, default: []].count { $0.position <= position }
+      if !(past[slot] ?? [Rows()])[count...].contains(follower[slot] ?? Rows()) {
+        trouble = "slot \(slot) has rank \(position), and lacks changes"
+      }
+    }
+  }
+
+  /// A batch of parcels leaves, and any of those in flight arrives or fails.
+  mutating func carryParcels() {
+    var wake = Instant.distantFuture
+    if let next = sender.queue.parcels.next(run: 7, window: 1_200, at: now, wake: &wake) {
+      batches.append(next)
+    }
+    guard !batches.isEmpty, !random.oneIn(4) else { return }
+    let (number, batch) = batches.remove(at: random.below(batches.count))
+    let fails = random.oneIn(8)
+    if !fails || random.oneIn(2) { parcels.receive(batch, at: now) }
+    if fails { return sender.queue.parcels.receiveFailure(of: number, at: now) }
+    var window = LinkWindow()
+    for slot in sender.queue.parcels.receiveAnswer(to: number, &window, at: now) {
+      sender.queue.advance(slot)
     }
   }
 
@@ -201,6 +233,13 @@ private struct CatchUpWorld {
     let at = random.oneIn(4) ? random.below(inFlight.count) : 0
     var request = inFlight[at]
     if at == 0 { request.header.after = 0 }
+    guard parcels.hasAll(of: request) else {
+      if run == 1 { trouble = "a request names a parcel that has not arrived" }
+      checked.lostParcels += 1
+      inFlight = []
+      return sender.receiveRefused(until: now)
+    }
+    checked.parcels += request.parcels.count
     let isIdle = !random.oneIn(9)
     let isNew = engine.admit(request, from: NodeID(1)) == .accepted
     var engine = engine
@@ -211,6 +250,7 @@ private struct CatchUpWorld {
     for slot in consistent where !(past[slot] ?? [Rows()]).contains(follower[slot] ?? Rows()) {
       trouble = "slot \(slot) is consistent, and as it never was"
     }
+    checkRanks()
     guard at == 0, let answer, !random.oneIn(5) else { return }
     inFlight.removeFirst()
     sender.receiveTaken(
@@ -221,6 +261,7 @@ private struct CatchUpWorld {
   /// The follower's disk.
   private mutating func apply(_ job: ReplicaWrite.Job, _ outcome: inout ReplicaWrite.Outcome) {
     var (operations, followed): ([UInt8], SlotTable<Void>?) = ([], nil)
+    var position: UInt64?
     switch job {
     case .report(var holding, _):
       let here = follower[holding.slot] ?? Rows()
@@ -234,7 +275,8 @@ private struct CatchUpWorld {
     case .state(let slot, let rows, let isFirst):
       if isFirst { follower[slot, default: Rows()].state = [:] }
       operations = rows
-    case .changes(let rows, _, let slots):
+    case .changes(let rows, let last, let slots):
+      position = last
       operations = rows
       followed = slots
     }
@@ -243,6 +285,7 @@ private struct CatchUpWorld {
     set.forEachOperation { op, table, key, value, _ in
       let slot = UInt16(bigEndianBytes: [UInt8](key)[0..<2])
       if let followed, followed[slot] == nil { return _ = outcome.passedOver.insert(slot) }
+      if let position { outcome.note(slot, at: position) }
       follower[slot, default: Rows()].apply(op, table, [UInt8](key), [UInt8](value))
     }
   }
@@ -250,6 +293,7 @@ private struct CatchUpWorld {
   /// The follower's process ends, and another begins with its disk.
   mutating func restart() {
     run += 1
+    parcels = ParcelStore()
     engine = engine.restarted(run: run)
   }
 
@@ -269,8 +313,11 @@ private struct CatchUpWorld {
 }
 
 @Suite("Replicas on another node", .timeLimit(.minutes(5))) struct CatchUpTests {
-  @Test("are whole and exact while slots change, requests are lost and the follower restarts")
-  func histories() {
+  @Test(
+    "are whole and exact while slots change, requests are lost and the follower restarts",
+    arguments: [false, true])
+  func histories(isSlow: Bool) {
+    var parcels = (named: 0, lost: 0)
     var overflows = 0
     var votes = 0
     var seals = 0
@@ -279,7 +326,12 @@ private struct CatchUpWorld {
       var world = CatchUpWorld(random: SimRandom(seed: UInt64(seed)))
       var epochs: SlotTable<UInt64> = [0: 1, 1: 1, 2: 1, 3: 1]
       world.want(epochs)
-      for _ in 0..<600 {
+      world.sender.queue.leastParcelBytes = 30
+      for turn in 0..<600 {
+        if isSlow, turn % 50 == 0 {
+          world.sender.queue.window = [nil, 100, 200, 600][world.random.below(4)]
+        }
+        if isSlow, world.random.oneIn(2) { world.carryParcels() }
         world.now = world.now + .milliseconds(40)
         switch world.random.below(20) {
         case 0..<7: world.write()
@@ -307,7 +359,11 @@ private struct CatchUpWorld {
         world.now = world.now + .milliseconds(100)
         world.read()
         world.call()
+        world.carryParcels()
       }
+      #expect(world.sender.waitingBytes == 0 && world.parcels.bytes == 0, "seed \(seed)")
+      parcels.named += world.checked.parcels
+      parcels.lost += world.checked.lostParcels
       overflows += world.sender.overflows
       votes += world.checked.votes
       pipelined += world.checked.pipelined
@@ -320,5 +376,6 @@ private struct CatchUpWorld {
       }
     }
     #expect(overflows > 10 && votes > 1_000 && seals > 100 && pipelined > 100)
+    #expect(isSlow == (parcels.named > 1_000 && parcels.lost > 10))
   }
 }

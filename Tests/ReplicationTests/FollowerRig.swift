@@ -55,3 +55,21 @@ extension ReplicaFollower {
     return next
   }
 }
+
+extension ParcelStore {
+  /// Whether every parcel that the request names is here. Traps if one differs from the rows for which it stands.
+  func hasAll(of request: ReplicaRequest) -> Bool {
+    request.parcels.allSatisfy { at, parcels in
+      parcels.allSatisfy { one in
+        var rows: [UInt8] = []
+        guard
+          (try? append(one.parcel, count: one.range.count, of: request.header.run, to: &rows))
+            != nil
+        else { return false }
+        precondition(
+          rows[...] == request.steps[at].rows[one.range], "parcel \(one.parcel) has other bytes")
+        return true
+      }
+    }
+  }
+}
