@@ -24,6 +24,7 @@ package struct Release: CustomStringConvertible {
   /// The terms that the queue must get from a worker of this release.
   package var config = QueueConfig(keepSeconds: 3_600)
   package var leaseMilliseconds: UInt64
+  package var isLeaseDefault = false
   package private(set) var slots: Int
   package var grace = Interval.milliseconds(200)
   /// The pause of its retry policy; 0: it has none.
@@ -49,6 +50,7 @@ package struct Release: CustomStringConvertible {
     options.isSupervised = true
     options.concurrency = slots
     options.lease = lease.duration
+    options.isLeaseDefault = isLeaseDefault
     options.attemptTimeout = attemptTimeout?.duration
     options.checks = refusedDivisor.map { "no multiple of \($0)" } ?? ""
     options.callers = config.callers
@@ -136,6 +138,7 @@ package struct Release: CustomStringConvertible {
     draw(.maxWaiting, oneIn: 2, \.config.maxWaiting, [0, 3, 12])
     draw(.canary, oneIn: 2, \.isBroken, [false, true])
     draw(.maxInput, \.config.maxInput, [0, 15_000, 120_000])
+    draw(.isLeaseDefault, \.isLeaseDefault, [false, true])
     return pair
   }
 }

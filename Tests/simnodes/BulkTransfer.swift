@@ -1,10 +1,7 @@
-import AdminMessages
 import Base
 import CallSim
 import Digest
-import Grpc
 import TestKit
-import Token
 
 /// An episode in which a second tenant sends megabytes across slow links. No node is at fault, so no slot may fail over, and the
 /// first tenant's small writes must pass.
@@ -60,45 +57,30 @@ struct BulkTransfer {
     if slow > (times.count + 99) / 100 {
       world.fail("\(slow) of \(times.count) small writes take over \(Self.usualLimit)")
     }
+    ClusterCheck(in: world).expectSlowLink()
   }
 
   private func send(_ kind: Kind) {
-    let tenant: String = world.name("bulk-") { TenantID(org: $0).slot }
-    let made: AdminCreateTenantResponse? = try? NodeClients(in: world).any().unary(
-      AdminService.createTenant, AdminCreateTenantRequest(tenant: tenant, withoutKey: true))
-    if made == nil { world.fail("a cluster at rest makes no tenant") }
-    if kind == .messages { publish(as: tenant) } else { call(as: tenant, isKeyed: kind == .job) }
+    let tenant = SecondTenant(in: world)
+    if kind == .messages {
+      publish(as: tenant.name)
+    } else {
+      call(as: tenant, isKeyed: kind == .job)
+    }
     world.note("world", "the large transfer has ended")
   }
 
-  private func call(as tenant: String, isKeyed: Bool) {
-    let log: String = world.name("\(tenant)//skill") { ChannelID(family: .skytale, name: $0).slot }
-    let mix = OptionMix(seed: world.seed, among: [])
-    let ranges = Release.Ranges(leaseMilliseconds: [10_000], slots: [1])
-    let ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
-    if world.isVerbose { ledger.trace = { world.note("bulk", $0) } }
-    let site = AgentSite(tenant: tenant, mix, in: world)
+  private func call(as tenant: SecondTenant, isKeyed: Bool) {
     let source: Region = world.random.pick(regions)
     let target: Region = world.random.pick(regions.filter { isKeyed || $0 != source })
-    let caller = CallerProgram(1, in: site.startAgent("sender", in: source), ledger)
-    let worker = WorkerProgram(
-      ledger.releases[0], in: site.startAgent("receiver", in: target), ledger)
-    world.expect("the worker of large calls serves") { worker.isReady }
-
     var choices = CallChoices(isKeyed: isKeyed)
     // A streamed result echoes the request.
     choices.streams = world.random.oneIn(4)
     choices.pieces = choices.streams ? 3 : world.random.pick([4, 6])
     choices.pieceBytes = 900_000...1_000_000
-    let slot: UInt16 = ChannelID(family: .skytale, name: log).slot
+    let slot: UInt16 = UInt16(world.random.below(Int(World.hashSlotCount)))
     episodes.announce("a large call in slot \(slot) from \(source) to \(target), keyed: \(isKeyed)")
-    let call: SimCall = ledger.makeCall(choices, at: elapsed)
-    caller.start(call)
-    world.expect("the large call ends", within: Self.transferLimit) { call.hasEnded }
-    if let violation = ledger.violation { world.fail("the large \(violation)") }
-    if !call.hasResult || call.starts.count != 1 {
-      world.fail("the large call does not succeed in its first attempt")
-    }
+    tenant.call(choices, in: slot, from: source, to: target)
   }
 
   private func publish(as tenant: String) {

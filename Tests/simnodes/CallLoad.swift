@@ -34,7 +34,7 @@ final class CallLoad {
     site = AgentSite(tenant: tenant, mix, in: world)
     regions = world.plan?.regions ?? [nil, nil]
     ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
-    ledger.excuses.clockError = .milliseconds(2 * Int64(world.clockOffsetMilliseconds) + 100)
+    ledger.excuses.clockError = world.clockError
     // Later handlers stay within any attempt timeout, or a call would be retried until its deadline.
     ledger.workTime = { $0.starts.count <= 2 ? $0.work : min($0.work, .seconds(1)) }
     if world.isVerbose { ledger.trace = { [unowned world] in world.note("calls", $0) } }

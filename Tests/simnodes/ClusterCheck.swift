@@ -51,8 +51,15 @@ struct ClusterCheck {
       // Small regions get a warning.
       lines.allSatisfy {
         $0.grade == .ok || ignored.contains($0.check) || $0.check == "regions" && $0.grade != .bad
+          || world.plan?.hasSlowLinks == true && Self.namesSlowLink($0)
       }
     }
+  }
+
+  func expectSlowLink() { expect("names a slow link") { $0.contains(where: Self.namesSlowLink) } }
+
+  private static func namesSlowLink(_ line: CheckLine) -> Bool {
+    line.grade == .warning && ["slow link to", "lossy link to"].contains(where: line.text.includes)
   }
 
   func expectWarning(_ check: String) {

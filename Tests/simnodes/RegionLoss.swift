@@ -38,6 +38,28 @@ final class RegionLoss {
     let time = Interval.milliseconds(
       Int64(world.random.pick([0, 4, 4, 10, 26]) * 1_000 + world.random.below(8_000)))
     let isAlone = !world.random.oneIn(4)
+    let loss: () -> Void = { self.lose(lost, by: kind, for: time, isAlone: isAlone) }
+    if isAlone, kind == .cut, plan.survivesLoss(of: lost) {
+      runJob(queuedIn: lost, during: loss)
+    } else {
+      loss()
+    }
+  }
+
+  /// A job that runs in another region finishes in its first attempt.
+  private func runJob(queuedIn lost: Region, during loss: () -> Void) {
+    let slots: [UInt16] = (0..<World.hashSlotCount).filter { world.owner(of: $0).region == lost }
+    let others: [Region] = plan.regions.filter { $0 != lost }
+    SecondTenant(in: world).call(
+      CallChoices(isKeyed: true), work: .seconds(12), in: world.random.pick(slots),
+      from: world.random.pick(others), to: world.random.pick(others)
+    ) { job in
+      world.expect("the second tenant's job starts") { !job.starts.isEmpty }
+      loss()
+    }
+  }
+
+  private func lose(_ lost: Region, by kind: Kind, for time: Interval, isAlone: Bool) {
     sleep(episodes.duration(upTo: 1_000))
     episodes.announce("\(kind) region \(lost) for \(time)")
     if time > .seconds(8) { world.calls.allowLapses() }

@@ -55,6 +55,7 @@ struct RegionPlan {
       losses_per_million: megabits > 2 ? 5_000 : random.pick([0, 1_000, 5_000]))
   }
 
+  var hasSlowLinks: Bool { link != nil }
   var regions: [Region] { Region.allCases.filter(layout.contains) }
 
   /// Of two regions, only one with a single node is sure to hold no quorum.

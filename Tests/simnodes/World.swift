@@ -164,6 +164,8 @@ final class World: @unchecked Sendable {
 
   /// The most by which a node's clock is off.
   var clockOffsetMilliseconds: Int { hasWildClocks ? 3_600_000 : 200 }
+  /// The most by which the clocks of two nodes differ, with a margin.
+  var clockError: Interval { .milliseconds(2 * Int64(clockOffsetMilliseconds) + 100) }
 
   func setClock(of node: SimulatedNode) {
     let most = clockOffsetMilliseconds
