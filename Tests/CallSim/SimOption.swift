@@ -10,7 +10,7 @@ package enum SimOption: String, CaseIterable, Sendable {
   // `ServeOptions`.
   case description, tags, version, examples, inputSchema, outputSchema, isListed
   case concurrency, callers, attempts, lease, keep, idleLife, retry, attemptTimeout, grace
-  case rate, maxRunning, maxWaiting, maxInput, checks
+  case rate, maxRunning, maxWaiting, maxInput, checks, isLeaseDefault
   // The `situations`.
   case callAttempts, unequalAttempts, unequalCallers, canary, pauseSkill, pauseQueue, retryJobs
   case largePayload, silentAddress, webSocket, oldNode
