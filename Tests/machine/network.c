@@ -409,7 +409,8 @@ int __wrap_sys_unacknowledged(int descriptor) {
   const struct file *stream = file_of(descriptor);
   if (!stream->is_connected || stream->error || stream->peer->is_closed) return -ENOTCONN;
   int near = stream->machine, far = stream->peer->machine;
-  return is_cut[near][far] || is_cut[far][near] || is_off[far] ? -ETIMEDOUT : 0;
+  if (is_cut[near][far] || is_cut[far][near] || is_off[far]) return -ETIMEDOUT;
+  return (int)(stream->unsent_bytes + stream->flow.unacknowledged);
 }
 
 /// Only a connection across a link has figures.
