@@ -34,6 +34,15 @@ struct PortTests {
     #expect(options(serve.dropLast()) == nil)
   }
 
+  @Test("A lease is the default until a program sets it, or if LIMIT says so")
+  func defaultLease() {
+    let serve = frame(.serve, "acme/a", "1", "1", "10000")
+    #expect(ServeOptions().isLeaseDefault)
+    #expect(options(serve)?.isLeaseDefault == false)
+    #expect(options(serve + frame(.limit))?.isLeaseDefault == false)
+    #expect(options(serve + frame(.limit, "", "", "", "", "1"))?.isLeaseDefault == true)
+  }
+
   @Test("LIST gives the record of the SERVE before it")
   func list() {
     let serve = frame(.serve, "acme/a")

@@ -328,6 +328,9 @@ package final class QueueWorld {
       return
     }
     if random.oneIn(owners.last!.engine.isLoaded ? 250 : 5) { failOver() }
+    if random.oneIn(50) {
+      owners.last!.engine.defaultLeaseMilliseconds = random.pick([0, 2_500, 5_000])
+    }
     if random.oneIn(1_500), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
     if random.oneIn(100) { disconnect(random.pick(workers).process) }
     if random.oneIn(100) { disconnect(random.pick(callers).process) }

@@ -135,6 +135,7 @@ TESTS = [
     ("agent-nearest", ["agent_nearest.py"], (180, 900), "agents find the nearest of three regions, fail over, return"),
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
     ("region-link-shares", ["region_link_shares.py"], (400, 400), "tenants share a slow link between nodes (root)"),
+    ("region-election", ["region_election.py"], (600, 600), "etcd elects a leader on busy nodes, and after a heal (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
     ("starved-cluster", ["starved_cluster.py"], (900, 900), "a region joins nodes with 7 % of a core each (root)"),
     ("region-slow-links", ["region_slow_links.py", "--mib", "6"], (1500, 1500), "large jobs on lossy links: no failover (root)"),
