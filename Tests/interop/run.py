@@ -348,7 +348,7 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"starved-cluster", "starved-crowd", "idle-skills", "lane-drain", "lane-drain-pairs",
          "region-slow-links", "region-slow-timed", "region-slow-bbr", "region-cut-jobs", "region-cut-late",
-         "region-link-shares",
+         "region-link-shares", "region-election",
          "agent-bypass", "agent-bypass-pairs",
          "silent-region-timed", "tutorials-later", "region-calls", "region-outages", "region-upgrade",
          "readme", "python-timed", "slow-subscriber", "join-million", "badclients", "drain", "takeover", "slim",
