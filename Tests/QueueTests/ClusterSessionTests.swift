@@ -101,7 +101,12 @@ private final class Relay: ClusterDirectory, ClusterAccess, @unchecked Sendable 
   }
 
   func noteFailure(_ error: AgentError) {}
-  func whenClosed(_ work: @escaping () -> Void) { onClose = work }
+  func whenClosed(_ work: @escaping () -> Void) {
+    onClose = { [unowned self] in
+      work()
+      routes = []
+    }
+  }
 }
 
 private final class Skill: QueueEnd {
