@@ -6,7 +6,8 @@ import NodeCore
 // in the order of their requests, and a fault ends the stream. That spares each call three header blocks and a packet. Version
 // 0.1.0 accepts one call at a time.
 //
-// No answer is empty. An empty message says that a request is still arriving, and goes only to a caller that has asked for it.
+// A message of one zero byte, which is no valid protobuf, says that a request is still arriving. It goes only to a caller that
+// has asked for it.
 
 /// The called node's end of a stream of calls.
 final class CallStreamServer: GrpcHandler {
@@ -35,7 +36,7 @@ final class CallStreamServer: GrpcHandler {
     onArriving(call)
     let isSlow: Bool = exchange(&progressDue, with: now + Self.progressPause) != nil
     if isSlow, !call.isFinished, call.metadata(CallStream.progressField) != nil {
-      call.send(framed([UInt8]()))
+      call.send(framed([UInt8(0)]))
     }
   }
 
@@ -77,6 +78,8 @@ final class CallStream: GrpcClientHandler {
   private var silentSince: Instant = .zero
   /// Set while calls wait, and a little longer.
   private var timer: TimerID?
+  /// The timeout of the newest call.
+  private var timeout = Interval(nanoseconds: 0)
   private let onProgress: () -> Void
 
   init(_ path: String, on client: GrpcClient, onProgress: @escaping () -> Void) {
@@ -98,15 +101,18 @@ final class CallStream: GrpcClientHandler {
     guard let call else { invariantFailure("the stream accepts no request") }
     if waiting.isEmpty { silentSince = call.loop.now.monotonic }
     waiting.append(done)
-    if timer == nil { watch(call, timeout: timeout) }
+    if exchange(&self.timeout, with: timeout) > timeout, let late = timer.take() {
+      call.loop.cancel(late)
+    }
+    if timer == nil { watch(call) }
     call.send(framed(request))
   }
 
-  private func watch(_ call: GrpcClientCall, timeout: Interval) {
+  private func watch(_ call: GrpcClientCall) {
     timer = call.loop.schedule(after: silentSince + timeout - call.loop.now.monotonic) { [self] in
       timer = nil
       if waiting.isEmpty { return }
-      if call.loop.now.monotonic < silentSince + timeout { return watch(call, timeout: timeout) }
+      if call.loop.now.monotonic < silentSince + timeout { return watch(call) }
       let late: [Done] = takeAll(on: call)
       call.cancel()
       for done in late {
@@ -121,7 +127,7 @@ final class CallStream: GrpcClientHandler {
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
     if waiting.isEmpty { return }
     silentSince = call.loop.now.monotonic
-    if bytes.count == 0 { return onProgress() }
+    if bytes.count == 1, unsafe bytes[0] == 0 { return onProgress() }
     let done: Done = waiting.removeFirst()
     // The called node sends nothing but answers, so no acknowledgement is urgent.
     call.session.connection?.answerFollows = true

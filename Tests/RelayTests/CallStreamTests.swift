@@ -20,6 +20,8 @@ struct CallStreamTests {
     private let caller: ClusterCalls
     /// The path of each call that the node has accepted.
     let opened = Guarded<[String]>([])
+    /// The node has heard of a request before its end.
+    let isHeard = Guarded(false)
 
     init(takesStreams: Bool) throws {
       folders = [try TestFolder(), try TestFolder()]
@@ -45,6 +47,7 @@ struct CallStreamTests {
 
     private func serve(_ takesStreams: Bool) {
       let opened = opened
+      let isHeard = isHeard
       server.registerUnary(ClusterCalls.prefix + ClusterCalls.streamed) { call, request, reply in
         opened.change { $0.append(call.path) }
         reply(.success(request))
@@ -55,6 +58,8 @@ struct CallStreamTests {
         return CallStreamServer { _, request, reply in
           if request == [0] { return reply(.failure(Fault(.diskFull))) }
           if request != [1] { reply(.success(request)) }
+        } onArriving: { _ in
+          isHeard.value = true
         }
       }
     }
@@ -82,6 +87,7 @@ struct CallStreamTests {
       #expect(pair.ask(request).answer == request)
     }
     #expect(pair.opened.value == [ClusterCalls.streamPath])
+    #expect(pair.isHeard.value)
   }
 
   @Test("After a fault or a deadline the next call gets its own answer, on a new stream")
