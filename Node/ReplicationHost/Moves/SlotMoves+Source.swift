@@ -169,6 +169,10 @@ extension SlotMoves {
     case .copyState(_, let seal):
       leaving.jobs.append(.state(seal))
       send(leaving)
+    case .readMap where host.switchover.isStopping && map.lendableSlots.contains(slot):
+      // The read only spares a slot a futile seal, and would use up time that the stop lacks.
+      leaving.freshAt = map.revision
+      loop.post { [self] in tellMap(slot) }
     case .readMap: askMapUnlessOld(leaving)
     case .commit: askMap(slot, attempt: leaving.id.attempt)
     case .seal: seal(leaving)

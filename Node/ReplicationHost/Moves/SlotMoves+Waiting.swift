@@ -207,7 +207,7 @@ extension SlotMoves {
     if isOver || cluster.status.phase != .proved { return }
     waiting.persistProgress(
       to: Set(sources.values.map(\.id.target)).union(waiting.beginning.values))
-    beginLoans()
+    advanceLoans()
     // Slots that nobody has looked into may be in use: empty ones wait for them.
     if waiting.unseen.isEmpty {
       var taken = placesTaken()
@@ -231,12 +231,18 @@ extension SlotMoves {
     tick()
   }
 
-  /// The few slots that a stopping node lends need no place, as the stop waits for them.
-  private func beginLoans() {
-    guard host.switchover.isStopping else { return }
-    for id in map.lendableSlots.compactMap(wanted) {
-      waiting.beginning[id.slot] = id.target
-      beginSource(id)
+  /// The few slots that are lent or reclaimed need no place, as a stop or a region's calls wait for them. They also ask at each
+  /// tick whether their target's new replica is in sync.
+  private func advanceLoans() {
+    for slot in map.lendableSlots {
+      if let id = wanted(slot), canPromote(id) || host.switchover.isStopping {
+        waiting.beginning[slot] = id.target
+        beginSource(id)
+      } else if let leaving = sources[slot], leaving.isPromotion,
+        leaving.machine.phase == .offering
+      {
+        promote(.offer(head: 0), leaving)
+      }
     }
   }
 
