@@ -22,7 +22,10 @@ public struct RingLedger: Hashable, Sendable {
   private var allowsLanes: Bool { lowestVersion >= .lanes }
   /// Set from `postponeFirstPools` until the change is applied or discarded. Not stored.
   private var arePoolsPostponed = false
-  private var planVersion: ClusterVersion { arePoolsPostponed ? .unrecorded : layoutVersion }
+  private var planVersion: ClusterVersion {
+    guard arePoolsPostponed else { return layoutVersion }
+    return current.regions.pools.isEmpty ? .unrecorded : min(layoutVersion, .lanes)
+  }
 
   public init(
     current: RingMap = RingMap(), staged: [RingNode]? = nil, stagedReplicas: Int? = nil,
@@ -67,10 +70,10 @@ public struct RingLedger: Hashable, Sendable {
   /// Whether `apply` has work with nothing staged: the layout was made by a version that ignored regions.
   public var needsRegionPlan: Bool { current.needsRegionPlan(at: planVersion) }
 
-  /// Keeps the next plan from creating a cluster's first pools. That plan also spreads all replicas over the regions, which
+  /// Keeps the next plan from creating a cluster's first private pools. That plan also spreads replicas over the regions, which
   /// must not be the side effect of a drain, a repair or a binding.
   public mutating func postponeFirstPools() {
-    arePoolsPostponed = current.regions.pools.isEmpty
+    arePoolsPostponed = current.regions.slotsOnlyOfPools.isEmpty
   }
 
   /// Whether pools of version 0.3.0 keep other names in one region, and every node is able to do without them.

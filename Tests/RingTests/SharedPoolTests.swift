@@ -27,6 +27,9 @@ struct SharedPoolTests {
     let before = ledger
     #expect(!ledger.canRetireSharedPools && ledger.holders(4_095).count == 1)
     ledger.lowestVersion = .privateSlots
+    var repaired = ledger
+    repaired.postponeFirstPools()
+    #expect(try repaired.plan().isEmpty)
     try ledger.add("sa")
     try ledger.retireSharedPools()
     let map = ledger.current

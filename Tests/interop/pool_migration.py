@@ -9,6 +9,7 @@ letter and a running call. After a rolling upgrade all are whole, and no name de
 import asyncio
 import contextlib
 import functools
+import logging
 import os
 import signal
 import sys
@@ -81,7 +82,7 @@ async def migrate(f, key, handler, last):
         check("it has used a lane", [lane["region"] for lane in lanes if lane["completed"]] == ["eu"], lanes)
         handler.may_finish.set()
         check("the running call ends in one attempt", await running == "done" and handler.started.count("long") == 1)
-        retried = await asyncio.to_thread(f.run, "eu1", "queue", "retry", f"acme/{SKILLS[0]}", "--yes")
+        retried = await asyncio.to_thread(f.run, "eu1", "queue", "retry", f"acme/{SKILLS[0]}")
         check("the dead letter runs again", await until(lambda: handler.started.count("fragile") == 2, 60), retried)
 
 
@@ -132,6 +133,7 @@ async def upgrade(f, old):
 
 
 def main():
+    logging.disable(logging.ERROR)
     a, report = arguments(__doc__, old="", nodes="eu1,us1,ap1"), Report("pool-migration")
     with Fleet(a, report, "loops=1") as f:
         asyncio.run(upgrade(f, a.old or build_release(RELEASE, "posthoused", "posthouse")))

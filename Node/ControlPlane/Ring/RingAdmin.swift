@@ -84,8 +84,10 @@ package struct RingAdmin: Sendable {
       reply(
         Result { () throws(Fault) in
           var out = try ring(map, request)
-          out.needsRegionPlan =
-            request.name.isEmpty && map.needsRegionPlan(at: map.clusterVersion)
+          var ledger = RingLedger(current: map)
+          ledger.lowestVersion = map.clusterVersion
+          ledger.allowsPrivateSlots = local.settings.allowsPrivateSlots
+          out.needsRegionPlan = request.name.isEmpty && ledger.needsRegionPlan
           out.metadataHost = standing.backend.shownPlace(
             host: standing.nodes[standing.host]?.name ?? "")
           out.shownBy = local.name
