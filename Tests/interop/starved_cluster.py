@@ -66,7 +66,7 @@ async def check_all(r, a, lab):
     failovers = len(lab.failovers()) - failovers_before
     r.check(f"at most {count} failovers happen", failovers <= count, str(failovers))
     history = await jobs.finish()
-    r.same("every call gets its result", history.failures()[:6], [])
+    r.check("every call gets its result", not history.failures(), history.failures()[:6] or len(history.outcomes))
     times = sorted(outcome.seconds for outcome in history.outcomes)
     r.number(f"{len(times)} calls: median {times[len(times) // 2]:.1f} s, slowest {times[-1]:.1f} s")
 
