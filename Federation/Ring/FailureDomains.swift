@@ -12,10 +12,10 @@ struct FailureDomains {
   let zoneLimits: [Int]
   let regionLimits: [Int]
 
-  /// `replicaCount` is at most the number of nodes. `spansRegions` has an effect with three named regions or more.
+  /// `replicaCount` is at most the number of nodes. `spansRegions` has an effect with two named regions or more.
   init(nodes: [RingNode], replicaCount: Int, spansRegions: Bool) {
     let places = Set(nodes.map(\.place)).sorted()
-    let spans = spansRegions && nodes.pooledRegions.count >= 3
+    let spans = spansRegions && !nodes.pooledRegions.isEmpty
     let names = spans ? Set(nodes.map(\.region)).sorted() : [""]
     let members = names.map { name in nodes.filter { !spans || $0.region == name } }
     let ofRegions = spans ? Self.limits(of: members, replicaCount: replicaCount) : [replicaCount]
@@ -43,7 +43,9 @@ struct FailureDomains {
 
   private static func limits(of regions: [[RingNode]], replicaCount: Int) -> [Int] {
     let limit = least { limit in regions.reduce(0) { $0 + min($1.count, limit) } >= replicaCount }
-    guard limit > 1, 2 * limit >= replicaCount else { return regions.map { _ in limit } }
+    guard regions.count > 2, limit > 1, 2 * limit >= replicaCount else {
+      return regions.map { _ in limit }
+    }
     // Two regions could hold all replicas, as with four. Only the heaviest region may then reach the limit.
     let weights = regions.map { $0.count < limit ? 0 : $0.reduce(0) { $0 + $1.weight } }
     let heaviest = weights.indices.max { weights[$0] < weights[$1] }

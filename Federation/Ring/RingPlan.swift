@@ -138,7 +138,7 @@ extension RingMap {
   /// on every machine. Cost: tens of milliseconds for 4,096 slots.
   ///
   /// The slots that bindings and pools keep in a region are shared among that region's nodes in the same way, and all other
-  /// slots among all nodes. In a cluster with pools and three regions, their replicas go to distinct regions first.
+  /// slots among all nodes. In a cluster with pools, their replicas go to distinct regions first.
   ///
   /// `nodes` are all the nodes there are to be; one that is missing counts as gone. `like`: an earlier map whose
   /// placements are preferred to the present ones (a revert). `version`: the cluster version, by which pools are created and

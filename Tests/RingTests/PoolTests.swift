@@ -105,7 +105,7 @@ struct PoolTests {
     }
     let holders = (0..<4_096).map(ledger.holders)
     #expect(holders.allSatisfy { $0.count == 3 })
-    #expect(Set(regions).count < 3 || holders.allSatisfy { Set($0.map(\.region)).count == 3 })
+    #expect(holders.allSatisfy { Set($0.map(\.region)) == Set(regions) })
     #expect(Set((0..<40).map { ledger.slot("acme/s\($0)/eu") }) == Set(4_096...4_099))
   }
 
