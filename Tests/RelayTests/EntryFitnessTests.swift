@@ -10,7 +10,7 @@ struct EntryFitnessTests {
     "follows the quorums of the slots and of its region",
     arguments: [
       ("EUa", EntryFitness.sound), ("EeeUUUAAA", .sound), ("EEEu", .sound), ("EUaaa", .sound),
-      ("EEuu", .sound),
+      ("EEuu", .sound), ("Eu", .sound),
       ("Eua", .regional), ("EEuua", .regional), ("Euuu", .regional), ("EEEua", .regional),
       ("EEeuuuaaa", .regional),
       ("Eeuua", .isolated), ("Eee", .isolated), ("EEe", .unknown), ("EEee", .unknown),

@@ -45,6 +45,8 @@ extension RingMap {
 
   private func hasQuorum(of slot: UInt16, among heard: Set<NodeID>) -> Bool {
     let followers: ArraySlice<NodeID> = followerSlice(of: slot)
+    // An owner with one follower acknowledges alone.
+    if followers.count < 2 { return heard.contains(owner(of: slot)) }
     let votes: Int =
       followers.count(where: heard.contains) + (heard.contains(owner(of: slot)) ? 1 : 0)
     return 2 * votes > 1 + followers.count
