@@ -18,6 +18,13 @@ package final class ClusterCalls: @unchecked Sendable {
   static let bulk: Set<String> = [
     BinaryCall.slotMove.name, ClusterService.repair.name, ClusterService.chains.name,
   ]
+  /// The methods that are repeated after a timeout, and so get more time on a starved loop. The deadline of another method may
+  /// bound the age of its answer, as that of `Vacant` does.
+  static let stretched: Set<String> = [
+    streamed, BinaryCall.slotMove.name, BinaryCall.packet.name, ClusterService.sync.name,
+    ClusterService.push.name,
+    ClusterService.move.name, ClusterService.vote.name, ClusterService.reopen.name,
+  ]
   /// Answers a call, from any thread, once.
   package typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
   /// Called on loop 0; that of `streamed` on any. `from` is proved by its certificate.

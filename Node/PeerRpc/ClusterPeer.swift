@@ -52,7 +52,8 @@ final class ClusterPeer: @unchecked Sendable {
       return done(.failure(Fault(.tooLarge, "a call of \(request.count) bytes")), nil)
     }
     underWay += 1
-    let timeout: Interval = loop.stretch(timeout)
+    let timeout: Interval =
+      loop.slowdown > 1 && ClusterCalls.stretched.contains(method) ? loop.stretch(timeout) : timeout
     let began = loop.now.monotonic
     func finish(_ result: Result<[UInt8], Fault>, _ node: NodeID?) {
       underWay -= 1

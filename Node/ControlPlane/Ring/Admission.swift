@@ -198,7 +198,9 @@ package final class Admission: ClusterPart, @unchecked Sendable {
 
   /// Drops a report of vacant slots that a conflict in etcd has delayed: the slots are then handed over like used ones.
   func stillVacant(_ slots: Set<UInt16>, since reported: Instant) -> Set<UInt16> {
-    metadata.backend.trustsVacancy(ofAge: loop.now.monotonic - reported) ? slots : []
+    // A starved node's change may reach the owners many seconds after their report.
+    guard loop.slowdown == 1 else { return [] }
+    return metadata.backend.trustsVacancy(ofAge: loop.now.monotonic - reported) ? slots : []
   }
 
   /// The slots that would move for this node, and have never held anything.
