@@ -117,6 +117,26 @@ import Testing
     #expect(batch.count == 1 && !ledger.isFull(for: acme))
   }
 
+  @Test("A worker's new attempt replaces those that it has abandoned") func abandonedVisits() throws
+  {
+    let ledger = InboxLedger(memoryOfLoop: 256 << 20)
+    let name = try #require(QueueName("acme/s"))
+    var inbox = QueueInbox(ledger)
+    func visit(_ id: UInt64, worker: UInt64, _ request: QueueRequest) {
+      inbox.append(
+        .attach(id, name, QueueClient(tenant: "acme"), QueueRequest(worker: worker)), from: acme)
+      inbox.append(.request(id, request), from: acme)
+      inbox.append(.detach(id), from: .none)
+    }
+    visit(1, worker: 0, QueueRequest(kind: .renew))
+    visit(2, worker: 7, QueueRequest(piece: QueuePiece(data: [1])))
+    for id: UInt64 in 3...5_000 { visit(id, worker: 7, QueueRequest(kind: .configure)) }
+    #expect(!ledger.isHalfFull(for: acme) && !inbox.isLong)
+    var attached: [UInt64] = []
+    for case .attach(let id, _, _, _) in inbox.nextBatch() { attached.append(id) }
+    #expect(attached == [1, 2, 5_000] && inbox.isEmpty)
+  }
+
   @Test("Only the tenant with many requests in one turn has a burst") func bursts() {
     var bursts = Bursts()
     let waits = (0..<20).map { _ in bursts.count(requestOf: acme, at: .zero) }

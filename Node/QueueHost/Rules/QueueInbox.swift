@@ -38,6 +38,8 @@ struct QueueInbox {
   private static let batchCount: Int = 16
   /// The cost from which a backlog of mail would delay the renewals in it.
   private static let longBytes: Int = 2 << 20
+  /// A longer inbox is not searched for abandoned visits.
+  private static let searchedCount: Int = 64
 
   private let ledger: InboxLedger
   private var mails = Fifo<(mail: QueueMail, sender: TenantID)>()
@@ -49,10 +51,39 @@ struct QueueInbox {
   var isLong: Bool { waitingBytes >= Self.longBytes }
 
   mutating func append(_ mail: QueueMail, from sender: TenantID) {
+    if case .attach = mail, (2...Self.searchedCount).contains(mails.count) { dropAbandonedVisits() }
     mails.append((mail, sender))
     let cost: Int = Self.cost(of: mail)
     waitingBytes += cost
     ledger.add(cost, for: sender)
+  }
+
+  /// Drops the mail of workers that have come and left unheard, without a result. A worker that waits for a slow load times out
+  /// and attaches again, and its attempts would fill the ledger. The last attachment stays, as it pays for the engine.
+  private mutating func dropAbandonedVisits() {
+    var idle: Set<UInt64> = []
+    var abandoned: Set<UInt64> = []
+    for (mail, _) in mails {
+      switch mail {
+      case .attach(let id, _, _, let open) where open.worker != 0: idle.insert(id)
+      case .request(let id, let request) where request.kind != .configure && request.kind != .renew:
+        idle.remove(id)
+      case .detach(let id) where idle.contains(id): abandoned.insert(id)
+      default: break
+      }
+    }
+    if abandoned.isEmpty { return }
+    for (mail, sender) in exchange(&mails, with: Fifo()) {
+      switch mail {
+      case .attach(let id, _, _, _) where abandoned.contains(id),
+        .request(let id, _) where abandoned.contains(id),
+        .detach(let id) where abandoned.contains(id):
+        let cost: Int = Self.cost(of: mail)
+        waitingBytes -= cost
+        ledger.add(-cost, for: sender)
+      default: mails.append((mail, sender))
+      }
+    }
   }
 
   mutating func nextBatch() -> [QueueMail] {
