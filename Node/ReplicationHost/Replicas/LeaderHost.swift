@@ -34,7 +34,7 @@ package struct ReplicationFacts: Sendable, Equatable {
 /// Hosts the `ReplicaLeader`: feeds it the log, makes its calls and reads, and passes its watermarks to the shards. Its methods
 /// may be called from any thread.
 package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
-  /// The time without a parcel after which a bulk connection is closed.
+  /// The time without a parcel after which a bulk connection is closed, or a failed one is tried again.
   private static let bulkIdleTime: Interval = .seconds(60)
 
   package let loop: EventLoop
@@ -74,6 +74,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   /// The value of `window`, without its lock.
   private var lastWindow: Int?
   private var bulkUsedAt: [NodeID: Instant] = [:]
+  /// The followers whose parcels share the ordered stream's connection, which may work while no new one can be opened.
+  private var failedBulk: Set<NodeID> = []
   private var seals: [UInt16: @Sendable () -> Void] = [:]
   private var wakeAt = Instant.distantFuture
   private var meter = ReplicationMeter()
@@ -315,12 +317,18 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
 
   private func send(_ batch: ParcelBatch, number: UInt64, to follower: NodeID) {
     let bytes: [UInt8] = ClusterCopyRequest(batch).encoded()
-    bulkUsedAt[follower] = now
-    bulkCalls.ask(
+    let isApart: Bool = !failedBulk.contains(follower)
+    if isApart { bulkUsedAt[follower] = now }
+    (isApart ? bulkCalls : calls).ask(
       follower, BinaryCall(ClusterService.copy), bytes,
       timeout: .milliseconds(Limits.replicationCallMilliseconds)
     ) { [self, count = bytes.count] result in
       if result.fault == nil { bytesSent += count }
+      if let fault = result.fault, isApart, failedBulk.insert(follower).inserted {
+        bulkUsedAt[follower] = now
+        node.log.info(
+          "bulk connection to a follower failed", ["peer": .of(follower), "why": .of(fault)])
+      }
       leader.receiveParcels(number, of: follower, isTaken: result.fault == nil, at: now)
       turnEnd.request()
     }
@@ -348,6 +356,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     drain()
     for id in bulkUsedAt.keys.sorted() where now - bulkUsedAt[id]! > Self.bulkIdleTime {
       bulkUsedAt[id] = nil
+      failedBulk.remove(id)
       bulkCalls.disconnect(id)
     }
     let advancing: [UInt16] = leader.takeAdvancingSlots(at: now)
