@@ -76,7 +76,7 @@ struct BulkTransfer {
     var choices = CallChoices(isKeyed: isKeyed)
     // A streamed result echoes the request.
     choices.streams = world.random.oneIn(4)
-    choices.pieces = choices.streams ? 3 : world.random.pick([4, 6])
+    choices.pieces = choices.streams ? 3 : world.random.pick([4, 4, 6])
     choices.pieceBytes = 900_000...1_000_000
     let slot: UInt16 = UInt16(world.random.below(Int(World.hashSlotCount)))
     episodes.announce("a large call in slot \(slot) from \(source) to \(target), keyed: \(isKeyed)")

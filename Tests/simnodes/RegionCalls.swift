@@ -21,7 +21,7 @@ struct RegionCalls {
         let work: Interval = .milliseconds(isLong ? Int64(world.random.within(1...6_000)) : 0)
         let call: SimCall = world.calls.call(from: region, isKeyed: isKeyed, work: work)
         check(call, region, elapsed - began)
-        if !isLong { world.rest(upTo: 600) }
+        if !isLong { world.rest(upTo: includesKeyed ? 1_200 : 600) }
       }
     }
     var fibers: [() -> Void] = []
