@@ -27,6 +27,8 @@ struct CallerLeases {
 
     fileprivate init(id: UInt64) { self.id = id }
 
+    var hasCalls: Bool { !calls.isEmpty }
+
     func attach(_ client: UInt64, _ open: CallerOpening) {
       self.client = client
       openedAt = open.stamp

@@ -33,6 +33,18 @@ import Testing
     #expect(rig.order == [1])
   }
 
+  @Test("answers the caller of a running call at once after a load")
+  func returningCaller() throws {
+    var rig = Rig.lane()
+    rig.openWorker(2)
+    rig.call(1)
+    try rig.reload()
+    rig.openWorker(2)
+    rig.openCaller(fence: rig.fence)
+    rig.repeatFence()
+    #expect(rig.sent[2]?.last { $0.kind == .renewed }?.unrenewed == [])
+  }
+
   @Test("counts the main queue's workers while they attach")
   func workerCount() {
     var rig = Rig.lane()

@@ -15,9 +15,6 @@ from kit.node import Report, arguments
 from kit.source_sdk import CallError, Retry
 from kit.wan import shell
 
-# With four skills, the lanes lie in several slots of the pool.
-SKILLS = [f"work-{number}" for number in range(4)]
-
 
 async def soon(condition, seconds=60):
     end = time.monotonic() + seconds
@@ -29,7 +26,8 @@ async def soon(condition, seconds=60):
 class Workload:
     """A worker and a caller in us: short calls in a loop, and a stream and calls that last until `finish`."""
 
-    def __init__(self):
+    def __init__(self, skills):
+        self.skills = skills
         self.starts = collections.Counter()
         self.may_finish = asyncio.Event()
         self.is_broken = True
@@ -37,7 +35,7 @@ class Workload:
 
     async def open(self, site, key, regions):
         self.worker = site.agent("worker", key, regions)
-        for skill in SKILLS:
+        for skill in self.skills:
             self.worker.skill(skill, attempts=1, concurrency=4)(self.work)
         self.worker.skill("count", attempts=1)(self.count)
         await self.worker.open()
@@ -74,7 +72,7 @@ class Workload:
     async def begin(self):
         self.starts.clear()
         self.may_finish.clear()
-        calls = [self.read(), *map(self.repeat, SKILLS), *(self.call(skill, "long") for skill in SKILLS)]
+        calls = [self.read(), *map(self.repeat, self.skills), *(self.call(skill, "long") for skill in self.skills)]
         self.calls = asyncio.gather(*calls, return_exceptions=True)
 
     async def finish(self):
@@ -84,15 +82,15 @@ class Workload:
 
     async def leave_dead_letter(self):
         with contextlib.suppress(CallError):
-            await self.caller.call(SKILLS[0], "fragile")
+            await self.caller.call(self.skills[0], "fragile")
         self.is_broken = False
 
     async def count_starts(self, prefix):
         return sum(count for text, count in self.starts.items() if text.startswith(prefix))
 
 
-async def open_workload(site, key, regions):
-    site.kept["workload"] = Workload()
+async def open_workload(site, skills, key, regions):
+    site.kept["workload"] = Workload(skills)
     await site.kept["workload"].open(site, key, regions)
 
 
@@ -101,7 +99,8 @@ async def on_workload(site, method, *words):
 
 
 class Trial:
-    def __init__(self, r, lab):
+    def __init__(self, r, lab, skills):
+        self.skills = skills
         self.r = r
         self.lab = lab
         self.admin = lab.nodes[0]
@@ -123,12 +122,12 @@ class Trial:
 
     async def are_calls_local(self):
         before = sum(lane["completed"] for lane in await self.lanes())
-        await self.ask(Workload.call, SKILLS[0], "short")
+        await self.ask(Workload.call, self.skills[0], "short")
         return await self.is_pool_home() and sum(lane["completed"] for lane in await self.lanes()) > before
 
     async def are_calls_running(self):
-        is_in_lanes = sum(lane["running"] > 0 for lane in await self.lanes()) == len(SKILLS) + 1
-        return is_in_lanes and await self.ask(Workload.count_starts, "long") == len(SKILLS) + 1
+        is_in_lanes = sum(lane["running"] > 0 for lane in await self.lanes()) == len(self.skills) + 1
+        return is_in_lanes and await self.ask(Workload.count_starts, "long") == len(self.skills) + 1
 
     @contextlib.asynccontextmanager
     async def load(self, event):
@@ -165,18 +164,19 @@ class Trial:
             await node.stop()
             stored = volume.rename(node.home / "stored")
             volume.mkdir()
-            shell("mount", "-t", "tmpfs", "-o", "size=8g,mode=0700", "tmpfs", volume)
+            shell("mount", "-t", "tmpfs", "-o", "size=32g,mode=0700", "tmpfs", volume)
             shell("cp", "-aT", stored, volume)
+            node.settings.append("disk.min_free=1GiB")
             await node.start()
-            await self.lab.settle()
+            await soon(self.is_pool_home)
         async with self.load("a full disk"):
+            # Below three quarters of the minimum, any queue would refuse the stream's parts.
             for volume in volumes:
-                shell("mount", "-o", f"remount,size={shutil.disk_usage(volume).used + (100 << 20)}", volume)
+                shell("mount", "-o", f"remount,size={shutil.disk_usage(volume).used + (900 << 20)}", volume)
             self.r.check("the lanes leave the full disks", await soon(self.has_pool_left, 30))
             for volume in volumes:
-                shell("mount", "-o", "remount,size=8g", volume)
+                shell("mount", "-o", "remount,size=32g", volume)
             self.r.check("and return with free space", await soon(self.is_pool_home))
-            await self.lab.settle()
 
     async def relabel(self):
         async with self.load("a change of a node's region"):
@@ -186,7 +186,7 @@ class Trial:
                 await self.lab.settle()
 
     async def retire(self):
-        skill = f"acme/{SKILLS[0]}"
+        skill = f"acme/{self.skills[0]}"
         async with self.load("a region's retirement"):
             await self.ask(Workload.leave_dead_letter)
             for node in self.nodes:
@@ -213,11 +213,14 @@ def main():
         return r.absent(why)
 
     async def run(lab):
-        await lab.site["us"].run(open_workload, await lab.tenant("acme"), lab.regions)
+        # Their lanes lie in several slots. A main queue on the full disk would refuse calls until its switchover.
+        skills = [await lab.skill_owned_in("eu", "acme", prefix) for prefix in "abcd"]
+        await lab.site["us"].run(open_workload, skills, await lab.tenant("acme"), lab.regions)
         for part in a.parts.split(","):
-            await getattr(Trial(r, lab), part)()
+            await lab.settle()
+            await getattr(Trial(r, lab, skills), part)()
 
-    region_lab.run(run, a.bin, region_lab.layout(a.layout), settings=("disk.min_free=256MiB",))
+    region_lab.run(run, a.bin, region_lab.layout(a.layout))
     return r.finish()
 
 

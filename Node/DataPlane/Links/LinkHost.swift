@@ -353,6 +353,8 @@ package final class LinkHost: @unchecked Sendable {
 
   private func connect(_ link: NodeLink) {
     guard let endpoint = link.endpoint, !isOver else { return fail(link) }
+    // In a hot restart, each call of the former process would replace the link of its successor.
+    if plane.shards.first?.isSealed == true { return fail(link) }
     let tls = tls
     let peer = link.peer
     var http = Http2Settings.betweenNodes

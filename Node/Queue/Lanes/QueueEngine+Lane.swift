@@ -135,6 +135,12 @@ extension QueueEngine {
     }
     following.noteArrival(
       isCaller: isCaller && scheduler.admits(identity.tenant), at: now.monotonic)
+    // The leases on a returning caller's calls need its fence, and the lane has followed the main queue while it had them.
+    if let caller, exists, callerLeases[caller.id]?.hasCalls == true,
+      following.giveUpWaiting(at: .distantFuture)
+    {
+      announceConfig(at: now)
+    }
     // A worker does not wait, as its leases would run out.
     guard isCaller, following.isWaiting else { return true }
     earlyCallers.add(id, identity, open, at: now.monotonic)
