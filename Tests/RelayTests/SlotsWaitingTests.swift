@@ -82,6 +82,8 @@ struct SlotsWaitingTests {
     pace.rest(at: Instant(nanoseconds: -1_000_000))
     #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds - 1)) == 0)
     #expect(tick(at: .zero + .milliseconds(Limits.moveRestMilliseconds)) == 5)
+    pace.tickLength = 16
+    #expect(tick(late: 300, at: .zero + .seconds(1)) == 64)
   }
 
   @Test("After a new layout slots in use wait for a calm loop, but not for ever")

@@ -5,9 +5,11 @@ import NodeCore
 struct EmptySlotPace {
   private var perTick = Limits.moveEmptySlotsATick.lowerBound
   private var begun = 0
+  /// The usual ticks that one tick stands for. Rarer ticks make larger batches, and do not lower the rate.
+  var tickLength: Int = 1
   private var restUntil = Instant.zero
 
-  func allowsOne(at now: Instant) -> Bool { begun < perTick && now >= restUntil }
+  func allowsOne(at now: Instant) -> Bool { begun < perTick * tickLength && now >= restUntil }
 
   mutating func noteBegun() { begun += 1 }
 

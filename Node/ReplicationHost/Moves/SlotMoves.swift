@@ -195,7 +195,9 @@ package final class SlotMoves: @unchecked Sendable {
     if isTicking || isOver || (sources.isEmpty && targets.isEmpty && waiting.count == 0) { return }
     isTicking = true
     // A tick looks at every move. On a starved node it must become rarer than the loop's turns, which are long already.
-    let due = now + .milliseconds(Limits.moveTickMilliseconds * loop.slowdown * loop.slowdown)
+    let length: Int64 = loop.slowdown * loop.slowdown
+    waiting.pace.tickLength = Int(length)
+    let due = now + .milliseconds(Limits.moveTickMilliseconds * length)
     loop.schedule(after: due - now) { [self] in
       isTicking = false
       if isOver { return }
