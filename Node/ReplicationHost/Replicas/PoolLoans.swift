@@ -61,6 +61,8 @@ final class PoolLoans: @unchecked Sendable {
   func reclaim() {
     let map: RingMap = cluster.map.value
     guard mayChangeMap, map.revision != reviewedRevision else { return }
+    // After a power cut the borrower may have newer rows, so it stays a follower until it has voted.
+    if map.lendableSlots.contains(where: host.isPinned) { return }
     let lent: [UInt16] = map.loans(of: cluster.own).keys.sorted()
     if lent.isEmpty {
       reviewedRevision = map.revision
