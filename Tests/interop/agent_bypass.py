@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""The nodes of us lose their links to the other regions, while its agents still reach all nodes. Local calls stay local,
-and all other work goes through a second node. Agents return to a node that has restarted, and a lane follows a change of
-distance. Needs root."""
+"""The nodes of us lose their links to the other regions, while its agents still reach all nodes. Local calls stay
+local, and all other work goes through a second node. Agents return to a node that has restarted, and a lane follows a
+change of distance. Needs root."""
 
 import asyncio
 import functools
