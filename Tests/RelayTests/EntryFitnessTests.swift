@@ -22,6 +22,7 @@ struct EntryFitnessTests {
       RingNode(id: NodeID($0), name: "n\($0)", zone: "z\($0)", region: $1.region)
     }
     var ledger = RingLedger()
+    ledger.lowestVersion = .privateSlots
     try ledger.stage(members)
     try ledger.apply(version: 0)
     let heard = Set(zip(members, nodes).filter(\.1.isHeard).map(\.0.id))
