@@ -9,7 +9,7 @@ struct RegionPlan {
     case loss, bulk, restart, starvation
   }
 
-  /// The seeds take these in turn, so the first four have each episode. An odd length pairs them with all of a seed's other traits.
+  /// The seeds take these in turn, so the first four have each episode. An odd length pairs them with a seed's other traits.
   private static let episodes: [Episode] = [
     .loss, .bulk, .restart, .starvation, .loss, .bulk, .loss, .restart, .loss,
   ]
