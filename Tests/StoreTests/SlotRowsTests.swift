@@ -25,19 +25,21 @@ struct SlotRowsTests {
   }
 
   @Test(
-    "Ranges hold a slot's keys and no neighbour's", arguments: [0, 1, 7, 4_094, 4_095] as [UInt16])
+    "Ranges hold a slot's keys and no neighbour's",
+    arguments: [0, 1, 7, 4_094, 4_095, 4_096, 8_191] as [UInt16])
   func ranges(_ slot: UInt16) {
     let range = SlotRange(.state, prefix: [UInt8(ascii: "h")], slot: slot)
     func holds(_ key: [UInt8]) -> Bool {
       !key.lexicographicallyPrecedes(range.from) && key.lexicographicallyPrecedes(range.to)
     }
-    #expect(holds([UInt8(ascii: "h")] + Self.id(slot, 0)))
-    let last = UInt64(slot) << 52 | (1 << 52 - 1)
-    #expect(holds([UInt8(ascii: "h")] + bigEndianBytes(last) + [UInt8](repeating: 0xff, count: 30)))
-    if slot > 0 { #expect(!holds([UInt8(ascii: "h")] + Self.id(slot - 1, .max))) }
-    if slot < 4_095 { #expect(!holds([UInt8(ascii: "h")] + Self.id(slot + 1, 0))) }
-    #expect(!holds([UInt8(ascii: "i")] + Self.id(slot, 0)))
-    #expect(!holds([UInt8(ascii: "g")] + Self.id(slot, 0)))
+    func key(_ kind: Unicode.Scalar, _ slot: UInt16, _ bits: UInt64) -> [UInt8] {
+      [UInt8(ascii: kind)] + ChannelID(high: SlotSpace.move(bits, to: slot), low: bits).bytes
+    }
+    #expect(holds(key("h", slot, 0)))
+    #expect(holds(key("h", slot, .max) + [UInt8](repeating: 0xff, count: 22)))
+    if slot > 0 { #expect(!holds(key("h", slot - 1, .max))) }
+    if slot < 8_191 { #expect(!holds(key("h", slot + 1, 0))) }
+    #expect(!holds(key("i", slot, 0)) && !holds(key("g", slot, 0)))
   }
 
   @Test("Pages of the log are bounded, in order, complete, and say where they end")
