@@ -116,7 +116,7 @@ struct CallStreamTests {
     let name = ClusterCalls.replicationName
     let follower = ClusterCalls(own: NodeID(2), tls: tls[1], loop: loops[0])
     follower.serve(method) { _, _, reply in
-      reply(.success(loops.filter(\.isCurrent).map { UInt8($0.index) }))
+      reply(.success(loops.filter(\.isCurrent).flatMap { "\($0.index)".utf8 }))
     }
     let server = GrpcServer(loops: [loops[0]])
     let replicas = GrpcServer(loops: Array(loops[1...]))
@@ -134,7 +134,7 @@ struct CallStreamTests {
       guard case .element(let result) = ended.take() else { return [] }
       return try result.get()
     }
-    #expect(served == [1, 0, 2, 1])
+    #expect(String(decoding: served, as: UTF8.self) == "1021")
   }
 
   @Test("A node of a version without the stream gets unary calls") func older() throws {
