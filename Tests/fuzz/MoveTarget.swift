@@ -81,7 +81,7 @@ struct MoveTarget: FuzzTarget {
   }
 
   private func take(_ call: SlotMoveCall) throws(Finding) {
-    try check(Int(call.id.slot) < 1 << Limits.slotBits, "slot \(call.id.slot)")
+    try check(Int(call.id.slot) < SlotSpace.slotCount, "slot \(call.id.slot)")
     switch call.body {
     case .message(let message): take(message, call)
     case .log(let from, let through, let rows):
