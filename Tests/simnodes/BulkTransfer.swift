@@ -25,22 +25,31 @@ struct BulkTransfer {
   func run() {
     var times: [Interval] = []
     var isOver: Bool = false
-    func record(_ write: String, _ time: Interval) {
+    var kind: Kind?
+    var slotOfMessages: UInt16?
+    func record(_ write: String, in slot: UInt16?, _ time: Interval) {
       world.note("world", "\(write) takes \(time)")
+      // A slot's writes keep their order, so none passes a channel's large message (docs/internals/slow-replication.md).
+      if let slot, slot == slotOfMessages { return }
       if time > Self.hardLimit { world.fail("\(write) takes \(time) beside a large transfer") }
       times.append(time)
     }
     let transfer: () -> Void = {
-      send(world.random.pick([.job, .job, .call, .messages]))
+      let drawn: Kind = world.random.pick([.job, .job, .call, .messages])
+      kind = drawn
+      send(drawn) { slotOfMessages = $0 }
       isOver = true
     }
     let publish: () -> Void = {
-      let publishers: [Publisher] = world.channels.map { Publisher($0, in: world) }
+      let publishers: [(UInt16, Publisher)] = world.channels.map {
+        ($0.slot, Publisher($0, in: world))
+      }
       while !isOver {
         let began: Instant = elapsed
         let entry: SimulatedNode = world.random.pick(world.nodes)
-        world.random.pick(publishers).insist(at: entry)
-        record("a publish at \(entry.name)", elapsed - began)
+        let (slot, publisher) = world.random.pick(publishers)
+        publisher.insist(at: entry)
+        record("a publish at \(entry.name)", in: slot, elapsed - began)
         world.rest(upTo: 300)
       }
     }
@@ -51,19 +60,21 @@ struct BulkTransfer {
     let calls = RegionCalls(regions: regions, includesKeyed: true, world: world)
     calls.run(during: { together([transfer, publish]) }) { call, region, time in
       world.calls.expectUndisturbed(call, by: "a large transfer")
-      if call.work == .seconds(0) { record("\(call) from \(region)", time) }
+      let slot: UInt16? = call.choices.isKeyed ? world.calls.slot : nil
+      if call.work == .seconds(0) { record("\(call) from \(region)", in: slot, time) }
     }
     let slow: Int = times.count { $0 > Self.usualLimit }
     if slow > (times.count + 99) / 100 {
       world.fail("\(slow) of \(times.count) small writes take over \(Self.usualLimit)")
     }
-    ClusterCheck(in: world).expectSlowLink()
+    // A session's window can keep a lane's call from ever filling the socket, and a node measures only a full one.
+    if kind != .call { ClusterCheck(in: world).expectSlowLink() }
   }
 
-  private func send(_ kind: Kind) {
+  private func send(_ kind: Kind, onMessages: (_ slot: UInt16) -> Void) {
     let tenant = SecondTenant(in: world)
     if kind == .messages {
-      publish(as: tenant.name)
+      publish(as: tenant.name, onStart: onMessages)
     } else {
       call(as: tenant, isKeyed: kind == .job)
     }
@@ -83,13 +94,14 @@ struct BulkTransfer {
     tenant.call(choices, in: slot, from: source, to: target)
   }
 
-  private func publish(as tenant: String) {
+  private func publish(as tenant: String, onStart: (_ slot: UInt16) -> Void) {
     let name: String = world.name("\(tenant)/sim/") { ChannelID(family: .skytale, name: $0).slot }
     let channel = ChannelLedger(name, in: world)
     let count: Int = world.random.pick([3, 6, 24])
     channel.padding = [UInt8](repeating: 7, count: 2_700_000 / count)
     let entry: SimulatedNode = world.random.pick(world.nodes)
     episodes.announce("\(count) large messages in slot \(channel.slot) at \(entry.name)")
+    onStart(channel.slot)
     let publishOne: () -> Void = {
       if Publisher(channel, in: world).publishOnce(at: entry, within: Self.transferLimit) { return }
       channel.fail("a large message is not acknowledged")

@@ -351,7 +351,9 @@ final class World: @unchecked Sendable {
   /// Every follower has its owner's rows.
   private func checkCopies() {
     var difference = ""
-    let areEqual = poll(.seconds(3), every: .milliseconds(500)) {
+    // A follower outside the quorum may still be receiving a large transfer.
+    let limit: Interval = .seconds(plan?.episode == .bulk ? 90 : 3)
+    let areEqual = poll(limit, every: .milliseconds(500)) {
       for slot in 0..<UInt16(newestMap.slotCount) {
         let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {
           node($0).host!.store
