@@ -28,7 +28,7 @@ struct StepQueue: Sendable {
     var bytes: Int = 0
   }
 
-  /// What the answer to a request confirms.
+  /// The bytes, parcels and writes that the answer to a request confirms.
   private struct Receipt {
     var streamBytes: Int = 0
     var parcels: [UInt64] = []

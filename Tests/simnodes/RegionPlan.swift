@@ -58,7 +58,7 @@ struct RegionPlan {
   var hasSlowLinks: Bool { link != nil }
   var regions: [Region] { Region.allCases.filter(layout.contains) }
 
-  /// Of two regions, only one with a single node is sure to hold no quorum.
+  /// A cluster of two regions is sure to survive only the loss of a region with a single node.
   func survivesLoss(of region: Region) -> Bool {
     regions.count > 2 || layout.count { $0 == region } == 1
   }

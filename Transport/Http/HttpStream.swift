@@ -36,7 +36,7 @@ open class HttpStream: @unchecked Sendable {
   final var consumable = 0
   /// Bytes of the bodies that have arrived or left, ever.
   public internal(set) final var movedBytes: Int = 0
-  /// Those of them that have arrived.
+  /// The part of `movedBytes` that has arrived.
   public private(set) final var receivedBytes: Int = 0
   /// On a slow connection between nodes, streams with the same share, such as a tenant, divide one part of its rate.
   public final var share: String = ""

@@ -135,7 +135,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   /// a ping of their own.
   public func probePathOften() { if isTcp { sys_probe_path(descriptor, 15, 5, 3) } }
 
-  /// What TCP knows about the path to a node that does not answer.
+  /// The state of the path to a node that does not answer, as TCP knows it.
   public enum PathState: Sendable {
     /// The node's host has acknowledged every byte, so its process is slow or stopped.
     case acknowledged

@@ -265,7 +265,7 @@ public final class EventLoop: @unchecked Sendable {
   /// The factor by which timeouts grow while this loop lacks processor time, from 1 to 4. It requires frequent timers.
   public var slowdown: Int64 { slowness.factor }
   private var slowness = Slowness()
-  /// What is left of this turn's `Limits.handshakeTurnTime`.
+  /// The remainder of this turn's `Limits.handshakeTurnTime`.
   var handshakeNanoseconds: Int64 = Limits.handshakeTurnTime.nanoseconds
 
   /// Returns the timeout times `slowdown`. Work that is repeated because the loop was late would make it later still.

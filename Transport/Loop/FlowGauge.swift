@@ -1,6 +1,6 @@
 public import Base
 
-/// What TCP has measured while it sent to a peer. The figures of several periods and connections add up.
+/// The figures that TCP has measured while it sent to a peer. Those of several periods and connections add up.
 public struct FlowCounts: Sendable, Equatable {
   public var sentSegments: Int = 0
   /// May be negative for a period in which earlier retransmissions proved needless.

@@ -79,7 +79,7 @@ public final class ClusterTlsContext: Sendable {
   /// The bytes sent to each other node since the context was made: TLS records, without handshakes and TCP/IP headers.
   public var sentBytes: [NodeID: Int] { traffic.sent }
 
-  /// What TCP has measured on all connections to a node, and whether the kernel has refused BBR for the latest one.
+  /// The figures that TCP has measured on all connections to a node, and whether the latest one lacks BBR.
   public func flow(to node: NodeID) -> (counts: FlowCounts, lacksBbr: Bool) {
     traffic.flow(to: node)
   }

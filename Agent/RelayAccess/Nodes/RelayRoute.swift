@@ -12,9 +12,9 @@ struct RelayRoute: Hashable, Sendable {
 
 /// What a node says of itself (`EntryFitness` at the node).
 enum NodeFitness: Sendable {
-  /// It hears the quorum of the data that spans regions. Calls that fail there have their cause at other nodes.
+  /// The node hears the quorum of the data that spans regions. Calls that fail there have their cause at other nodes.
   case sound
-  /// It hears only a quorum of its region, so it serves lanes and bound tenants. Other data needs a `Bypass`.
+  /// The node hears only a quorum of its region, so it serves lanes and bound tenants. Other data needs a `Bypass`.
   case regional
   case isolated
   /// The node is of version 0.2.0, its cluster has one region, or it has not answered.

@@ -5,7 +5,7 @@ import Replication
 
 /// Lends this node's slots of small pools while it declines slots, and reclaims them afterwards. On the cluster's loop.
 ///
-/// It only changes the map. `SlotMoves` hands the slots over.
+/// This type only changes the map. `SlotMoves` hands the slots over.
 final class PoolLoans: @unchecked Sendable {
   private unowned let host: SlotHost
   private unowned let cluster: ClusterHost
