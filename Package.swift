@@ -156,6 +156,8 @@ let package = Package(
     room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
     room("CallRules", "Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
     room("SessionWire", "Proto/SessionWire", ["Base", "Codec", "ChannelMessages"]),
+    room(
+      "Rights", "Proto/Rights", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
     room("Json", "Proto/Json", ["Base"]),
     program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
 
@@ -206,7 +208,7 @@ let package = Package(
       "Queue", "Node/Queue",
       [
         "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
-        "CallRules",
+        "CallRules", "Rights",
       ]),
     room("Budget", "Node/Budget", ["Base"]),
     room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
@@ -218,7 +220,7 @@ let package = Package(
     room(
       "PeerCatalog", "Node/PeerCatalog",
       ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]),
-    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust"]),
+    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "Rights"]),
     room(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
     room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
@@ -353,9 +355,7 @@ let package = Package(
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
     room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
-    room(
-      "Credentials", "Agent/Credentials",
-      ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"], cold: true),
+    room("Credentials", "Agent/Credentials", ["Rights"], cold: true),
     room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto"]),
     room(

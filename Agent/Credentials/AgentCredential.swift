@@ -54,6 +54,7 @@ public struct AgentCredential: Sendable {
     terms.tokenFile = present(message.tokenFile)
     for root in message.trusted { terms.trustedRoots[root.tenant] = root.fingerprint }
     terms.distrusted = message.distrusted
+    terms.policySerial = certificate.policySerial
     return terms
   }
 

@@ -25,6 +25,8 @@ public struct CredentialTerms: Sendable, Equatable {
   public var trustedRoots: [String: String] = [:]
   /// Fingerprints of roots, credentials and keys that verify nobody.
   public var distrusted: [String] = []
+  /// The serial of the tenant's policy. Agents that see the certificate accept no older policy.
+  public var policySerial: UInt64 = 0
 
   public init(agent: String, skills: [String] = []) {
     self.agent = agent
@@ -41,13 +43,7 @@ public struct CredentialTerms: Sendable, Equatable {
       skills.count <= CredentialLimits.skills,
       "a credential names at most \(CredentialLimits.skills) skills: use a pattern such as report-*"
     )
-    for skill in skills {
-      let example = try NamePattern(skill).name ?? skill.dropLast() + "x"
-      try require(
-        QueueName(tenant: tenant, skill: example) != nil,
-        "\(skill.debugDescription) is no skill: write 1 to 128 letters, digits or ._-: without the tenant"
-      )
-    }
+    for skill in skills { _ = try PolicyTerms.skill(skill) }
     try require(
       (1...CredentialLimits.lifeSeconds).contains(lifeSeconds),
       "a credential must last 1 second to 10 years")

@@ -43,13 +43,6 @@ public enum SecretText: String, CaseIterable, Sendable {
   }
 
   private static func unquoted(_ text: String) -> String {
-    withoutBlanks(text).filter { !"\"'`\u{2018}\u{2019}\u{201c}\u{201d}".contains($0) }
-  }
-
-  static func withoutBlanks(_ text: String) -> String {
-    String(
-      text.unicodeScalars.filter {
-        !$0.properties.isWhitespace && $0 != "\u{feff}" && $0 != "\u{200b}"
-      })
+    Fingerprint.withoutBlanks(text).filter { !"\"'`\u{2018}\u{2019}\u{201c}\u{201d}".contains($0) }
   }
 }

@@ -54,7 +54,7 @@ public struct TenantRoot: Sendable {
       rootKey: signer.publicKey, tenant: tenant, agent: terms.agent,
       key: Ed25519Key(seed: Secret(keySeed))?.publicKey ?? [], skills: terms.skills,
       generation: terms.generations.upperBound, issuedUnix: unixSeconds,
-      expiresUnix: unixSeconds + terms.lifeSeconds)
+      expiresUnix: unixSeconds + terms.lifeSeconds, policySerial: terms.policySerial)
     let certificate = try AgentCertificate(claims, signedBy: signer)
     let credential = try AgentCredential(
       EncodedCredential(
@@ -72,6 +72,14 @@ public struct TenantRoot: Sendable {
       "a credential has at most \(CredentialLimits.textBytes) characters: include only the relay's own CA"
     )
     return credential
+  }
+
+  /// Signs the tenant's policy.
+  public func sign(_ terms: PolicyTerms, serial: UInt64, at unixSeconds: Int64)
+    throws(CredentialError) -> TenantPolicy
+  {
+    try TenantPolicy.sign(
+      terms, of: tenant, serial: serial, at: unixSeconds, salt: Random.bytes(16), by: signer)
   }
 
   private func secrets(of certificate: AgentCertificate, generation: UInt32) -> EncodedGeneration {

@@ -4,6 +4,7 @@
 @_exported public import Codec
 @_exported public import Loop
 @_exported public import Report
+@_exported public import Rights
 @_exported public import Ring
 @_exported public import Settings
 @_exported public import Store

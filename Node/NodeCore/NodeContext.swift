@@ -80,6 +80,7 @@ package final class NodeContext: @unchecked Sendable {
   package let highestBase = Guarded<UInt64>(0)
   /// The bindings of tenants to regions, by loop 0's map: they decide the ids of these tenants' channels.
   package let regions = Guarded(RingRegions())
+  package let rights: NodeRights = NodeRights()
   package let problems = Problems()
   package let throttle = Guarded(QuotaThrottle())
   package let dataAge = DataAge()

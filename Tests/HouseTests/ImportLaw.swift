@@ -37,11 +37,15 @@ struct ImportLaw {
       "Node/Queue",
       [
         "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
-        "CallRules",
+        "CallRules", "Rights",
       ]
     ),
     ("Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
-    ("Agent/Credentials", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
+    ("Proto/Rights", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
+    (
+      "Agent/Credentials",
+      ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages", "Rights"]
+    ),
     ("Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     (
       "Node/Console",
@@ -58,7 +62,7 @@ struct ImportLaw {
       "Node/PeerCatalog",
       ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]
     ),
-    ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages"]),
+    ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages", "Rights"]),
     ("Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     ("Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     ("Agent/Tasks", ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),

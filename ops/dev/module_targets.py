@@ -58,7 +58,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "RegistryMessages": ("Proto/Messages/Registry", "AnycastRegistry"),
     "WellKnownMessages": ("Proto/Messages/WellKnown", "ProtoTimestamp"),
     "SkillRecords": ("Registry/SkillRecords", "*"),
-    **{name: (f"Proto/{name}", "*") for name in ("Json", "CallRules", "SessionWire")},
+    **{name: (f"Proto/{name}", "*") for name in ("Json", "CallRules", "Rights", "SessionWire")},
     **{name: (f"Agent/{name}", "*") for name in ("AgentBase", "Credentials", "JsonSchema", "Calls", "CallCrypto")},
     **{name: (f"Agent/{name}", "*") for name in ("CallClient", "RelayAccess", "SkillLookup", "Patterns")},
     # Only tests use these.

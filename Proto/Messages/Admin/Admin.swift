@@ -10677,6 +10677,26 @@ public enum AdminService {
   public static let testIssuerToken = MethodDescriptor(
     path: "/posthouse.v1.AdminService/TestIssuerToken",
     clientStreaming: false, serverStreaming: false)
+  /// `TrustPolicyQuery -> TrustStoredPolicy`.
+  public static let getPolicy = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetPolicy",
+    clientStreaming: false, serverStreaming: false)
+  /// `TrustPolicyUpload -> TrustStoredPolicy`.
+  public static let putPolicy = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/PutPolicy",
+    clientStreaming: false, serverStreaming: false)
+  /// `TrustExplainQuery -> TrustExplanation`.
+  public static let explainCall = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ExplainCall",
+    clientStreaming: false, serverStreaming: false)
+  /// `TrustSeenCertificate -> TrustSeenCertificates`.
+  public static let reportCertificate = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ReportCertificate",
+    clientStreaming: false, serverStreaming: false)
+  /// `TrustPolicyQuery -> TrustSeenCertificates`.
+  public static let listCertificates = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ListCertificates",
+    clientStreaming: false, serverStreaming: false)
   /// `TrustFilter -> TrustCardText`.
   public static let getCard = MethodDescriptor(
     path: "/posthouse.v1.AdminService/GetCard",
@@ -10770,6 +10790,11 @@ public enum AdminService {
     listIssuerRules,
     removeIssuerRules,
     testIssuerToken,
+    getPolicy,
+    putPolicy,
+    explainCall,
+    reportCertificate,
+    listCertificates,
     getCard,
     nameCluster,
     addPeer,

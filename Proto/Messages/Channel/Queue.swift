@@ -1489,6 +1489,11 @@ public struct QueueResponse: ProtoMessage {
   public var keyed: Bool = false
   /// `unread`, field 36. With `keyed`: no caller follows the call. Another STORED ends that.
   public var unread: Bool = false
+  /// `policy`, field 38. Revision 4. a Policy, as in credential.proto.
+  public var policy: [UInt8] = []
+  /// `policy_serial`, field 39. LEASE: of the policy that has admitted the call; 0: the skill's
+  /// tenant has none.
+  public var policySerial: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1530,7 +1535,9 @@ public struct QueueResponse: ProtoMessage {
     leaseMs: UInt32 = 0,
     idle: Bool = false,
     keyed: Bool = false,
-    unread: Bool = false
+    unread: Bool = false,
+    policy: [UInt8] = [],
+    policySerial: UInt64 = 0
   ) {
     self.kind = kind
     self.tag = tag
@@ -1569,6 +1576,8 @@ public struct QueueResponse: ProtoMessage {
     self.idle = idle
     self.keyed = keyed
     self.unread = unread
+    self.policy = policy
+    self.policySerial = policySerial
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1627,6 +1636,8 @@ public struct QueueResponse: ProtoMessage {
       case 272: idle = try r.bool()
       case 280: keyed = try r.bool()
       case 288: unread = try r.bool()
+      case 306: policy = try r.bytes()
+      case 312: policySerial = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -1673,6 +1684,8 @@ public struct QueueResponse: ProtoMessage {
     if idle { n &+= 2 &+ WireSize.bool(idle) }
     if keyed { n &+= 2 &+ WireSize.bool(keyed) }
     if unread { n &+= 2 &+ WireSize.bool(unread) }
+    if !policy.isEmpty { n &+= 2 &+ WireSize.bytes(policy) }
+    if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
     return n
   }
 
@@ -1826,6 +1839,14 @@ public struct QueueResponse: ProtoMessage {
       w.tag(288)
       w.bool(unread)
     }
+    if !policy.isEmpty {
+      w.tag(306)
+      w.bytes(policy)
+    }
+    if policySerial != 0 {
+      w.tag(312)
+      w.uint64(policySerial)
+    }
   }
 }
 
@@ -1856,6 +1877,9 @@ public struct QueueResponseKind: ProtoEnum {
   /// `KIND_NEAREST`. Revision 2. lane. The client's own node sends it before CONFIG, and when that
   /// lane changes.
   @inlinable public static var nearest: Self { Self(rawValue: 9) }
+  /// `KIND_POLICY`. Revision 4. tenant, policy. The client's own node sends it, once for all
+  /// attachments of a stream.
+  @inlinable public static var policy: Self { Self(rawValue: 10) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1868,6 +1892,7 @@ public struct QueueResponseKind: ProtoEnum {
     case 7: "KIND_STATUS"
     case 8: "KIND_BEGUN"
     case 9: "KIND_NEAREST"
+    case 10: "KIND_POLICY"
     default: nil
     }
   }

@@ -67,6 +67,8 @@ public struct EncodedClaims: ProtoMessage {
   public var issuedUnix: Int64 = 0
   /// `expires_unix`, field 8.
   public var expiresUnix: Int64 = 0
+  /// `policy_serial`, field 9. The tenant has a policy with at least this serial; 0: none is known.
+  public var policySerial: UInt64 = 0
 
   public static var fullName: String { "posthouse.credential.v1.Claims" }
 
@@ -79,7 +81,8 @@ public struct EncodedClaims: ProtoMessage {
     skills: [String] = [],
     generation: UInt32 = 0,
     issuedUnix: Int64 = 0,
-    expiresUnix: Int64 = 0
+    expiresUnix: Int64 = 0,
+    policySerial: UInt64 = 0
   ) {
     self.rootKey = rootKey
     self.tenant = tenant
@@ -89,6 +92,7 @@ public struct EncodedClaims: ProtoMessage {
     self.generation = generation
     self.issuedUnix = issuedUnix
     self.expiresUnix = expiresUnix
+    self.policySerial = policySerial
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -102,6 +106,7 @@ public struct EncodedClaims: ProtoMessage {
       case 48: generation = try r.uint32()
       case 56: issuedUnix = try r.int64()
       case 64: expiresUnix = try r.int64()
+      case 72: policySerial = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -117,6 +122,7 @@ public struct EncodedClaims: ProtoMessage {
     if generation != 0 { n &+= 1 &+ WireSize.uint32(generation) }
     if issuedUnix != 0 { n &+= 1 &+ WireSize.int64(issuedUnix) }
     if expiresUnix != 0 { n &+= 1 &+ WireSize.int64(expiresUnix) }
+    if policySerial != 0 { n &+= 1 &+ WireSize.uint64(policySerial) }
     return n
   }
 
@@ -152,6 +158,10 @@ public struct EncodedClaims: ProtoMessage {
     if expiresUnix != 0 {
       w.tag(64)
       w.int64(expiresUnix)
+    }
+    if policySerial != 0 {
+      w.tag(72)
+      w.uint64(policySerial)
     }
   }
 }
@@ -564,6 +574,501 @@ public struct EncodedEndorsement: ProtoMessage {
     if !proof.isEmpty {
       w.tag(26)
       w.bytes(proof)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.Policy`. A tenant's policy. Other tenants and clusters get it without
+/// `rules`.
+public struct EncodedPolicy: ProtoMessage {
+  /// `head`, field 1. A PolicyHead.
+  public var head: [UInt8] = []
+  /// `signature`, field 2. Of the head, by the root.
+  public var signature: [UInt8] = []
+  /// `rules`, field 3. A PolicyRules.
+  public var rules: [UInt8] = []
+
+  public static var fullName: String { "posthouse.credential.v1.Policy" }
+
+  public init() {}
+  public init(
+    head: [UInt8] = [],
+    signature: [UInt8] = [],
+    rules: [UInt8] = []
+  ) {
+    self.head = head
+    self.signature = signature
+    self.rules = rules
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: head = try r.bytes()
+      case 18: signature = try r.bytes()
+      case 26: rules = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !head.isEmpty { n &+= 1 &+ WireSize.bytes(head) }
+    if !signature.isEmpty { n &+= 1 &+ WireSize.bytes(signature) }
+    if !rules.isEmpty { n &+= 1 &+ WireSize.bytes(rules) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !head.isEmpty {
+      w.tag(10)
+      w.bytes(head)
+    }
+    if !signature.isEmpty {
+      w.tag(18)
+      w.bytes(signature)
+    }
+    if !rules.isEmpty {
+      w.tag(26)
+      w.bytes(rules)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.PolicyHead`.
+public struct EncodedPolicyHead: ProtoMessage {
+  /// `root_key`, field 1.
+  public var rootKey: [UInt8] = []
+  /// `tenant`, field 2.
+  public var tenant: String = ""
+  /// `serial`, field 3. 1, 2, 3, ...
+  public var serial: UInt64 = 0
+  /// `signed_unix`, field 4.
+  public var signedUnix: Int64 = 0
+  /// `rules_digest`, field 5. SHA-256 of Policy.rules.
+  public var rulesDigest: [UInt8] = []
+  /// `revoked`, field 6. The tenant's own agents.
+  public var revoked: [EncodedRevocation] = []
+  /// `generations`, field 7.
+  public var generations: [EncodedSkillGeneration] = []
+  /// `requires_certificates`, field 8.
+  public var requiresCertificates: Bool = false
+
+  public static var fullName: String { "posthouse.credential.v1.PolicyHead" }
+
+  public init() {}
+  public init(
+    rootKey: [UInt8] = [],
+    tenant: String = "",
+    serial: UInt64 = 0,
+    signedUnix: Int64 = 0,
+    rulesDigest: [UInt8] = [],
+    revoked: [EncodedRevocation] = [],
+    generations: [EncodedSkillGeneration] = [],
+    requiresCertificates: Bool = false
+  ) {
+    self.rootKey = rootKey
+    self.tenant = tenant
+    self.serial = serial
+    self.signedUnix = signedUnix
+    self.rulesDigest = rulesDigest
+    self.revoked = revoked
+    self.generations = generations
+    self.requiresCertificates = requiresCertificates
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: rootKey = try r.bytes()
+      case 18: tenant = try r.string()
+      case 24: serial = try r.uint64()
+      case 32: signedUnix = try r.int64()
+      case 42: rulesDigest = try r.bytes()
+      case 50:
+        var value = EncodedRevocation()
+        try r.merge(into: &value)
+        revoked.append(value)
+      case 58:
+        var value = EncodedSkillGeneration()
+        try r.merge(into: &value)
+        generations.append(value)
+      case 64: requiresCertificates = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !rootKey.isEmpty { n &+= 1 &+ WireSize.bytes(rootKey) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if serial != 0 { n &+= 1 &+ WireSize.uint64(serial) }
+    if signedUnix != 0 { n &+= 1 &+ WireSize.int64(signedUnix) }
+    if !rulesDigest.isEmpty { n &+= 1 &+ WireSize.bytes(rulesDigest) }
+    for value in revoked { n &+= 1 &+ WireSize.message(value) }
+    for value in generations { n &+= 1 &+ WireSize.message(value) }
+    if requiresCertificates { n &+= 1 &+ WireSize.bool(requiresCertificates) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !rootKey.isEmpty {
+      w.tag(10)
+      w.bytes(rootKey)
+    }
+    if !tenant.isEmpty {
+      w.tag(18)
+      w.string(tenant)
+    }
+    if serial != 0 {
+      w.tag(24)
+      w.uint64(serial)
+    }
+    if signedUnix != 0 {
+      w.tag(32)
+      w.int64(signedUnix)
+    }
+    if !rulesDigest.isEmpty {
+      w.tag(42)
+      w.bytes(rulesDigest)
+    }
+    for value in revoked {
+      w.tag(50)
+      w.message(value)
+    }
+    for value in generations {
+      w.tag(58)
+      w.message(value)
+    }
+    if requiresCertificates {
+      w.tag(64)
+      w.bool(requiresCertificates)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.PolicyRules`.
+public struct EncodedPolicyRules: ProtoMessage {
+  /// `salt`, field 1. Random, so that the digest confirms no guess.
+  public var salt: [UInt8] = []
+  /// `partners`, field 2.
+  public var partners: [EncodedPartner] = []
+  /// `skills`, field 3.
+  public var skills: [EncodedSkillCallers] = []
+  /// `revoked`, field 4. Agents of other tenants.
+  public var revoked: [EncodedRevocation] = []
+
+  public static var fullName: String { "posthouse.credential.v1.PolicyRules" }
+
+  public init() {}
+  public init(
+    salt: [UInt8] = [],
+    partners: [EncodedPartner] = [],
+    skills: [EncodedSkillCallers] = [],
+    revoked: [EncodedRevocation] = []
+  ) {
+    self.salt = salt
+    self.partners = partners
+    self.skills = skills
+    self.revoked = revoked
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: salt = try r.bytes()
+      case 18:
+        var value = EncodedPartner()
+        try r.merge(into: &value)
+        partners.append(value)
+      case 26:
+        var value = EncodedSkillCallers()
+        try r.merge(into: &value)
+        skills.append(value)
+      case 34:
+        var value = EncodedRevocation()
+        try r.merge(into: &value)
+        revoked.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !salt.isEmpty { n &+= 1 &+ WireSize.bytes(salt) }
+    for value in partners { n &+= 1 &+ WireSize.message(value) }
+    for value in skills { n &+= 1 &+ WireSize.message(value) }
+    for value in revoked { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !salt.isEmpty {
+      w.tag(10)
+      w.bytes(salt)
+    }
+    for value in partners {
+      w.tag(18)
+      w.message(value)
+    }
+    for value in skills {
+      w.tag(26)
+      w.message(value)
+    }
+    for value in revoked {
+      w.tag(34)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.Revocation`.
+public struct EncodedRevocation: ProtoMessage {
+  /// `agent`, field 1. Tenant/name; the name may end in *.
+  public var agent: String = ""
+  /// `issued_before_unix`, field 2. 0: all credentials, also future ones.
+  public var issuedBeforeUnix: Int64 = 0
+
+  public static var fullName: String { "posthouse.credential.v1.Revocation" }
+
+  public init() {}
+  public init(
+    agent: String = "",
+    issuedBeforeUnix: Int64 = 0
+  ) {
+    self.agent = agent
+    self.issuedBeforeUnix = issuedBeforeUnix
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: agent = try r.string()
+      case 16: issuedBeforeUnix = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if issuedBeforeUnix != 0 { n &+= 1 &+ WireSize.int64(issuedBeforeUnix) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !agent.isEmpty {
+      w.tag(10)
+      w.string(agent)
+    }
+    if issuedBeforeUnix != 0 {
+      w.tag(16)
+      w.int64(issuedBeforeUnix)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.SkillGeneration`.
+public struct EncodedSkillGeneration: ProtoMessage {
+  /// `skill`, field 1. A name, or a prefix and *.
+  public var skill: String = ""
+  /// `active`, field 2. New queue keys have at least this generation.
+  public var active: UInt32 = 0
+  /// `next`, field 3. New credentials hold this generation too; 0: no rotation is under way.
+  public var next: UInt32 = 0
+
+  public static var fullName: String { "posthouse.credential.v1.SkillGeneration" }
+
+  public init() {}
+  public init(
+    skill: String = "",
+    active: UInt32 = 0,
+    next: UInt32 = 0
+  ) {
+    self.skill = skill
+    self.active = active
+    self.next = next
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: skill = try r.string()
+      case 16: active = try r.uint32()
+      case 24: next = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if active != 0 { n &+= 1 &+ WireSize.uint32(active) }
+    if next != 0 { n &+= 1 &+ WireSize.uint32(next) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !skill.isEmpty {
+      w.tag(10)
+      w.string(skill)
+    }
+    if active != 0 {
+      w.tag(16)
+      w.uint32(active)
+    }
+    if next != 0 {
+      w.tag(24)
+      w.uint32(next)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.Partner`.
+public struct EncodedPartner: ProtoMessage {
+  /// `tenant`, field 1. Tenant, or tenant@cluster.
+  public var tenant: String = ""
+  /// `roots`, field 2. Fingerprints.
+  public var roots: [String] = []
+
+  public static var fullName: String { "posthouse.credential.v1.Partner" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    roots: [String] = []
+  ) {
+    self.tenant = tenant
+    self.roots = roots
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: tenant = try r.string()
+      case 18: roots.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    for value in roots { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    for value in roots {
+      w.tag(18)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.SkillCallers`.
+public struct EncodedSkillCallers: ProtoMessage {
+  /// `skill`, field 1. A name, or a prefix and *.
+  public var skill: String = ""
+  /// `callers`, field 2.
+  public var callers: [EncodedCallerRule] = []
+
+  public static var fullName: String { "posthouse.credential.v1.SkillCallers" }
+
+  public init() {}
+  public init(
+    skill: String = "",
+    callers: [EncodedCallerRule] = []
+  ) {
+    self.skill = skill
+    self.callers = callers
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: skill = try r.string()
+      case 18:
+        var value = EncodedCallerRule()
+        try r.merge(into: &value)
+        callers.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    for value in callers { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !skill.isEmpty {
+      w.tag(10)
+      w.string(skill)
+    }
+    for value in callers {
+      w.tag(18)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.CallerRule`.
+public struct EncodedCallerRule: ProtoMessage {
+  /// `who`, field 1. Tenant/name; the tenant * stands for all tenants of the cluster.
+  public var who: String = ""
+  /// `rate`, field 2. Calls a second, of all agents that the rule admits together; 0: no limit.
+  public var rate: Double = 0
+
+  public static var fullName: String { "posthouse.credential.v1.CallerRule" }
+
+  public init() {}
+  public init(
+    who: String = "",
+    rate: Double = 0
+  ) {
+    self.who = who
+    self.rate = rate
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: who = try r.string()
+      case 17: rate = try r.double()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !who.isEmpty { n &+= 1 &+ WireSize.string(who) }
+    if rate.bitPattern != 0 { n &+= 1 &+ WireSize.double(rate) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !who.isEmpty {
+      w.tag(10)
+      w.string(who)
+    }
+    if rate.bitPattern != 0 {
+      w.tag(17)
+      w.double(rate)
     }
   }
 }

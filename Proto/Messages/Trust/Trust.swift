@@ -2030,6 +2030,402 @@ public struct TrustCallQuery: ProtoMessage {
   }
 }
 
+/// `posthouse.trust.v1.PolicyQuery`.
+public struct TrustPolicyQuery: ProtoMessage {
+  /// `tenant`, field 1. Empty: the caller's.
+  public var tenant: String = ""
+
+  public static var fullName: String { "posthouse.trust.v1.PolicyQuery" }
+
+  public init() {}
+  public init(
+    tenant: String = ""
+  ) {
+    self.tenant = tenant
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: tenant = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.PolicyUpload`.
+public struct TrustPolicyUpload: ProtoMessage {
+  /// `policy`, field 1. A posthouse.credential.v1.Policy with its rules.
+  public var policy: [UInt8] = []
+  /// `replace_root`, field 2. The stored policy may be from another root.
+  public var replaceRoot: Bool = false
+  /// `follows`, field 3. SHA-256 of the stored policy that this one changes; empty: none; absent:
+  /// any older one.
+  public var follows: [UInt8]?
+
+  public static var fullName: String { "posthouse.trust.v1.PolicyUpload" }
+
+  public init() {}
+  public init(
+    policy: [UInt8] = [],
+    replaceRoot: Bool = false,
+    follows: [UInt8]? = nil
+  ) {
+    self.policy = policy
+    self.replaceRoot = replaceRoot
+    self.follows = follows
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: policy = try r.bytes()
+      case 16: replaceRoot = try r.bool()
+      case 26: follows = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !policy.isEmpty { n &+= 1 &+ WireSize.bytes(policy) }
+    if replaceRoot { n &+= 1 &+ WireSize.bool(replaceRoot) }
+    if let value = follows { n &+= 1 &+ WireSize.bytes(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !policy.isEmpty {
+      w.tag(10)
+      w.bytes(policy)
+    }
+    if replaceRoot {
+      w.tag(16)
+      w.bool(replaceRoot)
+    }
+    if let value = follows {
+      w.tag(26)
+      w.bytes(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.StoredPolicy`.
+public struct TrustStoredPolicy: ProtoMessage {
+  /// `policy`, field 1. Empty: the tenant has none.
+  public var policy: [UInt8] = []
+  /// `revoked_keys`, field 2. Only in the answer to an upload. the ids of the API keys that the
+  /// policy has revoked.
+  public var revokedKeys: [String] = []
+  /// `unconfirmed`, field 3. The nodes that do not have the policy yet, as `name` or `name
+  /// (region)`.
+  public var unconfirmed: [String] = []
+
+  public static var fullName: String { "posthouse.trust.v1.StoredPolicy" }
+
+  public init() {}
+  public init(
+    policy: [UInt8] = [],
+    revokedKeys: [String] = [],
+    unconfirmed: [String] = []
+  ) {
+    self.policy = policy
+    self.revokedKeys = revokedKeys
+    self.unconfirmed = unconfirmed
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: policy = try r.bytes()
+      case 18: revokedKeys.append(try r.string())
+      case 26: unconfirmed.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !policy.isEmpty { n &+= 1 &+ WireSize.bytes(policy) }
+    for value in revokedKeys { n &+= 1 &+ WireSize.string(value) }
+    for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !policy.isEmpty {
+      w.tag(10)
+      w.bytes(policy)
+    }
+    for value in revokedKeys {
+      w.tag(18)
+      w.string(value)
+    }
+    for value in unconfirmed {
+      w.tag(26)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.SeenCertificate`. A certificate that an agent has signed in with, or that a
+/// command has reported.
+public struct TrustSeenCertificate: ProtoMessage {
+  /// `certificate`, field 1.
+  public var certificate: [UInt8] = []
+  /// `key_id`, field 2. Of the API key or the issuer's rule.
+  public var keyID: String = ""
+  /// `last_seen_unix`, field 3. 0: no agent has signed in with it.
+  public var lastSeenUnix: Int64 = 0
+  /// `ca_expires_unix`, field 4. Of the CA in its credential; 0: it has none.
+  public var caExpiresUnix: Int64 = 0
+  /// `is_revoked`, field 5. By the policy, or with its key.
+  public var isRevoked: Bool = false
+
+  public static var fullName: String { "posthouse.trust.v1.SeenCertificate" }
+
+  public init() {}
+  public init(
+    certificate: [UInt8] = [],
+    keyID: String = "",
+    lastSeenUnix: Int64 = 0,
+    caExpiresUnix: Int64 = 0,
+    isRevoked: Bool = false
+  ) {
+    self.certificate = certificate
+    self.keyID = keyID
+    self.lastSeenUnix = lastSeenUnix
+    self.caExpiresUnix = caExpiresUnix
+    self.isRevoked = isRevoked
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: certificate = try r.bytes()
+      case 18: keyID = try r.string()
+      case 24: lastSeenUnix = try r.int64()
+      case 32: caExpiresUnix = try r.int64()
+      case 40: isRevoked = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !certificate.isEmpty { n &+= 1 &+ WireSize.bytes(certificate) }
+    if !keyID.isEmpty { n &+= 1 &+ WireSize.string(keyID) }
+    if lastSeenUnix != 0 { n &+= 1 &+ WireSize.int64(lastSeenUnix) }
+    if caExpiresUnix != 0 { n &+= 1 &+ WireSize.int64(caExpiresUnix) }
+    if isRevoked { n &+= 1 &+ WireSize.bool(isRevoked) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !certificate.isEmpty {
+      w.tag(10)
+      w.bytes(certificate)
+    }
+    if !keyID.isEmpty {
+      w.tag(18)
+      w.string(keyID)
+    }
+    if lastSeenUnix != 0 {
+      w.tag(24)
+      w.int64(lastSeenUnix)
+    }
+    if caExpiresUnix != 0 {
+      w.tag(32)
+      w.int64(caExpiresUnix)
+    }
+    if isRevoked {
+      w.tag(40)
+      w.bool(isRevoked)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.SeenCertificates`.
+public struct TrustSeenCertificates: ProtoMessage {
+  /// `certificates`, field 1.
+  public var certificates: [TrustSeenCertificate] = []
+
+  public static var fullName: String { "posthouse.trust.v1.SeenCertificates" }
+
+  public init() {}
+  public init(
+    certificates: [TrustSeenCertificate] = []
+  ) {
+    self.certificates = certificates
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = TrustSeenCertificate()
+        try r.merge(into: &value)
+        certificates.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in certificates { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in certificates {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.ExplainQuery`.
+public struct TrustExplainQuery: ProtoMessage {
+  /// `skill`, field 1. Tenant/skill.
+  public var skill: String = ""
+  /// `tenant`, field 2. The caller's: tenant, or tenant@cluster.
+  public var tenant: String = ""
+  /// `agent`, field 3.
+  public var agent: String = ""
+
+  public static var fullName: String { "posthouse.trust.v1.ExplainQuery" }
+
+  public init() {}
+  public init(
+    skill: String = "",
+    tenant: String = "",
+    agent: String = ""
+  ) {
+    self.skill = skill
+    self.tenant = tenant
+    self.agent = agent
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: skill = try r.string()
+      case 18: tenant = try r.string()
+      case 26: agent = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !skill.isEmpty {
+      w.tag(10)
+      w.string(skill)
+    }
+    if !tenant.isEmpty {
+      w.tag(18)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(26)
+      w.string(agent)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Explanation`.
+public struct TrustExplanation: ProtoMessage {
+  /// `is_allowed`, field 1.
+  public var isAllowed: Bool = false
+  /// `rule`, field 2. The rule that has decided, as a sentence.
+  public var rule: String = ""
+  /// `rate`, field 3. 0: no limit.
+  public var rate: Double = 0
+  /// `notes`, field 4.
+  public var notes: [String] = []
+
+  public static var fullName: String { "posthouse.trust.v1.Explanation" }
+
+  public init() {}
+  public init(
+    isAllowed: Bool = false,
+    rule: String = "",
+    rate: Double = 0,
+    notes: [String] = []
+  ) {
+    self.isAllowed = isAllowed
+    self.rule = rule
+    self.rate = rate
+    self.notes = notes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: isAllowed = try r.bool()
+      case 18: rule = try r.string()
+      case 25: rate = try r.double()
+      case 34: notes.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if isAllowed { n &+= 1 &+ WireSize.bool(isAllowed) }
+    if !rule.isEmpty { n &+= 1 &+ WireSize.string(rule) }
+    if rate.bitPattern != 0 { n &+= 1 &+ WireSize.double(rate) }
+    for value in notes { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if isAllowed {
+      w.tag(8)
+      w.bool(isAllowed)
+    }
+    if !rule.isEmpty {
+      w.tag(18)
+      w.string(rule)
+    }
+    if rate.bitPattern != 0 {
+      w.tag(25)
+      w.double(rate)
+    }
+    for value in notes {
+      w.tag(34)
+      w.string(value)
+    }
+  }
+}
+
 /// `posthouse.trust.v1.Record`. The content of a key's row that is no API key.
 public struct TrustRecord: ProtoMessage {
   /// The cases of `kind`.

@@ -1,7 +1,7 @@
 import Base
-import BaseCrypto
+package import BaseCrypto
 import Codec
-import CredentialMessages
+package import CredentialMessages
 import Digest
 
 /// A root's statement about a credential. Its signature is checked, but anybody can make a root: the reader still has to compare
@@ -11,7 +11,7 @@ public struct AgentCertificate: Sendable, Equatable {
   /// The skills that the agent may serve, without the tenant.
   public let skills: [NamePattern]
   public let encoded: [UInt8]
-  let claims: EncodedClaims
+  package let claims: EncodedClaims
 
   public var tenant: String { claims.tenant }
   public var rootFingerprint: String { Fingerprint.of(claims.rootKey) }
@@ -20,6 +20,8 @@ public struct AgentCertificate: Sendable, Equatable {
   public var generation: UInt32 { claims.generation }
   public var issuedUnix: Int64 { claims.issuedUnix }
   public var expiresUnix: Int64 { claims.expiresUnix }
+  /// The serial that the tenant's policy had when the root signed the certificate; 0: there was none.
+  public var policySerial: UInt64 { claims.policySerial }
 
   public init(decoding bytes: [UInt8]) throws(CredentialError) {
     try require(
@@ -42,7 +44,7 @@ public struct AgentCertificate: Sendable, Equatable {
     self.claims = claims
   }
 
-  init(_ claims: EncodedClaims, signedBy root: Ed25519Key) throws(CredentialError) {
+  package init(_ claims: EncodedClaims, signedBy root: Ed25519Key) throws(CredentialError) {
     let bytes = claims.encoded()
     let signed = EncodedCertificate(claims: bytes, signature: root.sign(Self.content(bytes)))
     try self.init(decoding: signed.encoded())
@@ -79,6 +81,8 @@ public struct Statement: Sendable {
     case callSession = "call session"
     case queueKey = "queue key"
     case skillRecord = "skill record"
+    /// An agent asks a node for a token.
+    case signIn = "sign in"
   }
 
   private let purpose: Purpose
@@ -89,7 +93,14 @@ public struct Statement: Sendable {
     self.parts = parts
   }
 
-  func content(by certificate: AgentCertificate) -> [UInt8] {
+  /// The statement of a sign-in. `bearer` is the API key or the token in the same request, which holds for one cluster only.
+  public static func signIn(bearer: String, agent: String, at unixSeconds: Int64) -> Statement {
+    Statement(
+      .signIn,
+      [Array(bearer.utf8), Array(agent.utf8), bigEndianBytes(UInt64(bitPattern: unixSeconds))])
+  }
+
+  package func content(by certificate: AgentCertificate) -> [UInt8] {
     Array("posthouse \(purpose.rawValue)\0".utf8)
       + ([certificate.encoded] + parts).flatMap { sha256($0) }
   }

@@ -5,6 +5,6 @@ public struct CredentialError: Error, Sendable, Equatable, CustomStringConvertib
   public init(_ description: String) { self.description = description }
 }
 
-func require(_ holds: Bool, _ problem: @autoclosure () -> String) throws(CredentialError) {
+package func require(_ holds: Bool, _ problem: @autoclosure () -> String) throws(CredentialError) {
   if !holds { throw CredentialError(problem()) }
 }

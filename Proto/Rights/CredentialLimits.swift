@@ -15,6 +15,12 @@ public enum CredentialLimits {
   public static let fingerprints = 256
   /// The longest life of a certificate: 10 years.
   public static let lifeSeconds: Int64 = 3_653 * 86_400
+  /// Bytes of a signed policy, which each of the tenant's agents gets. That is enough for about 20,000 rules.
+  public static let policyBytes: Int = 512 << 10
+  /// Roots of one partner.
+  public static let partnerRoots: Int = 8
+  /// The rate of one caller, in calls a second.
+  public static let callerRates: ClosedRange<Double> = 0.0001...1_000_000
   /// The difference between two agents' clocks that checks of time tolerate.
   public static let clockSkewSeconds: Int64 = 60
 }
