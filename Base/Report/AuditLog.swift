@@ -11,7 +11,13 @@ public struct AuditEntry: Sendable, Equatable {
   public var subject: String
   /// `done`, or the code of the fault.
   public var outcome: String
-  public init(actor: String, action: String, subject: String, outcome: String) {
+  /// The values that the change has set, with the old ones where it has replaced any.
+  public var values: [AuditValue]
+
+  public init(
+    actor: String, action: String, subject: String, outcome: String, values: [AuditValue] = []
+  ) {
+    self.values = values
     self.actor = actor
     self.action = action
     self.subject = subject

@@ -49,7 +49,7 @@ struct Caller {
     if !isAdmin { throw Fault(.forbidden) }
   }
 
-  func audit(_ action: String, _ subject: String) -> TokenEffect {
-    .audit(action: action, actor: actor, subject: subject)
+  func audit(_ action: String, _ subject: String, _ values: [AuditValue] = []) -> TokenEffect {
+    .audit(action: action, actor: actor, subject: subject, values: values)
   }
 }

@@ -194,5 +194,5 @@ public enum TokenEffect: Sendable {
   case keyEnded(TenantID, RecordID, guest: String = "")
   /// End all streams of this tenant: suspended or deleted.
   case tenantEnded(TenantID, isDeleted: Bool)
-  case audit(action: String, actor: String, subject: String)
+  case audit(action: String, actor: String, subject: String, values: [AuditValue] = [])
 }

@@ -261,8 +261,8 @@ import Testing
     for _ in 0..<Limits.keyPackageClaimBurst { _ = try take(&bench, acme) }
     #expect(try bench.fault(acme, .takeKeyPackage(org: nil, did: did)) == .rateLimited)
     let told = bench.effects.compactMap { effect -> String? in
-      guard case .audit("key-package.take", let actor, _) = effect else { return nil }
-      return actor
+      guard case .audit("key-package.take", let actor, _, _) = effect else { return nil }
+      return AuditActor.name(of: actor)
     }
     #expect(told.count == Limits.strangerClaimBurst + 1 + Limits.keyPackageClaimBurst)
     #expect(Set(told).count == 2)

@@ -333,9 +333,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       end(key)
       cluster?.revocations.append(.keyEnded(tenant, key, guest: guest))
     case .tenantEnded(let tenant, let isDeleted): end(tenant, isDeleted: isDeleted)
-    case .audit(let action, let actor, let subject):
+    case .audit(let action, let actor, let subject, let values):
       node.audit.record(
-        AuditEntry(actor: actor, action: action, subject: subject, outcome: "done"))
+        AuditEntry(actor: actor, action: action, subject: subject, outcome: "done", values: values))
     }
   }
 
