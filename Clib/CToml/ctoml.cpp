@@ -3,6 +3,7 @@
 #include "ctoml.h"
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 #include <sstream>
 #include <string>
 // toml++ 3.3 asserts, assumes or calls unreachable what a document decides: `[#` trips an assertion in
@@ -38,23 +39,13 @@ void put32(std::string &out, size_t n) {
   for (int i = 0; i < 4; i++) out.push_back(static_cast<char>((n >> (8 * i)) & 0xff));
 }
 
-void item(std::string &out, char type, size_t line, const std::string &path, const std::string &value) {
+void item(std::string &out, char type, size_t line, const std::string &key, const std::string &value) {
   out.push_back(type);
   put32(out, line);
-  put32(out, path.size());
-  out += path;
+  put32(out, key.size());
+  out += key;
   put32(out, value.size());
   out += value;
-}
-
-std::string join(const std::string &path, std::string_view key) {
-  bool bare = !key.empty();
-  for (char c : key) {
-    bare = bare && ((c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                    c == '_' || c == '-');
-  }
-  std::string part = bare ? std::string(key) : "\"" + std::string(key) + "\"";
-  return path.empty() ? part : path + "." + part;
 }
 
 template <typename T> std::string shown(const T &value) {
@@ -63,25 +54,34 @@ template <typename T> std::string shown(const T &value) {
   return text.str();
 }
 
-void walk(std::string &out, const std::string &path, const toml::node &node, bool in_array) {
+void walk(std::string &out, const std::string &key, const toml::node &node) {
   size_t line = node.source().begin.line;
   if (auto t = node.as_table()) {
-    if (in_array) return item(out, 'o', line, path, "");
-    for (auto &&[key, child] : *t) walk(out, join(path, key.str()), child, false);
+    item(out, '{', line, key, std::to_string(t->size()));
+    for (auto &&[name, child] : *t) walk(out, std::string(name.str()), child);
   } else if (auto a = node.as_array()) {
-    if (in_array) return item(out, 'o', line, path, "");
-    item(out, '[', line, path, std::to_string(a->size()));
-    for (auto &&child : *a) walk(out, path, child, true);
+    item(out, '[', line, key, std::to_string(a->size()));
+    for (auto &&child : *a) walk(out, "", child);
+  } else if (auto d = node.as_date_time(); d && d->get().offset) {
+    const toml::date_time &at = d->get();
+    std::tm civil{};
+    civil.tm_year = at.date.year - 1900;
+    civil.tm_mon = at.date.month - 1;
+    civil.tm_mday = at.date.day;
+    civil.tm_hour = at.time.hour;
+    civil.tm_min = at.time.minute - at.offset->minutes;
+    civil.tm_sec = at.time.second;
+    item(out, 't', line, key, std::to_string(timegm(&civil)));
   } else if (auto s = node.as_string()) {
-    item(out, 's', line, path, s->get());
+    item(out, 's', line, key, s->get());
   } else if (auto i = node.as_integer()) {
-    item(out, 'i', line, path, std::to_string(i->get()));
+    item(out, 'i', line, key, std::to_string(i->get()));
   } else if (auto f = node.as_floating_point()) {
-    item(out, 'f', line, path, shown(f->get()));
+    item(out, 'f', line, key, shown(f->get()));
   } else if (auto b = node.as_boolean()) {
-    item(out, 'b', line, path, b->get() ? "true" : "false");
+    item(out, 'b', line, key, b->get() ? "true" : "false");
   } else {
-    item(out, 'd', line, path, "");
+    item(out, 'd', line, key, "");
   }
 }
 
@@ -91,7 +91,7 @@ extern "C" int ctoml_parse(const char *text, size_t length, uint8_t **out, size_
   toml::parse_result result = toml::parse(std::string_view(text, length));
   std::string flat;
   if (result) {
-    walk(flat, "", result.table(), false);
+    walk(flat, "", result.table());
   } else {
     auto at = result.error().source().begin;
     flat = std::to_string(at.line) + ":" + std::to_string(at.column) + ": " +
