@@ -7,6 +7,8 @@ public struct AgentCredential: Sendable {
   public let certificate: AgentCertificate
   /// The terms that the credential was issued with.
   public let terms: CredentialTerms
+  /// The absolute path of the regular file that the credential was read from. An agent looks there for renewals.
+  public package(set) var file: String?
   private let signer: Ed25519Key
   private let message: EncodedCredential
 
@@ -26,7 +28,13 @@ public struct AgentCredential: Sendable {
       signer.publicKey == certificate.claims.key,
       message.oldestGeneration <= certificate.generation
     else { throw CredentialError(misfit) }
-    let terms = Self.terms(of: message, certificate)
+    var terms = Self.terms(of: message, certificate)
+    for held in message.skillSecrets {
+      try require(held.oldestGeneration <= certificate.highestGeneration, misfit)
+      try require(!held.secrets.isEmpty && held.secrets.allSatisfy { $0.count == 32 }, misfit)
+      let newest: UInt32 = held.oldestGeneration + UInt32(held.secrets.count - 1)
+      terms.acceptedBySkill[try NamePattern(held.skill)] = held.oldestGeneration...newest
+    }
     try terms.check(tenant: certificate.tenant)
     try require(message.generations.map { $0.number } == terms.heldGenerations, misfit)
     for held in message.generations {
@@ -55,6 +63,10 @@ public struct AgentCredential: Sendable {
     for root in message.trusted { terms.trustedRoots[root.tenant] = root.fingerprint }
     terms.distrusted = message.distrusted
     terms.policySerial = certificate.policySerial
+    for (skill, generation) in zip(terms.skills, certificate.claims.skillGenerations)
+    where generation != certificate.generation {
+      terms.skillGenerations[skill] = generation
+    }
     return terms
   }
 
@@ -63,8 +75,11 @@ public struct AgentCredential: Sendable {
 
   /// Returns the certificate and a signature of the statement, for `AgentCertificate(proof:of:)`.
   public func prove(_ statement: Statement) -> [UInt8] {
-    let signature = signer.sign(statement.content(by: certificate))
-    return EncodedProof(certificate: certificate.encoded, signature: signature).encoded()
+    EncodedProof(certificate: certificate.encoded, signature: sign(statement)).encoded()
+  }
+
+  package func sign(_ statement: Statement) -> [UInt8] {
+    signer.sign(statement.content(by: certificate))
   }
 
   /// Returns the secret that an agent's replicas share; nil: the credential lacks the name or the generation.
@@ -80,6 +95,15 @@ public struct AgentCredential: Sendable {
     let nodes = message.generations.first { $0.number == generation }?.skillSecrets ?? []
     for (pattern, node) in zip(certificate.skills, nodes) {
       if let leaf = pattern.leaf(of: name, below: node) { return Secret(leaf) }
+    }
+    for held in message.skillSecrets
+    where generation >= held.oldestGeneration
+      && generation - held.oldestGeneration < held.secrets.count
+    {
+      let node: [UInt8] = held.secrets[Int(generation - held.oldestGeneration)]
+      if let leaf = (try? NamePattern(held.skill))?.leaf(of: name, below: node) {
+        return Secret(leaf)
+      }
     }
     return nil
   }

@@ -9,6 +9,10 @@ public struct CredentialTerms: Sendable, Equatable {
   public var lifeSeconds: Int64 = 365 * 86_400
   /// New keys belong to the last generation. Stored calls and results of the others can still be read.
   public var generations: ClosedRange<UInt32> = 1...1
+  /// The entries of `skills` whose new keys have another generation than the last of `generations`.
+  public var skillGenerations: [String: UInt32] = [:]
+  /// The skills that accept other generations than `generations`. The narrowest pattern applies.
+  public var acceptedBySkill: [NamePattern: ClosedRange<UInt32>] = [:]
   /// The skill secret that the agent has used with a plain API key. With it, skills keep their fingerprints and stored calls, and
   /// idempotency keys keep their meaning.
   public var importedSecret: String?
@@ -56,6 +60,7 @@ public struct CredentialTerms: Sendable, Equatable {
     try require(importedSecret?.count ?? .max >= 32, "a skill secret has at least 32 characters")
     try require(
       apiKey == nil || tokenFile == nil, "a credential has an API key or a token file, not both")
+    try checkSkillGenerations()
     try checkTrust(tenant: tenant)
   }
 

@@ -50,11 +50,17 @@ public struct TenantRoot: Sendable {
   {
     try terms.check(tenant: tenant)
     let keySeed = Random.bytes(Ed25519.keyBytes)
-    let claims = EncodedClaims(
+    var claims = EncodedClaims(
       rootKey: signer.publicKey, tenant: tenant, agent: terms.agent,
       key: Ed25519Key(seed: Secret(keySeed))?.publicKey ?? [], skills: terms.skills,
       generation: terms.generations.upperBound, issuedUnix: unixSeconds,
       expiresUnix: unixSeconds + terms.lifeSeconds, policySerial: terms.policySerial)
+    if !terms.skillGenerations.isEmpty {
+      claims.skillGenerations = terms.skills.map { terms.skillGenerations[$0] ?? claims.generation }
+    }
+    if terms.highestGeneration > claims.generation {
+      claims.highestGeneration = terms.highestGeneration
+    }
     let certificate = try AgentCertificate(claims, signedBy: signer)
     let credential = try AgentCredential(
       EncodedCredential(
@@ -66,7 +72,12 @@ public struct TenantRoot: Sendable {
         tokenFile: terms.tokenFile ?? "",
         trusted: terms.trustedRoots.sorted { $0.key < $1.key }.map {
           EncodedTrustedRoot(tenant: $0.key, fingerprint: $0.value)
-        }, distrusted: terms.distrusted))
+        }, distrusted: terms.distrusted,
+        skillSecrets: terms.acceptedBySkill.inOrder.map { skill, accepted in
+          EncodedSkillSecrets(
+            skill: skill.description, oldestGeneration: accepted.lowerBound,
+            secrets: accepted.map { skill.node(below: skillTree(of: $0)) })
+        }))
     try require(
       credential.text.utf8.count <= CredentialLimits.textBytes,
       "a credential has at most \(CredentialLimits.textBytes) characters: include only the relay's own CA"
@@ -82,9 +93,13 @@ public struct TenantRoot: Sendable {
       terms, of: tenant, serial: serial, at: unixSeconds, salt: Random.bytes(16), by: signer)
   }
 
+  private func skillTree(of generation: UInt32) -> [UInt8] {
+    hmacSHA256(key: seed, Array("posthouse skills \(generation)".utf8))
+  }
+
   private func secrets(of certificate: AgentCertificate, generation: UInt32) -> EncodedGeneration {
     let agents = hmacSHA256(key: seed, Array("posthouse agents \(generation)".utf8))
-    let skills = hmacSHA256(key: seed, Array("posthouse skills \(generation)".utf8))
+    let skills = skillTree(of: generation)
     return EncodedGeneration(
       number: generation, agentSecret: certificate.agent.node(below: agents),
       skillSecrets: certificate.skills.map { $0.node(below: skills) })

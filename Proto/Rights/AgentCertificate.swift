@@ -18,6 +18,8 @@ public struct AgentCertificate: Sendable, Equatable {
   /// The fingerprint of the credential's own key. A renewed credential has another one.
   public var fingerprint: String { Fingerprint.of(claims.key) }
   public var generation: UInt32 { claims.generation }
+  /// The highest generation of any secret in the credential.
+  public var highestGeneration: UInt32 { max(claims.generation, claims.highestGeneration) }
   public var issuedUnix: Int64 { claims.issuedUnix }
   public var expiresUnix: Int64 { claims.expiresUnix }
   /// The serial that the tenant's policy had when the root signed the certificate; 0: there was none.
@@ -38,6 +40,12 @@ public struct AgentCertificate: Sendable, Equatable {
         && (1...CredentialLimits.highestGeneration).contains(claims.generation)
         && (0..<1 << 33).contains(claims.issuedUnix) && (0..<1 << 33).contains(claims.expiresUnix),
       "the certificate has a field that is out of bounds")
+    let highest: UInt32 = max(claims.generation, claims.highestGeneration)
+    try require(
+      highest <= CredentialLimits.highestGeneration
+        && [0, claims.skills.count].contains(claims.skillGenerations.count)
+        && claims.skillGenerations.allSatisfy { (1...highest).contains($0) },
+      "the certificate has a generation that is out of bounds")
     agent = try NamePattern(claims.agent)
     skills = try claims.skills.map { text throws(CredentialError) in try NamePattern(text) }
     encoded = bytes
@@ -57,8 +65,18 @@ public struct AgentCertificate: Sendable, Equatable {
     }
     try self.init(decoding: proof.certificate)
     try require(
-      Ed25519.verify(signature: proof.signature, of: statement.content(by: self), key: claims.key),
+      hasSigned(statement, signature: proof.signature),
       "the proof is not signed by the credential that it names")
+  }
+
+  package func hasSigned(_ statement: Statement, signature: [UInt8]) -> Bool {
+    Ed25519.verify(signature: signature, of: statement.content(by: self), key: claims.key)
+  }
+
+  /// The generation of the queue keys that the credential makes for a skill, unless the skill has moved to a later one.
+  public func generation(of skill: String) -> UInt32 {
+    zip(skills, claims.skillGenerations).filter { $0.0.matches(skill) }.map { $0.1 }.max()
+      ?? generation
   }
 
   private static func content(_ claims: [UInt8]) -> [UInt8] {
@@ -80,6 +98,7 @@ public struct Statement: Sendable {
     case member
     case callSession = "call session"
     case queueKey = "queue key"
+    case keyGeneration = "key generation"
     case skillRecord = "skill record"
     /// An agent asks a node for a token.
     case signIn = "sign in"

@@ -11,6 +11,8 @@ public enum CredentialLimits {
   /// Generations that one credential accepts, and the highest generation.
   public static let acceptedGenerations = 8
   public static let highestGeneration: UInt32 = 1_000_000
+  /// Generations that one credential accepts for a skill that rotates by itself. Their numbers can have gaps.
+  public static let skillGenerations: Int = 64
   /// Trusted roots in one credential, and as many distrusted fingerprints.
   public static let fingerprints = 256
   /// The longest life of a certificate: 10 years.

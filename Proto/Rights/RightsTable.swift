@@ -66,7 +66,9 @@ public struct RightsTable: Sendable, Equatable {
     let list: AgentTable<PolicyTerms.Caller>? = policy?.callers(of: queue.skill)
     let rule: PolicyTerms.Caller? = list?.matches(party).first
     if list != nil, rule == nil { return .notListed }
-    if let ban = ban(of: party, calling: queue, occasion) { return .banned(ban) }
+    if let ban = ban(of: party, calling: queue, isListed: rule != nil, occasion) {
+      return .banned(ban)
+    }
     if !party.root.isEmpty, policy?.terms.partners[party.tenant]?.contains(party.root) == false {
       return .wrongRoot(by: queue.tenant)
     }
@@ -82,12 +84,16 @@ public struct RightsTable: Sendable, Equatable {
     return rule.map { .listed($0) } ?? .openToTenant
   }
 
-  /// A ban that cancels calls has precedence over a suspension.
-  private func ban(of party: Party, calling queue: QueueName, _ occasion: Occasion) -> Ban? {
+  /// A ban that cancels calls has precedence over a suspension. A rule is an export of its own, which outlasts any other.
+  private func ban(of party: Party, calling queue: QueueName, isListed: Bool, _ occasion: Occasion)
+    -> Ban?
+  {
     if bans.isEmpty { return nil }
     var candidates: [Ban] = bans[party.tenant] ?? []
     if party.isOfPeer { candidates += bans[accountName(of: party.tenant)] ?? [] }
-    let found: [Ban] = candidates.filter { $0.covers(party, calling: queue, occasion) }
+    let found: [Ban] = candidates.filter {
+      !(isListed && $0.cause == .unexported) && $0.covers(party, calling: queue, occasion)
+    }
     return found.first { $0.cause != .suspended } ?? found.first
   }
 }

@@ -48,7 +48,8 @@ public enum Ruling: Sendable, Equatable {
         ? "\(skill) is exported to \(party.tenant)"
         : "the workers of \(skill) have \(party.tenant) in their `callers`"
     case .listed(let rule): return "the policy lists \(rule.who) as a caller of \(skill)"
-    case .expired(let time): return "the credential of \(party.text) expired at \(timeText(time))"
+    case .expired(let time):
+      return ReleasedTexts.certificateExpired + "\(party.text) expired at \(timeText(time))"
     case .revoked(let tenant, _): return "the policy of \(tenant) revokes \(party.text)"
     case .banned(let ban) where ban.cause == .unexported:
       return "the export of \(skill) to \(party.tenant) was withdrawn"
@@ -70,7 +71,8 @@ public enum Ruling: Sendable, Equatable {
   public func fault(for party: Party, skill: String) -> Fault {
     switch self {
     case .revoked: return Fault(.keyRevoked, text(for: party, skill: skill))
-    case .expired: return Fault(.tokenExpired, text(for: party, skill: skill))
+    case .expired:
+      return Fault(.tokenExpired, text(for: party, skill: skill), reason: .certificateExpired)
     case .notListed where !skill.hasPrefix(party.tenant + "/"):
       let general: Ruling = party.isOfPeer ? .notExported : .closedByWorkers
       return general.fault(for: party, skill: skill)

@@ -25,6 +25,8 @@ public final class TenantPolicy: Sendable, Equatable {
     var revoked: AgentTable<PolicyTerms.Revocation> = AgentTable()
     var callers: PatternTable<AgentTable<PolicyTerms.Caller>> = PatternTable()
     var generations: PatternTable<UInt32> = PatternTable()
+    var skills: PatternTable<NamePattern> = PatternTable()
+    var peers: Set<String> = []
 
     init(_ terms: PolicyTerms) throws(CredentialError) {
       for entry in terms.revoked {
@@ -34,9 +36,12 @@ public final class TenantPolicy: Sendable, Equatable {
         var table = AgentTable<PolicyTerms.Caller>()
         for rule in list {
           try require(table.insert(rule, for: rule.who), "\(skill) lists \(rule.who) twice")
+          if let peer = QualifiedName(rule.who.tenant)?.cluster { peers.insert(peer) }
         }
         _ = callers.insert(table, for: skill)
+        _ = skills.insert(skill, for: skill)
       }
+      peers.formUnion(terms.partners.keys.compactMap { QualifiedName($0)?.cluster })
       for (skill, entry) in terms.generations { _ = generations.insert(entry.active, for: skill) }
     }
   }
@@ -116,6 +121,12 @@ public final class TenantPolicy: Sendable, Equatable {
   func callers(of skill: String) -> AgentTable<PolicyTerms.Caller>? {
     index.callers.matches(skill).first
   }
+
+  /// Returns the key of `terms.callers` that applies to the skill.
+  public func callersKey(of skill: String) -> NamePattern? { index.skills.matches(skill).first }
+
+  /// Whether a caller or a partner is a tenant of that cluster.
+  public func names(peer: String) -> Bool { index.peers.contains(peer) }
 
   public func listsCallers(of skill: String) -> Bool { callers(of: skill) != nil }
 

@@ -69,6 +69,11 @@ public struct EncodedClaims: ProtoMessage {
   public var expiresUnix: Int64 = 0
   /// `policy_serial`, field 9. The tenant has a policy with at least this serial; 0: none is known.
   public var policySerial: UInt64 = 0
+  /// `skill_generations`, field 10. For each of `skills`, in place of `generation`; empty: all have
+  /// that one.
+  public var skillGenerations: [UInt32] = []
+  /// `highest_generation`, field 11. Of any secret in the credential; 0: `generation`.
+  public var highestGeneration: UInt32 = 0
 
   public static var fullName: String { "posthouse.credential.v1.Claims" }
 
@@ -82,7 +87,9 @@ public struct EncodedClaims: ProtoMessage {
     generation: UInt32 = 0,
     issuedUnix: Int64 = 0,
     expiresUnix: Int64 = 0,
-    policySerial: UInt64 = 0
+    policySerial: UInt64 = 0,
+    skillGenerations: [UInt32] = [],
+    highestGeneration: UInt32 = 0
   ) {
     self.rootKey = rootKey
     self.tenant = tenant
@@ -93,6 +100,8 @@ public struct EncodedClaims: ProtoMessage {
     self.issuedUnix = issuedUnix
     self.expiresUnix = expiresUnix
     self.policySerial = policySerial
+    self.skillGenerations = skillGenerations
+    self.highestGeneration = highestGeneration
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -107,6 +116,12 @@ public struct EncodedClaims: ProtoMessage {
       case 56: issuedUnix = try r.int64()
       case 64: expiresUnix = try r.int64()
       case 72: policySerial = try r.uint64()
+      case 80: skillGenerations.append(try r.uint32())
+      case 82:
+        var values: [UInt32] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint32()) }
+        skillGenerations += values
+      case 88: highestGeneration = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -123,6 +138,10 @@ public struct EncodedClaims: ProtoMessage {
     if issuedUnix != 0 { n &+= 1 &+ WireSize.int64(issuedUnix) }
     if expiresUnix != 0 { n &+= 1 &+ WireSize.int64(expiresUnix) }
     if policySerial != 0 { n &+= 1 &+ WireSize.uint64(policySerial) }
+    if !skillGenerations.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(skillGenerations) { WireSize.uint32($0) })
+    }
+    if highestGeneration != 0 { n &+= 1 &+ WireSize.uint32(highestGeneration) }
     return n
   }
 
@@ -162,6 +181,15 @@ public struct EncodedClaims: ProtoMessage {
     if policySerial != 0 {
       w.tag(72)
       w.uint64(policySerial)
+    }
+    if !skillGenerations.isEmpty {
+      w.tag(82)
+      w.length(WireSize.packed(skillGenerations) { WireSize.uint32($0) })
+      for value in skillGenerations { w.uint32(value) }
+    }
+    if highestGeneration != 0 {
+      w.tag(88)
+      w.uint32(highestGeneration)
     }
   }
 }
@@ -271,6 +299,64 @@ public struct EncodedGeneration: ProtoMessage {
   }
 }
 
+/// `posthouse.credential.v1.SkillSecrets`. The accepted generations of some skills, where they
+/// differ from the credential's.
+public struct EncodedSkillSecrets: ProtoMessage {
+  /// `skill`, field 1. A name, or a prefix and *.
+  public var skill: String = ""
+  /// `oldest_generation`, field 2.
+  public var oldestGeneration: UInt32 = 0
+  /// `secrets`, field 3. One for each generation from the oldest on.
+  public var secrets: [[UInt8]] = []
+
+  public static var fullName: String { "posthouse.credential.v1.SkillSecrets" }
+
+  public init() {}
+  public init(
+    skill: String = "",
+    oldestGeneration: UInt32 = 0,
+    secrets: [[UInt8]] = []
+  ) {
+    self.skill = skill
+    self.oldestGeneration = oldestGeneration
+    self.secrets = secrets
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: skill = try r.string()
+      case 16: oldestGeneration = try r.uint32()
+      case 26: secrets.append(try r.bytes())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if oldestGeneration != 0 { n &+= 1 &+ WireSize.uint32(oldestGeneration) }
+    for value in secrets { n &+= 1 &+ WireSize.bytes(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !skill.isEmpty {
+      w.tag(10)
+      w.string(skill)
+    }
+    if oldestGeneration != 0 {
+      w.tag(16)
+      w.uint32(oldestGeneration)
+    }
+    for value in secrets {
+      w.tag(26)
+      w.bytes(value)
+    }
+  }
+}
+
 /// `posthouse.credential.v1.TrustedRoot`.
 public struct EncodedTrustedRoot: ProtoMessage {
   /// `tenant`, field 1. Tenant, or tenant@cluster.
@@ -346,6 +432,8 @@ public struct EncodedCredential: ProtoMessage {
   public var trusted: [EncodedTrustedRoot] = []
   /// `distrusted`, field 12. Fingerprints.
   public var distrusted: [String] = []
+  /// `skill_secrets`, field 13.
+  public var skillSecrets: [EncodedSkillSecrets] = []
 
   public static var fullName: String { "posthouse.credential.v1.Credential" }
 
@@ -362,7 +450,8 @@ public struct EncodedCredential: ProtoMessage {
     apiKey: String = "",
     tokenFile: String = "",
     trusted: [EncodedTrustedRoot] = [],
-    distrusted: [String] = []
+    distrusted: [String] = [],
+    skillSecrets: [EncodedSkillSecrets] = []
   ) {
     self.certificate = certificate
     self.seed = seed
@@ -376,6 +465,7 @@ public struct EncodedCredential: ProtoMessage {
     self.tokenFile = tokenFile
     self.trusted = trusted
     self.distrusted = distrusted
+    self.skillSecrets = skillSecrets
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -399,6 +489,10 @@ public struct EncodedCredential: ProtoMessage {
         try r.merge(into: &value)
         trusted.append(value)
       case 98: distrusted.append(try r.string())
+      case 106:
+        var value = EncodedSkillSecrets()
+        try r.merge(into: &value)
+        skillSecrets.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -418,6 +512,7 @@ public struct EncodedCredential: ProtoMessage {
     if !tokenFile.isEmpty { n &+= 1 &+ WireSize.string(tokenFile) }
     for value in trusted { n &+= 1 &+ WireSize.message(value) }
     for value in distrusted { n &+= 1 &+ WireSize.string(value) }
+    for value in skillSecrets { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -469,6 +564,10 @@ public struct EncodedCredential: ProtoMessage {
     for value in distrusted {
       w.tag(98)
       w.string(value)
+    }
+    for value in skillSecrets {
+      w.tag(106)
+      w.message(value)
     }
   }
 }
@@ -529,6 +628,10 @@ public struct EncodedEndorsement: ProtoMessage {
   public var agreementKey: [UInt8] = []
   /// `proof`, field 3.
   public var proof: [UInt8] = []
+  /// `generation`, field 4. Of the key, if that is above the certificate's for the skill.
+  public var generation: UInt32 = 0
+  /// `generation_signature`, field 5. By the same credential.
+  public var generationSignature: [UInt8] = []
 
   public static var fullName: String { "posthouse.credential.v1.Endorsement" }
 
@@ -536,11 +639,15 @@ public struct EncodedEndorsement: ProtoMessage {
   public init(
     expiresUnix: Int64 = 0,
     agreementKey: [UInt8] = [],
-    proof: [UInt8] = []
+    proof: [UInt8] = [],
+    generation: UInt32 = 0,
+    generationSignature: [UInt8] = []
   ) {
     self.expiresUnix = expiresUnix
     self.agreementKey = agreementKey
     self.proof = proof
+    self.generation = generation
+    self.generationSignature = generationSignature
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -549,6 +656,8 @@ public struct EncodedEndorsement: ProtoMessage {
       case 8: expiresUnix = try r.int64()
       case 18: agreementKey = try r.bytes()
       case 26: proof = try r.bytes()
+      case 32: generation = try r.uint32()
+      case 42: generationSignature = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -559,6 +668,8 @@ public struct EncodedEndorsement: ProtoMessage {
     if expiresUnix != 0 { n &+= 1 &+ WireSize.int64(expiresUnix) }
     if !agreementKey.isEmpty { n &+= 1 &+ WireSize.bytes(agreementKey) }
     if !proof.isEmpty { n &+= 1 &+ WireSize.bytes(proof) }
+    if generation != 0 { n &+= 1 &+ WireSize.uint32(generation) }
+    if !generationSignature.isEmpty { n &+= 1 &+ WireSize.bytes(generationSignature) }
     return n
   }
 
@@ -574,6 +685,14 @@ public struct EncodedEndorsement: ProtoMessage {
     if !proof.isEmpty {
       w.tag(26)
       w.bytes(proof)
+    }
+    if generation != 0 {
+      w.tag(32)
+      w.uint32(generation)
+    }
+    if !generationSignature.isEmpty {
+      w.tag(42)
+      w.bytes(generationSignature)
     }
   }
 }
