@@ -24,11 +24,14 @@ struct ContextFile: Equatable {
 
   /// nil: there is no home to keep it in.
   static func path(_ environment: [String: String]) -> String? {
-    if let base = environment["XDG_CONFIG_HOME"], base.hasPrefix("/") {
-      return base + "/posthouse/contexts.toml"
-    }
+    directory(environment).map { $0 + "/contexts.toml" }
+  }
+
+  /// The folder of the user's configuration.
+  static func directory(_ environment: [String: String]) -> String? {
+    if let base = environment["XDG_CONFIG_HOME"], base.hasPrefix("/") { return base + "/posthouse" }
     guard let home = environment["HOME"], home.hasPrefix("/") else { return nil }
-    return home + "/.config/posthouse/contexts.toml"
+    return home + "/.config/posthouse"
   }
 
   /// Empty when there is no file.

@@ -16,7 +16,7 @@ struct CredentialAdvice {
     var lines: [String] = []
     if key != nil, old == nil, new.certificate.agent.name == nil {
       lines.append(
-        "An API key cannot be bound to a pattern: the relay accepts this one under any name of the tenant. "
+        "An API key cannot be bound to a pattern: in channels, the relay accepts this one under any name of the tenant. "
           + "Other agents verify only names that match \(new.terms.agent).")
     }
     if key != nil, old == nil, new.certificate.agent.name != nil,
@@ -27,7 +27,9 @@ struct CredentialAdvice {
       )
     }
     if let expires = key?.expires {
-      lines.append("The API key expires at \(expires), with the key that has made it.")
+      lines.append(
+        "The API key expires at \(expires): it keeps the limit of the key that has made it, or that it replaces."
+      )
     }
     if let url = new.terms.url {
       if url != old?.terms.url, (try? RelayUrl.parse(url))?.contains(where: \.isExposed) == true {
@@ -48,19 +50,29 @@ struct CredentialAdvice {
 
   private func changes(from old: AgentCredential) -> [String] {
     var lines: [String] = []
-    let generation = new.certificate.generation
-    let isRotated = generation > old.certificate.generation
-    if isRotated {
+    let isRotated = new.certificate.generation > old.certificate.generation
+    for skill in new.terms.skills {
+      let generation: UInt32 = new.certificate.generation(of: skill)
+      let before: UInt32 =
+        old.certificate.mayServe(skill) ? old.certificate.generation(of: skill) : 1
+      if generation > before {
+        lines.append(
+          "Deploy this credential to all workers. Other credentials that serve \(skill) need generation \(generation) too."
+        )
+      }
+    }
+    if new.terms.skillGenerations != old.terms.skillGenerations, !new.terms.skillGenerations.isEmpty
+    {
       lines.append(
-        "Deploy this credential to all workers. Other credentials that serve its skills need generation \(generation) too."
+        "Its skills have generations of their own, so their workers and callers need an SDK of 0.4.0 or later."
       )
     }
     lines.append(
       "The old certificate, \(old.certificate.fingerprint), expires at \(CredentialView(old).expiry). "
-        + "If it leaks, its callers and other agents must --distrust that fingerprint.")
+        + "If it leaks, run `posthouse policy revoke`.")
     if call.parsed.has("--unserve") {
       lines.append(
-        "The old credential can read a removed skill's calls until you rotate that skill's other workers."
+        "The old credential can read a removed skill's calls until `posthouse policy rotate` replaces its secret."
       )
     }
     if call.parsed.has("--untrust") {
@@ -71,7 +83,7 @@ struct CredentialAdvice {
     guard let id = old.terms.apiKey.flatMap(keyID) else { return lines }
     if call.parsed.has("--unserve"), new.terms.apiKey == old.terms.apiKey {
       lines.append(
-        "The API key may still serve and export a removed skill. After the deployment, run: "
+        "The API key may serve a removed skill until the old certificate expires. For a key of version 0.3.0, run: "
           + call.again(KeySkills.line(key: id, skills: new.terms.skills)))
     }
     let revoke =

@@ -37,7 +37,9 @@ enum CredentialRotate: Command {
     "credential rotate",
     "Reissue a credential with new secrets. They are those of the next generation.",
     arguments: [CommandArgument("FILE")],
-    options: CredentialOptions.common + CredentialOptions.changes,
+    options: CredentialOptions.common + CredentialOptions.changes + [
+      CommandOption("--skill", value: "SKILL", "Replace only this skill's secret.", repeats: true)
+    ],
     examples: [
       "posthouse credential rotate translator.cred --root acme.root --new-key --out translator.cred"
     ])
@@ -46,7 +48,13 @@ enum CredentialRotate: Command {
     let writer = try CredentialWriter(call)
     let old = try writer.read(call.word(0))
     var terms = old.terms
-    terms.generations = terms.generations.lowerBound...(terms.generations.upperBound + 1)
+    let skills: [String] = call.parsed.values("--skill").map {
+      String($0.trimmingPrefix(old.certificate.tenant + "/"))
+    }
+    try checked { () throws(CredentialError) in
+      if skills.isEmpty { try terms.rotate() }
+      for skill in skills { try terms.rotate(skill: skill) }
+    }
     try writer.write(terms, replacing: old)
   }
 }

@@ -53,6 +53,7 @@ struct CredentialOptions {
     CommandOption("--untrust", value: "TENANT", "Remove a --trust.", repeats: true),
     CommandOption("--undistrust", value: "FINGERPRINT", "Remove a --distrust.", repeats: true),
     CommandOption("--no-ca", "Remove the CA, so that the agent uses the system's."),
+    CommandOption("--offline", "Do not ask a node for the policy, or tell it of the renewal."),
   ]
 
   let call: Call
@@ -126,6 +127,9 @@ struct CredentialOptions {
       oldest = newest - most + 1
     }
     terms.generations = oldest...newest
+    if parsed.has("--generation") {
+      terms.skillGenerations = terms.skillGenerations.mapValues { max($0, newest) }
+    }
   }
 
   private func applyRelay(to terms: inout CredentialTerms) throws(Fault) {
@@ -142,6 +146,9 @@ struct CredentialOptions {
 
   private func applyKey(to terms: inout CredentialTerms) throws(Fault) {
     let forNewKey = ["--new-key", "--tenant-key-file", "--publish", "--read"].filter(parsed.has)
+    if makesKey, parsed.has("--offline") {
+      throw Fault(.usage, "a new API key requires a node: omit --offline")
+    }
     guard let given = givenKeys.first else {
       if !makesKey, let option = forNewKey.first {
         throw Fault(.usage, "\(option) requires --new-key")
@@ -170,7 +177,7 @@ struct CredentialOptions {
     for item in adding where !list.contains(item) { list.append(item) }
   }
 
-  private static func fingerprint(_ text: String) throws(Fault) -> String {
+  static func fingerprint(_ text: String) throws(Fault) -> String {
     guard let fingerprint = Fingerprint.parse(text) else {
       throw Fault(
         .usage,

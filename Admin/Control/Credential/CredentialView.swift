@@ -12,6 +12,9 @@ struct CredentialView {
   private var terms: CredentialTerms { credential.terms }
   var expiry: String { Shown.time(certificate.expiresUnix * 1_000_000_000) }
 
+  /// Unix nanoseconds; 0: the credential has no CA.
+  private var caExpiry: Int64 { ((try? RelaySite(terms))?.caExpiresUnix ?? 0) * 1_000_000_000 }
+
   private enum State: String { case valid, expiring, expired }
 
   private var state: State {
@@ -46,16 +49,23 @@ struct CredentialView {
     let earlier =
       terms.generations.count > 1 ? " (accepts from \(terms.generations.lowerBound))" : ""
     let imported = terms.isVerifiedOnly ? "yes, verified callers only" : "yes, any caller"
+    let bySkill: [String] = terms.acceptedBySkill.inOrder.map {
+      "\($0.key) accepts \($0.value.lowerBound) to \($0.value.upperBound)"
+    }
     let hasImport = terms.importedSecret != nil
     return [
       Field("Tenant", certificate.tenant), Field("Agent", terms.agent),
       Field("Serves", Shown.list(terms.skills)),
       Field("Fingerprint", certificate.fingerprint), Field("Root", certificate.rootFingerprint),
       Field("Generation", "\(certificate.generation)\(earlier)"),
+      Field("By skill", Shown.list(bySkill), wide: bySkill.isEmpty),
+      Field("Policy serial", "\(certificate.policySerial)", wide: true),
       Field("Issued", Shown.time(certificate.issuedUnix * 1_000_000_000), wide: true),
       Field("Expires", "\(expiry) (\(state.rawValue))"),
       Field("URL", terms.url ?? "-"),
-      Field("CA", terms.authorityPem == nil ? "-" : "included", wide: terms.authorityPem == nil),
+      Field(
+        "CA", terms.authorityPem == nil ? "-" : "included, expires \(Shown.time(caExpiry))",
+        wide: terms.authorityPem == nil),
       Field("Sign-in", key ?? terms.tokenFile.map { "token in \($0)" } ?? "-"),
       Field("Imported secret", hasImport ? imported : "no", wide: !hasImport),
       Field("Trusts", Shown.pairs(terms.trustedRoots), wide: terms.trustedRoots.isEmpty),
@@ -78,6 +88,9 @@ struct CredentialView {
       ("expires", Shown.timeJson(certificate.expiresUnix * 1_000_000_000)),
       ("state", .string(state.rawValue)), ("url", optional(terms.url)),
       ("has_ca", .bool(terms.authorityPem != nil)),
+      ("ca_expires", Shown.timeJson(caExpiry)),
+      ("policy_serial", .unsigned(certificate.policySerial)),
+      ("highest_generation", .count(certificate.highestGeneration)),
       ("key_id", optional(terms.apiKey.flatMap(keyID))), ("token_file", optional(terms.tokenFile)),
       ("has_imported_secret", .bool(terms.importedSecret != nil)),
       ("verified_only", .bool(terms.isVerifiedOnly || terms.importedSecret == nil)),

@@ -2,20 +2,18 @@ internal import Base
 internal import Credentials
 internal import Report
 internal import Settings
+internal import TrustMessages
 
 /// Issues a credential for `create`, `renew` and `rotate`. All input is checked before a node makes an API key, and that key is
 /// revoked again if the credential cannot be written.
 struct CredentialWriter {
   private let call: Call
   private let root: TenantRoot
+  private var copy: PolicyCopy { PolicyCopy(of: root, call) }
 
   init(_ call: Call) throws(Fault) {
-    try SecretInput.refuseSecrets(in: call.parsed)
-    guard let path = call.parsed.value("--root") else {
-      throw Fault(.usage, "--root FILE is required; `posthouse root create TENANT` makes a root")
-    }
     self.call = call
-    root = try SecretInput.root(path)
+    root = try SecretInput.root(of: call)
   }
 
   /// Reads a credential that this root has signed.
@@ -35,24 +33,53 @@ struct CredentialWriter {
     let options = CredentialOptions(call: call, isFirst: old == nil)
     var terms = base
     try options.apply(to: &terms, root: root)
-    let draft = try issue(terms)
+    if let old, !call.parsed.has("--generation") { terms.startAddedSkills(since: old.terms) }
+    let draft = try issue(terms, after: old, under: nil)
     let output = try output(replacing: old)
     guard options.makesKey else {
-      try store(draft, in: output)
-      if terms.apiKey == old?.terms.apiKey {
-        extendKey(of: terms, by: options.skills("--serve", root))
+      var nodes: RenewalNodes? =
+        old == nil ? nil : try RenewalNodes(for: terms, of: root.tenant, call)
+      let shown: [UInt8]? = try? nodes?.ask { node throws(Fault) in try node.policy() }
+      let policy: TenantPolicy? = try copy.newest(with: shown.flatMap(copy.verified))
+      try requireNoRevocation(
+        in: policy, of: old, by: draft, keepsKey: terms.apiKey == old?.terms.apiKey)
+      let credential = try issue(terms, after: old, under: policy)
+      try store(credential, in: output)
+      report(credential, in: output, old: old, key: nil)
+      if shown == nil, old != nil, terms.policySerial > 0 || policy != nil {
+        call.renderer.note(
+          "No node has shown the policy, so the credential may lack the next generation of a skill."
+        )
       }
-      return report(draft, in: output, old: old, key: nil)
+      guard terms.apiKey != nil, terms.apiKey == old?.terms.apiKey else { return }
+      if !call.parsed.has("--offline") { extendKey(of: terms, by: options.skills("--serve", root)) }
+      do throws(Fault) {
+        try nodes?.ask { node throws(Fault) in try node.report(credential) }
+      } catch {
+        if error.code == .unimplemented { return }
+        call.renderer.note(
+          "The relay was not told of the renewal (\(error)). It learns of it when the agent signs in, unless the SDK is 0.3.0."
+        )
+      }
+      return
     }
     var rights = try askedRights(for: draft.certificate)
     let keys = try keyService(completing: &terms)
     if let id = old?.terms.apiKey.flatMap(keyID) { try inherit(&rights, fromKey: id, keys) }
     try allowServing(&rights, draft.certificate, insteadOf: old?.certificate)
+    let policy: TenantPolicy? = try policy(at: keys)
+    try requireNoRevocation(in: policy, of: old, by: draft, keepsKey: false)
     let key = try keys.create(rights)
     terms.apiKey = key.text
     do throws(Fault) {
       try limit(key, to: terms.skills, keys)
-      let credential = try issue(terms)
+      let credential = try issue(terms, after: old, under: policy)
+      do throws(Fault) { try keys.report(credential) } catch {
+        guard error.code == .unimplemented || error.code == .forbidden else { throw error }
+        call.renderer.note(
+          "The relay has not tied the API key to the certificate, so the key outlasts it (\(error))."
+        )
+      }
       try store(credential, in: output)
       report(credential, in: output, old: old, key: key)
     } catch {
@@ -82,16 +109,68 @@ struct CredentialWriter {
         .addSkills(skills, toKey: id)
     } catch {
       call.renderer.note(
-        "The API key's skills are unchanged (\(error)), so the relay may refuse a new skill. "
-          + "Renew with --tenant-key-file, or have an operator run: "
+        "The API key's skills are unchanged (\(error)). If the relay refuses a new skill, "
+          + "renew with --tenant-key-file, or have an operator run: "
           + call.again(KeySkills.line(key: id, skills: terms.skills)))
     }
   }
 
-  private func issue(_ terms: CredentialTerms) throws(Fault) -> AgentCredential {
-    try checked { () throws(CredentialError) in
-      try root.issue(terms, at: unixNow())
+  private func issue(
+    _ asked: CredentialTerms, after old: AgentCredential?, under policy: TenantPolicy?
+  )
+    throws(Fault) -> AgentCredential
+  {
+    var terms: CredentialTerms = asked
+    terms.policySerial = max(terms.policySerial, policy?.serial ?? 0)
+    // The policy switches a skill that it rotates. A credential that went ahead would stop the skill's other workers.
+    if let old, let policy, !call.parsed.has("--generation"), !call.parsed.has("--skill") {
+      terms.keepGenerations(of: old.terms, ruledBy: policy.terms)
     }
+    terms.planGenerations(
+      after: old?.terms, policy: policy?.terms, dropsEarlier: call.parsed.has("--drop-earlier"))
+    return try checked { () throws(CredentialError) in try root.issue(terms, at: unixNow()) }
+  }
+
+  /// Returns the newest policy. A node that has lost it gets it back, because the new agent would wait for it.
+  private func policy(at node: any PolicyService) throws(Fault) -> TenantPolicy? {
+    let stored: [UInt8]
+    do { stored = try node.policy() } catch {
+      guard error.code == .unimplemented else { throw error }
+      return nil
+    }
+    let shown: TenantPolicy? = copy.verified(stored)
+    guard shown != nil || stored.isEmpty else {
+      throw Fault(
+        .conflict,
+        "the policy of \(root.tenant) is from another root, so the relay would refuse this credential"
+      )
+    }
+    guard let newest = try copy.newest(with: shown), newest != shown else { return shown }
+    _ = try node.upload(TrustPolicyUpload(policy: newest.encoded))
+    call.renderer.note(
+      "The node had lost serial \(newest.serial) of the policy, and has got this machine's copy.")
+    return newest
+  }
+
+  /// Keeps a scheduled renewal from bringing a revoked agent back, with the secrets that have leaked.
+  private func requireNoRevocation(
+    in policy: TenantPolicy?, of old: AgentCredential?, by new: AgentCredential, keepsKey: Bool
+  ) throws(Fault) {
+    let name: String = new.terms.agent
+    if let entry = policy?.revocation(ofAgent: name, issuedUnix: unixNow()) {
+      let end: String =
+        entry.issuedBeforeUnix.map(timeText) ?? "`posthouse policy unrevoke` removes that entry"
+      throw Fault(
+        .conflict, "the policy revokes each new credential of \(entry.agent) until \(end)")
+    }
+    guard let old, policy?.revocation(ofAgent: name, issuedUnix: old.certificate.issuedUnix) != nil
+    else { return }
+    let hasKey: Bool = old.terms.apiKey != nil
+    if new.certificate.generation > old.certificate.generation, !(hasKey && keepsKey) { return }
+    throw Fault(
+      .conflict,
+      "the policy revokes this credential: to let \(name) in again, use `posthouse credential rotate\(hasKey ? " --new-key" : "")`"
+    )
   }
 
   /// Returns the file of `--out`; nil: standard output. Only `old` itself may be replaced, so a stale copy undoes nothing.
@@ -129,6 +208,7 @@ struct CredentialWriter {
       )
     }
     rights.agent = rights.agent ?? old.agent
+    rights.lifeSeconds = old.lifeSeconds
     rights.scopes = rights.scopes.filter(old.scopes.contains)
     // A node reads no scopes as its default ones.
     if rights.scopes.isEmpty {
@@ -160,7 +240,8 @@ struct CredentialWriter {
   /// Connects to the node, and fills in its URL where the terms have none.
   private func keyService(completing terms: inout CredentialTerms) throws(Fault) -> any KeyService {
     if let path = call.parsed.value("--tenant-key-file") {
-      return try TenantKeys(keyFile: path, tenant: root.tenant, terms: terms, call)
+      return try TenantKeys(
+        keyFile: path, tenant: root.tenant, agent: terms.agent, site: RelaySite(terms), call)
     }
     let keys = OperatorKeys(link: try call.link(), tenant: root.tenant, timeout: try call.timeout())
     guard terms.url == nil else { return keys }

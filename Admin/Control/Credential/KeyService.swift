@@ -1,7 +1,7 @@
 internal import AdminMessages
 internal import Base
 
-/// The rights of a credential's API key. Only these and the names of its skills go to a node.
+/// The rights of a credential's API key. Only these and the public certificate go to a node.
 struct KeyRights: Equatable {
   /// A node recognises the key of a credential by this label.
   static let label = "credential"
@@ -14,8 +14,15 @@ struct KeyRights: Equatable {
   /// With neither list the key may use all that its tenant may.
   var publish: [String] = []
   var read: [String] = []
+  /// nil: the key does not expire.
+  var lifeSeconds: Int64?
 
   var hasPatterns: Bool { !publish.isEmpty || !read.isEmpty }
+
+  /// Both times are Unix nanoseconds; `expires` 0: never.
+  static func life(from created: Int64, to expires: Int64) -> Int64? {
+    expires == 0 ? nil : max(1, expires / 1_000_000_000 - created / 1_000_000_000)
+  }
 }
 
 /// An API key that a node has just made.
@@ -27,7 +34,7 @@ struct NewKey {
 }
 
 /// Manages one tenant's API keys.
-protocol KeyService {
+protocol KeyService: PolicyService {
   /// Returns the rights of a key, revoked or not; nil: the tenant has no such key.
   func rights(ofKey id: String) throws(Fault) -> KeyRights?
   func create(_ rights: KeyRights) throws(Fault) -> NewKey
@@ -52,13 +59,15 @@ struct OperatorKeys: KeyService {
     try key(id).map {
       KeyRights(
         agent: $0.binding?.agent, scopes: $0.scopes, publish: $0.binding?.publish ?? [],
-        read: $0.binding?.read ?? [])
+        read: $0.binding?.read ?? [],
+        lifeSeconds: KeyRights.life(from: $0.createdUnixNs, to: $0.expiresUnixNs))
     }
   }
 
   func create(_ rights: KeyRights) throws(Fault) -> NewKey {
     let request = AdminCreateKeyRequest(
-      tenant: tenant, label: KeyRights.label, scopes: rights.scopes)
+      tenant: tenant, label: KeyRights.label, scopes: rights.scopes,
+      ttlSeconds: rights.lifeSeconds ?? 0)
     let made: AdminCreateKeyResponse
     if let agent = rights.agent {
       let binding = AdminKeyBinding(agent: agent, publish: rights.publish, read: rights.read)
@@ -68,7 +77,10 @@ struct OperatorKeys: KeyService {
     } else {
       made = try link.call(AdminService.createKey, request, timeout: timeout)
     }
-    return NewKey(id: made.key?.keyID ?? "", text: made.apiKey)
+    let expires: Int64 = made.key?.expiresUnixNs ?? 0
+    return NewKey(
+      id: made.key?.keyID ?? "", text: made.apiKey,
+      expires: expires == 0 ? nil : Shown.time(expires))
   }
 
   func setSkills(_ skills: [String], ofKey id: String) throws(Fault) {

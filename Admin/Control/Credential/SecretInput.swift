@@ -45,6 +45,15 @@ enum SecretInput {
     return try checked(path) { () throws(CredentialError) in try TenantRoot(parsing: text) }
   }
 
+  /// Reads the root that the option `--root` names.
+  static func root(of call: Call) throws(Fault) -> TenantRoot {
+    try refuseSecrets(in: call.parsed)
+    guard let path = call.parsed.value("--root") else {
+      throw Fault(.usage, "--root FILE is required; `posthouse root create TENANT` makes a root")
+    }
+    return try root(path)
+  }
+
   static func credential(_ path: String) throws(Fault) -> AgentCredential {
     let text = try text(path)
     return try checked(path) { () throws(CredentialError) in try AgentCredential(parsing: text) }
@@ -76,14 +85,20 @@ enum SecretInput {
     return secret
   }
 
+  /// Returns the content of a file or a pipe, and one byte more than `limit` if it is too long.
+  static func bytes(_ path: String, limit: Int, shownAs: String? = nil) throws(Fault) -> [UInt8] {
+    guard let bytes = readFile(path == "-" ? "/dev/stdin" : path, limit: limit + 1) else {
+      let code = errno
+      let problem = "cannot read \(shownAs ?? path): \(unsafe String(cString: strerror(code)))"
+      throw code == ENOENT ? Fault(.notFound, problem, reason: .noSuchFile) : Fault(.usage, problem)
+    }
+    return bytes
+  }
+
   /// Returns the text of a file or a pipe without the blanks around it; `-` is standard input.
   private static func text(_ path: String, shownAs: String? = nil) throws(Fault) -> String {
     let name = shownAs ?? path
-    guard let bytes = readFile(path == "-" ? "/dev/stdin" : path, limit: fileBytes + 1) else {
-      let code = errno
-      let problem = "cannot read \(name): \(unsafe String(cString: strerror(code)))"
-      throw code == ENOENT ? Fault(.notFound, problem, reason: .noSuchFile) : Fault(.usage, problem)
-    }
+    let bytes: [UInt8] = try bytes(path, limit: fileBytes, shownAs: shownAs)
     guard bytes.count <= fileBytes, let saved = SavedText.utf8(bytes),
       let text = String(validating: saved, as: UTF8.self)
     else { throw Fault(.usage, "\(name) is not a text of at most \(fileBytes) bytes") }

@@ -1,6 +1,5 @@
 internal import Base
 internal import BaseCrypto
-internal import Credentials
 internal import Http
 internal import Json
 internal import Loop
@@ -8,39 +7,44 @@ internal import Settings
 
 /// Manages keys as a tenant, with one of its own keys over the token API.
 final class TenantKeys: KeyService {
-  /// Enough for a tenant's 1,000 keys with the longest patterns.
-  private static let answerBytes = 4 << 20
+  /// Enough for all of a tenant's keys, or all of its certificates.
+  private static let answerBytes = 64 << 20
 
   private let web = WebClient(proxies: .current)
-  private let apiKey: String
+  let apiKey: String
   private let caCertificates: [[UInt8]]
   private let timeout: Interval
   /// The first is in use; those that did not answer are removed.
   private var addresses: [WebAddress]
 
-  /// Connects to the URL in `terms`, and checks that the key in the file is fit to make this credential's key.
-  init(keyFile: String, tenant: String, terms: CredentialTerms, _ call: Call) throws(Fault) {
-    guard let url = terms.url else { throw Fault(.usage, "--tenant-key-file requires --url") }
+  init(apiKey: String, site: RelaySite, timeout: Interval) throws(Fault) {
+    guard let url = site.url else { throw Fault(.usage, "--tenant-key-file requires --url") }
+    addresses = try RelayUrl.parse(url)
+    caCertificates = site.authorities.map(\.der)
+    self.apiKey = apiKey
+    self.timeout = timeout
+  }
+
+  /// Connects, and checks that the key in the file belongs to the tenant and is bound to no other agent.
+  convenience init(
+    keyFile: String, tenant: String?, agent: String? = nil, site: RelaySite, _ call: Call
+  ) throws(Fault) {
     if let option = NodeTarget.options.first(where: call.parsed.has) {
       throw Fault(.usage, "--tenant-key-file asks the node at --url, and does not accept \(option)")
     }
-    addresses = try RelayUrl.parse(url)
-    apiKey = try SecretInput.apiKey(keyFile)
-    timeout = try call.timeout()
-    let pem = Array((terms.authorityPem ?? "").utf8)
-    caCertificates = pem.isEmpty ? [] : try Certificate.read(pem: pem).map(\.der)
+    try self.init(apiKey: SecretInput.apiKey(keyFile), site: site, timeout: call.timeout())
     if !call.parsed.has("--insecure"),
       let plain = addresses.first(where: \.isExposed)
     {
       throw Fault(.usage, "\(plain) would get the key in clear text: use https, or say --insecure")
     }
-    let account = try account()
-    guard let owner = account["tenant"]?.text, owner == tenant else {
+    let account = try requestAnywhere("GET", "/v1/account", nil)
+    if let tenant, account["tenant"]?.text != tenant {
       throw Fault(
         .conflict, "the key in \(keyFile) does not belong to the root's tenant, \(tenant)")
     }
-    if let agent = account["key"]?["agent"]?.text, agent != terms.agent {
-      throw Fault(.forbidden, "the key in \(keyFile) is bound to agent \(agent)")
+    if let bound = account["key"]?["agent"]?.text, bound != agent {
+      throw Fault(.forbidden, "the key in \(keyFile) is bound to agent \(bound)")
     }
   }
 
@@ -50,9 +54,13 @@ final class TenantKeys: KeyService {
     let keys = try request("GET", "/v1/keys")["keys"]?.items ?? []
     guard let key = keys.first(where: { $0["id"]?.text == id }) else { return nil }
     func list(_ name: String) -> [String] { key[name]?.items.compactMap(\.text) ?? [] }
+    func time(_ name: String) -> Int64 {
+      key[name]?.text.flatMap { TimeArgument.unixNanoseconds($0, at: .zero) } ?? 0
+    }
     return KeyRights(
       agent: key["agent"]?.text, scopes: list("scopes"), publish: list("publish"),
-      read: list("read"))
+      read: list("read"),
+      lifeSeconds: KeyRights.life(from: time("created_at"), to: time("expires_at")))
   }
 
   func create(_ rights: KeyRights) throws(Fault) -> NewKey {
@@ -62,6 +70,7 @@ final class TenantKeys: KeyService {
     if rights.hasPatterns {
       body += [("publish", .strings(rights.publish)), ("read", .strings(rights.read))]
     }
+    if let life = rights.lifeSeconds { body.append(("ttl_seconds", .integer(life))) }
     let path = rights.agent.map { "/v1/agents/\(Text.urlComponent($0))/keys" } ?? "/v1/keys"
     let made = try request("POST", path, .object(body))
     guard let id = made["id"]?.text, let text = made["api_key"]?.text else {
@@ -72,12 +81,18 @@ final class TenantKeys: KeyService {
 
   func setSkills(_ skills: [String], ofKey id: String) throws(Fault) {
     let path = "/v1/keys/\(Text.urlComponent(id))/skills"
+    _ = try requestOfNewRoute("PUT", path, .object([("skills", .strings(skills))]))
+  }
+
+  /// Makes an idempotent request that a node of 0.3.0 does not know, and throws `unimplemented` at such a node.
+  func requestOfNewRoute(_ method: String, _ path: String, _ body: JsonValue? = nil) throws(Fault)
+    -> JsonValue
+  {
     do {
-      _ = try request("PUT", path, .object([("skills", .strings(skills))]))
+      return try requestAnywhere(method, path, body)
     } catch {
-      // The key has just been made, so it is the path that the node does not know.
       guard error.code == .notFound else { throw error }
-      throw Fault(.unimplemented, "\(addresses[0]) runs an older version")
+      throw Fault(.unimplemented, "\(addresses[0]) runs an older version (\(error))")
     }
   }
 
@@ -85,11 +100,13 @@ final class TenantKeys: KeyService {
     _ = try request("DELETE", "/v1/keys/" + Text.urlComponent(id))
   }
 
-  /// Asks each address in turn. Only this read is repeated, so that no key is made twice.
-  private func account() throws(Fault) -> JsonValue {
+  /// Asks each address in turn. Only idempotent requests are repeated, so that no key is made twice.
+  private func requestAnywhere(_ method: String, _ path: String, _ body: JsonValue?) throws(Fault)
+    -> JsonValue
+  {
     while true {
       do {
-        return try request("GET", "/v1/account")
+        return try request(method, path, body)
       } catch {
         guard ExitCode(error.code) == .unreachable, addresses.count > 1 else { throw error }
         addresses.removeFirst()

@@ -1,0 +1,212 @@
+internal import Base
+internal import Rights
+
+/// A certificate of the tenant's root, with the node's word on its use.
+struct KnownCertificate {
+  let certificate: AgentCertificate
+  /// 0: no agent has signed in with it.
+  var lastSeenUnix: Int64 = 0
+  var isRevoked: Bool = false
+
+  func serves(_ skill: NamePattern) -> Bool { certificate.skills.contains(where: skill.overlaps) }
+
+  /// Whether the entry revokes a name that the certificate can use.
+  func isHit(by entry: PolicyTerms.Revocation) -> Bool {
+    entry.agent.tenant == certificate.tenant && entry.agent.name.overlaps(certificate.agent)
+      && entry.covers(issuedUnix: certificate.issuedUnix)
+  }
+}
+
+/// The edits of one command to a policy. It does no I/O.
+struct PolicyChange {
+  /// The most by which a revocation's time may be ahead of the clock. A node accepts five minutes.
+  static let furthestRevocationSeconds: Int64 = 180
+
+  let owner: String
+  let old: PolicyTerms
+  let known: [KnownCertificate]
+  let now: Int64
+  private(set) var terms: PolicyTerms
+  private(set) var notes: [String] = []
+
+  init(of old: PolicyTerms, owner: String, known: [KnownCertificate], at now: Int64) {
+    self.owner = owner
+    self.old = old
+    self.known = known
+    self.now = now
+    terms = old
+  }
+
+  /// Takes a file's terms. A stale file undoes no revocation and no rotation.
+  mutating func replace(with file: PolicyTerms) {
+    terms.partners = file.partners
+    terms.callers = file.callers
+    terms.requiresCertificates = file.requiresCertificates
+    for (skill, entry) in file.generations { raise(skill, active: entry.active, next: entry.next) }
+    add(file.revoked)
+    let omitted: Int = terms.revoked.count - file.revoked.count
+    if omitted > 0 {
+      notes.append(
+        "The file lacks \(omitted) of the revocations. They stay until `posthouse policy unrevoke` removes them."
+      )
+    }
+  }
+
+  // MARK: revocations
+
+  /// Revokes all credentials that an own agent has got so far. Another tenant could issue new ones, so its agent gets no time.
+  mutating func revoke(_ agent: AgentPattern) {
+    var entry = PolicyTerms.Revocation(agent: agent, issuedBeforeUnix: nil)
+    if agent.tenant == owner {
+      // Another machine may have issued a certificate by a clock that is ahead.
+      let latest: Int64 = known.filter { $0.isHit(by: entry) }.reduce(now) {
+        max($0, $1.certificate.issuedUnix)
+      }
+      if latest < now + Self.furthestRevocationSeconds { entry.issuedBeforeUnix = latest + 1 }
+    }
+    add([entry])
+  }
+
+  private mutating func add(_ entries: [PolicyTerms.Revocation]) {
+    let places = [AgentPattern: Int](uniqueKeysWithValues: zip(terms.revoked.map(\.agent), 0...))
+    var exposed: Set<NamePattern> = []
+    for entry in entries {
+      let earlier: PolicyTerms.Revocation? = places[entry.agent].map { terms.revoked[$0] }
+      if let earlier, earlier.issuedBeforeUnix ?? .max >= entry.issuedBeforeUnix ?? .max {
+        continue
+      }
+      if let place = places[entry.agent] {
+        terms.revoked[place] = entry
+      } else {
+        terms.revoked.append(entry)
+      }
+      for one in known where one.isHit(by: entry) && earlier.map(one.isHit) != true {
+        exposed.formUnion(one.certificate.skills)
+      }
+    }
+    // A revoked worker knows its skills' secrets.
+    for skill in exposed.sorted(by: { $0.description < $1.description }) { rotate(skill) }
+  }
+
+  mutating func unrevoke(_ agent: AgentPattern) throws(Fault) {
+    guard terms.revoked.contains(where: { $0.agent == agent }) else {
+      throw Fault(
+        .notFound, "the policy has no revocation of \(agent): `posthouse policy show` lists them")
+    }
+    terms.revoked.removeAll { $0.agent == agent }
+    guard agent.tenant == owner else { return }
+    notes.append(
+      "Revoked API keys stay revoked: `posthouse credential renew --new-key` gets the agent another one."
+    )
+  }
+
+  // MARK: callers and partners
+
+  /// Returns the list that applies to the skills of a pattern; nil: the policy has none.
+  func callers(of skill: NamePattern) -> [PolicyTerms.Caller]? { terms.listedCallers(of: skill) }
+
+  /// Adds a caller to `list`, which becomes the skill's list. A caller that is listed keeps its rate unless `rate` is given.
+  mutating func admit(
+    _ who: AgentPattern, rate: Double??, to skill: NamePattern, beside list: [PolicyTerms.Caller]
+  ) {
+    let earlier: Double? = callers(of: skill)?.first { $0.who == who }?.rate
+    terms.callers[skill] =
+      list.filter { $0.who != who } + [PolicyTerms.Caller(who: who, rate: rate ?? earlier)]
+    if let entry = terms.revoked.first(where: { $0.issuedBeforeUnix == nil && $0.agent.covers(who) }
+    ) {
+      notes.append(
+        "The policy still revokes \(entry.agent), until `posthouse policy unrevoke` removes that entry."
+      )
+    }
+  }
+
+  mutating func deny(_ who: AgentPattern, from skill: NamePattern) throws(Fault) {
+    guard let list = callers(of: skill) else {
+      throw Fault(
+        .notFound,
+        "the policy does not list the callers of \(skill): begin with `policy admit --only`")
+    }
+    // The rule for all tenants does not stand for the rules that name a tenant.
+    let rest: [PolicyTerms.Caller] = list.filter {
+      $0.who.tenant != who.tenant || !who.covers($0.who)
+    }
+    if let wider = rest.first(where: { $0.who.covers(who) }) {
+      throw Fault(
+        .conflict,
+        "the rule \(wider.who) would still admit \(who) to \(skill): deny that, or revoke the agent"
+      )
+    }
+    guard rest.count < list.count else {
+      throw Fault(.notFound, "\(who) is not a caller of \(skill)")
+    }
+    terms.callers[skill] = rest
+  }
+
+  mutating func trust(_ tenant: String, root: String, replacing: Bool) throws(Fault) {
+    let earlier: [String] = replacing ? [] : terms.partners[tenant] ?? []
+    if earlier.contains(root) { return }
+    guard earlier.isEmpty else {
+      throw Fault(
+        .conflict,
+        "the policy trusts another root for \(tenant): `posthouse policy trust --replace` changes it"
+      )
+    }
+    terms.partners[tenant] = [root]
+  }
+
+  mutating func untrust(_ tenant: String) throws(Fault) {
+    guard terms.partners.removeValue(forKey: tenant) != nil else {
+      throw Fault(.notFound, "the policy trusts no root of \(tenant)")
+    }
+    notes.append(
+      "To lock that tenant out and cancel its jobs, run: posthouse policy revoke '\(tenant)/*'")
+  }
+
+  // MARK: generations
+
+  /// Begins a rotation, to a generation that no known credential holds for the skill.
+  mutating func rotate(_ skill: NamePattern, atLeast least: UInt32 = 2) {
+    let held: [UInt32] = known.filter { $0.serves(skill) }.map(\.certificate.highestGeneration)
+    let ruled: [UInt32] = terms.generations.filter { $0.key.overlaps(skill) }.map {
+      $0.value.next ?? $0.value.active
+    }
+    raise(skill, active: 1, next: max(least, ((held + ruled).max() ?? 1) + 1))
+    notes.append(
+      "To replace the secret of \(skill), renew its workers' credentials, and then run: "
+        + "posthouse policy activate \(Shown.shellWord(skill.description))")
+  }
+
+  mutating func activate(_ skill: NamePattern) throws(Fault) {
+    guard let entry = terms.generations[skill] else {
+      throw Fault(
+        .notFound, "no rotation of \(skill) is under way: `posthouse policy rotate` begins one")
+    }
+    guard let next = entry.next else { return }
+    raise(skill, active: next, next: nil)
+    notes.append(
+      "When the stored calls of \(skill) have finished, renew its workers' credentials with --drop-earlier."
+    )
+  }
+
+  private mutating func raise(_ skill: NamePattern, active: UInt32, next: UInt32?) {
+    var entry: PolicyTerms.Generation = terms.generations[skill] ?? PolicyTerms.Generation()
+    entry.active = max(entry.active, active)
+    let highest: UInt32 = max(entry.next ?? 1, next ?? 1)
+    entry.next = highest > entry.active ? highest : nil
+    terms.generations[skill] = entry
+  }
+}
+
+extension PolicyTerms {
+  func listedCallers(of skill: NamePattern) -> [Caller]? {
+    callers[skill]
+      ?? callers.filter { $0.key.covers(skill) }.max { $0.key.rank < $1.key.rank }?.value
+  }
+}
+
+extension AgentPattern {
+  func covers(_ other: AgentPattern) -> Bool {
+    (tenant == other.tenant || tenant == Self.anyTenant && !other.tenant.contains("@"))
+      && name.covers(other.name)
+  }
+}

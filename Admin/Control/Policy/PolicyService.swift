@@ -1,0 +1,150 @@
+internal import AdminMessages
+internal import Base
+internal import Credentials
+internal import Json
+internal import Settings
+internal import TrustMessages
+
+/// A node's view of one tenant's policy and certificates. The commands verify every signature in it themselves.
+protocol PolicyService {
+  /// Returns the signed policy; empty: the tenant has none.
+  func policy() throws(Fault) -> [UInt8]
+  func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy
+  func explain(_ query: TrustExplainQuery) throws(Fault) -> TrustExplanation
+  func certificates() throws(Fault) -> [TrustSeenCertificate]
+  /// Tells the node the credential's certificate.
+  func report(_ credential: AgentCredential) throws(Fault)
+}
+
+extension Call {
+  /// The options of a command that a tenant can run without an operator's access.
+  static let tenantAccess: [CommandOption] = [
+    CommandOption(
+      "--tenant-key-file", value: "FILE",
+      "Ask the node at --url with this key of the tenant, not as an operator."),
+    CommandOption("--url", value: "URL", "The token API, for --tenant-key-file."),
+  ]
+
+  /// Connects as the tenant or as an operator. `tenant` nil: that of the key.
+  func policyService(of tenant: String?) throws(Fault) -> any PolicyService {
+    if let path = parsed.value("--tenant-key-file") {
+      return try TenantKeys(keyFile: path, tenant: tenant, site: RelaySite(parsed), self)
+    }
+    if parsed.has("--url") { throw Fault(.usage, "--url requires --tenant-key-file") }
+    guard let tenant else { throw Fault(.usage, "name the TENANT, or give its --root") }
+    return OperatorKeys(link: try link(), tenant: tenant, timeout: try timeout())
+  }
+}
+
+extension OperatorKeys: PolicyService {
+  func policy() throws(Fault) -> [UInt8] {
+    let stored: TrustStoredPolicy = try link.call(
+      AdminService.getPolicy, TrustPolicyQuery(tenant: tenant), timeout: timeout)
+    return stored.policy
+  }
+
+  func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy {
+    try link.call(AdminService.putPolicy, upload, timeout: timeout)
+  }
+
+  func explain(_ query: TrustExplainQuery) throws(Fault) -> TrustExplanation {
+    try link.call(AdminService.explainCall, query, timeout: timeout)
+  }
+
+  func certificates() throws(Fault) -> [TrustSeenCertificate] {
+    let seen: TrustSeenCertificates = try link.call(
+      AdminService.listCertificates, TrustPolicyQuery(tenant: tenant), timeout: timeout)
+    return seen.certificates
+  }
+
+  func report(_ credential: AgentCredential) throws(Fault) {
+    let certificate = try TrustSeenCertificate(credential)
+    let _: TrustSeenCertificates = try link.call(
+      AdminService.reportCertificate, certificate, timeout: timeout)
+  }
+}
+
+extension TenantKeys: PolicyService {
+  func policy() throws(Fault) -> [UInt8] {
+    try requestOfNewRoute("GET", "/v1/policy").bytes("policy")
+  }
+
+  func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy {
+    var body: [JsonMember] = [
+      ("policy", .string(StandardBase64.encode(upload.policy))),
+      ("replace_root", .bool(upload.replaceRoot)),
+    ]
+    if let digest = upload.follows {
+      body.append(("follows", .string(StandardBase64.encode(digest))))
+    }
+    let answer: JsonValue = try requestOfNewRoute("PUT", "/v1/policy", .object(body))
+    return TrustStoredPolicy(
+      policy: answer.bytes("policy"), revokedKeys: answer.texts("revoked_keys"),
+      unconfirmed: answer.texts("unconfirmed"))
+  }
+
+  func explain(_ query: TrustExplainQuery) throws(Fault) -> TrustExplanation {
+    let pairs: [String] = [
+      ("skill", query.skill), ("tenant", query.tenant), ("agent", query.agent),
+    ]
+    .map { "\($0)=\(Text.urlComponent($1))" }
+    let answer: JsonValue = try requestOfNewRoute(
+      "GET", "/v1/policy/explain?" + pairs.joined(separator: "&"))
+    return TrustExplanation(
+      isAllowed: answer["allowed"] == .bool(true), rule: answer["rule"]?.text ?? "",
+      rate: answer.number("rate") ?? 0, notes: answer.texts("notes"),
+      openTo: answer.texts("open_to"))
+  }
+
+  func certificates() throws(Fault) -> [TrustSeenCertificate] {
+    try (requestOfNewRoute("GET", "/v1/credentials")["credentials"]?.items ?? []).map {
+      TrustSeenCertificate(
+        certificate: $0.bytes("certificate"), keyID: $0["key_id"]?.text ?? "",
+        lastSeenUnix: $0.number("last_seen_unix") ?? 0,
+        caExpiresUnix: $0.number("ca_expires_unix") ?? 0,
+        isRevoked: $0["revoked"] == .bool(true), isVerified: $0["verified"] == .bool(true),
+        state: $0["state"]?.text ?? "", problem: $0["problem"]?.text ?? "")
+    }
+  }
+
+  func report(_ credential: AgentCredential) throws(Fault) {
+    let seen = try TrustSeenCertificate(credential)
+    var body: [JsonMember] = [
+      ("certificate", .string(StandardBase64.encode(seen.certificate))),
+      ("key_id", .string(seen.keyID)),
+      ("ca_expires_unix", .integer(seen.caExpiresUnix)),
+    ]
+    // Certificates are public, so a credential's own key has to prove that it has this one.
+    if credential.terms.apiKey == apiKey {
+      let now: Int64 = unixNow()
+      let proof: [UInt8] = credential.prove(.signIn(bearer: apiKey, agent: "", at: now))
+      let fields: [JsonMember] = [
+        ("proof", .string(StandardBase64.encode(proof))), ("agent", .string("")),
+        ("time", .integer(now)),
+        ("ca_expires", .integer(seen.caExpiresUnix)),
+      ]
+      body = [("certificate", .object(fields))]
+    }
+    _ = try requestOfNewRoute("POST", "/v1/credentials", .object(body))
+  }
+}
+
+extension TrustSeenCertificate {
+  fileprivate init(_ credential: AgentCredential) throws(Fault) {
+    self.init(
+      certificate: credential.certificate.encoded,
+      keyID: credential.terms.apiKey.flatMap(Control.keyID) ?? "",
+      caExpiresUnix: try RelaySite(credential.terms).caExpiresUnix)
+  }
+}
+
+extension JsonValue {
+  fileprivate func bytes(_ name: String) -> [UInt8] {
+    self[name]?.text.flatMap(StandardBase64.decode) ?? []
+  }
+  fileprivate func texts(_ name: String) -> [String] { self[name]?.items.compactMap(\.text) ?? [] }
+
+  fileprivate func number<Number: LosslessStringConvertible>(_ name: String) -> Number? {
+    self[name].flatMap { Number(String(decoding: $0.bytes, as: UTF8.self)) }
+  }
+}
