@@ -24,7 +24,7 @@ extension Limits {
   /// Milliseconds of a lease.
   public static let queueLeaseMilliseconds: ClosedRange<UInt64> = 1_000...600_000
   /// The revision of the queue protocol that this version speaks.
-  public static let queueRevision: UInt32 = 3
+  public static let queueRevision: UInt32 = 4
   /// Milliseconds without a renewal after which a worker gets no calls; half of its lease if that is less. A worker renews five
   /// times in a lease, and at least every 2 seconds.
   public static let queueSilenceMilliseconds: Int64 = 5_000

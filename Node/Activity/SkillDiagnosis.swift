@@ -4,6 +4,7 @@ import Base
 /// Says why a skill's calls are slow or fail. docs/internals/call-history.md gives the rules.
 public struct SkillDiagnosis: Sendable, Equatable {
   public enum Cause: String, CaseIterable, Sendable {
+    case credential
     case noWorker = "no_worker"
     case frozenWorker = "frozen_worker"
     case failingWorker = "failing_worker"
@@ -40,7 +41,8 @@ public struct SkillDiagnosis: Sendable, Equatable {
       skill.waitNs > skill.runNs
       ? [skill.backlog, skill.slowHandler] : [skill.slowHandler, skill.backlog]
     let obstacles = [
-      skill.paused, skill.frozenWorker ?? skill.noWorker, skill.failingWorker, skill.blockedCalls,
+      skill.credential, skill.paused, skill.frozenWorker ?? skill.noWorker, skill.failingWorker,
+      skill.blockedCalls,
       skill.failingHandler, skill.atLimit,
     ]
     findings = (obstacles + delays + [skill.lostLeases]).compactMap { $0 }
@@ -59,7 +61,14 @@ private struct Evidence {
   /// The workers or reasons that one finding names.
   private static let mostNamed = 3
   /// The kinds of `AdminQueueObstacle` that further workers of the same release do not remove.
-  private static let blockingKinds = ["forbidden", "tenant", "attempts", "refused"]
+  private static let blockingKinds = [
+    "forbidden", "suspended", "stale_policy", "tenant", "attempts", "refused",
+  ]
+  private static let remedies: [String: String] = [
+    "suspended": "Resume the tenant, or purge its calls.",
+    "stale_policy":
+      "Check the links between the nodes. After a restore, run `posthouse policy push`.",
+  ]
   private static let limitKinds = ["throttled", "rate", "max_running"]
 
   private let queue: AdminQueue
@@ -82,6 +91,16 @@ private struct Evidence {
 
   private func obstacles(_ kinds: [String]) -> [AdminQueueObstacle] {
     figures.obstacles.filter { kinds.contains($0.kind) }
+  }
+
+  var credential: Finding? {
+    guard let found = obstacles([SkillDiagnosis.Cause.credential.rawValue]).first else {
+      return nil
+    }
+    return Finding(
+      cause: .credential, text: found.reason,
+      advice: "Give the skill's workers a renewed credential, or a new one after a revocation:",
+      isWarning: true, command: "posthouse credential ls \(queue.name.prefix { $0 != "/" })")
   }
 
   var paused: Finding? {
@@ -118,9 +137,10 @@ private struct Evidence {
     guard !found.isEmpty else { return nil }
     return Finding(
       cause: .blockedCalls, text: "calls wait because \(list(found.map(\.reason)))",
-      advice: "Deploy a worker whose options accept these calls, or purge them.",
-      // The skill's owner has chosen to remove a tenant.
-      isWarning: found.contains { $0.kind != "forbidden" })
+      advice: Self.remedies[found[0].kind]
+        ?? "Deploy a worker whose options accept these calls, or purge them.",
+      // Somebody has chosen to remove or suspend a tenant.
+      isWarning: found.contains { $0.kind != "forbidden" && $0.kind != "suspended" })
   }
 
   var atLimit: Finding? {

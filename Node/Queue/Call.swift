@@ -57,6 +57,8 @@ final class Call: Hashable, Comparable {
   /// Tells its entry in its group from those that it has left behind; 0: it is in no group.
   var membership = 0
   var dormancy: DormantCalls.Cause?
+  /// The last answer of `CallRights`, and the edition of the rights that it holds for.
+  var admission: (edition: Int, Admission)?
   /// The number of leases that the queue had granted when the call was found unlikely to finish; nil: it has time.
   var lateSince: Int?
   /// The releases that have refused the open call, sorted. A new owner may offer the call to them again.
@@ -127,6 +129,7 @@ final class Call: Hashable, Comparable {
 }
 
 extension Now {
+  var unixSeconds: Int64 { wall.nanoseconds / 1_000_000_000 }
   var unixMilliseconds: Int64 { wall.nanoseconds / 1_000_000 }
   var monotonicMilliseconds: Int64 { monotonic.nanoseconds / 1_000_000 }
   var clockOffset: Int64 { unixMilliseconds - monotonicMilliseconds }

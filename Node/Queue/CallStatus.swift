@@ -42,7 +42,7 @@ extension QueueResponse {
       ? "no worker has taken the call"
       : "attempt \(attempt) has ended without a result (\(call.row.reason))"
     let present =
-      if isDelayed, obstacle != .forbidden {
+      if isDelayed, obstacle > .suspended {
         attempt == 0 ? "its delay has not passed" : "the pause before the next one has not passed"
       } else if obstacle <= .noWorker {
         obstacle.reason(tenant: call.row.tenant)

@@ -18,7 +18,9 @@ struct CallTable {
 
   /// The leased calls, by worker and lease. No table is empty.
   private(set) var leases: [UInt64: [UInt64: Call]] = [:]
-  /// Those of them that have lost a worker before, by worker. No set is empty.
+  /// The number of those that other tenants have submitted.
+  private(set) var guestLeases: Int = 0
+  /// The leased calls that have lost a worker before, by worker. No set is empty.
   private(set) var suspects: [UInt64: Set<Call>] = [:]
   /// The open calls that a handler of this queue has made.
   private(set) var nested: Set<Call> = []
@@ -30,7 +32,7 @@ struct CallTable {
   private(set) var guestBytes: [String: Int] = [:]
 
   private var lastNumber = 0
-  private var lastArrival: Int64 = 0
+  private(set) var lastArrival: Int64 = 0
   /// The highest place in any group.
   private(set) var lastPlace: UInt64 = 0
   /// The checkpoint that is being written.
@@ -129,6 +131,7 @@ struct CallTable {
   /// Compaction reorders the log, so a replay can trust the order of entries only within one millisecond.
   private mutating func noteArrival(of call: Call, isReplayed: Bool) {
     call.walk = lastWalk
+    call.admission = nil
     if call.row.state == .route { return }
     let created = call.row.createdUnixMs &* 1_000_000
     let follows = lastArrival >= created && (!isReplayed || lastArrival &- created < 1_000_000)
@@ -163,6 +166,8 @@ struct CallTable {
   ) -> Page {
     for call in leaving {
       raiseFloor(of: call)
+      pages.roster.add(call.row)
+      pages.nextRoster?.add(call.row)
       checkpoint?.save(call)
       index(call, -1)
       calls.remove(call)
@@ -205,6 +210,7 @@ struct CallTable {
       configPlace: configPlace.numbers, seed: pages.seed, lastArrival: lastArrival,
       lastPlace: lastPlace)
     sums.store(in: &head)
+    head.roster = pages.roster.message
     lastCheckpoint += 1
     checkpoint = CheckpointWriter(
       number: lastCheckpoint, span: Checkpoints.Span(floor: floor, start: log.end), head: head,
@@ -219,6 +225,7 @@ struct CallTable {
     lastArrival = head.lastArrival
     lastPlace = UInt64(LogPlace.size(head.lastPlace))
     pages.restore(seed: head.seed, calls: sums.count)
+    pages.roster = Roster(head.roster)
   }
 
   /// Brings a call that the sums already count into memory. Returns nil if the message is malformed.
@@ -263,6 +270,7 @@ struct CallTable {
       let account = accountName(of: call.row.tenant)
       let bytes = guestBytes[account, default: 0] + sign * call.memoryBytes
       guestBytes[account] = bytes == 0 ? nil : bytes
+      if state == .leased { guestLeases += sign }
     }
     func list(in set: inout Set<Call>) {
       if sign > 0 { set.insert(call) } else { set.remove(call) }

@@ -1,5 +1,6 @@
 public import Base
 public import ChannelMessages
+public import Rights
 
 /// An order of a `QueueEngine` to its host.
 public enum QueueEffect: Sendable {
@@ -21,6 +22,8 @@ public enum QueueEffect: Sendable {
   case trim(before: UInt64)
   /// An operator's change of so many calls is durable.
   case changed(token: UInt64, count: Int)
+  /// A caller's erasure of its call is durable: record it in the audit log.
+  indirect case erased(id: [UInt8], by: QueueClient)
   /// Tell the catalogue. The state is committed.
   indirect case report(SkillReport)
 }
@@ -36,16 +39,19 @@ public struct QueueClient: Sendable, Equatable {
   public var roundTrip: Interval
   /// The agent's session, by a number that is unique on the queue's node; 0: the stream has no heartbeats.
   public var session: UInt64
+  /// The client as policies judge it. Its name may be proved by a certificate, while `agent` decides which calls it owns.
+  public var party: Party
 
   public init(
     tenant: String, agent: String = "", region: String = "", roundTrip: Interval = .seconds(0),
-    session: UInt64 = 0
+    session: UInt64 = 0, party: Party? = nil
   ) {
     self.tenant = tenant
     self.agent = agent
     self.region = region
     self.roundTrip = roundTrip
     self.session = session
+    self.party = party ?? Party(tenant: tenant, name: agent)
   }
 }
 
@@ -80,6 +86,7 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case pagesForgotten = "pages-forgotten"
   case pagedGroupsIgnored = "paged-groups-ignored"
   case walksInOneTurn = "walks-in-one-turn"
+  case judgedOnlyOnce = "judged-only-once"
 }
 
 /// The figures of a queue.

@@ -9,15 +9,15 @@ extension QueueEngine {
     _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, heartbeat: SessionHeartbeat? = nil,
     at now: Now
   ) {
+    followRights(at: now)
     let opening: Opening
     do throws(Fault) { opening = try Opening(open) } catch { return emit(.close(id, error)) }
     if isLane, !enterLane(id, identity, opening, open, at: now) { return }
     let features = QueueFeatures(of: open)
     clients[id] = Client(identity: identity, features: features, heartbeat: heartbeat)
     let isWorker = if case .worker = opening { true } else { false }
-    guard isWorker ? identity.tenant == name.tenant : scheduler.admits(identity.tenant) else {
-      return close(id, Self.refusal(name, of: identity.tenant, isWorker: isWorker))
-    }
+    let isFollower: Bool = if case .lane = opening { identity.tenant == name.tenant } else { false }
+    guard isFollower || admitClient(id, isWorker: isWorker) else { return }
     // The client may know of changes at a newer owner: it gets no answer before a commit proves that there is none.
     if hasLog { write(QueueEntry(), at: now) }
     switch opening {
@@ -74,6 +74,7 @@ extension QueueEngine {
   }
 
   public mutating func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
+    followRights(at: now)
     do throws(Fault) {
       guard let (identity, worker) = clients[id].map({ ($0.identity, $0.worker) }) else {
         return try earlyCallers.receive(request, from: id)
@@ -182,7 +183,9 @@ extension QueueEngine {
       rank: client.worker.map { election.rank(of: $0.id) } ?? 0, fence: fence(for: id, at: now))
     if client.features.hasLanes {
       response.lanes = client.worker == nil ? [] : followers.lanesInUse
-      response.lanesClosed = isLane ? isClosedLane || intake != .open : followers.areLanesClosed
+      response.lanesClosed =
+        isLane
+        ? isClosedLane || intake != .open || client.ratedRule != nil : followers.areLanesClosed
     }
     emit(.send(response, to: id))
   }

@@ -29,12 +29,7 @@ extension QueueEngine {
       return sendConfig(to: id, at: now)
     }
     let terms = try Terms(asked, checking: stated.listing, of: name)
-    let keys =
-      before.keys
-      + asked.keys.filter { key in
-        key.number == (before.keys.last?.number ?? 0) + 1 && before.keys.count < Limits.queueKeys
-          && !before.keys.contains { $0.id == key.id }
-      }
+    let keys: [QueueKey] = asked.keys.first.map(keys(with:)) ?? before.keys
     if keys.isEmpty { return sendConfig(to: id, at: now) }
     if keys != before.keys, termsBudget.isSpent {
       throw Fault(.unavailable, "the configuration of \(name) changes too often: try again")
@@ -49,6 +44,17 @@ extension QueueEngine {
     sendConfig(to: id, at: now)
   }
 
+  /// A renewed credential endorses the newest key again, so renewals do not use up the queue's keys.
+  private func keys(with offered: QueueKey) -> [QueueKey] {
+    let keys: [QueueKey] = table.config.keys
+    var newest: QueueKey? = keys.last
+    newest?.endorsement = offered.endorsement
+    if newest == offered, !offered.endorsement.isEmpty { return keys.dropLast() + [offered] }
+    let isNext: Bool =
+      offered.number == (newest?.number ?? 0) + 1 && !keys.contains { $0.id == offered.id }
+    return isNext && keys.count < Limits.queueKeys ? keys + [offered] : keys
+  }
+
   /// A worker that states no release is known by its record and its version.
   private mutating func enlist(
     _ worker: Worker, _ stated: Declaration, record: [UInt8] = [], at now: Now
@@ -57,7 +63,9 @@ extension QueueEngine {
     var own = stated.hasTerms ? stated.config : table.config
     own.maxInput = stated.config.maxInput
     if fault == .workerTermsIgnored { own = QueueConfig(callers: ["*"], maxAttempts: .max) }
-    scheduler.workers.configure(worker, WorkerTerms(own, release: release))
+    var terms = WorkerTerms(own, release: release)
+    terms.followsPolicy = worker.features.hasPolicies
+    scheduler.workers.configure(worker, terms)
     reviewStrictestAttempts(at: now)
   }
 
@@ -92,7 +100,8 @@ extension QueueEngine {
 
   /// One entry has both the rights and the listing, so that no crash leaves one replica's rights with another's record.
   func configEntry(_ config: QueueConfig) -> QueueEntry {
-    let terms = isLane ? QueueTerms(history: fences.history) : election.stored
+    var terms = isLane ? QueueTerms(history: fences.history) : election.stored
+    terms.needsScrub = compaction.scrub.isPending
     return QueueEntry(config: config, terms: terms.encoded())
   }
 
@@ -117,38 +126,19 @@ extension QueueEngine {
 
   /// Stores a configuration, and applies its rights and limits. The jobs of a tenant that it leaves out stay stored.
   mutating func writeConfig(_ entry: QueueEntry, at now: Now) {
-    let before = scheduler.limits.callers
     write(entry, at: now)
     scheduler.limits.configure(table.config)
-    guard scheduler.limits.callers != before else { return }
-    for (id, client) in clients.sorted(by: { $0.key < $1.key })
-    where !scheduler.admits(client.identity.tenant) {
-      close(id, Self.refusal(name, of: client.identity.tenant, isWorker: false))
-    }
-    // A paged call meets the new rights when it returns to memory.
-    let calls = table.calls.all.filter {
-      $0.row.state.isOpen
-        && before.admits(name.guest($0.row.tenant)) != scheduler.admits($0.row.tenant)
-    }
-    check(calls.sorted(), for: .changedRights, at: now)
-  }
-
-  mutating func applyRights(to call: Call, at now: Now) {
-    guard call.row.state.isOpen else { return }
-    // This caller has got `forbidden`, and nobody else can fetch the result.
-    if !call.row.keyed, call.row.caller != 0, !scheduler.admits(call.row.tenant) {
-      forbid(call, at: now)
-    } else {
-      reschedule(call, at: now)
-    }
+    guard scheduler.rights.configure(table.config) else { return }
+    reviewClients(at: now)
+    reviewResidentCalls(at: now)
   }
 
   /// Ends the jobs that wait in vain for their tenant to be admitted again, as it is suspended or being deleted.
   public mutating func dismissTenants(where isGone: (String) -> Bool, at now: Now) {
     // The host asks again at each tick.
     guard walks.isEmpty else { return }
-    let paged = lines.pagedWaiting.keys.filter { !scheduler.admits($0) }
-    let tenants = (scheduler.dormant.forbidden.keys + paged).filter(isGone)
+    let waiting: [String] = Array(scheduler.dormant.forbidden.keys) + lines.pagedWaiting.keys
+    let tenants = waiting.filter { isGone($0) && scheduler.rights.isClosed(to: $0) }
     if !tenants.isEmpty { addWalk(.dismiss(Set(tenants))) }
   }
 

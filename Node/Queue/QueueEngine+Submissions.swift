@@ -1,6 +1,7 @@
 import Base
 import CallRules
 import ChannelMessages
+import Rights
 
 // The admission and the storing of requests.
 extension QueueEngine {
@@ -19,6 +20,8 @@ extension QueueEngine {
     if let known, !caller.owns(known.row) {
       throw Fault(.conflict, "another caller has a call with this id")
     }
+    // An agent with a new credential must not join the call of its revoked one.
+    if let known { cancelIfWithdrawn(known, at: now) }
     if request.isStrict, piece.last, let row = known?.row, row.submission != request.tag,
       row.digest != 0, row.digest != request.digest, row.outcome != .refusal
     {
@@ -48,7 +51,13 @@ extension QueueEngine {
       }
     } else {
       guard piece.index == 0 else { throw Fault(.notFound, "the queue does not have the call") }
-      if isLane, diverts(piece, of: caller) {
+      if caller.party.hasExpired(atUnix: now.unixSeconds) {
+        throw Ruling.expired(atUnix: caller.party.expiresUnix).fault(
+          for: caller.party, skill: name.main.description)
+      }
+      // Only one queue can count a rate exactly.
+      let rule: PolicyTerms.Caller? = clients[id]?.ratedRule
+      if isLane, rule != nil || diverts(piece, of: caller) {
         let (code, reason) = Self.laneClosed
         return sendEnded(
           request.tag, code, reason, to: id,
@@ -60,7 +69,15 @@ extension QueueEngine {
         return sendOverloaded(
           request.tag, reason, retryAfter: .seconds(1), to: id, frees: piece.cost)
       }
-      if isBacklogFull { return refuseAsOverloaded(request, from: id, at: now) }
+      if isBacklogFull, caller.tenant != name.tenant || ownBacklog >= table.config.maxWaiting {
+        return refuseAsOverloaded(request, from: id, at: now)
+      }
+      if let rule, let delay = scheduler.limits.callerRates.delay(under: rule, at: now.monotonic) {
+        overloadedCalls += 1
+        let reason: String =
+          "\(rule.who) has reached the rate that the policy of \(name.tenant) allows"
+        return sendOverloaded(request.tag, reason, retryAfter: delay, to: id, frees: piece.cost)
+      }
       if let known, known.row.state == .uploading {
         fail(
           known, "conflict", "another call with the idempotency key has replaced this one", at: now)
@@ -68,6 +85,7 @@ extension QueueEngine {
       if let known { endReaders(of: known) }
       let row = makeRow(request, from: id, time: known?.time(now) ?? now.unixMilliseconds)
       call = try add(request, to: row, bytes: 0, at: now)
+      if let rule { scheduler.limits.callerRates.charge(rule, at: now.monotonic) }
       call.region = caller.region
       totals.submitted += 1
       history.noteSubmission(of: call, formerLane: request.formerLane, at: now)
@@ -86,6 +104,11 @@ extension QueueEngine {
       keyID: request.keyID, keyed: request.isKeyed, createdUnixMs: time,
       untilUnixMs: time + request.timeoutMilliseconds,
       affinity: request.affinity)
+    if !isSameText(client.identity.party.name, row.agent) {
+      row.provedName = client.identity.party.name
+    }
+    row.issuedUnix = client.identity.party.issuedUnix
+    row.policySerial = scheduler.rights.policy?.serial ?? 0
     // A key that is bound to an agent has one turn, whatever its streams claim.
     if row.agent.isEmpty { row.share = client.share }
     row.caller = client.lease?.id ?? 0
@@ -107,9 +130,22 @@ extension QueueEngine {
 
   private var backlog: Int {
     let pagedDormant = lines.pagedWaiting.reduce(0) {
-      $0 + (scheduler.admits($1.key) ? $1.value.delayed : $1.value.all)
+      $0 + (isHeld($1.key) ? $1.value.all : $1.value.delayed)
     }
     return table.count(.waiting) + table.count(.uploading) - scheduler.dormant.count - pagedDormant
+  }
+
+  /// A suspension shows in the tenant's calls in memory.
+  private func isHeld(_ tenant: String) -> Bool {
+    tenant != name.tenant
+      && (scheduler.dormant.forbidden[tenant] != nil || scheduler.rights.isClosed(to: tenant))
+  }
+
+  /// The skill's own tenant counts only its own calls against `max_waiting`, so that other tenants cannot lock it out.
+  private var ownBacklog: Int {
+    let running: Int = table.count(.leased) - table.guestLeases
+    let dormant: Int = scheduler.dormant.ownCount + (lines.pagedWaiting[name.tenant]?.delayed ?? 0)
+    return (table.sums.usage[name.tenant]?.openCalls ?? 0) - running - dormant
   }
 
   private func lacksMemory(for caller: QueueClient) -> Bool {
@@ -209,6 +245,7 @@ extension QueueEngine {
     }
     try requireFit(of: piece, after: bytes, at: now)
     try admit(piece, bytes: bytes, of: row.tenant)
+    try meter.admit(piece, of: row.tenant, table.sums)
     var row = row
     row.inputs += 1
     row.state = piece.last ? .waiting : .uploading

@@ -1,6 +1,7 @@
 import Base
 import CallRules
 import ChannelMessages
+import Rights
 
 // Leases. A worker counts its lease from a stamp of its own clock that the engine had seen before it granted or renewed the
 // lease, and the engine counts from then. So the worker's lease ends first, and no two workers hold one call.
@@ -19,6 +20,7 @@ extension QueueEngine {
     scheduler.workers.locate(worker, roundTrip: clients[id]!.identity.roundTrip)
     fences.leaseMilliseconds = max(fences.leaseMilliseconds, worker.leaseMilliseconds)
     clients[id]!.worker = worker
+    workerParties.attach(worker.id, as: clients[id]!.identity.party)
     for call in leases(of: open.id) {
       call.trace.worker = worker.profile
       call.holderVersion = worker.version
@@ -72,6 +74,7 @@ extension QueueEngine {
       follow(call, Call.Cursor(client: id, tag: tag, side: .input, next: next, credit: credit))
     case .read(let credit): addCredit(credit, to: call, tag: tag, of: id)
     case .begin:
+      if cancelIfWithdrawn(call, at: now) { return }
       var row = call.row
       row.unbegun = false
       write(row, holding: call.holdsUntil, at: now)
@@ -174,8 +177,13 @@ extension QueueEngine {
           unfollow(call) { $0.side == .input }
           totals.completed += 1
         }
+        let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call, adding: piece.data.count)
+        meter.noteResult(piece, for: row.tenant)
         write(row, output: piece, holding: piece.last ? nil : call.holdsUntil, at: now)
-        if piece.last { history.noteEnd(of: call, isHolderAlive: true, &totals, at: now) }
+        if piece.last {
+          history.noteEnd(of: call, isHolderAlive: true, &totals, at: now)
+          meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
+        }
       } catch {
         fail(call, error.code.rawValue, error.detail, keepsOutput: false, at: now)
       }
@@ -284,7 +292,8 @@ extension QueueEngine {
       stamp: worker.leaseStamp, attempt: row.starts, tenant: row.tenant, agent: row.agent,
       milliseconds: UInt64(max(row.untilUnixMs - call.time(now), 0)), uncounted: row.uncounted,
       group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
-      budget: budget.message, leaseMs: row.leaseMs == worker.leaseMilliseconds ? 0 : row.leaseMs)
+      budget: budget.message, leaseMs: row.leaseMs == worker.leaseMilliseconds ? 0 : row.leaseMs,
+      policySerial: scheduler.rights.policy?.serial ?? 0)
     emit(.send(lease, to: id))
     if piece.last { return }
     let credit = Limits.queueCallWindow - piece.cost

@@ -2,6 +2,7 @@ public import Base
 import CallRules
 public import ChannelMessages
 import Codec
+import Rights
 
 /// The work queue of one skill: decides which worker gets a call, for how long, and what its caller is told.
 ///
@@ -29,6 +30,8 @@ public struct QueueEngine {
     /// A caller's lease, and its turn among the callers of its tenant.
     var lease: CallerLeases.Lease?
     var share: UInt64 = 0
+    /// The rule that admits a caller, if it has a rate.
+    var ratedRule: PolicyTerms.Caller?
   }
 
   /// An output that waits until the entries before `sequence` are committed.
@@ -74,6 +77,9 @@ public struct QueueEngine {
   var walks = Fifo<CallWalk>()
   var searches = Fifo<PageSearch>()
   var scheduler: Scheduler
+  /// The revision of `KnownRights` that the clients and the calls have met.
+  var appliedRights: Int = 0
+  var workerParties: WorkerParties = WorkerParties()
   var election: TermsElection
   var termsBudget = TermsBudget()
   var reporter = SkillReporter()
@@ -81,7 +87,7 @@ public struct QueueEngine {
   var retriedJobs = RewrittenCalls()
   /// The lowest limit of attempts among the workers; nil: there is no worker.
   var strictestAttempts: UInt32?
-  /// The calls that `max_waiting` has refused.
+  /// The calls that `max_waiting` or a caller's rate has refused.
   var overloadedCalls: UInt64 = 0
   var deadlocks = SlotDeadlocks()
   /// Only a main queue uses this part, and only a lane the next three.
@@ -97,6 +103,7 @@ public struct QueueEngine {
   public internal(set) var totals = QueueFacts.Totals()
   /// The host may replace it before `load`, and shrinks it to its budget.
   public var history = QueueHistory()
+  public var meter: CallMeter
   /// The calls whose cursors may move.
   private var dirty = Fifo<Call>()
   private var held = Fifo<Held>()
@@ -108,17 +115,18 @@ public struct QueueEngine {
   /// `seed`: random, and unknown to clients.
   public init(
     _ name: QueueName, firstLease: UInt64, seed: UInt64 = 0, sizes: PagingSizes = PagingSizes(),
-    at now: Now, fault: QueueFault? = nil
+    rights: KnownRights = KnownRights(), at now: Now, fault: QueueFault? = nil
   ) {
     self.sizes = sizes
     table = CallTable(of: name.tenant, pages: PageTable(seed: seed, hashMask: sizes.hashMask))
     lines = Lines(sizes)
+    meter = CallMeter(host: name.tenant)
     self.name = name
     lastLease = firstLease >> 1
     self.fault = fault
     isLane = name.lane != nil
     fences = Fences(random: firstLease, fault: fault)
-    scheduler = Scheduler(name, fault: fault)
+    scheduler = Scheduler(name, rights, fault: fault)
     election = TermsElection(fault: fault)
     timers = TickTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
@@ -162,7 +170,7 @@ public struct QueueEngine {
   var isLogAtRest: Bool {
     compaction.restingEnd == table.log.next && reads.isEmpty && table.pieces.isEmpty
       && table.pages.cache.isEmpty && retriedJobs.isEmpty && heldRequests.isEmpty && !hasTasks
-      && !hasWork && effects.isEmpty
+      && !hasWork && effects.isEmpty && !compaction.scrub.isPending
   }
 
   /// Has the host discard the engine. Nothing that the engine does afterwards takes effect.
@@ -285,6 +293,7 @@ public struct QueueEngine {
 
   /// Called every `Limits.queueTickMilliseconds`, except during a `sleep`.
   public mutating func receiveTick(at now: Now) {
+    followRights(at: now)
     followHeartbeats(at: now)
     // Before the pool forgets a worker that has left.
     tickTerms(at: now)
@@ -303,6 +312,8 @@ public struct QueueEngine {
     guard now.monotonic >= compactAt else { return }
     compactAt = now.monotonic + .seconds(1)
     dropUnusedKeys(at: now)
+    forgetDepartedWorkers()
+    reviewScrub(at: now)
     beginCompaction()
     history.expire(at: now)
   }
@@ -329,6 +340,7 @@ public struct QueueEngine {
   /// Leases calls to workers, sends pieces to those who have credit, and pages calls out.
   public mutating func advance(at now: Now) {
     guard isLoaded, !hasFailed else { return }
+    followRights(at: now)
     resumeHeldRequests(at: now)
     dispatch(at: now)
     while let call = dirty.pop() {

@@ -75,7 +75,9 @@ final class HostedQueue: @unchecked Sendable {
     idleLife = IdleLife(unusedSince: record.unusedSince.take())
     let now: Now = record.stub?.timeOfLoad(at: shard.loop.now) ?? shard.loop.now
     boundEngine = LoopBound(
-      QueueEngine(record.name, firstLease: Random.uint64(), seed: Random.uint64(), at: now),
+      QueueEngine(
+        record.name, firstLease: Random.uint64(), seed: Random.uint64(), rights: host.rights.known,
+        at: now),
       on: shard.loop)
     if record.name.lane != nil { lane = HostedLane(self, on: shard) }
   }
@@ -85,6 +87,7 @@ final class HostedQueue: @unchecked Sendable {
   var isDropped: Bool { phase == .dropped }
   private var isLoading: Bool { if case .loading = phase { true } else { false } }
   var exists: Bool { inPlace(&engine) { $0.exists } }
+  var hasStoredRequests: Bool { inPlace(&engine) { $0.hasStoredRequests } }
   var memoryBytes: Int {
     Self.ownBytes
       + inPlace(&engine) { $0.memoryBytes + $0.history.usage.calls * QueueHistories.callBytes }
@@ -117,6 +120,7 @@ final class HostedQueue: @unchecked Sendable {
     let totals: QueueFacts.Totals = host.histories.totals(of: record.name)
     host.tally.resume(self, from: totals)
     engine.inherit(host.histories.take(record.name), totals: totals)
+    engine.meter.isEnabled = true
     engine.load(sequences, usesCheckpoint: record.usesCheckpoint, at: now)
     mark()
   }
@@ -222,6 +226,8 @@ final class HostedQueue: @unchecked Sendable {
 
   private func updateSurroundings() {
     engine.isFull = log.isTenantFull
+    engine.meter.guestStorage = log.guestStorage
+    engine.meter.exhaustedAccounts = shard.slowTenants
     engine.diskSpace = log.diskSpace
     engine.defaultLeaseMilliseconds = shard.far?.defaultLeaseMilliseconds ?? 0
     engine.memory = shard.memoryLevels[record.name.tenant]
@@ -232,6 +238,9 @@ final class HostedQueue: @unchecked Sendable {
     case .answer(_, _, _, .accepted(let sequence, _)):
       payloads.noteCommit()
       engine.receiveCommit(sequence: sequence)
+      while let call = engine.meter.nextFinished(through: sequence) {
+        shard.record(call, of: record.name, isConfirmed: true)
+      }
       mark()
     case .answer(_, _, _, .refused(let fault, _)), .subscribed(_, _, _, let fault?),
       .end(let fault):
@@ -409,7 +418,9 @@ final class HostedQueue: @unchecked Sendable {
       sleep?.end(by: min(end, timer))
     }
     sleep?.end(by: expiry)
-    if let sleep { host.loaded.put(self, to: sleep) }
+    guard let sleep else { return }
+    host.table.update(record)
+    host.loaded.put(self, to: sleep)
   }
 
   // MARK: effects
@@ -418,6 +429,7 @@ final class HostedQueue: @unchecked Sendable {
     guard isServing || isLoading else { return }
     guard shard.mayWrite(to: log.channel) else { return host.drop(self, .queueMoves) }
     engine.advance(at: now)
+    while let charge = engine.meter.nextCharge() { log.charge(charge) }
     for effect in exchange(&engine.effects, with: []) where !isDropped { run(effect) }
     if isLoading, inPlace(&engine, { $0.isLoaded }) { serve() }
     if isDropped { return }
@@ -449,6 +461,8 @@ final class HostedQueue: @unchecked Sendable {
     case .changed(let token, let count):
       commands.changes.removeValue(forKey: token)?(.success(count))
     case .found(let token, let rows): commands.searches.removeValue(forKey: token)?(.success(rows))
+    case .erased(let id, let caller):
+      shard.node.audit.record(AuditEntry(erasureOf: id, in: record.name, by: caller))
     case .report(let report): host.table.report(report, of: record)
     case .failed(let fault): fail(fault)
     }
@@ -457,6 +471,9 @@ final class HostedQueue: @unchecked Sendable {
   /// Called by `QueueHost`, which calls `dismiss` once its tables are in order.
   func close() {
     phase = .dropped
+    while let call = engine.meter.nextFinished(through: .max) {
+      shard.record(call, of: record.name, isConfirmed: false)
+    }
     inbox.removeAll()
     pieceGate.removeAll()
     runGate()

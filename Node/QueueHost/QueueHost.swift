@@ -28,6 +28,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   let tally = QueueTally()
   private(set) lazy var loader = QueueLoader(on: shard, of: self)
   private(set) lazy var desk = QueueDesk(on: shard, of: self)
+  private(set) lazy var rights: RightsWatch = RightsWatch(on: shard, of: self)
   private lazy var audit = QueueAudit(on: shard, of: self)
   var views: QueueViews { QueueViews(host: self, loop: shard.loop) }
   private var marked: [HostedQueue] = []
@@ -44,6 +45,8 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
     reads = ReadScheduler(of: shard.node, on: shard.loop, planner: planner)
     inboxes = InboxLedger(memoryOfLoop: shard.node.memory.limitBytes / shard.node.shardCount)
     histories = QueueHistories(on: shard)
+    // A shard without queues still pushes policies to its streams.
+    _ = rights
   }
 
   // MARK: into and out of memory

@@ -30,6 +30,8 @@ final class QueueRecord {
   var standing: Standing = .unknown
   /// The record is in the list that surveys visit.
   var isSurveyed: Bool = false
+  /// The record is in the list that changes of rights visit.
+  var hasRequests: Bool = false
   var isRemoved: Bool = false
   /// The catalogue's last news of this queue is `listed`.
   var isListed: Bool = false

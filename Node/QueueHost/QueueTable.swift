@@ -10,6 +10,8 @@ final class QueueTable {
     case all
     /// The loaded queues, and the unloaded ones with calls or a pause.
     case surveyed
+    /// The queues that had stored requests when they last fell asleep or were unloaded.
+    case withRequests
   }
 
   /// A guest can wait at a lane that does not exist, so lanes have a bound of their own.
@@ -33,6 +35,7 @@ final class QueueTable {
   private let planner: TurnPlanner
   @LoopBound private var all: SortedList<QueueRecord>
   private var surveyed = SortedList<QueueRecord>()
+  private var withRequests: SortedList<QueueRecord> = SortedList()
   /// The records that are `stored`.
   private(set) var skillCount: Int = 0
   private(set) var laneCount: Int = 0
@@ -67,16 +70,28 @@ final class QueueTable {
     update(record)
   }
 
-  /// Follows each change of the record's `queue` or `stub`.
+  /// Follows each change of the record's `queue` or `stub`, and precedes each sleep.
   func update(_ record: QueueRecord) {
     countMemory(of: record)
     let isSurveyed: Bool =
       record.queue != nil || record.stub.map { $0.storedCalls > 0 || $0.isPaused } == true
-    guard exchange(&record.isSurveyed, with: isSurveyed) != isSurveyed else { return }
-    if isSurveyed {
-      surveyed.insert(record) { $0.name.isListed(before: record.name) }
+    if exchange(&record.isSurveyed, with: isSurveyed) != isSurveyed {
+      Self.place(record, in: &surveyed, isMember: isSurveyed)
+    }
+    let hasRequests: Bool =
+      record.queue?.hasStoredRequests ?? record.stub?.hasStoredRequests ?? false
+    if exchange(&record.hasRequests, with: hasRequests) != hasRequests {
+      Self.place(record, in: &withRequests, isMember: hasRequests)
+    }
+  }
+
+  private static func place(
+    _ record: QueueRecord, in list: inout SortedList<QueueRecord>, isMember: Bool
+  ) {
+    if isMember {
+      list.insert(record) { $0.name.isListed(before: record.name) }
     } else {
-      surveyed.removeFirst { $0.name.isListed(before: record.name) }
+      list.removeFirst { $0.name.isListed(before: record.name) }
     }
   }
 
@@ -86,7 +101,9 @@ final class QueueTable {
     visit: @escaping (QueueRecord) -> Bool, done: @escaping () -> Void
   ) {
     planner.add(.routine) { [unowned self] in
-      let slice: [QueueRecord] = (scope == .all ? all : surveyed).next(Self.sliceLength) {
+      let slice: [QueueRecord] =
+        (scope == .all ? all : scope == .surveyed ? surveyed : withRequests).next(Self.sliceLength)
+      {
         isBefore($0.name)
       }
       guard let last = slice.last?.name, slice.allSatisfy({ $0.isRemoved || visit($0) }) else {

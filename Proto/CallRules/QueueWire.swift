@@ -21,6 +21,9 @@ package struct QueueFeatures: Equatable, Sendable {
   package var renewsUnnamedLeases: Bool { revision >= 2 }
   /// From version 0.4.0: budgets, a skill's limits, and pauses.
   package var hasLimits: Bool { revision >= 3 }
+  package var erasesCalls: Bool { revision >= 4 }
+  /// Policies, and new endorsements of a queue's newest key.
+  package var hasPolicies: Bool { revision >= 4 }
 }
 
 // MARK: requests
@@ -59,6 +62,7 @@ extension CallerMessage {
         fence: request.fence, recalls: request.recalls)
     case .credit: self = .credit(bytes: request.credit)
     case .submit: self = .submit(try Submission(request), fence: request.fence)
+    case .erase: self = .erase(id: request.id, tag: request.tag)
     default: self = .call(id: request.id, tag: request.tag, try CallAction(request))
     }
   }

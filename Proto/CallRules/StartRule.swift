@@ -8,10 +8,10 @@ package struct TenantSet: Hashable, Sendable {
   /// `"*"` stands for all tenants.
   package init(_ callers: [String]) { names = callers.contains("*") ? ["*"] : Set(callers) }
 
-  /// `guest`: the answer of `QueueName.guest`.
-  package func admits(_ guest: String?) -> Bool {
+  /// `guest`: the answer of `QueueName.guest`. `isListed`: a policy admits the caller, and an empty set follows the policy.
+  package func admits(_ guest: String?, isListed: Bool) -> Bool {
     guard let guest else { return true }
-    return names.contains(guest) || names.contains("*")
+    return names.contains(guest) || names.contains("*") || isListed && names.isEmpty
   }
 }
 
@@ -29,8 +29,15 @@ package struct CallSummary: Sendable {
   package var budget: AttemptBudget
   /// The releases that have refused the call, as long as another release may still accept it.
   package var refusedBy: [UInt64]
+  /// The policy of the skill's tenant lists the caller.
+  package var isListed: Bool
+  /// The reason for which the caller's rights let no worker start the call; nil: there is none.
+  package var hold: Obstacle?
 
-  package init(guest: String?, budget: AttemptBudget, refusedBy: [UInt64] = []) {
+  package init(
+    guest: String?, budget: AttemptBudget, refusedBy: [UInt64] = [], isListed: Bool = false
+  ) {
+    self.isListed = isListed
     self.guest = guest
     self.budget = budget
     self.refusedBy = refusedBy
@@ -45,6 +52,8 @@ package struct WorkerTerms: Hashable, Sendable {
   package var release: UInt64
   /// As in `QueueConfig`.
   package var maxInput: UInt32
+  /// False: the worker knows no policies, and returns the calls of any tenant that its `callers` omit.
+  package var followsPolicy: Bool = true
 
   package init(_ config: QueueConfig, release: UInt64 = 0) {
     callers = TenantSet(config.callers)
@@ -64,21 +73,22 @@ package struct WorkerCondition: Sendable {
   package init() {}
 }
 
-/// A queue's rights and limits, and how far the limits are used up.
+/// A queue's limits, and how far they are used up.
 package struct QueueCondition: Sendable {
-  package var callers: TenantSet
   package var isPaused = false
   /// A handler has paused the skill, or the skill is still speeding up after such a pause.
   package var isThrottled = false
   package var isAtRate = false
   package var isAtMaxRunning = false
 
-  package init(callers: TenantSet) { self.callers = callers }
+  package init() {}
 }
 
 /// Why a call does not start. The cases are in the order of their checks, so a later one is nearer to a start.
 package enum Obstacle: String, CaseIterable, Comparable, Sendable {
-  case forbidden, paused
+  case forbidden, suspended
+  case stalePolicy = "stale_policy"
+  case paused
   case noWorker = "no_worker"
   case tenant, attempts, refused, throttled, rate
   case maxRunning = "max_running"
@@ -95,6 +105,8 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
   package func reason(tenant: String) -> String {
     switch self {
     case .forbidden: "the tenant \(tenant) is no longer among the skill's callers"
+    case .suspended: "the tenant \(tenant) is suspended"
+    case .stalePolicy: "the queue's node has yet to get the newest policies"
     case .paused: "the queue is paused"
     case .noWorker: "the skill has no healthy worker"
     case .tenant: "no healthy worker has the tenant \(tenant) among its callers"
@@ -118,7 +130,7 @@ package enum StartRule {
     to call: CallSummary, on terms: WorkerTerms?, _ worker: WorkerCondition,
     under queue: QueueCondition
   ) -> Obstacle? {
-    if !queue.callers.admits(call.guest) { return .forbidden }
+    if let hold = call.hold { return hold }
     if queue.isPaused { return .paused }
     guard let terms else { return .noWorker }
     if let obstacle = obstacle(to: call, in: terms) { return obstacle }
@@ -132,7 +144,8 @@ package enum StartRule {
 
   /// The part of the rule that time does not change. A worker checks it again, against a dishonest or an older relay.
   package static func obstacle(to call: CallSummary, in terms: WorkerTerms) -> Obstacle? {
-    if !terms.callers.admits(call.guest) { return .tenant }
+    let isListed: Bool = call.isListed && terms.followsPolicy
+    if !terms.callers.admits(call.guest, isListed: isListed) { return .tenant }
     if !call.budget.allowsStart(within: terms.attempts) { return .attempts }
     return call.refusedBy.contains(terms.release) ? .refused : nil
   }

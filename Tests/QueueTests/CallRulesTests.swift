@@ -53,19 +53,22 @@ import Testing
   @Test("The rule names each obstacle until that obstacle is removed")
   func obstacles() {
     let budget = AttemptBudget(limit: 3, starts: 1, wasInterrupted: true)
-    let call = CallSummary(guest: "globex", budget: budget, refusedBy: [7])
+    var call = CallSummary(guest: "globex", budget: budget, refusedBy: [7])
+    call.hold = .forbidden
     var terms: WorkerTerms?
     var worker = WorkerCondition()
     worker.hasFreeSlot = false
     worker.isHeldBack = true
     worker.isWarmingUp = true
-    var queue = QueueCondition(callers: TenantSet(["initech"]))
+    var queue = QueueCondition()
     queue.isPaused = true
     queue.isThrottled = true
     queue.isAtRate = true
     queue.isAtMaxRunning = true
     let remedies: [(Obstacle, () -> Void)] = [
-      (.forbidden, { queue.callers = TenantSet(["*"]) }),
+      (.forbidden, { call.hold = .suspended }),
+      (.suspended, { call.hold = .stalePolicy }),
+      (.stalePolicy, { call.hold = nil }),
       (.paused, { queue.isPaused = false }),
       (.noWorker, { terms = WorkerTerms(QueueConfig(maxAttempts: 1), release: 7) }),
       (.tenant, { terms?.callers = TenantSet(["globex"]) }),

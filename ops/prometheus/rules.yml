@@ -196,7 +196,7 @@ groups:
         annotations:
           summary: "queues at {{ $labels.instance }} keep calls that no attempt has answered; run posthouse queue ls"
       - alert: PosthouseCallsWithoutWorker
-        expr: posthouse_skills_with_problem{cause=~"no_worker|frozen_worker|blocked_calls"} > 0
+        expr: posthouse_skills_with_problem{cause=~"credential|no_worker|frozen_worker|blocked_calls"} > 0
         for: 5m
         annotations:
           summary: "calls at {{ $labels.instance }} have no worker that takes them; posthouse check names the skills"

@@ -80,7 +80,8 @@ struct FiguresView {
       switch cause {
       case _ where queue.figures?.unserved == true: "calls \(queue.name) -o wide"
       case .noWorker, .frozenWorker, .failingWorker, .backlog: "workers \(queue.name)"
-      case .paused, .blockedCalls, .atLimit: "calls \(queue.name) --outcome waiting -o wide"
+      case .credential, .paused, .blockedCalls, .atLimit:
+        "calls \(queue.name) --outcome waiting -o wide"
       case .failingHandler: "calls \(queue.name) --outcome failed"
       case .slowHandler: "calls \(queue.name) --outcome slow"
       }

@@ -44,6 +44,8 @@ final class QueueAttachment: TrunkUser {
   /// This attachment's part of the session's `heldBytes`.
   private var waitingBytes: Int = 0
   private var isAnswered: Bool = false
+  /// nil: the client knows no policies.
+  private var interest: PolicyPush.Interest?
   /// The time of the first forwarded or held request since the last response or heartbeat.
   private var askedAt: Instant?
 
@@ -87,9 +89,6 @@ final class QueueAttachment: TrunkUser {
     do throws(Fault) {
       if case .unopened = way { return try unsafe open(request) }
       guard passesThrottle(request.count) else { return false }
-      if exporter != nil, let piece = (try? unsafe QueueStreams.request(request))?.piece {
-        session.meterPeer(piece.data.count)
-      }
       if case .here(let client) = way {
         try unsafe shard.queueStreams.pass(request, from: client)
       } else {
@@ -103,10 +102,9 @@ final class QueueAttachment: TrunkUser {
 
   private func passesThrottle(_ bytes: Int) -> Bool {
     // A worker that is slowed would lose its leases.
-    if isWorker || shard.slowTenants.isEmpty { return true }
-    let accounts: [TenantID] = [session.principal.account, exporter].compactMap { $0 }
-    guard let slow = accounts.first(where: shard.slowTenants.contains) else { return true }
-    if session.chargeThrottle(of: slow, bytes: bytes) { return true }
+    if isWorker || !session.isOverQuota { return true }
+    // Another tenant's queue refuses new calls instead, and lets those under way finish.
+    if tenant != session.principal.org || session.chargeThrottle(bytes: bytes) { return true }
     session.awaitThrottle(self)
     return false
   }
@@ -174,7 +172,10 @@ final class QueueAttachment: TrunkUser {
     let client = QueueClient(
       tenant: principal.anonymous ? name.tenant : principal.org,
       agent: session.bound?.binding.agent ?? "", region: shard.ownRegion,
-      session: session.heartbeatNumber)
+      session: session.heartbeatNumber, party: principal.anonymous ? nil : session.party)
+    if QueueFeatures(of: open).hasPolicies {
+      interest = PolicyPush.Interest(tenant: client.tenant, host: name.tenant, isWorker: isWorker)
+    }
     if QueueFeatures(of: open).hasLanes, !principal.isOfPeer {
       nearest = (name.main, "")
       sendNearest(evenIfUnchanged: name.lane != nil)
@@ -231,10 +232,20 @@ final class QueueAttachment: TrunkUser {
     if !session.send(frame, on: self) { end(Fault(.stalled), discarding: true) }
   }
 
-  func receiveResponse(_ frame: Bytes) { noteResponse(isSent: session.send(frame, on: self)) }
+  func receiveResponse(_ frame: Bytes) {
+    if isAnswered || sendPolicies() { noteResponse(isSent: session.send(frame, on: self)) }
+  }
 
   func receiveResponse(unframed response: UnsafeRawBufferPointer) {
-    noteResponse(isSent: unsafe session.send(response, on: self))
+    if isAnswered || sendPolicies() {
+      noteResponse(isSent: unsafe session.send(response, on: self))
+    }
+  }
+
+  /// A queue answers only the clients that it admits. Returns false if the attachment has ended.
+  private func sendPolicies() -> Bool {
+    if let interest, !isClosed { session.policies.add(number, with: interest) }
+    return !isClosed
   }
 
   private func noteResponse(isSent: Bool) {
@@ -311,6 +322,7 @@ final class QueueAttachment: TrunkUser {
     leave(for: .closed)
     shard.queueForwarder.forget(self)
     if exporter != nil { session.exports.forget(number) }
+    if let interest { session.policies.remove(number, with: interest) }
     session.attachments[number] = nil
   }
 

@@ -72,11 +72,12 @@ extension QueueClient {
   private static let tenantField: String = "posthouse-tenant"
   private static let agentField: String = "posthouse-agent"
   private static let regionField: String = "posthouse-region"
+  private static let partyField: String = "posthouse-party"
 
   var metadata: [(String, String)] {
     [
       (Self.tenantField, tenant), (Self.agentField, Text.hex(Array(agent.utf8))),
-      (Self.regionField, Text.hex(Array(region.utf8))),
+      (Self.regionField, Text.hex(Array(region.utf8))), (Self.partyField, party.field),
     ]
   }
 
@@ -95,6 +96,34 @@ extension QueueClient {
       tenant: tenant, agent: String(decoding: agent, as: UTF8.self),
       region: stated.map { String(decoding: $0, as: UTF8.self) } ?? shard.region(of: peer) ?? "",
       roundTrip: shard.roundTrip(to: peer))
+    guard let field = call.metadata(Self.partyField) else {
+      // A node of version 0.3.0 refuses the keys that policies have revoked so far, so only later revocations apply.
+      party.issuedUnix = shard.loop.now.wall.nanoseconds / 1_000_000_000
+      return
+    }
+    guard let proved = Party(field: field, of: tenant) else {
+      call.refuse(.unavailable, "the field \(Self.partyField) is malformed")
+      return nil
+    }
+    party = proved
+  }
+}
+
+extension Party {
+  fileprivate var field: String {
+    "\(issuedUnix).\(expiresUnix).\(Text.hex(Array(name.utf8))).\(Text.hex(Array(root.utf8)))"
+  }
+
+  fileprivate init?(field: String, of tenant: String) {
+    let parts: [String] = field.split(separator: ".", omittingEmptySubsequences: false).map(
+      String.init)
+    guard parts.count >= 4, let issued = Int64(parts[0]), let expires = Int64(parts[1]),
+      (0..<1 << 33).contains(expires),
+      let name = Text.hexDecode(parts[2]), let root = Text.hexDecode(parts[3])
+    else { return nil }
+    self.init(
+      tenant: tenant, name: String(decoding: name, as: UTF8.self), issuedUnix: issued,
+      root: String(decoding: root, as: UTF8.self), expiresUnix: expires)
   }
 }
 

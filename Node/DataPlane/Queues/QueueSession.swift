@@ -16,6 +16,7 @@ package class QueueSession: Session {
   package final var servedSkills: ServedSkills?
   /// The open attachments, by number.
   final var attachments: [UInt64: QueueAttachment] = [:]
+  private(set) final lazy var policies: PolicyPush = PolicyPush(for: self)
   /// The callers that wait for the tenant's throttle, in the order of their turns.
   private var throttled: [QueueAttachment] = []
   private var exportWatch: ExportWatch?

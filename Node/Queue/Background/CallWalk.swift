@@ -15,6 +15,8 @@ final class CallWalk {
     case restamp
     /// These tenants are suspended or being deleted.
     case dismiss(Set<String>)
+    /// Callers may have lost their rights.
+    case withdraw(Withdrawal)
     /// No worker can open the requests for these keys any more.
     case discard(keys: Set<UInt64>, reason: String)
   }
@@ -73,6 +75,7 @@ final class CallWalk {
       selection.includes(row)
     case .restamp: time < now.unixMilliseconds
     case .dismiss(let tenants): row.state == .waiting && tenants.contains(row.tenant)
+    case .withdraw(let withdrawal): withdrawal.concerns(row)
     case .discard(let keys, _): row.keepsInput && keys.contains(row.keyID)
     }
   }
@@ -83,6 +86,7 @@ final class CallWalk {
       selection.mayInclude(line)
     case .restamp: true
     case .dismiss(let tenants): tenants.contains(line.tenant)
+    case .withdraw(let withdrawal): withdrawal.concerns(line)
     case .discard: line.kind != .finished
     }
   }

@@ -20,11 +20,13 @@ extension QueueEngine {
   private mutating func beginWalk() {
     guard let walk = walks.first else { return }
     table.lastWalk += 1
+    if case .withdraw(let withdrawal) = walk.purpose { prepare(withdrawal) }
     walk.begin(number: table.lastWalk, in: table)
   }
 
   private mutating func endWalk(_ walk: CallWalk) -> Bool {
     walks.pop()
+    if case .withdraw = walk.purpose { endWithdrawal() }
     if let token = walk.token { emit(.changed(token: token, count: walk.matched)) }
     lines.reviewAll()
     beginWalk()
@@ -76,7 +78,11 @@ extension QueueEngine {
     table.steps += page.liveCount
     // Paging in reports a slot that cannot be decoded.
     let slots = page.liveSlots.filter { slot in
-      contents[slot]?.row.map { walk.concerns($0, time: time, at: now) } ?? true
+      guard let row = contents[slot]?.row, !walk.concerns(row, time: time, at: now) else {
+        return true
+      }
+      table.pages.nextRoster?.add(row)
+      return false
     }
     if walk.changesCalls {
       pageIn(slots, of: page, contents, at: now)
@@ -89,6 +95,7 @@ extension QueueEngine {
   mutating func visit(_ call: Call, in walk: CallWalk, at now: Now) {
     walk.finish(call)
     guard walk.concerns(call.row, time: call.time(now), at: now) else { return }
+    if case .retry = walk.purpose, cancelIfWithdrawn(call, at: now) { return }
     walk.matched += 1
     switch walk.purpose {
     case .count: break
@@ -97,7 +104,8 @@ extension QueueEngine {
     case .restamp:
       write(QueueEntry(call: call.restamp(at: now)), at: now)
       lines.update(call)
-    case .dismiss: if !scheduler.admits(call.row.tenant) { forbid(call, at: now) }
+    case .dismiss: if scheduler.rights.isClosed(to: call.row.tenant) { forbid(call, at: now) }
+    case .withdraw: cancelIfWithdrawn(call, at: now)
     case .discard(_, let reason): discardRequest(of: call, reason, at: now)
     }
   }

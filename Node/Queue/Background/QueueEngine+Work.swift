@@ -5,7 +5,7 @@ import ChannelMessages
 struct BackgroundWork {
   enum Task: CaseIterable {
     case chores, duePages, leaderSearch, walk, pageSearch, retriedJobs, compaction, checkpoint
-    case singleChange, routes
+    case singleChange, erasure, routes
   }
 
   /// A check of one call in memory. Very many of them can fall due at once.
@@ -19,6 +19,7 @@ struct BackgroundWork {
   var chores = Fifo<(call: Call, chore: Chore)>()
   /// Operators' changes that name a call. They do not wait for the walk that is under way.
   var singleChanges = Fifo<CallWalk>()
+  var erasures: Fifo<(id: [UInt8], token: UInt64)> = Fifo()
   var hasDuePages = false
   /// Every task waits for a read or a commit.
   var isStalled = false
@@ -57,6 +58,7 @@ extension QueueEngine {
       if !isLane { pageOutSlice(at: now) }
       return
     }
+    followRights(at: now)
     // Uploads can keep the log congested for ever, so one slice at a time goes on regardless.
     let mayWrite = !table.log.isCongested || table.log.committed >= background.writtenEnd
     for _ in Self.tasks {
@@ -78,6 +80,7 @@ extension QueueEngine {
     case .leaderSearch: lines.isSearching
     case .walk: !walks.isEmpty
     case .singleChange: !background.singleChanges.isEmpty
+    case .erasure: !background.erasures.isEmpty
     case .pageSearch: !searches.isEmpty
     case .retriedJobs: !retriedJobs.isEmpty && diskSpace == .enough
     case .compaction: compaction.horizon != nil
@@ -94,6 +97,7 @@ extension QueueEngine {
     case .leaderSearch: pageInLeader(for: .search, at: now) != .awaitsRead
     case .walk: walkSlice(at: now)
     case .singleChange: changeSingleCall(at: now)
+    case .erasure: eraseNextCall(at: now)
     case .pageSearch: searchSlice(at: now)
     case .retriedJobs: rewriteRetriedJobs(at: now)
     case .compaction: compactSlice(at: now)

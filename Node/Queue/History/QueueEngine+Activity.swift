@@ -38,6 +38,10 @@ extension QueueEngine {
   private mutating func obstacles(at now: Now) -> [AdminQueueObstacle] {
     let forbidden = scheduler.dormant.forbidden.sorted { $0.key < $1.key }.compactMap(\.value.first)
     var found: [AdminQueueObstacle] = []
+    if let reason = credentialProblem(at: now) {
+      found.append(
+        AdminQueueObstacle(kind: SkillDiagnosis.Cause.credential.rawValue, reason: reason))
+    }
     for call in scheduler.firstCalls(in: table, at: now) + forbidden {
       guard found.count < HistoryLimits.findings,
         let obstacle = scheduler.obstacle(to: call, in: table, at: now.monotonic)
@@ -90,7 +94,7 @@ extension QueueEngine {
     let recorded = Dictionary(records.map { ($0.id, $0.trace.startedAt) }, uniquingKeysWith: max)
     let stored = candidates.filter { call in
       let isRecorded = recorded[call.row.id].map { call.trace.startedAt - $0 < .milliseconds(5) }
-      return selection.includes(record(of: call, at: now), at: now.monotonic)
+      return !call.row.erased && selection.includes(record(of: call, at: now), at: now.monotonic)
         && (call.row.state.isOpen || isRecorded != true)
     }
     let newest = stored.sorted {

@@ -1,6 +1,7 @@
 public import Base
 import CallRules
 public import ChannelMessages
+import Rights
 
 // A lane copies its main queue's configuration, and leases calls only under their callers' fences.
 extension QueueEngine {
@@ -134,7 +135,8 @@ extension QueueEngine {
       return false
     }
     following.noteArrival(
-      isCaller: isCaller && scheduler.admits(identity.tenant), at: now.monotonic)
+      isCaller: isCaller && scheduler.rights.ruling(on: identity.party, isWorker: false).isAllowed,
+      at: now.monotonic)
     // The leases on a returning caller's calls need its fence, and the lane has followed the main queue while it had them.
     if let caller, exists, callerLeases[caller.id]?.hasCalls == true,
       following.giveUpWaiting(at: .distantFuture)

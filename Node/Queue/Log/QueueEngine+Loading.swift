@@ -120,7 +120,9 @@ extension QueueEngine {
   private mutating func replayTerms(of entry: QueueEntry, at sequence: UInt64) throws(Fault) {
     guard let terms = try? QueueTerms(decoding: entry.terms) else { throw unreadable(sequence) }
     if isLane { fences.replay(terms) } else { election.replay(terms) }
+    compaction.scrub.replay(isPending: terms.needsScrub)
     scheduler.limits.configure(entry.config ?? QueueConfig())
+    scheduler.rights.configure(entry.config ?? QueueConfig())
   }
 
   // MARK: the end of the load

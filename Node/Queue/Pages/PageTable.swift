@@ -18,6 +18,9 @@ struct PageTable {
   private(set) var seed: UInt64
   private let hashMask: UInt32
   var cache = EntryCache<QueuePage>()
+  var roster: Roster = Roster()
+  /// The roster that a withdrawal is making.
+  var nextRoster: Roster?
   /// By number. The next two arrays repeat the fields that are searched, and have `max` for a free number.
   private(set) var all: [Page?] = []
   private var floors: [UInt64] = []
@@ -44,7 +47,9 @@ struct PageTable {
   var count: Int { all.count - freeNumbers.count }
   var isEmpty: Bool { all.isEmpty }
   var callCount: Int { byID.count }
-  var memoryBytes: Int { count * Self.pageMemoryBytes + byID.bytes + byGroup.bytes + cache.bytes }
+  var memoryBytes: Int {
+    count * Self.pageMemoryBytes + byID.bytes + byGroup.bytes + cache.bytes + roster.memoryBytes
+  }
   /// An estimate of the bytes that the pages add to a checkpoint.
   var checkpointBytes: Int { count * 96 + newPages.reduce(0) { $0 + 8 * $1.count } }
 

@@ -98,6 +98,8 @@ extension QueueEngine {
       call.staysWithGroup = page.line.kind == .group
       walks.first?.noteReturn(of: call)
       schedule(call, at: now)
+      // A cancelled call must not hold up its line until a walk gets there.
+      if call.admission?.1 == .cancelled { background.chores.append((call, .changedRights)) }
     }
     return calls
   }

@@ -5,21 +5,27 @@ struct DormantCalls {
   enum Cause {
     /// The caller has asked for a later start.
     case delayed
-    /// The queue's terms do not admit the caller's tenant.
+    /// The caller's rights do not let the call start.
     case forbidden
   }
 
+  private let host: String
   private(set) var count = 0
+  /// The calls of the skill's own tenant among them.
+  private(set) var ownCount: Int = 0
   /// By tenant. No set is empty.
   private(set) var forbidden: [String: Set<Call>] = [:]
+
+  init(of tenant: String) { host = tenant }
 
   /// `cause` nil: the call is not dormant. A call ends before it is deleted, so its row still names its tenant.
   mutating func update(_ call: Call, _ cause: Cause?) {
     let before = exchange(&call.dormancy, with: cause)
     if before == cause { return }
-    if before == nil { count += 1 }
-    if cause == nil { count -= 1 }
     let tenant = call.row.tenant
+    let change: Int = before == nil ? 1 : cause == nil ? -1 : 0
+    count += change
+    if tenant == host { ownCount += change }
     if cause == .forbidden { forbidden[tenant, default: []].insert(call) }
     if before == .forbidden { forbidden[tenant]?.remove(call) }
     if forbidden[tenant]?.isEmpty == true { forbidden[tenant] = nil }

@@ -15,7 +15,8 @@ struct Scheduler {
   var groups = CallGroups()
   var routes = AffinityRoutes()
   var limits = SkillLimits()
-  private(set) var dormant = DormantCalls()
+  var rights: CallRights
+  private(set) var dormant: DormantCalls
   private(set) var runTimes = RunTimes()
   private var outliers = Outliers()
   /// The calls with a line that `firstCalls` has put into another track. The engine takes them.
@@ -23,7 +24,9 @@ struct Scheduler {
   private var leaseCount = 0
   private let fault: QueueFault?
 
-  init(_ name: QueueName, fault: QueueFault?) {
+  init(_ name: QueueName, _ known: KnownRights, fault: QueueFault?) {
+    rights = CallRights(of: name, known, fault: fault)
+    dormant = DormantCalls(of: name.tenant)
     self.name = name
     self.fault = fault
     workers = WorkerPool(home: name.region)
@@ -55,7 +58,7 @@ struct Scheduler {
   mutating func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
     let isWaiting = call.row.state == .waiting
     call.isEarly = false
-    guard isWaiting, admits(call.row.tenant) else {
+    guard isWaiting, rights.admission(of: call).hold == nil else {
       dormant.update(call, isWaiting ? .forbidden : nil)
       ready.remove(call)
       return nil
@@ -149,8 +152,6 @@ struct Scheduler {
 
   // MARK: the rule
 
-  func admits(_ tenant: String) -> Bool { limits.callers.admits(name.guest(tenant)) }
-
   /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: its affinity's worker is offline.
   func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
     let summary = summary(of: call, in: table)
@@ -187,15 +188,17 @@ struct Scheduler {
   }
 
   private func condition(in table: CallTable, at now: Instant) -> QueueCondition {
-    if fault == .limitsIgnored { return QueueCondition(callers: limits.callers) }
+    if fault == .limitsIgnored { return QueueCondition() }
     return limits.condition(running: table.count(.leased) + workers.lingering, at: now)
   }
 
   /// Refusals count only while another release is present. Otherwise the caller should get a worker's sealed refusal.
   func summary(of call: Call, in table: CallTable) -> CallSummary {
+    let admission: Admission = rights.admission(of: call)
     var summary = CallSummary(
       guest: name.guest(call.row.tenant), budget: call.row.budget(under: table.config),
-      refusedBy: call.refusedBy)
+      refusedBy: call.refusedBy, isListed: admission == .admitted(isListed: true))
+    summary.hold = rights.known.isCurrent ? admission.hold : .stalePolicy
     if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary, of: caller(of: call)) {
       summary.refusedBy = []
     }
@@ -307,7 +310,8 @@ struct Scheduler {
       worker: 0, kind: call.row.parent == 0 ? .plain : .nested, refusedBy: call.refusedBy,
       isLate: call.lateSince != nil)
     let summary = summary(of: call, in: table)
-    let unrefused = CallSummary(guest: summary.guest, budget: summary.budget)
+    let unrefused = CallSummary(
+      guest: summary.guest, budget: summary.budget, isListed: summary.isListed)
     for cohort in workers.cohorts where StartRule.obstacle(to: unrefused, in: cohort.terms) != nil {
       track.barred.append(cohort.id)
     }

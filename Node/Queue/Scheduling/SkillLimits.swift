@@ -9,7 +9,7 @@ struct SkillLimits {
   private static let rampStep = Interval.milliseconds(500)
   private static let rampSteps: Int64 = 8
 
-  private(set) var callers = TenantSet([])
+  var callerRates: CallerRates = CallerRates()
   private var isPaused = false
   /// nil: there is no such limit.
   private(set) var maxRunning: Int?
@@ -18,7 +18,6 @@ struct SkillLimits {
   private var throttledUntil: Instant?
 
   mutating func configure(_ config: QueueConfig) {
-    callers = TenantSet(config.callers)
     isPaused = config.paused
     maxRunning = config.maxRunning == 0 ? nil : Int(config.maxRunning)
     if pacer?.rate != config.rate { pacer = Pacer(rate: config.rate) }
@@ -30,7 +29,7 @@ struct SkillLimits {
 
   /// `running` is asked for only if a limit needs it.
   func condition(running: @autoclosure () -> Int, at now: Instant) -> QueueCondition {
-    var condition = QueueCondition(callers: callers)
+    var condition = QueueCondition()
     condition.isPaused = isPaused
     condition.isAtRate = now < pacer?.opensAt ?? now
     if let maxRunning { condition.isAtMaxRunning = running() >= maxRunning }

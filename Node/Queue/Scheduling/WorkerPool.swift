@@ -40,6 +40,8 @@ final class Worker {
   /// It is neither draining nor stalled.
   private(set) var acceptsCalls = true
   private(set) var isDraining = false
+  /// The certificate of its latest stream is no longer valid.
+  private var hasExpired: Bool = false
   /// The worker was healthy when the pool last counted.
   fileprivate var wasHealthy = false
   /// The time by which its next renewal is overdue, unless it is idle.
@@ -88,6 +90,7 @@ final class Worker {
   {
     invariant(self.client == nil, "worker \(id) has two streams")
     self.client = client
+    hasExpired = false
     self.region = region
     self.features = features
     version = open.version.displayable(bytes: HistoryLimits.versionBytes)
@@ -113,8 +116,16 @@ final class Worker {
     acceptsCalls = slots + lingering + busyElsewhere > 0
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
     isDraining = !acceptsCalls && !renewal.isPaused
+    if hasExpired { expire() }
     silentAt = now + .milliseconds(silenceMilliseconds)
     ticksLeft = silenceMilliseconds / Limits.queueTickMilliseconds + 1
+  }
+
+  /// Gives the worker no further lease until it attaches again.
+  func expire() {
+    hasExpired = true
+    acceptsCalls = false
+    isDraining = true
   }
 
   func followHeartbeat() {

@@ -33,6 +33,10 @@ extension QueueEngine {
     if fault != .sleepsThroughTimers { sleep.end(by: nextTimer) }
     sleep.end(by: history.expiry(at: now))
     sleep.end(by: following.nextChange(after: time))
+    if workerParties.nextExpiryUnix < 1 << 33 {
+      sleep.end(
+        by: time + .milliseconds((workerParties.nextExpiryUnix + 1) * 1_000 - now.unixMilliseconds))
+    }
     return sleep
   }
 

@@ -13,6 +13,10 @@ public struct QueueStub {
     var limits = SkillLimits()
     var clockOffset: Int64 = 0
     var hasGuests: Bool = false
+    var roster: Roster = Roster()
+    /// As in `QueueEngine`; empty: the queue stores no request.
+    var judgedAccounts: [String] = []
+    var appliedRights: Int = 0
   }
 
   private static let detailsBytes: Int = 768
@@ -32,7 +36,15 @@ public struct QueueStub {
   /// Whether another tenant has calls in the queue.
   public var hasGuests: Bool { details?.hasGuests == true }
   public var reservedBytes: Int {
-    details == nil ? 0 : Self.detailsBytes + storedCalls * Self.bytesOfCall
+    details.map { Self.detailsBytes + $0.roster.memoryBytes + storedCalls * Self.bytesOfCall } ?? 0
+  }
+  public var hasStoredRequests: Bool { details?.judgedAccounts.isEmpty == false }
+
+  /// Whether the queue has to be loaded, as a caller of its stored requests may have lost the right.
+  public func mayLoseCalls(in name: QueueName, under known: KnownRights) -> Bool {
+    guard let details, known.isStricter(for: details.judgedAccounts, since: details.appliedRights)
+    else { return false }
+    return details.roster.refusedTenants(in: name, under: known.table) != []
   }
 
   public func facts(totals: QueueFacts.Totals, at now: Instant) -> QueueFacts {
@@ -93,7 +105,9 @@ extension QueueEngine {
     var stub = QueueStub(
       unloadedAt: now.monotonic, logBytes: facts.bytes, expectedTicks: election.expectedTicks)
     let isThrottled: Bool = scheduler.limits.condition(running: .max, at: now.monotonic).isThrottled
-    guard facts.storedCalls > 0 || config.paused || config.rate > 0 || isThrottled else {
+    scheduler.limits.callerRates.dropFullBuckets(at: now.monotonic)
+    let hasRate: Bool = config.rate > 0 || !scheduler.limits.callerRates.isEmpty
+    guard facts.storedCalls > 0 || config.paused || hasRate || isThrottled else {
       return stub
     }
     let figures: AdminQueueFigures = figures(at: now)
@@ -104,6 +118,12 @@ extension QueueEngine {
     details.limits = scheduler.limits
     details.clockOffset = now.clockOffset
     details.hasGuests = table.sums.usage.keys.contains { $0 != name.tenant }
+    if hasStoredRequests {
+      details.roster = table.pages.roster
+      for call in table.calls.all { details.roster.add(call.row) }
+      details.judgedAccounts = judgedAccounts
+      details.appliedRights = appliedRights
+    }
     stub.details = details
     return stub
   }

@@ -139,6 +139,13 @@ struct TermsElection {
     isReviewDue = true
   }
 
+  /// Forgets a replica that has lost the right to serve, without the wait for its return.
+  mutating func expel(_ worker: UInt64) {
+    if let digest = replicas[worker]?.digest { candidates[digest]?.isExpected = false }
+    remove(worker)
+    isReviewDue = true
+  }
+
   mutating func tick() {
     for replica in replicas.values { update(replica) { $0.tick() } }
     expect(forTicks: expectedTicksLeft - 1)

@@ -156,8 +156,11 @@ public struct QueueTerms: ProtoMessage {
   public var rivals: [QueueRival] = []
   /// `former_rivals`, field 5. Only version 0.3.0 uses it.
   public var formerRivals: [[UInt8]] = []
-  /// `history`, field 6. The only field in a lane: the history of its fences.
+  /// `history`, field 6. Only in a lane, which has none of the fields above: the history of its
+  /// fences.
   public var history: UInt64 = 0
+  /// `needs_scrub`, field 15. The log may still have entries of an erased call.
+  public var needsScrub: Bool = false
 
   public static var fullName: String { "posthouse.queue.v1.Terms" }
 
@@ -168,7 +171,8 @@ public struct QueueTerms: ProtoMessage {
     lastRank: UInt64 = 0,
     rivals: [QueueRival] = [],
     formerRivals: [[UInt8]] = [],
-    history: UInt64 = 0
+    history: UInt64 = 0,
+    needsScrub: Bool = false
   ) {
     self.listing = listing
     self.rank = rank
@@ -176,6 +180,7 @@ public struct QueueTerms: ProtoMessage {
     self.rivals = rivals
     self.formerRivals = formerRivals
     self.history = history
+    self.needsScrub = needsScrub
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -193,6 +198,7 @@ public struct QueueTerms: ProtoMessage {
         rivals.append(value)
       case 42: formerRivals.append(try r.bytes())
       case 49: history = try r.fixed64()
+      case 120: needsScrub = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -206,6 +212,7 @@ public struct QueueTerms: ProtoMessage {
     for value in rivals { n &+= 1 &+ WireSize.message(value) }
     for value in formerRivals { n &+= 1 &+ WireSize.bytes(value) }
     if history != 0 { n &+= 1 &+ WireSize.fixed64(history) }
+    if needsScrub { n &+= 1 &+ WireSize.bool(needsScrub) }
     return n
   }
 
@@ -233,6 +240,10 @@ public struct QueueTerms: ProtoMessage {
     if history != 0 {
       w.tag(49)
       w.fixed64(history)
+    }
+    if needsScrub {
+      w.tag(120)
+      w.bool(needsScrub)
     }
   }
 }
@@ -487,6 +498,16 @@ public struct QueueCall: ProtoMessage {
   public var timeoutMs: Int64 = 0
   /// `worker_version`, field 40. Of the last worker at which an attempt has failed.
   public var workerVersion: String = ""
+  /// `erased`, field 60. The row is the tombstone of an erased call. Version 0.3.0 sees a cancelled
+  /// call.
+  public var erased: Bool = false
+  /// `proved_name`, field 44. The caller, as policies judge it. by its certificate; empty: the same
+  /// as `agent`.
+  public var provedName: String = ""
+  /// `issued_unix`, field 45. Of its certificate or key; 0: at some time before the call.
+  public var issuedUnix: Int64 = 0
+  /// `policy_serial`, field 46. Of the policy of the skill's tenant that has admitted the call.
+  public var policySerial: UInt64 = 0
 
   public static var fullName: String { "posthouse.queue.v1.Call" }
 
@@ -531,7 +552,11 @@ public struct QueueCall: ProtoMessage {
     retainsRequest: Bool = false,
     failedUnixMs: Int64 = 0,
     timeoutMs: Int64 = 0,
-    workerVersion: String = ""
+    workerVersion: String = "",
+    erased: Bool = false,
+    provedName: String = "",
+    issuedUnix: Int64 = 0,
+    policySerial: UInt64 = 0
   ) {
     self.id = id
     self.state = state
@@ -573,6 +598,10 @@ public struct QueueCall: ProtoMessage {
     self.failedUnixMs = failedUnixMs
     self.timeoutMs = timeoutMs
     self.workerVersion = workerVersion
+    self.erased = erased
+    self.provedName = provedName
+    self.issuedUnix = issuedUnix
+    self.policySerial = policySerial
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -618,6 +647,10 @@ public struct QueueCall: ProtoMessage {
       case 304: failedUnixMs = try r.int64()
       case 312: timeoutMs = try r.int64()
       case 322: workerVersion = try r.string()
+      case 480: erased = try r.bool()
+      case 354: provedName = try r.string()
+      case 360: issuedUnix = try r.int64()
+      case 368: policySerial = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -665,6 +698,10 @@ public struct QueueCall: ProtoMessage {
     if failedUnixMs != 0 { n &+= 2 &+ WireSize.int64(failedUnixMs) }
     if timeoutMs != 0 { n &+= 2 &+ WireSize.int64(timeoutMs) }
     if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
+    if erased { n &+= 2 &+ WireSize.bool(erased) }
+    if !provedName.isEmpty { n &+= 2 &+ WireSize.string(provedName) }
+    if issuedUnix != 0 { n &+= 2 &+ WireSize.int64(issuedUnix) }
+    if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
     return n
   }
 
@@ -828,6 +865,22 @@ public struct QueueCall: ProtoMessage {
     if !workerVersion.isEmpty {
       w.tag(322)
       w.string(workerVersion)
+    }
+    if erased {
+      w.tag(480)
+      w.bool(erased)
+    }
+    if !provedName.isEmpty {
+      w.tag(354)
+      w.string(provedName)
+    }
+    if issuedUnix != 0 {
+      w.tag(360)
+      w.int64(issuedUnix)
+    }
+    if policySerial != 0 {
+      w.tag(368)
+      w.uint64(policySerial)
     }
   }
 }

@@ -729,6 +729,8 @@ public struct QueueCheckpoint: ProtoMessage {
   public var keyUses: [UInt64] = []
   /// `accounts`, field 14.
   public var accounts: [QueueAccountUse] = []
+  /// `roster`, field 15. Absent: the pages may have requests of any caller.
+  public var roster: QueueRoster?
 
   public static var fullName: String { "posthouse.queue.v1.Checkpoint" }
 
@@ -747,7 +749,8 @@ public struct QueueCheckpoint: ProtoMessage {
     retained: UInt64 = 0,
     entryBytes: UInt64 = 0,
     keyUses: [UInt64] = [],
-    accounts: [QueueAccountUse] = []
+    accounts: [QueueAccountUse] = [],
+    roster: QueueRoster? = nil
   ) {
     self.sequence = sequence
     self.start = start
@@ -763,6 +766,7 @@ public struct QueueCheckpoint: ProtoMessage {
     self.entryBytes = entryBytes
     self.keyUses = keyUses
     self.accounts = accounts
+    self.roster = roster
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -809,6 +813,10 @@ public struct QueueCheckpoint: ProtoMessage {
         var value = QueueAccountUse()
         try r.merge(into: &value)
         accounts.append(value)
+      case 122:
+        var value = roster ?? QueueRoster()
+        try r.merge(into: &value)
+        roster = value
       default: try r.skip(_tag)
       }
     }
@@ -842,6 +850,7 @@ public struct QueueCheckpoint: ProtoMessage {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(keyUses) { WireSize.uint64($0) })
     }
     for value in accounts { n &+= 1 &+ WireSize.message(value) }
+    if let value = roster { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -906,6 +915,50 @@ public struct QueueCheckpoint: ProtoMessage {
     }
     for value in accounts {
       w.tag(114)
+      w.message(value)
+    }
+    if let value = roster {
+      w.tag(122)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.queue.v1.Roster`. The callers whose requests may be in pages.
+public struct QueueRoster: ProtoMessage {
+  /// `callers`, field 1. Tenant, agent, and the earliest issued_unix and created_unix_ms.
+  public var callers: [QueueCall] = []
+
+  public static var fullName: String { "posthouse.queue.v1.Roster" }
+
+  public init() {}
+  public init(
+    callers: [QueueCall] = []
+  ) {
+    self.callers = callers
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = QueueCall()
+        try r.merge(into: &value)
+        callers.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in callers { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in callers {
+      w.tag(10)
       w.message(value)
     }
   }
