@@ -181,7 +181,7 @@ let package = Package(
     adapter("Stemmer", "Registry/Stemmer", ["Base", "CStemmer"]),
     room(
       "SkillSearch", "Registry/SkillSearch",
-      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems"]),
+      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems", "Rights"]),
     room("Catalogue", "Registry/Catalogue", ["Registry", "SkillItems"]),
     room("SkillItems", "Registry/SkillItems", ["SkillRecords"]),
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
@@ -203,7 +203,7 @@ let package = Package(
 
     // Node: the engines decide, the relay hosts them.
     room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
-    room("Activity", "Node/Activity", ["Base", "AdminMessages"], cold: true),
+    room("Activity", "Node/Activity", ["Base", "Json", "AdminMessages"], cold: true),
     room(
       "Queue", "Node/Queue",
       [
@@ -219,7 +219,7 @@ let package = Package(
       cold: true),
     room(
       "PeerCatalog", "Node/PeerCatalog",
-      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]),
+      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems", "Rights"]),
     room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "Rights"]),
     room(
       "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
@@ -355,7 +355,7 @@ let package = Package(
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
     room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
-    room("Credentials", "Agent/Credentials", ["Rights"], cold: true),
+    room("Credentials", "Agent/Credentials", ["Rights", "Report"], cold: true),
     room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto"]),
     room(

@@ -39,9 +39,9 @@ struct AgentSource: Sendable {
     if let credential = try AgentCredential.read(
       line: value("CREDENTIAL"), file: value("CREDENTIAL_FILE"))
     {
-      // The file may be a pipe, which can be read only once.
-      variables["POSTHOUSE_CREDENTIAL_FILE"] = nil
-      variables["POSTHOUSE_CREDENTIAL"] = credential.text
+      // A pipe can be read only once, and a regular file is watched.
+      variables["POSTHOUSE_CREDENTIAL_FILE"] = credential.file
+      variables["POSTHOUSE_CREDENTIAL"] = credential.file == nil ? credential.text : nil
       name = credential.terms.agent.replacing("*", with: name)
     } else {
       try requireOtherSource(hasDirectory: hasDirectory)

@@ -43,7 +43,7 @@ actor Objects {
       SkillPort.close(Int32(clamping: fields.id("port")))
       return Answer()
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
-      "welcome", "key_package", "close_agent", "await_relay",
+      "welcome", "key_package", "close_agent", "await_relay", "current_credential",
       "register", "unregister", "current_relay", "trust", "open_port", "tenant", "trust_skill",
       "trust_tenant", "distrust", "discover", "search", "describe", "next_offer", "accept",
       "decline":
@@ -93,6 +93,8 @@ actor Objects {
     case "await_relay":
       try await agent.awaitRelay()
       return Answer()
+    case "current_credential":
+      return Answer(try await agent.credential(after: fields.optional("after")))
     case "connection": return Answer(agent.connection)
     case "join":
       return keep(

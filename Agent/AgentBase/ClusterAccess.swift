@@ -7,6 +7,8 @@ package import Base
 package protocol ClusterDirectory: AnyObject, Sendable {
   /// `cluster` nil, or its own name: the agent's own cluster. Fails with `not_found` for a name that is no peer.
   func find(_ cluster: String?, _ done: @escaping (Result<any ClusterAccess, AgentError>) -> Void)
+  /// nil: the agent does not sign in. Any thread may read it.
+  var policySource: (any PolicySource)? { get }
 }
 
 /// An agent's way into one cluster.
@@ -49,4 +51,6 @@ package protocol NodeAccess: AnyObject {
   func doubtStreams()
   /// The node has refused the token.
   func dropToken()
+  /// Calls back once, when a stream that has just opened has to move to the token of a renewed credential.
+  func whenTokenIsSuperseded(_ work: @escaping () -> Void) -> Cancellation
 }

@@ -69,11 +69,24 @@ extension Agent {
       try await self.withdrawStalePackages()
       try await self.fillUp()
     }
-    if supplier != nil { return }
+    if supplier == nil { supplyPackages(after: AgentLimits.supplyPause) }
+  }
+
+  private static let offeredRow: String = "/offered"
+
+  /// The offered key packages prove another credential than the one in use.
+  var hasStalePackages: Bool {
+    credential.map { (try? store.text(in: Self.offeredRow)) != $0.certificate.fingerprint } ?? false
+  }
+
+  func supplyPackages(after first: Duration) {
+    supplier?.cancel()
     supplier = Task { [weak self] in
+      var pause: Duration = first
       while !Task.isCancelled {
-        try? await Task.sleep(for: AgentLimits.supplyPause)
+        try? await Task.sleep(for: exchange(&pause, with: AgentLimits.supplyPause))
         do throws(AgentError) {
+          try await self?.withdrawStalePackages()
           try await self?.fillUp()
         } catch {
           if !Task.isCancelled { self?.link.monitor.warn("cannot offer key packages: \(error)") }
@@ -84,12 +97,9 @@ extension Agent {
 
   /// Withdraws what an earlier replica has offered, whose private keys are gone, or this directory under another credential.
   private func withdrawStalePackages() async throws(AgentError) {
-    guard let credential = settings.credential else { return }
-    let row = "/offered"
-    let current = credential.certificate.fingerprint
-    if try store.text(in: row) == current { return }
+    guard hasStalePackages, let current = credential?.certificate.fingerprint else { return }
     try await link.api.withdrawPackages(of: settings.identity)
-    try store.set(row, to: current)
+    try store.set(Self.offeredRow, to: current)
   }
 
   /// Replaces key packages that were taken, when few are left, and forgets those whose time is over.
@@ -113,6 +123,7 @@ extension Agent {
     if case .member(let known) = try await seat(in: name, timeout: timeout) { return known }
     return try await link.bounded(timeout, "joining \(name)") { () async throws(AgentError) in
       let name = try await self.links.resolve(name)
+      try await self.awaitPolicy(for: name)
       let link = try self.links.link(of: name)
       for package in try await self.offered() {
         var request = GetWelcomeRequest()

@@ -24,10 +24,11 @@ public actor Agent {
   /// Channels with a `join` under way.
   var joining: Set<[UInt8]> = []
   private(set) var isClosed = false
-  let roots: TrustedRoots
+  nonisolated var roots: TrustedRoots { skills.trust.roots }
   var given: GivenTrust { GivenTrust(roots, store) }
   let skills: SkillContext
   let finder: SkillFinder
+  let credentialWatch: CredentialWatch?
   var hubs: [SkillHub] = []
   var madeRouter: CallRouter?
   let ownTenant: OwnTenant
@@ -60,7 +61,6 @@ public actor Agent {
       self.link = link
       self.registry = registry
       links = ClusterLinks(link, store)
-      roots = TrustedRoots(settings.forCalls, store)
       skills = SkillContext(settings.forCalls, key, store, links, on: link.loop)
       let tenant = settings.credential?.certificate.tenant
       knownTenant = tenant
@@ -68,11 +68,15 @@ public actor Agent {
       finder = SkillFinder(skills, links, registry)
       fingerprint = Member.fingerprint(of: key.publicKey)
       contact = try ContactLink.make(settings.contact, registry.peerID, link, store, key)
-      settings.startWarnings(on: link.cluster)
+      // The watch's timer must not keep a dropped agent open.
+      credentialWatch = CredentialWatch(settings, link.core.clusters) { [weak skills] in
+        skills?.noteTrustChange()
+      }
     } catch {
       store.end()
       throw error
     }
+    observePolicies()
   }
 
   /// The address of the node that carries this agent's channels now; `quic://HOST:PORT` over QUIC.
@@ -92,6 +96,7 @@ public actor Agent {
   }
 
   /// Pins another agent's key as verified, for the channels that this one joins or adds it to from now on.
+  /// A name has one trusted key: another fingerprint replaces it, with a warning.
   /// - Throws: `bad_request` for a fingerprint or a tenant that is none.
   public func trust(_ name: String, tenant: String, fingerprint: String) throws(AgentError) {
     if try given.trust(name, tenant: tenant, fingerprint: fingerprint) {
@@ -200,7 +205,8 @@ public actor Agent {
     invariant(channels[Array(name.utf8)] == nil, "\(name) is open")
     if group.verifier == nil { group.adopt(try verifier(for: name)) }
     let channel = try AgentChannel(
-      name, group, links.link(of: name), store, tellsReading: settings.tellsReading)
+      name, group, links.link(of: name), store, skills.policies, tellsReading: settings.tellsReading
+    )
     channels[Array(name.utf8)] = channel
     await channel.begin()
     upkeep =
@@ -219,9 +225,10 @@ public actor Agent {
       ownCluster: try links.ownName(), unixSeconds: Wall.seconds)
   }
 
-  /// Has the open channels judge their members anew, after a change of `roots`.
+  /// Has the open channels judge their members anew, after a change of `roots` or of the credential.
   func recheckMembers() async {
-    for channel in channels.values { await channel.reviewMembers() }
+    for channel in channels.values { await channel.reviewMembers(as: settings.credential) }
+    if !isClosed, supplier != nil, hasStalePackages { supplyPackages(after: .zero) }
   }
 
   /// Returns false once the agent is closed.

@@ -70,7 +70,12 @@ extension AgentChannel {
     _ = try await change(.markVerified(key: member.key), timeout, "verifying \(label)")
   }
 
-  func reviewMembers() { step { engine.reviewMembers(at: $0) } }
+  func reviewMembers(as credential: AgentCredential?) {
+    step { now in
+      engine.adopt(credential)
+      engine.reviewMembers(at: now)
+    }
+  }
 
   private func trust(_ key: [UInt8]) throws(AgentError) {
     try noteMembers { membership in
@@ -85,6 +90,12 @@ extension AgentChannel {
 
   // MARK: adding
 
+  /// The agent's policy may revoke a joiner, or name its root. The tenants are named as in the roster.
+  func awaitPolicy(about tenants: [String]) async throws(AgentError) {
+    let names: [String] = tenants.compactMap { engine.group.verifier?.localName(of: $0) }
+    try await policies.awaitPolicy(about: names, on: link.loop)
+  }
+
   /// Checks the joiner's key against its credential or its pin, and adds it. Returns the Welcome, which for an agent of the
   /// directory is also at the relay.
   func add(
@@ -93,6 +104,7 @@ extension AgentChannel {
   ) async throws(AgentError) -> [UInt8] {
     var joiner = wanted
     _ = try MemberName.checked(tenant: joiner.tenant)
+    try await awaitPolicy(about: [joiner.tenant])
     let found = Member.fingerprint(of: joiner.key)
     let membership = engine.group.membership
     let label = "\(joiner.tenant)/\(joiner.name.name)"

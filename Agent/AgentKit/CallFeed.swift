@@ -27,6 +27,7 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
   private var unanswered = Fifo<Int>()
   private var timer = Cancellation()
   private var routeWatch = Cancellation()
+  private var tokenWatch = Cancellation()
   private var firstAnswerTimer = Cancellation()
   /// Messages and bytes that may wait for the taker before the call is paused.
   private static let most = 256
@@ -53,6 +54,16 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
       routeWatch = cluster.watchRoute(of: channel, usesBypass: node.isBypass) { [self] _ in
         abort(RpcEnd(.unavailable, "the channel's stream moves to another node"))
       }
+    }
+  }
+
+  /// The end of a call that `endAtRenewal` has marked. No node is to blame.
+  static let renewal = RpcEnd(.aborted, "the stream moves to the token of a renewed credential")
+
+  /// Marks a lasting call, which its owner then opens again before the node closes it at the old certificate's expiry.
+  func endAtRenewal() {
+    loop.post { [self] in
+      if call != nil { tokenWatch = node.whenTokenIsSuperseded { [self] in abort(Self.renewal) } }
     }
   }
 
@@ -160,6 +171,7 @@ final class CallFeed: RpcReceiver, @unchecked Sendable {
     timer.cancelAndClear()
     firstAnswerTimer.cancelAndClear()
     routeWatch.cancelAndClear()
+    tokenWatch.cancelAndClear()
     if end.blamesNode { node.noteFault(isSilent: false) }
     let error = end.status == .ok ? nil : end.error
     let logEnd = LogEnd(

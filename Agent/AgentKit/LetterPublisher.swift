@@ -85,6 +85,7 @@ final class LetterPublisher: Sendable {
       let moves = link.moves
       do throws(AgentError) {
         let opened = try await link.publish(to: channel)
+        opened.endAtRenewal()
         if !begin(opened) { return opened.cancel() }
         while let batch = try await opened.next() {
           pause = .milliseconds(100)

@@ -64,6 +64,7 @@ final class RelayLink: Sendable {
 
   /// Notes a failed call of a channel. Returns the error with the address that it comes from.
   func noteFailure(_ error: AgentError) async -> AgentError {
+    if error == CallFeed.renewal.error { return error }
     try? await loop.ask { [cluster] done in
       cluster.noteFailure(error)
       return cluster.loop.soon { done(.success(())) }
@@ -96,6 +97,7 @@ final class RelayLink: Sendable {
 
   func read(_ request: ReadRequest) async throws(AgentError) -> CallFeed {
     let feed = try await begin("/posthouse.v1.ChannelService/Read", of: request.channel)
+    if request.follow { feed.endAtRenewal() }
     feed.send(request.framed())
     feed.halfClose()
     return feed

@@ -23,6 +23,21 @@ package enum ProcessFacts {
     return named ?? FileManager.default.homeDirectoryForCurrentUser.path
   }
 
+  /// Symbolic links stay in the path, as their targets may change.
+  package static func absolutePath(_ path: String) -> String {
+    guard path.utf8.first != UInt8(ascii: "/"), let folder = getcwd(nil, 0) else { return path }
+    defer { free(folder) }
+    return String(validatingCString: folder).map { $0 + "/" + path } ?? path
+  }
+
+  /// Returns a text that changes with a regular file, behind any links; nil: there is no such file.
+  package static func stamp(ofFile path: String) -> String? {
+    var facts = stat()
+    guard stat(path, &facts) == 0, facts.st_mode & S_IFMT == S_IFREG else { return nil }
+    return
+      "\(facts.st_ino) \(facts.st_size) \(facts.st_mtim.tv_sec) \(facts.st_ctim.tv_sec) \(facts.st_ctim.tv_nsec)"
+  }
+
   package static func fileExists(_ path: String) -> Bool {
     FileManager.default.fileExists(atPath: path)
   }

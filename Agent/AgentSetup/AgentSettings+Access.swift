@@ -29,6 +29,7 @@ extension AgentSettings {
     access.location = location
     if let apiKey { access.signIn = .apiKey(apiKey) }
     if let issuerToken { access.signIn = .exchange(issuerToken.source(on: loop)) }
+    access.credential = credential
     access.ca = pinnedCAs
     access.nearest = nearest
     access.usesQuic = quic
@@ -39,14 +40,6 @@ extension AgentSettings {
     access.advice = devAdvice.map { "; " + $0 } ?? ""
     access.log = logOrStandardError
     return access
-  }
-
-  /// Logs the warnings that these settings deserve, at once and until the link closes.
-  package func startWarnings(on link: ClusterLink) {
-    if let plaintextWarning { link.monitor.warn(plaintextWarning) }
-    if let certificate = credential?.certificate {
-      link.watchExpiry(of: certificate, at: ProcessFacts.unixSeconds)
-    }
   }
 
   /// Set for an agent without any settings, or with the credential of `posthouse dev`.

@@ -13,7 +13,7 @@ extension AgentSettings {
     var settings = CallSettings(identity: identity, workerName: name)
     settings.backend = ProcessFacts.backend
     settings.directory = directory
-    settings.credential = credential
+    settings.current = current
     settings.skillSecret = skillSecret
     settings.skillSecretOrigin = skillSecretOrigin
     settings.trustedRoots = trustedRoots

@@ -92,10 +92,10 @@ extension AgentSettings {
   mutating func adopt(_ credential: AgentCredential) throws(AgentError) {
     let certificate = credential.certificate
     let terms = credential.terms
-    guard ProcessFacts.unixSeconds <= certificate.expiresUnix else {
-      throw AgentError(
-        .auth, "credential_expired", "the credential expired at \(certificate.expiryText)",
-        remedy: AgentCertificate.renewalAdvice)
+    guard ProcessFacts.unixSeconds <= certificate.expiresUnix else { throw credential.expiredError }
+    self.credential = credential
+    if let earlier = exchange(&adoptedTerms, with: terms) {
+      clear(whatDiffers: earlier, from: terms)
     }
     if identity.isEmpty { identity = certificate.agent.name ?? "" }
     guard !identity.isEmpty, certificate.agent.matches(identity) else {
@@ -109,6 +109,7 @@ extension AgentSettings {
       apiKey = terms.apiKey
       if let file = terms.tokenFile {
         issuerToken = IssuerToken(tenant: certificate.tenant, file: try Self.expanded(file))
+        hasAdoptedTokenFile = true
       }
     }
     if let tenant = issuerToken?.tenant.trimmed, tenant != certificate.tenant {
@@ -116,6 +117,17 @@ extension AgentSettings {
         "the credential belongs to the tenant \(certificate.tenant), and the issuer's token is for \(tenant)",
         remedy: "correct the token's tenant, or unset POSTHOUSE_TENANT")
     }
+  }
+
+  /// Clears the settings that an earlier credential has filled in, and that its successor changes.
+  private mutating func clear(whatDiffers earlier: CredentialTerms, from terms: CredentialTerms) {
+    if apiKey == earlier.apiKey, terms.apiKey != earlier.apiKey { apiKey = nil }
+    if hasAdoptedTokenFile { issuerToken = nil }
+    guard terms.url != nil, terms.url != earlier.url,
+      apis == Self.addresses(earlier.url ?? Self.localApi)
+    else { return }
+    apis = []
+    if location.take() != nil { relays = [] }
   }
 
   mutating func cleanTrust() throws(AgentError) {

@@ -18,7 +18,7 @@ public struct AgentSettings: Sendable {
   /// nil: the relay takes agents without one (`--auth open`).
   public var apiKey: String?
   /// In the place of `apiKey`. The agent exchanges it for a token of the relay, and renews that by itself.
-  public var issuerToken: IssuerToken?
+  public var issuerToken: IssuerToken? { didSet { hasAdoptedTokenFile = false } }
   /// The agent's name in its channels.
   public var identity: String
   /// The name under which operators see this replica's workers; nil: `POSTHOUSE_WORKER_NAME`, else `identity@host:pid`.
@@ -65,7 +65,17 @@ public struct AgentSettings: Sendable {
   package var skillSecretOrigin = SkillSecretOrigin.configured
   /// Proves the agent's tenant and name to other agents, and has the secrets that its replicas share.
   /// It supplies `identity`, `apis`, the CAs and the API key or the issuer's token, where those are empty or nil.
-  public var credential: AgentCredential?
+  /// An agent watches the file of `AgentCredential.read(file:)`, and `Agent.settings` has the last renewal.
+  public var credential: AgentCredential? {
+    get { current?.value }
+    set { current = newValue.map { CurrentCredential($0) } }
+  }
+  /// Each agent has its own, as `cleaned` replaces it.
+  private(set) var current: CurrentCredential?
+  /// The terms that have filled in these settings. A setting that equals theirs follows a renewal.
+  var adoptedTerms: CredentialTerms?
+  /// `issuerToken` reads the file that `adoptedTerms` name.
+  var hasAdoptedTokenFile: Bool = false
   /// The fingerprints of other tenants' roots, by `tenant` or `tenant@cluster`, beside those in the credential.
   public var trustedRoots: [String: String] = [:]
   /// Fingerprints that verify nobody, as after `Agent.distrust`.
@@ -150,20 +160,19 @@ public struct AgentSettings: Sendable {
     clean.contact = contact?.trimmed
     clean.apiKey = apiKey.flatMap { $0.trimmed.isEmpty ? nil : $0.trimmed }
     try clean.cleanSkillSecret()
-    if let credential { try clean.adopt(credential) }
+    if let credential {
+      // The program may have read the file long ago.
+      let name: String = identity.isEmpty ? credential.terms.agent : identity
+      let renewed = try? credential.renewal(for: name, at: ProcessFacts.unixSeconds)
+      clean.adoptedTerms = adoptedTerms ?? credential.terms
+      if renewed != nil, identity.isEmpty {
+        clean.identity = credential.certificate.agent.name ?? ""
+      }
+      try clean.adopt(renewed ?? credential)
+    }
     try clean.cleanTrust()
-    if let key = clean.apiKey, PathShape.matches(key) {
-      throw AgentError(
-        .auth, "unauthorized", "the API key looks like a file's path",
-        remedy: "pass the file's content as the api_key or POSTHOUSE_API_KEY")
-    }
-    if clean.apiKey?.utf8.contains(where: { !(0x21...0x7e).contains($0) }) == true {
-      throw AgentError(
-        .auth, "unauthorized",
-        "the API key has whitespace, a control character or a letter outside ASCII in it",
-        remedy: "copy the key again")
-    }
-    if issuerToken != nil, clean.apiKey != nil {
+    try clean.checkApiKey()
+    if clean.issuerToken != nil, clean.apiKey != nil {
       throw AgentError(
         .runtime, "bad_request", "an agent has an API key or an issuer's token, not both")
     }
@@ -184,10 +193,25 @@ public struct AgentSettings: Sendable {
     return clean
   }
 
+  func checkApiKey() throws(AgentError) {
+    if let key = apiKey, PathShape.matches(key) {
+      throw AgentError(
+        .auth, "unauthorized", "the API key looks like a file's path",
+        remedy: "pass the file's content as the api_key or POSTHOUSE_API_KEY")
+    }
+    if apiKey?.utf8.contains(where: { !(0x21...0x7e).contains($0) }) == true {
+      throw AgentError(
+        .auth, "unauthorized",
+        "the API key has whitespace, a control character or a letter outside ASCII in it",
+        remedy: "copy the key again")
+    }
+  }
+
   /// Returns the `cleaned` settings of an agent that opens.
   package func checked() throws(AgentError) -> AgentSettings {
     let clean: AgentSettings = try cleaned()
-    try require((1...Self.nameBytes).contains(clean.identity.utf8.count), "an agent needs a name")
+    try AgentBase.require(
+      (1...Self.nameBytes).contains(clean.identity.utf8.count), "an agent needs a name")
     return clean
   }
 

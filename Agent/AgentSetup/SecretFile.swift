@@ -1,4 +1,5 @@
 public import AgentBase
+internal import AgentProcess
 internal import Base
 internal import BaseCrypto
 public import Credentials
@@ -45,12 +46,15 @@ package enum SecretFile: String {
 }
 
 extension AgentCredential {
-  /// Reads a credential's file. Throws `bad_credential`.
+  /// Reads a credential's file. An agent with the result adopts the file's renewals, unless it is a pipe. Throws `bad_credential`.
   public static func read(file: String) throws(AgentError) -> AgentCredential {
     CryptoLibrary.prepare()
     let text = try SecretFile.credential.read(file)
+    let path: String = ProcessFacts.absolutePath(try AgentSettings.expanded(file))
     do throws(CredentialError) {
-      return try AgentCredential(parsing: text)
+      var credential = try AgentCredential(parsing: text)
+      if ProcessFacts.stamp(ofFile: path) != nil { credential.file = path }
+      return credential
     } catch {
       throw .unusableCredential("\(file): \(error)")
     }

@@ -10,7 +10,12 @@ package struct CallSettings: Sendable {
   package var backend = ""
   /// The place of the agent's state, for messages.
   package var directory = ""
-  package var credential: AgentCredential?
+  /// All copies of these settings share it, and so see each renewal.
+  package var current: CurrentCredential?
+  package var credential: AgentCredential? {
+    get { current?.value }
+    set { current = newValue.map { CurrentCredential($0) } }
+  }
   package var hasApiKey = false
   package var skillSecret: String?
   package var skillSecretOrigin = SkillSecretOrigin.configured
@@ -25,6 +30,11 @@ package struct CallSettings: Sendable {
   package init(identity: String, workerName: String) {
     self.identity = identity
     self.workerName = workerName
+  }
+
+  package func warn(_ text: String) {
+    guard let log else { return warnDirectly(text) }
+    log(AgentEvent(level: .warning, text: text))
   }
 }
 

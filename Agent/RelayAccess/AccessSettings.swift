@@ -1,4 +1,5 @@
 package import AgentBase
+package import Credentials
 
 /// The carriers that an agent may use.
 public enum CarrierChoice: String, Sendable {
@@ -20,6 +21,8 @@ package struct AccessSettings: Sendable {
   /// The origin of `relays`, if the token API has named them.
   package var location: RelayLocation?
   package var signIn = SignIn.anonymous
+  /// The credential whose certificate each sign-in proves.
+  package var credential: AgentCredential?
   package var ca: PinnedCAs?
   /// As `AgentSettings.nearest`.
   package var nearest: Bool?

@@ -16,7 +16,10 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private(set) var registry: (place: ServicePlace?, version: UInt64) = (nil, 0)
 
   private let network: any HostNetwork
-  private var site: PeerSite?
+  /// The addresses and CAs that a guest's proof or a renewed credential has brought.
+  private(set) var site: PeerSite?
+  /// The gRPC addresses of the settings; empty: the token API names them.
+  private var namedRelays: [String]
   private var locator: RelayLocator
   /// nil until the first call knows the relay's ports.
   private var selector: NodeSelector?
@@ -36,6 +39,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   ) {
     self.settings = settings
     self.apis = apis
+    namedRelays = settings.relays
     self.peer = peer
     self.loop = loop
     self.network = network
@@ -59,7 +63,12 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     retries.removeAll()
   }
 
-  /// Takes the addresses of a peer.
+  /// Takes the addresses and the CAs of a renewed credential.
+  func move(as renewed: AccessSettings) throws(AgentError) {
+    if let error = move(to: PeerSite(urls: renewed.apis, ca: renewed.ca)) { throw error }
+    namedRelays = renewed.location == nil ? renewed.relays : []
+  }
+
   private func move(to next: PeerSite) -> AgentError? {
     if site == next { return nil }
     do throws(AgentError) {
@@ -69,7 +78,8 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     }
     site = next
     api.client.move(to: apis)
-    let moved = AgentError(.transport, "unavailable", "the peer has new addresses")
+    let moved = AgentError(
+      .transport, "unavailable", "the \(peer == nil ? "relay" : "peer") has new addresses")
     selector.take()?.close(moved)
     exchange(&locator, with: RelayLocator(apis, known: nil, by: api, on: loop)).close(moved)
     receiveMove()
@@ -83,7 +93,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   /// Asks the token API for the relay's ports, once.
   package func locate(_ done: @escaping ResultCallback<RelayLocation>) -> Cancellation {
     locator.locate { [self] result in
-      if selector == nil, settings.relays.isEmpty, case .success(let location) = result {
+      if selector == nil, namedRelays.isEmpty, case .success(let location) = result {
         monitor.receiveAddress(location.relays[0])
       }
       done(result)
@@ -114,7 +124,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     guard let index = apis.firstIndex(where: { $0.url == api.client.url }) else {
       return locator.location?.leads ?? []
     }
-    let relays = settings.relays.isEmpty ? locator.location?.relays ?? [] : settings.relays
+    let relays = namedRelays.isEmpty ? locator.location?.relays ?? [] : namedRelays
     let paired = [relays, locator.location?.registries ?? []].filter { $0.count == apis.count }
     return paired.compactMap { try? ServiceAddress($0[index]).origin }
   }
@@ -125,7 +135,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
       if let selector { return .success(selector) }
       return Result { () throws(AgentError) in try makeSelector(relays) }
     }
-    let named = settings.relays
+    let named = namedRelays
     guard named.isEmpty else { return loop.soon { done(start(named)) } }
     return locate { done($0.flatMap { start($0.relays) }) }
   }
@@ -135,7 +145,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
       relays: try ServicePlace.list(relays, "relay", pinned: apis[0].ca, on: network), apis: apis,
       trustsNetwork: settings.nearest == true, usesQuic: settings.usesQuic,
       carriers: settings.carrier,
-      isLocated: settings.relays.isEmpty
+      isLocated: namedRelays.isEmpty
         || settings.location != nil && locator.location?.relays == relays,
       isGuest: peer != nil)
     let seeksNearest = settings.nearest != false

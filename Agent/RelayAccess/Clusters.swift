@@ -12,6 +12,8 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
   private let store: (any HostStore)?
   /// One for each peer that the program has used.
   private let guests = Lock<[ClusterLink]>([])
+  /// The settings since the last renewal of the credential.
+  private let settings: Lock<AccessSettings>
   /// The name of the agent's own cluster, once the token API has said it in this run. Streams then open without that API.
   private var confirmedName: String?
   private let listWaiters = Waiters<Result<PeerList, AgentError>>()
@@ -27,6 +29,7 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
     if settings.carrier == .http2, !network.offers(.http2, to: apis[0]) { throw .noHttp2 }
     self.network = network
     self.store = store
+    self.settings = Lock(settings)
     home = ClusterLink(settings, apis: apis, peer: nil, loop: loop, network: network)
   }
 
@@ -38,15 +41,30 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
     home.close()
   }
 
+  /// Takes the key, the certificate, the URLs and the CAs of a renewed credential.
+  /// - Throws: `bad_request`, `bad_certificate` or `bad_credential`, before anything changes.
+  package func renew(_ next: AccessSettings) throws(AgentError) {
+    let before: AccessSettings = settings.withLock { $0 }
+    guard next.signIn.hasKey || !before.signIn.hasKey else {
+      throw AgentError(
+        .auth, "bad_credential", "the new credential has neither an API key nor a token file")
+    }
+    if next.apis != before.apis || next.ca != before.ca { try home.move(as: next) }
+    settings.withLock { $0 = next }
+    home.api.renew(next, signIn: next.signIn)
+    for link in guests.withLock({ $0 }) { link.api.renew(next, signIn: link.settings.signIn) }
+  }
+
   /// Returns the link to a cluster that is known to be a peer.
   package func guest(at cluster: String) -> ClusterLink {
     guests.withLock { guests in
       if let known = guests.first(where: { $0.peer == cluster }) { return known }
-      let own = home.settings
+      let own = self.settings.withLock { $0 }
       var settings = AccessSettings(identity: own.identity, apis: [])
       settings.usesQuic = own.usesQuic
       settings.carrier = own.carrier
       settings.log = own.log
+      settings.credential = own.credential
       settings.signIn = .exchange { [api = home.api] done in
         api.assertion(for: own.identity, to: cluster, done)
       }
@@ -61,6 +79,8 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
   ) {
     _ = link(to: cluster) { done($0.map { $0 }) }
   }
+
+  package var policySource: (any PolicySource)? { home.api.hasKey ? home : nil }
 
   /// The same as `find`.
   package func link(to cluster: String?, _ done: @escaping ResultCallback<ClusterLink>)

@@ -46,7 +46,7 @@ package final class ConnectionMonitor: Sendable {
   /// Different causes in one outage that are warnings; further ones are retries.
   private static let warnings = 8
   private static let keyRefusals = [
-    "unauthorized", "key_revoked", "token_expired", "tenant_suspended",
+    "unauthorized", "key_revoked", "token_expired", "tenant_suspended", "credential_expired",
   ]
 
   private let state: Lock<State>

@@ -15,13 +15,14 @@ package final class RegistryAccess: @unchecked Sendable {
 
   private let loop: any HostLoop
   private let network: any HostNetwork
-  private let ca: PinnedCAs?
+  private var ca: PinnedCAs?
   /// nil: the agent has no relay.
   private let link: ClusterLink?
   /// The token API has named the registry, so every node of its cluster has the same one.
   private let isLocated: Bool
   private let finder: WayFinder
   private var hasAddresses = false
+  private var followedSite: PeerSite?
   private var followedVersion: UInt64 = 0
 
   /// `addresses`: `HOST:PORT` or URLs; empty: the registry is off; nil: `link` locates it.
@@ -80,6 +81,7 @@ package final class RegistryAccess: @unchecked Sendable {
   // MARK: calls
 
   package func find(_ done: @escaping ResultCallback<Found>) -> Cancellation {
+    followRenewal()
     let steps = Steps(done)
     guard !hasAddresses, let link else {
       steps.current = loop.soon { [self] in race(steps) }
@@ -94,6 +96,15 @@ package final class RegistryAccess: @unchecked Sendable {
       }
     }
     return steps.cancellation
+  }
+
+  /// Takes the CAs of a renewed credential. A located registry is located again.
+  private func followRenewal() {
+    guard let site = link?.site, exchange(&followedSite, with: site) != site else { return }
+    ca = site.ca
+    guard exchange(&hasAddresses, with: false), !isLocated else { return }
+    try? adopt(finder.entrances.map { $0.place.url })
+    hasAddresses = true
   }
 
   private func race(_ steps: Steps<Found>) {

@@ -4,24 +4,26 @@ internal import Base
 package typealias ResultCallback<Value> = (Result<Value, AgentError>) -> Void
 
 /// The callbacks that wait for one shared result. The program's open calls bound their number.
-final class Waiters<Value> {
+package final class Waiters<Value> {
   private var callbacks: [UInt64: (Value) -> Void] = [:]
   private var lastNumber: UInt64 = 0
 
+  package init() {}
+
   var isEmpty: Bool { callbacks.isEmpty }
 
-  func add(_ callback: @escaping (Value) -> Void) -> Cancellation {
+  package func add(_ callback: @escaping (Value) -> Void) -> Cancellation {
     lastNumber += 1
     callbacks[lastNumber] = callback
     return Cancellation { [self, lastNumber] in callbacks[lastNumber] = nil }
   }
 
   /// Calls back in the order of arrival. A callback that is added meanwhile waits for the next result.
-  func resume(with value: Value) {
+  package func resume(with value: Value) {
     for number in callbacks.keys.sorted() { callbacks.removeValue(forKey: number)?(value) }
   }
 
-  func removeAll() { callbacks = [:] }
+  package func removeAll() { callbacks = [:] }
 }
 
 /// An operation of several steps, of which one runs at a time. The first error ends it.

@@ -147,8 +147,9 @@ final class CredentialSettingsTests {
 
   @Test("An expiry is announced daily for 30 days, and as soon as it has passed")
   func expiry() throws {
-    let certificate = try issue().certificate
-    var warnings = ExpiryWarnings(certificate)
+    let credential = try issue()
+    let certificate = credential.certificate
+    var warnings = ExpiryWarnings(credential)
     let hours = (Int64(-1_000)...30).filter {
       warnings.next(at: certificate.expiresUnix + $0 * 3_600) != nil
     }

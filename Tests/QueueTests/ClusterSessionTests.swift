@@ -11,6 +11,7 @@ import Testing
 private final class Visit: NodeAccess, RpcStream {
   let address: String
   var hasOutdatedRights = false
+  var supersede: (() -> Void)?
   var paths: [String] = []
   var frames: [SessionFrame] = []
   var receiver: (any RpcReceiver)?
@@ -41,6 +42,11 @@ private final class Visit: NodeAccess, RpcStream {
   func noteFault(isSilent: Bool) {}
   func doubtStreams() {}
   func dropToken() {}
+
+  func whenTokenIsSuperseded(_ work: @escaping () -> Void) -> Cancellation {
+    supersede = work
+    return Cancellation { self.supersede = nil }
+  }
 }
 
 /// A cluster in which each `reach` leads to another node.
@@ -73,6 +79,8 @@ private final class Relay: ClusterDirectory, ClusterAccess, @unchecked Sendable 
       }
     }
   }
+
+  var policySource: (any PolicySource)? { nil }
 
   func find(_ cluster: String?, _ done: @escaping (Result<any ClusterAccess, AgentError>) -> Void) {
     _ = loop.schedule(after: .seconds(0)) { done(.success(self)) }

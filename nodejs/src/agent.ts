@@ -1,7 +1,7 @@
 import { Calls, Handle } from "./calls";
 import { FoundSkill, nameOf, parseFound, SearchOptions, SkillPage, SkillTarget } from "./catalogue";
 import { Channel } from "./channel";
-import { CredentialInfo } from "./credential";
+import { CredentialInfo, followRenewals } from "./credential";
 import { closedError, PosthouseError } from "./errors";
 import { Mode } from "./frames";
 import { CallHandle, CallOptions, SubmitOptions } from "./handle";
@@ -90,7 +90,7 @@ export class Agent {
   readonly fingerprint: string;
   /** The fingerprints of the skills that are served, by their full names. */
   readonly fingerprints: Map<string, string>;
-  /** The public facts of the agent's credential, if it has one. */
+  /** The public facts of the credential in use, if there is one. They change when the credential's file is renewed. */
   readonly credential?: CredentialInfo;
   /** Hidden from `console.log`: it has secrets. */
   readonly #opened: Opened;
@@ -109,7 +109,10 @@ export class Agent {
     if (!opened?.port) throw new TypeError("an agent is made by await Agent.open(name, options)");
     this.#opened = opened;
     this.fingerprint = opened.fingerprint;
-    this.credential = opened.credential;
+    this.credential = opened.credential?.info;
+    if (opened.credential?.watchedFile) {
+      void followRenewals(opened.id, opened.credential, (credential) => Object.assign(this, { credential }));
+    }
     this.port = new Port(opened.id, opened.port);
     this.names = new SkillNames(opened.id);
     this.calls = new Calls(opened.id, this.port, this.names);

@@ -1,6 +1,7 @@
 // Where an agent's credential is, and what it says. Only the library reads it.
 
 import { pathSetting, setting } from "./input";
+import { Answer, answerOf, begin } from "./native";
 import { request } from "./waiting";
 
 export interface TrustOptions {
@@ -9,7 +10,7 @@ export interface TrustOptions {
    * or a variable does. Without an address, a key and a credential, the agent uses the credential of `posthouse dev`.
    */
   credential?: string;
-  /** A file with that line. Default: `POSTHOUSE_CREDENTIAL_FILE`. */
+  /** A file with that line, whose renewals the agent adopts. Default: `POSTHOUSE_CREDENTIAL_FILE`. */
   credentialFile?: string;
   /** The fingerprints of other tenants' roots, by `tenant` or `tenant@cluster`. They add to `POSTHOUSE_TRUSTED_ROOTS`. */
   trustedRoots?: Readonly<Record<string, string>>;
@@ -40,13 +41,14 @@ export interface CredentialInfo {
   expires: Date;
 }
 
-/** @internal `name` and `url` may be empty. */
+/** @internal `name`, `url` and `watchedFile` may be empty. */
 export interface Credential {
   line: string;
   info: CredentialInfo;
   name: string;
   url: string;
   signsIn: boolean;
+  watchedFile: string;
 }
 
 /** @internal Reads the credential of the options, else that of the variables. */
@@ -60,9 +62,27 @@ export async function readCredential(options: TrustOptions): Promise<Credential 
     throw new TypeError("POSTHOUSE_CREDENTIAL or POSTHOUSE_CREDENTIAL_FILE is blank: fill it in, or unset it");
   }
   const { fields, data } = await request("credential", { credential: line, credential_file: file });
+  const { identity: name, url, signs_in: signsIn, watched_file: watchedFile } = fields;
+  return { line: data.toString(), info: infoOf(fields), name, url, signsIn, watchedFile };
+}
+
+function infoOf(fields: Answer["fields"]): CredentialInfo {
   const { tenant, agent, skills, fingerprint, root_fingerprint: rootFingerprint, generation } = fields;
-  const info = { tenant, agent, skills, fingerprint, rootFingerprint, generation, expires: new Date(fields.expires * 1000) };
-  return { line: data.toString(), info, name: fields.identity, url: fields.url, signsIn: fields.signs_in };
+  return { tenant, agent, skills, fingerprint, rootFingerprint, generation, expires: new Date(fields.expires * 1000) };
+}
+
+/** @internal Reports each renewal until the agent closes. The wait does not keep the process alive. */
+export async function followRenewals(agent: number, first: Credential, report: (info: CredentialInfo) => void): Promise<void> {
+  let after = first.info.fingerprint;
+  try {
+    for (;;) {
+      const { fields } = await answerOf(begin("current_credential", { agent, after }));
+      after = fields.fingerprint;
+      report(infoOf(fields));
+    }
+  } catch {
+    // The agent has closed.
+  }
 }
 
 /** @internal The options and their variables as the library takes them. It uses a tenant's last entry. */

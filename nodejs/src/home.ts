@@ -1,6 +1,6 @@
 // Where an agent finds its relay and its directory. The Python package has the same rules and files.
 
-import { Credential, CredentialInfo, readCredential, trustFields, TrustOptions } from "./credential";
+import { Credential, readCredential, trustFields, TrustOptions } from "./credential";
 import { PosthouseError } from "./errors";
 import { agentFolder, stateFolder } from "./folders";
 import { VERSION } from "./frames";
@@ -76,7 +76,7 @@ export interface Opened {
   port: number;
   fingerprint: string;
   name: string;
-  credential?: CredentialInfo;
+  credential?: Credential;
   skillSecret?: string;
   isListed: boolean;
   /** Stops taking the agent's log events and requests for tokens. */
@@ -193,6 +193,7 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     ...access,
     ...trust,
     ...secret,
+    watched_file: credential?.watchedFile,
     api: url,
     relay,
     registry: locate ? registry : setting(registry, "SKYTALE_REGISTRY"),
@@ -207,7 +208,7 @@ async function openWith(signIn: SignIn, identity: Identity, options: AgentOption
     if (locate) await request("await_relay", { agent }, options);
     const { port } = (await request("open_port", { agent, version: VERSION })).fields;
     const isListed = registration !== undefined;
-    return { id: agent, port, fingerprint, name, credential: credential?.info, skillSecret, isListed };
+    return { id: agent, port, fingerprint, name, credential, skillSecret, isListed };
   } catch (error) {
     await request("close_agent", { agent });
     throw error;

@@ -27,6 +27,7 @@ interface Process {
   kill(pid: number, signal: string): void;
   dlopen(module: { exports: object }, path: string, flags: number): void;
   nextTick(work: () => void): void;
+  cwd(): string;
   geteuid(): number;
   getegid(): number;
   getgroups?(): number[];
@@ -166,7 +167,9 @@ declare module "node:fs" {
   function ftruncateSync(file: number, size: number): void;
   function fsyncSync(file: number): void;
   function closeSync(file: number): void;
-  function statSync(path: string): { mode: number; uid: number; gid: number };
+  function statSync(
+    path: string,
+  ): Record<"mode" | "uid" | "gid" | "ino" | "size" | "mtimeMs" | "ctimeMs", number> & { isFile(): boolean };
   function chmodSync(path: string, mode: number): void;
   const realpathSync: { (path: string): string; native(path: string): string };
   function readFileSync(path: string): Buffer;

@@ -50,7 +50,10 @@ TARGETS: dict[str, tuple[str, ...]] = {
         *("Agent/Module/AgentStore", "*"),
     ),
     "AgentProcess": ("Agent/Module/AgentProcess", "*"),
-    "AgentSetup": ("Agent/AgentSetup", "Agent* IssuerToken+Proof PathShape SecretFile", "Agent/Module/AgentSetup", "*"),
+    "AgentSetup": (
+        *("Agent/AgentSetup", "Agent* CredentialWatch IssuerToken+Proof PathShape SecretFile"),
+        *("Agent/Module/AgentSetup", "*"),
+    ),
     "AgentModule": ("Agent/Module/AgentModule", "*"),
     "PortWire": ("Agent/PortWire", "*"),
     "PrimitiveProbe": ("Tests/PrimitiveProbe", "*"),

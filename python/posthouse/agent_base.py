@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import os
@@ -80,6 +81,7 @@ class AgentBase:
             credential: A credential's line, or a ``pathlib.Path`` of its file. It supplies the name, the URL, the CAs
                 and the key, unless an argument or a variable does. Default: ``POSTHOUSE_CREDENTIAL`` or
                 ``POSTHOUSE_CREDENTIAL_FILE``; without an address and a key, the credential of ``posthouse dev``.
+                The agent watches a file, and adopts its renewals.
             trusted_roots: The fingerprints of other tenants' roots, by ``tenant`` or ``tenant@cluster``. They add to
                 ``POSTHOUSE_TRUSTED_ROOTS`` and the credential's.
             distrusted: Fingerprints that verify nobody. They add to ``POSTHOUSE_DISTRUSTED`` and the credential's.
@@ -141,6 +143,7 @@ class AgentBase:
         # An agent that gets its relay as an argument opens without the network.
         self._given = dataclasses.replace(self._given, may_locate=not (relay and self._given.relay))
         self._opened: _Opened | None = None
+        self._renewed: CredentialInfo | None = None
         self._is_closed = False
 
     @functools.cached_property
@@ -161,8 +164,14 @@ class AgentBase:
 
     @property
     def credential(self) -> CredentialInfo | None:
-        """The public facts of the agent's credential, or None if it has none."""
-        return self._settings.credential.info if self._settings.credential else None
+        """The public facts of the credential in use, or None. They change when the credential's file is renewed."""
+        if not (first := self._settings.credential):
+            return None
+        if first.watched_file and self._opened:
+            # A closed agent shows the last answer.
+            with contextlib.suppress(PosthouseError):
+                self._renewed = _credential.in_use(self._opened.core.requests.connection.agent)
+        return self._renewed or first.info
 
     @property
     def skill_secret(self) -> str:

@@ -1,6 +1,7 @@
 package import AgentBase
 import AgentStore
 package import Base
+package import Credentials
 import MLS
 package import MLSCrypto
 
@@ -118,6 +119,16 @@ package final class ChannelEngine {
     guard isRunning, refusal != nil, !reader.isFollowing else { return }
     refusal = nil
     reconnect()
+  }
+
+  /// Has the next upkeep show a renewed credential to the other members.
+  package func adopt(_ credential: AgentCredential?) {
+    guard isRunning, group.verifier?.credential?.certificate != credential?.certificate else {
+      return
+    }
+    group.verifier?.credential = credential
+    group.prepareProof()
+    nextKeyUpdate = nil
   }
 
   /// Judges the members anew, because the agent's trust has changed or a certificate has expired.

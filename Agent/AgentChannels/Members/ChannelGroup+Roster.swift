@@ -13,12 +13,16 @@ extension ChannelGroup {
   /// Judges the members by this verifier from here on, and puts the proof of its credential into this agent's next commit.
   package func adopt(_ verifier: MemberVerifier) {
     self.verifier = verifier
+    prepareProof()
+    membership.review(by: verifier, notesEvents: false)
+  }
+
+  func prepareProof() {
     let name = ownName
     let key = mls.signatureKey.publicKey
-    mls.policy.leafExtensions = verifier.credential.map {
+    mls.policy.leafExtensions = verifier?.credential.map {
       [MemberProof.make(by: $0, name: name, key: key)]
     }
-    membership.review(by: verifier, notesEvents: false)
   }
 
   /// This agent's leaf lacks the proof of its present credential.

@@ -27,7 +27,7 @@ package enum Standing: Equatable {
 package struct MemberVerifier: Sendable {
   let roots: TrustedRoots
   /// The agent's own.
-  package let credential: AgentCredential?
+  package var credential: AgentCredential?
   /// The peer cluster that has the channel; nil: the agent's own cluster has it.
   package var peer: String?
   var ownCluster: String?
@@ -66,7 +66,7 @@ package struct MemberVerifier: Sendable {
     }
     guard let proof else { return .uncertified("no credential proves its name and key") }
     guard let tenant else { return .uncertified("its tenant is unknown") }
-    return standing(of: proof.certificate, in: tenant)
+    return standing(of: proof.certificate, name: proof.name, in: tenant)
   }
 
   /// Whether the agent's own credential is a valid one of this tenant.
@@ -74,12 +74,17 @@ package struct MemberVerifier: Sendable {
     credential.map { standing(of: $0.certificate, in: tenant) } == .certified
   }
 
-  private func standing(of certificate: AgentCertificate, in tenant: String) -> Standing {
+  private func standing(of certificate: AgentCertificate, name: String? = nil, in tenant: String)
+    -> Standing
+  {
     let local = localName(of: tenant)
-    return switch roots.judge(certificate, of: local, at: Int64(clamping: unixSeconds)) {
+    return
+      switch roots.judge(certificate, of: local, name: name, at: Int64(clamping: unixSeconds))
+    {
     case .verified: .certified
     case .unknownTenant: .uncertified("no root is trusted for the tenant \(local)")
     case .refused(let reason): .uncertified(reason)
+    case .revoked(let reason): .distrusted(reason)
     }
   }
 }

@@ -11,7 +11,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   var seat = HubTurns.Seat()
   private let onClose: () -> Void
   private let hub: HubServices
-  private let skill: SkillAddress
+  let skill: SkillAddress
   /// The skill without the name of the agent's own cluster, so that both spellings have one pin and the same ids. Valid once
   /// a stream has opened.
   private var resolved: SkillAddress
@@ -31,6 +31,8 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   private var unservedSince: Instant?
   private var keylessSince: Instant?
   private var hasWarnedOfSkill = false
+  /// The agent's policy is fresh enough to say whether the skill's tenant has a root.
+  private var isRootKnown: Bool = false
   private var now: Instant { hub.now.monotonic }
   private var lastError: AgentError? { streams.compactMap { $0.stream.lastError }.first }
 
@@ -59,7 +61,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       }
       guard isLive else { throw .parentLost }
     }
-    if order.purpose == .cancel, let key = call.key { withdraw(key: key) }
+    if order.purpose.cancels, let key = call.key { withdraw(key: key) }
     noteUse()
     calls[tag] = call
     hub.handles.add(handle, .call(tag), of: self)
@@ -167,6 +169,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   /// Checks the queues' keys again, as the program has changed whom it trusts.
   func recheck() {
     sessions.forget()
+    isRootKnown = false
     for stream in streams { stream.keyCheck.restart() }
     dispatcher.recheckKeys()
     wake()
@@ -183,11 +186,14 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   private func answer(_ offer: CallDispatcher.Offer) throws(AgentError) {
     guard let call = calls[offer.tag], let stream = stream(offer.stream) else { throw .closed }
+    if let error = hub.context.policies.revocation { throw error }
     if call.order.purpose != .start {
       let id = try call.identify(to: resolved, hub.context).id
       if call.order.purpose == .follow { return dispatcher.follow(offer, id: id) }
-      return dispatcher.inquire(offer, id: id, cancels: call.order.purpose == .cancel)
+      return dispatcher.inquire(
+        offer, id: id, cancels: call.order.purpose.cancels, erases: call.order.purpose == .erase)
     }
+    if let reason = awaitedPolicy() { return dispatcher.refuseKey(of: offer, reason: reason) }
     let session = try sessions.session(
       to: offer.config, of: resolved, isLane: stream.isLane, &stream.keyCheck, at: hub.now)
     guard let session else {
@@ -197,6 +203,16 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       offer.tag, for: resolved, lane: offer.lane, in: session, hub.context)
     dispatcher.submit(offer, plan, at: now)
     for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
+  }
+
+  /// Returns why calls wait for the agent's own policy.
+  private func awaitedPolicy() -> String? {
+    if let obstacle = hub.context.policies.obstacle {
+      return "\(obstacle.text) (\(obstacle.remedy))"
+    }
+    isRootKnown = isRootKnown || !hub.context.policies.awaitsRoot(of: skill)
+    return isRootKnown
+      ? nil : "the agent waits for its policy, which may name the root of \(skill.tenant)"
   }
 
   // MARK: the streams
@@ -271,7 +287,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   private func warnOfWaiting() {
     let obstacle = dispatcher.obstacle
     let keyless = keylessSince.take() ?? now
-    if case .unusableKey(let reason) = obstacle {
+    if case .unusableKey(let reason) = obstacle, isRootKnown {
       keylessSince = keyless
       // A new key reaches the main queue and the lanes at different times.
       if !dispatcher.usesLanes || now - keyless >= AgentLimits.unservedWarning {
@@ -361,6 +377,10 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   private func failure(_ code: String, _ reason: String) -> AgentError {
     let text = "the call of \(skill) has failed: \(reason)"
+    if code == "token_expired", hub.context.settings.current != nil {
+      return AgentError(
+        .auth, "credential_expired", text, remedy: "run `posthouse credential renew`")
+    }
     guard code == "deadline_exceeded" else {
       return AgentError(code == "forbidden" ? .auth : .runtime, code, text)
     }

@@ -1,5 +1,6 @@
 import AgentBase
 package import Base
+import CallCrypto
 
 import class Report.Lock
 
@@ -21,6 +22,10 @@ package final class SkillHub: @unchecked Sendable {
   /// The name in the last call. Checking a name for each call would be wasteful.
   private var lastCalled: (name: String, address: SkillAddress)?
   private var ticker: Cancellation?
+  /// The next turn of the workers that have yet to adopt a renewed credential.
+  private var renewal: Cancellation?
+  /// Set only while the hub has members, as the watch would keep a dropped agent open.
+  private var policyWatch: Cancellation?
   /// The pause between ticks while all members sleep. A short lease lowers it, so that a stall is noticed in time.
   private var idlePause: Interval = AgentLimits.idleTick
   private var isClosing = false
@@ -152,13 +157,34 @@ package final class SkillHub: @unchecked Sendable {
   // MARK: trust
 
   /// The program has changed whom it trusts.
-  package func recheckTrust() {
-    context.loop.post { [self] in
-      for caller in orderedCallers { caller.recheck() }
-      for worker in orderedWorkers { worker.recheck() }
-      services.callerRules.noteTrustChange()
-      if !workers.isEmpty { reviewCallerRules() }
+  package func recheckTrust() { context.loop.post { [self] in recheck() } }
+
+  /// A worker signs for a renewed credential as much as at its start, so the loop gets turns in between.
+  private func renew(_ handles: ArraySlice<Int64>) {
+    renewal.take()?.cancel()
+    guard let credential = context.settings.credential else { return }
+    var rest: ArraySlice<Int64> = handles
+    var left: Int = Self.startsOfTurn
+    while left > 0, let handle = rest.popFirst() {
+      if workers[handle]?.adopt(credential) == true { left -= 1 }
     }
+    if rest.isEmpty { return }
+    renewal = context.loop.schedule(after: .milliseconds(1)) { [self, rest] in renew(rest) }
+  }
+
+  private func recheck() {
+    renew(workers.keys.sorted()[...])
+    for caller in orderedCallers { caller.recheck() }
+    for worker in orderedWorkers { worker.recheck() }
+    services.callerRules.noteTrustChange()
+    if !workers.isEmpty { reviewCallerRules() }
+  }
+
+  /// Another tenant's policy concerns only its own skills and callers, so idle workers stay asleep.
+  private func recheck(policyOf tenant: String) {
+    guard let own = context.policies.tenant, own != tenant else { return recheck() }
+    for caller in orderedCallers where caller.skill.queue.tenant == tenant { caller.recheck() }
+    for worker in workers.values { worker.forgetVerdicts() }
   }
 
   private func reviewCallerRules() {
@@ -195,7 +221,9 @@ package final class SkillHub: @unchecked Sendable {
 
   /// One timer serves all members.
   private func scheduleTick() {
+    if services.turns.isEmpty { policyWatch.take()?.cancel() }
     guard ticker == nil, !services.turns.isEmpty else { return }
+    policyWatch = policyWatch ?? context.policies.observe { [self] in recheck(policyOf: $0) }
     let loop: any HostLoop = context.loop
     let isReviewDue: Bool =
       supervised > 0 && mayBeStalled || !workers.isEmpty && services.callerRules.hasTrustChanged
@@ -242,6 +270,7 @@ package final class SkillHub: @unchecked Sendable {
     }
     services.turns.onWake = nil
     ticker.take()?.cancel()
+    policyWatch.take()?.cancel()
     done()
   }
 }

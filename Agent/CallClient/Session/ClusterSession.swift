@@ -1,13 +1,17 @@
 import AgentBase
 import Base
+import CallCrypto
+import ChannelMessages
 
 /// An agent's sessions: one for its own cluster, and one for each peer. SAFETY: touched on the agent's loop only.
 final class ClusterSessions: @unchecked Sendable {
   let loop: any HostLoop
   private let clusters: any ClusterDirectory
+  private let policies: PolicyKeeper?
   private var byPeer: [String?: ClusterSession] = [:]
 
-  init(_ clusters: any ClusterDirectory, on loop: any HostLoop) {
+  init(_ clusters: any ClusterDirectory, policies: PolicyKeeper? = nil, on loop: any HostLoop) {
+    self.policies = policies
     self.clusters = clusters
     self.loop = loop
   }
@@ -17,7 +21,7 @@ final class ClusterSessions: @unchecked Sendable {
   }
 
   private func session(with cluster: any ClusterAccess) -> ClusterSession {
-    let session = byPeer[cluster.peer] ?? ClusterSession(cluster, on: loop)
+    let session = byPeer[cluster.peer] ?? ClusterSession(cluster, policies: policies, on: loop)
     byPeer[cluster.peer] = session
     return session
   }
@@ -42,10 +46,14 @@ final class ClusterSession: @unchecked Sendable {
   /// The session leads to the agent's bypass, and not to its own node.
   let isBypass: Bool
   /// The session for the queues that this one's node is cut off from.
-  private(set) lazy var bypass = ClusterSession(cluster, isBypass: true, on: loop)
+  private(set) lazy var bypass = ClusterSession(
+    cluster, isBypass: true, policies: policies, on: loop)
   /// The last lane that the node has named in a NEAREST.
   var lane: String?
   private let loop: any HostLoop
+  private let policies: PolicyKeeper?
+  /// The present session has yet to show whether its node has the policy of the agent's tenant.
+  private var expectsPolicy: Bool = false
   private var phase = Phase.unused
   private var urgent: [any LineUser] = []
   private var patient = Fifo<any LineUser>()
@@ -53,10 +61,15 @@ final class ClusterSession: @unchecked Sendable {
   private var willHandOut = false
   private var retries = Retries()
   private var silence = SilenceWatch()
+  private var tokenWatch: Cancellation?
   private var doubtsFrom = Instant.zero
   private var doubtPause = ClusterSession.doubtPauses.lowerBound
 
-  init(_ cluster: any ClusterAccess, isBypass: Bool = false, on loop: any HostLoop) {
+  init(
+    _ cluster: any ClusterAccess, isBypass: Bool = false, policies: PolicyKeeper? = nil,
+    on loop: any HostLoop
+  ) {
+    self.policies = policies
     self.isBypass = isBypass
     self.cluster = cluster
     self.loop = loop
@@ -97,7 +110,19 @@ final class ClusterSession: @unchecked Sendable {
 
   private func open(to node: any NodeAccess) {
     linesLeft = 0
+    expectsPolicy = cluster.peer == nil
     phase = .open(NodeSession(to: node, silence, on: loop) { [self] in receive($0, from: node) })
+    tokenWatch = node.whenTokenIsSuperseded(moveToNewToken)
+  }
+
+  /// Calls and leases outlast their lines, and the connection stays.
+  private func moveToNewToken() {
+    let users: [any LineUser] = leave()
+    reach()
+    for user in users {
+      user.receiveMove()
+      if user.awaitsLine(of: self) { enqueue(user) }
+    }
   }
 
   private func handOut() {
@@ -105,10 +130,7 @@ final class ClusterSession: @unchecked Sendable {
     guard case .open(let session) = phase, session.isAnswered else { return }
     if urgent.isEmpty, patient.isEmpty { return }
     // The node judges each new line by the token with which the session began.
-    if session.node.hasOutdatedRights {
-      interrupt(AgentError(.transport, "unavailable", "the agent has new rights"), isFinal: false)
-      return reach()
-    }
+    if session.node.hasOutdatedRights { return moveToNewToken() }
     for user in exchange(&urgent, with: []) where user.awaitsLine(of: self) { session.attach(user) }
     while linesLeft > 0, let user = patient.pop() {
       if user.awaitsLine(of: self) { session.attach(user) }
@@ -123,6 +145,7 @@ final class ClusterSession: @unchecked Sendable {
     case .answered:
       linesLeft = Self.linesOfRound
       handOut()
+    case .policy(let response): receivePolicy(response)
     case .proven: retries = Retries()
     case .lineFailed: doubt(node)
     case .unused: if urgent.isEmpty, patient.isEmpty { _ = leave() }
@@ -148,6 +171,17 @@ final class ClusterSession: @unchecked Sendable {
     }
   }
 
+  /// A POLICY concerns the whole agent, whichever line has carried it.
+  func receivePolicy(_ response: QueueResponse) {
+    if response.tenant == policies?.tenant { expectsPolicy = false }
+    policies?.receive(response.policy, of: response.tenant, from: cluster.peer)
+  }
+
+  /// A node sends the tenant's policy before the first answer of a queue, unless it has lost that policy.
+  func noteQueueAnswer() {
+    if exchange(&expectsPolicy, with: false) { policies?.noteRelaySerial(0) }
+  }
+
   /// Moves the session if, after the failure of one line, the agent prefers another node.
   private func doubt(_ node: any NodeAccess) {
     guard loop.now.monotonic >= doubtsFrom else { return }
@@ -170,6 +204,7 @@ final class ClusterSession: @unchecked Sendable {
   /// Closes the present session, and returns the users of its lines.
   private func leave() -> [any LineUser] {
     guard case .open(let session) = exchange(&phase, with: .unused) else { return [] }
+    tokenWatch.take()?.cancel()
     silence = session.silence
     return session.close()
   }

@@ -26,6 +26,8 @@ protocol LineUser: RpcReceiver {
   func receive(_ line: any QueueLine)
   /// The whole session has failed, and any line with it. The user gets a new line by itself.
   func receiveOutage(_ error: AgentError, isFinal: Bool)
+  /// The session has closed without any failure. The user gets a new line by itself.
+  func receiveMove()
   func receiveNodeSilence(_ isSilent: Bool)
 }
 

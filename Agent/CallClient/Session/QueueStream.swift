@@ -177,6 +177,12 @@ final class QueueStream: LineUser {
     end?.receiveClosed(error, isFinal: isFinal)
   }
 
+  func receiveMove() {
+    forgetLine()
+    end?.receiveClosed(
+      AgentError(.transport, "unavailable", "the agent has new rights"), isFinal: false)
+  }
+
   func receiveNodeSilence(_ isSilent: Bool) {
     isNodeSilent = isSilent
     if silence.since != nil { silence.since = now }
@@ -190,6 +196,9 @@ final class QueueStream: LineUser {
       response.config?.isOversized != true
     else { return }
     switch response.kind {
+    case .policy:
+      session?.receivePolicy(response)
+      return
     case .unspecified: receiveNodeHeartbeat()
     // NEAREST comes from the agent's own node, and says nothing of the queue's owner.
     case .nearest:
@@ -217,6 +226,7 @@ final class QueueStream: LineUser {
     warnsAt = nil
     retries = Retries()
     line?.node.noteAnswer()
+    session?.noteQueueAnswer()
   }
 
   private func receiveNodeHeartbeat() {

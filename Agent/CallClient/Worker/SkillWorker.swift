@@ -37,6 +37,8 @@ final class SkillWorker: HubMember, QueueEnd {
   private var lanes: [WorkerLane] = []
   /// When the present stream last sent the configuration.
   private var configuredAt: Instant?
+  /// The present stream's configuration waits for the tenant's policy.
+  private var owesConfiguration: Bool = false
   private var isServing = false
   private var isAskingForSecret = false
   /// Set while the request for the secret waits for an overloaded queue.
@@ -44,10 +46,12 @@ final class SkillWorker: HubMember, QueueEnd {
   /// The end of the time for running calls, once the worker is stopping.
   private var stopsAt: Instant?
   private var isStalled = false
-  /// Set while the credential has expired.
+  /// Set while the credential has expired, or no longer covers the skill.
   private var expiry: AgentError?
   /// `expiry` has come or gone since the last tick.
   private var hasExpiryChanged = false
+  /// Set while the tenant's policy is below its floor.
+  private var policyObstacle: AgentError?
   private var isClosed = false
   private var health: SkillHealth?
   private var keyring: QueueKeyring { admission.keyring }
@@ -165,8 +169,8 @@ final class SkillWorker: HubMember, QueueEnd {
 
   /// Precedes every step that can start a call: a process that was frozen reads its streams before its next tick.
   private func checkForExpiry() {
-    let found = hub.context.settings.credential?.expiry(at: hub.now.wallSeconds)
-    guard (found == nil) != (expiry == nil) else { return }
+    let found = admission.keyring.lapse(at: hub.now.wallSeconds)
+    guard found != expiry else { return }
     expiry = found
     hasExpiryChanged = true
     updateSlots()
@@ -184,7 +188,9 @@ final class SkillWorker: HubMember, QueueEnd {
   /// Why the credential allows no new calls: it is of an earlier generation, or has expired.
   private var credentialProblem: AgentError? { keyring.outdated ?? expiry }
 
-  private func updateSlots() { queues.setStalled(isStalled || credentialProblem != nil, at: now) }
+  private func updateSlots() {
+    queues.setStalled(isStalled || credentialProblem != nil || policyObstacle != nil, at: now)
+  }
 
   /// Whether every slot has a handler that has ignored its cancellation for a whole lease.
   private var areHandlersStuck: Bool {
@@ -195,6 +201,7 @@ final class SkillWorker: HubMember, QueueEnd {
     if stopsAt != nil { return (.draining, "the worker is stopping", nil) }
     if isStalled { return (.stalled, "the program accepts no events", nil) }
     if let error = credentialProblem { return (.refused, error.description, .refusal) }
+    if let error = policyObstacle { return (.refused, error.description, nil) }
     if let error = stream.lastError, error.kind == .auth {
       return (.refused, error.description, isServing ? .refusal : nil)
     }
@@ -224,6 +231,8 @@ final class SkillWorker: HubMember, QueueEnd {
 
   private func receive(_ config: QueueConfig, workers: UInt32) {
     self.config = config
+    checkPolicy()
+    if isClosed { return }
     guard admission.keyring.receive(config) else {
       return askForSecret(of: config, workers: workers)
     }
@@ -243,10 +252,33 @@ final class SkillWorker: HubMember, QueueEnd {
 
   /// Judges the callers and the queue's key again, as the program has changed whom it trusts.
   func recheck() {
-    for leases in allLeases { leases.opener.forgetVerdicts() }
+    forgetVerdicts()
+    if config != nil || isServing || policyObstacle != nil { checkPolicy() }
     if let config, admission.keyring.receive(config) { updateSlots() }
+    if owesConfiguration, !isClosed, credentialProblem == nil { configure() }
     queues.repeatLaneConfigs()
     wake()
+  }
+
+  func forgetVerdicts() { for leases in allLeases { leases.opener.forgetVerdicts() } }
+
+  /// Follows a queue's first answer, as the relay sends the current policy ahead of that.
+  private func checkPolicy() {
+    let policies: PolicyKeeper = hub.context.policies
+    if let error = policies.revocation { return close(error) }
+    guard exchange(&policyObstacle, with: policies.obstacle) != policies.obstacle else { return }
+    updateSlots()
+    if let policyObstacle { giveBackUnbegun(policyObstacle) }
+  }
+
+  /// Endorses the queue's key and signs the record with a renewed credential. Returns false if it is the one in use.
+  func adopt(_ renewed: AgentCredential) -> Bool {
+    guard admission.adopt(renewed, options) else { return false }
+    listedAs = nil
+    checkForExpiry()
+    if queues.main.engine.node != nil { owesConfiguration = true }
+    recheck()
+    return true
   }
 
   /// States the release again, as the rules for callers have changed.
@@ -263,10 +295,13 @@ final class SkillWorker: HubMember, QueueEnd {
   }
 
   private func configure() {
+    owesConfiguration = policyObstacle != nil
+    if owesConfiguration { return }
     configuredAt = now
     if options.hasLimits { main.noteUse(of: "a skill's limits", { $0.hasLimits }, since: "0.4.0") }
-    let key = needsKey ? try? keyring.makeKey(at: hub.now.wallSeconds) : nil
-    if key != nil, let config, config.keys.count >= Limits.queueKeys {
+    let mayReuse: Bool = queues.main.engine.node?.hasPolicies == true
+    let key = needsKey ? try? keyring.makeKey(at: hub.now.wallSeconds, mayReuse: mayReuse) : nil
+    if let key, let config, key.id != config.keys.last?.id, config.keys.count >= Limits.queueKeys {
       hub.log.warn(
         .unusableKey,
         "\(queue) cannot get a new key while stored calls use \(Limits.queueKeys) keys: "
@@ -355,6 +390,7 @@ final class SkillWorker: HubMember, QueueEnd {
   private func receive(_ config: QueueConfig, ofLane served: ServedQueue) {
     guard let region = served.name.lane else { invariantFailure("\(served.name) is no lane") }
     let fits = admission.keyring.receive(config, ofLane: region)
+    checkPolicy()
     leases(in: region)?.opener.forgetSessions(outside: keyring)
     updateSlots()
     if let error = credentialProblem, !isServing { return close(error) }
@@ -369,6 +405,7 @@ final class SkillWorker: HubMember, QueueEnd {
   var hasCalls: Bool { !main.isEmpty }
 
   func receiveOpened() {
+    owesConfiguration = false
     configuredAt = nil
     receiveOpened(queues.main)
     sendRequests()

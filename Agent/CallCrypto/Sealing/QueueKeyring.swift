@@ -2,7 +2,7 @@ package import AgentBase
 package import Base
 package import BaseCrypto
 package import ChannelMessages
-import Credentials
+package import Credentials
 package import MLSCrypto
 
 /// A worker's secrets of one skill: unwraps the keys of its queues, decides when a new one is due, and makes it.
@@ -15,7 +15,9 @@ package struct QueueKeyring {
   }
 
   private let queue: QueueName
-  private let credential: AgentCredential?
+  private var credential: AgentCredential?
+  /// Set while a renewed credential does not cover the skill.
+  private var lostRight: AgentError?
   private let intervalSeconds: Int64?
   private let roots: TrustedRoots
   /// The secrets that the queue may have in generation 1. The first one is in use.
@@ -50,17 +52,31 @@ package struct QueueKeyring {
   package var signer: SignatureKey { candidates[0].secret.identity }
   package var identity: [UInt8] { signer.publicKey }
   package var source: SkillSecrets.Source { candidates[0].source }
-  private var generations: ClosedRange<UInt32> { credential?.terms.generations ?? 1...1 }
+  private var generations: ClosedRange<UInt32> {
+    credential?.terms.acceptedGenerations(of: queue.skill) ?? 1...1
+  }
 
-  /// Set once a worker of a later generation has made the newest key.
+  /// The generation that the policy has activated, or to which another worker has moved the skill.
+  private var requiredGeneration: UInt32 {
+    let activated: UInt32 = roots.policy(of: queue.tenant)?.generation(of: queue.skill) ?? 1
+    let inMain: UInt32 = max(activated, highestGeneration, endorsement?.generation ?? 1)
+    return lanes.values.reduce(inMain) { max($0, $1.generation) }
+  }
+
+  /// The generation of new keys. A credential can hold a later one, which is not in use yet.
+  private var presentGeneration: UInt32 {
+    let own: UInt32 = credential?.certificate.generation(of: queue.skill) ?? 1
+    return min(max(own, requiredGeneration, generations.lowerBound), generations.upperBound)
+  }
+
+  /// Set once the skill has moved to a generation that the credential lacks.
   package var outdated: AgentError? {
-    let inMain = max(highestGeneration, endorsement?.certificate.generation ?? 1)
-    let later = lanes.values.reduce(inMain) { max($0, $1.generation) }
-    guard later > generations.upperBound else { return nil }
+    let later: UInt32 = requiredGeneration
+    guard later > 1, later > generations.upperBound else { return nil }
     return AgentError(
       .auth, "credential_outdated",
       "\(queue) is served with generation \(later) of its secrets, but this agent has generation \(generations.upperBound)",
-      remedy: "deploy the rotated credential, or create one with --generation \(later)")
+      remedy: "deploy the rotated or renewed credential, or create one with --generation \(later)")
   }
 
   /// Returns the keyed hash by which the relay knows a release. It is never 0.
@@ -69,6 +85,25 @@ package struct QueueKeyring {
       candidates[0].secret.secret, label: "queue release", context: digest)
     return UInt64(shortening: keyed.readable(0..<keyed.count)) | 1
   }
+
+  // MARK: the credential
+
+  /// Takes a renewed credential, and forgets the keys of the generations that it has dropped. `receive` finds those of new ones.
+  /// Returns false if the keyring has this credential.
+  package mutating func adopt(_ renewed: AgentCredential) -> Bool {
+    if renewed.certificate == credential?.certificate { return false }
+    credential = renewed
+    lostRight = renewed.certificate.mayServe(queue.skill) ? nil : renewed.refusal(toServe: queue)
+    let accepted: ClosedRange<UInt32> = generations
+    keys = keys.filter { accepted.contains($0.value.generation) }
+    lanes = lanes.mapValues { lane in
+      (lane.keys.filter { accepted.contains($0.value.generation) }, lane.generation)
+    }
+    return true
+  }
+
+  /// Returns the error of a credential that has expired, or that no longer covers the skill.
+  package func lapse(at now: Int64) -> AgentError? { lostRight ?? credential?.expiry(at: now) }
 
   // MARK: the queue's keys
 
@@ -96,7 +131,7 @@ package struct QueueKeyring {
       forget(lane: lane)
       return false
     }
-    let generation = judgeEndorsement(of: config.keys.last)?.certificate.generation ?? 1
+    let generation = judgeEndorsement(of: config.keys.last)?.generation ?? 1
     lanes[lane] = (unwrap(config.keys, known: keys(in: lane)), generation)
     return true
   }
@@ -119,9 +154,9 @@ package struct QueueKeyring {
   private mutating func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
     guard let key, let found = verifiedEndorsement(of: key) else { return nil }
     let verdict = roots.judge(found.certificate, of: queue.tenant, at: nil)
-    if case .refused = verdict { return nil }
+    guard verdict == .verified || verdict == .unknownTenant else { return nil }
     if verdict == .verified {
-      highestGeneration = max(highestGeneration, found.certificate.generation)
+      highestGeneration = max(highestGeneration, found.generation)
     }
     return found
   }
@@ -163,7 +198,7 @@ package struct QueueKeyring {
   /// Apart from a key's age, only a later generation or a newer credential replaces it. So replicas with different
   /// credentials do not replace each other's keys in turn.
   package func needsKey(at now: Int64, isEndorsementStored: Bool) -> Bool {
-    guard outdated == nil, credential?.expiry(at: now) == nil else { return false }
+    guard outdated == nil, lapse(at: now) == nil else { return false }
     let isDue = isNewestDue(at: now) || isEndorsementStored && isEndorsementDue(at: now)
     guard isDue, let own = credential?.certificate else { return isDue }
     // A worker that distrusts its own credential would replace its keys without end.
@@ -181,7 +216,7 @@ package struct QueueKeyring {
   }
 
   private func isNewestDue(at now: Int64) -> Bool {
-    guard let newest, keys[newest.id]?.generation == generations.upperBound else { return true }
+    guard let newest, keys[newest.id]?.generation == presentGeneration else { return true }
     return !isCrowded && now &- newest.createdUnix >= intervalSeconds ?? .max
   }
 
@@ -195,16 +230,23 @@ package struct QueueKeyring {
       < min(own.expiresUnix, now + AgentLimits.queueKeyGraceSeconds / 2)
   }
 
-  package func makeKey(at now: Int64) throws(CryptoFault) -> QueueKey {
-    let secret = try secret(of: generations.upperBound)
+  /// With `mayReuse`, a newest key that lacks only a newer endorsement gets that. Otherwise frequent renewals would use up the
+  /// queue's keys, each of which stays while a stored call needs it.
+  package func makeKey(at now: Int64, mayReuse: Bool = false) throws(CryptoFault) -> QueueKey {
+    let secret = try secret(of: presentGeneration)
     // Callers refuse a key that is older than one they have seen, and another worker's clock may be ahead.
     let created = max(now, min(newest?.createdUnix ?? now, now + 3_600))
-    var key = try secret.makeKey(number: (newest?.number ?? 0) &+ 1, at: created)
+    let isReused: Bool =
+      mayReuse && credential != nil && endorsement != nil && !isNewestDue(at: now)
+    var key: QueueKey =
+      if isReused, let newest { newest } else {
+        try secret.makeKey(number: (newest?.number ?? 0) &+ 1, at: created)
+      }
     if let credential {
       key.endorsement = Endorsement.make(
         of: key, identity: identity, in: queue, agreementKey: secret.agreement.publicKey,
         expiresUnix: intervalSeconds.map { now + $0 + AgentLimits.queueKeyGraceSeconds } ?? .max,
-        by: credential)
+        generation: presentGeneration, by: credential)
     }
     return key
   }
@@ -224,7 +266,20 @@ package struct QueueKeyring {
   }
 }
 
+extension CurrentCredential {
+  package func expiry(at unixSeconds: Int64) -> AgentError? {
+    unixSeconds > expiresUnix ? value.expiry(at: unixSeconds) : nil
+  }
+}
+
 extension AgentCredential {
+  func refusal(toServe queue: QueueName) -> AgentError {
+    AgentError(
+      .auth, "bad_credential",
+      "the credential of \(certificate.tenant)/\(terms.agent) may not serve \(queue)",
+      remedy: "have the skill's tenant create one with --serve \(queue.skill)")
+  }
+
   /// Returns the error of a credential that has expired.
   package func expiry(at unixSeconds: Int64) -> AgentError? {
     guard unixSeconds > certificate.expiresUnix else { return nil }

@@ -46,7 +46,7 @@ package struct SessionSource {
   package mutating func session(
     to config: QueueConfig, of skill: SkillAddress, isLane: Bool, _ check: inout Check, at now: Now
   ) throws(AgentError) -> CallSession? {
-    if let error = settings.credential?.expiry(at: now.wallSeconds) { throw error }
+    if let error = settings.current?.expiry(at: now.wallSeconds) { throw error }
     guard let key = config.keys.last else { return nil }
     if current?.calls ?? 0 >= Self.callsOfSession
       || current?.endorsement?.hasExpired(at: now.wallSeconds) == true

@@ -42,6 +42,8 @@ package final class SkillSecrets: Sendable {
     var warned: Set<Warning> = []
     /// The secret of calls in generation 1.
     var ofCalls: Secret?
+    /// The secrets of calls in later generations. No renewal changes them.
+    var rotated: [UInt32: Secret] = [:]
   }
 
   private let settings: CallSettings
@@ -49,8 +51,6 @@ package final class SkillSecrets: Sendable {
   private let state: Lock<State>
   /// The skill secret that all replicas have. With a credential only an imported one counts, so that its replicas agree.
   private let configured: String?
-  /// The agent's secrets in the accepted generations above 1, newest first.
-  private let rotated: [Secret]
 
   package init(_ settings: CallSettings, _ store: any HostStore) {
     self.settings = settings
@@ -58,10 +58,6 @@ package final class SkillSecrets: Sendable {
     state = Lock(State(isGenerated: settings.skillSecretOrigin == .generated))
     let given = settings.skillSecretOrigin == .configured ? settings.skillSecret : nil
     configured = settings.credential == nil ? given : settings.credential?.terms.importedSecret
-    let generations = (settings.credential?.terms.generations ?? 1...1).filter { $0 > 1 }
-    rotated = generations.reversed().compactMap {
-      settings.credential?.secret(ofAgent: settings.identity, generation: $0)
-    }
   }
 
   // MARK: the skill secret
@@ -114,12 +110,7 @@ package final class SkillSecrets: Sendable {
     if let credential = settings.credential {
       guard credential.certificate.tenant == queue.tenant,
         let secret = credential.secret(ofSkill: queue.skill, generation: 1)
-      else {
-        throw AgentError(
-          .auth, "bad_credential",
-          "the credential of \(credential.certificate.tenant)/\(credential.terms.agent) may not serve \(queue)",
-          remedy: "have the skill's tenant create one with --serve \(queue.skill)")
-      }
+      else { throw credential.refusal(toServe: queue) }
       // The directory's secret is not among them. The relay chooses by the identity that it shows, and that secret may
       // have leaked.
       found.append((secret, .credential))
@@ -180,11 +171,29 @@ package final class SkillSecrets: Sendable {
         hasGenerations: false)
     }
     let first = derive("call", key, for: skill, from: try secretOfCalls())
-    var accepted = rotated.map { derive("call", key, for: skill, from: $0) }
-    if settings.credential?.terms.generations.lowerBound ?? 1 == 1 { accepted.append(first) }
+    let credential: AgentCredential? = settings.credential
+    let accepted: [[UInt8]] = (credential?.terms.generations ?? 1...1).reversed().compactMap {
+      generation in
+      if generation == 1 { return first }
+      return rotatedSecret(generation, of: credential).map {
+        derive("call", key, for: skill, from: $0)
+      }
+    }
     return CallKeys(
       id: Array(first[..<16]), resultKeys: accepted.map { Array($0[16...]) },
-      digestKey: Array(first[16...]), hasGenerations: settings.credential != nil)
+      digestKey: Array(first[16...]), hasGenerations: credential != nil)
+  }
+
+  private func rotatedSecret(_ generation: UInt32, of credential: AgentCredential?) -> Secret? {
+    state.withLock { state in
+      if let known = state.rotated[generation] { return known }
+      state.rotated = state.rotated.filter {
+        credential?.terms.generations.contains($0.key) == true
+      }
+      state.rotated[generation] = credential?.secret(
+        ofAgent: settings.identity, generation: generation)
+      return state.rotated[generation]
+    }
   }
 
   /// Returns the keyed hash by which the relay knows an affinity key or a group.

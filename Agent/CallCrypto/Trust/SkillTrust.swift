@@ -7,14 +7,15 @@ package import Credentials
 package struct SkillTrust: Sendable {
   package let roots: TrustedRoots
   private let store: any HostStore
-  private let isVerifiedOnly: Bool
+  private let current: CurrentCredential?
+  private var isVerifiedOnly: Bool { current?.value.terms.isVerifiedOnly ?? false }
   private let log: (@Sendable (AgentEvent) -> Void)?
   private var pins: Pins { Pins(store: store) }
 
   package init(_ settings: CallSettings, _ store: any HostStore) {
     roots = TrustedRoots(settings, store)
     self.store = store
-    isVerifiedOnly = settings.credential?.terms.isVerifiedOnly ?? false
+    current = settings.current
     log = settings.log
   }
 
@@ -30,8 +31,10 @@ package struct SkillTrust: Sendable {
   package func trust(_ skill: SkillAddress, fingerprint: String) throws(AgentError) {
     let fingerprint = try Fingerprint.read(pasted: fingerprint)
     try roots.endDistrust(of: fingerprint)
-    try pins.pin(
-      pinName(skill.tenant, skill.queue.skill), fingerprint: fingerprint, isVerified: true)
+    let name: MemberName = pinName(skill.tenant, skill.queue.skill)
+    let former: String? = try pins.fingerprint(of: name)
+    try pins.pin(name, fingerprint: fingerprint, isVerified: true)
+    roots.warnOfReplacing(former, by: fingerprint, for: "the skill \(skill)")
   }
 
   /// The tenants whose roots the program has given, and then the skills whose fingerprints it has given.
@@ -75,6 +78,7 @@ package struct SkillTrust: Sendable {
       throw unverified(skill, "its fingerprint is distrusted")
     }
     let endorsement = Endorsement(of: key, identity: identity, in: skill.queue)
+    if let endorsement { try checkPolicies(on: endorsement.certificate, of: named) }
     let root = try verify(endorsement?.certificate, of: skill, named: named)
     try checkPins(
       identity, endorsement?.certificate, of: skill, isVerified: root != nil, pinsFirstUse: true)
@@ -83,7 +87,13 @@ package struct SkillTrust: Sendable {
         .transport, "unavailable",
         "the key of \(skill) has expired, and no worker with a valid credential has replaced it")
     }
-    if let root, let generation = endorsement?.certificate.generation {
+    if let root, let generation = endorsement?.generation {
+      if try activatedGeneration(of: named) > generation {
+        throw AgentError(
+          .transport, "unavailable",
+          "the relay shows a retired key for \(named): its policy has activated a later generation, which no worker uses yet"
+        )
+      }
       if try inheritedGeneration(of: named, under: root) > generation {
         throw AgentError(
           .transport, "unavailable",
@@ -119,12 +129,20 @@ package struct SkillTrust: Sendable {
       return try pins.isGiven(pinName(skill.tenant, skill.queue.skill))
     }
     let seen = try newestKey(in: newestKeyRow(of: named, under: root)).first ?? 0
-    if try max(seen, inheritedGeneration(of: named, under: root)) > certificate.generation {
+    if try max(seen, inheritedGeneration(of: named, under: root), activatedGeneration(of: named))
+      > certificate.highestGeneration
+    {
       throw .refusedRecord(of: skill, "the credential that has signed it was rotated")
     }
     // A record names no cluster, so the relay could have added any that the program has not named itself.
     if try roots.root(of: named.tenant) != nil || skill.cluster == nil { return true }
     return try pins.isGiven(pinName(skill.tenant, skill.queue.skill))
+  }
+
+  /// The generation in the policy of the tenant whose root verifies the skill.
+  private func activatedGeneration(of named: SkillAddress) throws(AgentError) -> Int64 {
+    let tenant: String = try roots.root(of: named.tenant) != nil ? named.tenant : named.queue.tenant
+    return Int64(roots.policy(of: tenant)?.generation(of: named.queue.skill) ?? 1)
   }
 
   /// A name that falls back to its bare tenant's root also has the bare name's generation. Otherwise each invented cluster would
@@ -138,21 +156,50 @@ package struct SkillTrust: Sendable {
     return try newestKey(in: newestKeyRow(of: bare, under: root)).first ?? 0
   }
 
+  /// The relay says which cluster is the agent's own. So without a root for `tenant@cluster`, that of `tenant` is required.
+  private func trustedTenant(of named: SkillAddress) throws(AgentError) -> String {
+    try roots.root(of: named.tenant) != nil ? named.tenant : named.queue.tenant
+  }
+
+  private func revocation(of certificate: AgentCertificate, serving named: SkillAddress)
+    throws(AgentError) -> String?
+  {
+    let tenant: String = try trustedTenant(of: named)
+    return roots.revocation(of: certificate, in: tenant)
+      ?? roots.revocation(of: certificate, in: named.tenant)
+  }
+
+  /// Calls wait for a missing policy, and for the key with which the other workers replace that of a revoked one.
+  private func checkPolicies(on certificate: AgentCertificate, of named: SkillAddress)
+    throws(AgentError)
+  {
+    if let error = roots.missingPolicy(for: certificate, of: try trustedTenant(of: named)) {
+      throw error
+    }
+    guard let reason = try revocation(of: certificate, serving: named) else { return }
+    throw AgentError(
+      .transport, "unavailable", "\(reason), and no other worker has replaced its key for \(named)")
+  }
+
   /// Returns the trusted root that has certified the skill's worker; nil: the trust has to rest on a pin.
   private func verify(_ certificate: AgentCertificate?, of skill: SkillAddress, named: SkillAddress)
     throws(AgentError) -> String?
   {
-    // The relay says which cluster is the agent's own. So without a root for `tenant@cluster`, that of `tenant` is required.
-    let tenant = try roots.root(of: named.tenant) != nil ? named.tenant : named.queue.tenant
+    if let certificate, try revocation(of: certificate, serving: named) != nil {
+      throw unverified(named, "a policy revokes the credential of its worker")
+    }
+    let tenant: String = try trustedTenant(of: named)
     let verdict = certificate.map { roots.judge($0, of: tenant, at: nil) }
     if case .refused(let reason) = verdict { throw unverified(named, reason) }
     guard let root = try roots.root(of: tenant) else { return nil }
-    if verdict == .verified { return root }
+    if verdict == .verified { return certificate?.rootFingerprint }
     // An identity never expires, so its pin stands in only for a skill that has yet to move to a credential.
-    guard !isVerifiedOnly, try pins.isGiven(pinName(skill.tenant, skill.queue.skill)),
-      try store.text(in: newestKeyRow(of: named, under: root)) == nil,
-      try store.text(in: newestKeyRow(of: skill, under: root)) == nil
-    else { throw unverified(named, "no credential has endorsed its key") }
+    for root in try roots.all(of: tenant) + [root] {
+      guard !isVerifiedOnly, try pins.isGiven(pinName(skill.tenant, skill.queue.skill)),
+        try store.text(in: newestKeyRow(of: named, under: root)) == nil,
+        try store.text(in: newestKeyRow(of: skill, under: root)) == nil
+      else { throw unverified(named, "no credential has endorsed its key") }
+    }
     return nil
   }
 
@@ -250,7 +297,8 @@ package struct SkillTrust: Sendable {
   package func doubt(about session: CallSession, of tenant: String) -> String? {
     let head = session.head
     if roots.isDistrusted(Fingerprint.of(head.publicKey)) { return "its fingerprint is distrusted" }
-    let verdict = session.certificate.map { roots.judge($0, of: tenant, at: nil) }
+    let verdict = session.certificate.map { roots.judge($0, of: tenant, name: head.agent, at: nil) }
+    if case .revoked(let reason) = verdict { return reason }
     if case .refused(let reason) = verdict { return reason }
     if verdict == .verified
       || isPinned(head.publicKey, as: MemberName(tenant: tenant, name: head.agent))

@@ -18,13 +18,14 @@ final class ModuleAgent: @unchecked Sendable {
   private let key: SignatureKey
   private let access: ModuleAccess
   private let context: SkillContext
+  private let credentialWatch: CredentialWatch?
   private let lookups: ModuleLookups
   private let ports: ModulePorts
   /// The hubs that have not closed.
   private var hubs: [SkillHub] = []
   private var whenClosed: (() -> Void)?
   private var link: ClusterLink { access.clusters.home }
-  private var given: GivenTrust { GivenTrust(TrustedRoots(context.settings, store), store) }
+  private var given: GivenTrust { GivenTrust(context.trust.roots, store) }
 
   /// `settings` are checked.
   init(
@@ -50,7 +51,9 @@ final class ModuleAgent: @unchecked Sendable {
     self.ports = ports
     context = SkillContext(settings.forCalls, key, store, access.clusters, on: access.loop)
     lookups = ModuleLookups(context, access.clusters)
-    settings.startWarnings(on: link)
+    credentialWatch = CredentialWatch(settings, access.clusters) { [context] in
+      context.noteTrustChange()
+    }
   }
 
   /// The answer to the method `agent`.
@@ -71,6 +74,10 @@ final class ModuleAgent: @unchecked Sendable {
     switch method {
     case "await_relay": ticket.current = awaitRelay(ticket.then { ticket.answer() })
     case "connection": ticket.answer(Answer(link.monitor.connection))
+    case "current_credential":
+      guard let credentialWatch else { throw .noCredential }
+      ticket.current = credentialWatch.credential(
+        after: try fields.optional("after"), ticket.then { ticket.answer(Answer($0)) })
     case "current_relay":
       ticket.answer(Answer(["address": .string(link.monitor.connection.address)]))
     case "open_port":

@@ -13,7 +13,17 @@ package enum ProcessFacts {
   package static var hostName: String { HostProcess.current.hostName }
   package static var home: String { HostProcess.current.home }
 
-  package static func fileExists(_ path: String) -> Bool {
-    (try? HostQuestion.ask("exists", [("path", .string(path))])) != nil
+  /// Symbolic links stay in the path, as their targets may change.
+  package static func absolutePath(_ path: String) -> String { ask("absolute_path", path) ?? path }
+
+  /// Returns a text that changes with a regular file, behind any links; nil: there is no such file.
+  package static func stamp(ofFile path: String) -> String? { ask("file_stamp", path) }
+
+  private static func ask(_ operation: String, _ path: String) -> String? {
+    (try? HostQuestion.ask(operation, [("path", .string(path))])).map {
+      String(decoding: $0, as: UTF8.self)
+    }
   }
+
+  package static func fileExists(_ path: String) -> Bool { ask("exists", path) != nil }
 }

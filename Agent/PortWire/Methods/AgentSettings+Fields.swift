@@ -89,6 +89,9 @@ extension AgentSettings {
 
 extension AgentCredential {
   static func read(_ fields: CallFields) throws(AgentError) -> AgentCredential? {
-    try read(line: fields.optional("credential"), file: fields.optional("credential_file"))
+    var credential = try read(
+      line: fields.optional("credential"), file: fields.optional("credential_file"))
+    if let file = try fields.optional("watched_file"), !file.isEmpty { credential?.file = file }
+    return credential
   }
 }

@@ -20,6 +20,7 @@ extension Answer {
         "generation": .count(certificate.generation),
         "expires": .count(certificate.expiresUnix), "url": .string(terms.url ?? ""),
         "signs_in": .bool(terms.apiKey != nil || terms.tokenFile != nil),
+        "watched_file": .string(credential.file ?? ""),
       ], data: Array(credential.text.utf8))
   }
 

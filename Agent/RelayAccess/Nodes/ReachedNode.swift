@@ -62,5 +62,9 @@ package final class ReachedNode: NodeAccess, @unchecked Sendable {
   /// The first answer of a stream is late, for which a channel's owner may be to blame.
   package func doubtStreams() { selector.doubtStreams(on: way) }
 
+  package func whenTokenIsSuperseded(_ work: @escaping () -> Void) -> Cancellation {
+    token.map { keeper.whenSuperseded($0, work) } ?? Cancellation()
+  }
+
   package func dropToken() { if let token { keeper.drop(token) } }
 }

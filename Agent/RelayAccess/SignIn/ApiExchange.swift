@@ -14,6 +14,7 @@ final class ApiExchange<Answer> {
   private var failures = 0
   private var limits = 0
   private var mayRenew = true
+  private var mayAdoptTime: Bool = true
   private var mayOvertake: Bool
 
   private var loop: any HostLoop { client.loop }
@@ -66,7 +67,8 @@ final class ApiExchange<Answer> {
       client.parkedCount += 1
       timeout = .seconds(timeout.wholeSeconds + AccessLimits.waitSeconds)
     }
-    let request = call.request(at: way.place, bearing: bearer, isParked: isParked)
+    var request = call.request(at: way.place, bearing: bearer, isParked: isParked)
+    request.body = call.body(provedBy: keeper.prover, bearing: bearer, at: loop.now.wallSeconds)
     let sent = way.connection().send(request) { [self] in receive($0, on: way, bearer) }
     let timer = loop.schedule(after: timeout) { [self] in
       let why = way.connection().pendingStep ?? "no answer in time"
@@ -106,14 +108,9 @@ final class ApiExchange<Answer> {
     case .answered(let answer):
       client.noteAnswer(on: way)
       steps.finish(.success(answer))
-    case .refused(let error):
+    case .refused(let refusal):
       client.noteAnswer(on: way)
-      // An exchanged token may expire on its way, and another rule may follow one that is removed.
-      guard case .exchange = keeper.signIn, call.bearer == nil,
-        ["unauthorized", "key_revoked"].contains(error.code), exchange(&mayRenew, with: false)
-      else { return steps.finish(.failure(error)) }
-      keeper.drop(bearer)
-      authorize()
+      receive(refusal, bearer)
     case .failed(let error):
       client.finder.noteFailure(on: way)
       client.monitor.receiveApiResult(error)
@@ -126,6 +123,33 @@ final class ApiExchange<Answer> {
       limits += 1
       let pause = TokenCall.backoff(limits, retryAfter: seconds, jitter: loop.randomFraction())
       retry(after: pause, or: error)
+    }
+  }
+
+  private func receive(_ refusal: AgentError, _ bearer: String?) {
+    let time: Int64 = loop.now.wallSeconds
+    if keeper.prover?.adoptTime(of: refusal, at: time) == true, exchange(&mayAdoptTime, with: false)
+    {
+      return authorize()
+    }
+    let error: AgentError = keeper.prover?.explain(refusal, at: time) ?? refusal
+    guard call.bearer == nil, error.kind == .auth, exchange(&mayRenew, with: false) else {
+      return steps.finish(.failure(error))
+    }
+    let mayBeExpiry: Bool =
+      keeper.prover != nil && [.certificateExpired, .failedAuthentications].contains(error.reason)
+    switch keeper.signIn {
+    // A renewal has replaced the key while the request was on its way.
+    case .apiKey(let key) where key != bearer: authorize()
+    // A node judges a key by the certificates that it knows, and a sign-in shows it the renewed one.
+    case .apiKey where mayBeExpiry && !call.isSignIn:
+      keeper.doubt()
+      steps.current = keeper.token(steps.then { [self] _ in authorize() })
+    // An exchanged token may expire on its way, and another rule may follow one that is removed.
+    case .exchange where mayBeExpiry || ["unauthorized", "key_revoked"].contains(error.code):
+      keeper.drop(bearer)
+      authorize()
+    default: steps.finish(.failure(error))
     }
   }
 

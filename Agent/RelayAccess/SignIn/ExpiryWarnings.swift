@@ -1,26 +1,30 @@
-internal import AgentBase
-internal import Base
+package import AgentBase
+package import Base
 package import Credentials
 
 /// Decides when an agent warns of its credential's expiry: daily once that is near, and as soon as it has passed.
-struct ExpiryWarnings {
+package struct ExpiryWarnings {
   private let certificate: AgentCertificate
+  private let advice: String
   /// No warning is repeated before this time.
   private var quietUntilUnix = Int64.min
 
-  init(_ certificate: AgentCertificate) { self.certificate = certificate }
+  package init(_ credential: AgentCredential) {
+    certificate = credential.certificate
+    advice = credential.renewalAdvice
+  }
 
   /// The time between two calls of `next`. A short-lived certificate is checked four times in its last third.
-  var pause: Interval {
+  package var pause: Interval {
     .seconds(min(max((certificate.expiresUnix - certificate.issuedUnix) / 12, 1), 3_600))
   }
 
-  mutating func next(at unixSeconds: Int64) -> String? {
+  package mutating func next(at unixSeconds: Int64) -> String? {
     guard certificate.expiresSoon(at: unixSeconds), unixSeconds >= quietUntilUnix else {
       return nil
     }
     quietUntilUnix = unixSeconds + 86_400
-    let ending = "at \(certificate.expiryText) (\(AgentCertificate.renewalAdvice))"
+    let ending = "at \(certificate.expiryText) (\(advice))"
     if unixSeconds > certificate.expiresUnix {
       return "other agents refuse this one, as its credential expired \(ending)"
     }
@@ -30,9 +34,6 @@ struct ExpiryWarnings {
 }
 
 extension AgentCertificate {
-  package static let renewalAdvice =
-    "run `posthouse credential renew`, and restart the agent with the result"
-
   /// RFC 3339, as in the logs of nodes.
   package var expiryText: String {
     let seconds = max(expiresUnix, 0)
@@ -42,19 +43,15 @@ extension AgentCertificate {
   }
 }
 
-extension ClusterLink {
-  /// Logs `ExpiryWarnings` until the loop closes. A warning that is due already is logged before this returns. From any thread.
-  package func watchExpiry(of certificate: AgentCertificate, at unixSeconds: Int64) {
-    check(ExpiryWarnings(certificate), at: unixSeconds)
+extension AgentCredential {
+  fileprivate var renewalAdvice: String {
+    "run `posthouse credential renew`, and "
+      + (file.map { "write the result to \($0)" } ?? "restart the agent with the result")
   }
 
-  private func check(_ warnings: ExpiryWarnings, at unixSeconds: Int64) {
-    var warnings = warnings
-    if let text = warnings.next(at: unixSeconds) { monitor.warn(text) }
-    loop.post { [self, warnings] in
-      loop.schedule(after: warnings.pause) { [self] in
-        check(warnings, at: (loop.now.wall - .zero).wholeSeconds)
-      }
-    }
+  package var expiredError: AgentError {
+    AgentError(
+      .auth, "credential_expired", "the credential expired at \(certificate.expiryText)",
+      remedy: renewalAdvice)
   }
 }

@@ -7,6 +7,9 @@ package struct TokenCall: Sendable {
   package let method: String
   package let path: String
   let body: [UInt8]
+  /// The members of a sign-in's body, to which each attempt adds a fresh proof of the certificate; nil: the call is no sign-in.
+  private var signInMembers: [JsonMember]?
+  var isSignIn: Bool { signInMembers != nil }
   /// False: it is not repeated once it may have reached a node.
   package var isIdempotent = true
   /// The call changes nothing, so it may be sent to two nodes at once.
@@ -30,6 +33,21 @@ package struct TokenCall: Sendable {
   init(safe method: String, _ path: String, _ members: [JsonMember] = []) {
     self.init(method, path, body: members.isEmpty ? [] : JsonValue.object(members).bytes)
     isSafe = true
+  }
+
+  init(signInAt path: String, _ members: [JsonMember]) {
+    self.init(safe: "POST", path, members)
+    signInMembers = members
+  }
+
+  /// `token` nil: the body has the token, if there is any.
+  func body(provedBy prover: CertificateProver?, bearing token: String?, at unixSeconds: Int64)
+    -> [UInt8]
+  {
+    guard let prover, let members = signInMembers,
+      let bearer = token ?? JsonValue.object(members)["subject_token"]?.text
+    else { return body }
+    return JsonValue.object(members + [prover.member(bearing: bearer, at: unixSeconds)]).bytes
   }
 
   func request(at place: ServicePlace, bearing token: String?, isParked: Bool) -> ApiRequest {
@@ -98,7 +116,9 @@ package struct TokenCall: Sendable {
     case 401, 403:
       let code = refusalBody?.code ?? (answer.status == 401 ? "unauthorized" : "forbidden")
       // The remedy would speak of an API key.
-      if bearer != nil { return .refused(AgentError(.auth, code, "\(address): \(text)")) }
+      if bearer != nil {
+        return .refused(AgentError(.auth, code, "\(address): \(text)").because(reason))
+      }
       return .refused(error(.auth, code, "\(address): \(text)"))
     // A node says this in place of a 401 to an address that has had many.
     case 429 where reason == .failedAuthentications:

@@ -2,6 +2,8 @@ package import AgentBase
 internal import Base
 internal import Json
 
+internal import class Report.Lock
+
 /// The answer of `GET /v1/peers`.
 package struct PeerList: Sendable {
   package struct Export: Sendable {
@@ -44,13 +46,22 @@ package struct PeerList: Sendable {
 package final class TokenCalls: @unchecked Sendable {
   let client: ApiClient
   package let keeper: TokenKeeper
+  private let isKeyed: Lock<Bool>
   /// Whether the agent has any credential.
-  package let hasKey: Bool
+  package var hasKey: Bool { isKeyed.withLock { $0 } }
 
   init(_ client: ApiClient, _ settings: AccessSettings) {
     self.client = client
     keeper = TokenKeeper(settings.signIn, agent: settings.identity, client)
-    hasKey = settings.signIn.hasKey
+    keeper.prover = settings.credential.map { CertificateProver($0, agent: settings.identity) }
+    isKeyed = Lock(settings.signIn.hasKey)
+  }
+
+  /// Signs in with the credential of these settings from now on.
+  func renew(_ settings: AccessSettings, signIn: SignIn) {
+    isKeyed.withLock { $0 = signIn.hasKey }
+    keeper.renew(
+      signIn, settings.credential.map { CertificateProver($0, agent: settings.identity) })
   }
 
   func close() {
@@ -97,6 +108,6 @@ package final class TokenCalls: @unchecked Sendable {
       return proof
     }
     let body: [JsonMember] = [("peer", .string(peer)), ("agent", .string(agent))]
-    return ask(TokenCall(safe: "POST", "/v1/assertions", body), reading: read, done)
+    return ask(TokenCall(signInAt: "/v1/assertions", body), reading: read, done)
   }
 }

@@ -1,5 +1,6 @@
 package import AgentBase
 internal import Base
+internal import Credentials
 internal import Json
 
 /// The claims of a relay's JWT that an agent reads.
@@ -8,6 +9,7 @@ struct RelayClaims {
   var agent: String?
   /// The claims that say what the bearer may do.
   var rights: [JsonValue?]
+  var expiresUnix: Int64?
 
   static func read(_ token: String) -> Result<RelayClaims, AgentError> {
     let parts = token.split { $0 == "." }
@@ -17,7 +19,9 @@ struct RelayClaims {
       return .failure(AgentError(.transport, "internal", "the token API's token names no tenant"))
     }
     let rights = ["scope", "serve", "publish", "read"].map { json[$0] }
-    return .success(RelayClaims(org: org, agent: json["agent"]?.text, rights: rights))
+    return .success(
+      RelayClaims(
+        org: org, agent: json["agent"]?.text, rights: rights, expiresUnix: json["exp"]?.whole))
   }
 }
 
@@ -28,6 +32,8 @@ package final class TokenKeeper {
   private static let seconds: Int64 = 3_600
   /// The API counts refusals against the caller's address, so the channels of an agent share one for this long.
   private static let refusalLife = Interval.seconds(5)
+  /// The life of the refusal of an expired certificate. A renewal ends it at once.
+  private static let expiryLife = Interval.seconds(60)
   /// How long a token may not match its issuer's keys: a token file is usually rewritten within this time.
   private static let longestKeyWait = Interval.seconds(3_600)
   /// Between renewals, which come ever sooner while they fail or the issuer's token stays the same.
@@ -40,23 +46,44 @@ package final class TokenKeeper {
   private struct Issued {
     var token: String
     var seconds: Int64?
+    var policySerial: UInt64
 
     init?(_ body: [UInt8]) {
       guard let json = JsonValue(parsing: body), let token = json["token"]?.text else { return nil }
       self.token = token
       seconds = json["expires_in"]?.whole
+      policySerial = UInt64(clamping: json["policy_serial"]?.whole ?? 0)
     }
   }
 
-  let signIn: SignIn
+  /// How the token relates to the agent's credential.
+  private enum Succession {
+    case settled
+    /// The token belongs to a credential that a renewal has replaced.
+    case pending
+    /// The token is the first of a renewed credential.
+    case fresh
+  }
+
+  private(set) var signIn: SignIn
+  var prover: CertificateProver?
+  /// Looks for a renewed credential after a refusal. Returns true if it has called `renew`.
+  package var findRenewal: (() -> Bool)?
   /// Takes the addresses that come with a guest's proof, or returns why it cannot.
   var onSite: ((PeerSite) -> AgentError?)?
+  /// The serial of the tenant's policy in the last token's answer; 0: it named none.
+  package private(set) var policySerial: UInt64 = 0
+  /// Hears of each answer's serial, before the calls that wait get the token.
+  package var onPolicySerial: ((UInt64) -> Void)?
   /// The name that an exchanged token must have; empty: any.
   private let agent: String
   private let client: ApiClient
   private var token = ""
   private var usableUntil = Instant(nanoseconds: .min)
   private var isDoubted = false
+  private var succession: Succession = .settled
+  /// The streams that move when a renewed credential has its token.
+  private let streams = Waiters<Void>()
   private var refusal: (error: AgentError, until: Instant)?
   /// An issuer has given a token, and such a token has signed in. Both are false for API keys and guests.
   private var hasHeardIssuer = false
@@ -76,6 +103,9 @@ package final class TokenKeeper {
 
   func close() {
     onSite = nil
+    findRenewal = nil
+    streams.removeAll()
+    onPolicySerial = nil
     request.take()?.cancel()
     renewal.cancelAndClear()
     doubtTimer.take()?.cancel()
@@ -93,6 +123,8 @@ package final class TokenKeeper {
   package func doubt() { isDoubted = true }
 
   func hasOtherRights(than earlier: String) -> Bool {
+    // A renewed credential may have further skills, so a new line waits a moment for its token.
+    if succession == .pending, isDoubted { return true }
     guard isUsable, earlier != token else { return false }
     return RelayClaims.read(earlier).map { $0.rights } != RelayClaims.read(token).map { $0.rights }
   }
@@ -113,6 +145,35 @@ package final class TokenKeeper {
     return waiters.add(done)
   }
 
+  // MARK: a renewed credential
+
+  /// Signs in again. The present token stays in use until it has a successor, or expires.
+  func renew(_ signIn: SignIn, _ prover: CertificateProver?) {
+    self.signIn = signIn
+    self.prover = prover
+    refusal = nil
+    guard signIn.hasKey else { return }
+    request.take()?.cancel()
+    succession = .pending
+    isDoubted = true
+    refresh()
+    // The streams of an expired certificate stay open for a while, but start no calls.
+    if !isUsable { streams.resume(with: ()) }
+  }
+
+  /// Calls back once, when a stream that has just opened with this token has to move to that of a renewed credential.
+  func whenSuperseded(_ used: String, _ work: @escaping () -> Void) -> Cancellation {
+    succession == .fresh && used != token ? loop.soon(work) : streams.add { work() }
+  }
+
+  /// A further token of the same certificate would last no longer.
+  private var endsWithCertificate: Bool {
+    guard succession != .pending, let end = prover?.credential.certificate.expiresUnix else {
+      return false
+    }
+    return (try? RelayClaims.read(token).get())?.expiresUnix == end
+  }
+
   // MARK: requests
 
   private func refresh() {
@@ -123,11 +184,10 @@ package final class TokenKeeper {
       let body: [JsonMember] = [
         ("ttl_seconds", .integer(Self.seconds)), ("adjustable", .bool(true)),
       ]
-      ask(TokenCall(safe: "POST", "/v1/tokens", body)) { [self] result in
+      ask(TokenCall(signInAt: "/v1/tokens", body)) { [self] result in
         switch result {
         case .success(let issued):
-          accept(
-            issued.token, for: min(issued.seconds ?? Self.seconds, Int64(Limits.jwtMaxSeconds)))
+          accept(issued, for: min(issued.seconds ?? Self.seconds, Int64(Limits.jwtMaxSeconds)))
         case .failure(let error): fail(error)
         }
       }
@@ -157,14 +217,14 @@ package final class TokenKeeper {
     // Proxies refuse long headers, and older nodes look for the token only there.
     let fitsHeader = "Bearer \(proof.token)".utf8.count <= Limits.authorizationBytes
     if !fitsHeader { body.append(("subject_token", .string(proof.token))) }
-    var call = TokenCall(safe: "POST", "/v1/tokens", body)
+    var call = TokenCall(signInAt: "/v1/tokens", body)
     call.bearer = fitsHeader ? proof.token : ""
     ask(call) { [self] result in
       do throws(AgentError) {
         let issued = try result.get()
         try checkName(in: issued.token)
         hasUsedIssuer = proof.site == nil
-        accept(issued.token, for: min(issued.seconds ?? 0, Self.seconds))
+        accept(issued, for: min(issued.seconds ?? 0, Self.seconds))
       } catch {
         // The proof may have expired while the token API was out of reach.
         guard error.code == FaultCode.tokenExpired.rawValue, let source else { return fail(error) }
@@ -183,22 +243,27 @@ package final class TokenKeeper {
 
   // MARK: results
 
-  private func accept(_ issued: String, for seconds: Int64) {
-    token = issued
+  private func accept(_ issued: Issued, for seconds: Int64) {
+    token = issued.token
+    policySerial = issued.policySerial
+    succession = succession == .pending ? .fresh : .settled
     usableUntil = now + .seconds(max(0, seconds))
     refusal = nil
     keyRefusedSince = nil
     endRequest(isOutage: false)
-    waiters.resume(with: .success(issued))
+    onPolicySerial?(policySerial)
+    if succession == .fresh { streams.resume(with: ()) }
+    waiters.resume(with: .success(issued.token))
   }
 
   private func fail(_ error: AgentError) {
+    if error.kind == .auth, findRenewal?() == true { return }
     // After one sign-in, a stale token means that its issuer is down.
     let isStale = error.code == FaultCode.tokenExpired.rawValue && !token.isEmpty
     let shown =
       isStale ? .issuerIsDown(error.text) : error.kind == .auth ? record(refusal: error) : error
-    if isDoubted, shown.kind == .auth { drop() }
-    endRequest(isOutage: error.kind != .auth)
+    if isDoubted, shown.kind == .auth, succession != .pending { drop() }
+    endRequest(isOutage: error.kind != .auth || succession == .pending)
     if waiters.isEmpty { client.monitor.receiveApiResult(shown) }
     waiters.resume(with: isUsable ? .success(token) : .failure(shown))
   }
@@ -212,7 +277,9 @@ package final class TokenKeeper {
     }
     let waits = keyRefusedSince.map { now < $0 + Self.longestKeyWait } ?? false
     let shown = waits ? .issuerIsDown(error.text) : error
-    refusal = (shown, now + Self.refusalLife)
+    refusal = (
+      shown, now + (error.reason == .certificateExpired ? Self.expiryLife : Self.refusalLife)
+    )
     return shown
   }
 
@@ -222,7 +289,7 @@ package final class TokenKeeper {
     isDoubted = false
     doubtTimer.take()?.cancel()
     renewal.cancelAndClear()
-    guard isUsable else { return }
+    guard isUsable, !endsWithCertificate else { return }
     let half = (usableUntil - now).scaled(by: 0.5)
     let pause = isOutage ? min(half, Self.retryPause) : half
     renewal = loop.schedule(after: max(pause, Self.shortestPause)) { [self] in refresh() }

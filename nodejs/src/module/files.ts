@@ -1,7 +1,7 @@
 // Answers the module's questions.
 
 import * as fs from "node:fs";
-import { basename, dirname, join, sep } from "node:path";
+import { basename, dirname, isAbsolute, join, sep } from "node:path";
 import { codeOf } from "../errors";
 import { syncDirectory } from "../folders";
 import { isWindows } from "../runtime";
@@ -61,6 +61,12 @@ function realPath(path: string): string {
   }
 }
 
+function stamp(path: string): string {
+  const status = fs.statSync(path);
+  if (!status.isFile()) throw failure("EINVAL", "not a regular file");
+  return `${status.ino} ${status.size} ${status.mtimeMs} ${status.ctimeMs}`;
+}
+
 function makePrivate(path: string): void {
   const { mode, uid, gid } = fs.statSync(path);
   if (isWindows || (mode & 0o077) === 0) return;
@@ -101,6 +107,10 @@ export class Files {
         return readFile(path, limit);
       case "exists":
         return void fs.statSync(path);
+      case "absolute_path":
+        return Buffer.from(isAbsolute(path) ? path : process.cwd() + sep + path);
+      case "file_stamp":
+        return Buffer.from(stamp(path));
       case "real_path":
         return Buffer.from(realPath(path));
       case "make_private":

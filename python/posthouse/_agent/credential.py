@@ -7,6 +7,7 @@ import datetime
 import math
 import os
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 from .. import _arguments
 from .._backend import library
@@ -38,13 +39,14 @@ class CredentialInfo:
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Credential:
-    """A credential that the library has read. ``name`` and ``url`` may be empty."""
+    """A credential that the library has read. ``name``, ``url`` and ``watched_file`` may be empty."""
 
     line: str = dataclasses.field(repr=False)
     info: CredentialInfo
     name: str
     url: str
     signs_in: bool
+    watched_file: str
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
@@ -59,18 +61,31 @@ class CredentialSource:
         fields, line = library.run(
             "credential", {"credential": self.line or None, "credential_file": self.file or None}
         )
-        info = CredentialInfo(
-            tenant=fields["tenant"],
-            agent=fields["agent"],
-            skills=tuple(fields["skills"]),
-            fingerprint=fields["fingerprint"],
-            root_fingerprint=fields["root_fingerprint"],
-            generation=int(fields["generation"]),
-            expires=datetime.datetime.fromtimestamp(fields["expires"], datetime.UTC),
-        )
         return Credential(
-            line=line.decode(), info=info, name=fields["identity"], url=fields["url"], signs_in=fields["signs_in"]
+            line=line.decode(),
+            info=_info(fields),
+            name=fields["identity"],
+            url=fields["url"],
+            signs_in=fields["signs_in"],
+            watched_file=fields.get("watched_file", ""),
         )
+
+
+def _info(fields: Mapping[str, Any]) -> CredentialInfo:
+    return CredentialInfo(
+        tenant=fields["tenant"],
+        agent=fields["agent"],
+        skills=tuple(fields["skills"]),
+        fingerprint=fields["fingerprint"],
+        root_fingerprint=fields["root_fingerprint"],
+        generation=int(fields["generation"]),
+        expires=datetime.datetime.fromtimestamp(fields["expires"], datetime.UTC),
+    )
+
+
+def in_use(agent: int) -> CredentialInfo:
+    """The credential of an open agent, which may be a renewal of the one that the agent was opened with."""
+    return _info(library.run("current_credential", {"agent": agent}).fields)
 
 
 class PinnedCredential(str):

@@ -109,6 +109,7 @@ class Settings:
         return {
             **issuer.fields(self.sign_in),
             "credential": self.credential.line if self.credential else None,
+            "watched_file": self.credential.watched_file if self.credential else None,
             "identity": self.name,
             "authority": self.authority or None,
             "carrier": _arguments.optional_word(self.carrier, "carrier"),

@@ -3,6 +3,8 @@ public import Base
 /// A certificate, which the module knows by its outline. The host's TLS reads the content.
 public struct Certificate {
   public let der: [UInt8]
+  /// The expiry; zero if it cannot be read.
+  public let notAfter: Instant
 
   /// Returns at least one certificate of a file in any form that `PemText` reads.
   public static func read(pem: [UInt8]) throws(Fault) -> [Certificate] {
@@ -17,10 +19,30 @@ public struct Certificate {
     guard var signed = DerElement(DerElement.sequence, from: &rest)?.content else { return nil }
     _ = DerElement(Tag.version, from: &signed)
     // The serial number, the algorithm, the issuer, the dates, the subject and the key follow.
+    var fields: [ArraySlice<UInt8>] = []
     for tag in [Tag.integer] + [UInt8](repeating: DerElement.sequence, count: 5) {
-      if DerElement(tag, from: &signed) == nil { return nil }
+      guard let field = DerElement(tag, from: &signed) else { return nil }
+      fields.append(field.content)
     }
     der = Array(outer.whole)
+    _ = Self.takeTime(from: &fields[3])
+    notAfter = .zero + .seconds(Self.takeTime(from: &fields[3]) ?? 0)
+  }
+
+  /// Reads a UTCTime or a GeneralizedTime as Unix seconds, up to the year 2242 (RFC 5280 section 4.1.2.5).
+  private static func takeTime(from dates: inout ArraySlice<UInt8>) -> Int64? {
+    guard let tag = dates.first, let text = DerElement(tag, from: &dates)?.content,
+      [13, 15].contains(text.count),
+      var digits = UInt64(String(decoding: text.dropLast(), as: UTF8.self))
+    else { return nil }
+    func takePair() -> Int { Int(exchange(&digits, with: digits / 100) % 100) }
+    let seconds: Int = takePair() + takePair() * 60 + takePair() * 3_600
+    let day: Int = takePair()
+    let month: Int = takePair()
+    let century: Int = text.count == 15 ? 0 : digits < 50 ? 2_000 : 1_900
+    guard (1...12).contains(month) else { return nil }
+    let date = CivilDate(year: century + Int(digits), month: month, day: day)
+    return min(max(Int64(date.daysSince1970) * 86_400 + Int64(seconds), 0), 1 << 33)
   }
 }
 

@@ -102,6 +102,13 @@ def _make_directory(path: str) -> None:
     os.makedirs(path, 0o700, exist_ok=True)
 
 
+def _stamp(path: str) -> bytes:
+    status = os.stat(path)
+    if not stat.S_ISREG(status.st_mode):
+        raise _failure(errno.EINVAL)
+    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}".encode()
+
+
 class Files:
     """The open files of one instance, by their descriptors."""
 
@@ -127,6 +134,10 @@ class Files:
                     return file.read(int(question["limit"]))
             case "exists":
                 os.stat(path)
+            case "absolute_path":
+                return (path if os.path.isabs(path) else os.path.join(os.getcwd(), path)).encode()
+            case "file_stamp":
+                return _stamp(path)
             case "real_path":
                 return os.path.realpath(path).encode()
             case "make_private":
