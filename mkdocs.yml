@@ -67,6 +67,7 @@ nav:
       - Deploying and testing:
           - agents/workers.md
           - agents/credentials.md
+          - agents/policy.md
           - agents/networks.md
           - agents/testing.md
           - agents/debugging.md
@@ -190,6 +191,7 @@ nav:
       - compatibility/sidecar-access.md
       - compatibility/a2a.md
       - compatibility/operating.md
+      - compatibility/plain-keys.md
       - compatibility/older-versions.md
   - Contributing:
       - Overview: contributing/README.md
@@ -255,6 +257,7 @@ nav:
               - internals/regions.md
               - internals/tokens-in-a-cluster.md
               - internals/idle-traffic.md
+              - internals/policies.md
           - Other protocols:
               - internals/registry-and-gossip.md
               - internals/slim.md
@@ -284,3 +287,4 @@ nav:
               - decisions/0022-webassembly.md
               - decisions/0023-pages-in-the-log.md
               - decisions/0024-private-slots.md
+              - decisions/0025-signed-policy.md

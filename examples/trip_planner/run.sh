@@ -56,6 +56,8 @@ if [ $# = 0 ]; then
   set -- "$work/acme.sock"
 fi
 start_node globex
+# The policy commands keep their copies with the example's other files.
+export XDG_CONFIG_HOME=$work
 at_acme=(--admin-socket "$1")
 at_acme_last_node=(--admin-socket "${!#}")
 at_globex=(--admin-socket "$work/globex.sock")
@@ -72,14 +74,14 @@ at_globex=(--admin-socket "$work/globex.sock")
 
   posthouse federation add "$work/globex.card" "${at_acme[@]}"
   posthouse credential create guide --root "$work/acme.root" --serve guide --out "$work/guide.cred" "${at_acme[@]}"
-  posthouse credential create planner --root "$work/acme.root" \
-    --trust "globex@globex.example=$globex_fingerprint" --out "$work/planner.cred" "${at_acme_last_node[@]}"
+  posthouse credential create planner --root "$work/acme.root" --out "$work/planner.cred" "${at_acme_last_node[@]}"
+  posthouse policy trust globex@globex.example "$globex_fingerprint" --root "$work/acme.root" "${at_acme[@]}"
 
   posthouse federation add "$work/acme.card" "${at_globex[@]}"
-  posthouse credential create rail --root "$work/globex.root" --serve timetable \
-    --trust "acme@acme.example=$acme_fingerprint" --out "$work/rail.cred" "${at_globex[@]}"
+  posthouse credential create rail --root "$work/globex.root" --serve timetable --out "$work/rail.cred" "${at_globex[@]}"
 } >"$work/setup.log" 2>&1
-posthouse federation export globex/timetable acme.example --caller acme "${at_globex[@]}"
+posthouse policy admit 'acme@acme.example/*' --skill timetable --fingerprint "$acme_fingerprint" \
+  --root "$work/globex.root" "${at_globex[@]}"
 
 step "Acme's planner searches for specialists, and streams their answers."
 start_agent guide
