@@ -4,17 +4,22 @@ import Codec
 import Credentials
 import Foundation
 import Testing
+import TrustMessages
 
 @testable import Control
 
 /// A directory with a root of the tenant `acme`, and a node that makes keys. `@name` in a command is a file there.
 final class CredentialDesk {
   let path = "/tmp/posthouse-credentials-\(UInt32.random(in: 0 ... .max))"
-  private(set) var keys: [AdminKey] = []
+  var keys: [AdminKey] = []
   private(set) var requests: [[UInt8]] = []
   /// By key id.
   var skills: [String: [String]] = [:]
   var skillsFailure: FaultCode?
+  var policy: [UInt8] = []
+  var certificates: [TrustSeenCertificate] = []
+  var openTo: [String] = []
+  var unconfirmed: [String] = []
 
   init() throws {
     try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
@@ -29,6 +34,7 @@ final class CredentialDesk {
   {
     var shell = Shell(answer)
     shell.terminal = RecordedTerminal(failure: failure)
+    shell.environment["XDG_CONFIG_HOME"] = path
     shell.environment.merge(environment) { $1 }
     let code = shell.run(line.replacing(" @", with: " \(path)/"))
     return (code, shell.terminal.output, shell.terminal.error)
@@ -73,6 +79,16 @@ final class CredentialDesk {
       if method == AdminService.setKeySkills.path { skills[asked.keyID] = asked.skills }
       let list = skills[asked.keyID]
       return [AdminKeySkills(recorded: list != nil, skills: list ?? []).encoded()]
+    case AdminService.getPolicy.path: return [TrustStoredPolicy(policy: policy).encoded()]
+    case AdminService.putPolicy.path:
+      policy = try request(bytes, as: TrustPolicyUpload.self).policy
+      return [TrustStoredPolicy(policy: policy, unconfirmed: unconfirmed).encoded()]
+    case AdminService.explainCall.path: return [TrustExplanation(openTo: openTo).encoded()]
+    case AdminService.listCertificates.path:
+      return [TrustSeenCertificates(certificates: certificates).encoded()]
+    case AdminService.reportCertificate.path:
+      certificates.append(try request(bytes))
+      return [[]]
     default: return []
     }
   }
@@ -82,6 +98,7 @@ final class CredentialDesk {
     var key = AdminKey(keyID: Text.base32(Array(bytes.prefix(16))))
     key.scopes = asked.scopes
     key.binding = binding
+    key.expiresUnixNs = asked.ttlSeconds * 1_000_000_000
     keys.append(key)
     var made = AdminCreateKeyResponse(key: key)
     made.apiKey = "sk_live_" + Text.base32(bytes)

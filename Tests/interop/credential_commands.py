@@ -23,12 +23,14 @@ def keys(node: SecureNode, tenant: str = "acme") -> list[dict]:
 
 
 def manual(report: Report, node: SecureNode) -> None:
-    page = (ROOT / "docs/agents/credentials.md").read_text()
+    page = "".join(
+        (ROOT / "docs" / name).read_text() for name in ("agents/credentials.md", "compatibility/plain-keys.md")
+    )
     for block in re.findall(r"<!-- run: credentials -->\n```bash\n(.*?)^```$", page, re.M | re.S):
         done = shell(block)
         report.check(block.splitlines()[0][:70], done.returncode == 0, done.stderr if done.returncode else "")
     agents = sorted(key["agent"] for key in keys(node) if key["label"] == "credential")
-    report.check("every new key is bound", agents == ["billing", "guide", "tourist", "translator", "translator"])
+    report.check("every new key is bound", agents == ["billing", "guide", "tourist", *["translator"] * 3])
 
 
 def as_tenant(report: Report, node: SecureNode) -> None:
@@ -76,6 +78,7 @@ def main() -> int:
         os.environ.update(
             PATH=f"{node.programs}:{os.environ['PATH']}",
             XDG_STATE_HOME=home,
+            XDG_CONFIG_HOME=home,
             POSTHOUSE_ADMIN_SOCKET=node.admin,
             URL=f"http://{node.http}",
             FINGERPRINT="ab" * 32,

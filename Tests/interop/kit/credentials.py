@@ -77,6 +77,9 @@ def secrets_of(credential: str) -> dict[str, bytes]:
         found[f"agent secret of generation {generation.number}"] = generation.agent_secret
         for index, secret in enumerate(generation.skill_secrets):
             found[f"secret of skill {index} of generation {generation.number}"] = secret
+    for held in message.skill_secrets:
+        for number, secret in enumerate(held.secrets, held.oldest_generation):
+            found[f"secret of {held.skill} of generation {number}"] = secret
     if message.imported_secret:
         found["imported secret"] = message.imported_secret.encode()
     return found
