@@ -71,7 +71,7 @@ extension Check {
           + "\(Readable.exactTime(since)) may be good again",
         advice:
           "do it again (keys, tenants, grants, invites, issuers, guests, exports, peers, admin tokens, "
-          + "signing keys, removed nodes), then: posthouse admin confirm",
+          + "signing keys, removed nodes; for policies: posthouse policy push), then: posthouse admin confirm",
         node: report.name)
     }
   }

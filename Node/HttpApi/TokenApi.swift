@@ -1,37 +1,55 @@
 public import Base
 public import Http
 public import Json
-internal import Loop
+public import Loop
 public import Token
+internal import TrustMessages
 
 /// The token API over HTTP: parses, asks the token engine, answers JSON. Every refusal is a JSON object
 /// with `error` and `code`.
 public final class TokenApi {
   public typealias Submit = (TokenRequest, @escaping (Result<TokenReply, Fault>) -> Void) -> Void
 
+  /// Erases the call with this id of this skill, after its own authentication. The reply is JSON.
+  public typealias EraseCall = (
+    _ id: String, _ skill: String, HttpRequest, @escaping (Result<[UInt8], Fault>) -> Void
+  ) -> Void
+  /// Serves a path, including its authentication. The reply gets JSON, once, on the loop.
+  public typealias JsonRoute = (HttpRequest, EventLoop, @escaping (Result<[UInt8], Fault>) -> Void)
+    -> Void
+
   private let submit: Submit
+  private let eraseCall: EraseCall
   private let skills: any SkillRoutes
+  private let callUsage: JsonRoute
   private let allowRedacted: Bool
   private let settings: TokenSettings
   private let relays: (_ authority: String, @escaping @Sendable ([UInt8]) -> Void) -> Void
   /// Seconds asked for in, a token out. nil: strangers are refused.
   public typealias TokenForAnyone = (Int64?) throws(Fault) -> TokenReply
   private let tokenForAnyone: TokenForAnyone?
+  /// Returns the serial of the policy of a token's tenant; nil: there is none.
+  private let policySerial: (_ token: String) -> UInt64?
 
   /// `tokenForAnyone`: this node takes streams of everybody, and gives clients that ask for a token first what they
   /// ask for. `relays` makes the JSON of `GET /v1/relays`, on the loop that `receive` is called on.
   /// `submit` runs a request and calls back once, on the loop that `receive` is called on.
   public init(
-    settings: TokenSettings, submit: @escaping Submit, skills: any SkillRoutes, allowRedacted: Bool,
-    tokenForAnyone: TokenForAnyone? = nil,
+    settings: TokenSettings, submit: @escaping Submit, skills: any SkillRoutes,
+    callUsage: @escaping JsonRoute, allowRedacted: Bool,
+    eraseCall: @escaping EraseCall, tokenForAnyone: TokenForAnyone? = nil,
+    policySerial: @escaping (String) -> UInt64?,
     relays: @escaping (_ authority: String, @escaping @Sendable ([UInt8]) -> Void) -> Void = {
       $1(JsonValue.object([("relays", .array([]))]).bytes)
     }
   ) {
     self.settings = settings
     self.submit = submit
+    self.eraseCall = eraseCall
     self.skills = skills
+    self.callUsage = callUsage
     self.relays = relays
+    self.policySerial = policySerial
     self.allowRedacted = allowRedacted
     self.tokenForAnyone = tokenForAnyone
   }
@@ -55,9 +73,11 @@ public final class TokenApi {
           HttpResponse(
             status: 200, headers: [("content-type", "application/yaml")],
             body: Array(openApiText.utf8)))
+      case .callUsage: callUsage(request, responder.loop) { self.respond($0, responder) }
       case .skills: skills.search(request, on: responder.loop) { self.respond($0, responder) }
       case .skill(let name):
         skills.describe(name, request, on: responder.loop) { self.respond($0, responder) }
+      case .call(let id, let skill): eraseCall(id, skill, request) { self.respond($0, responder) }
       default: try ask(route, request, responder)
       }
     } catch {
@@ -113,18 +133,33 @@ public final class TokenApi {
         case .success(let done): reply = done
         case .failure(let fault): reply = try answerStranger(request, fault)
         }
-        respond(ApiAnswer(reply, wall: wall), responder)
+        respond(answer(reply, to: request.action, wall: wall), responder)
       } catch {
         respond(ApiAnswer(error, wall: wall), responder)
       }
     }
   }
 
+  private func answer(_ reply: TokenReply, to action: TokenAction, wall: Instant) -> ApiAnswer {
+    var answer = ApiAnswer(reply, wall: wall)
+    if case .token(let token, _, _) = reply, let serial = policySerial(token) {
+      answer.add("policy_serial", .integer(Int64(clamping: serial)))
+    } else if case .trust(.putPolicy) = action, case .trust(.policy(let stored)) = reply {
+      answer.add("revoked_keys", .strings(stored.revokedKeys))
+      answer.add("unconfirmed", .strings(stored.unconfirmed))
+    }
+    return answer
+  }
+
   /// Somebody this node does not know: gets a token where streams need none, and nothing that is a tenant's.
   private func answerStranger(_ request: TokenRequest, _ fault: Fault) throws(Fault) -> TokenReply {
     if case .foreign = request.caller { throw fault }
-    guard let tokenForAnyone, fault.code == .unauthorized else { throw fault }
-    if case .issueToken(let seconds, _) = request.action { return try tokenForAnyone(seconds) }
+    guard let tokenForAnyone, fault.code == .unauthorized, fault.reason != .staleProof else {
+      throw fault
+    }
+    if case .issueToken(let seconds, _) = request.action.fallback ?? request.action {
+      return try tokenForAnyone(seconds)
+    }
     throw Fault(
       .unauthorized,
       "\(fault.detail.isEmpty ? "no valid credential" : fault.detail); streams need none here (--auth open), "

@@ -6,9 +6,10 @@ import TrustMessages
 
 /// The routes of issuers and peers. Pure.
 enum TrustRoute: Equatable {
-  case cluster, catalog, peers, assertions, issuers, issuerTest, exports
+  case cluster, catalog, peers, assertions, issuers, issuerTest, exports, credentials
   /// By a rule's id or an issuer's URL.
   case issuer(String)
+  case policy(PolicyRoute)
   case export(peer: String, skill: String)
 
   /// `parts`: the path behind `/v1`.
@@ -16,10 +17,13 @@ enum TrustRoute: Equatable {
     switch (parts[0], parts.count) {
     case ("cluster", 1): self = .cluster
     case ("catalog", 1): self = .catalog
+    case ("policy", 1): self = .policy(.policy)
+    case ("policy", 2) where parts[1] == "explain": self = .policy(.explain)
     case ("peers", 1): self = .peers
     case ("assertions", 1): self = .assertions
     case ("issuers", 1): self = .issuers
     case ("issuers", 2): self = parts[1] == "test" ? .issuerTest : .issuer(parts[1])
+    case ("credentials", 1): self = .credentials
     case ("exports", 1): self = .exports
     case ("exports", 3): self = .export(peer: parts[1], skill: parts[2])
     default: return nil
@@ -30,15 +34,18 @@ enum TrustRoute: Equatable {
     switch self {
     case .cluster, .catalog, .peers: ["GET"]
     case .assertions, .issuerTest: ["POST"]
-    case .issuers, .exports: ["GET", "POST"]
+    case .issuers, .exports, .credentials: ["GET", "POST"]
     case .issuer, .export: ["DELETE"]
+    case .policy(let route): route.methods
     }
   }
 
   var members: [String] {
     switch self {
-    case .assertions: ["peer", "agent"]
+    case .assertions: ["peer", "agent", "certificate"]
+    case .credentials: ["certificate", "key_id", "ca_expires_unix"]
     case .issuerTest: ["token"]
+    case .policy(let route): route.members
     case .issuers:
       [
         "issuer", "audience", "claims", "agent", "scopes", "publish", "read", "jwks", "jwks_url",
@@ -53,11 +60,14 @@ enum TrustRoute: Equatable {
     -> TrustRequest.Kind
   {
     switch self {
+    case .policy(let route): try route.request(method, query, body)
     case .cluster: .getCard(TrustFilter())
     case .catalog: Self.catalog(query)
     case .peers: .listImports(TrustFilter(name: query["skill"] ?? ""))
     case .assertions:
-      try .assertion(TrustAssertionRequest(peer: body.string("peer"), agent: body.string("agent")))
+      try .assertion(TrustAssertionRequest(peer: body.string("peer"), agent: body.string("agent"), proof: body.signInProof()))
+    case .credentials where method == "POST": try body.certificateReport()
+    case .credentials: .listCertificates(TrustPolicyQuery())
     case .issuers where method == "POST": try .addRule(Self.rule(body))
     case .issuers: .listRules(TrustRuleQuery())
     case .issuer(let rule): .removeRules(TrustRuleQuery(rule: rule))
@@ -73,7 +83,7 @@ enum TrustRoute: Equatable {
   }
 
   private static func catalog(_ query: ApiQuery) -> TrustRequest.Kind {
-    .catalog(TrustCatalogQuery(since: query["since"], schemas: query["schemas"] ?? ""))
+    .catalog(TrustCatalogQuery(since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"]))
   }
 
   private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {
@@ -127,7 +137,7 @@ enum TrustRoute: Equatable {
     let asked = try TrustExchange(
       tenant: members.string("tenant"), ttlSeconds: members.optionalInteger("ttl_seconds"),
       scope: members.optionalString("scope") ?? "",
-      renews: members.optionalString("renews") ?? "")
+      renews: members.optionalString("renews") ?? "", proof: members.signInProof())
     return (try members.optionalString("subject_token") ?? credential, .exchange(asked))
   }
 }
@@ -138,7 +148,10 @@ extension TrustAnswer.Kind {
     switch self {
     case .rules(let list): .object([("rules", .array(list.rules.map(\.json)))])
     case .exports(let list): .object([("exports", .array(list.exports.map(\.json)))])
+    case .policy(let stored): stored.json
+    case .explanation(let explanation): explanation.json
     case .catalog(let page): page.json
+    case .certificates(let list): list.json
     case .card(let card): (try? TrustCard(text: card.text))?.json(text: card.text) ?? .null
     case .imports(let found):
       .object([
@@ -151,7 +164,7 @@ extension TrustAnswer.Kind {
         ("urls", .strings(made.peer?.urls ?? [])),
         ("authority", .string(CACertificates.pem(made.peer?.authorities ?? []))),
       ])
-    case .peers, .guests, .expiresUnix, .done, .successor: .null
+    case .peers, .guests, .spread, .expiresUnix, .done, .agentFacts, .successor: .null
     }
   }
 }

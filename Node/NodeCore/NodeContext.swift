@@ -199,7 +199,7 @@ package final class NodeContext: @unchecked Sendable {
     if known != .missing { return }
     log.warn(
       "keys revoked, tenants suspended or deleted, grants withdrawn and signing keys replaced since the backup may be good "
-        + "again: repeat that",
+        + "again: repeat that, and upload each tenant's last policy with posthouse policy push",
       ["since": .of(Timestamp.text(restoration.taken))])
   }
 }

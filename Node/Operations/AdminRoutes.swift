@@ -14,7 +14,7 @@ package struct AdminRoutes {
   private static let reading = Set(
     [
       AdminService.getStatus, AdminService.getReports, AdminService.listTenants,
-      AdminService.getTenant, AdminService.listKeys, AdminService.getKeySkills,
+      AdminService.getTenant, AdminService.getCallUsage, AdminService.listKeys, AdminService.getKeySkills,
       AdminService.listChannels,
       AdminService.getChannel, AdminService.listAdminTokens, AdminService.listRegistrations,
       AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,
@@ -22,7 +22,8 @@ package struct AdminRoutes {
       AdminService.listNodes, AdminService.listQueues, AdminService.getQueue,
       AdminService.getQueueActivity, AdminService.findCall, AdminService.listIssuerRules,
       AdminService.testIssuerToken, AdminService.getCard, AdminService.listPeers,
-      AdminService.listExports, AdminService.listGuests,
+      AdminService.listExports, AdminService.listGuests, AdminService.listCertificates,
+      AdminService.getPolicy, AdminService.explainCall,
     ].map(\.path))
 
   package func register(on server: GrpcServer) {
@@ -47,6 +48,9 @@ package struct AdminRoutes {
     unary(server, AdminService.getQueue) { QueueAdmin(node: node).get($0, $1, $2) }
     unary(server, AdminService.getQueueActivity) { QueueInspector(node: node).activity($0, $1, $2) }
     unary(server, AdminService.findCall) { QueueInspector(node: node).find($0, $1, $2) }
+    unary(server, AdminService.getCallUsage, AdminCallUsageQuery.self) { query, _, reply in
+      node.loops[0].post { node.tokenHost.callUsage.read(query, reply) }
+    }
     audited(server, AdminService.changeQueue) {
       QueueChanges(node: node, actor: $0.actor).change($1, $2, $3)
     }
@@ -143,11 +147,11 @@ package struct AdminRoutes {
 
   private static func askKeeper(
     of node: any OperatedNode, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
-    _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
+    actor: String, _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
   ) {
     let ask: BindingGuard.Verdict = { refusal in
       if let refusal { return reply(.failure(refusal)) }
-      RingAdmin.ask(node.cluster?.admin, method, request, home, reply)
+      RingAdmin.ask(node.cluster?.admin, method, request, home, actor: actor, reply)
     }
     guard method == AdminService.bindTenant else { return ask(nil) }
     BindingGuard(node: node, home: home).check(request, ask)
@@ -158,13 +162,11 @@ package struct AdminRoutes {
     for method in RingAdmin.forwarded {
       guarded(server, method) { caller in
         unaryCall { call, bytes, reply in
-          Self.askKeeper(of: node, method, bytes, call.loop) { result in
-            if case .success = result, !Self.reading.contains(method.path) {
-              node.audit.record(
-                AuditEntry(
-                  actor: caller.actor, action: "cluster.call", subject: method.path, outcome: "done"
-                ))
-            }
+          let audit: RingAudit? =
+            Self.reading.contains(method.path)
+            ? nil : RingAudit(method, bytes, by: caller.actor, at: node)
+          Self.askKeeper(of: node, method, bytes, call.loop, actor: caller.actor) { result in
+            audit?.record(result)
             reply(result)
           }
         }
@@ -176,8 +178,13 @@ package struct AdminRoutes {
     unary(server, AdminService.listNodes, AdminListNodesRequest.self) { _, loop, reply in
       ClusterAdmin.nodes(node, loop, reply)
     }
-    unary(server, AdminService.initCluster, AdminInitClusterRequest.self) { _, loop, reply in
-      ClusterAdmin.initialize(node, loop, reply)
+    audited(server, AdminService.initCluster, AdminInitClusterRequest.self) {
+      (caller, _, loop, reply: @escaping QueueAdmin.Reply<AdminInitClusterResponse>) in
+      let audit: RingAudit = RingAudit(AdminService.initCluster, [], by: caller.actor, at: node)
+      ClusterAdmin.initialize(node, loop) { result in
+        audit.record(result.map { $0.encoded() })
+        reply(result)
+      }
     }
   }
 

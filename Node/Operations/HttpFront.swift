@@ -34,12 +34,14 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
           reply(result)
         }
       },
-      skills: skills, allowRedacted: node.settings.allowRedacted,
+      skills: skills, callUsage: UsageRoutes(node: node).answer, allowRedacted: node.settings.allowRedacted,
+      eraseCall: InspectionRoutes(node: node).erase,
       tokenForAnyone: node.settings.auth != .open
         ? nil
         : { [unowned node] (ttl) throws(Fault) in
           try node.tokenHost.tokenForAnyone(ttlSeconds: ttl, at: node.loops[0].now.wall)
         },
+      policySerial: { [unowned node] in node.tokenHost.policySerial(for: $0) },
       relays: relays)
   }
 
@@ -110,7 +112,9 @@ extension OperatedNode {
     loops[0].post { [self] in
       plane.gatherFacts { [self] facts in
         if plane.isSealed { return done(true) }
-        plane.lastFacts.value = facts
+        var complete: DataPlaneHost.Facts = facts
+        complete.credentials = tokenHost.certificateSurvey
+        plane.lastFacts.value = complete
         workMetrics.refresh(from: self) { [self] in done(plane.isSealed) }
       }
     }

@@ -24,6 +24,9 @@ struct TrustAdmin: Sendable {
     Method(AdminService.listIssuerRules) { .listRules($0) },
     Method(AdminService.removeIssuerRules) { .removeRules($0) },
     Method(AdminService.testIssuerToken) { .testToken($0) },
+    Method(AdminService.getPolicy) { .getPolicy($0) },
+    Method(AdminService.putPolicy) { .putPolicy($0) },
+    Method(AdminService.explainCall) { .explainCall($0) },
     Method(AdminService.getCard) { .getCard($0) },
     Method(AdminService.nameCluster) { .nameCluster($0) },
     Method(AdminService.addPeer) { .addPeer($0) },
@@ -33,6 +36,9 @@ struct TrustAdmin: Sendable {
     Method(AdminService.listExports) { .listExports($0) },
     Method(AdminService.listGuests) { .listGuests($0) },
     Method(AdminService.setGuest) { .setGuest($0) },
+    Method(AdminService.awaitRevocations) { .awaitSpread($0) },
+    Method(AdminService.reportCertificate) { .reportCertificate($0) },
+    Method(AdminService.listCertificates) { .listCertificates($0) },
   ]
 
   /// A node that has just started on port 0 is listed without addresses until its next sync.
@@ -52,6 +58,7 @@ struct TrustAdmin: Sendable {
       case .addPeer(let card):
         ask(.trust(.addPeer(card))) { _ in answer(.listPeers(TrustFilter())) }
       case .nameCluster(let card) where card.urls.isEmpty: name(card)
+      case .putPolicy(let upload): answer(.putPolicy(try upload.namingTenant()))
       case let request: answer(request)
       }
     } catch {
@@ -100,10 +107,14 @@ struct TrustAdmin: Sendable {
   private func answer(_ request: TrustRequest.Kind) {
     ask(.trust(request)) { answer in
       switch answer {
+      case .trust(.certificates(let message)): reply(.success(message.encoded()))
       case .trust(.rules(let message)): reply(.success(message.encoded()))
       case .trust(.exports(let message)): reply(.success(message.encoded()))
+      case .trust(.policy(let message)): reply(.success(message.encoded()))
+      case .trust(.explanation(let message)): reply(.success(message.encoded()))
       case .trust(.card(let message)): reply(.success(message.encoded()))
       case .trust(.peers(let message)): reply(.success(message.encoded()))
+      case .trust(.spread(let message)): reply(.success(message.encoded()))
       case .trust(.guests(let message)): reply(.success(message.encoded()))
       default: reply(.failure(Fault(.internal, "an answer of the wrong shape")))
       }

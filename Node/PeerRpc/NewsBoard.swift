@@ -8,7 +8,7 @@ package final class NewsBoard: Sendable {
   /// What nodes poll each other for. The raw value is the index in `CopyResponse.changes`, so new topics go at the end.
   package enum Topic: Int, CaseIterable {
     case revocations, limits, signingKeys, adminTokens, directories, loads, etcd, registry
-    case tenantRegistry
+    case tenantRegistry, rights
   }
 
   /// The time after which a poll is repeated although nothing has changed.

@@ -122,6 +122,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
       recovery = try DiskStart.begin(on: context, bootID: seams.bootID)
     }
+    if serving == .all { plane.accessLog = try AccessLog(of: context) }
     let traffic = QueueTraffic()
     try plane.open(faults: seams.engineFaults) { QueueHost(shard: $0, traffic: traffic) }
     if serving == .all { catalogue = try CatalogueHost(plane: plane, index: shardCount + 8) }
@@ -160,6 +161,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       tokenHost.limitKeeper = LimitKeeper(tokenHost)
     }
     if let catalogue {
+      tokenHost.catalogue = catalogue
       tokenHost.keyFetcher = KeyFetcher(tokenHost, catalogue: catalogue)
       tokenHost.skillExporter = SkillExporter(tokenHost, catalogue: catalogue)
     }
@@ -215,6 +217,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   private func everySecond() {
     if shards[0].isSealed { return }
     tokenHost.tick()
+    plane.accessLog?.review(at: loops[0].now.monotonic)
     watchDisk()
     context.memory.review()
     fileLimitWatch.look(at: loops[0].now.monotonic, problems, log)
@@ -284,6 +287,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     links?.stop()
     for loop in loops { loop.stop() }
     for loop in loops { loop.join() }
+    plane.accessLog?.stop()
     tokenHost?.keyFetcher?.stop()
     registryHost?.stop()
     catalogue?.stop()

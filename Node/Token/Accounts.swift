@@ -23,6 +23,8 @@ struct Account {
 
   var record: TenantRecord
   var keys: [RecordID: KeyRecord] = [:]
+  /// By API key or issuer's rule.
+  var certificates: [RecordID: [SeenCertificate]] = [:]
   var issuers = Issuers()
   var renewals = Renewals()
   var channels: [ChannelID: ChannelState] = [:]
@@ -40,6 +42,7 @@ struct Account {
   var limits = TenantLimits.unlimited
   /// 0: the node's default applies.
   var skillLimit: UInt64 = 0
+  var policy: PolicyRecord?
   var calls = CallBudget()
   var erasing = ErasureProgress()
 
@@ -89,7 +92,7 @@ struct Accounts {
     var details: [Mutation] = []
     var usage: [UsageTotal] = []
     var loaded: Set<TenantID> = []
-    for row in rows {
+    for row in rows where !CallUsageRow.isKey(row.key) {
       if row.key.first == UsageRow.kind {
         if let total = UsageTotal(row) { usage.append(total) } else { damaged += 1 }
         continue
@@ -103,7 +106,7 @@ struct Accounts {
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
       case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
-      case .grantAgents, .joinDetails, .inviteMaker, .keySkills: details.append(mutation)
+      case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .putCertificate: details.append(mutation)
       default: later.append(mutation)
       }
     }
@@ -156,9 +159,15 @@ struct Accounts {
       guard exists(tenant, since: created) else { return }
       byID[tenant]!.skillLimit = most
       limitsRevision += 1
+    case .putPolicy(let tenant, let created, let record):
+      if exists(tenant, since: created) { byID[tenant]!.policy = record }
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
     case .keySkills(let tenant, let id, let skills): byID[tenant]?.keys[id]?.skills = skills
+    case .putCertificate(let tenant, let key, let seen): byID[tenant]?.put(seen, of: key)
+    case .dropCertificate(let tenant, let key, let id):
+      byID[tenant]?.certificates[key]?.removeAll { $0.id == id }
     case .dropKey(let tenant, let id):
+      byID[tenant]?.certificates[id] = nil
       if let key = byID[tenant]?.keys.removeValue(forKey: id) { unlist(key, of: tenant) }
     case .putChannel(let tenant, let record):
       if byID[tenant] == nil { return }

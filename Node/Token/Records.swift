@@ -133,10 +133,15 @@ enum Mutation {
   case putLimits(TenantID, created: Instant, TenantLimits)
   /// Another such row, so that a node of version 0.3.0 still reads the other limits. 0 removes it.
   case putSkillLimit(TenantID, created: Instant, UInt64)
+  /// A third such row.
+  case putPolicy(TenantID, created: Instant, PolicyRecord)
   case putKey(TenantID, KeyRecord)
   /// Only loaded: `putKey` writes the row.
   case keySkills(TenantID, key: RecordID, ServedSkills)
+  /// With its certificates.
   case dropKey(TenantID, RecordID)
+  case putCertificate(TenantID, key: RecordID, SeenCertificate)
+  case dropCertificate(TenantID, key: RecordID, id: [UInt8])
   case putChannel(TenantID, ChannelRecord)
   /// With its creator.
   case dropChannel(TenantID, ChannelID)
@@ -175,6 +180,7 @@ enum RowKind {
   /// The last byte of the key of a tenant's limits, behind the tenant's key.
   static let limitsSuffix = UInt8(ascii: "l")
   static let skillLimitSuffix: UInt8 = UInt8(ascii: "s")
+  static let policySuffix: UInt8 = UInt8(ascii: "p")
   static let key = UInt8(ascii: "k")
   static let channel = UInt8(ascii: "c")
   /// The last byte of a creator's key, behind its channel's key.

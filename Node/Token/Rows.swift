@@ -1,4 +1,5 @@
 internal import Base
+internal import Rights
 internal import TrustMessages
 
 // The rows of table `tokens` as bytes. Version 1 of every value; integers big-endian, instants as wall
@@ -27,6 +28,9 @@ extension Mutation {
     case .putSkillLimit(let tenant, _, 0): set.delete(.tokens, key: skillLimitKey(tenant))
     case .putSkillLimit(let tenant, let created, let most):
       set.put(.tokens, key: skillLimitKey(tenant), value: wireBytes(rowVersion, created, most))
+    case .putPolicy(let tenant, let created, let record):
+      let value = wireBytes(rowVersion, created, record.registered, Sized(record.policy.encoded))
+      set.put(.tokens, key: policyKey(tenant), value: value)
     case .putKey(let tenant, let k):
       set.put(.tokens, key: key(RowKind.key, tenant, k.id.value), value: value(k))
       if let skills = k.skills {
@@ -36,6 +40,12 @@ extension Mutation {
     case .dropKey(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.key, tenant, id.value))
       set.putDetails(of: key(RowKind.key, tenant, id.value), nil)
+      let certificates: [UInt8] = certificateKey(tenant, id, [])
+      set.deleteRange(.tokens, from: certificates, to: certificates.dropLast() + [SeenCertificate.rowSuffix + 1])
+    case .putCertificate(let tenant, let key, let seen):
+      set.put(.tokens, key: certificateKey(tenant, key, seen.id), value: seen.rowValue)
+    case .dropCertificate(let tenant, let key, let id):
+      set.delete(.tokens, key: certificateKey(tenant, key, id))
     case .putChannel(let tenant, let c):
       let value = wireBytes(rowVersion, c.created, Sized(c.name))
       set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value)
@@ -74,6 +84,7 @@ extension Mutation {
     case .grantAgents, .joinDetails, .inviteMaker, .keySkills:
       invariantFailure("details are written with their record")
     case .clear(let tenant):
+      set.delete(.tokens, key: policyKey(tenant))
       set.delete(.tokens, key: limitsKey(tenant))
       set.delete(.tokens, key: skillLimitKey(tenant))
       for kind in RowKind.ofTenant {
@@ -111,12 +122,20 @@ extension Mutation {
     [kind] + bigEndianBytes(tenant.value) + (record.map { bigEndianBytes($0) } ?? [])
   }
 
+  private func certificateKey(_ tenant: TenantID, _ record: RecordID, _ id: [UInt8]) -> [UInt8] {
+    key(RowKind.key, tenant, record.value) + [SeenCertificate.rowSuffix] + id
+  }
+
   private func limitsKey(_ tenant: TenantID) -> [UInt8] {
     key(RowKind.tenant, tenant) + [RowKind.limitsSuffix]
   }
 
   private func skillLimitKey(_ tenant: TenantID) -> [UInt8] {
     key(RowKind.tenant, tenant) + [RowKind.skillLimitSuffix]
+  }
+
+  private func policyKey(_ tenant: TenantID) -> [UInt8] {
+    key(RowKind.tenant, tenant) + [RowKind.policySuffix]
   }
 
   private func creatorKey(_ tenant: TenantID, _ channel: ChannelID) -> [UInt8] {
@@ -180,6 +199,11 @@ extension Mutation {
     case RowKind.tenant where !k.atEnd:
       switch try k.byte() {
       case RowKind.limitsSuffix: return try .putLimits(tenant, created: v.get(), v.get())
+      case RowKind.policySuffix:
+        let (created, registered): (Instant, Instant) = try (v.get(), v.get())
+        guard let policy = try? TenantPolicy(decoding: v.sized()) else { throw .malformed }
+        return .putPolicy(
+          tenant, created: created, PolicyRecord(policy: policy, registered: registered))
       case RowKind.skillLimitSuffix: return try .putSkillLimit(tenant, created: v.get(), v.get())
       default: throw .malformed
       }
@@ -192,6 +216,12 @@ extension Mutation {
           quota: quota))
     case RowKind.key:
       let id: RecordID = try k.get()
+      if k.remaining > 1 {
+        try k.expect(SeenCertificate.rowSuffix)
+        let seen: SeenCertificate = try SeenCertificate.read(&v)
+        guard try k.array(SeenCertificate.idBytes) == seen.id else { throw .malformed }
+        return .putCertificate(tenant, key: id, seen)
+      }
       guard try k.isDetailsRow() else { return try .putKey(tenant, key(id, version: version, &v)) }
       guard let skills = ServedSkills(claim: try v.text()) else { throw .malformed }
       return .keySkills(tenant, key: id, skills)

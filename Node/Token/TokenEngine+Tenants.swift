@@ -27,7 +27,7 @@ extension TokenEngine {
     }
     var (change, tenant) = try openAccount(org, keepsChannels: keepsChannels, at: now)
     let id = tenant.id
-    change.effects.append(caller.audit("tenant.create", org))
+    change.effects.append(caller.audit("tenant.create", org, from: nil, to: tenant))
     var key: KeyRecord?
     var text: String?
     if withKey {
@@ -36,7 +36,9 @@ extension TokenEngine {
       text = made.text
       change.mutations.append(.putKey(id, made.key))
       change.effects.append(
-        caller.audit("key.create", "\(RecordAddress(tenant: id, record: made.key.id))"))
+        caller.audit(
+          "key.create", "\(RecordAddress(tenant: id, record: made.key.id))", of: org, from: nil,
+          to: made.key))
     }
     // As it will be: its rows are written together.
     var account = Account(record: tenant)
@@ -63,6 +65,8 @@ extension TokenEngine {
       }
       try requireErased(old, keepsChannels: keepsChannels)
       tenant.generation = old.generation &+ 1
+      // The time orders the tenants of one name, even if the clock has gone back.
+      tenant.created = max(now.wall, Instant(nanoseconds: old.created.nanoseconds + 1))
     }
     var change = Change(mutations: [.putTenant(tenant)])
     if settings.limits != .unlimited {
@@ -95,7 +99,9 @@ extension TokenEngine {
     var change = Change(mutations: [.putTenant(tenant)], reply: .tenant(view(tenant, at: now)))
     if state == .suspended { change.effects.append(.tenantEnded(tenant.id, isDeleted: false)) }
     change.effects.append(
-      caller.audit(state == .suspended ? "tenant.suspend" : "tenant.resume", org))
+      caller.audit(
+        state == .suspended ? "tenant.suspend" : "tenant.resume", org,
+        from: accounts[tenant.id]?.record, to: tenant))
     return .change(change)
   }
 
@@ -105,7 +111,8 @@ extension TokenEngine {
     var tenant = try account(named: org).record
     tenant.quota = quota
     var change = Change(mutations: [.putTenant(tenant)], reply: .tenant(view(tenant, at: now)))
-    change.effects.append(caller.audit("tenant.quota", org))
+    change.effects.append(
+      caller.audit("tenant.quota", org, from: accounts[tenant.id]?.record, to: tenant))
     return .change(change)
   }
 
@@ -128,7 +135,8 @@ extension TokenEngine {
     let erasure: Erasure =
       caller.actor == Self.restorer ? .retained : .pending(cutoff: now.wall + Erasure.margin)
     // A peer has no channels.
-    tenant.quota = (tenant.isTenant ? erasure : .done).quota
+    tenant.setErasure(
+      tenant.isTenant ? erasure : .done, deleted: erasure == .retained ? nil : now.wall)
     change.mutations += [.clear(id), .putTenant(tenant)]
     change.effects += [
       .tenantEnded(id, isDeleted: true),

@@ -15,6 +15,8 @@ public struct TokenEngine {
   var channelSlots: [TenantID: ChannelSlots] = [:]
   var failures = FailureCounts()
   var parked = ParkedCalls()
+  /// The node's policies and bans. The host sets them after each change.
+  public var rightsBoard: RightsBoard = RightsBoard()
   /// Rows that could not be read and stand for nothing: fewer rights, never more.
   public internal(set) var damagedRows = 0
 
@@ -68,6 +70,11 @@ public struct TokenEngine {
     }
     wakeParked(by: done.change, at: now, into: &effects)
     release(done.lock, at: now, into: &effects)
+  }
+
+  /// Whether the write with this ticket stores a policy, which a nearly full disk must not prevent.
+  public func writesPolicy(_ ticket: UInt64) -> Bool {
+    if case .putPolicy = inFlight[ticket]?.change.mutations.first { true } else { false }
   }
 
   /// The write with this ticket was refused and nothing of it stands.

@@ -194,5 +194,7 @@ public enum TokenEffect: Sendable {
   case keyEnded(TenantID, RecordID, guest: String = "")
   /// End all streams of this tenant: suspended or deleted.
   case tenantEnded(TenantID, isDeleted: Bool)
+  /// Put these entries on the board of every node.
+  case publish([RightsEntry])
   case audit(action: String, actor: String, subject: String, values: [AuditValue] = [])
 }

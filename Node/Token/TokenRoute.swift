@@ -98,9 +98,10 @@ extension TokenAction {
   public var isPoll: Bool {
     switch self {
     case .pending, .getWelcome, .awaitPending, .awaitWelcome, .trust(.listImports),
-      .trust(.assertion):
+      .trust(.assertion), .trust(.getPolicy):
       true
     case .prove(let polling), .trust(.proveTerms(let polling)): polling
+    case .trust(.proveStanding(let query)): query.isPoll
     default: false
     }
   }
@@ -108,7 +109,9 @@ extension TokenAction {
   /// The question to the node of the caller's tenant, when another node decides this action.
   public var proof: TokenAction {
     switch self {
-    case .trust(.assertion): .trust(.proveTerms(isPoll))
+    case .trust(.assertion(let asked)):
+      .trust(.proveStanding(TrustStandingQuery(isPoll: true, proof: asked.proof, isForToken: true)))
+    case .join, .claimChannel: .proveStanding(polling: false)
     case .trust(.export(let export)), .trust(.unexport(let export)):
       .proveExporter(skill: export.skill)
     default: .prove(polling: isPoll)
@@ -148,6 +151,8 @@ extension TokenAction {
     switch self {
     case .recreateTenant(let org, let withKey): .createTenant(org: org, withKey: withKey)
     case .proveExporter(_, isStrict: false): .trust(.proveTerms(false))
+    case .trust(.signIn(let asked)): .issueToken(ttlSeconds: asked.ttlSeconds, scope: asked.scope)
+    case .trust(.proveStanding(let query)): .trust(.proveTerms(query.isPoll))
     case .trust(.proveTerms(let polling)): .prove(polling: polling)
     case .claimChannel(let name, _, _): .registerChannel(name: name)
     case .releaseChannel(let name): .getChannel(name: name)
@@ -160,7 +165,7 @@ extension TokenAction {
 
 /// A caller whose credential its own tenant's owner has found good: what that node tells the one that
 /// decides. Only nodes of the cluster may say it.
-public struct ProvenCaller: Hashable, Sendable {
+public struct ProvenCaller: Equatable, Sendable {
   public var principal: Principal
   public var scopes: Scopes
   /// The caller came with a JWT, not with the API key itself.
@@ -171,6 +176,8 @@ public struct ProvenCaller: Hashable, Sendable {
   public var binding: KeyBinding?
   /// Only in the answer to `proveTerms` or `proveExporter`; nil also when an older node has proved the caller.
   public var terms: CallerTerms?
+  /// Only in the answer to `proveStanding` or `proveExporter`.
+  public var statedStanding: Standing?
 }
 
 /// The limits of what a caller's credential creates in the accounts of peers, and owns in the registry.

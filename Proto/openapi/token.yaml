@@ -47,6 +47,7 @@ tags:
   - name: skills
   - name: issuers
   - name: peers
+  - name: policy
 paths:
   /openapi.yaml:
     get:
@@ -139,6 +140,34 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "429": {$ref: "#/components/responses/TooMany"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/skills/{tenant}/{skill}/calls/{id}:
+    delete:
+      operationId: eraseCall
+      tags: [skills]
+      summary: Erase one call with its request, result and history
+      description: >-
+        Needs the scope `channels`, and a key of the skill's tenant that may serve the skill. A call that has not ended is
+        cancelled. The request can be repeated. 503 means that the queue or one of its lanes has not confirmed the erasure.
+      parameters:
+        - {name: tenant, in: path, required: true, description: "The key's tenant.", schema: {type: string, minLength: 1}}
+        - {name: skill, in: path, required: true, description: "The skill's name.", schema: {type: string, minLength: 1}}
+        - {name: id, in: path, required: true, description: "The call's id.", schema: {type: string, pattern: "^[0-9a-fA-F]{32}$"}}
+      responses:
+        "200":
+          description: The relay does not have the call any more.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [erased]
+                properties:
+                  erased: {type: boolean, description: "False if the call was not found."}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/relays:
     get:
       operationId: listRelays
@@ -189,6 +218,57 @@ paths:
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Usage"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/usage/calls:
+    get:
+      operationId: getCallUsage
+      tags: [account]
+      summary: Finished calls by day, skill and caller
+      description: |
+        With the scope `usage`: the calls to the tenant's skills, and those of its agents. With only `channels`: the key's own
+        calls, and those to the skills that it may inspect. A guest gets the calls of its tenant. Without days, today.
+      parameters:
+        - {name: from, in: query, description: The first day., schema: {$ref: "#/components/schemas/Day"}}
+        - {name: to, in: query, description: The last day., schema: {$ref: "#/components/schemas/Day"}}
+        - {name: skill, in: query, description: "`tenant/skill`, which may end in `*`.", schema: {type: string}}
+        - {name: caller, in: query, description: "`tenant` or `tenant@cluster`.", schema: {type: string}}
+        - {name: after, in: query, description: The `next` of the previous page., schema: {type: string}}
+      responses:
+        "200":
+          description: Up to 1,000 rows, in the order of their days. Only the last page has an empty `next`.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [usage, next]
+                properties:
+                  next: {type: string}
+                  usage:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        day: {$ref: "#/components/schemas/Day"}
+                        skill: {type: string}
+                        caller_tenant: {type: string}
+                        caller_agent: {type: string}
+                        calls: {type: integer}
+                        succeeded: {type: integer}
+                        errored: {type: integer}
+                        refused: {type: integer}
+                        unknown: {type: integer}
+                        expired: {type: integer}
+                        cancelled: {type: integer}
+                        dead: {type: integer}
+                        aborted: {type: integer}
+                        request_bytes: {type: integer}
+                        result_bytes: {type: integer}
+                        handler_ms: {type: integer}
         "400": {$ref: "#/components/responses/BadRequest"}
         "401": {$ref: "#/components/responses/Unauthorized"}
         "403": {$ref: "#/components/responses/Forbidden"}
@@ -1484,6 +1564,82 @@ paths:
         "429": {$ref: "#/components/responses/TooMany"}
         "501": {$ref: "#/components/responses/OlderNode"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/policy:
+    get:
+      operationId: getPolicy
+      tags: [policy]
+      summary: The tenant's signed policy
+      description: >-
+        Any key or token of the tenant may ask. With a JWT, the node answers from its own replica, also in a region that is cut off.
+      responses:
+        "200":
+          description: The policy.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/StoredPolicy"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    put:
+      operationId: putPolicy
+      tags: [policy]
+      summary: Upload a signed policy
+      description: >-
+        Any key or token of the tenant may upload a newer policy of the registered root. The first policy, and one of another root,
+        need an API key with the scope `keys` that is limited to no agent and no skills. The same write revokes the API keys of
+        revoked agents. An older policy is a conflict. Uploading the stored policy again reports `unconfirmed` anew.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [policy]
+              properties:
+                policy: {type: string, description: "A `posthouse.credential.v1.Policy` with its rules, of at most 512 KiB, in base64."}
+                replace_root: {type: boolean, description: The stored policy may be from another root.}
+                follows: {type: string, description: "SHA-256 of the policy that must be the stored one, in base64; empty for none."}
+      responses:
+        "200":
+          description: The stored policy.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/StoredPolicy"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/policy/explain:
+    get:
+      operationId: explainCall
+      tags: [policy]
+      summary: Why an agent may or may not call a skill
+      description: >-
+        Needs an API key of the skill's tenant that is not bound to an agent.
+      parameters:
+        - {name: skill, in: query, required: true, schema: {type: string}, description: "`tenant/skill`."}
+        - {name: agent, in: query, schema: {type: string}, description: The agent's name; an unnamed agent when left out.}
+        - {name: tenant, in: query, schema: {type: string}, description: "The agent's `tenant` or `tenant@cluster`; the skill's when left out."}
+      responses:
+        "200":
+          description: The decision.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Explanation"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/exports:
     get:
       operationId: listExports
@@ -1648,6 +1804,10 @@ paths:
         - name: since
           in: query
           description: The `cursor` of the last answer, to get what has changed. An empty or unknown cursor starts from the beginning.
+          schema: {type: string}
+        - name: policies
+          in: query
+          description: With `since`, the last `policies.cursor`, to get the heads of the policies that have changed.
           schema: {type: string}
         - name: schemas
           in: query
@@ -1830,6 +1990,8 @@ components:
         description: {type: string}
         tags: {type: object, additionalProperties: {type: string}}
         key_id: {type: string, description: The API key with which the export ends; absent for a lasting export.}
+        by_policy: {type: boolean, description: "The tenant's policy names the callers; absent otherwise."}
+        agents: {type: array, items: {type: string}, description: "`tenant/pattern`, for callers of which the policy admits only some agents."}
         item: {type: string, description: "Only for a peer, and if the skill is listed: its `posthouse.v1.CatalogueItem` in base64url."}
     ExportChanges:
       type: object
@@ -1840,6 +2002,14 @@ components:
         has_more: {type: boolean}
         skills: {type: array, items: {type: string}, description: All exported skills; absent if unchanged.}
         revoked: {type: array, items: {type: string}, description: "The peer's revoked guests, as `tenant` or `tenant/agent`; absent if unchanged."}
+        policies:
+          type: object
+          required: [cursor, has_more, heads]
+          properties:
+            cursor: {type: string}
+            has_more: {type: boolean}
+            tenants: {type: array, items: {type: string}, description: All tenants whose heads the peer gets; absent if unchanged.}
+            heads: {type: array, items: {type: string}, description: "Each a `posthouse.credential.v1.Policy` without rules, in base64url."}
     Exports:
       type: object
       required: [exports]
@@ -1993,7 +2163,25 @@ components:
         token_type: {const: Bearer}
         expires_at: {$ref: "#/components/schemas/Time"}
         expires_in: {type: integer, minimum: 0, description: Seconds.}
+        policy_serial: {type: integer, minimum: 1, description: The serial of the tenant's policy; absent without one and for guests.}
         scope: {type: string}
+    StoredPolicy:
+      type: object
+      required: [policy, serial]
+      properties:
+        policy: {type: [string, "null"], description: In base64; null if the tenant has none.}
+        serial: {type: integer, minimum: 0}
+        revoked_keys: {type: array, items: {type: string}, description: The ids of the API keys that this upload has revoked.}
+        unconfirmed: {type: array, items: {type: string}, description: The nodes that have not confirmed this upload within 2 s.}
+    Explanation:
+      type: object
+      required: [allowed, rule, rate, notes]
+      properties:
+        allowed: {type: boolean}
+        rule: {type: string, description: The rule that has decided.}
+        rate: {type: [number, "null"], description: Calls a second; null without a limit.}
+        notes: {type: array, items: {type: string}}
+        open_to: {type: array, items: {type: string}, description: The tenants that the skill's workers and exports admit.}
     KeySkills:
       type: object
       required: [skills]

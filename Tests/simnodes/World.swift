@@ -108,6 +108,7 @@ final class World: @unchecked Sendable {
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
     let readers = channels.suffix(3).map { Reader($0, in: self) }
     keys = KeyOperator(organisation, in: self)
+    let policies = PolicyOperator(organisation, in: self)
     calls = CallLoad(tenant: organisation, in: self)
     for reader in readers { spawn(reader.run) }
     let skilled = (0..<(hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
@@ -125,10 +126,11 @@ final class World: @unchecked Sendable {
       awaitCalm()
       isEnding = true
     }
-    together(publishers + [keys.run, calls.run, faults])
+    together(publishers + [keys.run, policies.run, calls.run, faults])
     for channel in channels { channel.checkArchive() }
     for reader in readers { reader.checkComplete() }
     keys.check()
+    policies.check()
     if hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
     plan?.checkPlacement(in: self)

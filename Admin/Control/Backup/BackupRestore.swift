@@ -1,5 +1,6 @@
 internal import Base
 internal import BaseCrypto
+internal import Digest
 internal import Glibc
 internal import Json
 internal import Report
@@ -33,6 +34,7 @@ enum BackupRestore: Command {
     do throws(Fault) {
       bytes = try copy.copy(source, to: staging)
       try mark.write(in: staging)
+      try audit(from: source, taken: mark.taken, in: staging)
       try moveAll(from: staging, to: target)
     } catch {
       DirectoryCopy.remove(staging)
@@ -57,8 +59,19 @@ enum BackupRestore: Command {
           Note(
             "What was revoked, suspended, deleted or rotated since \(since) is good again: do it again. In a cluster "
               + "newer replicas may have it, and posthouse check says when they may not."),
+          Note("Once the node runs, upload each tenant's last policy: posthouse policy push"),
           Note("Next: posthouse channel verify --data \(target)"),
         ]))
+  }
+
+  private static func audit(from source: String, taken: Instant, in directory: String) throws(Fault)
+  {
+    let log: AuditLog = try AuditLog(path: directory + "/audit.log") { sha256($0) }
+    log.record(
+      AuditEntry(
+        actor: AuditActor.adding(user: getuid(), to: "operator"), action: "backup.restore",
+        subject: source, outcome: "done", values: [.text("taken", Timestamp.text(taken))]))
+    log.stop()
   }
 
   /// Makes the directory or finds it empty.

@@ -97,7 +97,8 @@ package final class LossWatch: @unchecked Sendable {
     }
     guard doubt.value != before, let since = repeatSince(at: wall) else { return }
     node.log.warn(
-      "accounts continue after a possible loss: what was revoked since may be good again",
+      "accounts continue after a possible loss: what was revoked since may be good again; "
+        + "posthouse policy push uploads a tenant's last policy",
       ["since": .of(Timestamp.text(since))])
     persist()
   }

@@ -11,7 +11,7 @@ package struct Presented: Sendable {
   /// An API key or a JWT; empty: there is none.
   let credential: String
   package let agent: String?
-  let peer: String
+  package let peer: String
   /// The request came over the admin socket.
   let isTrusted: Bool
 
@@ -21,10 +21,19 @@ package struct Presented: Sendable {
     self.peer = TokenApi.host(peer.text)
     self.isTrusted = isTrusted
   }
+
+  init(_ credential: String, peer: String) {
+    self.credential = credential
+    agent = nil
+    self.peer = peer
+    isTrusted = false
+  }
 }
 
 /// The tenant and the rights of a valid API key or token.
-package typealias KeyHolder = (principal: Principal, scopes: Scopes, binding: KeyBinding?)
+package typealias KeyHolder = (
+  principal: Principal, scopes: Scopes, binding: KeyBinding?, standing: Standing
+)
 
 /// Decides for whom a single request is answered, as `StreamGate` decides for whom a stream opens. On loop 0.
 package struct RequestGate: Sendable {
@@ -63,7 +72,8 @@ package struct RequestGate: Sendable {
 
     // A request counts as a poll of its key: many agents may share the key.
     let proof =
-      skill.map { TokenAction.proveExporter(skill: $0, isStrict: true) } ?? .prove(polling: true)
+      skill.map { TokenAction.proveExporter(skill: $0, isStrict: true) }
+      ?? .proveStanding(polling: true)
     let request = TokenRequest(.bearer(caller.credential, peer: caller.peer), proof)
     let fallback = skill == nil ? claims : nil
     var pending: Reply? = reply
@@ -92,12 +102,17 @@ package struct RequestGate: Sendable {
     switch answer {
     case .success(.proven(let caller)):
       if let fault = shard.ended.fault(caller.principal) { throw fault }
-      return (caller.principal, caller.scopes, caller.binding)
+      return (
+        caller.principal, caller.scopes, caller.binding,
+        try shard.judge(caller.standing(at: shard.loop.now.wall))
+      )
     case .success: throw Fault(.internal, "an answer of the wrong shape")
     case .failure(let fault):
       if fault.code == .unavailable, let claims {
         if let ended = shard.ended.fault(claims.principal) { throw ended }
-        if suffices(claims) { return (claims.principal, claims.scopes, claims.binding) }
+        if suffices(claims) {
+          return (claims.principal, claims.scopes, claims.binding, try shard.judge(claims.standing))
+        }
       }
       guard isOpen, [.unauthorized, .unavailable].contains(fault.code) else { throw fault }
       return nil

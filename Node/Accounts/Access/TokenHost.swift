@@ -1,4 +1,5 @@
 import BaseCrypto
+package import CatalogueHost
 package import ControlPlane
 package import DataPlane
 import Digest
@@ -17,15 +18,20 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   package let node: NodeContext
   let plane: DataPlaneHost
   package let adminTokens: AdminTokens
-  // Each of the next four is set once, before the node listens.
+  // Each of the next five is set once, before the node listens.
   /// nil: the directory of a cluster's node is opened without its cluster.
   package var eraser: TenantEraser?
   /// nil: only the admin socket is served.
   package var limitKeeper: LimitKeeper?
   package var keyFetcher: KeyFetcher?
   package var skillExporter: SkillExporter?
+  package weak var catalogue: CatalogueHost?
+  package private(set) lazy var rights: RightsHost = RightsHost(self)
   package private(set) lazy var losses = LossWatch(self)
+  package private(set) lazy var callUsage: CallUsageStore = CallUsageStore(self)
+  package private(set) lazy var callReporter: CallUsageReporter = CallUsageReporter(self)
   private lazy var successorGate = SuccessorGate(self)
+  private lazy var bans: BanKeeper = BanKeeper(self)
   let loop: EventLoop
   private var engine: TokenEngine
   private var effects: [TokenEffect] = []
@@ -56,7 +62,8 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     keys = node.signing.value.set
     var rows: [Row] = []
     try unsafe node.store.scan(.tokens, from: [], to: [0xff, 0xff]) { key, value in
-      unsafe rows.append(Row(key: [UInt8](key), value: [UInt8](value)))
+      let key: [UInt8] = unsafe [UInt8](key)
+      if !CallUsageRow.isKey(key) { unsafe rows.append(Row(key: key, value: [UInt8](value))) }
       return true
     }
     let settings = node.settings.tokenSettings
@@ -67,7 +74,10 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     }
     adminTokens = AdminTokens(node)
     try losses.load()
+    try callReporter.load()
+    try rights.load()
     plane.accounts = self
+    node.rights.observe { [weak plane] in plane?.eachShard { $0.dismissSessions() } }
   }
 
   /// A JWT for somebody who has no tenant, on a node that takes every stream.
@@ -88,6 +98,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       skills: { (plane.skillQuota.count(of: $0), plane.skillQuota.limit(of: $0)) })
   }
 
+  /// On loop 0.
+  package var certificateSurvey: CertificateSurvey { engine.surveyCertificates(at: loop.now) }
+
   /// Tenants that are not deleted.
   package var tenantCount: Int { engine.tenantCount }
 
@@ -98,6 +111,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     plane.slotAccounts = cluster.holds
     host.accounts = cluster
     adminTokens.serve(on: host)
+    callUsage.serve(on: host)
     ChannelEraser.serve(for: self, on: host)
     try cluster.begin()
   }
@@ -106,6 +120,15 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// Runs a request; the reply comes on loop 0. Only on loop 0.
   package func submit(_ request: TokenRequest, _ reply: @escaping Reply) {
+    switch request.action {
+    case .trust(.getPolicy): readPolicy(request, reply)
+    case .trust(.explainCall(let query)): explain(query, request, reply)
+    default: route(request, reply)
+    }
+  }
+
+  /// Has the node with the request's account decide.
+  func route(_ request: TokenRequest, _ reply: @escaping Reply) {
     if let cluster {
       cluster.submit(request, reply)
     } else {
@@ -126,6 +149,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
         run(request, reply)
       }
       if isHeld != true { run(request, reply) }
+    case .trust(.putPolicy): run(request, confirmingPolicy(request, reply))
+    case .trust(.assertion(let asked)):
+      run(request, skillExporter?.notingVisit(to: asked.peer, reply) ?? reply)
     case .trust(.catalog(let query)):
       run(request, skillExporter?.completing(query, reply) ?? reply)
     case .trust(.addRule(let new)) where !new.jwks.isEmpty:
@@ -167,7 +193,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   private func run(_ request: TokenRequest, _ reply: @escaping Reply) {
     let token = nextToken
     nextToken += 1
-    waiting[token] = (request, reply)
+    waiting[token] = (request, bans.following(request.action, reply))
     engine.receive(
       request, token: token, entropy: Random.bytes(64), at: loop.now, into: &effects)
     runEffects()
@@ -184,6 +210,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     switch reply {
     case .tenantCreated(let tenant, _, _), .tenant(let tenant):
       if tenant.state == .active { letBack(tenant.id) }
+      rights.receive(tenant.id, tenant.state, created: tenant.created)
       cluster?.revocations.append(
         .tenant(tenant.id, tenant.state, created: tenant.created),
         stands: tenant.state != .active || tenant.generation > 1)
@@ -271,11 +298,15 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       isLogged: cluster?.revocations.hasEnded, at: loop.now, into: &effects)
     runEffects()
     collectUsage { [self] in spreadQuotas() }
+    plane.eachShard { $0.dismissExpiredSessions() }
     adminTokens.tick()
+    rights.tick()
     eraser?.tick()
     limitKeeper?.tick()
+    if limitKeeper != nil { callReporter.tick() }
     keyFetcher?.tick()
     skillExporter?.tick()
+    bans.tick()
   }
 
   // MARK: effects
@@ -296,8 +327,8 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     switch effect {
     case .write(let ticket, let set):
       // Keys are shown once and invites leave the house: they must survive a power cut.
-      node.store.submit(set, synced: true, finishesWork: set.bytes.count <= Self.smallWriteBytes) {
-        [self] result in
+      let isUrgent: Bool = set.bytes.count <= Self.smallWriteBytes || engine.writesPolicy(ticket)
+      node.store.submit(set, synced: true, finishesWork: isUrgent) { [self] result in
         loop.post { [self] in
           switch result {
           case .success(let position):
@@ -332,6 +363,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .keyEnded(let tenant, let key, let guest):
       end(key)
       cluster?.revocations.append(.keyEnded(tenant, key, guest: guest))
+    case .publish(let entries): rights.publish(entries)
     case .tenantEnded(let tenant, let isDeleted): end(tenant, isDeleted: isDeleted)
     case .audit(let action, let actor, let subject, let values):
       node.audit.record(
@@ -519,12 +551,15 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   /// Takes the bindings of a newer map. On loop 0.
   package func receive(_ regions: RingRegions) { engine.receiveChannelSlots(regions.channelSlots) }
 
+  func receive(_ board: RightsBoard) { engine.rightsBoard = board }
+
   func knows(_ tenant: TenantID) -> Bool { engine.knows(tenant) }
 
   /// A slot came here, and table `tokens` has these rows of it (`TokenRows.ranges`). On loop 0.
   func receiveArrived(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?) {
     let tenants = Set(rows.compactMap { TokenRows.tenant(ofKey: $0.key) })
     engine.receiveRows(rows, at: loop.now)
+    rights.scheduleReview()
     // This node says from now on whether these tenants are over their quota.
     active.formUnion(tenants)
     if let loss { losses.receive([slot: loss]) }

@@ -32,6 +32,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   private(set) var holds: AccountHolds!
   private(set) var usage: UsageReporter!
   package private(set) var signing: SigningKeyHost!
+  private(set) lazy var rights: RightsExchange = RightsExchange(self)
   private(set) lazy var review = LossReviewHost(self)
 
   init(_ tokenHost: TokenHost, _ host: ClusterHost) {
@@ -60,6 +61,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     serve(BinaryCall(ClusterService.confirmRevocations)) { tokens, _, _, reply in
       tokens.tokenHost.losses.confirmHere { reply($0.map { .failure($0) } ?? .success([])) }
     }
+    rights.serve()
     serve(.token) { $0.serveToken($2, $3) }
     for wire in RevocationWire.allCases {
       serve(wire.readMethod) { $0.revocations.serveLog($2, wire, from: $1, $3) }
@@ -93,7 +95,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
 
   /// A node that has bootstrapped by mistake gets calls from nodes of another cluster. It refuses them, as they would take its
   /// signing keys and its empty revocation log for their cluster's.
-  private func serve(
+  func serve(
     _ method: BinaryCall,
     _ answer:
       @escaping @Sendable (ClusterTokens, NodeID, [UInt8], @escaping ClusterCalls.Reply) -> Void

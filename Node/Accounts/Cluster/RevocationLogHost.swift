@@ -166,6 +166,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     schedulePush()
   }
 
+  func hasRead(_ peer: NodeID, upTo number: UInt64) -> Bool { linesRead[peer] ?? 0 >= number }
+
   private func receiveAcknowledged(_ peer: NodeID, upTo number: UInt64) {
     release(peer) { $0.number <= number }
   }
@@ -300,6 +302,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
         tokenHost.letBack(tenant)
       }
       guard line.stands else { return }
+      tokenHost.rights.receive(tenant, state, created: created)
       if state == .active { plane.eachShard { $0.ended.recreated[tenant] = created } }
       tokenHost.submitHere(
         TokenRequest(

@@ -1,5 +1,6 @@
 internal import Base
 internal import Digest
+internal import Rights
 internal import Trust
 public import TrustMessages
 
@@ -15,6 +16,17 @@ extension TrustRequest.Kind {
     case .setGuest(let guest): TenantID(org: accountName(of: guest.tenant))
     case .admitSuccessor(let successor): TenantID(org: accountName(of: successor.tenant))
     case .proveTerms, .withdrawGrants: nil
+    case .getPolicy(let query): query.tenant.isEmpty ? nil : TenantID(org: query.tenant)
+    case .putPolicy(let upload): upload.tenant.isEmpty ? nil : TenantID(org: upload.tenant)
+    case .restorePolicy(let tenant): TenantID(org: tenant.name)
+    case .explainCall(let query): QueueName(query.skill).map { TenantID(org: $0.tenant) }
+    case .describeAgent(let query): TenantID(org: query.tenant)
+    case .signIn, .proveStanding, .reportOwnCertificate: nil
+    case .reportCertificate(let report): RecordAddress(report.keyID)?.tenant
+    case .listCertificates(let query): query.tenant.isEmpty ? nil : TenantID(org: query.tenant)
+    case .noteVisit(let visit): TenantID(org: "@" + visit.peer)
+    case .isKeyRevoked(let key): RecordAddress(key.name)?.tenant
+    case .awaitSpread(let account): TenantID(org: account.name)
     case .storeKeys(let fetched): TenantID(org: fetched.tenant)
     case .export(let export), .unexport(let export): TenantID(org: "@" + export.peer)
     case .listExports, .listImports, .assertion, .getCard, .catalog, .nameCluster, .addPeer,
@@ -27,7 +39,8 @@ extension TrustRequest.Kind {
   /// Whether its caller relies on a lasting effect.
   public var isChange: Bool {
     switch self {
-    case .addRule, .removeRules, .export, .unexport, .nameCluster, .addPeer, .setGuest,
+    case .putPolicy, .restorePolicy: true
+    case .addRule, .removeRules, .reportCertificate, .reportOwnCertificate, .export, .unexport, .nameCluster, .addPeer, .setGuest,
       .withdrawGrants:
       true
     default: false
@@ -45,7 +58,7 @@ extension TrustRequest.Kind {
   func lock(own: TenantID) -> TokenEngine.Lock? {
     switch self {
     case .nameCluster, .addPeer, .renewCard, .withdrawGrants: .all
-    case .exchange, .storeKeys, .admitSuccessor: .tenant(account ?? own)
+    case .signIn, .exchange, .storeKeys, .noteVisit, .admitSuccessor: .tenant(account ?? own)
     default: isChange ? .tenant(account ?? own) : nil
     }
   }
@@ -79,16 +92,33 @@ extension TokenEngine {
     case .unexport(let export):
       try caller.requireExporter(of: export)
       let peer = try peers.peer(export.peer)
+      if peer.exports.catalogEntry(of: export.skill, at: now) == nil,
+        peer.offer(of: export.skill, nil, rightsBoard.table) != nil
+      {
+        throw Fault(
+          .conflict,
+          "the policy of \(export.tenant) exports \(export.skill) to \(export.peer): remove its rule with "
+            + "`posthouse policy deny`, or shut the partner out with `posthouse federation revoke`")
+      }
       return try peer.exports.remove(export, in: account(peer.account.id), caller, at: now)
     case .listExports(let tenant):
-      return .trust(.exports(try peers.listExports(of: tenant.name, caller, at: now)))
+      return .trust(.exports(try peers.listExports(of: tenant.name, caller, rightsBoard.table, at: now)))
     case .listImports(let skill):
       return .trust(.imports(try peers.listImports(of: skill.name, caller, at: now)))
     case .assertion(let asked):
       let made = try peers.assertion(
-        asked, caller, signer: signingKeys.clusterSigner, seconds: settings.tokenSeconds, at: now)
+        asked, caller, signer: signingKeys.clusterSigner, seconds: settings.tokenSeconds, rights: rights, at: now)
       return .trust(.assertion(made))
+    case .getPolicy(let query): return try getPolicy(query, caller)
+    case .putPolicy(let upload): return try putPolicy(upload, caller, at: now)
+    case .explainCall(let query): return try admitExplanation(query, caller)
     case .proveTerms: return try prove(caller, withTerms: true, at: now)
+    case .proveStanding: return try prove(caller, withTerms: true, withStanding: true, at: now)
+    case .signIn(let asked):
+      return try issueToken(ttlSeconds: asked.ttlSeconds, scope: asked.scope, caller, at: now)
+    case .reportCertificate(let report): return try reportCertificate(report, caller, at: now)
+    case .reportOwnCertificate: return try reportOwnCertificate(caller, at: now)
+    case .listCertificates(let query): return try listCertificates(of: query.tenant, caller, at: now)
     case .getCard: return .trust(.card(cardText(try peers.ownCard(), at: now)))
     case .exchange, .catalog:
       throw Fault(.unauthorized, "this call requires the token of an issuer or a peer")
@@ -121,7 +151,9 @@ extension TokenEngine {
     case .addPeer(let card):
       return try addPeer(
         TrustCard(text: card.text), replacing: card.replace, caller, entropy: entropy, at: now)
-    case .listPeers: return .trust(.peers(peers.report(in: accounts, at: now)))
+    case .restorePolicy(let tenant): return try restorePolicy(of: tenant.name, at: now)
+    case .describeAgent(let query): return try describeAgent(query, at: now)
+    case .listPeers: return .trust(.peers(peers.report(in: accounts, rightsBoard.table, at: now)))
     case .listGuests(let peer):
       return .trust(.guests(try peers.listGuests(of: peer.name, in: accounts)))
     case .setGuest(let guest):
@@ -134,7 +166,15 @@ extension TokenEngine {
     case .renewCard(let card):
       let later = try TrustCard(text: card.text)
       return try peers.peer(later.name).renewCard(later, caller)
-    case .checkCall(let query): return .trust(.done(peers.mayCall(query, at: now)))
+    case .noteVisit(let visit):
+      let peer = try peers.peer(visit.peer)
+      return peer.visitors.note(visit.tenant, of: peer.account.id, entropy: entropy, at: now)
+    case .isKeyRevoked(let key):
+      let known: KeyRecord? = RecordAddress(key.name).flatMap { accounts[$0.tenant]?.keys[$0.record] }
+      return .trust(.done(known?.revoked != nil))
+    // The host waits for the other nodes.
+    case .awaitSpread: return .trust(.spread(TrustSpread()))
+    case .checkCall(let query): return .trust(.done(peers.mayCall(query, rightsBoard.table, at: now)))
     case .withdrawGrants(let successor): return successor.withdrawGrants(in: accounts, caller)
     case .admitSuccessor(let successor):
       let peer = try peers.peer(of: TrustGuest(tenant: successor.tenant))
@@ -155,7 +195,7 @@ extension TokenAction {
   /// Whether an agent of another cluster may ask this: it joins channels, and as their admin lets others in.
   var isOpenToPeers: Bool {
     switch self {
-    case .authenticate, .prove, .trust(.proveTerms), .getChannel, .join, .getWelcome, .awaitWelcome,
+    case .authenticate, .prove, .trust(.proveTerms), .trust(.proveStanding), .getChannel, .join, .getWelcome, .awaitWelcome,
       .pending, .awaitPending, .putWelcome, .putWelcomes, .refuseJoin:
       true
     default: false

@@ -20,6 +20,161 @@ public struct ClusterEmpty: ProtoMessage {
   public func encode(into w: inout WireWriter) {}
 }
 
+/// `posthouse.cluster.v1.RightsPlace`. A position among the changes of one process's policies and
+/// bans.
+public struct ClusterRightsPlace: ProtoMessage {
+  /// `run`, field 1.
+  public var run: UInt64 = 0
+  /// `sequence`, field 2.
+  public var sequence: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.RightsPlace" }
+
+  public init() {}
+  public init(
+    run: UInt64 = 0,
+    sequence: UInt64 = 0
+  ) {
+    self.run = run
+    self.sequence = sequence
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: run = try r.fixed64()
+      case 16: sequence = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if run != 0 { n &+= 1 &+ WireSize.fixed64(run) }
+    if sequence != 0 { n &+= 1 &+ WireSize.uint64(sequence) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if run != 0 {
+      w.tag(9)
+      w.fixed64(run)
+    }
+    if sequence != 0 {
+      w.tag(16)
+      w.uint64(sequence)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.RightsDigests`.
+public struct ClusterRightsDigests: ProtoMessage {
+  /// `digests`, field 1.
+  public var digests: [[UInt8]] = []
+  /// `place`, field 2. In an answer: the last change that it covers.
+  public var place: ClusterRightsPlace?
+  /// `more`, field 3.
+  public var more: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.RightsDigests" }
+
+  public init() {}
+  public init(
+    digests: [[UInt8]] = [],
+    place: ClusterRightsPlace? = nil,
+    more: Bool = false
+  ) {
+    self.digests = digests
+    self.place = place
+    self.more = more
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: digests.append(try r.bytes())
+      case 18:
+        var value = place ?? ClusterRightsPlace()
+        try r.merge(into: &value)
+        place = value
+      case 24: more = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in digests { n &+= 1 &+ WireSize.bytes(value) }
+    if let value = place { n &+= 1 &+ WireSize.message(value) }
+    if more { n &+= 1 &+ WireSize.bool(more) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in digests {
+      w.tag(10)
+      w.bytes(value)
+    }
+    if let value = place {
+      w.tag(18)
+      w.message(value)
+    }
+    if more {
+      w.tag(24)
+      w.bool(more)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.RightsPage`.
+public struct ClusterRightsPage: ProtoMessage {
+  /// `entries`, field 1. Each a posthouse.trust.v1.RightsEntry.
+  public var entries: [[UInt8]] = []
+  /// `answered`, field 2. The number of requested digests that the page covers.
+  public var answered: UInt32 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.RightsPage" }
+
+  public init() {}
+  public init(
+    entries: [[UInt8]] = [],
+    answered: UInt32 = 0
+  ) {
+    self.entries = entries
+    self.answered = answered
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: entries.append(try r.bytes())
+      case 16: answered = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in entries { n &+= 1 &+ WireSize.bytes(value) }
+    if answered != 0 { n &+= 1 &+ WireSize.uint32(answered) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in entries {
+      w.tag(10)
+      w.bytes(value)
+    }
+    if answered != 0 {
+      w.tag(16)
+      w.uint32(answered)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.GossipMessage`.
 public struct ClusterGossipMessage: ProtoMessage {
   /// `body`, field 1. The request or response of agentanycast.v1.FederationService.
@@ -4943,6 +5098,54 @@ public struct ClusterStoredEntry: ProtoMessage {
   }
 }
 
+/// `posthouse.cluster.v1.CallUsageRows`. Rows as CallUsageRow.swift describes them. Both lists have
+/// the same length.
+public struct ClusterCallUsageRows: ProtoMessage {
+  /// `keys`, field 1.
+  public var keys: [[UInt8]] = []
+  /// `values`, field 2.
+  public var values: [[UInt8]] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.CallUsageRows" }
+
+  public init() {}
+  public init(
+    keys: [[UInt8]] = [],
+    values: [[UInt8]] = []
+  ) {
+    self.keys = keys
+    self.values = values
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: keys.append(try r.bytes())
+      case 18: values.append(try r.bytes())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in keys { n &+= 1 &+ WireSize.bytes(value) }
+    for value in values { n &+= 1 &+ WireSize.bytes(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in keys {
+      w.tag(10)
+      w.bytes(value)
+    }
+    for value in values {
+      w.tag(18)
+      w.bytes(value)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.Cluster`. The calls whose messages are protobuf. Those with a binary
 /// encoding of their own share this path, and are listed in Node/PeerRpc/BinaryCall.swift. With
 /// etcd, every node or the coordinator takes the part of the metadata's host.
@@ -5049,6 +5252,20 @@ public enum ClusterService {
   /// `ClusterLimitsRequest -> ClusterLimitsResponse`. Every node, each second, to every owner: its
   /// tenants' limits, and the bytes that it stores for each tenant.
   public static let limits = Method<ClusterLimitsRequest, ClusterLimitsResponse>("Limits")
+  /// `ClusterCallUsageRows -> ClusterEmpty`. A queue's owner to the owners of the skill's and the
+  /// caller's accounts: its totals of finished calls.
+  public static let storeCallUsage = Method<ClusterCallUsageRows, ClusterEmpty>("StoreCallUsage")
+  /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to an account's owner:
+  /// GetCallUsage of admin.proto.
+  public static let readCallUsage = Method<ClusterOperatorRequest, ClusterOperatorResponse>("ReadCallUsage")
+  /// `ClusterRightsPlace -> ClusterRightsDigests`. Every node, each second, to every node: which of
+  /// its policies and bans have changed.
+  public static let listRights = Method<ClusterRightsPlace, ClusterRightsDigests>("ListRights")
+  /// `ClusterRightsDigests -> ClusterRightsPage`. The same node next: the entries that it lacks.
+  public static let fetchRights = Method<ClusterRightsDigests, ClusterRightsPage>("FetchRights")
+  /// `ClusterRightsPage -> ClusterEmpty`. The node that has changed a policy or a ban to every
+  /// node. The answer follows the synced write.
+  public static let pushRights = Method<ClusterRightsPage, ClusterEmpty>("PushRights")
   /// `ClusterEtcdReport -> ClusterEtcdReport`. Every node to nodes with a member of etcd, and to
   /// others in turn: the members and their health.
   public static let etcd = Method<ClusterEtcdReport, ClusterEtcdReport>("Etcd")

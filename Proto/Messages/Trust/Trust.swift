@@ -871,6 +871,14 @@ public struct TrustExport: ProtoMessage {
   /// `named_unix_ns`, field 7. Set by the node: since when each caller is named; none: since the
   /// record's creation.
   public var namedUnixNs: [Int64] = []
+  /// `is_withdrawn`, field 8. Set by the node, in a revoked record: a command has taken the skill
+  /// from some callers.
+  public var isWithdrawn: Bool = false
+  /// `is_by_policy`, field 9. Never stored: rules of the tenant's policy name the callers.
+  public var isByPolicy: Bool = false
+  /// `agents`, field 10. Never stored: tenant/pattern, for those callers of which the policy admits
+  /// only some agents.
+  public var agents: [String] = []
 
   public static var fullName: String { "posthouse.trust.v1.Export" }
 
@@ -882,7 +890,10 @@ public struct TrustExport: ProtoMessage {
     description: String = "",
     tags: [String: String] = [:],
     keyID: String = "",
-    namedUnixNs: [Int64] = []
+    namedUnixNs: [Int64] = [],
+    isWithdrawn: Bool = false,
+    isByPolicy: Bool = false,
+    agents: [String] = []
   ) {
     self.skill = skill
     self.peer = peer
@@ -891,6 +902,9 @@ public struct TrustExport: ProtoMessage {
     self.tags = tags
     self.keyID = keyID
     self.namedUnixNs = namedUnixNs
+    self.isWithdrawn = isWithdrawn
+    self.isByPolicy = isByPolicy
+    self.agents = agents
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -917,6 +931,9 @@ public struct TrustExport: ProtoMessage {
         var values: [Int64] = []
         try r.packed { r throws(WireError) in values.append(try r.int64()) }
         namedUnixNs += values
+      case 64: isWithdrawn = try r.bool()
+      case 72: isByPolicy = try r.bool()
+      case 82: agents.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -935,6 +952,9 @@ public struct TrustExport: ProtoMessage {
     if !namedUnixNs.isEmpty {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(namedUnixNs) { WireSize.int64($0) })
     }
+    if isWithdrawn { n &+= 1 &+ WireSize.bool(isWithdrawn) }
+    if isByPolicy { n &+= 1 &+ WireSize.bool(isByPolicy) }
+    for value in agents { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -971,6 +991,18 @@ public struct TrustExport: ProtoMessage {
       w.tag(58)
       w.length(WireSize.packed(namedUnixNs) { WireSize.int64($0) })
       for value in namedUnixNs { w.int64(value) }
+    }
+    if isWithdrawn {
+      w.tag(64)
+      w.bool(isWithdrawn)
+    }
+    if isByPolicy {
+      w.tag(72)
+      w.bool(isByPolicy)
+    }
+    for value in agents {
+      w.tag(82)
+      w.string(value)
     }
   }
 }
@@ -1022,16 +1054,20 @@ public struct TrustCatalogQuery: ProtoMessage {
   public var since: String?
   /// `schemas`, field 3. Tenant/skill: only this export, with its schemas of any size.
   public var schemas: String = ""
+  /// `policies`, field 4. The cursor of the last HeadPage; absent: the peer reads no policies.
+  public var policies: String?
 
   public static var fullName: String { "posthouse.trust.v1.CatalogQuery" }
 
   public init() {}
   public init(
     since: String? = nil,
-    schemas: String = ""
+    schemas: String = "",
+    policies: String? = nil
   ) {
     self.since = since
     self.schemas = schemas
+    self.policies = policies
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1039,6 +1075,7 @@ public struct TrustCatalogQuery: ProtoMessage {
       switch _tag {
       case 18: since = try r.string()
       case 26: schemas = try r.string()
+      case 34: policies = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -1048,6 +1085,7 @@ public struct TrustCatalogQuery: ProtoMessage {
     var n = 0
     if let value = since { n &+= 1 &+ WireSize.string(value) }
     if !schemas.isEmpty { n &+= 1 &+ WireSize.string(schemas) }
+    if let value = policies { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -1059,6 +1097,165 @@ public struct TrustCatalogQuery: ProtoMessage {
     if !schemas.isEmpty {
       w.tag(26)
       w.string(schemas)
+    }
+    if let value = policies {
+      w.tag(34)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.HeadPage`. What has changed since a cursor in the policies of the tenants
+/// that deal with one peer.
+public struct TrustHeadPage: ProtoMessage {
+  /// `cursor`, field 1.
+  public var cursor: String = ""
+  /// `tenants`, field 2. All of them that have a policy; absent: unchanged.
+  public var tenants: TrustNames?
+  /// `heads`, field 3. Each a posthouse.credential.v1.Policy without rules.
+  public var heads: [[UInt8]] = []
+  /// `has_more`, field 4.
+  public var hasMore: Bool = false
+
+  public static var fullName: String { "posthouse.trust.v1.HeadPage" }
+
+  public init() {}
+  public init(
+    cursor: String = "",
+    tenants: TrustNames? = nil,
+    heads: [[UInt8]] = [],
+    hasMore: Bool = false
+  ) {
+    self.cursor = cursor
+    self.tenants = tenants
+    self.heads = heads
+    self.hasMore = hasMore
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: cursor = try r.string()
+      case 18:
+        var value = tenants ?? TrustNames()
+        try r.merge(into: &value)
+        tenants = value
+      case 26: heads.append(try r.bytes())
+      case 32: hasMore = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !cursor.isEmpty { n &+= 1 &+ WireSize.string(cursor) }
+    if let value = tenants { n &+= 1 &+ WireSize.message(value) }
+    for value in heads { n &+= 1 &+ WireSize.bytes(value) }
+    if hasMore { n &+= 1 &+ WireSize.bool(hasMore) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !cursor.isEmpty {
+      w.tag(10)
+      w.string(cursor)
+    }
+    if let value = tenants {
+      w.tag(18)
+      w.message(value)
+    }
+    for value in heads {
+      w.tag(26)
+      w.bytes(value)
+    }
+    if hasMore {
+      w.tag(32)
+      w.bool(hasMore)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Visit`. An agent of this cluster has got an assertion for a peer.
+public struct TrustVisit: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `peer`, field 2.
+  public var peer: String = ""
+
+  public static var fullName: String { "posthouse.trust.v1.Visit" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    peer: String = ""
+  ) {
+    self.tenant = tenant
+    self.peer = peer
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: tenant = try r.string()
+      case 18: peer = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !peer.isEmpty { n &+= 1 &+ WireSize.string(peer) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if !peer.isEmpty {
+      w.tag(18)
+      w.string(peer)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Spread`. How far the revocations of an account have spread.
+public struct TrustSpread: ProtoMessage {
+  /// `unconfirmed`, field 1. The nodes that may lack one, as `name` or `name (region)`.
+  public var unconfirmed: [String] = []
+
+  public static var fullName: String { "posthouse.trust.v1.Spread" }
+
+  public init() {}
+  public init(
+    unconfirmed: [String] = []
+  ) {
+    self.unconfirmed = unconfirmed
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: unconfirmed.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in unconfirmed {
+      w.tag(10)
+      w.string(value)
     }
   }
 }
@@ -1164,6 +1361,8 @@ public struct TrustCatalogPage: ProtoMessage {
   public var skills: TrustNames?
   /// `revoked`, field 6. The peer's revoked guests, as tenant or tenant/agent; absent: unchanged.
   public var revoked: TrustNames?
+  /// `policies`, field 7.
+  public var policies: TrustHeadPage?
 
   public static var fullName: String { "posthouse.trust.v1.CatalogPage" }
 
@@ -1174,7 +1373,8 @@ public struct TrustCatalogPage: ProtoMessage {
     cursor: String = "",
     hasMore: Bool = false,
     skills: TrustNames? = nil,
-    revoked: TrustNames? = nil
+    revoked: TrustNames? = nil,
+    policies: TrustHeadPage? = nil
   ) {
     self.peer = peer
     self.offers = offers
@@ -1182,6 +1382,7 @@ public struct TrustCatalogPage: ProtoMessage {
     self.hasMore = hasMore
     self.skills = skills
     self.revoked = revoked
+    self.policies = policies
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1202,6 +1403,10 @@ public struct TrustCatalogPage: ProtoMessage {
         var value = revoked ?? TrustNames()
         try r.merge(into: &value)
         revoked = value
+      case 58:
+        var value = policies ?? TrustHeadPage()
+        try r.merge(into: &value)
+        policies = value
       default: try r.skip(_tag)
       }
     }
@@ -1215,6 +1420,7 @@ public struct TrustCatalogPage: ProtoMessage {
     if hasMore { n &+= 1 &+ WireSize.bool(hasMore) }
     if let value = skills { n &+= 1 &+ WireSize.message(value) }
     if let value = revoked { n &+= 1 &+ WireSize.message(value) }
+    if let value = policies { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1243,6 +1449,10 @@ public struct TrustCatalogPage: ProtoMessage {
       w.tag(50)
       w.message(value)
     }
+    if let value = policies {
+      w.tag(58)
+      w.message(value)
+    }
   }
 }
 
@@ -1256,6 +1466,9 @@ public struct TrustGuest: ProtoMessage {
   public var revoked: Bool = false
   /// `last_seen_unix_ns`, field 4.
   public var lastSeenUnixNs: Int64 = 0
+  /// `was_revoked`, field 5. In the answer to a revocation: the guest or its tenant was revoked
+  /// before.
+  public var wasRevoked: Bool = false
 
   public static var fullName: String { "posthouse.trust.v1.Guest" }
 
@@ -1264,12 +1477,14 @@ public struct TrustGuest: ProtoMessage {
     tenant: String = "",
     agent: String = "",
     revoked: Bool = false,
-    lastSeenUnixNs: Int64 = 0
+    lastSeenUnixNs: Int64 = 0,
+    wasRevoked: Bool = false
   ) {
     self.tenant = tenant
     self.agent = agent
     self.revoked = revoked
     self.lastSeenUnixNs = lastSeenUnixNs
+    self.wasRevoked = wasRevoked
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1279,6 +1494,7 @@ public struct TrustGuest: ProtoMessage {
       case 18: agent = try r.string()
       case 24: revoked = try r.bool()
       case 32: lastSeenUnixNs = try r.int64()
+      case 40: wasRevoked = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1290,6 +1506,7 @@ public struct TrustGuest: ProtoMessage {
     if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
     if revoked { n &+= 1 &+ WireSize.bool(revoked) }
     if lastSeenUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastSeenUnixNs) }
+    if wasRevoked { n &+= 1 &+ WireSize.bool(wasRevoked) }
     return n
   }
 
@@ -1309,6 +1526,10 @@ public struct TrustGuest: ProtoMessage {
     if lastSeenUnixNs != 0 {
       w.tag(32)
       w.int64(lastSeenUnixNs)
+    }
+    if wasRevoked {
+      w.tag(40)
+      w.bool(wasRevoked)
     }
   }
 }
@@ -1712,6 +1933,194 @@ public struct TrustFilter: ProtoMessage {
   }
 }
 
+/// `posthouse.trust.v1.SignInProof`. An agent's proof that it holds a credential.
+public struct TrustSignInProof: ProtoMessage {
+  /// `proof`, field 1. A posthouse.credential.v1.Proof of the request's bearer, the agent and the
+  /// time.
+  public var proof: [UInt8] = []
+  /// `agent`, field 2.
+  public var agent: String = ""
+  /// `time_unix`, field 3.
+  public var timeUnix: Int64 = 0
+  /// `ca_expires_unix`, field 4. Of the CA in the credential; 0: it has none.
+  public var caExpiresUnix: Int64 = 0
+
+  public static var fullName: String { "posthouse.trust.v1.SignInProof" }
+
+  public init() {}
+  public init(
+    proof: [UInt8] = [],
+    agent: String = "",
+    timeUnix: Int64 = 0,
+    caExpiresUnix: Int64 = 0
+  ) {
+    self.proof = proof
+    self.agent = agent
+    self.timeUnix = timeUnix
+    self.caExpiresUnix = caExpiresUnix
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: proof = try r.bytes()
+      case 18: agent = try r.string()
+      case 24: timeUnix = try r.int64()
+      case 32: caExpiresUnix = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !proof.isEmpty { n &+= 1 &+ WireSize.bytes(proof) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if timeUnix != 0 { n &+= 1 &+ WireSize.int64(timeUnix) }
+    if caExpiresUnix != 0 { n &+= 1 &+ WireSize.int64(caExpiresUnix) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !proof.isEmpty {
+      w.tag(10)
+      w.bytes(proof)
+    }
+    if !agent.isEmpty {
+      w.tag(18)
+      w.string(agent)
+    }
+    if timeUnix != 0 {
+      w.tag(24)
+      w.int64(timeUnix)
+    }
+    if caExpiresUnix != 0 {
+      w.tag(32)
+      w.int64(caExpiresUnix)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.KeySignIn`. A request for a token, with an API key and a certificate.
+public struct TrustKeySignIn: ProtoMessage {
+  /// `ttl_seconds`, field 1.
+  public var ttlSeconds: Int64?
+  /// `scope`, field 2.
+  public var scope: String = ""
+  /// `proof`, field 3.
+  public var proof: TrustSignInProof?
+
+  public static var fullName: String { "posthouse.trust.v1.KeySignIn" }
+
+  public init() {}
+  public init(
+    ttlSeconds: Int64? = nil,
+    scope: String = "",
+    proof: TrustSignInProof? = nil
+  ) {
+    self.ttlSeconds = ttlSeconds
+    self.scope = scope
+    self.proof = proof
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: ttlSeconds = try r.int64()
+      case 18: scope = try r.string()
+      case 26:
+        var value = proof ?? TrustSignInProof()
+        try r.merge(into: &value)
+        proof = value
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = ttlSeconds { n &+= 1 &+ WireSize.int64(value) }
+    if !scope.isEmpty { n &+= 1 &+ WireSize.string(scope) }
+    if let value = proof { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = ttlSeconds {
+      w.tag(8)
+      w.int64(value)
+    }
+    if !scope.isEmpty {
+      w.tag(18)
+      w.string(scope)
+    }
+    if let value = proof {
+      w.tag(26)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.StandingQuery`.
+public struct TrustStandingQuery: ProtoMessage {
+  /// `is_poll`, field 1.
+  public var isPoll: Bool = false
+  /// `proof`, field 2.
+  public var proof: TrustSignInProof?
+  /// `is_for_token`, field 3. The caller asks for an assertion.
+  public var isForToken: Bool = false
+
+  public static var fullName: String { "posthouse.trust.v1.StandingQuery" }
+
+  public init() {}
+  public init(
+    isPoll: Bool = false,
+    proof: TrustSignInProof? = nil,
+    isForToken: Bool = false
+  ) {
+    self.isPoll = isPoll
+    self.proof = proof
+    self.isForToken = isForToken
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: isPoll = try r.bool()
+      case 18:
+        var value = proof ?? TrustSignInProof()
+        try r.merge(into: &value)
+        proof = value
+      case 24: isForToken = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if isPoll { n &+= 1 &+ WireSize.bool(isPoll) }
+    if let value = proof { n &+= 1 &+ WireSize.message(value) }
+    if isForToken { n &+= 1 &+ WireSize.bool(isForToken) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if isPoll {
+      w.tag(8)
+      w.bool(isPoll)
+    }
+    if let value = proof {
+      w.tag(18)
+      w.message(value)
+    }
+    if isForToken {
+      w.tag(24)
+      w.bool(isForToken)
+    }
+  }
+}
+
 /// `posthouse.trust.v1.Exchange`.
 public struct TrustExchange: ProtoMessage {
   /// `tenant`, field 1. A guest's: tenant@cluster.
@@ -1722,6 +2131,8 @@ public struct TrustExchange: ProtoMessage {
   public var scope: String = ""
   /// `renews`, field 4. An earlier token, whose streams are to stay open.
   public var renews: String = ""
+  /// `proof`, field 10.
+  public var proof: TrustSignInProof?
 
   public static var fullName: String { "posthouse.trust.v1.Exchange" }
 
@@ -1730,12 +2141,14 @@ public struct TrustExchange: ProtoMessage {
     tenant: String = "",
     ttlSeconds: Int64? = nil,
     scope: String = "",
-    renews: String = ""
+    renews: String = "",
+    proof: TrustSignInProof? = nil
   ) {
     self.tenant = tenant
     self.ttlSeconds = ttlSeconds
     self.scope = scope
     self.renews = renews
+    self.proof = proof
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1745,6 +2158,10 @@ public struct TrustExchange: ProtoMessage {
       case 16: ttlSeconds = try r.int64()
       case 26: scope = try r.string()
       case 34: renews = try r.string()
+      case 82:
+        var value = proof ?? TrustSignInProof()
+        try r.merge(into: &value)
+        proof = value
       default: try r.skip(_tag)
       }
     }
@@ -1756,6 +2173,7 @@ public struct TrustExchange: ProtoMessage {
     if let value = ttlSeconds { n &+= 1 &+ WireSize.int64(value) }
     if !scope.isEmpty { n &+= 1 &+ WireSize.string(scope) }
     if !renews.isEmpty { n &+= 1 &+ WireSize.string(renews) }
+    if let value = proof { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1776,6 +2194,10 @@ public struct TrustExchange: ProtoMessage {
       w.tag(34)
       w.string(renews)
     }
+    if let value = proof {
+      w.tag(82)
+      w.message(value)
+    }
   }
 }
 
@@ -1785,16 +2207,20 @@ public struct TrustAssertionRequest: ProtoMessage {
   public var peer: String = ""
   /// `agent`, field 2.
   public var agent: String = ""
+  /// `proof`, field 10.
+  public var proof: TrustSignInProof?
 
   public static var fullName: String { "posthouse.trust.v1.AssertionRequest" }
 
   public init() {}
   public init(
     peer: String = "",
-    agent: String = ""
+    agent: String = "",
+    proof: TrustSignInProof? = nil
   ) {
     self.peer = peer
     self.agent = agent
+    self.proof = proof
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1802,6 +2228,10 @@ public struct TrustAssertionRequest: ProtoMessage {
       switch _tag {
       case 10: peer = try r.string()
       case 18: agent = try r.string()
+      case 82:
+        var value = proof ?? TrustSignInProof()
+        try r.merge(into: &value)
+        proof = value
       default: try r.skip(_tag)
       }
     }
@@ -1811,6 +2241,7 @@ public struct TrustAssertionRequest: ProtoMessage {
     var n = 0
     if !peer.isEmpty { n &+= 1 &+ WireSize.string(peer) }
     if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if let value = proof { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1822,6 +2253,10 @@ public struct TrustAssertionRequest: ProtoMessage {
     if !agent.isEmpty {
       w.tag(18)
       w.string(agent)
+    }
+    if let value = proof {
+      w.tag(82)
+      w.message(value)
     }
   }
 }
@@ -2076,6 +2511,8 @@ public struct TrustPolicyUpload: ProtoMessage {
   /// `follows`, field 3. SHA-256 of the stored policy that this one changes; empty: none; absent:
   /// any older one.
   public var follows: [UInt8]?
+  /// `tenant`, field 4. Between nodes: the tenant that an operator's policy names.
+  public var tenant: String = ""
 
   public static var fullName: String { "posthouse.trust.v1.PolicyUpload" }
 
@@ -2083,11 +2520,13 @@ public struct TrustPolicyUpload: ProtoMessage {
   public init(
     policy: [UInt8] = [],
     replaceRoot: Bool = false,
-    follows: [UInt8]? = nil
+    follows: [UInt8]? = nil,
+    tenant: String = ""
   ) {
     self.policy = policy
     self.replaceRoot = replaceRoot
     self.follows = follows
+    self.tenant = tenant
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2096,6 +2535,7 @@ public struct TrustPolicyUpload: ProtoMessage {
       case 10: policy = try r.bytes()
       case 16: replaceRoot = try r.bool()
       case 26: follows = try r.bytes()
+      case 34: tenant = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -2106,6 +2546,7 @@ public struct TrustPolicyUpload: ProtoMessage {
     if !policy.isEmpty { n &+= 1 &+ WireSize.bytes(policy) }
     if replaceRoot { n &+= 1 &+ WireSize.bool(replaceRoot) }
     if let value = follows { n &+= 1 &+ WireSize.bytes(value) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
     return n
   }
 
@@ -2122,6 +2563,10 @@ public struct TrustPolicyUpload: ProtoMessage {
       w.tag(26)
       w.bytes(value)
     }
+    if !tenant.isEmpty {
+      w.tag(34)
+      w.string(tenant)
+    }
   }
 }
 
@@ -2135,6 +2580,8 @@ public struct TrustStoredPolicy: ProtoMessage {
   /// `unconfirmed`, field 3. The nodes that do not have the policy yet, as `name` or `name
   /// (region)`.
   public var unconfirmed: [String] = []
+  /// `serial`, field 4. In every answer; 0: the tenant has no policy.
+  public var serial: UInt64 = 0
 
   public static var fullName: String { "posthouse.trust.v1.StoredPolicy" }
 
@@ -2142,11 +2589,13 @@ public struct TrustStoredPolicy: ProtoMessage {
   public init(
     policy: [UInt8] = [],
     revokedKeys: [String] = [],
-    unconfirmed: [String] = []
+    unconfirmed: [String] = [],
+    serial: UInt64 = 0
   ) {
     self.policy = policy
     self.revokedKeys = revokedKeys
     self.unconfirmed = unconfirmed
+    self.serial = serial
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2155,6 +2604,7 @@ public struct TrustStoredPolicy: ProtoMessage {
       case 10: policy = try r.bytes()
       case 18: revokedKeys.append(try r.string())
       case 26: unconfirmed.append(try r.string())
+      case 32: serial = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -2165,6 +2615,7 @@ public struct TrustStoredPolicy: ProtoMessage {
     if !policy.isEmpty { n &+= 1 &+ WireSize.bytes(policy) }
     for value in revokedKeys { n &+= 1 &+ WireSize.string(value) }
     for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
+    if serial != 0 { n &+= 1 &+ WireSize.uint64(serial) }
     return n
   }
 
@@ -2180,6 +2631,10 @@ public struct TrustStoredPolicy: ProtoMessage {
     for value in unconfirmed {
       w.tag(26)
       w.string(value)
+    }
+    if serial != 0 {
+      w.tag(32)
+      w.uint64(serial)
     }
   }
 }
@@ -2197,6 +2652,12 @@ public struct TrustSeenCertificate: ProtoMessage {
   public var caExpiresUnix: Int64 = 0
   /// `is_revoked`, field 5. By the policy, or with its key.
   public var isRevoked: Bool = false
+  /// `is_verified`, field 6. Its root is the policy's, or was reported for its key.
+  public var isVerified: Bool = false
+  /// `state`, field 7. Valid, expiring, expired, superseded, retired or revoked.
+  public var state: String = ""
+  /// `problem`, field 8. The reason for a warning; empty: there is none.
+  public var problem: String = ""
 
   public static var fullName: String { "posthouse.trust.v1.SeenCertificate" }
 
@@ -2206,13 +2667,19 @@ public struct TrustSeenCertificate: ProtoMessage {
     keyID: String = "",
     lastSeenUnix: Int64 = 0,
     caExpiresUnix: Int64 = 0,
-    isRevoked: Bool = false
+    isRevoked: Bool = false,
+    isVerified: Bool = false,
+    state: String = "",
+    problem: String = ""
   ) {
     self.certificate = certificate
     self.keyID = keyID
     self.lastSeenUnix = lastSeenUnix
     self.caExpiresUnix = caExpiresUnix
     self.isRevoked = isRevoked
+    self.isVerified = isVerified
+    self.state = state
+    self.problem = problem
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2223,6 +2690,9 @@ public struct TrustSeenCertificate: ProtoMessage {
       case 24: lastSeenUnix = try r.int64()
       case 32: caExpiresUnix = try r.int64()
       case 40: isRevoked = try r.bool()
+      case 48: isVerified = try r.bool()
+      case 58: state = try r.string()
+      case 66: problem = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -2235,6 +2705,9 @@ public struct TrustSeenCertificate: ProtoMessage {
     if lastSeenUnix != 0 { n &+= 1 &+ WireSize.int64(lastSeenUnix) }
     if caExpiresUnix != 0 { n &+= 1 &+ WireSize.int64(caExpiresUnix) }
     if isRevoked { n &+= 1 &+ WireSize.bool(isRevoked) }
+    if isVerified { n &+= 1 &+ WireSize.bool(isVerified) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if !problem.isEmpty { n &+= 1 &+ WireSize.string(problem) }
     return n
   }
 
@@ -2259,6 +2732,18 @@ public struct TrustSeenCertificate: ProtoMessage {
       w.tag(40)
       w.bool(isRevoked)
     }
+    if isVerified {
+      w.tag(48)
+      w.bool(isVerified)
+    }
+    if !state.isEmpty {
+      w.tag(58)
+      w.string(state)
+    }
+    if !problem.isEmpty {
+      w.tag(66)
+      w.string(problem)
+    }
   }
 }
 
@@ -2266,14 +2751,18 @@ public struct TrustSeenCertificate: ProtoMessage {
 public struct TrustSeenCertificates: ProtoMessage {
   /// `certificates`, field 1.
   public var certificates: [TrustSeenCertificate] = []
+  /// `omitted`, field 2. Further certificates, for which the answer has no space.
+  public var omitted: UInt32 = 0
 
   public static var fullName: String { "posthouse.trust.v1.SeenCertificates" }
 
   public init() {}
   public init(
-    certificates: [TrustSeenCertificate] = []
+    certificates: [TrustSeenCertificate] = [],
+    omitted: UInt32 = 0
   ) {
     self.certificates = certificates
+    self.omitted = omitted
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2283,6 +2772,7 @@ public struct TrustSeenCertificates: ProtoMessage {
         var value = TrustSeenCertificate()
         try r.merge(into: &value)
         certificates.append(value)
+      case 16: omitted = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -2291,6 +2781,7 @@ public struct TrustSeenCertificates: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     for value in certificates { n &+= 1 &+ WireSize.message(value) }
+    if omitted != 0 { n &+= 1 &+ WireSize.uint32(omitted) }
     return n
   }
 
@@ -2298,6 +2789,10 @@ public struct TrustSeenCertificates: ProtoMessage {
     for value in certificates {
       w.tag(10)
       w.message(value)
+    }
+    if omitted != 0 {
+      w.tag(16)
+      w.uint32(omitted)
     }
   }
 }
@@ -2369,6 +2864,9 @@ public struct TrustExplanation: ProtoMessage {
   public var rate: Double = 0
   /// `notes`, field 4.
   public var notes: [String] = []
+  /// `open_to`, field 5. The workers' `callers` and the exports: tenant, *, tenant@cluster or
+  /// *@cluster.
+  public var openTo: [String] = []
 
   public static var fullName: String { "posthouse.trust.v1.Explanation" }
 
@@ -2377,12 +2875,14 @@ public struct TrustExplanation: ProtoMessage {
     isAllowed: Bool = false,
     rule: String = "",
     rate: Double = 0,
-    notes: [String] = []
+    notes: [String] = [],
+    openTo: [String] = []
   ) {
     self.isAllowed = isAllowed
     self.rule = rule
     self.rate = rate
     self.notes = notes
+    self.openTo = openTo
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2392,6 +2892,7 @@ public struct TrustExplanation: ProtoMessage {
       case 18: rule = try r.string()
       case 25: rate = try r.double()
       case 34: notes.append(try r.string())
+      case 42: openTo.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -2403,6 +2904,7 @@ public struct TrustExplanation: ProtoMessage {
     if !rule.isEmpty { n &+= 1 &+ WireSize.string(rule) }
     if rate.bitPattern != 0 { n &+= 1 &+ WireSize.double(rate) }
     for value in notes { n &+= 1 &+ WireSize.string(value) }
+    for value in openTo { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -2422,6 +2924,275 @@ public struct TrustExplanation: ProtoMessage {
     for value in notes {
       w.tag(34)
       w.string(value)
+    }
+    for value in openTo {
+      w.tag(42)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.AgentFacts`. What an agent's account knows about its newest credential.
+public struct TrustAgentFacts: ProtoMessage {
+  /// `is_known`, field 1.
+  public var isKnown: Bool = false
+  /// `certificate`, field 2. Empty: only a bound key has the name.
+  public var certificate: [UInt8] = []
+  /// `key_created_unix`, field 3.
+  public var keyCreatedUnix: Int64 = 0
+  /// `is_outside_key`, field 4. The key's patterns do not cover the skill.
+  public var isOutsideKey: Bool = false
+  /// `is_key_revoked`, field 5. Or expired.
+  public var isKeyRevoked: Bool = false
+
+  public static var fullName: String { "posthouse.trust.v1.AgentFacts" }
+
+  public init() {}
+  public init(
+    isKnown: Bool = false,
+    certificate: [UInt8] = [],
+    keyCreatedUnix: Int64 = 0,
+    isOutsideKey: Bool = false,
+    isKeyRevoked: Bool = false
+  ) {
+    self.isKnown = isKnown
+    self.certificate = certificate
+    self.keyCreatedUnix = keyCreatedUnix
+    self.isOutsideKey = isOutsideKey
+    self.isKeyRevoked = isKeyRevoked
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: isKnown = try r.bool()
+      case 18: certificate = try r.bytes()
+      case 24: keyCreatedUnix = try r.int64()
+      case 32: isOutsideKey = try r.bool()
+      case 40: isKeyRevoked = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if isKnown { n &+= 1 &+ WireSize.bool(isKnown) }
+    if !certificate.isEmpty { n &+= 1 &+ WireSize.bytes(certificate) }
+    if keyCreatedUnix != 0 { n &+= 1 &+ WireSize.int64(keyCreatedUnix) }
+    if isOutsideKey { n &+= 1 &+ WireSize.bool(isOutsideKey) }
+    if isKeyRevoked { n &+= 1 &+ WireSize.bool(isKeyRevoked) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if isKnown {
+      w.tag(8)
+      w.bool(isKnown)
+    }
+    if !certificate.isEmpty {
+      w.tag(18)
+      w.bytes(certificate)
+    }
+    if keyCreatedUnix != 0 {
+      w.tag(24)
+      w.int64(keyCreatedUnix)
+    }
+    if isOutsideKey {
+      w.tag(32)
+      w.bool(isOutsideKey)
+    }
+    if isKeyRevoked {
+      w.tag(40)
+      w.bool(isKeyRevoked)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.RightsEntry`. An entry of the board that every node has. Without a policy
+/// and a ban it removes its key.
+public struct TrustRightsEntry: ProtoMessage {
+  /// `tenant`, field 1. The key of a policy.
+  public var tenant: String = ""
+  /// `ban_id`, field 2. The key of a ban.
+  public var banID: [UInt8] = []
+  /// `era`, field 3.
+  public var era: Int64 = 0
+  /// `stamp`, field 4.
+  public var stamp: Int64 = 0
+  /// `expires_unix`, field 5.
+  public var expiresUnix: Int64 = 0
+  /// `policy`, field 6.
+  public var policy: [UInt8] = []
+  /// `ban`, field 7.
+  public var ban: TrustStoredBan?
+
+  public static var fullName: String { "posthouse.trust.v1.RightsEntry" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    banID: [UInt8] = [],
+    era: Int64 = 0,
+    stamp: Int64 = 0,
+    expiresUnix: Int64 = 0,
+    policy: [UInt8] = [],
+    ban: TrustStoredBan? = nil
+  ) {
+    self.tenant = tenant
+    self.banID = banID
+    self.era = era
+    self.stamp = stamp
+    self.expiresUnix = expiresUnix
+    self.policy = policy
+    self.ban = ban
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: tenant = try r.string()
+      case 18: banID = try r.bytes()
+      case 24: era = try r.int64()
+      case 32: stamp = try r.int64()
+      case 40: expiresUnix = try r.int64()
+      case 50: policy = try r.bytes()
+      case 58:
+        var value = ban ?? TrustStoredBan()
+        try r.merge(into: &value)
+        ban = value
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !banID.isEmpty { n &+= 1 &+ WireSize.bytes(banID) }
+    if era != 0 { n &+= 1 &+ WireSize.int64(era) }
+    if stamp != 0 { n &+= 1 &+ WireSize.int64(stamp) }
+    if expiresUnix != 0 { n &+= 1 &+ WireSize.int64(expiresUnix) }
+    if !policy.isEmpty { n &+= 1 &+ WireSize.bytes(policy) }
+    if let value = ban { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if !banID.isEmpty {
+      w.tag(18)
+      w.bytes(banID)
+    }
+    if era != 0 {
+      w.tag(24)
+      w.int64(era)
+    }
+    if stamp != 0 {
+      w.tag(32)
+      w.int64(stamp)
+    }
+    if expiresUnix != 0 {
+      w.tag(40)
+      w.int64(expiresUnix)
+    }
+    if !policy.isEmpty {
+      w.tag(50)
+      w.bytes(policy)
+    }
+    if let value = ban {
+      w.tag(58)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.StoredBan`.
+public struct TrustStoredBan: ProtoMessage {
+  /// `cause`, field 1.
+  public var cause: String = ""
+  /// `tenant`, field 2.
+  public var tenant: String = ""
+  /// `agent`, field 3.
+  public var agent: String = ""
+  /// `skill`, field 4.
+  public var skill: String = ""
+  /// `exempt`, field 5.
+  public var exempt: [String] = []
+  /// `lifted_unix_ms`, field 6.
+  public var liftedUnixMs: Int64?
+
+  public static var fullName: String { "posthouse.trust.v1.StoredBan" }
+
+  public init() {}
+  public init(
+    cause: String = "",
+    tenant: String = "",
+    agent: String = "",
+    skill: String = "",
+    exempt: [String] = [],
+    liftedUnixMs: Int64? = nil
+  ) {
+    self.cause = cause
+    self.tenant = tenant
+    self.agent = agent
+    self.skill = skill
+    self.exempt = exempt
+    self.liftedUnixMs = liftedUnixMs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: cause = try r.string()
+      case 18: tenant = try r.string()
+      case 26: agent = try r.string()
+      case 34: skill = try r.string()
+      case 42: exempt.append(try r.string())
+      case 48: liftedUnixMs = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !cause.isEmpty { n &+= 1 &+ WireSize.string(cause) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    for value in exempt { n &+= 1 &+ WireSize.string(value) }
+    if let value = liftedUnixMs { n &+= 1 &+ WireSize.int64(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !cause.isEmpty {
+      w.tag(10)
+      w.string(cause)
+    }
+    if !tenant.isEmpty {
+      w.tag(18)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(26)
+      w.string(agent)
+    }
+    if !skill.isEmpty {
+      w.tag(34)
+      w.string(skill)
+    }
+    for value in exempt {
+      w.tag(42)
+      w.string(value)
+    }
+    if let value = liftedUnixMs {
+      w.tag(48)
+      w.int64(value)
     }
   }
 }
@@ -2556,6 +3327,9 @@ public struct TrustRequest: ProtoMessage {
     case listExports(TrustFilter)
     case listImports(TrustFilter)
     case assertion(TrustAssertionRequest)
+    case getPolicy(TrustPolicyQuery)
+    case putPolicy(TrustPolicyUpload)
+    case explainCall(TrustExplainQuery)
     case exchange(TrustExchange)
     case getCard(TrustFilter)
     case catalog(TrustCatalogQuery)
@@ -2571,9 +3345,19 @@ public struct TrustRequest: ProtoMessage {
     case proveTerms(Bool)
     case withdrawGrants(TrustSuccessor)
     case admitSuccessor(TrustSuccessor)
+    case noteVisit(TrustVisit)
+    case awaitSpread(TrustFilter)
+    case isKeyRevoked(TrustFilter)
+    case signIn(TrustKeySignIn)
+    case proveStanding(TrustStandingQuery)
+    case reportCertificate(TrustSeenCertificate)
+    case reportOwnCertificate(TrustSignInProof)
+    case listCertificates(TrustPolicyQuery)
+    case restorePolicy(TrustFilter)
+    case describeAgent(TrustExplainQuery)
   }
-  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20,
-  /// 21, 30, 31, 32.
+  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 40, 41, 42, 10, 11, 12, 13, 14, 15, 16, 17,
+  /// 18, 19, 20, 21, 30, 31, 32, 60, 61, 62, 50, 51, 52, 53, 54, 43, 44.
   public var kind: Kind?
 
   public static var fullName: String { "posthouse.trust.v1.Request" }
@@ -2633,6 +3417,21 @@ public struct TrustRequest: ProtoMessage {
         if case .assertion(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .assertion(value)
+      case 322:
+        var value = TrustPolicyQuery()
+        if case .getPolicy(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .getPolicy(value)
+      case 330:
+        var value = TrustPolicyUpload()
+        if case .putPolicy(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .putPolicy(value)
+      case 338:
+        var value = TrustExplainQuery()
+        if case .explainCall(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .explainCall(value)
       case 82:
         var value = TrustExchange()
         if case .exchange(let earlier)? = kind { value = earlier }
@@ -2704,6 +3503,56 @@ public struct TrustRequest: ProtoMessage {
         if case .admitSuccessor(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .admitSuccessor(value)
+      case 482:
+        var value = TrustVisit()
+        if case .noteVisit(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .noteVisit(value)
+      case 490:
+        var value = TrustFilter()
+        if case .awaitSpread(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .awaitSpread(value)
+      case 498:
+        var value = TrustFilter()
+        if case .isKeyRevoked(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .isKeyRevoked(value)
+      case 402:
+        var value = TrustKeySignIn()
+        if case .signIn(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .signIn(value)
+      case 410:
+        var value = TrustStandingQuery()
+        if case .proveStanding(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .proveStanding(value)
+      case 418:
+        var value = TrustSeenCertificate()
+        if case .reportCertificate(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .reportCertificate(value)
+      case 426:
+        var value = TrustSignInProof()
+        if case .reportOwnCertificate(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .reportOwnCertificate(value)
+      case 434:
+        var value = TrustPolicyQuery()
+        if case .listCertificates(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .listCertificates(value)
+      case 346:
+        var value = TrustFilter()
+        if case .restorePolicy(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .restorePolicy(value)
+      case 354:
+        var value = TrustExplainQuery()
+        if case .describeAgent(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .describeAgent(value)
       default: try r.skip(_tag)
       }
     }
@@ -2730,6 +3579,12 @@ public struct TrustRequest: ProtoMessage {
       n &+= 1 &+ WireSize.message(value)
     case .assertion(let value)?:
       n &+= 1 &+ WireSize.message(value)
+    case .getPolicy(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .putPolicy(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .explainCall(let value)?:
+      n &+= 2 &+ WireSize.message(value)
     case .exchange(let value)?:
       n &+= 1 &+ WireSize.message(value)
     case .getCard(let value)?:
@@ -2759,6 +3614,26 @@ public struct TrustRequest: ProtoMessage {
     case .withdrawGrants(let value)?:
       n &+= 2 &+ WireSize.message(value)
     case .admitSuccessor(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .noteVisit(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .awaitSpread(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .isKeyRevoked(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .signIn(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .proveStanding(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .reportCertificate(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .reportOwnCertificate(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .listCertificates(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .restorePolicy(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .describeAgent(let value)?:
       n &+= 2 &+ WireSize.message(value)
     case nil: break
     }
@@ -2793,6 +3668,15 @@ public struct TrustRequest: ProtoMessage {
       w.message(value)
     case .assertion(let value)?:
       w.tag(74)
+      w.message(value)
+    case .getPolicy(let value)?:
+      w.tag(322)
+      w.message(value)
+    case .putPolicy(let value)?:
+      w.tag(330)
+      w.message(value)
+    case .explainCall(let value)?:
+      w.tag(338)
       w.message(value)
     case .exchange(let value)?:
       w.tag(82)
@@ -2839,6 +3723,36 @@ public struct TrustRequest: ProtoMessage {
     case .admitSuccessor(let value)?:
       w.tag(258)
       w.message(value)
+    case .noteVisit(let value)?:
+      w.tag(482)
+      w.message(value)
+    case .awaitSpread(let value)?:
+      w.tag(490)
+      w.message(value)
+    case .isKeyRevoked(let value)?:
+      w.tag(498)
+      w.message(value)
+    case .signIn(let value)?:
+      w.tag(402)
+      w.message(value)
+    case .proveStanding(let value)?:
+      w.tag(410)
+      w.message(value)
+    case .reportCertificate(let value)?:
+      w.tag(418)
+      w.message(value)
+    case .reportOwnCertificate(let value)?:
+      w.tag(426)
+      w.message(value)
+    case .listCertificates(let value)?:
+      w.tag(434)
+      w.message(value)
+    case .restorePolicy(let value)?:
+      w.tag(346)
+      w.message(value)
+    case .describeAgent(let value)?:
+      w.tag(354)
+      w.message(value)
     case nil: break
     }
   }
@@ -2859,8 +3773,13 @@ public struct TrustAnswer: ProtoMessage {
     case done(Bool)
     case successor(TrustSuccessor)
     case catalog(TrustCatalogPage)
+    case spread(TrustSpread)
+    case certificates(TrustSeenCertificates)
+    case policy(TrustStoredPolicy)
+    case explanation(TrustExplanation)
+    case agentFacts(TrustAgentFacts)
   }
-  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11.
+  /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 60, 50, 20, 21, 22.
   public var kind: Kind?
 
   public static var fullName: String { "posthouse.trust.v1.Answer" }
@@ -2922,6 +3841,31 @@ public struct TrustAnswer: ProtoMessage {
         if case .catalog(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .catalog(value)
+      case 482:
+        var value = TrustSpread()
+        if case .spread(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .spread(value)
+      case 402:
+        var value = TrustSeenCertificates()
+        if case .certificates(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .certificates(value)
+      case 162:
+        var value = TrustStoredPolicy()
+        if case .policy(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .policy(value)
+      case 170:
+        var value = TrustExplanation()
+        if case .explanation(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .explanation(value)
+      case 178:
+        var value = TrustAgentFacts()
+        if case .agentFacts(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .agentFacts(value)
       default: try r.skip(_tag)
       }
     }
@@ -2952,6 +3896,16 @@ public struct TrustAnswer: ProtoMessage {
       n &+= 1 &+ WireSize.message(value)
     case .catalog(let value)?:
       n &+= 1 &+ WireSize.message(value)
+    case .spread(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .certificates(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .policy(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .explanation(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .agentFacts(let value)?:
+      n &+= 2 &+ WireSize.message(value)
     case nil: break
     }
     return n
@@ -2991,6 +3945,21 @@ public struct TrustAnswer: ProtoMessage {
       w.message(value)
     case .catalog(let value)?:
       w.tag(90)
+      w.message(value)
+    case .spread(let value)?:
+      w.tag(482)
+      w.message(value)
+    case .certificates(let value)?:
+      w.tag(402)
+      w.message(value)
+    case .policy(let value)?:
+      w.tag(162)
+      w.message(value)
+    case .explanation(let value)?:
+      w.tag(170)
+      w.message(value)
+    case .agentFacts(let value)?:
+      w.tag(178)
       w.message(value)
     case nil: break
     }
