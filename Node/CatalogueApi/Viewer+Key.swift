@@ -8,7 +8,12 @@ extension Viewer {
   init(_ holder: KeyHolder?, naming agent: String?) throws(Fault) {
     self = .anyone
     if let holder { self = try Viewer(holder.principal, holder.scopes, holder.binding) }
-    self.agent = self.agent ?? agent
+    party = holder?.standing.party
+    skills = holder?.standing.skills?.patterns.compactMap { try? NamePattern($0) }
+    // The key of a credential for a pattern may act under each name that matches.
+    let proved: NamePattern? = try? NamePattern(party?.name ?? "")
+    if self.agent == nil, let agent, proved?.matches(agent) == true { party?.name = agent }
+    self.agent = self.agent ?? proved?.name ?? agent
   }
 
   /// The holder of a key or token. Throws `forbidden` if it can call no skill from this cluster.

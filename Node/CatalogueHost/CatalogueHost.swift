@@ -96,10 +96,19 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
 
   /// From any thread.
   package func start() {
+    node.rights.observe { [weak self] in self?.followRights() }
+    followRights()
     loop.post { [self, shards = plane.shards.count] in
       startup = CatalogueStart(shards: shards, at: loop.now.monotonic)
       loop.schedule(after: settings.loadPeriod) { [unowned self] in endLoading() }
       everySecond()
+    }
+  }
+
+  /// From any thread.
+  private func followRights() {
+    loop.post { [weak self] in
+      if let self { index.receive(node.rights.snapshot.table) }
     }
   }
 

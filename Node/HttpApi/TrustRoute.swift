@@ -65,7 +65,9 @@ enum TrustRoute: Equatable {
     case .catalog: Self.catalog(query)
     case .peers: .listImports(TrustFilter(name: query["skill"] ?? ""))
     case .assertions:
-      try .assertion(TrustAssertionRequest(peer: body.string("peer"), agent: body.string("agent"), proof: body.signInProof()))
+      try .assertion(
+        TrustAssertionRequest(
+          peer: body.string("peer"), agent: body.string("agent"), proof: body.signInProof()))
     case .credentials where method == "POST": try body.certificateReport()
     case .credentials: .listCertificates(TrustPolicyQuery())
     case .issuers where method == "POST": try .addRule(Self.rule(body))
@@ -83,7 +85,9 @@ enum TrustRoute: Equatable {
   }
 
   private static func catalog(_ query: ApiQuery) -> TrustRequest.Kind {
-    .catalog(TrustCatalogQuery(since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"]))
+    .catalog(
+      TrustCatalogQuery(
+        since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"]))
   }
 
   private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {

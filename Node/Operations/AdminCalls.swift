@@ -8,6 +8,7 @@ import NodeCore
 import RegistryHost
 import SlotStore
 import Token
+import TrustMessages
 
 /// `posthouse.v1.AdminService`: what operators may do. Every call has been found to come from the admin
 /// socket, from loopback or with an admin credential before it gets here.
@@ -51,6 +52,7 @@ final class AdminCalls: @unchecked Sendable {
     {
       return listTenantsReached(action, home, reply)
     }
+    if case .revokeKey(let id) = action { return revokeKey(id, home, reply) }
     // The answer is made on loop 0, which has the tenants' limits.
     node.loops[0].post { [self] in
       ask(action, node.loops[0]) { [self] result in
@@ -62,6 +64,29 @@ final class AdminCalls: @unchecked Sendable {
             ?? .failure(Fault(.internal, "an answer of the wrong shape"))
         }
         home.post { reply(answer) }
+      }
+    }
+  }
+
+  /// A node of 0.3.0 refuses the first question, and revokes the key all the same.
+  private func revokeKey(
+    _ id: String, _ home: EventLoop, _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
+  ) {
+    let start: Instant = Timestamp.monotonic()
+    ask(.trust(.isKeyRevoked(TrustFilter(name: id))), home) { [self] before in
+      // The operator does not wait twice for a silent node.
+      if let fault = before.fault, fault.code == .unavailable,
+        Timestamp.monotonic() - start > .seconds(2)
+      {
+        return reply(.failure(fault))
+      }
+      ask(.revokeKey(id: id), home) { result in
+        guard case .success(.key(let view)) = result else {
+          return reply(.failure(result.fault ?? Fault(.internal, "an answer of the wrong shape")))
+        }
+        var key: AdminKey = Self.key(view)
+        if case .success(.trust(.done(true))) = before { key.wasRevoked = true }
+        reply(.success(key.encoded()))
       }
     }
   }
@@ -161,7 +186,6 @@ final class AdminCalls: @unchecked Sendable {
       var out = AdminListKeysResponse()
       out.keys = views.map(Self.key)
       return out.encoded()
-    case .key(let view): return Self.key(view).encoded()
     case .keySkills(let skills):
       return AdminKeySkills(recorded: skills != nil, skills: skills ?? []).encoded()
     case .grant: return AdminGrantChannelResponse().encoded()
@@ -316,7 +340,8 @@ final class AdminCalls: @unchecked Sendable {
               }
               node.audit.record(
                 AuditEntry(
-                  actor: actor, action: "channel.delete", subject: text, outcome: "done"))
+                  actor: actor, action: "channel.delete", subject: text, outcome: "done",
+                  values: [.text("messages", "\(out.messages)")]))
               reply(.success(out))
             }
           }
@@ -442,7 +467,9 @@ final class AdminCalls: @unchecked Sendable {
     let order = DrainOrder(.moving, grace: grace, why: "an operator asked")
     guard node.requestDrain(order) else { throw Fault(.draining) }
     node.audit.record(
-      AuditEntry(actor: actor, action: "node.drain", subject: "node", outcome: "begun"))
+      AuditEntry(
+        actor: actor, action: "node.drain", subject: "node", outcome: "begun",
+        values: [.text("grace_ms", "\(grace.nanoseconds / 1_000_000)")]))
     return AdminDrainNodeResponse(
       pid: UInt32(ProcessFacts.identifier),
       graceMs: UInt32(clamping: grace.nanoseconds / 1_000_000))

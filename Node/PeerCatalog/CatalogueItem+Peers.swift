@@ -50,6 +50,7 @@ extension CatalogueItem {
     entry?.callers = export.callers.isEmpty ? ["*"] : export.callers
     entry?.exportDescription = export.description
     entry?.exportTags = export.tags
+    agents = export.agents
   }
 }
 

@@ -16,19 +16,17 @@ public struct ExportFeed: Sendable {
     var version: UInt64
   }
 
-  private let epoch: String
+  private var versions: FeedVersions
   /// By skill.
   private var rows: [String: Row] = [:]
   /// The keys of `rows`, oldest export first. A peer learns of a withdrawal from this list, which takes no tombstones.
   private var skills = TrustNames()
   private var revoked = TrustNames()
-  /// That of the latest change. Versions start at 1, so a peer without a cursor gets both lists of names.
-  private var version: UInt64 = 1
-  private var skillsVersion: UInt64 = 1
-  private var revokedVersion: UInt64 = 1
+  private var skillsVersion: UInt64 = FeedVersions.first
+  private var revokedVersion: UInt64 = FeedVersions.first
 
   /// `epoch`: a random number.
-  public init(epoch: UInt64) { self.epoch = String(epoch, radix: 16) }
+  public init(epoch: UInt64) { versions = FeedVersions(epoch: epoch) }
 
   /// Takes all present exports and revoked guests. `lookUp` returns a skill's item in this cluster's catalogue.
   public mutating func receive(_ all: TrustCatalogPage, lookUp: (String) -> StoredItem?) {
@@ -41,18 +39,18 @@ public struct ExportFeed: Sendable {
         rows[export.skill]?.item = item
         continue
       }
-      let row = Row(export: export, item: item, version: nextVersion())
+      let row = Row(export: export, item: item, version: versions.next())
       rows[export.skill] = row
     }
     if !exports.lazy.map(\.skill).elementsEqual(skills.names) {
       skills.names = exports.map(\.skill)
       let present = Set(skills.names)
       rows = rows.filter { present.contains($0.key) }
-      skillsVersion = nextVersion()
+      skillsVersion = versions.next()
     }
     if let names = all.revoked, !names.names.hasSameBytes(as: revoked.names) {
       revoked = names
-      revokedVersion = nextVersion()
+      revokedVersion = versions.next()
     }
   }
 
@@ -60,14 +58,14 @@ public struct ExportFeed: Sendable {
   public func page(since cursor: String, bytes: Int = PeerCatalogLimits.pageBytes)
     -> TrustCatalogPage
   {
-    let known = version(of: cursor)
-    var page = TrustCatalogPage(cursor: "\(epoch)-\(version)")
+    let known = versions.version(of: cursor)
+    var page = TrustCatalogPage(cursor: versions.cursor(at: versions.last))
     if skillsVersion > known { page.skills = skills }
     if revokedVersion > known { page.revoked = revoked }
     var size = 0
     for row in rows.values.filter({ $0.version > known }).sorted(by: { $0.version < $1.version }) {
       if size >= bytes {
-        page.cursor = "\(epoch)-\(row.version - 1)"
+        page.cursor = versions.cursor(at: row.version - 1)
         page.hasMore = true
         break
       }
@@ -77,17 +75,5 @@ public struct ExportFeed: Sendable {
       page.offers.append(offer)
     }
     return page
-  }
-
-  private func version(of cursor: String) -> UInt64 {
-    let parts = cursor.split(separator: "-")
-    guard parts.count == 2, parts[0] == epoch, let known = UInt64(parts[1]), known <= version
-    else { return 0 }
-    return known
-  }
-
-  private mutating func nextVersion() -> UInt64 {
-    version += 1
-    return version
   }
 }

@@ -3,6 +3,12 @@ public enum PeerCatalogLimits {
   /// A page ends with the offer that reaches this size, so that it crosses a slow link within a request's timeout.
   /// The importer refuses a page that goes on, so a later version cannot raise it.
   public static let pageBytes = 512 << 10
+  /// A page's policies end with the head that reaches this size. The importer refuses more.
+  public static let headPageBytes: Int = 128 << 10
+  /// A head of this size, which has about 25 revocations, is always accepted.
+  public static let assuredHeadBytes: Int = 1 << 10
+  /// Bytes of one peer's larger heads together. A head beyond them is not stored, and `check` says so.
+  public static let largeHeadBytes: Int = 2 << 20
   /// The size of an offer's item, as in gossip. A larger one is not imported.
   public static let itemBytes = 256 << 10
   /// A turn of the catalogue's loop ends with the import that brings the changed items to this size.

@@ -37,6 +37,17 @@ public enum Erasure: Equatable, Sendable {
 extension TenantRecord {
   /// nil: the tenant is not deleted.
   var erasure: Erasure? { state == .deleted ? Erasure(quota) : nil }
+
+  /// The time of its deletion, which is in its quota's place too; nil: it is not deleted, or by 0.3.0, or again after a restore.
+  var deleted: Instant? {
+    guard state == .deleted, quota.messagesPerDay != 0 else { return nil }
+    return Instant(nanoseconds: Int64(clamping: quota.messagesPerDay))
+  }
+
+  mutating func setErasure(_ erasure: Erasure, deleted: Instant?) {
+    quota = erasure.quota
+    quota.messagesPerDay = UInt64(clamping: deleted?.nanoseconds ?? 0)
+  }
 }
 
 extension TenantView {

@@ -3,16 +3,15 @@ public import Base
 /// The skills of its tenant that an API key may serve and export. A key without such a list is limited only by its binding.
 public struct ServedSkills: Hashable, Sendable {
   /// Bytes of the list and the key's binding together, so that a JWT stays under `Limits.jwtBytes`; more: `too_large`.
-  static let bytes = 2_560
+  static let bytes = 2_304
 
   /// Names without the tenant, or prefixes and `*`; sorted. Empty: the key serves nothing.
-  let patterns: [String]
+  public let patterns: [String]
 
   /// Throws `bad_request`.
   init(_ patterns: [String]) throws(Fault) {
     for pattern in patterns {
-      let example = pattern.hasSuffix("*") ? pattern.dropLast() + "x" : pattern
-      guard QueueName(tenant: "any", skill: example) != nil else {
+      guard Self.isValid(pattern) else {
         throw Fault(
           .badRequest,
           "`\(pattern.prefix(80))` is not a skill: write its name without the tenant, or a prefix and *"
@@ -20,6 +19,16 @@ public struct ServedSkills: Hashable, Sendable {
       }
     }
     self.patterns = Set(patterns).sorted()
+  }
+
+  /// Leaves out the patterns that no skill can match.
+  init(validAmong patterns: [String]) {
+    self.patterns = Set(patterns.filter(Self.isValid)).sorted()
+  }
+
+  private static func isValid(_ pattern: String) -> Bool {
+    QueueName(tenant: "any", skill: pattern.hasSuffix("*") ? pattern.dropLast() + "x" : pattern)
+      != nil
   }
 
   /// Reads the form of `claim`.
@@ -33,12 +42,35 @@ public struct ServedSkills: Hashable, Sendable {
     patterns.contains { $0.hasSuffix("*") ? skill.hasPrefix($0.dropLast()) : $0 == skill }
   }
 
+  func union(_ other: ServedSkills) -> ServedSkills {
+    other == self ? self : ServedSkills(validAmong: patterns + other.patterns)
+  }
+
+  /// `other` nil: every skill.
+  func intersection(_ other: ServedSkills?) -> ServedSkills {
+    guard let other else { return self }
+    return ServedSkills(validAmong: patterns.filter(other.covers) + other.patterns.filter(covers))
+  }
+
+  /// Returns a wider list whose claim has at most so many bytes, or else `*`. The longest names become prefixes.
+  func shortened(to bytes: Int) -> ServedSkills {
+    var length: Int = patterns.map(\.utf8.count).max() ?? 0
+    var shorter: ServedSkills = self
+    while shorter.claim.utf8.count > bytes, length > 0 {
+      length = length * 7 / 8
+      shorter = ServedSkills(
+        validAmong: patterns.map { $0.utf8.count > length ? $0.prefix(length) + "*" : $0 })
+    }
+    return shorter
+  }
+
   /// Throws `forbidden`. The queue's owner checks the tenant.
   public func require(_ queue: QueueName) throws(Fault) {
     if covers(queue.skill) { return }
     throw Fault(
       .forbidden,
-      "this API key may not serve \(queue.main): `posthouse key skills` shows and changes its skills"
+      "this API key may not serve \(queue.main): `credential renew --serve` adds a skill to a credential, "
+        + "and `posthouse key skills` to a plain key"
     )
   }
 }

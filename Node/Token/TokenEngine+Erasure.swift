@@ -39,11 +39,12 @@ extension TokenEngine {
     let progress = accounts[tenant]!.erasing
     let mayRepeat = progress.passes < ErasurePass.most
     if let newest = pass.newest, progress.isFirstHand, mayRepeat {
-      record.quota = Erasure.pending(cutoff: max(newest, pass.cutoff) + Erasure.margin).quota
+      record.setErasure(
+        .pending(cutoff: max(newest, pass.cutoff) + Erasure.margin), deleted: record.deleted)
       change.mutations = [.putTenant(record)]
     } else if pass.found == 0 || !mayRepeat {
       let isDone = pass.newest == nil
-      record.quota = (isDone ? Erasure.done : .retained).quota
+      record.setErasure(isDone ? .done : .retained, deleted: record.deleted)
       change.mutations = [.clearUsage(tenant), .putTenant(record)]
       let action = isDone ? "tenant.erase" : "tenant.erase_partly"
       change.effects = [.audit(action: action, actor: "node", subject: record.org)]

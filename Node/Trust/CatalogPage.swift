@@ -11,6 +11,7 @@ extension TrustCatalogPage {
     if !cursor.isEmpty { members += [("cursor", .string(cursor)), ("has_more", .bool(hasMore))] }
     if let skills { members.append(("skills", .strings(skills.names))) }
     if let revoked { members.append(("revoked", .strings(revoked.names))) }
+    if let policies { members.append(("policies", policies.json)) }
     return .object(members)
   }
 
@@ -23,12 +24,8 @@ extension TrustCatalogPage {
         .badRequest, "the catalog is not a list of at most \(TrustLimits.exports) exports")
     }
     self.init(
-      peer: peer, cursor: body["cursor"]?.text ?? "", hasMore: body["has_more"] == .bool(true))
-    // It goes into the URL of the next poll.
-    try demand(
-      cursor.utf8.count <= Self.cursorBytes
-        && cursor.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") },
-      "the catalog's cursor is malformed")
+      peer: peer, cursor: try Self.cursor(in: body), hasMore: body["has_more"] == .bool(true))
+    if let member = body["policies"] { policies = try TrustHeadPage(json: member) }
     for item in items { offers.append(try TrustOffer(json: item, of: peer)) }
     skills = try Self.names("skills", in: body, most: TrustLimits.exports) { QueueName($0) != nil }
     revoked = try Self.names("revoked", in: body, most: TrustLimits.reportedRevocations) {
@@ -36,7 +33,17 @@ extension TrustCatalogPage {
     }
   }
 
-  private static func names(
+  /// A cursor goes into the URL of the next poll.
+  fileprivate static func cursor(in body: JsonValue) throws(Fault) -> String {
+    let cursor: String = body["cursor"]?.text ?? ""
+    try demand(
+      cursor.utf8.count <= cursorBytes
+        && cursor.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-") },
+      "the catalog's cursor is malformed")
+    return cursor
+  }
+
+  fileprivate static func names(
     _ member: String, in body: JsonValue, most: Int, _ isValid: (String) -> Bool
   ) throws(Fault) -> TrustNames? {
     guard let list = body[member] else { return nil }
@@ -46,6 +53,26 @@ extension TrustCatalogPage {
       throw Fault(.badRequest, "the catalog's `\(member)` is not a list of at most \(most) names")
     }
     return TrustNames(names: items.compactMap(\.text))
+  }
+}
+
+extension TrustHeadPage {
+  fileprivate var json: JsonValue {
+    var members: [JsonMember] = [("cursor", .string(cursor)), ("has_more", .bool(hasMore))]
+    members.append(("heads", .strings(heads.map { Text.base64url($0) })))
+    if let tenants { members.append(("tenants", .strings(tenants.names))) }
+    return .object(members)
+  }
+
+  fileprivate init(json: JsonValue) throws(Fault) {
+    let most: Int = TrustLimits.sharedPolicies
+    self.init(
+      cursor: try TrustCatalogPage.cursor(in: json), hasMore: json["has_more"] == .bool(true))
+    tenants = try TrustCatalogPage.names("tenants", in: json, most: most) { isOrgName($0) }
+    let texts: TrustNames? = try TrustCatalogPage.names("heads", in: json, most: most) {
+      !$0.isEmpty
+    }
+    heads = texts?.names.compactMap { Text.base64urlDecode($0) } ?? []
   }
 }
 
@@ -59,7 +86,8 @@ extension TrustOffer {
     let export = TrustExport(
       skill: json["skill"]?.text ?? "", peer: peer,
       callers: json["callers"]?.items.map { $0.text ?? "" } ?? [],
-      description: json["description"]?.text ?? "", tags: json["tags"]?.texts ?? [:])
+      description: json["description"]?.text ?? "", tags: json["tags"]?.texts ?? [:],
+      agents: json["agents"]?.items.compactMap(\.text) ?? [])
     // The exporter has measured it with this cluster's name, which may be shorter than its own.
     var measured = export
     measured.peer = ""

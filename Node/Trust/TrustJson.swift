@@ -43,10 +43,12 @@ extension TrustExport {
   public var json: JsonValue { .object(members) }
 
   var members: [JsonMember] {
-    let members: [JsonMember] = [
+    var members: [JsonMember] = [
       ("skill", .string(skill)), ("peer", .string(peer)), ("callers", .strings(callers)),
       ("description", .string(description)), ("tags", JsonValue(tags)),
     ]
+    if isByPolicy { members.append(("by_policy", .bool(true))) }
+    if !agents.isEmpty { members.append(("agents", .strings(agents))) }
     return keyID.isEmpty ? members : members + [("key_id", .string(keyID))]
   }
 }

@@ -26,6 +26,12 @@ public enum TrustLimits {
   public static let exportsOfTenant = 200
   /// Revoked guests that their cluster is told of, whole tenants first. Further ones find skills that they cannot call.
   public static let reportedRevocations = 1_000
+  /// Tenants whose policies' heads one peer gets. Further ones, by name, are left out.
+  public static let sharedPolicies: Int = 2_000
+  /// The age that no stored call reaches by itself: it waits a week at most, and can be retried for another week.
+  public static let banSeconds: Int64 = 15 * 86_400
+  /// Bans for the exports that one tenant has withdrawn from one peer. A further withdrawal cancels no stored call.
+  public static let exportBans: Int = 1_000
   /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
   public static let recordsOfPeer = 10_000
   /// Guests of one tenant of a peer, so that it leaves space for the others.

@@ -23,7 +23,7 @@ public enum ItemCost {
       [entry.name, record.description, entry.exportDescription] + record.examples
     let termCount: Int = min(texts.reduce(0) { $0 + terms(in: $1) }, mostTerms)
     var bytes: Int = tableBytes + entry.name.utf8.count + termCount * termBytes
-    for caller in entry.callers { bytes += labelBytes + caller.utf8.count }
+    for caller in entry.callers + item.agents { bytes += labelBytes + caller.utf8.count }
     for tag in [record.tags, entry.exportTags].joined() {
       bytes += labelBytes + tag.key.utf8.count + tag.value.utf8.count
     }

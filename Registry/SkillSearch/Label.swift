@@ -11,6 +11,12 @@ enum Label: Hashable {
   case caller(String)
   /// A tenant or `tenant/agent` that the peer has revoked. Agents' names are compared by bytes.
   case denied([UInt8])
+  /// The skill is of this cluster, and its workers state `callers`.
+  case hasCallers
+  /// A tenant of which the peer's policy admits only some agents.
+  case limited(String)
+  /// The `tenant/pattern` of such agents.
+  case admitted([UInt8])
   case tag(String, String)
 
   static func all(of item: CatalogueItem, _ record: SkillRecord) -> Set<Label> {
@@ -18,6 +24,11 @@ enum Label: Hashable {
     var labels: Set<Label> = [.tenant(name.tenant)]
     if name.cluster == nil { labels.insert(.local) }
     for caller in entry.callers { labels.insert(.caller(caller)) }
+    if name.cluster == nil, !entry.callers.isEmpty { labels.insert(.hasCallers) }
+    for agent in item.agents {
+      let tenant = String(decoding: agent.utf8.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
+      labels.formUnion([.limited(tenant), .admitted(Array(agent.utf8))])
+    }
     for denied in item.denied { labels.insert(.denied(Array(denied.utf8))) }
     for (key, value) in record.tags { labels.insert(.tag(key, value)) }
     for (key, value) in entry.exportTags { labels.insert(.tag(key, value)) }

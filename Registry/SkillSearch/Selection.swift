@@ -17,6 +17,10 @@ struct Selection {
     list.reduce(0) { $0 &+ Int(marks[$1.number]) }
   }
 
+  mutating func insert(_ list: [Posting]) {
+    for posting in list { marks[posting.number] = 1 }
+  }
+
   mutating func subtract(_ list: [Posting]) {
     for posting in list { marks[posting.number] = 0 }
   }

@@ -2,6 +2,7 @@ public import Base
 public import ChannelMessages
 internal import Codec
 internal import Digest
+public import Rights
 public import SkillItems
 internal import SkillRecords
 
@@ -24,6 +25,7 @@ public struct SkillSearch: Sendable {
   private var labels = PostingLists<Label>()
   private var words = WordIndex()
   private var analyzer: Analyzer
+  private var policies: PolicyFilter = PolicyFilter()
 
   /// `stem` removes the ending of a lower-case word, always in the same way. `seed` is a secret random number.
   public init(stem: @escaping @Sendable (String) -> String, seed: UInt64 = 0) {
@@ -40,6 +42,8 @@ public struct SkillSearch: Sendable {
 
   // MARK: changes
 
+  public mutating func receive(_ rights: RightsTable) { policies.rights = rights }
+
   /// Adds or replaces an item, and indexes only what has changed. An item without a valid name cannot be called, and is ignored.
   public mutating func put(_ item: CatalogueItem) {
     put(StoredItem(item), named: item.entry?.name ?? "")
@@ -54,6 +58,7 @@ public struct SkillSearch: Sendable {
   public mutating func remove(_ name: String) {
     guard let number = numbers.remove(name) else { return }
     replace(number, with: nil)
+    policies.receiveChange(of: name)
     names[number] = ""
     serials[number] = .max
     freeNumbers.append(number)
@@ -70,6 +75,7 @@ public struct SkillSearch: Sendable {
       skillHashes.append(0)
       serials.append(0)
     }
+    policies.receiveChange(of: name)
     lastSerial += 1
     serials[number] = lastSerial
     numbers[name] = number
@@ -88,6 +94,7 @@ public struct SkillSearch: Sendable {
     let hasSameLabels =
       old.entry?.callers == new.entry?.callers && old.entry?.exportTags == new.entry?.exportTags
       && old.denied.map(\.bytes) == new.denied.map(\.bytes)
+      && old.agents.map(\.bytes) == new.agents.map(\.bytes)
     if hasSameText, hasSameLabels { return }
 
     let oldRecord = old.entry?.decodedRecord ?? SkillRecord()
@@ -109,14 +116,14 @@ public struct SkillSearch: Sendable {
   /// Throws the same `not_found` for a skill that the viewer may not call as for one that does not exist.
   public func entry(_ text: String, for viewer: Viewer) throws(Fault) -> CatalogueEntry {
     guard let name = SkillName(text) else { throw QueueName.fault(text) }
-    guard let number = numbers[text],
-      viewer.admittingLabels.contains(where: { labels.contains(number, under: $0) }),
+    guard let number = numbers[text], var entry = items[number]?.decoded().entry,
+      policies.shows(text, workerCallers: entry.callers, to: viewer)
+        ?? viewer.admittingLabels.contains(where: { labels.contains(number, under: $0) }),
+      !labels.contains(number, under: .limited(viewer.tenant ?? ""))
+        || viewer.patternLabels.contains(where: { labels.contains(number, under: $0) }),
       !viewer.denyingLabels.contains(where: { labels.contains(number, under: $0) }),
       viewer.reach.map({ $0.tenants.contains(name.tenant) || $0.names.contains(text) }) ?? true
     else { throw Fault(.notFound, "no skill \(text) is listed for this caller") }
-    guard var entry = items[number]?.decoded().entry else {
-      invariantFailure("a result has an entry")
-    }
     // Only a skill's own tenant learns who else may call it.
     if let tenant = viewer.tenant, tenant != name.tenant { entry.callers = [] }
     return entry
@@ -184,8 +191,14 @@ public struct SkillSearch: Sendable {
     return page
   }
 
-  private func visible(to viewer: Viewer) -> Selection {
+  private mutating func visible(to viewer: Viewer) -> Selection {
     var visible = Selection(capacity: items.count, viewer.admittingLabels.map { labels[$0] })
+    policies.apply(to: &visible, for: viewer, labels, names: names)
+    let limited: [Posting] = labels[.limited(viewer.tenant ?? "")]
+    if !limited.isEmpty {
+      let admitted = Selection(capacity: items.count, viewer.patternLabels.map { labels[$0] })
+      visible.subtract(limited.filter { !admitted.contains($0.number) })
+    }
     for label in viewer.denyingLabels { visible.subtract(labels[label]) }
     if let reach = viewer.reach {
       let named = reach.names.compactMap { numbers[$0] }.map { Posting(number: $0) }

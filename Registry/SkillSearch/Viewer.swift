@@ -1,5 +1,7 @@
+public import Rights
+
 /// The caller of a search, as far as its credential decides which skills it may call.
-public struct Viewer: Hashable, Sendable {
+public struct Viewer: Equatable, Sendable {
   /// The skills that a key's patterns allow. Tenants and names of a peer end in `@cluster`.
   public struct Reach: Hashable, Sendable {
     /// All skills of these tenants.
@@ -18,6 +20,10 @@ public struct Viewer: Hashable, Sendable {
   public var agent: String?
   /// nil: the key has no patterns.
   public var reach: Reach?
+  /// The agent as policies judge it; nil: nothing proves more than its tenant.
+  public var party: Party?
+  /// The skills of its tenant that it may serve, and so sees whoever may call them; nil: all.
+  public var skills: [NamePattern]?
 
   public init(tenant: String?, agent: String? = nil, reach: Reach? = nil) {
     self.tenant = tenant
@@ -29,7 +35,21 @@ public struct Viewer: Hashable, Sendable {
   /// admits it.
   public static let anyone = Viewer(tenant: nil)
 
-  /// A visible skill has one of these labels.
+  /// nil: the viewer is `anyone`.
+  var judgedParty: Party? { party ?? tenant.map { Party(tenant: $0) } }
+
+  func mayServe(_ skill: String) -> Bool { skills?.contains { $0.matches(skill) } ?? true }
+
+  /// A visible skill that is `limited` for its tenant has one of these labels.
+  var patternLabels: [Label] {
+    guard let tenant, let agent else { return [] }
+    let name: [UInt8] = Array(agent.utf8.prefix(CredentialLimits.nameBytes))
+    let start: [UInt8] = Array("\(tenant)/".utf8)
+    let prefixes: [[UInt8]] = name.indices.map { Array(name[...$0]) + [UInt8(ascii: "*")] }
+    return (prefixes + [name]).map { .admitted(start + $0) }
+  }
+
+  /// Unless a policy decides, a visible skill has one of these labels.
   var admittingLabels: [Label] {
     guard let tenant else { return [.local] }
     return [.tenant(tenant), .caller(tenant), .caller("*")]

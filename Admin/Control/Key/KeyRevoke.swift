@@ -16,5 +16,12 @@ enum KeyRevoke: Command {
       AdminService.revokeKey, AdminRevokeKeyRequest(keyID: id), timeout: try call.timeout())
     call.renderer.show(
       .record(KeyView.fields(key), .object(KeyView.members(key)), name: key.keyID))
+    if key.wasRevoked { call.reportUnchanged("key \(key.keyID) was revoked already") }
+    call.reportSpread(of: key.tenant)
+    guard key.label == KeyRights.label else { return }
+    call.remark(
+      "This is a credential's key. Its certificate stays valid, and its stored jobs still run. "
+        + "To revoke the agent: posthouse policy revoke \(key.binding?.agent ?? "AGENT") --root FILE"
+    )
   }
 }

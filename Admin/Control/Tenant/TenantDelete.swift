@@ -13,6 +13,7 @@ enum TenantDelete: Command {
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)
     try call.confirm("Deleting tenant \(name) with all its messages", name: name)
+    let before: AdminTenant? = try? Self.find(name, call)
     var tenant: AdminTenant = try call.link().call(
       AdminService.deleteTenant, AdminTenantRequest(tenant: name, confirm: true),
       timeout: try call.timeout())
@@ -32,6 +33,8 @@ enum TenantDelete: Command {
       tenant = latest
     }
     call.renderer.show(TenantView.record(tenant))
+    if before?.state == tenant.state { call.reportUnchanged("tenant \(name) was deleted already") }
+    call.reportSpread(of: name)
     if tenant.erasure == "pending" {
       _ = call.renderer.tell(
         "tenant \(name) is deleted, but the erasure of its channels is stalled. The node keeps trying; "

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Rights
 internal import Settings
 internal import Trust
 internal import TrustMessages
@@ -31,7 +32,8 @@ enum SkillExport: Command {
 
 enum SkillUnexport: Command {
   static let form = CommandForm(
-    "federation unexport", "Withdraw a skill from a peer. Its callers' streams close.",
+    "federation unexport",
+    "Withdraw a skill from a peer. Its callers' streams close, and their stored jobs are cancelled.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
     examples: ["posthouse federation unexport acme/translate relay.globex.example"])
 
@@ -39,6 +41,15 @@ enum SkillUnexport: Command {
     call.list(
       try call.ask(AdminService.unexportSkill, TrustExport(skill: call.word(0), peer: call.word(1)))
     )
+    let tenant: String = TrustExport(skill: call.word(0)).tenant
+    let left: TrustExports? = try? call.ask(AdminService.listExports, TrustFilter(name: tenant))
+    for rule in left?.exports ?? [] where rule.isByPolicy && rule.peer == call.word(1) {
+      guard (try? NamePattern(rule.skill))?.matches(call.word(0)) == true else { continue }
+      call.remark(
+        "The policy of \(tenant) still exports \(rule.skill) to \(rule.callers.joined(separator: ",")) of \(rule.peer): "
+          + "`posthouse policy deny` removes such a rule.")
+    }
+    call.reportSpread(of: "@" + call.word(1))
   }
 }
 
@@ -59,7 +70,8 @@ extension Call {
       let callers = $0.callers.isEmpty ? "all" : $0.callers.joined(separator: ",")
       return ViewRow(
         cells: [
-          $0.skill, $0.peer, callers, Shown.pairs($0.tags), Shown.orDash($0.description),
+          $0.skill, $0.peer, $0.isByPolicy ? "\(callers) (policy)" : callers, Shown.pairs($0.tags),
+          Shown.orDash($0.description),
           Shown.orDash($0.keyID),
         ],
         json: $0.json, name: $0.skill)

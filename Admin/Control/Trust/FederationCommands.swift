@@ -88,7 +88,8 @@ enum FederationList: Command {
 
 enum FederationRemove: Command {
   static let form = CommandForm(
-    "federation rm", "Remove a peer with its exports and grants. Its agents' streams close.",
+    "federation rm",
+    "Remove a peer with its exports and grants. Its agents' streams close, and their jobs are cancelled.",
     arguments: [CommandArgument("PEER")], options: [Call.yes],
     examples: ["posthouse federation rm relay.globex.example"])
 
@@ -99,6 +100,7 @@ enum FederationRemove: Command {
       AdminService.deleteTenant, AdminTenantRequest(tenant: "@" + name))
     call.renderer.show(
       .record([Field("Removed", name)], .object([("name", .string(name))]), name: name))
+    call.reportSpread(of: "@" + name)
   }
 }
 

@@ -19,7 +19,7 @@ enum GuestList: Command {
 enum GuestRevoke: Command {
   static let form = CommandForm(
     "federation revoke",
-    "Revoke a peer's agent or a whole tenant. Their streams close.",
+    "Revoke a peer's agent or a whole tenant. Their streams close, and their stored jobs are cancelled.",
     arguments: [CommandArgument("GUEST")],
     examples: [
       "posthouse federation revoke globex/bob@relay.globex.example",
@@ -44,7 +44,17 @@ extension Call {
         .usage, "a guest is named tenant/agent@cluster or tenant@cluster, not \"\(word(0))\"")
     }
     guest.revoked = revoked
-    list(try ask(AdminService.setGuest, guest))
+    let answer: TrustGuests = try ask(AdminService.setGuest, guest)
+    list(answer)
+    guard revoked, let known = answer.guests.first else { return }
+    if known.wasRevoked {
+      reportUnchanged("\(guest.name) was revoked already")
+    } else if known.lastSeenUnixNs == 0 {
+      remark(
+        "No guest \(guest.name) is known to have signed in: is the name spelled as meant? It is refused from now on. "
+          + "\(again("posthouse federation guests")) lists the guests.")
+    }
+    reportSpread(of: accountName(of: guest.tenant))
   }
 
   fileprivate func list(_ found: TrustGuests) {

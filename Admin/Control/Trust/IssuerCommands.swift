@@ -85,6 +85,7 @@ enum IssuerRemove: Command {
     call.list(
       try call.ask(
         AdminService.removeIssuerRules, TrustRuleQuery(tenant: call.word(0), rule: call.word(1))))
+    call.reportSpread(of: call.word(0))
   }
 }
 

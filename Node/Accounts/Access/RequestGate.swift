@@ -5,7 +5,7 @@ package import Token
 
 /// The credential and the address of a request's caller.
 package struct Presented: Sendable {
-  /// The field in which the holder of an unbound key may name its agent, percent-encoded. It can only hide skills.
+  /// The field in which the holder of an unbound key may name its agent, percent-encoded. Only searches use it.
   static let agentField = "posthouse-agent"
 
   /// An API key or a JWT; empty: there is none.

@@ -6,7 +6,7 @@ import PeerCatalog
 import Token
 import TrustMessages
 
-/// Adds the catalogue's records to the answers that the token engine gives to peers' polls. On loop 0, but for the feeds.
+/// Adds the catalogue's records and the policies' heads to the token engine's answers to peers' polls. On loop 0, but for `feeds`.
 package final class SkillExporter: @unchecked Sendable {
   private typealias Done = @Sendable (Result<TrustCatalogPage, Fault>) -> Void
 
@@ -14,6 +14,8 @@ package final class SkillExporter: @unchecked Sendable {
   private let catalogue: CatalogueHost
   /// By peer, on the catalogue's loop.
   @LoopBound private var feeds: [String: ExportFeed]
+  /// By peer.
+  private var headFeeds: [String: HeadFeed] = [:]
   /// The peers that may have a feed.
   private var readers: Set<String> = []
   private var polls = PeerRequests(limit: PeerCatalogLimits.polls)
@@ -30,6 +32,7 @@ package final class SkillExporter: @unchecked Sendable {
     if readers.isEmpty { return }
     for peer in readers.subtracting(tokenHost.accounts.peerOrigins.compactMap(\.card?.name)) {
       readers.remove(peer)
+      headFeeds[peer] = nil
       catalogue.loop.post { [self] in feeds[peer] = nil }
     }
   }
@@ -55,7 +58,8 @@ package final class SkillExporter: @unchecked Sendable {
       let done: Done = { [self] result in
         home.post { [self] in
           if isPoll { polls.end(for: page.peer) } else { schemaFetches.end(for: page.peer) }
-          back.value.take()?(result.map { .trust(.catalog($0)) })
+          back.value.take()?(
+            result.map { .trust(.catalog(addingHeads(to: $0, for: page.peer, query))) })
         }
       }
       catalogue.loop.post { [self] in
@@ -65,6 +69,36 @@ package final class SkillExporter: @unchecked Sendable {
           done(.success(changes(in: page, since: query.since ?? "")))
         }
       }
+    }
+  }
+
+  /// A node that may still lack a policy says nothing about policies, as the peer would drop that head.
+  private func addingHeads(to page: TrustCatalogPage, for peer: String, _ query: TrustCatalogQuery)
+    -> TrustCatalogPage
+  {
+    let rights: NodeRights.Snapshot = tokenHost.node.rights.snapshot
+    guard let cursor = query.policies, rights.isCurrent, readers.contains(peer),
+      tokenHost.cluster?.serves(.federation) ?? true
+    else { return page }
+    var feed: HeadFeed = headFeeds.removeValue(forKey: peer) ?? HeadFeed(epoch: Random.uint64())
+    feed.receive(
+      tokenHost.accounts.policies(sharedWith: peer, in: rights.table, at: tokenHost.loop.now))
+    headFeeds[peer] = feed
+    var page: TrustCatalogPage = page
+    page.policies = feed.page(since: cursor)
+    return page
+  }
+
+  /// Wraps the reply to a request for an assertion: the peer gets the head of that tenant's policy from now on.
+  func notingVisit(to peer: String, _ reply: @escaping TokenHost.Reply) -> TokenHost.Reply {
+    { [self] result in
+      reply(result)
+      guard case .success(.trust(.assertion(let made))) = result,
+        let tenant = QualifiedName(made.tenant)?.name
+      else { return }
+      // The tenant's next assertion repeats a write that has failed.
+      let visit = TrustVisit(tenant: tenant, peer: peer)
+      tokenHost.submit(TokenRequest(.admin(actor: "node"), .trust(.noteVisit(visit)))) { _ in }
     }
   }
 

@@ -6,13 +6,15 @@ import Token
 import Trust
 import TrustMessages
 
-/// Reads the peers' exports into the catalogue, at the node that has the peers' accounts. On loop 0.
+/// Reads the peers' exports into the catalogue and their policies' heads onto the board, at the node that has the peers' accounts.
+/// On loop 0.
 final class SkillImporter: @unchecked Sendable {
   typealias Done<Value> = @Sendable (Result<Value, Fault>) -> Void
 
   private struct Source {
     var card: TrustCard
     var imports: PeerImports
+    var heads: PeerHeads = PeerHeads()
     /// The URL that answered last.
     var url: String?
     var schemaFetches = 0
@@ -58,6 +60,7 @@ final class SkillImporter: @unchecked Sendable {
   func publish() {
     followAccounts()
     reportOmissions()
+    publishHeads()
     // A release waits too, or the rest of the round would claim items after it.
     isStale = isPublishing
     if isStale { return }
@@ -134,6 +137,46 @@ final class SkillImporter: @unchecked Sendable {
     if bytes != 0 { tokenHost.node.memory.add(bytes, to: .catalogue, of: "@" + source.card.name) }
   }
 
+  // MARK: policies
+
+  /// Makes the board's heads equal to the peers'. After a failover, a peer's heads stay until it has answered.
+  private func publishHeads() {
+    guard tokenHost.cluster?.serves(.federation) ?? true, tokenHost.node.rights.snapshot.isCurrent
+    else { return tokenHost.node.problems.end("peer policies") }
+    let board: RightsBoard = tokenHost.rights.board
+    var stored: [String: [String: TenantPolicy]] = [:]
+    for (tenant, head) in board.table.policies {
+      if let name = QualifiedName(tenant) { stored[name.cluster, default: [:]][name.name] = head }
+    }
+    var entries: [RightsEntry] = []
+    var missing: String?
+    func set(_ tenant: String, of peer: String, to head: TenantPolicy?) {
+      let key: RightsEntry.Key = .policy("\(tenant)@\(peer)")
+      // A removal need not last: a head that a stale node brings back is removed again.
+      let end: Int64 = (loop.now.wall + .minutes(1)).nanoseconds / 1_000_000_000
+      let entry = RightsEntry(
+        key, board.nextVersion(of: key, at: loop.now.wall), head.map { .policy($0) } ?? .removed,
+        expiresUnix: head == nil ? end : 0)
+      if board.hasSpace(for: entry) { entries.append(entry) } else { missing = "\(tenant)@\(peer)" }
+    }
+    for source in sources.values {
+      let peer: String = source.card.name
+      for change in source.heads.changes(from: stored.removeValue(forKey: peer) ?? [:]) {
+        set(change.tenant, of: peer, to: change.head)
+      }
+      if let tenant = source.heads.missingTenant { missing = "\(tenant)@\(peer)" }
+    }
+    for (removedPeer, heads) in stored {
+      for tenant in heads.keys { set(tenant, of: removedPeer, to: nil) }
+    }
+    if !entries.isEmpty { tokenHost.rights.publish(entries) }
+    guard let missing else { return tokenHost.node.problems.end("peer policies") }
+    tokenHost.node.problems.say(
+      "peer policies", isWarning: true,
+      "the policy of \(missing) is invalid or too large to store, so its revocations do not apply here",
+      cure: "ask the peer's tenants to shorten their lists of revoked agents")
+  }
+
   // MARK: polls
 
   /// Reads what has changed at a peer, and returns all its exports that have arrived.
@@ -147,13 +190,18 @@ final class SkillImporter: @unchecked Sendable {
     let cursor = source.imports.cursor
     // Version 0.2.0 answers with all exports at once.
     let most = 2 * TrustLimits.exports * TrustLimits.recordBytes
-    get("since=\(cursor)", of: source.card, at: url, most: most) { [self] result in
-      guard sources[peer]?.imports.cursor == cursor else { return done(.failure(moved)) }
+    let headCursor: String = source.heads.cursor
+    get("since=\(cursor)&policies=\(headCursor)", of: source.card, at: url, most: most) {
+      [self] result in
+      guard sources[peer]?.imports.cursor == cursor, sources[peer]?.heads.cursor == headCursor
+      else { return done(.failure(moved)) }
       do throws(Fault) {
-        let page = try result.get()
+        let (page, heads) = try result.get()
+        sources[peer]!.heads.receive(heads)
+        if sources[peer]!.heads.cursor != headCursor { publishHeads() }
         try receive(page, from: peer)
         sources[peer]!.url = url
-        if sources[peer]!.imports.hasMore, pages > 1 {
+        if sources[peer]!.imports.hasMore || sources[peer]!.heads.hasMore, pages > 1 {
           poll(peer, at: url, pages: pages - 1, done)
         } else {
           done(.success(sources[peer]!.imports.exports))
@@ -204,20 +252,23 @@ final class SkillImporter: @unchecked Sendable {
     let most = PeerCatalogLimits.schemaAnswerBytes
     get("schemas=\(skill.name)", of: source.card, at: url, most: most) { [self] result in
       sources[peer]?.schemaFetches -= 1
-      let item = try? CatalogueItem(decoding: result.get().offers.first?.item ?? [])
+      let item = try? CatalogueItem(decoding: result.get().page.offers.first?.item ?? [])
       done(item?.schemas.map { .success($0) } ?? .failure(failure))
     }
   }
 
   private func get(
     _ query: String, of card: TrustCard, at url: String, most: Int,
-    _ done: @escaping Done<TrustCatalogPage>
+    _ done: @escaping Done<(page: TrustCatalogPage, heads: PeerHeads.Page?)>
   ) {
     do throws(Fault) {
       web.get(
         "\(url)/v1/catalog?\(query)", trusting: card.authorities,
         bearer: try tokenHost.accounts.catalogToken(for: card.name, at: loop.now), most: most,
-        reading: { body throws(Fault) in try TrustCatalogPage(json: body, of: card.name) }, done)
+        reading: { body throws(Fault) in
+          let page = try TrustCatalogPage(json: body, of: card.name)
+          return (page: page, heads: try page.policies.map(PeerHeads.Page.init))
+        }, done)
     } catch {
       done(.failure(error))
     }

@@ -41,6 +41,8 @@ struct Exports {
       .compactMap { $0.export }
   }
 
+  func hasExports(of tenant: String) -> Bool { tenantCounts[tenant] != nil }
+
   /// The number of active exports.
   func count(at now: Now) -> Int { records.values.count { $0.isActive(now.wall) } }
 
@@ -96,8 +98,9 @@ struct Exports {
   {
     // A worker opens a stream.
     if caller.binding != nil { try caller.require(.channels, to: "serve the skill") }
-    var export = asked
-    export.keyID = ""
+    var export = TrustExport(
+      skill: asked.skill, peer: asked.peer, callers: asked.callers, description: asked.description,
+      tags: asked.tags)
     let old = self[export.skill]
     export.namedUnixNs = old?.export?.namedUnixNs ?? []
     // Repeating a lasting export does not shorten its life.
@@ -109,7 +112,10 @@ struct Exports {
     let answer = TrustAnswer.Kind.exports(TrustExports(exports: [export]))
     if old?.export == export { return .trust(answer) }
     var change = Change(answer)
-    if let old { change.revoke(old, of: account.record.id, at: now) }
+    if let old {
+      let mayNarrow: Bool = old.isActive(now.wall) && old.export?.callers != export.callers
+      change.revoke(mayNarrow ? old.withdrawn : old, of: account.record.id, at: now)
+    }
     if old?.isActive(now.wall) != true, !hasSpace(for: export.tenant, at: now) {
       throw Fault(
         .conflict,
@@ -125,7 +131,8 @@ struct Exports {
     change.mutations.append(.putKey(account.record.id, record))
     let callers = export.callers.isEmpty ? "all tenants" : export.callers.joined(separator: ",")
     change.effects.append(
-      caller.audit("skill.export", "\(export.skill) to \(callers) of \(export.peer)"))
+      caller.audit(
+        "skill.export", "\(export.skill) to \(callers) of \(export.peer)", from: old, to: record))
     return .change(change)
   }
 
@@ -136,7 +143,7 @@ struct Exports {
       throw Fault(.notFound, "\(export.skill) is not exported to \(export.peer)")
     }
     var change = Change(.exports(TrustExports(exports: [old])))
-    change.revoke(record, of: account.record.id, at: now)
+    change.revoke(record.withdrawn, of: account.record.id, at: now)
     change.effects.append(caller.audit("skill.unexport", "\(export.skill) from \(export.peer)"))
     return .change(change)
   }
@@ -180,6 +187,15 @@ struct Exports {
 }
 
 extension KeyRecord {
+  /// The export in the form in which its revocation bans those callers that no later export admits.
+  fileprivate var withdrawn: KeyRecord {
+    guard var export else { return self }
+    export.isWithdrawn = true
+    var record: KeyRecord = self
+    record.role = .export(export)
+    return record
+  }
+
   /// Since when this export, or those that it has replaced, names a caller; nil: it does not.
   fileprivate func since(naming caller: String) -> Instant? {
     guard let export, let index = export.callers.firstIndex(of: caller) else { return nil }
@@ -205,7 +221,10 @@ extension Caller {
   }
 
   func mayExport(_ export: TrustExport) -> Bool {
-    guard let queue = QueueName(export.skill) else { return false }
+    // The export of a rule may have a pattern in place of a name.
+    guard let queue = QueueName(export.skill) else {
+      return isAdmin || principal?.org == export.tenant
+    }
     return (isAdmin || principal?.org == queue.tenant)
       && binding?.allows(.read, queue.asChannel) ?? true
   }

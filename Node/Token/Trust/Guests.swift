@@ -33,7 +33,7 @@ struct Guests {
     }
   }
 
-  private func isRevoked(_ guest: TrustGuest) -> Bool { self[guest]?.isRevoked == true }
+  func isRevoked(_ guest: TrustGuest) -> Bool { self[guest]?.isRevoked == true }
 
   private func key(of guest: TrustGuest, in account: Account) -> KeyRecord? {
     self[guest].flatMap { account.keys[$0.key] }
@@ -112,6 +112,7 @@ struct Guests {
       : [own].compactMap(\.self)
     var shown = asked
     shown.lastSeenUnixNs = meant.compactMap(\.lastUsed).max()?.nanoseconds ?? 0
+    shown.wasRevoked = isRevoked(asked) || isRevoked(TrustGuest(tenant: asked.tenant))
     let answer = TrustAnswer.Kind.guests(TrustGuests(guests: [shown]))
     var change = Change(answer)
     if asked.revoked {

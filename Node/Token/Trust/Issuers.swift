@@ -92,7 +92,9 @@ struct Issuers {
         }
       }
       change.effects.append(
-        caller.audit("issuer.keys", "\(rule.issuer) for \(account.record.org)"))
+        caller.audit(
+          "issuer.keys", "\(rule.issuer) for \(account.record.org)", from: old.issuer,
+          to: issuer.issuer))
     }
     // Whoever has chosen the present source is known to have the rights of the present rules, and no more.
     if try TrustIssuer(new) == nil,
@@ -118,8 +120,13 @@ struct Issuers {
     change.mutations += dropIssuers(of: account, keeping: rules.map(\.value) + [rule], at: now)
     let made = view(key.id, rule, in: account, of: issuer)
     change.reply = .trust(.rules(TrustRules(rules: [made])))
+    let values: [AuditValue] =
+      AuditValue.changes(from: nil, to: key.auditFacts)
+      + AuditValue.changes(
+        from: source(rule.issuer)?.issuer?.auditFacts, to: issuer.issuer?.auditFacts)
     change.effects.append(
-      caller.audit("issuer.add", "\(rule.issuer) for \(account.record.org), rule \(made.id)"))
+      caller.audit(
+        "issuer.add", "\(rule.issuer) for \(account.record.org), rule \(made.id)", values))
     return .change(change)
   }
 
@@ -178,7 +185,9 @@ struct Issuers {
       change.revoke(key, of: account.record.id, at: now)
       change.mutations += account.invites(madeBy: key.id).map { .dropInvite(account.record.id, $0) }
       change.effects.append(
-        caller.audit("issuer.remove", "\(rule.issuer) for \(account.record.org), rule \(shown.id)")
+        caller.audit(
+          "issuer.remove", "\(rule.issuer) for \(account.record.org), rule \(shown.id)", from: key,
+          to: nil)
       )
     }
     if removed.rules.isEmpty {
@@ -197,7 +206,11 @@ struct Issuers {
     record.role = .issuer(issuer)
     var change = Change(.done(true))
     change.mutations = [.putKey(account.record.id, record)]
-    change.effects = [caller.audit("issuer.keys", "\(issuer.url) for \(fetched.tenant)")]
+    change.effects = [
+      caller.audit(
+        "issuer.keys", "\(issuer.url) for \(fetched.tenant)", from: source(issuer.url)?.issuer,
+        to: issuer)
+    ]
     return .change(change)
   }
 }

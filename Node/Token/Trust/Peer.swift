@@ -1,5 +1,6 @@
 internal import Base
 internal import Digest
+internal import Rights
 internal import Trust
 internal import TrustMessages
 
@@ -11,6 +12,7 @@ struct Peer {
   private(set) var exports = Exports()
   private(set) var guests = Guests()
   private(set) var successors = Successors()
+  private(set) var visitors: Visitors = Visitors()
 
   /// Why the last poll has failed. This and the following are not persisted.
   private var fetchError: String?
@@ -33,6 +35,7 @@ struct Peer {
     exports.put(record)
     guests.put(record)
     successors.put(record)
+    visitors.put(record)
   }
 
   mutating func drop(_ record: KeyRecord) {
@@ -40,6 +43,7 @@ struct Peer {
     exports.drop(record)
     guests.drop(record)
     successors.drop(record)
+    visitors.drop(record)
   }
 
   /// `card`: the record that the poll went by, which may be a removed peer's.
@@ -90,14 +94,17 @@ struct Peer {
   }
 
   /// Answers its poll. A page has all that the peer may know; the host adds the skills' records and leaves out what is unchanged.
-  func answer(_ query: TrustCatalogQuery, at now: Now) throws(Fault) -> TrustAnswer.Kind {
+  func answer(_ query: TrustCatalogQuery, _ rights: RightsTable, at now: Now) throws(Fault)
+    -> TrustAnswer.Kind
+  {
     if !query.schemas.isEmpty {
-      guard let export = exports.catalogEntry(of: query.schemas, at: now) else {
+      let stored: TrustExport? = exports.catalogEntry(of: query.schemas, at: now)
+      guard let export = offer(of: query.schemas, stored, rights) else {
         throw Fault(.notFound, "\(quoted(query.schemas)) is not exported to \(card.name)")
       }
       return .catalog(TrustCatalogPage(peer: card.name, offers: [TrustOffer(export: export)]))
     }
-    let all = exports.catalog(at: now)
+    let all = TrustExports(exports: offers(rights, at: now))
     if query.since == nil { return .exports(all) }
     return .catalog(
       TrustCatalogPage(
@@ -117,18 +124,21 @@ struct Peer {
     record.role = .card(try card.renewed(by: later))
     var change = Change(.done(true))
     change.mutations = [.putKey(account.id, record)]
-    change.effects = [caller.audit("peer.keys", card.name)]
+    change.effects = [caller.audit("peer.keys", card.name, from: card, to: record.card)]
     return .change(change)
   }
 
-  func view(_ guests: [TrustGuest], today: UsageCount, at now: Now) -> TrustPeer {
+  func view(_ guests: [TrustGuest], today: UsageCount, _ rights: RightsTable, at now: Now)
+    -> TrustPeer
+  {
     let since = (now.wall + .seconds(-TrustLimits.guestSeconds)).nanoseconds
     let state = fetchError != nil ? "down" : answeredAt == nil ? "unknown" : "up"
     return TrustPeer(
       card: TrustCard(name: card.name, urls: card.urls),
       state: account.state == .active ? state : "suspended", error: fetchError ?? "",
       lastContactUnixNs: answeredAt?.nanoseconds ?? 0,
-      exports: UInt32(exports.count(at: now)), imports: UInt32(catalog.count),
+      exports: UInt32(exports.count(at: now) + policyExports(rights).count),
+      imports: UInt32(catalog.count),
       guests: UInt32(guests.count { !$0.revoked && $0.lastSeenUnixNs > since }),
       messagesToday: today.messages, bytesToday: today.bytes, clockSkewSeconds: clockSkew)
   }

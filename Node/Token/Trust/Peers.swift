@@ -1,6 +1,7 @@
 internal import Base
 internal import Digest
 internal import Json
+internal import Rights
 internal import Trust
 internal import TrustMessages
 
@@ -133,6 +134,7 @@ struct Peers {
   /// Tells a peer who an agent of this cluster is. A key's patterns go along, as far as they end in the peer's name.
   func assertion(
     _ asked: TrustAssertionRequest, _ caller: Caller, signer: ClusterSigner, seconds: Int64,
+    rights: RightsTable,
     at now: Now
   ) throws(Fault)
     -> TrustAssertion
@@ -161,7 +163,11 @@ struct Peers {
       claims.append(
         (Successors.claim, .integer((terms.recreated ?? .zero).nanoseconds / 1_000_000)))
     }
-    let left = (caller.terms?.expires ?? .distantFuture).unixSeconds - now.wall.unixSeconds
+    let guest: Standing? = try caller.standing?.asGuest(named: binding.agent).admitted(
+      by: rights, at: now.wall)
+    claims += guest?.claims(agent: binding.agent) ?? []
+    let expiry: Int64 = (caller.terms?.expires ?? .distantFuture).unixSeconds
+    let left: Int64 = (guest?.capping(expiry) ?? expiry) - now.wall.unixSeconds
     // A key's token is accepted for a while after its expiry, as nodes' clocks differ.
     guard left > 0 else { throw Fault(.tokenExpired, "the presented key or token has expired") }
     let own = try ownCard().name
@@ -174,11 +180,11 @@ struct Peers {
   // MARK: exports
 
   /// The query may name several skills, with spaces between them, and all must be exported.
-  func mayCall(_ query: TrustCallQuery, at now: Now) -> Bool {
-    guard let guest = QualifiedName(query.tenant), let exports = try? peer(guest.cluster).exports
+  func mayCall(_ query: TrustCallQuery, _ rights: RightsTable, at now: Now) -> Bool {
+    guard let guest = QualifiedName(query.tenant), let peer = try? peer(guest.cluster)
     else { return false }
     return query.skill.split(separator: " ", omittingEmptySubsequences: false).allSatisfy {
-      exports.admits(guest.name, to: String($0), at: now)
+      peer.admits(guest.name, to: String($0), rights, at: now)
     }
   }
 
@@ -195,10 +201,15 @@ struct Peers {
   // MARK: lists
 
   /// `tenant` empty: all that the caller may see.
-  func listExports(of tenant: String, _ caller: Caller, at now: Now) throws(Fault) -> TrustExports {
+  func listExports(of tenant: String, _ caller: Caller, _ rights: RightsTable, at now: Now)
+    throws(Fault) -> TrustExports
+  {
     try caller.require(.invites)
+    let isShown: (TrustExport) -> Bool = {
+      (tenant.isEmpty || $0.tenant == tenant) && caller.mayExport($0)
+    }
     let exports = all.flatMap { peer in
-      peer.exports.all(at: now) { (tenant.isEmpty || $0.tenant == tenant) && caller.mayExport($0) }
+      peer.exports.all(at: now, where: isShown) + peer.policyExports(rights).filter(isShown)
     }
     return TrustExports(exports: exports)
   }
@@ -215,6 +226,7 @@ struct Peers {
         && caller.principal.map({ export.admits($0.org) }) ?? true
       {
         export.callers = []
+        export.agents = []
         if out.skills.count < Limits.listRows { out.skills.append(export) }
       }
     }
@@ -228,12 +240,13 @@ struct Peers {
     return TrustGuests(guests: guests.sorted { ($0.tenant, $0.agent) < ($1.tenant, $1.agent) })
   }
 
-  func report(in accounts: Accounts, at now: Now) -> TrustPeers {
+  func report(in accounts: Accounts, _ rights: RightsTable, at now: Now) -> TrustPeers {
     var out = TrustPeers(cluster: own?.card?.name ?? "")
     for peer in all {
       guard let account = accounts[peer.account.id] else { continue }
       let guests = peer.guests.all(in: account)
-      out.peers.append(peer.view(guests, today: account.used(UsageRow.day(now.wall)), at: now))
+      out.peers.append(
+        peer.view(guests, today: account.used(UsageRow.day(now.wall)), rights, at: now))
       out.guests = Array(
         (out.guests + guests).sorted { $0.lastSeenUnixNs > $1.lastSeenUnixNs }.prefix(20))
     }

@@ -45,6 +45,8 @@ struct VerifiedToken {
   var signer: RecordID
   /// Seconds since 1970.
   var expiry: Int64
+  /// The token as an exchange has presented it, which a proof signs.
+  var text: String = ""
 }
 
 extension Fault {

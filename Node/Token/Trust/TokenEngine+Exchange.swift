@@ -29,7 +29,9 @@ extension TokenEngine {
     switch action {
     case .trust(.getCard): return nil
     case .trust(.exchange(let exchange)):
-      return try verify(ForeignToken(text), for: exchange.tenant, at: now)
+      var verified: VerifiedToken = try verify(ForeignToken(text), for: exchange.tenant, at: now)
+      verified.text = text
+      return verified
     case .trust(.catalog):
       let token = try ForeignToken(text)
       // An agent gets assertions too, and must not see what other tenants may call.
@@ -63,7 +65,8 @@ extension TokenEngine {
       return .trust(.card(cardText(try accounts.peers.ownCard(), at: now)))
     }
     if case .trust(.catalog(let query)) = action {
-      return .trust(try accounts.peers.peer(verified.token.issuer).answer(query, at: now))
+      return .trust(
+        try accounts.peers.peer(verified.token.issuer).answer(query, rightsBoard.table, at: now))
     }
     guard case .trust(.exchange(let asked)) = action else { throw Fault(.unauthorized) }
     let signIn = try signIn(verified, asked, newKey: RecordID(entropy, at: 0), at: now)
@@ -78,6 +81,9 @@ extension TokenEngine {
         session, until: claims.expiresAt, at: claims.issuedAt)
     }
     accounts[verified.account]!.keys[claims.key]?.lastUsed = now.wall
+    if let seen = signIn.certificate {
+      accounts[verified.account]!.noteUse(of: seen, with: claims.key, at: now)
+    }
     return .change(change)
   }
 
@@ -89,6 +95,7 @@ extension TokenEngine {
     var claims: TokenClaims
     /// The guest's tenant, if it has to be admitted first.
     var successor: TrustSuccessor?
+    var certificate: SeenCertificate?
   }
 
   /// `newKey`: the id for a guest that has no key yet.
@@ -108,16 +115,19 @@ extension TokenEngine {
     let life = min(
       try settings.tokenLife(asked.ttlSeconds),
       peer == nil ? TrustLimits.tokenSeconds : TrustLimits.guestSeconds)
+    let binding: KeyBinding = try KeyBinding(rule)
+    let proved = try standing(exchanging: verified, asked, key: key, binding: binding, at: now)
     var claims = TokenClaims(
       tenant: account.record.id, org: asked.tenant, key: key.id,
       scopes: try key.scopes.narrowed(to: asked.scope),
       issuedAt: issued, expiresAt: key.capping(min(issued + life, verified.expiry), issued: issued),
-      binding: try KeyBinding(rule))
+      binding: binding)
+    try claims.state(proved.standing, of: key)
     claims.session = session(of: asked.renews, renewedBy: claims, at: now)
     // A quota slows open streams, and does not close them.
     if claims.session == nil { try requireTokenQuota(account, at: now) }
     let successor = try peer?.successor(verified.token, of: asked.tenant, at: now)
-    return SignIn(key: key, claims: claims, successor: successor)
+    return SignIn(key: key, claims: claims, successor: successor, certificate: proved.certificate)
   }
 
   private func issue(_ signIn: SignIn, for token: ForeignToken, entropy: [UInt8], at now: Now)
@@ -128,6 +138,7 @@ extension TokenEngine {
     let account = try account(claims.tenant)
     var change = issue(claims, signIn.key, in: account, at: now)
     if account.keys[claims.key] == nil { change.mutations += try account.spaceForKey(at: now) }
+    change.mutations += recordingSignIn(signIn.certificate, with: signIn.key, in: account, at: now)
     if signIn.claims.session == nil {
       let subject = quoted(token.claims["sub"]?.text ?? "")
       change.effects.append(

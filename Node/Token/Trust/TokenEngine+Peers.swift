@@ -16,7 +16,8 @@ extension TokenEngine {
     let card = try accounts.peers.ownCard(changedBy: asked)
     var change = try put(card, in: "@", entropy: entropy, at: now).change
     change.reply = .trust(.card(cardText(card, at: now)))
-    change.effects.append(caller.audit("federation.card", card.name))
+    change.effects.append(
+      caller.audit("federation.card", card.name, from: try? accounts.peers.ownCard(), to: card))
     return .change(change)
   }
 
@@ -36,7 +37,9 @@ extension TokenEngine {
     // The host logs it as it does a tenant that is created again.
     change.reply = .tenant(view(Account(record: record), at: now))
     change.effects.append(
-      caller.audit(action, "\(card.name) at \(card.urls.joined(separator: ","))"))
+      caller.audit(
+        action, "\(card.name) at \(card.urls.joined(separator: ","))",
+        from: (try? accounts.peers.peer(card.name))?.card, to: card))
     return .change(change)
   }
 
@@ -56,7 +59,7 @@ extension TokenEngine {
 
   /// Empty on every node but that of `TenantID.federation`.
   public func peers(at now: Now) -> TrustPeers {
-    accounts.peers.report(in: accounts, at: now)
+    accounts.peers.report(in: accounts, rightsBoard.table, at: now)
   }
 
   /// Takes the time of the card with which a peer has answered a request of `asked`.

@@ -40,7 +40,8 @@ extension TrustRequest.Kind {
   public var isChange: Bool {
     switch self {
     case .putPolicy, .restorePolicy: true
-    case .addRule, .removeRules, .reportCertificate, .reportOwnCertificate, .export, .unexport, .nameCluster, .addPeer, .setGuest,
+    case .addRule, .removeRules, .reportCertificate, .reportOwnCertificate, .export, .unexport,
+      .nameCluster, .addPeer, .setGuest,
       .withdrawGrants:
       true
     default: false
@@ -102,12 +103,14 @@ extension TokenEngine {
       }
       return try peer.exports.remove(export, in: account(peer.account.id), caller, at: now)
     case .listExports(let tenant):
-      return .trust(.exports(try peers.listExports(of: tenant.name, caller, rightsBoard.table, at: now)))
+      return .trust(
+        .exports(try peers.listExports(of: tenant.name, caller, rightsBoard.table, at: now)))
     case .listImports(let skill):
       return .trust(.imports(try peers.listImports(of: skill.name, caller, at: now)))
     case .assertion(let asked):
       let made = try peers.assertion(
-        asked, caller, signer: signingKeys.clusterSigner, seconds: settings.tokenSeconds, rights: rights, at: now)
+        asked, caller, signer: signingKeys.clusterSigner, seconds: settings.tokenSeconds,
+        rights: rights, at: now)
       return .trust(.assertion(made))
     case .getPolicy(let query): return try getPolicy(query, caller)
     case .putPolicy(let upload): return try putPolicy(upload, caller, at: now)
@@ -118,7 +121,8 @@ extension TokenEngine {
       return try issueToken(ttlSeconds: asked.ttlSeconds, scope: asked.scope, caller, at: now)
     case .reportCertificate(let report): return try reportCertificate(report, caller, at: now)
     case .reportOwnCertificate: return try reportOwnCertificate(caller, at: now)
-    case .listCertificates(let query): return try listCertificates(of: query.tenant, caller, at: now)
+    case .listCertificates(let query):
+      return try listCertificates(of: query.tenant, caller, at: now)
     case .getCard: return .trust(.card(cardText(try peers.ownCard(), at: now)))
     case .exchange, .catalog:
       throw Fault(.unauthorized, "this call requires the token of an issuer or a peer")
@@ -170,11 +174,14 @@ extension TokenEngine {
       let peer = try peers.peer(visit.peer)
       return peer.visitors.note(visit.tenant, of: peer.account.id, entropy: entropy, at: now)
     case .isKeyRevoked(let key):
-      let known: KeyRecord? = RecordAddress(key.name).flatMap { accounts[$0.tenant]?.keys[$0.record] }
+      let known: KeyRecord? = RecordAddress(key.name).flatMap {
+        accounts[$0.tenant]?.keys[$0.record]
+      }
       return .trust(.done(known?.revoked != nil))
     // The host waits for the other nodes.
     case .awaitSpread: return .trust(.spread(TrustSpread()))
-    case .checkCall(let query): return .trust(.done(peers.mayCall(query, rightsBoard.table, at: now)))
+    case .checkCall(let query):
+      return .trust(.done(peers.mayCall(query, rightsBoard.table, at: now)))
     case .withdrawGrants(let successor): return successor.withdrawGrants(in: accounts, caller)
     case .admitSuccessor(let successor):
       let peer = try peers.peer(of: TrustGuest(tenant: successor.tenant))
@@ -195,7 +202,8 @@ extension TokenAction {
   /// Whether an agent of another cluster may ask this: it joins channels, and as their admin lets others in.
   var isOpenToPeers: Bool {
     switch self {
-    case .authenticate, .prove, .trust(.proveTerms), .trust(.proveStanding), .getChannel, .join, .getWelcome, .awaitWelcome,
+    case .authenticate, .prove, .trust(.proveTerms), .trust(.proveStanding), .getChannel, .join,
+      .getWelcome, .awaitWelcome,
       .pending, .awaitPending, .putWelcome, .putWelcomes, .refuseJoin:
       true
     default: false

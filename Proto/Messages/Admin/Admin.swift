@@ -1349,6 +1349,8 @@ public struct AdminKey: ProtoMessage {
   public var lastUsedUnixNs: Int64 = 0
   /// `binding`, field 9. Absent: not bound to an agent.
   public var binding: AdminKeyBinding?
+  /// `was_revoked`, field 20. In the answer to RevokeKey: it was revoked before.
+  public var wasRevoked: Bool = false
 
   public static var fullName: String { "posthouse.v1.Key" }
 
@@ -1362,7 +1364,8 @@ public struct AdminKey: ProtoMessage {
     expiresUnixNs: Int64 = 0,
     revokedUnixNs: Int64 = 0,
     lastUsedUnixNs: Int64 = 0,
-    binding: AdminKeyBinding? = nil
+    binding: AdminKeyBinding? = nil,
+    wasRevoked: Bool = false
   ) {
     self.keyID = keyID
     self.tenant = tenant
@@ -1373,6 +1376,7 @@ public struct AdminKey: ProtoMessage {
     self.revokedUnixNs = revokedUnixNs
     self.lastUsedUnixNs = lastUsedUnixNs
     self.binding = binding
+    self.wasRevoked = wasRevoked
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1390,6 +1394,7 @@ public struct AdminKey: ProtoMessage {
         var value = binding ?? AdminKeyBinding()
         try r.merge(into: &value)
         binding = value
+      case 160: wasRevoked = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1406,6 +1411,7 @@ public struct AdminKey: ProtoMessage {
     if revokedUnixNs != 0 { n &+= 1 &+ WireSize.int64(revokedUnixNs) }
     if lastUsedUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastUsedUnixNs) }
     if let value = binding { n &+= 1 &+ WireSize.message(value) }
+    if wasRevoked { n &+= 2 &+ WireSize.bool(wasRevoked) }
     return n
   }
 
@@ -1445,6 +1451,10 @@ public struct AdminKey: ProtoMessage {
     if let value = binding {
       w.tag(74)
       w.message(value)
+    }
+    if wasRevoked {
+      w.tag(160)
+      w.bool(wasRevoked)
     }
   }
 }
@@ -8384,7 +8394,8 @@ public struct AdminQueueFigures: ProtoMessage {
   public var obstacles: [AdminQueueObstacle] = []
   /// `failed_jobs`, field 15. Those that can be retried, without the dead letters.
   public var failedJobs: UInt64 = 0
-  /// `overloaded`, field 16. Calls that `max_waiting` has refused since its node loaded the queue.
+  /// `overloaded`, field 16. Calls that `max_waiting` or a rate has refused since its node loaded
+  /// the queue.
   public var overloaded: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueFigures" }
@@ -8560,7 +8571,7 @@ public struct AdminQueueFigures: ProtoMessage {
 /// `posthouse.v1.QueueObstacle`. Why some of the waiting calls do not start.
 public struct AdminQueueObstacle: ProtoMessage {
   /// `kind`, field 1. Forbidden, paused, throttled, rate, max_running, no_worker, tenant, attempts,
-  /// refused, set_aside, warming_up, no_slot, late.
+  /// refused, set_aside, warming_up, no_slot, late, suspended, stale_policy, credential.
   public var kind: String = ""
   /// `reason`, field 2.
   public var reason: String = ""
@@ -8708,6 +8719,265 @@ public struct AdminCallOutcomes: ProtoMessage {
     if aborted != 0 {
       w.tag(64)
       w.uint64(aborted)
+    }
+  }
+}
+
+/// `posthouse.v1.CallUsage`. The calls of one agent to one skill that have ended on one day. In a
+/// name, * stands for those beyond the limit of rows.
+public struct AdminCallUsage: ProtoMessage {
+  /// `day`, field 1. Since 1970, in UTC.
+  public var day: UInt32 = 0
+  /// `skill`, field 2. Tenant/skill.
+  public var skill: String = ""
+  /// `caller_tenant`, field 3. Tenant, or tenant@cluster.
+  public var callerTenant: String = ""
+  /// `caller_agent`, field 4. Empty: no certificate or bound key has proved a name.
+  public var callerAgent: String = ""
+  /// `outcomes`, field 5.
+  public var outcomes: AdminCallOutcomes?
+  /// `request_bytes`, field 6. Encrypted.
+  public var requestBytes: UInt64 = 0
+  /// `result_bytes`, field 7.
+  public var resultBytes: UInt64 = 0
+  /// `handler_us`, field 8. Of all attempts.
+  public var handlerUs: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.CallUsage" }
+
+  public init() {}
+  public init(
+    day: UInt32 = 0,
+    skill: String = "",
+    callerTenant: String = "",
+    callerAgent: String = "",
+    outcomes: AdminCallOutcomes? = nil,
+    requestBytes: UInt64 = 0,
+    resultBytes: UInt64 = 0,
+    handlerUs: UInt64 = 0
+  ) {
+    self.day = day
+    self.skill = skill
+    self.callerTenant = callerTenant
+    self.callerAgent = callerAgent
+    self.outcomes = outcomes
+    self.requestBytes = requestBytes
+    self.resultBytes = resultBytes
+    self.handlerUs = handlerUs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: day = try r.uint32()
+      case 18: skill = try r.string()
+      case 26: callerTenant = try r.string()
+      case 34: callerAgent = try r.string()
+      case 42:
+        var value = outcomes ?? AdminCallOutcomes()
+        try r.merge(into: &value)
+        outcomes = value
+      case 48: requestBytes = try r.uint64()
+      case 56: resultBytes = try r.uint64()
+      case 64: handlerUs = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if day != 0 { n &+= 1 &+ WireSize.uint32(day) }
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if !callerTenant.isEmpty { n &+= 1 &+ WireSize.string(callerTenant) }
+    if !callerAgent.isEmpty { n &+= 1 &+ WireSize.string(callerAgent) }
+    if let value = outcomes { n &+= 1 &+ WireSize.message(value) }
+    if requestBytes != 0 { n &+= 1 &+ WireSize.uint64(requestBytes) }
+    if resultBytes != 0 { n &+= 1 &+ WireSize.uint64(resultBytes) }
+    if handlerUs != 0 { n &+= 1 &+ WireSize.uint64(handlerUs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if day != 0 {
+      w.tag(8)
+      w.uint32(day)
+    }
+    if !skill.isEmpty {
+      w.tag(18)
+      w.string(skill)
+    }
+    if !callerTenant.isEmpty {
+      w.tag(26)
+      w.string(callerTenant)
+    }
+    if !callerAgent.isEmpty {
+      w.tag(34)
+      w.string(callerAgent)
+    }
+    if let value = outcomes {
+      w.tag(42)
+      w.message(value)
+    }
+    if requestBytes != 0 {
+      w.tag(48)
+      w.uint64(requestBytes)
+    }
+    if resultBytes != 0 {
+      w.tag(56)
+      w.uint64(resultBytes)
+    }
+    if handlerUs != 0 {
+      w.tag(64)
+      w.uint64(handlerUs)
+    }
+  }
+}
+
+/// `posthouse.v1.CallUsageQuery`. Asks for the calls to an account's skills, and for the calls of
+/// its agents.
+public struct AdminCallUsageQuery: ProtoMessage {
+  /// `account`, field 1. Tenant, or @cluster; empty: the caller's.
+  public var account: String = ""
+  /// `from_day`, field 2. Absent: by `days`.
+  public var fromDay: UInt32?
+  /// `to_day`, field 3. Inclusive; absent: today.
+  public var toDay: UInt32?
+  /// `days`, field 4. 0: one.
+  public var days: UInt32 = 0
+  /// `skill`, field 5. Tenant/skill, or a prefix and *; empty: all.
+  public var skill: String = ""
+  /// `caller_tenant`, field 6. Empty: all.
+  public var callerTenant: String = ""
+  /// `after`, field 7. `next` of the previous page.
+  public var after: String = ""
+
+  public static var fullName: String { "posthouse.v1.CallUsageQuery" }
+
+  public init() {}
+  public init(
+    account: String = "",
+    fromDay: UInt32? = nil,
+    toDay: UInt32? = nil,
+    days: UInt32 = 0,
+    skill: String = "",
+    callerTenant: String = "",
+    after: String = ""
+  ) {
+    self.account = account
+    self.fromDay = fromDay
+    self.toDay = toDay
+    self.days = days
+    self.skill = skill
+    self.callerTenant = callerTenant
+    self.after = after
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: account = try r.string()
+      case 16: fromDay = try r.uint32()
+      case 24: toDay = try r.uint32()
+      case 32: days = try r.uint32()
+      case 42: skill = try r.string()
+      case 50: callerTenant = try r.string()
+      case 58: after = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !account.isEmpty { n &+= 1 &+ WireSize.string(account) }
+    if let value = fromDay { n &+= 1 &+ WireSize.uint32(value) }
+    if let value = toDay { n &+= 1 &+ WireSize.uint32(value) }
+    if days != 0 { n &+= 1 &+ WireSize.uint32(days) }
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if !callerTenant.isEmpty { n &+= 1 &+ WireSize.string(callerTenant) }
+    if !after.isEmpty { n &+= 1 &+ WireSize.string(after) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !account.isEmpty {
+      w.tag(10)
+      w.string(account)
+    }
+    if let value = fromDay {
+      w.tag(16)
+      w.uint32(value)
+    }
+    if let value = toDay {
+      w.tag(24)
+      w.uint32(value)
+    }
+    if days != 0 {
+      w.tag(32)
+      w.uint32(days)
+    }
+    if !skill.isEmpty {
+      w.tag(42)
+      w.string(skill)
+    }
+    if !callerTenant.isEmpty {
+      w.tag(50)
+      w.string(callerTenant)
+    }
+    if !after.isEmpty {
+      w.tag(58)
+      w.string(after)
+    }
+  }
+}
+
+/// `posthouse.v1.CallUsagePage`.
+public struct AdminCallUsagePage: ProtoMessage {
+  /// `rows`, field 1. In the order of their days. A page may be empty, and still have `next`.
+  public var rows: [AdminCallUsage] = []
+  /// `next`, field 2. Empty: the last page.
+  public var next: String = ""
+
+  public static var fullName: String { "posthouse.v1.CallUsagePage" }
+
+  public init() {}
+  public init(
+    rows: [AdminCallUsage] = [],
+    next: String = ""
+  ) {
+    self.rows = rows
+    self.next = next
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminCallUsage()
+        try r.merge(into: &value)
+        rows.append(value)
+      case 18: next = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in rows { n &+= 1 &+ WireSize.message(value) }
+    if !next.isEmpty { n &+= 1 &+ WireSize.string(next) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in rows {
+      w.tag(10)
+      w.message(value)
+    }
+    if !next.isEmpty {
+      w.tag(18)
+      w.string(next)
     }
   }
 }
@@ -10087,9 +10357,9 @@ public struct AdminChangeQueueRequest: ProtoMessage {
   public var name: String = ""
   /// `change`, field 2. Retry or purge_dead (dead letters), purge_waiting; pause, resume;
   /// retry_selected, purge_selected. Only the last two accept `selection` and `dry_run`, so that a
-  /// node of version 0.3.0 refuses the request and cannot change too many calls. `follow` changes
-  /// nothing: it waits up to a second for the changes in `running`, and can be repeated, at any
-  /// node.
+  /// node of version 0.3.0 refuses the request and cannot change too many calls. `erase` requires
+  /// `id`. It succeeds with 0 calls if the queue does not have the call. `follow` changes nothing:
+  /// it waits up to a second for the changes in `running`, and can be repeated, at any node.
   public var change: String = ""
   /// `id`, field 3. Empty: all calls that the change applies to.
   public var id: String = ""
@@ -10656,6 +10926,10 @@ public enum AdminService {
   public static let findCall = MethodDescriptor(
     path: "/posthouse.v1.AdminService/FindCall",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminCallUsageQuery -> AdminCallUsagePage`.
+  public static let getCallUsage = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetCallUsage",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminChangeQueueRequest -> AdminChangeQueueResponse`.
   public static let changeQueue = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ChangeQueue",
@@ -10696,6 +10970,10 @@ public enum AdminService {
   /// `TrustPolicyQuery -> TrustSeenCertificates`.
   public static let listCertificates = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ListCertificates",
+    clientStreaming: false, serverStreaming: false)
+  /// `TrustFilter -> TrustSpread`.
+  public static let awaitRevocations = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/AwaitRevocations",
     clientStreaming: false, serverStreaming: false)
   /// `TrustFilter -> TrustCardText`.
   public static let getCard = MethodDescriptor(
@@ -10785,6 +11063,7 @@ public enum AdminService {
     getQueue,
     getQueueActivity,
     findCall,
+    getCallUsage,
     changeQueue,
     addIssuerRule,
     listIssuerRules,
@@ -10795,6 +11074,7 @@ public enum AdminService {
     explainCall,
     reportCertificate,
     listCertificates,
+    awaitRevocations,
     getCard,
     nameCluster,
     addPeer,
@@ -10829,6 +11109,10 @@ public enum InspectionService {
   public static let findCall = MethodDescriptor(
     path: "/posthouse.v1.InspectionService/FindCall",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminCallUsageQuery -> AdminCallUsagePage`.
+  public static let getCallUsage = MethodDescriptor(
+    path: "/posthouse.v1.InspectionService/GetCallUsage",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminChangeQueueRequest -> AdminChangeQueueResponse`. Requires the right to serve the skill.
   public static let changeQueue = MethodDescriptor(
     path: "/posthouse.v1.InspectionService/ChangeQueue",
@@ -10838,6 +11122,7 @@ public enum InspectionService {
     getQueue,
     getQueueActivity,
     findCall,
+    getCallUsage,
     changeQueue,
   ]
 }

@@ -461,6 +461,9 @@ public struct CatalogueItem: ProtoMessage {
   /// `denied`, field 3. Of a peer's skill: those whom the peer has revoked, as tenant or
   /// tenant/agent.
   public var denied: [String] = []
+  /// `agents`, field 4. Of a peer's skill, as tenant/pattern: no other agent of these tenants may
+  /// call it.
+  public var agents: [String] = []
 
   public static var fullName: String { "posthouse.v1.CatalogueItem" }
 
@@ -468,11 +471,13 @@ public struct CatalogueItem: ProtoMessage {
   public init(
     entry: CatalogueEntry? = nil,
     schemas: SkillSchemas? = nil,
-    denied: [String] = []
+    denied: [String] = [],
+    agents: [String] = []
   ) {
     self.entry = entry
     self.schemas = schemas
     self.denied = denied
+    self.agents = agents
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -487,6 +492,7 @@ public struct CatalogueItem: ProtoMessage {
         try r.merge(into: &value)
         schemas = value
       case 26: denied.append(try r.string())
+      case 34: agents.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -497,6 +503,7 @@ public struct CatalogueItem: ProtoMessage {
     if let value = entry { n &+= 1 &+ WireSize.message(value) }
     if let value = schemas { n &+= 1 &+ WireSize.message(value) }
     for value in denied { n &+= 1 &+ WireSize.string(value) }
+    for value in agents { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -511,6 +518,10 @@ public struct CatalogueItem: ProtoMessage {
     }
     for value in denied {
       w.tag(26)
+      w.string(value)
+    }
+    for value in agents {
+      w.tag(34)
       w.string(value)
     }
   }

@@ -1,0 +1,166 @@
+public import Base
+internal import Digest
+internal import Rights
+internal import Trust
+internal import TrustMessages
+
+// Bans are derived from the accounts, so whichever node owns an account repairs them after a crash, a failover or a restore.
+// docs/internals/bans.md explains the rules.
+
+/// A ban that an account calls for.
+private struct DueBan {
+  var ban: Ban
+  /// The time of the command; nil: the account does not record it.
+  var since: Instant?
+
+  /// A suspension and a guest's revocation last as long as their records, which bounds their number.
+  var expiresUnix: Int64 {
+    guard let since, ban.cause != .revoked else { return 0 }
+    return since.unixSeconds + TrustLimits.banSeconds
+  }
+}
+
+extension Ban {
+  fileprivate var key: RightsEntry.Key {
+    .ban(Array(sha256(Array("\(cause.rawValue) \(tenant) \(skill) \(agent.text)".utf8)).prefix(16)))
+  }
+
+  fileprivate var account: TenantID { TenantID(org: accountName(of: tenant)) }
+
+  /// The exporting tenant and the peer, which share `TrustLimits.exportBans`.
+  fileprivate var exporter: String { skill.prefix { $0 != "/" } + accountName(of: tenant) }
+}
+
+extension TokenEngine {
+  /// Returns the entries that make the board's bans agree with the accounts that this node serves.
+  /// `only` nil: all of those accounts are compared.
+  public func banChanges(
+    on board: RightsBoard, only: TenantID? = nil, isServed: (TenantID) -> Bool, at now: Now
+  ) -> [RightsEntry] {
+    let listed: [Ban] = board.bans { (only ?? $0) == $0 && isServed($0) }
+    var counts: [String: Int] = [:]
+    for ban in listed where ban.cause == .unexported { counts[ban.exporter, default: 0] += 1 }
+    var changes: [RightsEntry] = []
+    var dueKeys: Set<RightsEntry.Key> = []
+    for id in only.map({ [$0] }) ?? Array(accounts.byID.keys) {
+      for due in dueBans(of: id) where isServed(id) {
+        let key: RightsEntry.Key = due.ban.key
+        let entry = RightsEntry(
+          key, board.nextVersion(of: key, at: now.wall), .ban(due.ban), expiresUnix: due.expiresUnix
+        )
+        guard !entry.hasExpired(at: now.wall), dueKeys.insert(key).inserted else { continue }
+        if let known = board[key], let ban = known.ban {
+          if ban == due.ban, known.expiresUnix == entry.expiresUnix { continue }
+          // The accounts have lost the command that gave the right back. The jobs since then were submitted rightly.
+          if let since = due.since, since.unixMs <= ban.liftedUnixMs ?? .min { continue }
+        } else if due.ban.cause == .unexported {
+          guard counts[due.ban.exporter, default: 0] < TrustLimits.exportBans else { continue }
+          counts[due.ban.exporter, default: 0] += 1
+        }
+        changes.append(entry)
+      }
+    }
+    for ban in listed where ban.liftedUnixMs == nil && !dueKeys.contains(ban.key) {
+      if let lifted = board.lifting(ban, at: now.wall) { changes.append(lifted) }
+    }
+    return changes
+  }
+
+  private func dueBans(of id: TenantID) -> [DueBan] {
+    guard let record = accounts[id]?.record, id != .federation else { return [] }
+    var due: [DueBan] = []
+    if record.state == .suspended { due.append(DueBan(ban: Ban(.suspended, tenant: record.org))) }
+    if let deleted = record.deleted {
+      due.append(DueBan(ban: Ban(.deleted, tenant: record.org), since: deleted))
+    }
+    guard let peer = accounts.peers[id], let keys = accounts[id]?.keys else { return due }
+    var withdrawn: Set<String> = []
+    for key in keys.values {
+      switch key.role {
+      case .guest(let guest) where key.revoked != nil && peer.guests.isRevoked(guest):
+        let ban = Ban(.revoked, tenant: guest.tenant, agent: guest.agent)
+        due.append(DueBan(ban: ban, since: key.revoked))
+      case .successor(let successor):
+        let ban = Ban(.deleted, tenant: successor.tenant, liftedUnixMs: successor.cutoff.unixMs)
+        due.append(DueBan(ban: ban, since: successor.cutoff))
+      case .export(let export) where export.isWithdrawn: withdrawn.insert(export.skill)
+      default: break
+      }
+    }
+    if withdrawn.isEmpty { return due }
+    let records: [KeyRecord] = keys.values.filter { withdrawn.contains($0.export?.skill ?? "") }
+    return due
+      + Dictionary(grouping: records) { $0.export?.skill }.values.flatMap(Self.exportBans)
+  }
+
+  /// Takes all records of one skill. A tenant is banned if the last export that has admitted it was withdrawn.
+  private static func exportBans(_ records: [KeyRecord]) -> [DueBan] {
+    let newestFirst: [KeyRecord] = records.sorted {
+      ($0.revoked ?? .distantFuture, $0.created) > ($1.revoked ?? .distantFuture, $1.created)
+    }
+    var due: [DueBan] = []
+    var admittedLater: Set<String> = []
+    for record in newestFirst {
+      guard let export = record.export else { continue }
+      let peer: String = "@" + export.peer
+      var bans: [Ban] = export.callers.filter { admittedLater.insert($0).inserted }
+        .map { Ban(.unexported, tenant: $0 + peer, skill: export.skill) }
+      if export.callers.isEmpty, admittedLater.count <= TrustLimits.exportBans {
+        let exempt: [String] = admittedLater.sorted().map { $0 + peer }
+        bans = [Ban(.unexported, tenant: peer, skill: export.skill, exempt: exempt)]
+      }
+      if export.isWithdrawn, let since = record.revoked {
+        due += bans.map { DueBan(ban: $0, since: since) }
+      }
+      if export.callers.isEmpty { break }
+    }
+    return due
+  }
+}
+
+extension RightsBoard {
+  /// The entries of the bans that are in force against a tenant or a peer.
+  public func bansInForce(of account: TenantID) -> [RightsEntry] {
+    bans { $0 == account }.filter { $0.liftedUnixMs == nil }.compactMap { self[$0.key] }
+  }
+
+  fileprivate func bans(of isAsked: (TenantID) -> Bool) -> [Ban] {
+    table.bans.values.filter { $0.first.map { isAsked($0.account) } == true }.flatMap(\.self)
+  }
+
+  /// No call is stored during a ban, so any time within it separates the old calls from the new ones. The middle tolerates the
+  /// most difference between the nodes' clocks. It is capped, as the right may have come back long before this node noticed.
+  fileprivate func lifting(_ ban: Ban, at wall: Instant) -> RightsEntry? {
+    guard let known = self[ban.key], !known.hasExpired(at: wall) else { return nil }
+    let since: Int64 = Instant(nanoseconds: known.version.stamp).unixMs
+    var lifted: Ban = ban
+    lifted.liftedUnixMs = since + min((wall.unixMs - since) / 2, TrustLimits.clockSeconds * 1_000)
+    return RightsEntry(
+      known.key, nextVersion(of: known.key, at: wall),
+      ban.cause == .suspended ? .removed : .ban(lifted),
+      expiresUnix: wall.unixSeconds + TrustLimits.banSeconds)
+  }
+}
+
+extension TokenAction {
+  /// The account whose bans the action may change.
+  public var bannedAccount: TenantID? {
+    switch self {
+    case .createTenant(let org, _), .recreateTenant(let org, _), .suspendTenant(let org),
+      .resumeTenant(let org), .deleteTenant(let org):
+      return TenantID(org: org)
+    case .trust(let request):
+      switch request {
+      case .export, .unexport, .setGuest, .admitSuccessor: return request.account
+      case .addPeer(let card):
+        return (try? TrustCard(text: card.text)).map { TenantID(org: "@" + $0.name) }
+      default: return nil
+      }
+    default: return nil
+    }
+  }
+}
+
+extension Instant {
+  fileprivate var unixMs: Int64 { nanoseconds / 1_000_000 }
+}
