@@ -108,6 +108,7 @@ extension Agent {
         .runtime, "bad_request", "the invitation is for a channel at \(cluster)",
         remedy: "join \(QualifiedName(given)?.name ?? given)@\(cluster)")
     }
+    try await awaitPolicy(for: name)
     if terms.secret?.needsCredential == true { try checkCredential(for: name) }
     // One call at a time: a second request would take the seat that the first one got.
     while !joining.insert(Array(name.utf8)).inserted {
@@ -141,6 +142,13 @@ extension Agent {
       }
     }
     throw AgentError.cancelled
+  }
+
+  /// The agent's policy may name the root of the channel's tenant.
+  func awaitPolicy(for name: String) async throws(AgentError) {
+    let tenant: String = try verifier(for: name).localName(of: ChannelGroup.home(of: name))
+    guard try roots.root(of: tenant) == nil else { return }
+    try await skills.policies.awaitPolicy(about: [tenant], on: link.loop)
   }
 
   /// Fails before a use is spent of an invitation for agents with credentials.
@@ -198,6 +206,7 @@ extension Agent {
   public func join(_ name: String, welcome bytes: [UInt8]) async throws(AgentError) -> AgentChannel
   {
     let name = try await links.resolve(name)
+    try await awaitPolicy(for: name)
     // An admin that has added this agent has also restored its grant.
     if case .barred(_, let refusal) = try await seat(in: name) { throw refusal }
     return try await join(

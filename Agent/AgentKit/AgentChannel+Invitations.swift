@@ -118,6 +118,7 @@ extension AgentChannel {
             id: request.id, package: $0, tenant: request.tenant, inviteID: request.inviteId)
         }
       }
+      try await awaitPolicy(about: found.compactMap { $0.tenant })
       if !requests.isEmpty { _ = try await change(.admit(requests)) }
       return false
     }

@@ -22,6 +22,7 @@ public actor AgentChannel {
   let localName: String
   let pins: Pins
   let outbox = Outbox()
+  let policies: PolicyKeeper
   let posts = Posts()
   /// How far the program has read; nil: the agent does not tell.
   let reading: ReadingMark?
@@ -37,8 +38,9 @@ public actor AgentChannel {
 
   init(
     _ name: String, _ group: sending ChannelGroup, _ link: RelayLink, _ store: AgentStore,
-    tellsReading: Bool
+    _ policies: PolicyKeeper, tellsReading: Bool
   ) throws(AgentError) {
+    self.policies = policies
     self.name = name
     self.link = link
     localName = link.localName(name)

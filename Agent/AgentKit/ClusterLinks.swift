@@ -24,6 +24,8 @@ final class ClusterLinks: ClusterDirectory {
     clusters.find(cluster, done)
   }
 
+  var policySource: (any PolicySource)? { clusters.policySource }
+
   private func guest(at cluster: String) -> RelayLink {
     RelayLink(clusters.guest(at: cluster), of: home.core)
   }

@@ -479,7 +479,9 @@ package struct WorkerEngine {
 
   /// Only a dishonest relay, or one of version 0.3.0, leases a call against the worker's terms.
   private func objection(to grant: QueueResponse, _ budget: AttemptBudget) -> String? {
-    var call = CallSummary(guest: name.guest(grant.tenant), budget: budget)
+    // Under a policy, the host decides once it has verified the caller's name.
+    var call = CallSummary(
+      guest: name.guest(grant.tenant), budget: budget, isListed: grant.policySerial != 0)
     _ = call.budget.end(.unopened)
     guard let terms, let obstacle = StartRule.obstacle(to: call, in: terms) else { return nil }
     guard obstacle == .tenant else {

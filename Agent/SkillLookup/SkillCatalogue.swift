@@ -14,19 +14,35 @@ package struct ListedSkill: Sendable {
   package let found: FoundSkill?
 }
 
+private protocol CatalogueAnswer: ProtoMessage {
+  var entries: [CatalogueEntry] { get }
+}
+
+extension CataloguePage: CatalogueAnswer {
+  fileprivate var entries: [CatalogueEntry] { hits.compactMap { $0.entry } }
+}
+
+extension CatalogueDetails: CatalogueAnswer {
+  fileprivate var entries: [CatalogueEntry] { entry.map { [$0] } ?? [] }
+}
+
 /// Asks the `CatalogueService` of the agent's present node, and verifies the answers. A question waits out an outage until it
 /// is cancelled.
 /// SAFETY: all but `init` is touched on the loop only.
 package final class SkillCatalogue: @unchecked Sendable {
   private let clusters: Clusters
   private let trust: SkillTrust
+  private let policies: PolicyKeeper
   private let certifiedTenant: String?
   /// Names the agent, so that the node hides the skills of peers that have revoked it.
   private let metadata: [(String, String)]
   private var loggedRefusals: Set<String> = []
   private var link: ClusterLink { clusters.home }
 
-  package init(_ settings: CallSettings, _ trust: SkillTrust, _ clusters: Clusters) {
+  package init(
+    _ settings: CallSettings, _ trust: SkillTrust, _ policies: PolicyKeeper, _ clusters: Clusters
+  ) {
+    self.policies = policies
     self.clusters = clusters
     self.trust = trust
     certifiedTenant = settings.credential?.certificate.tenant
@@ -39,13 +55,18 @@ package final class SkillCatalogue: @unchecked Sendable {
   package func search(_ query: CatalogueQuery, _ done: @escaping ResultCallback<SkillPage>)
     -> Cancellation
   {
+    let steps = Steps(done)
+    steps.current = policies.awaitPolicy(about: []) { [self] in search(query, in: steps) }
+    return steps.cancellation
+  }
+
+  private func search(_ query: CatalogueQuery, in steps: Steps<SkillPage>) {
     var query = query
     do throws(AgentError) {
       query.trusted = try trustedNames()
     } catch {
-      return link.loop.soon { done(.failure(error)) }
+      return steps.finish(.failure(error))
     }
-    let steps = Steps(done)
     fetch(CatalogueService.search, query, in: steps) { [self] (page: CataloguePage, verifier) in
       let skills = page.hits.compactMap { hit -> FoundSkill? in
         guard let entry = hit.entry, var found = accept(entry, by: verifier), query.admits(entry)
@@ -56,7 +77,6 @@ package final class SkillCatalogue: @unchecked Sendable {
       let next = page.nextPageToken.isEmpty ? nil : page.nextPageToken
       steps.finish(.success(SkillPage(skills: skills, nextPageToken: next)))
     }
-    return steps.cancellation
   }
 
   package func describe(_ named: SkillAddress, _ done: @escaping ResultCallback<FoundSkill>)
@@ -114,7 +134,7 @@ package final class SkillCatalogue: @unchecked Sendable {
   }
 
   /// Goes on with the answer and a verifier for it.
-  private func fetch<Response: ProtoMessage, Value>(
+  private func fetch<Response: CatalogueAnswer, Value>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, in steps: Steps<Value>,
     _ next: @escaping (Response, RecordVerifier) -> Void
   ) {
@@ -123,7 +143,13 @@ package final class SkillCatalogue: @unchecked Sendable {
     }
     func receive(_ response: Response) {
       guard certifiedTenant == nil, link.api.hasKey else {
-        return next(response, verifier(certifiedTenant))
+        let tenants: [String] = response.entries.compactMap {
+          try? SkillAddress(checking: $0.name).tenant
+        }
+        steps.current = policies.awaitPolicy(about: tenants) { [certifiedTenant] in
+          next(response, verifier(certifiedTenant))
+        }
+        return
       }
       steps.current = link.api.tenant(steps.then { next(response, verifier($0)) })
     }

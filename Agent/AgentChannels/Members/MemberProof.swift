@@ -9,6 +9,7 @@ package struct MemberProof {
   static let requestExtension: UInt16 = 0xf0a5
 
   package let encoded: [UInt8]
+  let name: String
   /// It may be from any root.
   package let certificate: AgentCertificate
 
@@ -20,6 +21,7 @@ package struct MemberProof {
       certificate.agent.matches(leaf.name)
     else { return nil }
     encoded = bytes
+    name = leaf.name
     self.certificate = certificate
   }
 

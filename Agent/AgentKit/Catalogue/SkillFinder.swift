@@ -31,7 +31,8 @@ final class SkillFinder: Sendable {
     self.links = links
     self.registry = registry
     exports = PeerExports(links.home.cluster)
-    catalogue = SkillCatalogue(context.settings, context.trust, links.home.core.clusters)
+    catalogue = SkillCatalogue(
+      context.settings, context.trust, context.policies, links.home.core.clusters)
   }
 
   /// Puts a question to the catalogue. It waits out an outage until its task is cancelled.

@@ -13,6 +13,7 @@ package final class SkillContext: Sendable {
   let signer: SignatureKey
   package let secrets: SkillSecrets
   package let trust: SkillTrust
+  package let policies: PolicyKeeper
   package let health = HealthBoard()
   let sessions: ClusterSessions
   private let identities = Lock<[String: SignatureKey]>([:])
@@ -26,13 +27,14 @@ package final class SkillContext: Sendable {
     self.signer = signer
     secrets = SkillSecrets(settings, store)
     trust = SkillTrust(settings, store)
-    sessions = ClusterSessions(clusters, on: loop)
+    policies = PolicyKeeper(settings, trust.roots, clusters, on: loop)
+    sessions = ClusterSessions(clusters, policies: policies, on: loop)
   }
 
-  package func warn(_ text: String) {
-    guard let log = settings.log else { return settings.warnDirectly(text) }
-    log(AgentEvent(level: .warning, text: text))
-  }
+  package func warn(_ text: String) { settings.warn(text) }
+
+  /// Has all hubs and channels judge their certificates again, as the agent has a new credential.
+  package func noteTrustChange() { loop.post { [policies] in policies.review() } }
 
   func noteServing(_ queue: QueueName, as identity: SignatureKey) {
     identities.withLock { $0[queue.description] = identity }

@@ -23,6 +23,8 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
     /// The session has outlasted its probation.
     case proven
     case lineFailed
+    /// A POLICY has come on an attachment that the agent has left.
+    case policy(QueueResponse)
     case unused
     case silent(wasAnswered: Bool)
     case ended(RpcEnd, wasAnswered: Bool)
@@ -187,7 +189,14 @@ final class NodeSession: RpcReceiver, @unchecked Sendable {
     do throws(Fault) {
       switch try unsafe wire.receive(bytes, at: now) {
       case .pong(let stamp): return receivePong(stamp)
-      case .message(let number, let message): unsafe users[number]?.receiveMessage(message)
+      case .message(let number, let message):
+        if let user = users[number] {
+          unsafe user.receiveMessage(message)
+        } else if let response = try? unsafe QueueResponse(decoding: message),
+          response.kind == .policy
+        {
+          report(.policy(response))
+        }
       case .detach(let frame): remove(frame.attachment)?.receiveEnd(RpcEnd(frame))
       case .ping, nil: break
       }

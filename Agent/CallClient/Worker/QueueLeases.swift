@@ -32,7 +32,8 @@ final class QueueLeases {
     self.options = options
     self.admission = admission
     opener = RequestOpener(
-      queue.name, hub.context.trust, requiresAuthentication: hub.context.settings.credential != nil)
+      queue.name, hub.context.trust, requiresAuthentication: hub.context.settings.credential != nil,
+      callers: options.callers)
   }
 
   var isEmpty: Bool { leases.isEmpty }
@@ -254,8 +255,18 @@ final class QueueLeases {
     }
   }
 
+  /// Returns a call uncounted. A new policy usually reaches a worker within a moment, so the first pauses are short and silent.
+  private func postpone(_ grant: QueueResponse, because reason: String) {
+    let isEarly: Bool = grant.attempt <= 5
+    if !isEarly { hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now) }
+    queue.engine.giveBack(
+      grant.tag, .retry(reason: reason, pauseMilliseconds: isEarly ? 100 : 1_000, counts: false))
+  }
+
   private func begin(_ grant: QueueResponse, for worker: SkillWorker) throws(CryptoFault) {
+    if let reason = admission.missingPolicy(for: grant) { return postpone(grant, because: reason) }
     let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
+    if let reason = admission.objection(to: request) { return postpone(grant, because: reason) }
     let head = request.head
     if let answer = admission.ownAnswer(to: request) {
       var result = PieceChain(key: Secret(head.resultKey), id: grant.id)

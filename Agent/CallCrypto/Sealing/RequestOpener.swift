@@ -12,6 +12,7 @@ package struct RequestOpener {
     package let caller: Caller
     /// Why the caller is not verified; nil: it is.
     package let doubt: String?
+    package let access: CallerAccess
     package let first: Piece
     /// Opens the further pieces.
     package let chain: PieceChain
@@ -20,6 +21,8 @@ package struct RequestOpener {
     var session: CallSession
     /// The finding on the admitted caller, as one of this tenant. It lasts for one second, as a channel can pin a key too.
     var verdict: (tenant: String, at: Int64, fingerprint: String, doubt: String?)?
+    /// The decision on the caller, which lasts as long as `verdict`.
+    var access: (isVerified: Bool, decision: CallerAccess)?
 
     init(_ session: CallSession) { self.session = session }
   }
@@ -28,10 +31,15 @@ package struct RequestOpener {
   private let trust: SkillTrust
   /// A credential verifies only the requests that are authenticated under the skill's long-term key.
   private let requiresAuthentication: Bool
+  /// The worker's option `callers`.
+  private let callers: [String]
   /// By their encapsulated keys.
   private var sessions: [[UInt8]: Known] = [:]
 
-  package init(_ queue: QueueName, _ trust: SkillTrust, requiresAuthentication: Bool) {
+  package init(
+    _ queue: QueueName, _ trust: SkillTrust, requiresAuthentication: Bool, callers: [String] = []
+  ) {
+    self.callers = callers
     self.requiresAuthentication = requiresAuthentication
     self.queue = queue
     self.trust = trust
@@ -69,7 +77,10 @@ package struct RequestOpener {
     if let authentication = known.session.authentication {
       try chain.require(authentication: authentication, first: whole, sealed: bytes)
     }
-    if known.verdict?.tenant != lease.tenant || known.verdict?.at != now { known.verdict = nil }
+    if known.verdict?.tenant != lease.tenant || known.verdict?.at != now {
+      known.verdict = nil
+      known.access = nil
+    }
     let verdict =
       known.verdict ?? (
         lease.tenant, now, Fingerprint.of(head.publicKey),
@@ -81,7 +92,18 @@ package struct RequestOpener {
     let caller = Caller(
       name: head.agent, tenant: lease.tenant, fingerprint: verdict.fingerprint,
       isVerified: doubt == nil)
-    return Request(head: head, caller: caller, doubt: doubt, first: first, chain: chain)
+    return Request(
+      head: head, caller: caller, doubt: doubt, access: access(of: caller, known), first: first,
+      chain: chain)
+  }
+
+  private func access(of caller: Caller, _ known: Known) -> CallerAccess {
+    if let access = known.access, access.isVerified == caller.isVerified { return access.decision }
+    let decision = CallerAccess(
+      of: known.session, in: caller.tenant, isVerified: caller.isVerified, to: queue.main,
+      workerCallers: callers, trust.roots)
+    known.access = (caller.isVerified, decision)
+    return decision
   }
 
   private mutating func session(_ encapsulated: [UInt8], keyID: UInt64, _ pair: KeyPair)

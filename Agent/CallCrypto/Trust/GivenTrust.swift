@@ -18,7 +18,11 @@ package struct GivenTrust {
     let agent = MemberName(tenant: try MemberName.checked(tenant: tenant), name: name)
     let fingerprint: String = try Fingerprint.read(pasted: fingerprint)
     let wasDistrusted: Bool = roots.isDistrusted(fingerprint)
+    let former: String? = try pins.fingerprint(of: agent)
     try pins.pin(agent, fingerprint: fingerprint, isVerified: true)
+    roots.warnOfReplacing(
+      former, by: fingerprint, for: "the agent \(name.debugDescription) of \(tenant)",
+      advice: " (a name has one trusted key: give replicas a credential, or names of their own)")
     // The distrust ends last, so that a retry after a failed write still reports it.
     try roots.endDistrust(of: fingerprint)
     return wasDistrusted

@@ -38,8 +38,9 @@ package struct Pins: Sendable {
     try store.text(in: row(agent))?.utf8.first == 1
   }
 
+  /// Returns the fingerprint that a program has given for this name.
   package func fingerprint(of agent: MemberName) throws(AgentError) -> String? {
-    try store.text(in: row(agent)).map { String($0.dropFirst()) }
+    try store.text(in: row(agent)).flatMap { $0.utf8.first == 1 ? String($0.dropFirst()) : nil }
   }
 
   /// The names with a given fingerprint whose tenants begin with `prefix`, without that prefix.

@@ -20,7 +20,7 @@ struct ModuleLookups {
   init(_ context: SkillContext, _ clusters: Clusters) {
     link = clusters.home
     ownTenant = OwnTenant(certified: context.settings.credential?.certificate.tenant, link)
-    catalogue = SkillCatalogue(context.settings, context.trust, clusters)
+    catalogue = SkillCatalogue(context.settings, context.trust, context.policies, clusters)
     exports = PeerExports(link)
   }
 
