@@ -67,6 +67,7 @@ nav:
       - Deploying and testing:
           - agents/workers.md
           - agents/credentials.md
+          - agents/renewal.md
           - agents/policy.md
           - agents/networks.md
           - agents/testing.md
@@ -102,7 +103,10 @@ nav:
           - operating/bindings.md
       - Access and trust:
           - operating/tenants.md
+          - operating/usage.md
           - operating/access.md
+          - operating/audit.md
+          - operating/credentials.md
           - operating/tls.md
           - operating/issuers.md
           - operating/peers.md
@@ -127,6 +131,7 @@ nav:
           - By symptom: operating/runbooks/README.md
           - operating/slow-calls.md
           - operating/failed-jobs.md
+          - operating/erasing-calls.md
           - operating/many-skills.md
           - operating/runbooks/connections.md
           - operating/runbooks/node-not-ready.md
@@ -178,6 +183,7 @@ nav:
       - specification/queue-keys.md
       - specification/sealing.md
       - specification/trust.md
+      - specification/policy.md
       - specification/errors.md
       - specification/records.md
       - specification/vectors.md
@@ -210,6 +216,7 @@ nav:
           - Calls:
               - internals/queues.md
               - internals/queue-terms.md
+              - internals/queue-rights.md
               - internals/dispatch.md
               - internals/queue-pages.md
               - internals/queue-loading.md
@@ -221,6 +228,7 @@ nav:
               - internals/call-history.md
               - internals/catalogue.md
               - internals/search.md
+              - internals/bans.md
           - Agents:
               - internals/agents.md
               - internals/client-core.md

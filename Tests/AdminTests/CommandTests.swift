@@ -118,6 +118,9 @@ private let acme = AdminTenant(
     "What destroys is asked for again",
     arguments: ["tenant delete acme", "key revoke acme", "channel delete acme"])
   func confirmation(_ line: String) {
+    func destroys(_ call: (path: String, request: [UInt8])) -> Bool {
+      call.path.contains("/Delete") || call.path.contains("/Revoke")
+    }
     let script = Shell()
     #expect(script.run(line) == .refused)
     #expect(script.terminal.error.contains("(not_confirmed)"))
@@ -130,11 +133,11 @@ private let acme = AdminTenant(
 
     person.terminal = RecordedTerminal(terminal: true, input: ["acme"])
     #expect(person.run(line) == .done)
-    #expect(person.link.asked.count == 1)
+    #expect(person.link.asked.count(where: destroys) == 1)
 
     let sure = Shell { _, _ in [[]] }
     #expect(sure.run(line + " --yes") == .done)
-    #expect(sure.link.asked.count == 1)
+    #expect(sure.link.asked.count(where: destroys) == 1)
   }
 
   @Test("key create shows the key once, key ls never")

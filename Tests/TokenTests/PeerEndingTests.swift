@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Json
+import Rights
 import Testing
 import Trust
 import TrustMessages
@@ -89,7 +90,8 @@ struct PeerEndingTests {
   }
 
   private func mayCall(_ skill: String = "acme/x", as tenant: String = "globex@away") -> Bool {
-    host.engine.accounts.peers.mayCall(TrustCallQuery(tenant: tenant, skill: skill), at: host.now)
+    host.engine.accounts.peers.mayCall(
+      TrustCallQuery(tenant: tenant, skill: skill), RightsTable(), at: host.now)
   }
 
   @Test(

@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Json
+import Rights
 import Testing
 import TrustMessages
 
@@ -67,7 +68,7 @@ import TrustMessages
 
   private var mayCall: Bool {
     bench.engine.accounts.peers.mayCall(
-      TrustCallQuery(tenant: "globex@away", skill: "acme/x"), at: bench.now)
+      TrustCallQuery(tenant: "globex@away", skill: "acme/x"), RightsTable(), at: bench.now)
   }
 
   /// Trusts the key of `away` as an issuer's.

@@ -6,7 +6,7 @@ import PeerCatalog
 import Token
 import TrustMessages
 
-/// Adds the catalogue's records and the policies' heads to the token engine's answers to peers' polls. On loop 0, but for `feeds`.
+/// Adds skills' records and policies' heads to the token engine's answers to peers' polls. On loop 0, but for `feeds`.
 package final class SkillExporter: @unchecked Sendable {
   private typealias Done = @Sendable (Result<TrustCatalogPage, Fault>) -> Void
 

@@ -6,7 +6,7 @@ import Token
 import Trust
 import TrustMessages
 
-/// Reads the peers' exports into the catalogue and their policies' heads onto the board, at the node that has the peers' accounts.
+/// Reads the peers' exports into the catalogue and their policies' heads onto the board, at the node with the peers' accounts.
 /// On loop 0.
 final class SkillImporter: @unchecked Sendable {
   typealias Done<Value> = @Sendable (Result<Value, Fault>) -> Void
