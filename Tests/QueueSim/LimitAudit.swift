@@ -34,7 +34,7 @@ final class LimitAudit {
     defer { apply(entry) }
     guard let row = entry.call, row.state != .gone, row.state != .route else { return }
     guard let before = rows[row.id], before.submission == row.submission else {
-      return checkAdmission()
+      return checkAdmission(of: row.tenant)
     }
     if row.state == .leased, before.state != .leased {
       checkStart(of: row, isLane: isLane, at: now.monotonic)
@@ -76,9 +76,10 @@ final class LimitAudit {
     }
   }
 
-  private func checkAdmission() {
+  private func checkAdmission(of tenant: String) {
     guard config.maxWaiting > 0 else { return }
     let backlog = rows.values.count { row in
+      if tenant == QueueWorld.name.tenant, row.tenant != tenant { return false }
       let mayBeDelayed = row.notBeforeUnixMs != 0 && row.attempts + row.uncounted == 0
       return row.state == .uploading
         || row.state == .waiting && !mayBeDelayed && config.admits(row.tenant)

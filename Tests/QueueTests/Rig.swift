@@ -14,6 +14,7 @@ extension JobSelection {
 struct Rig {
   var now = Now(monotonic: .zero + .seconds(1), wall: .zero + .seconds(1_800_000_000))
   var engine: QueueEngine
+  let rights: KnownRights = KnownRights()
   var sent: [UInt64: [QueueResponse]] = [:]
   var closed: [UInt64: FaultCode] = [:]
   /// The slots of the workers that renew as time passes. A worker that is taken out is frozen.
@@ -42,7 +43,7 @@ struct Rig {
   var stamp: UInt64 { UInt64(now.monotonic.nanoseconds) }
 
   init(slots: UInt32 = 1, attempts: UInt32 = 3) {
-    engine = QueueEngine(QueueName("acme/echo")!, firstLease: 0, at: now)
+    engine = QueueEngine(QueueName("acme/echo")!, firstLease: 0, rights: rights, at: now)
     maxAttempts = attempts
     addWorker(2, slots: slots)
     attach(1, "acme")
@@ -51,7 +52,8 @@ struct Rig {
   /// A queue without clients.
   init(named name: String, sizes: PagingSizes = PagingSizes()) {
     self.sizes = sizes
-    engine = QueueEngine(QueueName(queueOrLane: name)!, firstLease: 0, sizes: sizes, at: now)
+    engine = QueueEngine(
+      QueueName(queueOrLane: name)!, firstLease: 0, sizes: sizes, rights: rights, at: now)
     maxAttempts = 3
     engine.load(1..<1, at: now)
   }
@@ -148,7 +150,8 @@ struct Rig {
     loads += 1
     failure = nil
     renewing = [:]
-    engine = QueueEngine(engine.name, firstLease: loads << 30, seed: loads, sizes: sizes, at: now)
+    engine = QueueEngine(
+      engine.name, firstLease: loads << 30, seed: loads, sizes: sizes, rights: rights, at: now)
     engine.load(
       max(part.lowerBound, 1)..<self.nextSequence, usesCheckpoint: usesCheckpoint, at: now)
     while !engine.isLoaded, runEffects() || engine.hasWork { work() }
@@ -227,6 +230,7 @@ struct Rig {
         failure = fault.code
         return false
       case .trim(let before): trimmed = before
+      case .erased: break
       case .report(let report): reports.append(report)
       }
     }

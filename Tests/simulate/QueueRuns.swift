@@ -3,7 +3,7 @@ import Glibc
 import Queue
 import QueueSim
 
-/// `simulate queue`, `lanes` and `backlog`: queues with their callers and workers under a seed.
+/// `simulate queue`, `lanes`, `backlog` and `rights`: queues with their callers and workers under a seed.
 struct QueueRuns {
   /// A run of so many seeds must reach every `PagingMark`.
   private static let seedsForMarks: UInt64 = 12
@@ -46,6 +46,7 @@ struct QueueRuns {
         switch world {
         case "lanes": LaneWorld.run(seed: n, fault: plant, trace: trace)
         case "backlog": BacklogWorld.run(seed: n, fault: plant, trace: trace)
+        case "rights": RightsWorld.run(seed: n, fault: plant, trace: trace)
         default: QueueWorld.run(seed: n, fault: plant, trace: trace)
         }
       if let violation = outcome.violation {
@@ -76,10 +77,11 @@ struct QueueRuns {
 
   /// A backlog has no options of the SDK, and few calls of `lanes` can be paged.
   private func checkCoverage(_ options: Set<String>, _ marks: Set<PagingMark>) -> String? {
-    let wanted = world == "lanes" ? [.pageOut] : PagingMark.allCases
+    let wanted = world == "lanes" || world == "rights" ? [.pageOut] : PagingMark.allCases
     if seeds >= Self.seedsForMarks, let mark = wanted.first(where: { !marks.contains($0) }) {
       return "no seed reaches the mark \(mark.rawValue)"
     }
-    return world == "backlog" ? nil : SimOption.checkAll(areIn: options, seeds: seeds)
+    return world == "backlog" || world == "rights"
+      ? nil : SimOption.checkAll(areIn: options, seeds: seeds)
   }
 }

@@ -8,15 +8,18 @@ final class InstantHost {
   let log: SimLog
   /// To any client.
   var responses: [QueueResponse] = []
+  /// Gets each entry before its commit.
+  var audit: ([UInt8]) -> Void = { _ in }
   private(set) var failure: Fault?
 
   /// Begins the load.
   init(
     _ log: SimLog, of name: QueueName, sizes: PagingSizes = PagingSizes(), usesCheckpoint: Bool,
-    at now: Now
+    rights: KnownRights = KnownRights(), fault: QueueFault? = nil, at now: Now
   ) {
     self.log = log
-    engine = QueueEngine(name, firstLease: log.last << 20, sizes: sizes, at: now)
+    engine = QueueEngine(
+      name, firstLease: log.last << 20, sizes: sizes, rights: rights, at: now, fault: fault)
     engine.load(log.sequences, usesCheckpoint: usesCheckpoint, at: now)
   }
 
@@ -45,12 +48,14 @@ final class InstantHost {
   private func runEffects(at now: Now) {
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
-      case .append(let bytes): engine.receiveCommit(sequence: log.append(bytes))
+      case .append(let bytes):
+        audit(bytes)
+        engine.receiveCommit(sequence: log.append(bytes))
       case .read(let read): engine.receiveRead(read, log.answer(read, atMost: 256), at: now)
       case .send(let response, _), .sendSoon(let response, _): responses.append(response)
       case .trim(let floor): log.trim(before: floor)
       case .failed(let fault): return failure = fault
-      case .close, .found, .changed, .report: break
+      case .close, .found, .changed, .erased, .report: break
       }
     }
   }
