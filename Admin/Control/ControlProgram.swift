@@ -82,7 +82,8 @@ public enum ControlProgram {
     PolicyApply.self, PolicyShow.self, PolicyExplain.self, PolicyRevoke.self, PolicyUnrevoke.self,
     PolicyAdmit.self, PolicyDeny.self, PolicyTrust.self, PolicyUntrust.self, PolicyRotate.self,
     PolicyActivate.self, PolicyPush.self,
-    CredentialCreate.self, CredentialShow.self, CredentialRenew.self, CredentialRotate.self,
+    CredentialCreate.self, CredentialList.self, CredentialShow.self, CredentialRenew.self,
+    CredentialRotate.self,
     IssuerAdd.self, IssuerList.self, IssuerRemove.self, IssuerTest.self,
     FederationCard.self, FederationAdd.self, FederationList.self, FederationRemove.self,
     SkillExport.self, SkillUnexport.self, SkillExportList.self, GuestList.self, GuestRevoke.self,
@@ -92,7 +93,8 @@ public enum ControlProgram {
     ChannelList.self, ChannelShow.self, ChannelTail.self, ChannelVerify.self, ChannelGrant.self,
     ChannelRevoke.self, ChannelRepair.self, ChannelDelete.self,
     QueueList.self, QueueShow.self, QueueWorkers.self, QueueCalls.self, QueueCallShow.self,
-    QueuePause.self, QueueResume.self, QueueRetry.self, QueuePurge.self, QueueDelete.self,
+    QueuePause.self, QueueResume.self, QueueRetry.self, QueuePurge.self, QueueErase.self,
+    QueueDelete.self,
     BackupCreate.self, BackupRestore.self, BackupResolve.self,
     NodeList.self, NodeShow.self, NodeJoin.self, NodeDrain.self, NodeForget.self, NodeReplace.self,
     RingShow.self, RingOwner.self, RingPlanShow.self, RingDiff.self, RingStage.self, RingApply.self,
@@ -100,6 +102,7 @@ public enum ControlProgram {
     MetadataShow.self, MetadataMove.self, MetadataUpgrade.self, MetadataRecover.self,
     TlsInit.self, TlsIssue.self, TlsCluster.self, TlsShow.self,
     AdminToken.self, AdminTokenList.self, AdminTokenRevoke.self, AdminConfirm.self,
+    AuditVerify.self,
     ErrorsList.self, ErrorsLookup.self, ConfigShow.self, VersionShow.self,
     ContextList.self, ContextAdd.self, ContextUse.self, ContextRemove.self,
     CompletionShow.self,
@@ -110,7 +113,7 @@ public enum ControlProgram {
     summary: "Operates Posthouse nodes and clusters, and calls and serves skills.",
     options: [
       CommandOption(
-        "--output", short: "o", value: "FORM", "table, wide, json, jsonl or name."),
+        "--output", short: "o", value: "FORM", "table, wide, json, jsonl, csv or name."),
       CommandOption("--admin-socket", value: "PATH", "The node's admin socket."),
       CommandOption(
         "--data", value: "DIR", "A data directory: its running node, else the database itself."),

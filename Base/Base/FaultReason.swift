@@ -22,6 +22,10 @@ public enum FaultReason: String, Sendable, CaseIterable {
   /// Another node owns the channel.
   case ownerChanged = "owner_changed"
   case etcdSilent = "etcd_silent"
+  /// The time in a sign-in's proof is too far from the node's. The text ends in the node's Unix time.
+  case staleProof = "stale_proof"
+  /// The certificate of the agent's credential has expired.
+  case certificateExpired = "certificate_expired"
 
   // MARK: calls
 
@@ -78,7 +82,8 @@ public enum FaultReason: String, Sendable, CaseIterable {
 
   private static let ofAnswers: [FaultReason] = [
     .noSuchApiPath, .noSuchPath, .httpPort, .grpcPort, .failedAuthentications, .otherWelcome,
-    .tenantExists, .issuerNotAllowed, .adminAccess, .ownerChanged, .etcdSilent,
+    .tenantExists, .issuerNotAllowed, .adminAccess, .ownerChanged, .etcdSilent, .staleProof,
+    .certificateExpired,
   ]
 
   /// Whether either side of a connection refused the other's certificate.

@@ -12,6 +12,8 @@ public enum ReleasedTexts {
   public static let tenantExists = "the tenant exists"
   public static let issuerNotAllowed = "the setting issuer.allow does not list it"
   public static let ownerChanged = "another node has taken the channel over"
+  public static let staleProof: String = "the proof's time is too far from this node's, which is "
+  public static let certificateExpired: String = "the credential of "
   public static let oldDirectory = "an old copy of its data directory"
 
   /// The reason of a fault that came without one.
@@ -26,6 +28,8 @@ public enum ReleasedTexts {
     case .conflict where text == tenantExists: .tenantExists
     case .forbidden where text.hasSuffix(issuerNotAllowed): .issuerNotAllowed
     case .unavailable where text == ownerChanged: .ownerChanged
+    case .unauthorized where text.hasPrefix(staleProof): .staleProof
+    case .tokenExpired where text.hasPrefix(certificateExpired): .certificateExpired
     default: nil
     }
   }

@@ -1,6 +1,8 @@
 package import Base
 import Http
+import Settings
 import Token
+import TrustMessages
 
 /// Maps a request of the token API (Proto/openapi/token.yaml) to what the token engine is asked. Pure.
 struct ApiRouter {
@@ -10,9 +12,11 @@ struct ApiRouter {
     case relays
     case skills
     case skill(String)
+    case call(id: String, skill: String)
     case account
     case tokens
     case usage
+    case callUsage
     case keys
     case key(String)
     case keySkills(String)
@@ -38,11 +42,12 @@ struct ApiRouter {
     /// In the order they stand in an `allow` header.
     var methods: [String] {
       switch self {
-      case .openapi, .relays, .account, .usage, .pending, .welcome, .grants, .skills, .skill:
+      case .openapi, .relays, .account, .usage, .callUsage, .pending, .welcome, .grants, .skills,
+        .skill:
         ["GET"]
       case .keys, .channels, .invites, .agents: ["GET", "POST"]
       case .tokens, .join, .putWelcome, .takeKeyPackage, .agentKeys: ["POST"]
-      case .key, .invite, .grant, .creator: ["DELETE"]
+      case .key, .invite, .grant, .creator, .call: ["DELETE"]
       case .channel: ["GET", "DELETE"]
       case .keySkills: ["GET", "PUT"]
       case .agentGrant: ["PUT", "DELETE"]
@@ -55,7 +60,7 @@ struct ApiRouter {
     /// The members that a body may have, as in Proto/openapi/token.yaml.
     var members: [String] {
       switch self {
-      case .tokens: ["ttl_seconds", "scope", "adjustable"]
+      case .tokens: ["ttl_seconds", "scope", "adjustable", "certificate"]
       case .keys: ["label", "scopes", "ttl_seconds"]
       case .agentKeys: ["label", "scopes", "ttl_seconds", "publish", "read"]
       case .channels: ["name", "creator", "replace"]
@@ -92,8 +97,11 @@ struct ApiRouter {
     case ("relays", 1): return .relays
     case ("skills", 1): return .skills
     case ("skills", 3): return .skill("\(parts[1])/\(parts[2])")
+    case ("skills", 5) where parts[3] == "calls":
+      return .call(id: parts[4], skill: "\(parts[1])/\(parts[2])")
     case ("tokens", 1): return .tokens
     case ("usage", 1): return .usage
+    case ("usage", 2) where parts[1] == "calls": return .callUsage
     case ("keys", 1): return .keys
     case ("keys", 2): return .key(parts[1])
     case ("keys", 3) where parts[2] == "skills": return .keySkills(parts[1])
@@ -135,7 +143,7 @@ struct ApiRouter {
     let post = method == "POST"
     let members = try RequestBody(post || method == "PUT" ? body : [], known: route.members)
     switch route {
-    case .openapi, .relays, .skills, .skill: return nil
+    case .openapi, .relays, .callUsage, .skills, .skill, .call: return nil
     case .trust(let route): return .trust(try route.request(method, query, members))
     case .account: return .account(org: nil)
     case .tokens:
@@ -146,7 +154,11 @@ struct ApiRouter {
       {
         seconds = adjustLife(asked)
       }
-      return .issueToken(ttlSeconds: seconds, scope: try members.optionalString("scope"))
+      let scope: String? = try members.optionalString("scope")
+      guard let proof = try members.signInProof() else {
+        return .issueToken(ttlSeconds: seconds, scope: scope)
+      }
+      return .trust(.signIn(TrustKeySignIn(ttlSeconds: seconds, scope: scope ?? "", proof: proof)))
     case .usage:
       return .usage(org: nil, from: try query.day("from"), to: try query.day("to"))
     case .keys where post: return try key(for: nil, members)
@@ -317,28 +329,11 @@ package struct ApiQuery {
   }
 
   /// `YYYY-MM-DD` as days since 1970.
-  func day(_ name: String) throws(Fault) -> UInt32? {
+  package func day(_ name: String) throws(Fault) -> UInt32? {
     guard let text = parameters[name] else { return nil }
     guard let day = CalendarDay.read(text) else {
       throw Fault(.badRequest, "`\(name)` is a day as YYYY-MM-DD, from 1970 on")
     }
     return day
   }
-}
-
-/// `YYYY-MM-DD` as days since 1970-01-01.
-enum CalendarDay {
-  static func read(_ text: String) -> UInt32? {
-    let parts = text.split(separator: "-", omittingEmptySubsequences: false)
-    guard text.utf8.count == 10, parts.count == 3,
-      text.utf8.allSatisfy({ (0x30...0x39).contains($0) || $0 == 0x2d }),
-      let year = Int(parts[0]), let month = Int(parts[1]), let day = Int(parts[2]), year >= 1970
-    else { return nil }
-    let count = CivilDate(year: year, month: month, day: day).daysSince1970
-    // A day that does not exist comes back as another.
-    guard count >= 0, write(UInt32(count)) == text else { return nil }
-    return UInt32(count)
-  }
-
-  static func write(_ day: UInt32) -> String { CivilDate(daysSince1970: Int(day)).text }
 }

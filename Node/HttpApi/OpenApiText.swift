@@ -309,6 +309,7 @@ paths:
                   maximum: 2592000
                   description: |
                     Life of the token; 300 when left out. A node may be set to less (`token.max_ttl`, `token.ttl`).
+                certificate: {$ref: "#/components/schemas/SignInProof"}
                 adjustable:
                   type: boolean
                   description: With an API key, lets the node raise `ttl_seconds` to `token.ttl` and lower it to `token.max_ttl`.
@@ -1747,6 +1748,62 @@ paths:
         "429": {$ref: "#/components/responses/TooMany"}
         "501": {$ref: "#/components/responses/OlderNode"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/credentials:
+    get:
+      operationId: listCredentials
+      tags: [keys]
+      summary: The certificates that the relay has recorded
+      description: >-
+        With the scope `keys`, those of all keys that the caller manages; otherwise those of its own API key. Problems come first,
+        and then the next expiry.
+      responses:
+        "200":
+          description: The certificates.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Credentials"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    post:
+      operationId: reportCredential
+      tags: [keys]
+      summary: Tell the relay a credential's certificate
+      description: >-
+        An unbound API key with the scope `keys` that may serve every skill sends the certificate and `key_id`, which registers the
+        certificate's root for that key. The credential's own key sends a proof instead, and registers no root. Idempotent.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [certificate]
+              properties:
+                certificate:
+                  oneOf:
+                    - {type: string, description: The certificate in standard base64.}
+                    - {$ref: "#/components/schemas/SignInProof"}
+                key_id: {type: string, description: The id of an API key or of an issuer's rule.}
+                ca_expires_unix: {type: integer, description: When the CA in the credential expires.}
+      responses:
+        "200":
+          description: The certificates.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Credentials"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "401": {$ref: "#/components/responses/Unauthorized"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Conflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "415": {$ref: "#/components/responses/NotJson"}
+        "429": {$ref: "#/components/responses/TooMany"}
+        "501": {$ref: "#/components/responses/OlderNode"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/assertions:
     post:
       operationId: assert
@@ -1765,6 +1822,7 @@ paths:
               properties:
                 peer: {type: string}
                 agent: {type: string}
+                certificate: {$ref: "#/components/schemas/SignInProof"}
       responses:
         "200":
           description: The assertion.
@@ -2027,6 +2085,40 @@ components:
         cluster: {type: string, description: "This cluster's name; empty without one."}
         peers: {type: array, items: {type: string}}
         skills: {type: array, items: {$ref: "#/components/schemas/Export"}}
+    SignInProof:
+      type: object
+      description: Proves that the caller holds a credential. The token then has the certificate's name and skills, and ends with it.
+      required: [proof, time]
+      properties:
+        proof: {type: string, description: A proof for the purpose `sign in` in standard base64.}
+        agent: {type: string, description: The agent's name. A bound name has precedence.}
+        time: {type: integer, description: Unix time within 120 s of the node's.}
+        ca_expires: {type: integer, description: The Unix time at which the CA in the credential expires.}
+    Credentials:
+      type: object
+      required: [credentials, omitted]
+      properties:
+        omitted: {type: integer, description: Further certificates for which the answer has no space.}
+        credentials:
+          type: array
+          items:
+            type: object
+            required: [certificate, key_id, agent, state]
+            properties:
+              certificate: {type: string, description: In standard base64.}
+              key_id: {type: string}
+              agent: {type: string}
+              skills: {type: array, items: {type: string}}
+              fingerprint: {type: string}
+              root_fingerprint: {type: string}
+              issued_unix: {type: integer}
+              expires_unix: {type: integer}
+              last_seen_unix: {type: integer, description: The last sign-in; 0 for none.}
+              ca_expires_unix: {type: integer, description: 0 for a credential without a CA.}
+              revoked: {type: boolean}
+              verified: {type: boolean}
+              state: {type: string, enum: [valid, expiring, expired, superseded, retired, revoked]}
+              problem: {type: string, description: The reason for a warning; empty for none.}
     Assertion:
       type: object
       required: [token, tenant, urls, authority]

@@ -14,7 +14,8 @@ package struct AdminRoutes {
   private static let reading = Set(
     [
       AdminService.getStatus, AdminService.getReports, AdminService.listTenants,
-      AdminService.getTenant, AdminService.getCallUsage, AdminService.listKeys, AdminService.getKeySkills,
+      AdminService.getTenant, AdminService.getCallUsage, AdminService.listKeys,
+      AdminService.getKeySkills,
       AdminService.listChannels,
       AdminService.getChannel, AdminService.listAdminTokens, AdminService.listRegistrations,
       AdminService.getRegistration, AdminService.discoverAgents, AdminService.getGossip,

@@ -34,7 +34,8 @@ package final class HttpFront: HttpHandler, @unchecked Sendable {
           reply(result)
         }
       },
-      skills: skills, callUsage: UsageRoutes(node: node).answer, allowRedacted: node.settings.allowRedacted,
+      skills: skills, callUsage: UsageRoutes(node: node).answer,
+      allowRedacted: node.settings.allowRedacted,
       eraseCall: InspectionRoutes(node: node).erase,
       tokenForAnyone: node.settings.auth != .open
         ? nil

@@ -4,6 +4,8 @@ import AdminMessages
 import DataPlane
 import Digest
 package import Grpc
+import Http
+import Json
 import NodeCore
 import Token
 
@@ -101,6 +103,37 @@ package struct InspectionRoutes: Sendable {
     QueueChanges(node: node, actor: scope.actor).change(request, home, reply)
   }
 
+  /// Serves `DELETE /v1/skills/{tenant}/{skill}/calls/{id}`. `reply` gets JSON.
+  func erase(
+    call id: String, of skill: String, _ http: HttpRequest,
+    _ reply: @escaping (Result<[UInt8], Fault>) -> Void
+  ) {
+    let caller: Presented = Presented(from: http.peer, field: http.header(_:))
+    let gate: RequestGate = RequestGate(tokenHost: node.tokenHost, shard: node.shards[0])
+    let request: AdminChangeQueueRequest = AdminChangeQueueRequest(
+      name: skill, change: QueueChangeKind.erase.rawValue, id: id)
+    let answer: LoopBound<(Result<[UInt8], Fault>) -> Void> = LoopBound(reply, on: home)
+    gate.identify(caller, owning: skill) { holder in
+      admit(holder, isContinuation: false) { admitted in
+        do throws(Fault) {
+          try change(request, admitted.get().asking(from: caller.peer)) {
+            answer.value($0.flatMap(Self.json(ofErasure:)))
+          }
+        } catch {
+          gate.noteRefusal(of: caller, error)
+          reply(.failure(error))
+        }
+      }
+    }
+  }
+
+  private static func json(ofErasure answer: AdminChangeQueueResponse) -> Result<[UInt8], Fault> {
+    if let missing = answer.missing.first {
+      return .failure(Fault(.unavailable, "the call may not be erased in \(missing.why)"))
+    }
+    return .success(JsonValue.object([("erased", .bool(answer.calls > 0))]).bytes)
+  }
+
   // MARK: admission
 
   /// `ownedSkill` names the skill that must be among those of the caller's key.
@@ -123,7 +156,7 @@ package struct InspectionRoutes: Sendable {
             admit(holder, isContinuation: (try? request.get()).map(isContinuation) ?? false) {
               admitted in
               do throws(Fault) {
-                let scope: InspectionScope = try admitted.get()
+                let scope: InspectionScope = try admitted.get().asking(from: caller.peer)
                 try serve(request.get(), scope) { reply($0.map { $0.encoded() }) }
               } catch {
                 gate.noteRefusal(of: caller, error)
@@ -145,7 +178,8 @@ package struct InspectionRoutes: Sendable {
         throw Fault(
           .unauthorized, "inspecting queues requires a tenant's key, also under --auth open")
       }
-      let scope = try InspectionScope(holder.principal, holder.scopes, holder.binding)
+      let scope = try InspectionScope(
+        holder.principal, holder.scopes, holder.binding, standing: holder.standing)
       pace(scope, isContinuation: isContinuation) {
         done($0.map { .failure($0) } ?? .success(scope))
       }

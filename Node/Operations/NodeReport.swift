@@ -75,6 +75,10 @@ extension AdminCalls {
       out.federation = node.tokenHost.peers
       out.issuers = node.tokenHost.issuerReports
       out.troubles = node.problems.all + work.adminProblems
+      if let (found, cure) = node.tokenHost.certificateSurvey.warning {
+        out.troubles.append(
+          AdminTrouble(check: "credentials", warning: true, found: found, cure: cure))
+      }
       out.limitUses = node.tokenHost.limitUses.prefix(NodeLimits.reportedLimitUses).map {
         AdminLimitUse(tenant: $0.org, limit: $0.limit.rawValue, used: $0.used, most: $0.most)
       }

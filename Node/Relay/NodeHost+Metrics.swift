@@ -14,6 +14,7 @@ extension NodeHost {
     context.memory.register(in: metrics)
     registerTransportMetrics()
     registerLimitMetrics()
+    registerCredentialMetrics()
     registerLoopMetrics()
     workMetrics.register(in: metrics)
     if let host = registryHost { registerRegistryMetrics(host) }
@@ -40,6 +41,9 @@ extension NodeHost {
     ) {
       1
     }
+    metrics.counter(
+      "posthouse_access_log_lines_dropped_total", "Finished calls that the access log lacks"
+    ) { [accessLog = plane.accessLog] in Double(accessLog?.droppedLines ?? 0) }
     metrics.counter("posthouse_log_lines_dropped_total", "Log lines that found the queue full") {
       [log] in Double(log.droppedLines)
     }
@@ -152,6 +156,20 @@ extension NodeHost {
     }
     metrics.counter("posthouse_store_refused_total", "Write sets refused") {
       Double(store.figures().refusedSets)
+    }
+  }
+
+  private func registerCredentialMetrics() {
+    let facts = plane.lastFacts
+    metrics.gauge(
+      "posthouse_credential_end_timestamp_seconds",
+      "When the first credential of this node's tenants, or a CA in one, expires; 0: there is none"
+    ) { Double(facts.value.credentials.firstEndUnix ?? 0) }
+    for problem in CertificateProblem.allCases {
+      metrics.gauge(
+        "posthouse_credential_problems", "Credentials of this node's tenants that have a problem",
+        ["problem": problem.rawValue]
+      ) { Double(facts.value.credentials.counts[problem] ?? 0) }
     }
   }
 

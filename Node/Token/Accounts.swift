@@ -106,7 +106,8 @@ struct Accounts {
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
       case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
-      case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .putCertificate: details.append(mutation)
+      case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .putCertificate:
+        details.append(mutation)
       default: later.append(mutation)
       }
     }

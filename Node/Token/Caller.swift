@@ -21,12 +21,20 @@ struct Caller {
   var terms: CallerTerms?
   /// nil: an operator, or proved by another node, which has then checked the key's skills (`TokenAction.proof`).
   var key: KeyRecord?
+  /// nil: an operator, or proved by another node without it.
+  var standing: Standing?
+  /// The certificate that this request has proved.
+  var certificate: SeenCertificate?
+  /// The skills that verified certificates give its key. An SDK exports them with the key alone.
+  var certifiedSkills: [ServedSkills] = []
 
   var isAdmin: Bool { principal == nil }
 
   static func actor(_ principal: Principal, _ binding: KeyBinding?) -> String {
     guard principal.isOfPeer else {
-      return "key:\(RecordAddress(tenant: principal.tenant, record: principal.key))"
+      let key: String = "key:\(RecordAddress(tenant: principal.tenant, record: principal.key))"
+      return AuditActor.adding(
+        "agent", binding?.agent, to: AuditActor.adding("tenant", principal.org, to: key))
     }
     return "guest:" + TrustGuest(tenant: principal.org, agent: binding?.agent ?? "").name
   }

@@ -5,11 +5,15 @@ public import Base
 public struct InspectionScope: Sendable {
   public let tenant: String
   /// The key's name in the audit log.
-  public let actor: String
+  public private(set) var actor: String
   private let binding: KeyBinding?
+  /// The skills of a verified certificate; nil: the key has none.
+  private let skills: ServedSkills?
 
   /// Throws `forbidden` for a guest from another cluster, and for a key that may not use queues.
-  public init(_ principal: Principal, _ scopes: Scopes, _ binding: KeyBinding?) throws(Fault) {
+  public init(
+    _ principal: Principal, _ scopes: Scopes, _ binding: KeyBinding?, standing: Standing? = nil
+  ) throws(Fault) {
     if principal.isOfPeer || principal.anonymous {
       throw Fault(.forbidden, "only a tenant of this cluster may inspect its queues")
     }
@@ -19,6 +23,14 @@ public struct InspectionScope: Sendable {
     tenant = principal.org
     actor = Caller.actor(principal, binding)
     self.binding = binding
+    skills = standing?.isCertified == true ? standing?.skills : nil
+  }
+
+  /// Returns the scope with the caller's address in its `actor`.
+  public func asking(from address: String) -> InspectionScope {
+    var scope: InspectionScope = self
+    scope.actor = AuditActor.adding("address", address, to: actor)
+    return scope
   }
 
   public func contains(_ queue: String) -> Bool { (try? require(queue)) != nil }
@@ -28,6 +40,7 @@ public struct InspectionScope: Sendable {
     guard let name = QueueName(queue) else { throw QueueName.fault(queue) }
     guard name.tenant == tenant else { throw otherTenant }
     try binding?.require(.read, name.asChannel)
+    try skills?.require(name)
   }
 
   /// Narrows a prefix of queues' names to the tenant. Throws `forbidden` if only other tenants' names can have it.

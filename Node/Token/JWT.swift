@@ -3,7 +3,7 @@ internal import Digest
 internal import Json
 
 /// The claims of a JWT of ours.
-public struct TokenClaims: Hashable, Sendable {
+public struct TokenClaims: Equatable, Sendable {
   /// The account that has its key: for a guest, that of its cluster.
   public var tenant: TenantID
   public var org: String
@@ -15,10 +15,12 @@ public struct TokenClaims: Hashable, Sendable {
   public var expiresAt: Int64
   /// Its key's: a stream is held to it without asking the tenant's node.
   public var binding: KeyBinding?
-  /// Its key's when the token was issued. A node of 0.3.0 ignores the claim.
+  /// The skills of its key or certificate when the token was issued. A node of 0.3.0 ignores the claim.
   public var skills: ServedSkills?
   /// The same for an exchanged token and its renewals; nil: the token is an API key's.
   public var session: UInt64?
+  /// The standing without its skills; nil: an older node has issued the token.
+  var statedStanding: Standing?
 
   public var principal: Principal { Principal(tenant: TenantID(org: org), org: org, key: key) }
   /// `issuedAt` on the wall clock.
@@ -56,6 +58,9 @@ public enum JWT {
     if let session = claims.session { payload += Array(#","sid":"\#(session)""#.utf8) }
     if let skills = claims.skills {
       payload += Array(#","serve":"#.utf8) + JsonValue.string(skills.claim).bytes
+    }
+    for member in claims.statedStanding?.claims(agent: claims.binding?.agent ?? "") ?? [] {
+      payload += Array(#","\#(member.name)":"#.utf8) + member.value.bytes
     }
     if let binding = claims.binding {
       let lists = [binding.publish, binding.read].map {
@@ -147,12 +152,14 @@ public enum JWT {
   /// The tenant a token says it is of; nil when it says none in our way. Nothing is checked: it only tells
   /// who can.
   static func tenantClaimed(by token: String) -> TenantID? {
+    uncheckedClaim("sub", of: token).flatMap { RecordAddress($0)?.tenant }
+  }
+
+  public static func uncheckedClaim(_ name: String, of token: String) -> String? {
     guard token.utf8.count <= Limits.jwtBytes else { return nil }
     let parts = token.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
-    guard parts.count == 3, let payload = Text.base64urlDecode(String(parts[1])),
-      case .string(let subject)? = FlatJSON.parse(payload)?["sub"]
-    else { return nil }
-    return RecordAddress(subject)?.tenant
+    guard parts.count == 3, let payload = Text.base64urlDecode(String(parts[1])) else { return nil }
+    return FlatJSON.parse(payload)?[name]?.text
   }
 
   private static func read(_ payload: [UInt8]) throws(Fault) -> TokenClaims {
@@ -178,6 +185,8 @@ public enum JWT {
       tenant: address.tenant, org: org, key: address.record, scopes: scopes, issuedAt: issued,
       expiresAt: expires, binding: members["iss"] == .string(issuer) ? nil : try binding(members))
     claims.session = session
+    claims.statedStanding = try Standing.read(
+      members, tenant: org, agent: claims.binding?.agent ?? "")
     if let serve = members["serve"] {
       guard let text = serve.text, let skills = ServedSkills(claim: text) else {
         throw refusal("the token's claims are not ours")

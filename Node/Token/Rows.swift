@@ -41,7 +41,8 @@ extension Mutation {
       set.delete(.tokens, key: key(RowKind.key, tenant, id.value))
       set.putDetails(of: key(RowKind.key, tenant, id.value), nil)
       let certificates: [UInt8] = certificateKey(tenant, id, [])
-      set.deleteRange(.tokens, from: certificates, to: certificates.dropLast() + [SeenCertificate.rowSuffix + 1])
+      set.deleteRange(
+        .tokens, from: certificates, to: certificates.dropLast() + [SeenCertificate.rowSuffix + 1])
     case .putCertificate(let tenant, let key, let seen):
       set.put(.tokens, key: certificateKey(tenant, key, seen.id), value: seen.rowValue)
     case .dropCertificate(let tenant, let key, let id):

@@ -67,14 +67,18 @@ extension TokenEngine {
   func caller(_ caller: TokenCaller, at now: Now) throws(Fault) -> Caller {
     switch caller {
     case .admin(let actor): return Caller(principal: nil, scopes: .all, actor: actor)
-    case .bearer(let text, _): return try identify(text, wall: now.wall)
+    case .bearer(let text, let peer):
+      var known: Caller = try identify(text, wall: now.wall)
+      known.actor = AuditActor.adding("address", peer, to: known.actor)
+      return known
     case .foreign: throw Fault(.unauthorized)
     case .proven(let proven):
       let own = proven.principal
       return Caller(
         principal: own, scopes: proven.scopes, viaToken: proven.viaToken,
         actor: Caller.actor(own, proven.binding),
-        isOverQuota: proven.isOverQuota, binding: proven.binding, terms: proven.terms)
+        isOverQuota: proven.isOverQuota, binding: proven.binding, terms: proven.terms,
+        standing: proven.statedStanding)
     case .redacted:
       guard let (account, key) = onlyKey() else {
         throw Fault(.unauthorized, "a hidden key works on a node with one tenant only")
@@ -84,15 +88,17 @@ extension TokenEngine {
     }
   }
 
-  /// What another node is told of a caller. Older nodes cannot read terms.
-  func prove(_ caller: Caller, withTerms: Bool, at now: Now) throws(Fault) -> Decision {
+  /// What another node is told of a caller. Older nodes cannot read terms or a standing.
+  func prove(_ caller: Caller, withTerms: Bool, withStanding: Bool = false, at now: Now)
+    throws(Fault) -> Decision
+  {
     guard let principal = caller.principal else {
       throw Fault(.badRequest, "an operator has no key")
     }
     let proven = ProvenCaller(
       principal: principal, scopes: caller.scopes, viaToken: caller.viaToken,
       isOverQuota: isOverQuota(principal.account, wall: now.wall), binding: caller.binding,
-      terms: withTerms ? caller.terms : nil)
+      terms: withTerms ? caller.terms : nil, statedStanding: withStanding ? caller.standing : nil)
     return .answer(.proven(proven))
   }
 
@@ -130,13 +136,14 @@ extension TokenEngine {
     return Caller(
       principal: claims.principal, scopes: claims.scopes.intersection(key.scopes), viaToken: true,
       actor: Caller.actor(claims.principal, binding), binding: binding,
-      terms: CallerTerms(expires: expires, recreated: account.record.recreated), key: key)
+      terms: CallerTerms(expires: expires, recreated: account.record.recreated), key: key,
+      standing: claims.standing)
   }
 
   private func caller(_ tenant: TenantRecord, _ key: KeyRecord) -> Caller {
     let principal = Principal(tenant: tenant.id, org: tenant.org, key: key.id)
     return Caller(
-      principal: principal, scopes: key.scopes, actor: Caller.actor(principal, nil),
+      principal: principal, scopes: key.scopes, actor: Caller.actor(principal, key.binding),
       binding: key.binding, terms: CallerTerms(expires: key.expires, recreated: tenant.recreated),
       key: key)
   }

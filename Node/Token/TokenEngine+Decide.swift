@@ -9,7 +9,7 @@ extension TokenEngine {
     if case .foreign(let text, _) = request.caller {
       return try decideForeign(text, request.action, entropy: entropy, at: now)
     }
-    let caller = try caller(request.caller, at: now)
+    let caller = try certifiedCaller(of: request, at: now)
     if caller.principal?.isOfPeer == true, !request.action.isOpenToPeers {
       throw Fault(
         .forbidden, "an agent of another cluster may only join channels and call exported skills")
@@ -100,11 +100,12 @@ extension TokenEngine {
       let keys = account.keys.values.oldestFirst { $0.isApiKey && caller.manages($0) }
       return .answer(.keys(keys.map { view(account, $0) }))
     case .revokeKey(let id): return try revokeKey(id, caller, at: now)
-    case .getKeySkills(let id): return try keySkills(id, replacingWith: nil, caller)
-    case .setKeySkills(let id, let skills): return try keySkills(id, replacingWith: skills, caller)
+    case .getKeySkills(let id): return try keySkills(id, replacingWith: nil, caller, at: now)
+    case .setKeySkills(let id, let skills):
+      return try keySkills(id, replacingWith: skills, caller, at: now)
     case .proveExporter(let skill, _):
       try caller.requireSkill(toExport: skill)
-      return try prove(caller, withTerms: true, at: now)
+      return try prove(caller, withTerms: true, withStanding: true, at: now)
     case .authenticate:
       guard let principal = caller.principal else {
         throw Fault(.badRequest, "an operator has no key")

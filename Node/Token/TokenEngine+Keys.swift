@@ -62,7 +62,7 @@ extension TokenEngine {
     change.mutations.append(.putKey(account.record.id, made.key))
     let key = view(account, made.key)
     change.reply = .keyCreated(key, apiKey: made.text)
-    change.effects.append(caller.audit("key.create", key.id))
+    change.effects.append(caller.audit("key.create", key.id, of: key.org, from: nil, to: made.key))
     return .change(change)
   }
 
@@ -90,7 +90,10 @@ extension TokenEngine {
     key.revoked = now.wall
     var change = Change(
       mutations: [.putKey(address.tenant, key)], reply: .key(view(account, key)),
-      effects: [.keyEnded(address.tenant, address.record), caller.audit("key.revoke", id)])
+      effects: [
+        .keyEnded(address.tenant, address.record),
+        caller.audit("key.revoke", id, of: account.record.org, from: key, to: nil),
+      ])
     let invites = account.invites(madeBy: key.id)
     change.mutations += invites.map { .dropInvite(address.tenant, $0) }
     if !invites.isEmpty {
@@ -106,16 +109,20 @@ extension TokenEngine {
     try caller.require(.tokens)
     if caller.viaToken { throw Fault(.forbidden, "a JWT makes no JWT: present the API key") }
     let account = try account(own.tenant)
-    guard let key = account.keys[own.key] else { throw Fault(.unauthorized) }
+    guard let key = account.keys[own.key], let standing = caller.standing else {
+      throw Fault(.unauthorized)
+    }
     let ttl = try settings.tokenLife(ttlSeconds)
     let scopes = try caller.scopes.narrowed(to: scope ?? "")
     try requireTokenQuota(account, at: now)
     let issued = now.wall.unixSeconds
     var claims = TokenClaims(
       tenant: own.tenant, org: own.org, key: own.key, scopes: scopes, issuedAt: issued,
-      expiresAt: key.capping(issued + ttl, issued: issued), binding: key.binding)
-    claims.skills = key.skills
-    return .change(issue(claims, key, in: account, at: now))
+      expiresAt: key.capping(issued + ttl, issued: issued), binding: caller.binding)
+    try claims.state(standing, of: key)
+    var change: Change = issue(claims, key, in: account, at: now)
+    change.mutations += recordingSignIn(caller.certificate, with: key, in: account, at: now)
+    return .change(change)
   }
 
   func requireTokenQuota(_ account: Account, at now: Now) throws(Fault) {

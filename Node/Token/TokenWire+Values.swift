@@ -39,19 +39,22 @@ extension Principal: WireValue {
 extension ProvenCaller: WireValue {
   public func put(into w: inout ByteWriter) {
     let marks: UInt8 = (viaToken ? 1 : 0) | (isOverQuota ? 2 : 0) | (binding == nil ? 0 : 4)
-    w.put(principal, scopes, terms == nil ? marks : marks | 8)
+    let additions: UInt8 = (terms == nil ? 0 : 8) | (statedStanding == nil ? 0 : 16)
+    w.put(principal, scopes, marks | additions)
     // A node that cannot enforce a binding does not know its mark, and refuses the whole request or answer.
     binding?.put(into: &w)
     if let terms { w.put(terms.expires, terms.recreated) }
+    statedStanding?.put(into: &w)
   }
 
   public static func get(from r: inout ByteReader) throws(ReadError) -> Self {
     let (principal, scopes, marks) = try (r.get(Principal.self), r.get(Scopes.self), r.byte())
-    guard marks < 16 else { throw .malformed }
+    guard marks < 32 else { throw .malformed }
     return Self(
       principal: principal, scopes: scopes, viaToken: marks & 1 != 0, isOverQuota: marks & 2 != 0,
       binding: marks & 4 != 0 ? try r.get(KeyBinding.self) : nil,
-      terms: marks & 8 != 0 ? try r.make(CallerTerms.init(expires:recreated:)) : nil)
+      terms: marks & 8 != 0 ? try r.make(CallerTerms.init(expires:recreated:)) : nil,
+      statedStanding: marks & 16 != 0 ? try r.get(Standing.self) : nil)
   }
 }
 

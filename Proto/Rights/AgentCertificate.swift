@@ -26,14 +26,25 @@ public struct AgentCertificate: Sendable, Equatable {
   public var policySerial: UInt64 { claims.policySerial }
 
   public init(decoding bytes: [UInt8]) throws(CredentialError) {
+    try self.init(bytes, checksSignature: true)
+  }
+
+  /// Reads a certificate from a cluster's own record. Its signature was checked on entry, and thousands of checks would
+  /// stall a loop.
+  package init(recorded bytes: [UInt8]) throws(CredentialError) {
+    try self.init(bytes, checksSignature: false)
+  }
+
+  private init(_ bytes: [UInt8], checksSignature: Bool) throws(CredentialError) {
     try require(
       bytes.count <= CredentialLimits.certificateBytes,
       "a certificate has at most \(CredentialLimits.certificateBytes) bytes: name fewer skills, or use a pattern"
     )
     guard let signed = try? EncodedCertificate(decoding: bytes),
       let claims = try? EncodedClaims(decoding: signed.claims),
-      Ed25519.verify(
-        signature: signed.signature, of: Self.content(signed.claims), key: claims.rootKey)
+      !checksSignature
+        || Ed25519.verify(
+          signature: signed.signature, of: Self.content(signed.claims), key: claims.rootKey)
     else { throw CredentialError("the certificate is not signed by the root that it names") }
     try require(
       isOrgName(claims.tenant) && claims.key.count == Ed25519.keyBytes

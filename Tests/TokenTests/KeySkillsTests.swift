@@ -104,7 +104,7 @@ import TrustMessages
 
   @Test("The longest list fits into a token, and a refused list changes nothing")
   mutating func bounds() throws {
-    let longest = (10..<30).map { "\($0)" + String(repeating: "x", count: 125) }
+    let longest = (10..<28).map { "\($0)" + String(repeating: "x", count: 125) }
     let worker = try key(serving: longest, agent: nil, scopes: .all)
     #expect(try bench.fault(acme, .setKeySkills(id: worker.id, longest + ["a"])) == .tooLarge)
     for bad in ["", "a b", "acme/pay", "a*b", "**", "é"] {

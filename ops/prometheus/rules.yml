@@ -28,6 +28,11 @@ groups:
           severity: critical
         annotations:
           summary: "a certificate of {{ $labels.instance }} ends within 7 days, or has ended; posthouse check says which"
+      - alert: PosthouseCredentialProblem
+        expr: posthouse_credential_problems > 0
+        for: 5m
+        annotations:
+          summary: "agents' credentials at {{ $labels.instance }} have the problem {{ $labels.problem }}; posthouse credential ls says which"
       - alert: PosthouseBackupOld
         expr: posthouse_backup_last_timestamp_seconds > 0 and time() - posthouse_backup_last_timestamp_seconds > 7 * 86400
         annotations:
@@ -96,6 +101,10 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} drops messages for want of a right; a client misses a grant"
+      - alert: PosthouseAccessLogLinesDropped
+        expr: increase(posthouse_access_log_lines_dropped_total[10m]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} drops lines of its access log"
       - alert: PosthouseLogLinesDropped
         expr: increase(posthouse_log_lines_dropped_total[10m]) > 0
         annotations:

@@ -84,6 +84,7 @@ final class KeyCheck: @unchecked Sendable {
           return session.end(Fault(.unavailable, "the token's key is gone: open the stream again"))
         }
         session.bound = nil
+        session.standing = nil
         session.become(Principal.anyone)
       default: return gate.refuse(session, fault)
       }

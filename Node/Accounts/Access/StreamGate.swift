@@ -18,7 +18,7 @@ package struct StreamGate {
   /// The caller that opens a stream, as far as the request tells.
   private enum Opener {
     case anyone
-    case tenant(TokenClaims)
+    case tenant(TokenClaims, Standing)
     /// By an API key: the authority knows whose it is.
     case key(String)
   }
@@ -50,6 +50,7 @@ package struct StreamGate {
         .forbidden, "an agent of another cluster uses ChannelService and QueueService only")
     }
     if let fault = shard.ended.fault(principal) { throw fault }
+    let standing: Standing = try shard.judge(claims.standing)
     try StreamGate.check(claims.scopes, needed)
     let now = shard.loop.now.monotonic
     let isInBudget =
@@ -59,7 +60,7 @@ package struct StreamGate {
     guard isInBudget else {
       throw Fault(.rateLimited, "this key opens streams too fast")
     }
-    return .tenant(claims)
+    return .tenant(claims, standing)
   }
 
   private static func check(_ scopes: Scopes, _ needed: Scopes) throws(Fault) {
@@ -95,16 +96,17 @@ package struct StreamGate {
 
   /// Operators: the admin socket, or what `AdminTokens.identifyOperator` says.
   package func identifyOperator(_ call: GrpcCall) -> Operator? {
-    if trusted { return Operator() }
+    if trusted { return tokenHost.adminTokens.makeOperator(from: call.peer) }
     return tokenHost.adminTokens.identifyOperator(
       call.metadata("authorization"), call.peer, at: call.loop.now)
   }
 
   /// The audit log's name for a stream that is no tenant's; nil: a stranger under `--auth open`.
   private func actor(of call: GrpcCall) -> String? {
-    if trusted { return Operator().actor }
+    if trusted { return identifyOperator(call)?.actor }
     let text = call.metadata("authorization").flatMap { bearer($0) }
-    return text.flatMap { tokenHost.adminTokens.accept($0, at: call.loop.now.wall) }?.actor
+    return text.flatMap { tokenHost.adminTokens.accept($0, at: call.loop.now.wall) }
+      .map { tokenHost.adminTokens.makeOperator($0, from: call.peer).actor }
   }
 
   private func note(_ call: GrpcCall, org: String = "", _ fault: Fault) {
@@ -134,7 +136,7 @@ package struct StreamGate {
       return nil
     }
     var principal = Principal.anyone
-    if case .tenant(let claims) = opener { principal = claims.principal }
+    if case .tenant(let claims, _) = opener { principal = claims.principal }
     let session = make(shard.sessions.nextID(), shard, principal)
     if case .anyone = opener { session.auditedAs = actor(of: call) }
     call.forgetMetadata()
@@ -143,9 +145,9 @@ package struct StreamGate {
     if call.userData is OpeningStream { session.pause(by: Session.openingPause) }
     switch opener {
     case .anyone: break
-    case .tenant(let claims):
+    case .tenant(let claims, let standing):
       session.bound = claims.binding.map { BoundAccess($0) }
-      (session as? QueueSession)?.servedSkills = claims.skills
+      shard.admit(session, as: standing)
       KeyCheck(gate: self, shard: shard, stream: session.id, claims: claims).begin()
       if let exchanged = claims.session {
         let token = TrustRenewalQuery(tenant: claims.org, session: exchanged)
@@ -165,7 +167,7 @@ package struct StreamGate {
     let id = session.id
     let peer = TokenApi.host(session.call.peer.text)
     tokenHost.submit(
-      TokenRequest(.bearer(text, peer: peer), .prove(polling: false)), from: shard.loop
+      TokenRequest(.bearer(text, peer: peer), .proveStanding(polling: false)), from: shard.loop
     ) { result in
       guard let session = shard.sessions.find(id) else { return }
       do throws(Fault) {
@@ -173,6 +175,7 @@ package struct StreamGate {
         case .success(.proven(let caller)):
           if let fault = shard.ended.fault(caller.principal) { throw fault }
           try StreamGate.check(caller.scopes, needed)
+          shard.admit(session, as: try shard.judge(caller.standing(at: shard.loop.now.wall)))
           session.bound = caller.binding.map { BoundAccess($0) }
           session.become(caller.principal)
         case .failure(let fault) where fault.code != .unauthorized && fault.code != .unavailable:

@@ -7,6 +7,11 @@ extension ClusterTokens {
   func sendOlder(
     _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, _ reply: @escaping Reply
   ) -> Bool {
+    if case .proven(var proven) = request.caller, proven.statedStanding != nil {
+      proven.statedStanding = nil
+      send(TokenRequest(.proven(proven), request.action), of: tenant, wait, reply)
+      return true
+    }
     if let older = request.action.fallback {
       send(TokenRequest(request.caller, older), of: tenant, wait, reply)
       return true

@@ -31,7 +31,8 @@ extension TokenAction {
   /// at most counts twice.
   var followsFailover: Bool {
     switch self {
-    case .issueToken, .authenticate, .prove, .proveExporter, .trust(.proveTerms), .trust(.exchange):
+    case .issueToken, .authenticate, .prove, .proveExporter, .trust(.proveTerms),
+      .trust(.proveStanding), .trust(.signIn), .trust(.exchange):
       true
     default: isStreamCheck
     }

@@ -15,7 +15,9 @@ struct ExpiryWatch: Sendable {
 
   /// `expiry`: in seconds since 1970.
   func watch(until expiry: Int64) {
-    guard shard.sessions.find(stream) != nil else { return }
+    guard let session = shard.sessions.find(stream) else { return }
+    // The shard ends a stream whose certificate expires first, and lets its running calls finish.
+    if session.party.expiresUnix != 0, session.party.expiresUnix <= expiry { return }
     let left = Instant(nanoseconds: expiry * 1_000_000_000) - shard.loop.now.wall
     guard left.nanoseconds <= 0 else {
       shard.loop.schedule(after: min(left, Self.longestSleep)) { watch(until: expiry) }

@@ -35,6 +35,8 @@ package final class DataPlaneHost: @unchecked Sendable {
   /// Set before `start`; nil: the node has no catalogue.
   package var skillSink: (any SkillSink)?
   package let skillQuota: SkillQuota
+  /// Set before `start`; nil: the setting `log.access` is off.
+  package var accessLog: AccessLog?
   /// The shards' figures as of the last scrape.
   package let lastFacts = Guarded(Facts())
 
@@ -49,6 +51,8 @@ package final class DataPlaneHost: @unchecked Sendable {
     package var channels = 0
     package var tenants = 0
     package var limitUses: [LimitUse] = []
+    /// Only a scrape fills this in.
+    package var credentials: CertificateSurvey = CertificateSurvey()
   }
 
   package init(_ node: NodeContext) {

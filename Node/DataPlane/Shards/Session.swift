@@ -2,6 +2,7 @@ package import Engine
 package import Grpc
 import Http
 package import NodeCore
+package import Token
 
 /// One agent's stream, on the loop of its connection. Subclasses speak a wire; this class keeps what
 /// every wire needs: identity, credit owed to the shards that send to it, and the reasons it is paused.
@@ -12,6 +13,10 @@ package class Session: PayloadStream {
   package final private(set) var principal: Principal
   /// The limits of a key for one agent; nil: the key is not bound. Set before anything of the stream is read.
   package final var bound: BoundAccess?
+  /// The facts that its token proves; nil: the stream is no tenant's. Set by `Shard.admit` before anything of the stream is read.
+  package final var standing: Standing?
+  /// The agent as policies judge it. The party of a stream to queues never changes.
+  package final var party: Party { standing?.party ?? Party(tenant: principal.org) }
   let kind: SessionKind
   package let call: GrpcCall
   /// The SLIM side of the session, which speaks an app's wire; nil: no SLIM app.

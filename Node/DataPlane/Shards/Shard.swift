@@ -1,3 +1,4 @@
+import Digest
 package import Engine
 package import NodeCore
 package import Token
@@ -61,6 +62,8 @@ package final class Shard: @unchecked Sendable {
   package internal(set) var isStopping: Bool = false
   /// Keys and tenants that may not open streams: revoked, suspended, deleted.
   @LoopBound package var ended: RevokedPrincipals
+  /// No stream ends with its certificate before this time of the wall clock.
+  var nextDismissal: Instant = .distantFuture
   /// The callers that wait for the end of a channel's deletion, by token.
   @LoopBound private var deletions: [UInt64: (Fault?) -> Void]
   private var nextDeletion: UInt64 = 1
@@ -84,6 +87,7 @@ package final class Shard: @unchecked Sendable {
   /// The keys that this loop verifies JWTs with.
   @LoopBound package var signingKeys: SigningKeySet
   package var usageMeter = UsageMeter()
+  package let callTally: CallTally = CallTally()
 
   init(loop: EventLoop, plane: DataPlaneHost, engine: NodeEngine) {
     index = loop.index
