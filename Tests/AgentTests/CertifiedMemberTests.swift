@@ -285,6 +285,23 @@ final class CertifiedMemberTests {
     #expect(try view(alice).events.last?.kind == .refused)
   }
 
+  @Test("A member that the policy revokes is distrusted, and its credential admits no replica")
+  func revokedMember() throws {
+    let alice = try creator(requiresVerified: false)
+    let bob = try bring(agent("bob"), by: alice, byHand: true)
+    var terms = PolicyTerms()
+    terms.revoked = [.init(agent: try AgentPattern("bob", owner: "acme"), issuedBeforeUnix: nil)]
+    _ = try alice.engine?.group.verifier?.roots.receive(
+      acme.sign(terms, serial: 1, at: 0), of: "acme")
+    try world.step(alice) { $0.reviewMembers(at: world.now) }
+    #expect(try verified(alice) == ["alice"])
+    try change(alice, .remove("bob"))
+    let replica = world.makeProgram("bob")
+    replica.settings = bob.settings
+    try bring(replica, by: alice, invite(by: alice, .init(key: .random(32))))
+    #expect(try view(alice).events.last?.kind == .refused)
+  }
+
   @Test("A distrusted admin that leaves cannot come back by a secret that it knows")
   func distrustedLeaver() throws {
     let alice = try creator()

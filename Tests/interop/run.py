@@ -130,7 +130,7 @@ TESTS = [
     ("lying-relay", ["lying_relay.py"], (180, 180), "a relay that swaps key packages and Welcomes is refused, or shows"),
     ("lying-calls", ["lying_relay.py", "--part", "calls"], (240, 240), "no forged key, secret, caller or error, and no replay"),
     ("lying-calls-wasm", ["lying_relay.py", "--part", "calls", "--backend", "wasm"], (300, 300), "the same on the module"),
-    ("lying-policies", ["lying_relay.py", "--part", "policies"], (240, 240), "no forged, older or withheld policy admits anybody"),
+    ("lying-policies", ["lying_relay.py", "--part", "policies"], (240, 240), "no forged, older or withheld policy counts"),
     ("lying-policies-wasm", ["lying_relay.py", "--part", "policies", "--backend", "wasm"], (300, 300), "the same on the module"),
     ("spec-client", ["spec_client.py"], (120, 120), "a client written from the specification calls and serves the SDK"),
     ("credential-life", ["credential_life.py"], (240, 240), "moving to credentials, rotation, other tenants, withdrawal"),
