@@ -281,6 +281,7 @@ TESTS = [
     ("restored-bridges", ["restored_bridges.py"], (240, 240), "the bridges of MCP and A2A mark what a restore repeats"),
     ("restored-calls", ["restored_calls.py"], (600, 600), "what a restore does to calls, jobs, dead letters and lanes"),
     ("revocations", ["revocations.py"], (900, 900), "nothing revoked returns without a warning, whatever is lost"),
+    ("relay-certificates", ["relay_certificates.py"], (600, 600), "the relay checks certificates, and shows their expiry"),
     ("policy-storage", ["policy_storage.py"], (900, 900), "policies reach all nodes, and outlast failovers and restores"),
     ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),
     ("recovery", ["recovery.py"], (900, 900), "a crash, a power cut, a snapshot and a restore while a follower is down"),
