@@ -43,7 +43,9 @@ int32_t posthouse_version(void);
 ///                       [carrier]: auto, http2 or websocket
 ///     credential        credential or credential_file                   tenant, agent, identity, skills, fingerprint,
 ///                                                                       root_fingerprint, generation, expires, url,
-///                                                                       signs_in, DATA: the secret line
+///                                                                       signs_in, watched_file, DATA: the secret line
+///     current_credential
+///                       agent [after]                                   the same, of the credential in use
 ///     skill_secret      skill_secret_file                               DATA: the secret
 ///     events            waits for log lines of all agents               events: level, agent, text
 ///     token_requests    waits until agents need an issuer's token       events: source, request
@@ -57,6 +59,10 @@ int32_t posthouse_version(void);
 /// the credential. Without a `directory` the state is in memory, and
 /// channels are refused. In the answer of `credential`, `agent` may be a pattern, and `identity` is then empty; `expires` is
 /// Unix time; `signs_in` says whether it has an API key or names a token's file.
+///
+/// Since version 8 an agent adopts the renewals of its `credential_file`. A program that passes the line from the answer of
+/// `credential` also passes that answer's `watched_file`, which is empty for a pipe. `current_credential` waits while the
+/// fingerprint is `after`.
 ///
 /// `locate` waits up to 30 seconds for the relay. To open an agent while the relay may be down, call `agent` without a `relay`.
 /// It asks the token API, and fails if an answer proves a wrong key, certificate or address. If no server answers, it succeeds
@@ -315,7 +321,13 @@ enum posthouse_command {
   ///                                  then stops storing a request that is clearly larger.
   ///    4 is_lease_default   flag     The user has not chosen the lease in SERVE. A cluster of several regions then lengthens
   ///                                  it to outlast a region's failover.
-  POSTHOUSE_COMMAND_LIMIT = 15
+  POSTHOUSE_COMMAND_LIMIT = 15,
+  /// Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers. Since
+  /// version 8.
+  ///    0 queue              text     The skill.
+  ///    1 key                text     The call's idempotency key.
+  ///    2 wait               time     The time that the program waits, or 0 for no limit.
+  POSTHOUSE_COMMAND_ERASE = 16
 };
 
 /// The codes of the frames that the library sends.
@@ -372,7 +384,7 @@ enum posthouse_event {
   ///    2 code               text     The error code of a call that has failed, or empty.
   ///    3 detail             text     The state in words.
   POSTHOUSE_EVENT_STATUS = 10,
-  /// Answers CANCEL, and ends the handle. Since version 7.
+  /// Answers CANCEL or ERASE, and ends the handle. Since version 7.
   ///    0 was_found          flag     The relay had the call.
   POSTHOUSE_EVENT_CANCELLED = 11,
   /// Comes for handle 0 while a worker is supervised. Taking it shows that the program runs; it needs no answer. Since

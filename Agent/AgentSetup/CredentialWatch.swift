@@ -106,7 +106,7 @@ package final class CredentialWatch: @unchecked Sendable {
     settings.log?(AgentEvent(level: .info, text: text))
     if renewed.terms.importedSecret != before.terms.importedSecret {
       monitor.warn(
-        "the renewed credential changes the imported skill secret, which takes effect when the agent restarts"
+        "the renewed credential changes the imported skill secret, which applies when the agent restarts"
       )
     }
     onRenewal()

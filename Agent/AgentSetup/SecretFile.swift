@@ -46,7 +46,7 @@ package enum SecretFile: String {
 }
 
 extension AgentCredential {
-  /// Reads a credential's file. An agent with the result adopts the file's renewals, unless it is a pipe. Throws `bad_credential`.
+  /// Reads a credential's file. An agent adopts the file's renewals, unless it is a pipe. Throws `bad_credential`.
   public static func read(file: String) throws(AgentError) -> AgentCredential {
     CryptoLibrary.prepare()
     let text = try SecretFile.credential.read(file)

@@ -83,6 +83,24 @@ struct TokenApiTests {
     }
   }
 
+  @Test("A token that ends with its certificate is not renewed")
+  func lastToken() async throws {
+    let credential = try TenantRoot(tenant: "acme").issue(CredentialTerms(agent: "x"), at: 0)
+    let claims: String = Text.base64url(
+      #"{"org":"acme","exp":\#(credential.certificate.expiresUnix)}"#.utf8)
+    let server = try ScriptedApi([(200, #"{"token":"a.\#(claims).c","expires_in":1}"#)])
+    defer { server.end() }
+    var settings: AgentSettings = server.settings
+    settings.credential = credential
+    try await withApi(settings) { api, link in
+      _ = try await api.token()
+      try await link.loop.ask { done in
+        link.loop.schedule(after: .seconds(1)) { done(.success(())) }
+      }
+      #expect(server.requests.withLock { $0.count } == 1)
+    }
+  }
+
   @Test("Claims, and joins without polling, for names with any characters")
   func joins() async throws {
     let relay = try LocalRelay()

@@ -245,6 +245,16 @@ struct ClusterSessionTests {
     #expect(relay.opened.map { $0.count(.message) } == [1, 2])
   }
 
+  @Test("All lines move to the token of a renewed credential")
+  func renewedCredential() {
+    relay.attach(2)
+    relay.run(steps: 2)
+    relay.opened[0].supersede?()
+    relay.run(steps: 2)
+    #expect(relay.opened.map { $0.count(.message) } == [2, 2])
+    #expect(relay.opened[0].receiver == nil)
+  }
+
   @Test("A refused line pauses, also at a node that the agent has left")
   func refusedLine() {
     let skill = relay.attach(1)[0]

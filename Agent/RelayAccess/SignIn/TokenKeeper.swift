@@ -58,7 +58,7 @@ package final class TokenKeeper {
 
   /// How the token relates to the agent's credential.
   private enum Succession {
-    case settled
+    case steady
     /// The token belongs to a credential that a renewal has replaced.
     case pending
     /// The token is the first of a renewed credential.
@@ -81,7 +81,7 @@ package final class TokenKeeper {
   private var token = ""
   private var usableUntil = Instant(nanoseconds: .min)
   private var isDoubted = false
-  private var succession: Succession = .settled
+  private var succession: Succession = .steady
   /// The streams that move when a renewed credential has its token.
   private let streams = Waiters<Void>()
   private var refusal: (error: AgentError, until: Instant)?
@@ -246,7 +246,7 @@ package final class TokenKeeper {
   private func accept(_ issued: Issued, for seconds: Int64) {
     token = issued.token
     policySerial = issued.policySerial
-    succession = succession == .pending ? .fresh : .settled
+    succession = succession == .pending ? .fresh : .steady
     usableUntil = now + .seconds(max(0, seconds))
     refusal = nil
     keyRefusedSince = nil

@@ -1,6 +1,7 @@
 """A tenant root and its credentials, made by the `posthouse` command, and the secrets inside them."""
 
 import base64
+import copy
 import hmac
 import json
 import pathlib
@@ -31,6 +32,12 @@ class Root:
         if done.returncode:
             raise RuntimeError(f"posthouse {words[0]} {words[1]}: exit {done.returncode}: {done.stderr}")
         return done.stdout.strip()
+
+    def with_programs(self, programs: str) -> "Root":
+        """The same root for the command of another version."""
+        other = copy.copy(self)
+        other._tool = pathlib.Path(programs, "posthouse")
+        return other
 
     def save(self, text: str) -> str:
         """Returns the path of a new file with the text."""
@@ -83,3 +90,15 @@ def secrets_of(credential: str) -> dict[str, bytes]:
     if message.imported_secret:
         found["imported secret"] = message.imported_secret.encode()
     return found
+
+
+def mount(folder: pathlib.Path, credential: str) -> pathlib.Path:
+    """Stores or replaces a credential as the kubelet does a Secret: by swapping the link to a hidden folder."""
+    folder.mkdir(exist_ok=True)
+    hidden = pathlib.Path(tempfile.mkdtemp(dir=folder, prefix=".."))
+    (hidden / "credential").write_text(credential)
+    (folder / "..data_tmp").symlink_to(hidden.name)
+    (folder / "..data_tmp").replace(folder / "..data")
+    if not (file := folder / "credential").is_symlink():
+        file.symlink_to("..data/credential")
+    return file
