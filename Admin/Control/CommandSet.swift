@@ -30,7 +30,7 @@ package struct ClientCommands: Sendable {
 
 /// The operator's commands and the client's, which share only the option `--output`.
 ///
-/// If the name of a client command's last argument ends in `...`, that argument may have any number of words. If the name
+/// If the name of a command's last argument ends in `...`, that argument may have any number of words. If the name
 /// begins with `--`, those words must follow `--`.
 struct CommandSet {
   var client: ClientCommands?
@@ -51,7 +51,7 @@ struct CommandSet {
 
   func parse(_ words: [String]) throws(Fault) -> CommandSyntax.Outcome {
     var widened = ControlProgram.syntax
-    for var form in clientForms {
+    for var form in exchange(&widened.commands, with: []) + clientForms {
       if form.arguments.last?.name.hasSuffix("...") == true {
         form.arguments += words.map { _ in CommandArgument("", required: false) }
       }

@@ -8,9 +8,10 @@ enum HelpTopics {
     CommandGroup("skills", "call skills, inspect calls", ["skill", "queue"]),
     CommandGroup("health", "monitor and diagnose", ["status", "check", "top", "path", "errors"]),
     CommandGroup("tenants", "manage tenants and quotas", ["tenant", "usage"]),
-    CommandGroup("access", "give agents access", ["root", "credential", "policy", "key", "issuer"]),
+    CommandGroup(
+      "access", "give agents access", ["root", "credential", "policy", "key", "issuer"]),
     CommandGroup("security", "secure the nodes", ["admin", "tls", "signing-key"]),
-    CommandGroup("data", "inspect and back up data", ["channel", "backup"]),
+    CommandGroup("data", "inspect and back up data", ["channel", "backup", "audit"]),
     CommandGroup("nodes", "run a cluster", ["node", "cluster", "ring", "metadata", "config"]),
     CommandGroup("peers", "connect to other clusters", ["federation", "registry", "gossip"]),
   ]
@@ -18,6 +19,7 @@ enum HelpTopics {
   /// One for each first word of the operator's commands that has subcommands.
   static let introductions = [
     "admin": "An admin token lets an operator or a monitor use a node from another machine.",
+    "audit": "Each node records the changes that it carries out in its audit log.",
     "backup": "A backup is a copy of one node's database.",
     "channel": "A channel is an ordered log of messages, named org/namespace/service.",
     "cluster": "A cluster is a set of nodes that share and replicate the tenants' data.",

@@ -11,7 +11,8 @@ extension ClientCommands {
     "Finds, calls and serves skills, with an agent's credential.",
     [
       SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
-      StatusCommand.self, ResultCommand.self, CancelCommand.self, ServeCommand.self,
+      StatusCommand.self, ResultCommand.self, CancelCommand.self, EraseCommand.self,
+      ServeCommand.self,
     ], skills: SearchCommand.complete, tenantLink: AgentLink.self, runTrial: TrialAgent.run)
 }
 

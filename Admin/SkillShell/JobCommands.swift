@@ -79,6 +79,23 @@ enum CancelCommand: AgentCommand {
   }
 }
 
+enum EraseCommand: AgentCommand {
+  static let form: CommandForm = CommandForm(
+    "skill erase", "Erase a call with its request and result; a running call is cancelled.",
+    arguments: jobArguments, options: [.answerTimeout] + AgentSource.options,
+    examples: ["posthouse skill erase render job-7"])
+
+  static func perform(_ call: Call) throws {
+    let timeout: Duration = try call.answerTimeout()
+    try AgentSession.run(call) { session in
+      let job: CallHandle = session.agent.handle(call.word(0), key: call.word(1))
+      let wasFound: Bool = try session.wait { _ in try await job.erase(wait: timeout) }
+      let field: Field = Field("Erased", wasFound ? "yes" : "no: the call was not found")
+      call.renderer.show(job.view([field], [("erased", .bool(wasFound))]))
+    }
+  }
+}
+
 extension CallHandle {
   /// The skill and the key, followed by the given facts. `-o name` prints `name`, or else the key.
   func view(_ fields: [Field] = [], _ members: [JsonMember] = [], name: String? = nil) -> View {

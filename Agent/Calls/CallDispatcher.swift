@@ -174,9 +174,10 @@ package struct CallDispatcher {
   }
 
   /// See `CallerEngine.inquire`.
-  package mutating func inquire(_ offer: Offer, id: [UInt8], cancels: Bool) {
+  package mutating func inquire(_ offer: Offer, id: [UInt8], cancels: Bool, erases: Bool = false) {
     forget(offer.call)
-    queues.main.engine.inquire(offer.tag, id: id, cancels: cancels, deadline: offer.call.waitsUntil)
+    queues.main.engine.inquire(
+      offer.tag, id: id, cancels: cancels, erases: erases, deadline: offer.call.waitsUntil)
   }
 
   /// The program has taken a piece of the result.

@@ -174,10 +174,12 @@ package struct CallerEngine {
     resume(tag)
   }
 
-  /// Asks for the status of a keyed call, or cancels it. The answer is `status`, `cancelled` or `failed`.
-  package mutating func inquire(_ tag: UInt64, id: [UInt8], cancels: Bool, deadline: Instant) {
+  /// Asks for the status of a keyed call, or cancels it and perhaps erases it. The answer is `status`, `cancelled` or `failed`.
+  package mutating func inquire(
+    _ tag: UInt64, id: [UInt8], cancels: Bool, erases: Bool = false, deadline: Instant
+  ) {
     if cancels { withdraw(id) }
-    inquiries[tag] = Inquiries.Inquiry(id: id, cancels: cancels, deadline: deadline)
+    inquiries[tag] = Inquiries.Inquiry(id: id, cancels: cancels, erases: erases, deadline: deadline)
     ask(tag)
   }
 
@@ -281,6 +283,12 @@ package struct CallerEngine {
 
   private mutating func ask(_ tag: UInt64) {
     guard let node, let inquiry = inquiries[tag] else { return }
+    if inquiry.erases {
+      guard node.features.erasesCalls else {
+        return fail(tag, lacking: "erasing calls", before: "0.4.0")
+      }
+      return channel.send(QueueRequest(kind: .erase, id: inquiry.id, tag: tag))
+    }
     if inquiry.cancels { channel.send(QueueRequest(kind: .cancel, id: inquiry.id)) }
     if node.features.hasJobs {
       channel.send(QueueRequest(kind: .status, id: inquiry.id, tag: tag))

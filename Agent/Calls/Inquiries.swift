@@ -6,6 +6,8 @@ struct Inquiries {
   struct Inquiry {
     let id: [UInt8]
     let cancels: Bool
+    /// The cancellation also erases the call.
+    let erases: Bool
     let deadline: Instant
     /// A node of revision 0 answers only for a call that is missing or has failed. If the answer to the ping with this stamp
     /// comes first, the node has the call.

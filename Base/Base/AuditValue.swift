@@ -6,6 +6,15 @@ public enum AuditValue: Sendable, Hashable {
   case list(_ name: String, [String])
   /// `"name":{"old":"a","new":"b"}`. A side that is nil was not set, and is written as `null`.
   case change(_ name: String, old: String?, new: String?)
+
+  /// Returns a `change` for each name whose value differs, ordered by name. A side is nil where the thing does not exist.
+  public static func changes(from old: [String: String]?, to new: [String: String]?) -> [AuditValue]
+  {
+    Set((old ?? [:]).keys).union((new ?? [:]).keys).sorted().compactMap { name in
+      let isSame: Bool = old?[name].map { Array($0.utf8) } == new?[name].map { Array($0.utf8) }
+      return isSame ? nil : .change(name, old: old?[name], new: new?[name])
+    }
+  }
 }
 
 /// An actor travels between threads and nodes as one text: its name, then `key=value` details, separated by tabs. The audit log

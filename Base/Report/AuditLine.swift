@@ -1,94 +1,126 @@
 internal import Base
-internal import Glibc
 
-/// The form of an audit line: fixed members in a fixed order, `hash` last, so that the hashed part is
-/// a plain prefix: everything before `,"hash":"`.
-enum AuditLine {
-  private static let hashMark = Array(",\"hash\":\"".utf8)
-  private static let ending = Array("\"}".utf8)
+/// The form of an audit line: members in a fixed order, `hash` last, so that the hashed part is a plain prefix: everything before
+/// `,"hash":"`.
+struct AuditLine {
+  /// The bytes of one text, and those of an entry's values. The rest is replaced by a remark.
+  private static let textBytes: Int = 64 << 10
+  private static let valuesBytes: Int = 4 << 20
+  /// No line is longer.
+  static let mostBytes: Int = 16 << 20
+  private static let sequenceMark: [UInt8] = Array("{\"sequence\":".utf8)
+  private static let actionMark: [UInt8] = Array(",\"action\":".utf8)
+  private static let hashMark: [UInt8] = Array(",\"hash\":\"".utf8)
+  private static let ending: [UInt8] = Array("\"}".utf8)
 
   /// The hashed part.
-  static func body(
-    sequence: UInt64, time: String, _ entry: AuditEntry, previous: String
+  let body: [UInt8]
+  let link: AuditLink
+  let previous: AuditLink
+
+  /// Returns nil if the line is no entry. The hash is not checked.
+  init?(_ line: [UInt8]) {
+    let tail: ArraySlice<UInt8> = line.suffix(Self.hashMark.count + 64 + Self.ending.count)
+    let hash: ArraySlice<UInt8> = tail.dropFirst(Self.hashMark.count).prefix(64)
+    let digits: ArraySlice<UInt8> = line.dropFirst(Self.sequenceMark.count).prefix {
+      (0x30...0x39).contains($0)
+    }
+    body = Array(line.dropLast(tail.count))
+    let before: ArraySlice<UInt8> = body.dropLast().suffix(64)
+    guard body.starts(with: Self.sequenceMark), tail.starts(with: Self.hashMark),
+      tail.suffix(Self.ending.count).elementsEqual(Self.ending), Self.isHash(hash),
+      Self.isHash(before), let sequence = UInt64(String(decoding: digits, as: UTF8.self)),
+      sequence > 0
+    else { return nil }
+    link = AuditLink(sequence: sequence, hash: String(decoding: hash, as: UTF8.self))
+    previous = AuditLink(sequence: sequence - 1, hash: String(decoding: before, as: UTF8.self))
+  }
+
+  /// Whether the entry says that the line before it is torn.
+  var isRepair: Bool {
+    guard let at = body.indices.first(where: { body[$0...].starts(with: Self.actionMark) }) else {
+      return false
+    }
+    return body[(at + Self.actionMark.count)...].starts(with: "\"\(AuditLog.repair)\"".utf8)
+  }
+
+  static func isHash(_ text: some Collection<UInt8>) -> Bool {
+    text.count == 64 && text.allSatisfy { (0x30...0x39).contains($0) || (0x61...0x66).contains($0) }
+  }
+
+  // MARK: writing
+
+  /// Returns the line that follows `last`, and advances `last` to it.
+  static func line(
+    with members: [UInt8], at time: Instant, after last: inout AuditLink, hash: AuditLog.Hash
   ) -> [UInt8] {
-    var out = Array("{\"sequence\":\(sequence),\"time\":\"\(time)\",\"actor\":".utf8)
-    JsonQuoting.readable.append(entry.actor, to: &out)
-    out += Array(",\"action\":".utf8)
-    JsonQuoting.readable.append(entry.action, to: &out)
-    out += Array(",\"subject\":".utf8)
-    JsonQuoting.readable.append(entry.subject, to: &out)
-    out += Array(",\"outcome\":".utf8)
-    JsonQuoting.readable.append(entry.outcome, to: &out)
-    out += Array(",\"previous\":\"\(previous)\"".utf8)
+    last.sequence &+= 1
+    var out: [UInt8] = sequenceMark
+    out += "\(last.sequence),\"time\":\"\(Timestamp.text(time))\"".utf8
+    out += members
+    out += ",\"previous\":\"\(last.hash)\"".utf8
+    last.hash = Text.hex(hash(out))
+    out += hashMark
+    out += last.hash.utf8
+    return out + ending + [UInt8(ascii: "\n")]
+  }
+
+  /// Returns the members that do not depend on the entry's place, each behind a comma.
+  static func members(of entry: AuditEntry) -> [UInt8] {
+    var out: [UInt8] = []
+    append(AuditActor.name(of: entry.actor), after: ",\"actor\":", to: &out)
+    append(entry.action, after: ",\"action\":", to: &out)
+    append(entry.subject, after: ",\"subject\":", to: &out)
+    append(entry.outcome, after: ",\"outcome\":", to: &out)
+    append(AuditActor.details(of: entry.actor), as: "by", to: &out)
+    append(entry.values, as: "values", to: &out)
     return out
   }
 
-  static func line(_ body: [UInt8], _ hash: String) -> [UInt8] {
-    body + hashMark + Array(hash.utf8) + ending + [UInt8(ascii: "\n")]
-  }
-
-  struct Parts {
-    var body: [UInt8]
-    var hash: String
-    var previous: String
-    var sequence: UInt64
-    var action: String
-  }
-
-  /// nil when the line is not one of ours.
-  static func parse(_ line: [UInt8]) -> Parts? {
-    let tail = hashMark.count + 64 + ending.count
-    guard line.count > tail, Array(line.suffix(ending.count)) == ending else { return nil }
-    let body = Array(line.dropLast(tail))
-    let hash = Array(line[(line.count - ending.count - 64)..<(line.count - ending.count)])
-    guard Array(line[body.count..<(body.count + hashMark.count)]) == hashMark,
-      let sequence = number(in: body, after: "{\"sequence\":"),
-      let action = text(in: body, after: ",\"action\":\""),
-      body.count > 65, body.last == UInt8(ascii: "\"")
-    else { return nil }
-    return Parts(
-      body: body, hash: String(decoding: hash, as: UTF8.self),
-      previous: String(decoding: body[(body.count - 65)..<(body.count - 1)], as: UTF8.self),
-      sequence: sequence, action: action)
-  }
-
-  private static func number(in body: [UInt8], after mark: String) -> UInt64? {
-    guard body.starts(with: mark.utf8) else { return nil }
-    let digits = body.dropFirst(mark.utf8.count).prefix { (0x30...0x39).contains($0) }
-    return UInt64(String(decoding: digits, as: UTF8.self))
-  }
-
-  private static func text(in body: [UInt8], after mark: String) -> String? {
-    let wanted = Array(mark.utf8)
-    var at = 0
-    while at + wanted.count <= body.count {
-      if Array(body[at..<(at + wanted.count)]) == wanted {
-        let value = body[(at + wanted.count)...].prefix { $0 != UInt8(ascii: "\"") }
-        return String(decoding: value, as: UTF8.self)
+  private static func append(_ values: [AuditValue], as member: String, to out: inout [UInt8]) {
+    if values.isEmpty { return }
+    for (index, value) in values.enumerated() {
+      let lead: String = index == 0 ? ",\"\(member)\":{" : ","
+      // The values behind a list that was cut still fit.
+      guard out.count < 2 * valuesBytes else {
+        append("\(values.count - index) values", after: lead + "\"omitted\":", to: &out)
+        break
       }
-      at += 1
-    }
-    return nil
-  }
-}
-
-/// Where a chain goes on: found in the last bytes of the file, a window at a time.
-enum AuditTail {
-  static func read(_ descriptor: Int32) -> (sequence: UInt64, hash: String, tornBytes: Int) {
-    let size = Int(lseek(descriptor, 0, SEEK_END))
-    var window = 64 << 10
-    while true {
-      let length = min(size, window)
-      guard length > 0 else { return (0, AuditLog.genesis, 0) }
-      var bytes = [UInt8](repeating: 0, count: length)
-      let n = pread(descriptor, &bytes, length, off_t(size - length))
-      guard n == length else { return (0, AuditLog.genesis, 0) }
-      let torn = bytes.count - (bytes.lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0)
-      for line in bytes.dropLast(torn).split(separator: UInt8(ascii: "\n")).reversed() {
-        if let parts = AuditLine.parse(Array(line)) { return (parts.sequence, parts.hash, torn) }
+      switch value {
+      case .text(let name, let text):
+        append(name, after: lead, to: &out)
+        append(text, after: ":", to: &out)
+      case .change(let name, let old, let new):
+        append(name, after: lead, to: &out)
+        append(old, after: ":{\"old\":", to: &out)
+        append(new, after: ",\"new\":", to: &out)
+        out += "}".utf8
+      case .list(let name, let items):
+        append(name, after: lead, to: &out)
+        append(list: items, to: &out)
       }
-      if length == size { return (0, AuditLog.genesis, torn) }
-      window *= 4
     }
+    out += "}".utf8
+  }
+
+  private static func append(list items: [String], to out: inout [UInt8]) {
+    out += ":[".utf8
+    for (index, item) in items.enumerated() {
+      let isFull: Bool = out.count >= valuesBytes
+      let text: String = isFull ? "[\(items.count - index) items omitted]" : item
+      append(text, after: index == 0 ? "" : ",", to: &out)
+      if isFull { break }
+    }
+    out += "]".utf8
+  }
+
+  private static func append(_ text: String?, after lead: String, to out: inout [UInt8]) {
+    out += lead.utf8
+    guard var text else { return out += "null".utf8 }
+    if case let excess = text.utf8.count - textBytes, excess > 0 {
+      text = String(decoding: text.utf8.prefix(textBytes), as: UTF8.self)
+      text += "[\(excess) bytes omitted]"
+    }
+    JsonQuoting.readable.append(text, to: &out)
   }
 }

@@ -1,9 +1,8 @@
 public import Base
-internal import Glibc
 
 /// The content of an audit entry. Holds no secret: a key is named by its id.
 public struct AuditEntry: Sendable, Equatable {
-  /// The caller: `socket uid=1000`, `admin-token a1b2`, `key 7abc`.
+  /// The caller: `operator`, `admin-token:a1b2`, `key:7abc`, with the details of `AuditActor`.
   public var actor: String
   /// The command: `tenant.create`, `key.revoke`.
   public var action: String
@@ -25,93 +24,86 @@ public struct AuditEntry: Sendable, Equatable {
   }
 }
 
-/// An append-only file of JSON lines (mode 0600), one entry a line, each synced to disk before it
-/// counts as written, each holding the hash of the line before: a removed or altered line shows.
+/// An append-only file of JSON lines (mode 0600), one entry a line, each synced to disk before it counts as written, each holding
+/// the hash of the line before. The chain continues when the file is rotated: docs/operating/audit.md.
 ///
 /// Writing happens on a thread of its own. Entries that the disk does not take wait there, in order, and are tried again every
 /// second. The chain proves order and completeness to whoever keeps a recent hash elsewhere; a program that can write the file
 /// can also forge all of it.
 public final class AuditLog: Sendable {
-  /// 32 bytes from any: SHA-256, handed in because hashing is another room's.
+  /// SHA-256, which this target cannot import.
   public typealias Hash = @Sendable ([UInt8]) -> [UInt8]
   /// Told on the audit thread whether the entry is on disk.
   public typealias Done = @Sendable (Bool) -> Void
 
-  /// Entries waiting at most; beyond, `record` refuses and the admin call should too.
-  public static let waitingEntries = 4_096
+  /// The entries that may wait, and their bytes. Further entries are dropped, and an entry `audit.lost` counts them.
+  public static let waitingEntries: Int = 4_096
+  private static let waitingBytes: Int = 32 << 20
+  static let repair: String = "audit.repair"
 
   private struct Waiting {
-    var time: Instant
-    var entry: AuditEntry
-    var done: Done?
+    let time: Instant
+    /// The line's members from `actor` to `values`.
+    let members: [UInt8]
+    let done: Done?
+
+    init(_ entry: AuditEntry, done: Done? = nil) {
+      time = Timestamp.now()
+      members = AuditLine.members(of: entry)
+      self.done = done
+    }
+
+    init(own action: String, _ subject: String) {
+      self.init(AuditEntry(actor: "node", action: action, subject: subject, outcome: "done"))
+    }
   }
+
   private struct State {
     var waiting: [Waiting] = []
-    /// Entries that the disk has not taken yet.
-    var late = 0
-    var stopped = false
-    var failures = 0
+    var bytes: Int = 0
+    /// The first entries of `waiting`, which `failures` has counted.
+    var late: Int = 0
+    /// The dropped entries that no `audit.lost` has counted yet.
+    var lost: Int = 0
+    var stopped: Bool = false
+    var failures: Int = 0
   }
 
-  public let path: String
-  private let descriptor: Int32
+  private let file: AppendedFile
   private let hash: Hash
-  private let state = Lock(State())
-  private let wake = Signal()
-  private let thread = Lock<WorkerThread?>(nil)
-  /// Touched by the audit thread only, after `init`.
-  private let chain: Lock<Chain>
+  private let state: Lock<State> = Lock(State())
+  private let wake: Signal = Signal()
+  private let thread: Lock<WorkerThread?> = Lock(nil)
+  /// The newest entry that this process knows of. Only the audit thread uses it after `init`.
+  private let known: Lock<AuditLink> = Lock(.genesis)
 
-  private struct Chain {
-    var sequence: UInt64
-    var previous: String
-  }
-
-  /// Opens or makes the file and takes up its chain. A torn last line is kept, ended, and named by an
-  /// entry `audit.repair`.
+  /// Opens or makes the file and takes up its chain. A torn last line is kept, ended, and named by an entry `audit.repair`.
   public init(path: String, hash: @escaping Hash) throws(Fault) {
-    let descriptor = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
-    guard descriptor >= 0 else {
-      throw Fault(.internal, "audit log \(path): \(String(cString: strerror(errno)))")
-    }
-    self.path = path
-    self.descriptor = descriptor
+    file = AppendedFile(path: path)
     self.hash = hash
-    let end = AuditTail.read(descriptor)
-    chain = Lock(Chain(sequence: end.sequence, previous: end.hash))
-    if end.tornBytes > 0 {
-      var newline = UInt8(ascii: "\n")
-      _ = write(descriptor, &newline, 1)
-      record(
-        AuditEntry(
-          actor: "node", action: AuditLog.repair, subject: "\(end.tornBytes) bytes", outcome: "done"
-        ))
-    }
+    try file.prepare()
+    let lost: Int = AuditHead.read(ofLog: path)?.unwritten ?? 0
+    state.withLock { $0.lost = lost }
+    if !writeWaiting() { start() }
   }
 
-  deinit { close(descriptor) }
-
-  static let repair = "audit.repair"
-  /// The `previous` of the first entry.
-  static let genesis = String(repeating: "0", count: 64)
-
-  /// Queues an entry. False when the queue is full or the log is closed: then nothing was recorded.
+  /// Queues an entry. False when the queue is full or the log is closed: then the entry is not recorded.
   @discardableResult
   public func record(_ entry: AuditEntry, done: Done? = nil) -> Bool {
-    let time = Timestamp.now()
-    let accepted = state.withLock { state -> Bool in
-      guard !state.stopped, state.waiting.count + state.late < AuditLog.waitingEntries else {
+    let next: Waiting = Waiting(entry, done: done)
+    let isAccepted: Bool = state.withLock { state in
+      if state.stopped { return false }
+      guard state.waiting.count < Self.waitingEntries, state.bytes < Self.waitingBytes else {
+        state.lost += 1
+        state.failures += 1
         return false
       }
-      state.waiting.append(Waiting(time: time, entry: entry, done: done))
+      state.waiting.append(next)
+      state.bytes += next.members.count
       return true
     }
-    guard accepted else { return false }
-    thread.withLock { thread in
-      if thread == nil { thread = WorkerThread(named: "audit") { [self] in run() } }
-    }
-    wake.raise()
-    return true
+    if isAccepted { start() } else { wake.raise() }
+    return isAccepted
   }
 
   /// Entries that could not be written at once since the start.
@@ -124,81 +116,66 @@ public final class AuditLog: Sendable {
     thread.withLock { $0.take() }?.join()
   }
 
+  private func start() {
+    thread.withLock { thread in
+      if thread == nil { thread = WorkerThread(named: "audit") { [self] in run() } }
+    }
+    wake.raise()
+  }
+
   private func run() {
-    var late: ArraySlice<Waiting> = []
-    while true {
-      if late.isEmpty { wake.wait() } else { _ = wake.wait(milliseconds: 1_000) }
-      let (batch, stopped) = state.withLock { state -> ([Waiting], Bool) in
-        defer { state.waiting = [] }
-        return (state.waiting, state.stopped)
-      }
-      let lateBefore = late.count
-      late += batch
-      while let next = late.first, append(next) {
-        late.removeFirst()
-        next.done?(true)
-      }
-      state.withLock { state in
-        state.failures += max(0, late.count - lateBefore)
-        state.late = late.count
-      }
-      if stopped {
-        for lost in late { lost.done?(false) }
+    var isWritten: Bool = true
+    var isStopped: Bool = false
+    while !isStopped {
+      if isWritten { wake.wait() } else { _ = wake.wait(milliseconds: 1_000) }
+      isStopped = state.withLock { $0.stopped }
+      isWritten = writeWaiting()
+    }
+    for lost in state.withLock({ exchange(&$0.waiting, with: []) }) { lost.done?(false) }
+  }
+
+  /// Returns false if the disk has refused the entries.
+  private func writeWaiting() -> Bool {
+    let (batch, lost): ([Waiting], Int) = state.withLock { ($0.waiting, $0.lost) }
+    let isWritten: Bool = append(batch, lost: lost)
+    state.withLock { state in
+      guard isWritten else {
+        state.failures += batch.count - exchange(&state.late, with: batch.count)
         return
       }
+      state.waiting.removeFirst(batch.count)
+      state.bytes -= batch.reduce(0) { $0 + $1.members.count }
+      state.lost -= lost
+      state.late = 0
     }
+    if isWritten { for entry in batch { entry.done?(true) } }
+    return isWritten
   }
 
-  private func append(_ waiting: Waiting) -> Bool {
-    chain.withLock { chain in
-      let body = AuditLine.body(
-        sequence: chain.sequence + 1, time: Timestamp.text(waiting.time), waiting.entry,
-        previous: chain.previous)
-      let digest = Text.hex(hash(body))
-      let line = AuditLine.line(body, digest)
-      let end = lseek(descriptor, 0, SEEK_END)
-      let n = line.withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
-      guard n == line.count, fdatasync(descriptor) == 0 else {
-        // The part of the line on disk goes; the whole line is tried again.
-        if n > 0 { _ = ftruncate(descriptor, end) }
-        return false
+  /// The chain's end is looked up for each batch, because two processes write during a hot restart.
+  private func append(_ batch: [Waiting], lost: Int) -> Bool {
+    var isWritten: Bool = false
+    AuditHead.update(ofLog: file.path) { head in
+      // The rotated file is ahead of the head after a crash, and after version 0.3.0, which writes no head.
+      let tail: AuditTail? = AuditTail(of: file.path) ?? AuditTail(of: file.path + ".1")
+      for case let link? in [known.withLock { $0 }, tail?.last]
+      where link.sequence > head.last.sequence {
+        head.last = link
       }
-      chain.sequence += 1
-      chain.previous = digest
-      return true
+      var entries: [Waiting] = batch
+      if let torn = tail?.tornBytes, torn > 0 {
+        entries.insert(Waiting(own: Self.repair, "\(torn) bytes"), at: 0)
+      }
+      if lost > 0 { entries.append(Waiting(own: "audit.lost", "\(lost) entries")) }
+      var last: AuditLink = head.last
+      let lines: [UInt8] = entries.flatMap {
+        AuditLine.line(with: $0.members, at: $0.time, after: &last, hash: hash)
+      }
+      isWritten = lines.isEmpty || (try? file.append(lines, syncs: true)) != nil
+      if isWritten { head.last = last }
+      head.unwritten = isWritten ? 0 : lost + batch.count
+      known.withLock { $0 = head.last }
     }
-  }
-
-  /// Reads the whole file and checks every line: the line numbers that are wrong, and why. Lines
-  /// before an `audit.repair` entry that names them as torn are not faults.
-  public static func verify(_ file: [UInt8], hash: Hash) -> [String] {
-    var problems: [String] = []
-    var previous = genesis
-    var sequence: UInt64 = 0
-    var torn: [Int] = []
-    var number = 0
-    for raw in file.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false) {
-      number += 1
-      if raw.isEmpty { continue }
-      guard let parts = AuditLine.parse(Array(raw)) else {
-        torn.append(number)
-        continue
-      }
-      if Text.hex(hash(parts.body)) != parts.hash {
-        problems.append("line \(number): altered, its hash does not match")
-      }
-      if parts.previous != previous || parts.sequence != sequence + 1 {
-        problems.append(
-          "line \(number): entry \(parts.sequence) does not follow entry \(sequence)")
-      }
-      if !torn.isEmpty, parts.action != repair {
-        for line in torn { problems.append("line \(line): not an audit entry") }
-      }
-      torn = []
-      previous = parts.hash
-      sequence = parts.sequence
-    }
-    for line in torn { problems.append("line \(line): not an audit entry") }
-    return problems
+    return isWritten
   }
 }

@@ -20,8 +20,10 @@ public struct FollowedChange: Sendable {
     sum.missing += answer.missing
     sum.running = answer.running
     guard let asked = next.take(), !answer.running.isEmpty else { return }
+    // With an id, the first queue that has the call ends the wait. An erasure needs all queues.
+    let id: String = asked.change == QueueChangeKind.erase.rawValue ? "" : asked.id
     next = AdminChangeQueueRequest(
-      name: asked.name, change: Self.verb, id: asked.id, acceptsRunning: true,
+      name: asked.name, change: Self.verb, id: id, acceptsRunning: true,
       running: answer.running.map { AdminRunningChange(lane: $0.lane, ticket: $0.ticket) })
   }
 }

@@ -5,7 +5,7 @@ public enum QueueChangeKind: String, Sendable {
   case purgeWaiting = "purge_waiting"
   case retrySelected = "retry_selected"
   case purgeSelected = "purge_selected"
-  case pause, resume
+  case pause, resume, erase
 
   /// A node of version 0.3.0 refuses the other kinds with `bad_request`.
   public var isKnownToOlderNodes: Bool { [.retryDead, .purgeDead, .purgeWaiting].contains(self) }

@@ -6,7 +6,8 @@ import DataPlane
 import NodeCore
 import Queue
 
-/// Pauses and resumes a skill's queues, and retries and purges their calls, at the nodes that have them. Replies come on `home`.
+/// Pauses and resumes a skill's queues, and retries, purges and erases their calls, at the nodes that have them.
+/// Replies come on `home`.
 struct QueueChanges: Sendable {
   typealias Reply = QueueAdmin.Reply<AdminChangeQueueResponse>
 
@@ -30,7 +31,8 @@ struct QueueChanges: Sendable {
     do { kind = try RequestedChange(request).kind } catch { return reply(.failure(error)) }
     // An older node's lane may have selected calls. It needs no word of a pause, which closes it.
     QueueAnswers<AdminChangeQueueResponse>.gather(
-      from: [skill] + queues.lanes(of: skill), at: node, missesOlderLanes: kind.hasSelection
+      from: [skill] + queues.lanes(of: skill), at: node,
+      missesOlderLanes: kind.hasSelection || kind == .erase
     ) { name, done in
       // A lane copies the pause from its main queue.
       let part = kind == .pause && name.lane != nil ? Self.countOfWaitingCalls : request
@@ -92,8 +94,10 @@ struct QueueChanges: Sendable {
     -> AdminChangeQueueResponse
   {
     let calls: UInt64 = answers.found.reduce(0) { $0 &+ $1.calls }
-    // A single call has been found, so the other queues do not matter.
-    if calls > 0, !request.id.isEmpty { return AdminChangeQueueResponse(calls: calls) }
+    // A single call has been found, so the other queues do not matter. An erasure may have found only its history.
+    if calls > 0, !request.id.isEmpty, request.change != QueueChangeKind.erase.rawValue {
+      return AdminChangeQueueResponse(calls: calls)
+    }
     return AdminChangeQueueResponse(
       calls: calls, missing: answers.missing, running: answers.found.flatMap(\.running))
   }
@@ -148,10 +152,10 @@ struct QueueChanges: Sendable {
     let run = try node.runningChanges.start(request, requested, by: actor, of: name, on: shard) {
       count in
       switch count {
-      case .success(0) where !request.id.isEmpty:
+      case .success(0) where !request.id.isEmpty && requested.kind != .erase:
         let why = "queue \(name) has no such call \(request.id) among the selected calls"
         return .failure(Fault(.notFound, why))
-      case .success: audit(request, "done")
+      case .success(let calls): audit(request, "done", calls: calls)
       case .failure(let fault) where fault.code == .notFound || fault.code == .conflict: break
       case .failure: audit(request, "interrupted")
       }
@@ -167,12 +171,14 @@ struct QueueChanges: Sendable {
     }
   }
 
-  private func audit(_ request: AdminChangeQueueRequest, _ outcome: String) {
+  private func audit(_ request: AdminChangeQueueRequest, _ outcome: String, calls: Int? = nil) {
     if request.dryRun { return }
+    var values: [AuditValue] = request.id.isEmpty ? [] : [.text("id", request.id.lowercased())]
+    if let calls { values.append(.text("calls", "\(calls)")) }
     node.audit.record(
       AuditEntry(
         actor: actor, action: "queue." + request.change, subject: Self.subject(of: request),
-        outcome: outcome))
+        outcome: outcome, values: values))
   }
 
   /// The queue's name, and the filters of a selection.

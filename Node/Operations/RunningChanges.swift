@@ -22,7 +22,7 @@ package final class RunningChanges: Sendable {
     private var lastFollower: Int = 0
 
     fileprivate init(_ row: AdminRunningChange, by actor: String, on shard: Shard) {
-      self.actor = actor
+      self.actor = AuditActor.name(of: actor)
       self.row = row
       self.shard = shard
     }
@@ -90,7 +90,8 @@ package final class RunningChanges: Sendable {
   ) throws(Fault) -> Run {
     guard
       requested.kind.concernsPause
-        || open(of: name).count(where: { $0.actor == actor }) < Self.mostOfActor
+        || open(of: name).count(where: { $0.actor == AuditActor.name(of: actor) })
+          < Self.mostOfActor
     else {
       throw Fault(
         .conflict,

@@ -52,10 +52,13 @@ extension QueueEngine {
       do throws(Fault) { try submit(request, from: id, caller, at: now) } catch {
         sendEnded(request.tag, error.code.rawValue, error.detail, to: id, frees: request.piece.cost)
       }
+    case .erase(let callID, let tag): receiveErase(of: callID, tag: tag, from: id, caller, at: now)
     case .call(let callID, let tag, let action):
       // Another caller's call is like one that does not exist.
       let own = table.calls[callID].flatMap { caller.owns($0.row) ? $0 : nil }
-      try receive(action, tag: tag, about: own, from: id, at: now)
+      // Only the submitter sees a tombstone.
+      let isHidden: Bool = own?.row.erased == true && own?.row.submission != tag
+      try receive(action, tag: tag, about: isHidden ? nil : own, from: id, at: now)
     }
   }
 
@@ -171,10 +174,12 @@ extension QueueEngine {
     table.preserveAttempt(of: call, in: &row)
     if !keepsOutput { row.dropPartialResult() }
     let before = call.row
+    let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call)
     write(row, at: now)
     if code != Self.laneClosed.code { totals.failed += 1 }
     let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
+    meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
     if before.state == .leased {
       if table.config.maxRunning > 0 {
         scheduler.workers[before.worker]?.revoked.append(before.lease)

@@ -8,6 +8,8 @@ extension QueueEngine {
     case retry(JobSelection)
     /// Failed calls are deleted, and waiting calls are cancelled.
     case purge(JobSelection)
+    /// The call with this id is erased, in any state.
+    case erase([UInt8])
     /// The calls are only counted.
     case count(JobSelection)
     /// No call starts until `resume`. Lanes copy the pause from their main queue.
@@ -22,6 +24,9 @@ extension QueueEngine {
     case .count(let selection): return addWalk(.count(selection), token: token)
     case .retry(let selection): return addWalk(.retry(selection), token: token)
     case .purge(let selection): return addWalk(.purge(selection), token: token)
+    case .erase(let id):
+      background.isStalled = false
+      return background.erasures.append((id, token))
     case .pause: setPaused(true, at: now)
     case .resume:
       scheduler.limits.endThrottle()

@@ -12,7 +12,7 @@ public struct RequestedChange: Sendable {
     guard let kind = QueueChangeKind(rawValue: request.change) else {
       throw Fault(.badRequest, "no change \(request.change.prefix(40))")
     }
-    guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty else {
+    guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty && kind != .erase else {
       throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
     }
     if !kind.hasSelection, request.selection != nil || request.dryRun {
@@ -27,6 +27,7 @@ public struct RequestedChange: Sendable {
     case .retryDead: change = .retry(JobSelection([.dead], id: id))
     case .purgeDead: change = .purge(JobSelection([.dead], id: id))
     case .purgeWaiting: change = .purge(JobSelection([.waiting], id: id))
+    case .erase: change = .erase(id)
     case .pause: change = .pause
     case .resume: change = .resume
     case .retrySelected, .purgeSelected:

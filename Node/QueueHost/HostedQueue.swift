@@ -226,7 +226,7 @@ final class HostedQueue: @unchecked Sendable {
 
   private func updateSurroundings() {
     engine.isFull = log.isTenantFull
-    engine.meter.guestStorage = log.guestStorage
+    engine.meter.storageLimit = log.storageLimit
     engine.meter.exhaustedAccounts = shard.slowTenants
     engine.diskSpace = log.diskSpace
     engine.defaultLeaseMilliseconds = shard.far?.defaultLeaseMilliseconds ?? 0

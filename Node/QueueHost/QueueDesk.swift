@@ -53,6 +53,10 @@ final class QueueDesk {
     -> QueueChangeHandle
   {
     let token: UInt64 = nextToken()
+    if case .erase(let id) = change, host.histories.eraseRetired(call: id, of: name) {
+      done(.success(1))
+      return (name, token)
+    }
     load(name, done) { queue in
       if queue.exists {
         queue.change(change, token: token, done)

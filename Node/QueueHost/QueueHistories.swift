@@ -62,6 +62,11 @@ final class QueueHistories {
     planSweep()
   }
 
+  /// Returns whether the history of a deleted queue or lane had the call.
+  func eraseRetired(call id: [UInt8], of name: QueueName) -> Bool {
+    retired.erase(call: id, of: name)
+  }
+
   func forgetUnloaded(_ name: QueueName) {
     if unloaded.take(name) != nil { planSweep() }
   }

@@ -106,7 +106,7 @@ extension TokenEngine {
         mutations: mutations + [.putAgent(account.record.id, agent)],
         reply: .agent(
           view(AgentState(record: agent), account, isOwn: true, at: now), created: true),
-        effects: [caller.audit("agent.create", did)]))
+        effects: [caller.audit("agent.create", did, from: nil, to: agent.details)]))
   }
 
   private func changeAgent(
@@ -124,7 +124,10 @@ extension TokenEngine {
       Change(
         mutations: [.putAgent(account.record.id, new.record)],
         reply: .agent(view(new, account, isOwn: true, at: now), created: false),
-        effects: [caller.audit("agent.change", old.record.did)]))
+        effects: [
+          caller.audit(
+            "agent.change", old.record.did, from: old.record.details, to: new.record.details)
+        ]))
   }
 
   private func endAgent(

@@ -30,7 +30,10 @@ extension TokenEngine {
     } else if let claim = standingClaim(state, for: creator, replace: replace) {
       return .answer(.claim(shown, created: false, claim))
     } else {
-      change.effects.append(caller.audit("channel.claim", "\(name) for \(creator)"))
+      change.effects.append(
+        caller.audit(
+          "channel.claim", "\(name) for \(creator)",
+          [.change("creator", old: state.creator, new: creator)]))
     }
     change.mutations.append(
       .putCreator(
@@ -60,6 +63,10 @@ extension TokenEngine {
     return .change(
       Change(
         mutations: [.putCreator(tenant, record)], reply: reply,
-        effects: [caller.audit("channel.release", state.record.name)]))
+        effects: [
+          caller.audit(
+            "channel.release", state.record.name, [.change("creator", old: state.creator, new: nil)]
+          )
+        ]))
   }
 }

@@ -50,7 +50,9 @@ extension TokenEngine {
     change.reply = .inviteCreated(
       view(invite, name.description, account.record.id),
       token: credential.text(federation == nil ? .invite : .federation))
-    change.effects.append(caller.audit("invite.create", name.description))
+    let values: [AuditValue] =
+      [.text("id", "\(credential.address)")] + AuditValue.changes(from: nil, to: invite.auditFacts)
+    change.effects.append(caller.audit("invite.create", name.description, values))
     return .change(change)
   }
 

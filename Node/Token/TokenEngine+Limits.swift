@@ -94,18 +94,23 @@ extension TokenEngine {
     let limits = try account.limits.applying(change)
     if limits == account.limits { return .answer(.limits(limits)) }
     let subject = change.channel.isEmpty ? org : change.channel
+    let values: [AuditValue] = AuditValue.changes(
+      from: account.limits.auditFacts(channel: change.channel),
+      to: limits.auditFacts(channel: change.channel))
     return .change(
       Change(
         mutations: [.putLimits(account.record.id, created: account.record.created, limits)],
-        reply: .limits(limits), effects: [caller.audit("tenant.limits", subject)]))
+        reply: .limits(limits), effects: [caller.audit("tenant.limits", subject, values)]))
   }
 
   func setSkillLimit(_ org: String, _ most: UInt64, _ caller: Caller) throws(Fault) -> Decision {
     let tenant: TenantRecord = try account(named: org).record
+    let value: AuditValue = .change(
+      "skills", old: accounts[tenant.id].map { "\($0.skillLimit)" }, new: "\(most)")
     return .change(
       Change(
         mutations: [.putSkillLimit(tenant.id, created: tenant.created, most)],
-        reply: .skillLimit(most), effects: [caller.audit("tenant.limits", org)]))
+        reply: .skillLimit(most), effects: [caller.audit("tenant.limits", org, [value])]))
   }
 
   /// Counts a call against the budget of the key's tenant.

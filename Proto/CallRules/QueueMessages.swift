@@ -40,6 +40,7 @@ package enum CallerMessage {
   case submit(Submission, fence: QueueFence?)
   /// `tag`: of the caller's submission or question.
   case call(id: [UInt8], tag: UInt64, CallAction)
+  case erase(id: [UInt8], tag: UInt64)
 }
 
 package enum CallAction: Equatable {

@@ -1,5 +1,4 @@
 import Base
-import Digest
 import Foundation
 import Report
 import Testing
@@ -15,8 +14,6 @@ private func logger(_ format: LogFormat, _ minimum: LogLevel = .debug) -> (Log, 
   let sink = Sink()
   return (Log(minimum: minimum, format: format, writer: LogWriter { sink.take($0) }), sink)
 }
-
-private func sha256Bytes(_ bytes: [UInt8]) -> [UInt8] { sha256(bytes) }
 
 @Suite(.timeLimit(.minutes(10))) struct ReportTests {
   @Test("A JSON line holds level, message and fields in their types")
@@ -194,119 +191,5 @@ private func sha256Bytes(_ bytes: [UInt8]) -> [UInt8] { sha256(bytes) }
   @Test("The earliest instant, which older certificate dates become, has a text")
   func earliestInstant() {
     #expect(Timestamp.text(Instant(nanoseconds: .min)) == "1677-09-21T00:12:43.145Z")
-  }
-}
-
-@Suite(.timeLimit(.minutes(10))) struct AuditTests {
-  private func withFile(_ body: (String) throws -> Void) throws {
-    let path = "/tmp/posthouse-audit-\(UInt64.random(in: 0 ... .max))"
-    defer { unlink(path) }
-    try body(path)
-  }
-
-  private func write(_ path: String, _ count: Int, from: Int = 0) throws {
-    let audit = try AuditLog(path: path, hash: sha256Bytes)
-    let written = Lock(0)
-    for i in from..<(from + count) {
-      let entry = AuditEntry(
-        actor: "socket uid=0", action: "tenant.create", subject: "t\(i) \"x\"\n", outcome: "done")
-      let isQueued = audit.record(entry) { ok in if ok { written.withLock { $0 += 1 } } }
-      #expect(isQueued)
-    }
-    audit.stop()
-    #expect(written.withLock { $0 } == count)
-    #expect(audit.failures == 0)
-    #expect(!audit.record(AuditEntry(actor: "", action: "", subject: "", outcome: "")))
-  }
-
-  private func bytes(_ path: String) throws -> [UInt8] {
-    [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
-  }
-
-  @Test("Entries are JSON lines in a private file, chained over reopening")
-  func chain() throws {
-    try withFile { path in
-      try write(path, 3)
-      try write(path, 2, from: 3)
-      let file = try bytes(path)
-      let lines = file.split(separator: 0x0a)
-      #expect(lines.count == 5)
-      for (at, line) in lines.enumerated() {
-        let object = try #require(
-          try JSONSerialization.jsonObject(with: Data(line)) as? [String: Any])
-        #expect(object["sequence"] as? Int == at + 1)
-        #expect(object["subject"] as? String == "t\(at) \"x\"\n")
-        #expect(object["action"] as? String == "tenant.create")
-      }
-      var facts = stat()
-      #expect(stat(path, &facts) == 0 && facts.st_mode & 0o777 == 0o600)
-      #expect(AuditLog.verify(file, hash: sha256Bytes).isEmpty)
-    }
-  }
-
-  @Test("An altered, removed, swapped or added line shows")
-  func tampering() throws {
-    try withFile { path in
-      try write(path, 4)
-      let lines = try bytes(path).split(separator: 0x0a).map { Array($0) }
-      func verify(_ lines: [[UInt8]]) -> [String] {
-        AuditLog.verify(Array(lines.joined(separator: [0x0a])) + [0x0a], hash: sha256Bytes)
-      }
-      #expect(verify(lines).isEmpty)
-      var altered = lines
-      let at = try #require(altered[1].firstIndex(of: UInt8(ascii: "t")))
-      altered[1][at] ^= 1
-      #expect(!verify(altered).isEmpty)
-      #expect(!verify([lines[0], lines[2], lines[3]]).isEmpty)
-      #expect(!verify([lines[0], lines[2], lines[1], lines[3]]).isEmpty)
-      #expect(!verify(Array(lines.dropFirst())).isEmpty)
-      #expect(verify(lines + [Array("rubbish".utf8)]) == ["line 5: not an audit entry"])
-    }
-  }
-
-  @Test("What the disk does not take is written when it does, in order")
-  func late() async {
-    await #expect(processExitsWith: .success) {
-      let path = "/tmp/posthouse-audit-\(getpid())"
-      defer { unlink(path) }
-      func allow(_ bytes: rlim_t) {
-        var limit = rlimit()
-        getrlimit(__rlimit_resource_t(RLIMIT_FSIZE.rawValue), &limit)
-        limit.rlim_cur = min(bytes, limit.rlim_max)
-        setrlimit(__rlimit_resource_t(RLIMIT_FSIZE.rawValue), &limit)
-      }
-      signal(SIGXFSZ, SIG_IGN)
-      let audit = try AuditLog(path: path, hash: sha256Bytes)
-      // Room for one entry and a part of the next.
-      allow(400)
-      let written = Lock<[Int]>([])
-      for n in 0..<5 {
-        let entry = AuditEntry(actor: "a", action: "b", subject: "\(n)", outcome: "done")
-        if !audit.record(entry, done: { if $0 { written.withLock { $0.append(n) } } }) { exit(2) }
-      }
-      for _ in 0..<500 where audit.failures == 0 { usleep(10_000) }
-      if audit.failures == 0 || written.withLock({ $0.count }) == 5 { exit(3) }
-      allow(.max)
-      for _ in 0..<1_000 where written.withLock({ $0.count }) < 5 { usleep(10_000) }
-      audit.stop()
-      if written.withLock({ $0 }) != [0, 1, 2, 3, 4] { exit(4) }
-      let file = [UInt8](try Data(contentsOf: URL(fileURLWithPath: path)))
-      if !AuditLog.verify(file, hash: sha256Bytes).isEmpty { exit(5) }
-    }
-  }
-
-  @Test("A torn last line is kept, ended and named; the chain goes on")
-  func torn() throws {
-    try withFile { path in
-      try write(path, 2)
-      let handle = try FileHandle(forWritingTo: URL(fileURLWithPath: path))
-      try handle.seekToEnd()
-      try handle.write(contentsOf: Data("{\"sequence\":3,\"ti".utf8))
-      try handle.close()
-      try write(path, 1, from: 2)
-      let file = try bytes(path)
-      #expect(AuditLog.verify(file, hash: sha256Bytes).isEmpty)
-      #expect(String(decoding: file, as: UTF8.self).contains("\"action\":\"audit.repair\""))
-    }
   }
 }

@@ -29,6 +29,7 @@ package enum SimOption: String, CaseIterable, Sendable {
   /// The options that no seed varies, each with its reason.
   package static let exemptions = [
     "trace": "every call carries its number in it",
+    "erase": "the core treats it as a cancellation, and ErasedCallTests has the queue's side",
     "wantsSecret": "all simulated workers have the skill's secret",
     "requiresVerified": "it leads to a refusal, which inputSchema draws",
     "allowsUnverified": "it avoids a refusal, which inputSchema draws",

@@ -188,6 +188,7 @@ final class SimOwner {
       case .failed(let fault): return violate("\(fault)")
       case .found(_, let rows): found = rows
       case .trim(let floor): log?.trim(before: floor)
+      case .erased: break
       case .report(let report): reports.append(report)
       case .changed(let token, let count):
         if token == JobChange.token { audits.endChange(count: count) }

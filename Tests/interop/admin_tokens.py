@@ -20,10 +20,26 @@ def opens(node: Node, token: str) -> bool:
     return node.get("/metrics", token)[0] == 200
 
 
-def audited(fleet: Fleet, action: str) -> list[tuple[str, str]]:
+def entries_of(fleet: Fleet, action: str) -> list[dict]:
     texts = (pathlib.Path(node.data, "audit.log").read_text() for node in fleet.nodes.values())
     entries = (json.loads(line) for text in texts for line in text.splitlines())
-    return [(entry["actor"], entry["subject"]) for entry in entries if entry["action"] == action]
+    return [entry for entry in entries if entry["action"] == action]
+
+
+def audited(fleet: Fleet, action: str) -> list[tuple[str, str]]:
+    return [(entry["actor"], entry["subject"]) for entry in entries_of(fleet, action)]
+
+
+def details(report: Report, fleet: Fleet) -> None:
+    by = entries_of(fleet, "channel.delete")[0]["by"]
+    report.check("a forwarded change names its origin", by["node"] == "n1" and by["address"].startswith("127."), by)
+    fleet.run("n2", "ring", "stage", "n1", "--weight", "7")
+    name = "nodes.n1.weight"
+
+    def weights() -> list[dict]:
+        return [found for one in entries_of(fleet, "cluster.call") if (found := one.get("values", {}).get(name))]
+
+    report.check("a ring change has its values", poll(5, weights) and weights()[0]["new"] == "7", weights())
 
 
 def read_only(report: Report, fleet: Fleet) -> None:
@@ -130,6 +146,7 @@ def main() -> int:
         read_only(report, fleet)
         auditing(report, fleet, key)
         revoking(report, fleet)
+        details(report, fleet)
     return report.finish()
 
 

@@ -198,6 +198,13 @@ async def commands(r: Report, skill: Skill) -> None:
     r.check("retry covers all lanes", change("retry") == 3)
     r.check("the retried calls run", await soon(lambda: skill.started.count("fragile") == 7), skill.started)
 
+    skill.is_broken = True
+    with contextlib.suppress(CallError):
+        await callers[1].call(skill.name, "fragile")
+    erased = skill.nodes.json("us", "queue", "erase", skill.name, skill.show()["dead_letters"][0]["id"], "--yes")
+    lookup = skill.nodes.run("eu", "queue", "call", erased["id"])
+    r.check("erase finds a call in its lane", erased["erased"] and lookup.returncode == 3, lookup.stdout)
+
     await worker.close()
     waiting = asyncio.gather(*(caller.call(skill.name, "late") for caller in callers), return_exceptions=True)
     await soon(lambda: skill.show()["waiting"] == 2)

@@ -34,7 +34,8 @@ enum OptionCheck {
     case .start: .follow
     case .follow: .status
     case .status: .cancel
-    case .cancel: nil
+    case .cancel: .erase
+    case .erase: nil
     }
   }
 }

@@ -28,6 +28,9 @@ public final class ChildProgram: Sendable {
     }
   }
 
+  /// The words of `Events.end` for a program that has succeeded.
+  public static let success: String = "it exited with status 0"
+
   private let id: pid_t
   private let input: LineWriter
   /// True once the kernel may give its number to another program.

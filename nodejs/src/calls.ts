@@ -3,7 +3,17 @@
 import { randomBytes } from "node:crypto";
 import { currentLease } from "./attempt";
 import { PosthouseError } from "./errors";
-import { Command, encodeCall, encodeCancel, encodeFollow, encodeStatus, Mode, parseCancelled, parseStatus } from "./frames";
+import {
+  Command,
+  encodeCall,
+  encodeCancel,
+  encodeErase,
+  encodeFollow,
+  encodeStatus,
+  Mode,
+  parseCancelled,
+  parseStatus,
+} from "./frames";
 import { CallHandle, CallOptions, CallStatus, HandleOptions, SubmitOptions } from "./handle";
 import { check, checkOptions, limitMilliseconds, milliseconds, NONE, Rules, WAIT } from "./input";
 import { checkSkill, SkillNames } from "./names";
@@ -202,6 +212,11 @@ export class Handle<Result> implements CallHandle<Result> {
 
   async cancel(options: HandleOptions = NONE): Promise<boolean> {
     const reply = await this.#calls.query(this, Command.Cancel, encodeCancel, options, QUERY_MS);
+    return parseCancelled((await reply.frame()).fields).wasFound;
+  }
+
+  async erase(options: HandleOptions = NONE): Promise<boolean> {
+    const reply = await this.#calls.query(this, Command.Erase, encodeErase, options, QUERY_MS);
     return parseCancelled((await reply.frame()).fields).wasFound;
   }
 

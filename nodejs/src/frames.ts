@@ -52,6 +52,8 @@ export const enum Command {
    * same posthouse_port_send.
    */
   Limit = 15,
+  /** Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers. */
+  Erase = 16,
 }
 
 /** The codes of the frames that the library sends. */
@@ -76,7 +78,7 @@ export const enum Event {
   Stopped = 9,
   /** Answers STATUS, and ends the handle. Its piece is the handler's progress; form 0 means none. */
   Status = 10,
-  /** Answers CANCEL, and ends the handle. */
+  /** Answers CANCEL or ERASE, and ends the handle. */
   Cancelled = 11,
   /** Comes for handle 0 while a worker is supervised. Taking it shows that the program runs; it needs no answer. */
   Heartbeat = 12,
@@ -419,6 +421,23 @@ export function encodeLimit(command: LimitCommand): string {
     command.maxWaiting ?? 0,
     command.maxInput ?? 0,
     command.isLeaseDefault ? 1 : 0,
+  ].join("\0");
+}
+
+export interface EraseCommand {
+  /** The skill. */
+  queue?: string;
+  /** The call's idempotency key. */
+  key?: string;
+  /** The time that the program waits, or 0 for no limit. */
+  waitMs?: number;
+}
+
+export function encodeErase(command: EraseCommand): string {
+  return [
+    checked(command.queue),
+    checked(command.key),
+    command.waitMs ?? 0,
   ].join("\0");
 }
 

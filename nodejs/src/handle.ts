@@ -72,4 +72,9 @@ export interface CallHandle<Result = unknown> {
   stream<Part = unknown>(options?: HandleOptions): AsyncIterableIterator<Part>;
   /** Cancels the call unless it has ended, and resolves to whether the relay had it. Waits 30 s for the relay by default. */
   cancel(options?: HandleOptions): Promise<boolean>;
+  /**
+   * Erases the call at the relay with its request, result and progress, and frees its key. A call that has not ended is
+   * cancelled. Resolves to whether the relay had the call. Waits 30 s for the relay by default.
+   */
+  erase(options?: HandleOptions): Promise<boolean>;
 }

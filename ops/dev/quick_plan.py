@@ -28,7 +28,7 @@ SUITE_INPUTS = {
 }
 # The same for end-to-end tests.
 TEST_INPUTS = {
-    "ops": ("ops/config/", "ops/prometheus/", "ops/systemd/"),
+    "ops": ("ops/config/", "ops/logrotate/", "ops/prometheus/", "ops/systemd/"),
     "nodejs-suite": ("nodejs/", "Tests/nodejs/"),
     "nodejs": ("include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
     "readme": ("docs/operating/install.md",),

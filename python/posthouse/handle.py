@@ -138,6 +138,23 @@ class CallHandle:
         """
         return await self._calls.cancel(self.skill, self.key, wait)
 
+    async def erase(self, wait: float | None = ASK_SECONDS) -> bool:
+        """Erases the call at the relay with its request, result and progress, and frees its key.
+
+        A call that has not ended is cancelled.
+
+        Args:
+            wait: Seconds to wait for the relay. None waits without a limit.
+
+        Returns:
+            Whether the relay had a call with this key.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The relay is older than 0.4.0 (``unimplemented``).
+        """
+        return await self._calls.erase(self.skill, self.key, wait)
+
     def __repr__(self) -> str:
         return f"CallHandle(skill={self.skill!r}, key={self.key!r})"
 
@@ -217,6 +234,23 @@ class BlockingCallHandle:
             TransportError: The relay has not answered in time.
         """
         return run_blocking(self._handle.cancel(wait))
+
+    def erase(self, wait: float | None = ASK_SECONDS) -> bool:
+        """Erases the call at the relay with its request, result and progress, and frees its key.
+
+        A call that has not ended is cancelled.
+
+        Args:
+            wait: Seconds to wait for the relay. None waits without a limit.
+
+        Returns:
+            Whether the relay had a call with this key.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: The relay is older than 0.4.0 (``unimplemented``).
+        """
+        return run_blocking(self._handle.erase(wait))
 
     def __repr__(self) -> str:
         return f"BlockingCallHandle(skill={self.skill!r}, key={self.key!r})"

@@ -110,7 +110,7 @@ struct CompletionPlan: Equatable {
       return .channels
     case ("SKILL", "skill"): return .skills
     case ("NAME", "context"): return .contexts
-    case ("FILE", _), ("PATH", _): return .files
+    case ("FILE", _), ("FILE...", _), ("PATH", _): return .files
     case ("DIR", _), ("CERTDIR", _): return .directories
     case ("FORM", _): return .words(OutputForm.allCases.map(\.rawValue))
     case ("CODE", _): return .words(CatalogueRow.all.map(\.code))

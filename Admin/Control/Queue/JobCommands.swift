@@ -78,6 +78,39 @@ enum QueuePurge: Command {
   }
 }
 
+enum QueueErase: Command {
+  static let form: CommandForm = CommandForm(
+    "queue erase",
+    "Erase one call with its request, result and history; a running call is cancelled.",
+    arguments: [CommandArgument("QUEUE"), CommandArgument("CALL")],
+    options: [QueueSource.credential, Call.yes],
+    examples: ["posthouse queue erase acme/translate 6f1c0a9e5b7d4c32a8e1f0b39d2c7a54"])
+
+  static func run(_ call: Call) throws(Fault) {
+    let queue: String = call.word(0)
+    let id: String = call.word(1)
+    guard QueueName(queue) != nil else { throw QueueName.fault(queue) }
+    guard Text.hexDecode(id)?.count == 16 else {
+      throw Fault(
+        .usage, "a call's id has 32 hexadecimal digits: `posthouse queue calls` lists them")
+    }
+    try call.confirm("Erasing call \(id) of \(queue)", name: queue)
+    try QueueSource.open(for: call) { source in
+      let changed: AdminChangeQueueResponse = try source.change(
+        AdminChangeQueueRequest(name: queue, change: QueueChangeKind.erase.rawValue, id: id))
+      let fields: [Field] = [
+        Field("Queue", queue), Field("Call", id),
+        Field("Erased", changed.calls > 0 ? "yes" : "no: the call was not found"),
+      ]
+      let members: [JsonMember] = [
+        ("queue", .string(queue)), ("id", .string(id)), ("erased", .bool(changed.calls > 0)),
+      ]
+      call.renderer.show(.record(fields, .object(members), name: id))
+      call.reportMissing(changed.missing, "perhaps not erased at")
+    }
+  }
+}
+
 extension Call {
   fileprivate func show(
     _ changed: AdminChangeQueueResponse, of filter: JobFilter, label: String, notes: [Note] = []

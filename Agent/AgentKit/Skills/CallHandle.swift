@@ -34,6 +34,17 @@ public struct CallHandle: Sendable {
     return wasFound
   }
 
+  /// Erases the call at the relay with its request, result and progress, and frees its key. A call that has not ended is
+  /// cancelled. Returns whether the relay had the call.
+  /// - Throws: `timeout`; `unimplemented` from a relay before 0.4.0.
+  @discardableResult
+  public func erase(wait: Duration = .seconds(30)) async throws(AgentError) -> Bool {
+    guard case .cancelled(let wasFound) = try await begin(.erase, wait: wait).next() else {
+      throw .agentClosed
+    }
+    return wasFound
+  }
+
   func begin(
     _ purpose: CallOrder.Purpose, _ mode: CallOrder.Mode = .collect, wait: Duration?
   ) async throws(AgentError) -> CallLine {

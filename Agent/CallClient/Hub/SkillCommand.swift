@@ -11,7 +11,11 @@ package struct CallOrder: Sendable {
     case submit
   }
   /// All but `start` concern a call that was made before, by its idempotency key.
-  package enum Purpose: Sendable { case start, follow, status, cancel }
+  package enum Purpose: Sendable {
+    case start, follow, status, cancel, erase
+
+    var cancels: Bool { self == .cancel || self == .erase }
+  }
 
   package var options: CallOptions
   package var mode: Mode

@@ -76,6 +76,9 @@ package enum CommandReader {
     case .cancel:
       let cancel = CancelCommand(fields)
       return .call(cancel.queue, CallOrder(.cancel, key: cancel.key, wait: given(cancel.wait)))
+    case .erase:
+      let erase: EraseCommand = EraseCommand(fields)
+      return .call(erase.queue, CallOrder(.erase, key: erase.key, wait: given(erase.wait)))
     }
   }
 

@@ -44,6 +44,8 @@ enum PortCommand: UInt8 {
   /// Limits the skill over all its workers. It directly follows SERVE, SUPERVISE or LIST, with its handle and in the
   /// same posthouse_port_send.
   case limit = 15
+  /// Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers.
+  case erase = 16
 }
 
 /// The codes of the frames that the library sends.
@@ -68,7 +70,7 @@ enum PortEvent: UInt8 {
   case stopped = 9
   /// Answers STATUS, and ends the handle. Its piece is the handler's progress; form 0 means none.
   case status = 10
-  /// Answers CANCEL, and ends the handle.
+  /// Answers CANCEL or ERASE, and ends the handle.
   case cancelled = 11
   /// Comes for handle 0 while a worker is supervised. Taking it shows that the program runs; it needs no answer.
   case heartbeat = 12
@@ -356,6 +358,21 @@ struct LimitCommand {
     maxWaiting = fields.integer(at: 2)
     maxInput = fields.integer(at: 3)
     isLeaseDefault = fields.flag(at: 4)
+  }
+}
+
+struct EraseCommand {
+  /// The skill.
+  let queue: String
+  /// The call's idempotency key.
+  let key: String
+  /// The time that the program waits, or 0 for no limit.
+  let wait: Duration
+
+  init(_ fields: PortFields) {
+    queue = fields.text(at: 0)
+    key = fields.text(at: 1)
+    wait = fields.time(at: 2)
   }
 }
 

@@ -127,13 +127,29 @@ package struct Operator: Sendable {
   /// nil: it came by the admin socket, or from trusted loopback.
   package var token: AdminCredential?
 
-  /// Its name in the audit log.
-  package var actor: String { token?.actor ?? "operator" }
+  /// The other end of its connection, and the node that it has asked.
+  var origin: (peer: PeerAddress, node: String)?
+
+  /// Its name in the audit log, with the details of `AuditActor`.
+  package var actor: String {
+    let name: String = token?.actor ?? "operator"
+    guard let (peer, node) = origin else { return name }
+    let placed: String =
+      peer.user.map { AuditActor.adding(user: $0, to: name) }
+      ?? AuditActor.adding("address", peer.text, to: name)
+    return AuditActor.adding("node", node, to: placed)
+  }
 
   package init(token: AdminCredential? = nil) { self.token = token }
 }
 
 extension AdminTokens {
+  func makeOperator(_ token: AdminCredential? = nil, from peer: PeerAddress) -> Operator {
+    var found: Operator = Operator(token: token)
+    found.origin = (peer, node.settings.nodeName)
+    return found
+  }
+
   /// The operator behind a call over TCP: with an admin credential; without any, from loopback, if the settings trust it
   /// (`admin_loopback`). A wrong credential is refused wherever it comes from: whoever sends one means to be known by it, and a
   /// proxy on this machine that adds one must not be taken for the operator.
@@ -143,10 +159,10 @@ extension AdminTokens {
   ) -> Operator? {
     if let authorization {
       if let token = bearer(authorization).flatMap({ accept($0, at: now.wall) }) {
-        return Operator(token: token)
+        return makeOperator(token, from: peer)
       }
     } else if peer.isLocal, node.settings.trustsLoopback, !needsCredential {
-      return Operator()
+      return makeOperator(from: peer)
     }
     node.refusals.note(
       "operator", from: peer.text,

@@ -13,7 +13,9 @@ extension TokenHost {
     let answer: RotationReply = { [audit = node.audit] result in
       if case .success(let kid) = result {
         audit!.record(
-          AuditEntry(actor: actor, action: "signing-key.rotate", subject: kid, outcome: "done")
+          AuditEntry(
+            actor: actor, action: "signing-key.rotate", subject: kid, outcome: "done",
+            values: [.text("spare_live_tokens", "\(sparing)")])
         )
       }
       reply(result)

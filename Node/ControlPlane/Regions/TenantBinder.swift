@@ -11,6 +11,7 @@ final class TenantBinder: @unchecked Sendable {
   private let roster: Roster
   private let keeper: RingKeeper
   private let request: AdminBindTenantRequest
+  private let actor: String
   private let done: (Result<RingLedger?, Fault>) -> Void
   /// The slots in which nodes have found channels of the tenant, each with the name of one.
   private var used: [UInt16: String] = [:]
@@ -24,12 +25,13 @@ final class TenantBinder: @unchecked Sendable {
   /// `done` gets the ledger whose plan was applied; nil: nothing had to change.
   init(
     _ local: LocalNode, _ roster: Roster, _ keeper: RingKeeper, _ request: AdminBindTenantRequest,
-    _ done: @escaping (Result<RingLedger?, Fault>) -> Void
+    actor: String, _ done: @escaping (Result<RingLedger?, Fault>) -> Void
   ) {
     self.local = local
     self.roster = roster
     self.keeper = keeper
     self.request = request
+    self.actor = actor.isEmpty ? "operator" : actor
     self.done = done
     members = Self.members(keeper.now)
   }
@@ -169,7 +171,7 @@ final class TenantBinder: @unchecked Sendable {
       if applied != nil {
         let outcome = request.region.isEmpty ? "unbound" : "bound to \(request.region)"
         local.node.audit.record(
-          AuditEntry(actor: "operator", action: "tenant.region", subject: org, outcome: outcome))
+          AuditEntry(actor: actor, action: "tenant.region", subject: org, outcome: outcome))
       }
       guard request.isNew else { return done(.success(applied)) }
       // An owner with an older map would still send the new tenant's key to followers outside the region.

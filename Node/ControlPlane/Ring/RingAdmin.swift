@@ -29,7 +29,7 @@ package struct RingAdmin: Sendable {
   /// Before the node listens for others.
   func serveCalls() {
     local.serve(ClusterService.operator) { asked, from, reply in
-      serve(asked.method, asked.request, by: from) {
+      serve(asked.method, asked.request, by: from, actor: asked.actor) {
         reply($0.map { ClusterOperatorResponse(answer: $0) })
       }
     }
@@ -40,11 +40,11 @@ package struct RingAdmin: Sendable {
   /// Passes the call to the host of the metadata; `reply` on `home`.
   package static func ask(
     _ admin: RingAdmin?, _ method: MethodDescriptor, _ request: [UInt8], _ home: EventLoop,
-    _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
+    actor: String = "", _ reply: @escaping @Sendable (Result<[UInt8], Fault>) -> Void
   ) {
     guard let admin else { return reply(.failure(noCluster)) }
     let local = admin.local
-    let body = ClusterOperatorRequest(method: method.path, request: request)
+    let body = ClusterOperatorRequest(method: method.path, request: request, actor: actor)
     local.loop.post {
       let asked = admin.roster.keeperNode
       guard asked != .none else {
@@ -113,24 +113,30 @@ package struct RingAdmin: Sendable {
   // MARK: at a node with a keeper, on its cluster loop
 
   func serve(
-    _ method: String, _ request: [UInt8], by asker: NodeID,
+    _ method: String, _ request: [UInt8], by asker: NodeID, actor: String = "",
     _ reply: @escaping ClusterCalls.Reply
   ) {
     guard let keeper = metadata.keeper else {
       return reply(.failure(Fault(.unavailable, "\(local.name) does not host the metadata")))
     }
-    if method == AdminService.moveMetadata.path { return answer(method, request, keeper, reply) }
+    if method == AdminService.moveMetadata.path {
+      return answer(method, request, by: actor, keeper, reply)
+    }
     // `check` and `ring show` must not wait for an etcd that is known to be away.
     if method == AdminService.getRing.path, let outage = metadata.outage {
       return reply(.failure(outage))
     }
     keeper.refresh { fault in
-      if let fault { reply(.failure(fault)) } else { answer(method, request, keeper, reply) }
+      if let fault {
+        reply(.failure(fault))
+      } else {
+        answer(method, request, by: actor, keeper, reply)
+      }
     }
   }
 
   private func answer(
-    _ method: String, _ request: [UInt8], _ keeper: RingKeeper,
+    _ method: String, _ request: [UInt8], by actor: String, _ keeper: RingKeeper,
     _ reply: @escaping ClusterCalls.Reply
   ) {
     do throws(Fault) {
@@ -160,7 +166,7 @@ package struct RingAdmin: Sendable {
       case AdminService.forgetNode.path: try forget(keeper, try .init(request: request), reply)
       case AdminService.replaceNode.path: try replace(keeper, try .init(request: request), reply)
       case AdminService.resolveRestore.path: try resolve(keeper, try .init(request: request), reply)
-      case AdminService.bindTenant.path: bind(keeper, try .init(request: request), reply)
+      case AdminService.bindTenant.path: bind(keeper, try .init(request: request), by: actor, reply)
       default: throw Fault(.unimplemented, "no method \(method)")
       }
     } catch {
@@ -404,9 +410,10 @@ package struct RingAdmin: Sendable {
   }
 
   private func bind(
-    _ keeper: RingKeeper, _ request: AdminBindTenantRequest, _ reply: @escaping ClusterCalls.Reply
+    _ keeper: RingKeeper, _ request: AdminBindTenantRequest, by actor: String,
+    _ reply: @escaping ClusterCalls.Reply
   ) {
-    TenantBinder(local, roster, keeper, request) { result in
+    TenantBinder(local, roster, keeper, request, actor: actor) { result in
       reply(
         Result { () throws(Fault) in
           let applied = try result.get()

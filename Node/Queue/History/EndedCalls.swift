@@ -16,6 +16,12 @@ struct EndedCalls {
       oldest = oldest + 1 == capacity ? 0 : oldest + 1
     }
 
+    mutating func remove(where isMeant: (CallRecord) -> Bool) {
+      guard records.contains(where: isMeant) else { return }
+      records = (records[oldest...] + records[..<oldest]).filter { !isMeant($0) }
+      oldest = 0
+    }
+
     /// Keeps the newest records, and frees the memory of the others.
     mutating func shrink(to count: Int) {
       guard count < records.count else { return }
@@ -54,6 +60,12 @@ struct EndedCalls {
     ordinary.shrink(to: max(limit - failed.records.count - slow.records.count, limit / 4))
     slow.shrink(to: max(limit - failed.records.count - ordinary.records.count, limit / 4))
     failed.shrink(to: limit - slow.records.count - ordinary.records.count)
+  }
+
+  mutating func remove(where isMeant: (CallRecord) -> Bool) {
+    failed.remove(where: isMeant)
+    slow.remove(where: isMeant)
+    ordinary.remove(where: isMeant)
   }
 
   func records(where isMeant: (CallRecord) -> Bool) -> [CallRecord] {

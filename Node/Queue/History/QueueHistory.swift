@@ -24,6 +24,15 @@ public struct QueueHistory {
   public var usage: HistoryBudget.Usage { .init(calls: ended.count, usedAt: ended.lastAddedAt) }
   public mutating func shrink(to calls: Int) { ended.shrink(to: calls) }
 
+  /// Forgets an ended call, and returns whether there was a record. With `caller`, only that caller's records are meant.
+  mutating func erase(_ id: [UInt8], of caller: QueueClient?) -> Bool {
+    let before: Int = ended.count
+    ended.remove {
+      $0.id == id && caller?.owns(QueueCall(tenant: $0.tenant, agent: $0.agent)) != false
+    }
+    return ended.count < before
+  }
+
   // MARK: events, each after the call's row has changed unless noted
 
   mutating func noteSubmission(of call: Call, formerLane: String, at now: Now) {

@@ -30,6 +30,14 @@ public struct RetiredHistories<Log> {
   /// Unless `callsExpire`, a history with calls stays until others push it out.
   public init(callsExpire: Bool = true) { self.callsExpire = callsExpire }
 
+  /// Forgets an ended call, and returns whether there was a record.
+  public mutating func erase(call id: [UInt8], of name: QueueName) -> Bool {
+    guard let entry = byTenant[name.tenant]?.first(where: { $0.name == name }) else { return false }
+    callCount -= entry.history.usage.calls
+    defer { callCount += entry.history.usage.calls }
+    return entry.history.erase(id, of: nil)
+  }
+
   public var isEmpty: Bool { count == 0 }
   public var names: [QueueName] { entries.map(\.name) }
   public var nextExpiry: Instant { entries.reduce(.distantFuture) { min($0, $1.until) } }

@@ -18,7 +18,8 @@ struct Checkpoints {
   var pageReads = 0
 
   /// Returns whether to write a checkpoint: to shorten the next load, or because the newest one holds back much of the log.
-  mutating func review(_ table: CallTable, _ sizes: PagingSizes) -> Bool {
+  /// `scrubbed`: the entries before this sequence have to leave the log.
+  mutating func review(_ table: CallTable, _ sizes: PagingSizes, scrubbed: UInt64) -> Bool {
     let size = table.checkpointBytes
     let longest = max(sizes.tailBytes, sizes.checkpointRatio * size)
     if newest == nil, cost(from: table.log.start, in: table.log) < longest { return false }
@@ -29,6 +30,7 @@ struct Checkpoints {
       return false
     }
     guard let newest else { return cost(from: floor, in: table.log) >= longest }
+    if newest.floor.sequence < scrubbed, floor.sequence >= scrubbed { return true }
     let heldBack = floor.offset - newest.floor.offset
     return cost(from: newest.start, in: table.log) >= longest
       || heldBack > Limits.queueSlackBytes + 2 * sizes.checkpointRatio * size

@@ -8,6 +8,7 @@ struct Compaction {
   private static let supplementBytes = 256
 
   var calls = RewrittenCalls()
+  var scrub: Scrub = Scrub()
   /// The round concerns the entries before this sequence; nil: the round is over.
   private(set) var horizon: UInt64?
   var movedBytes = 0
@@ -45,6 +46,7 @@ struct Compaction {
     isConfig: Bool = false
   ) -> Bool {
     guard floor.sequence < horizon ?? 0 else { return false }
+    if floor.sequence < scrub.horizon, space == .enough { return true }
     let used = table.usedBytes
     let unused = table.log.end.offset - floor.offset - used
     // Moving a configuration with a large listing must free more than it writes.

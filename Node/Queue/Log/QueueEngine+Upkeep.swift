@@ -108,7 +108,7 @@ extension QueueEngine {
 
   mutating func reviewCheckpoint() {
     guard table.checkpoint == nil,
-      checkpoints.review(table, sizes)
+      checkpoints.review(table, sizes, scrubbed: compaction.scrub.horizon)
     else { return }
     checkpoints.pageReads = 0
     // A lease must not become a part of an entry that the checkpoint replaces.

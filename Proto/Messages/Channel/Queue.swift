@@ -1382,6 +1382,9 @@ public struct QueueRequestKind: ProtoEnum {
   @inlinable public static var begin: Self { Self(rawValue: 17) }
   /// `KIND_THROTTLE`. Revision 3. worker: milliseconds (in which the queue starts no call).
   @inlinable public static var throttle: Self { Self(rawValue: 18) }
+  /// `KIND_ERASE`. Revision 4. caller: id, tag. STATUS answers, with a stage if the queue had the
+  /// call.
+  @inlinable public static var erase: Self { Self(rawValue: 19) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1403,6 +1406,7 @@ public struct QueueRequestKind: ProtoEnum {
     case 16: "KIND_PROGRESS"
     case 17: "KIND_BEGIN"
     case 18: "KIND_THROTTLE"
+    case 19: "KIND_ERASE"
     default: nil
     }
   }

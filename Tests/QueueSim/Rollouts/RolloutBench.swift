@@ -164,7 +164,7 @@ final class RolloutBench {
       disconnect(caller)
     case .read(let read): queue.receiveRead(read, log.answer(read), at: now)
     case .failed(let fault): invariantFailure("the queue fails: \(fault)")
-    case .trim, .found, .changed, .report: break
+    case .trim, .found, .changed, .erased, .report: break
     }
   }
 }

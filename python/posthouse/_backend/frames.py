@@ -44,6 +44,8 @@ COMMAND_LIST = 14
 # Limits the skill over all its workers. It directly follows SERVE, SUPERVISE or LIST, with its handle and in the same
 # posthouse_port_send.
 COMMAND_LIMIT = 15
+# Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers.
+COMMAND_ERASE = 16
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -65,7 +67,7 @@ EVENT_LEASE = 8
 EVENT_STOPPED = 9
 # Answers STATUS, and ends the handle. Its piece is the handler's progress; form 0 means none.
 EVENT_STATUS = 10
-# Answers CANCEL, and ends the handle.
+# Answers CANCEL or ERASE, and ends the handle.
 EVENT_CANCELLED = 11
 # Comes for handle 0 while a worker is supervised. Taking it shows that the program runs; it needs no answer.
 EVENT_HEARTBEAT = 12
@@ -423,6 +425,26 @@ def encode_limit(
         f"\0{'1' if is_lease_default else '0'}"
     ).encode()
     if encoded.count(0) != 4:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
+def encode_erase(
+    *,
+    # The skill.
+    queue: str = "",
+    # The call's idempotency key.
+    key: str = "",
+    # The time that the program waits, or 0 for no limit.
+    wait_ms: int = 0,
+) -> bytes:
+    """Returns the fields of COMMAND_ERASE."""
+    encoded = (
+        f"{queue}"
+        f"\0{key}"
+        f"\0{wait_ms}"
+    ).encode()
+    if encoded.count(0) != 2:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 

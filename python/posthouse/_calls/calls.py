@@ -233,6 +233,13 @@ class Calls:
         event = await self._ask(frames.COMMAND_CANCEL, fields)
         return frames.CancelledEvent(event.fields).was_found
 
+    async def erase(self, skill: str, key: str, wait: float | None) -> bool:
+        name, spent = await self._resolve(skill, wait)
+        wait = _less(wait, spent)
+        fields = frames.encode_erase(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        event = await self._ask(frames.COMMAND_ERASE, fields)
+        return frames.CancelledEvent(event.fields).was_found
+
     async def probe(self, skill: str, timeout: float | None) -> frames.QueueEvent:
         name, spent = await self._resolve(skill, timeout)
         fields = frames.encode_probe(queue=name, timeout_ms=milliseconds(_less(timeout, spent)))

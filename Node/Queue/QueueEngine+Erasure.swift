@@ -1,0 +1,77 @@
+import Base
+import ChannelMessages
+
+// An erased call leaves a tombstone. Without one, a caller that reconnects would take the call for lost, and submit it again.
+extension QueueEngine {
+  /// The least life of a tombstone. That of an open call lasts until the call's deadline.
+  private static let tombstoneMilliseconds: Int64 = 600_000
+  private static let erasedReason: String = "the call has been erased"
+
+  /// Answers a caller's ERASE.
+  mutating func receiveErase(
+    of callID: [UInt8], tag: UInt64, from id: UInt64, _ caller: QueueClient, at now: Now
+  ) {
+    let wasFound: Bool = erase(callID, by: caller, at: now)
+    if wasFound { emit(.erased(id: callID, by: caller)) }
+    let stage: QueueStage = wasFound ? .cancelled : .unspecified
+    emit(.send(QueueResponse(kind: .status, tag: tag, stage: stage), to: id))
+  }
+
+  /// Carries out an owner's or an operator's erasure. Returns false if the call's page has to be read first.
+  mutating func eraseNextCall(at now: Now) -> Bool {
+    guard let (id, token) = background.erasures.first, pageIn(id, at: now) else { return false }
+    background.erasures.pop()
+    let wasFound: Bool = erase(id, by: nil, at: now)
+    emit(.changed(token: token, count: wasFound ? 1 : 0))
+    return true
+  }
+
+  /// Returns whether the queue had the call or its history. The call must not be in a page.
+  /// `caller` nil: the skill's owner or an operator asks.
+  private mutating func erase(_ id: [UInt8], by caller: QueueClient?, at now: Now) -> Bool {
+    let call: Call? = table.calls[id]
+    if let call, call.row.state == .route || caller?.owns(call.row) == false {
+      return false
+    }
+    guard let call, !call.row.erased else {
+      let hadHistory: Bool = history.erase(id, of: caller)
+      // A deleted call's entries may still be in the log. A stranger's guess must not cost a pass over it.
+      if hadHistory || caller == nil { requestScrub(at: now) }
+      return hadHistory
+    }
+    requestScrub(at: now)
+    let row: QueueCall = call.row
+    if row.state.isOpen {
+      fail(call, "cancelled", Self.erasedReason, keepsOutput: false, isRetryable: false, at: now)
+    }
+    var tombstone: QueueCall = QueueCall(
+      id: id, tenant: row.tenant, agent: row.agent, submission: row.submission, keyed: row.keyed,
+      createdUnixMs: row.createdUnixMs,
+      untilUnixMs: max(
+        row.state.isOpen ? row.untilUnixMs : 0, call.time(now) + Self.tombstoneMilliseconds))
+    tombstone.erased = true
+    tombstone.state = .failed
+    tombstone.code = "cancelled"
+    tombstone.reason = Self.erasedReason
+    write(tombstone, at: now)
+    endReaders(of: call)
+    _ = history.erase(id, of: nil)
+    return true
+  }
+
+  /// The request is in the log before the tombstone, so that every later owner finishes the scrub.
+  private mutating func requestScrub(at now: Now) {
+    guard exists else { return }
+    let isStored: Bool = compaction.scrub.isPending
+    compaction.scrub.request()
+    if !isStored { write(configEntry(table.config), at: now) }
+  }
+
+  /// Called once a second, before a round of compaction.
+  mutating func reviewScrub(at now: Now) {
+    guard compaction.scrub.isPending else { return }
+    compaction.scrub.review(table, at: now.monotonic)
+    compaction.restingEnd = nil
+    if !compaction.scrub.isPending { write(configEntry(table.config), at: now) }
+  }
+}
