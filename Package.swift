@@ -181,7 +181,10 @@ let package = Package(
     adapter("Stemmer", "Registry/Stemmer", ["Base", "CStemmer"]),
     room(
       "SkillSearch", "Registry/SkillSearch",
-      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems", "Rights"]),
+      [
+        "Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems",
+        "Rights",
+      ]),
     room("Catalogue", "Registry/Catalogue", ["Registry", "SkillItems"]),
     room("SkillItems", "Registry/SkillItems", ["SkillRecords"]),
     room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),

@@ -25,6 +25,18 @@ struct AgentLink: TenantLink {
     }
   }
 
+  func call<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, at peer: String, timeout: Interval
+  ) throws -> Response {
+    do {
+      return try session.wait {
+        try await $0.inspect(method, request, at: peer, timeout: .nanoseconds(timeout.nanoseconds))
+      }
+    } catch let error as AgentError {
+      throw Self.fault(error, among: [.forbidden, .badRequest]) ?? error
+    }
+  }
+
   func callOnce<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
   ) throws -> Response {

@@ -56,9 +56,4 @@ public struct Principal: Hashable, Sendable {
 extension Principal {
   /// Whether it is an agent of another cluster.
   public var isOfPeer: Bool { org.utf8.contains(UInt8(ascii: "@")) }
-
-  /// The tenant whose usage its publish in a channel of `owner` is: the owner's, unless it has a tenant here.
-  @inlinable public func payer(in owner: TenantID) -> TenantID {
-    tenant == owner || anonymous || isOfPeer ? owner : tenant
-  }
 }

@@ -27,4 +27,9 @@ extension TenantID {
 extension Principal {
   /// The account that has its key and its limits: its tenant's, or its cluster's.
   public var account: TenantID { isOfPeer ? TenantID(org: accountName(of: org)) : tenant }
+
+  /// The account that pays for its publish in a channel of `owner`: its own, if it has one.
+  @inlinable public func payer(in owner: TenantID) -> TenantID {
+    tenant == owner || anonymous ? owner : account
+  }
 }

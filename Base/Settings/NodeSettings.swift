@@ -129,6 +129,7 @@ public struct NodeSettings: Sendable {
   /// `--takeover`: the running node's sockets are this one's.
   public var isHotRestart = false
   public var logLevel: String
+  public var accessLog: AccessLogTarget
   public var logForm: LogForm
 
   /// Takes the values over and checks those that depend on each other; throws `bad_setting`.
@@ -210,6 +211,7 @@ public struct NodeSettings: Sendable {
     drain = s.duration("drain")
     hotRestartWait = s.duration("takeover_wait")
     logLevel = s.text("log.level")
+    accessLog = try AccessLogTarget(s.text("log.access"))
     logForm = LogForm(rawValue: s.text("log.format")) ?? .auto
     try validate()
   }

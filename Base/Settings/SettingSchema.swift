@@ -404,6 +404,9 @@ extension SettingSchema {
     SettingKey(
       "log.format", .choice(["auto", "json", "text"]), "auto",
       "auto: text on a terminal, JSON elsewhere."),
+    SettingKey(
+      "log.access", .string, "off",
+      "Access log, with one JSON line for each finished call: off, stdout, or a file's path."),
   ]
 
   /// `/var/lib/posthouse` for root, else below the user's data directory (XDG base directories).

@@ -50,6 +50,10 @@ public struct OrgRetention: Sendable, Equatable {
 extension NodeEngine {
   static let storageFull = Fault(
     .quotaExceeded, "the channel's tenant has reached its limit of stored bytes")
+  static let storageReserved: Fault = Fault(
+    .quotaExceeded,
+    "the channel's tenant is near its limit of stored bytes, and the rest is reserved for its own agents"
+  )
   static let overDiskShare = Fault(
     .diskFull, "the node's disk is filling, and the channel's tenant is above its share")
 
@@ -66,9 +70,18 @@ extension NodeEngine {
       && orgsOverDiskShare.contains(ChannelRef.orgHash(of: ref.name, ref.family))
   }
 
-  @inline(__always) func refusesMessages(of org: OrgHash) -> Bool {
-    !fullOrgs.isEmpty && fullOrgs.contains(org)
-      || !orgsOverDiskShare.isEmpty && orgsOverDiskShare.contains(org)
+  /// The limit of stored bytes of the channel's tenant, and whether the tenant is near it; nil: there is none.
+  public func storageLimit(of ref: ChannelRef) -> (bytes: UInt64, isNear: Bool)? {
+    if storageLimits.isEmpty { return nil }
+    let org: OrgHash = ChannelRef.orgHash(of: ref.name, ref.family)
+    return storageLimits[org].map { ($0, nearlyFullOrgs.contains(org)) }
+  }
+
+  @inline(__always) func refusesMessages(by author: TenantID, in c: Channel) -> Bool {
+    !fullOrgs.isEmpty && fullOrgs.contains(c.org)
+      || !orgsOverDiskShare.isEmpty && orgsOverDiskShare.contains(c.org)
+      || !nearlyFullOrgs.isEmpty && c.ref.family == .skytale && author != c.ref.tenant
+        && nearlyFullOrgs.contains(c.org)
   }
 
   /// Replaces all tenants' retention; it applies from the next sweep on.
@@ -76,7 +89,8 @@ extension NodeEngine {
 
   /// Refuses a new message of a full org. A stream that has no answers is closed, so that its messages are not dropped silently.
   mutating func refuseFull(_ item: Item, _ c: Channel, at now: Now) {
-    let fault: Fault = fullOrgs.contains(c.org) ? Self.storageFull : Self.overDiskShare
+    var fault: Fault = orgsOverDiskShare.contains(c.org) ? Self.overDiskShare : Self.storageReserved
+    if fullOrgs.contains(c.org) { fault = Self.storageFull }
     if item.session.kind == .skytale {
       item.session.dropsHeld = true
       end(item.session, fault)

@@ -1,4 +1,5 @@
 public import Base
+internal import Digest
 
 // A publish: right, retry?, commit order, sequence. What it becomes is settled by its write.
 extension NodeEngine {
@@ -169,7 +170,7 @@ extension NodeEngine {
       awaitRetry(of: item, c, NodeEngine.noQuorum, at: now)
       return failWithoutQuorum(item, c)
     }
-    if refusesMessages(of: c.org), c.ref.archived, c.floor == nil {
+    if refusesMessages(by: item.author.tenant, in: c), c.ref.archived, c.floor == nil {
       if !isRetry(item, c, at: now) { refuseFull(item, c, at: now) }
       return
     }

@@ -189,6 +189,8 @@ extension NodeEngine {
     _ item: Item, _ c: Channel, _ part: inout Part, charges: inout [UsageCharge],
     into set: inout WriteSet
   ) {
+    // A queue charges its callers itself, and its log has no MLS commits.
+    guard c.floor == nil else { return }
     let p = item.publication
     let messages = UInt64(p.count)
     let bytes = UInt64(item.payloadBytes)

@@ -66,6 +66,10 @@ public struct NodeEngine {
   public var growth: [(org: OrgHash, bytes: Int64)] = []
   public var latencies = PublishLatencies()
   var fullOrgs: Set<OrgHash> = []
+  /// The orgs near their limit of stored bytes. The rest is reserved for their own agents.
+  public var nearlyFullOrgs: Set<OrgHash> = []
+  /// The limits of stored bytes. No value is 0.
+  public var storageLimits: [OrgHash: UInt64] = [:]
   /// The orgs above their share of a filling disk. Their channels refuse new messages, and their queues refuse new calls.
   public var orgsOverDiskShare: Set<OrgHash> = []
   var orgRetention: [OrgHash: OrgRetention] = [:]

@@ -1,6 +1,7 @@
 import Base
 import Json
 import Report
+import Settings
 import Token
 
 /// Status, extra header fields and body of an answer of the token API.

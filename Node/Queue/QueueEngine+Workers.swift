@@ -230,6 +230,12 @@ extension QueueEngine {
       return true
     }
     if catchUp(on: call, at: now) { return true }
+    // The results of small jobs could otherwise fill the tenant's storage. A job keeps its request, and can be retried.
+    if meter.exceedsStorage(call.row.tenant, table.sums) {
+      let refusal: Fault = meter.storageRefusal(of: call.row.tenant)
+      fail(call, refusal.code.rawValue, refusal.detail, at: now)
+      return true
+    }
     if let caller = unfencedCaller(of: call, lease: worker.leaseMilliseconds, at: now) {
       park(call, of: caller, at: now)
       return true

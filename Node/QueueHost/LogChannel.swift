@@ -23,6 +23,9 @@ struct LogChannel {
     Int(inPlace(&shard.engine) { $0.channelState(channel.id)?.bytesStored } ?? 0)
   }
   var isTenantFull: Bool { inPlace(&shard.engine) { $0.isFull(channel) } }
+  var storageLimit: (bytes: UInt64, isNear: Bool)? {
+    inPlace(&shard.engine) { $0.storageLimit(of: channel) }
+  }
   var diskSpace: DiskSpace {
     let space = DiskSpace(of: shard)
     return space == .enough && inPlace(&shard.engine) { $0.isOverDiskShare(channel) }
@@ -44,10 +47,16 @@ struct LogChannel {
   func append(_ bytes: [UInt8]) {
     let entry = Publication(
       frame: framed(bytes), hasSuffix: false, type: 0, durability: shard.durability, token: 1)
-    shard.meter(channel.tenant)
     shard.engine.receivePublish(
       session, kind: .router, principal: .anyone, channel: channel, entry, at: shard.loop.now)
     shard.runEffects()
+  }
+
+  /// The usage row joins the write of the entries that follow.
+  func charge(_ charge: CallMeter.Charge) {
+    shard.meter(charge.account)
+    shard.engine.receiveUsage(
+      charge.account, messages: charge.messages, bytes: charge.bytes, at: shard.loop.now)
   }
 
   func trim(before floor: UInt64) {

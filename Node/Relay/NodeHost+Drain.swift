@@ -51,6 +51,7 @@ extension NodeHost {
     health.setAll(.notServing)
     log.info("draining", ["why": .of(order.why)])
     _ = loops[0].call { [tokenHost] in tokenHost?.stopParking() }
+    if order.reason != .successor { tokenHost.callReporter.flush(sends: true) }
     switch order.reason {
     case .ending:
       peerRelay?.close()
@@ -211,6 +212,7 @@ extension NodeHost {
         shards.allSatisfy { shard in shard.loop.call { shard.isQuiet } ?? true } ? quiet + 1 : 0
       return quiet == 2
     }
+    tokenHost.callReporter.flush(sends: false)
   }
 
   /// Sends the last writes to the nodes that follow this one's slots, if they answer soon.

@@ -428,6 +428,7 @@ extension NodeHost {
     }
     CatalogueApi.register(on: server, trusted: trusted) { [unowned self] in catalogueApi }
     InspectionRoutes(node: self).register(on: server)
+    UsageRoutes(node: self).register(on: server)
     EntryHealth.register(health, of: self, on: server)
     return gate
   }

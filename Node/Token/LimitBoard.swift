@@ -155,11 +155,15 @@ public struct LimitBoard: Sendable {
     byNode[owner]?.limits.entries[org]?.value.limits ?? .unlimited
   }
 
-  /// The orgs that have reached their limit of stored bytes, the limits of those with a retention, and the limits of skills.
-  /// Only the word of the node that owns a tenant counts.
+  /// The orgs that have reached their limit of stored bytes, the limits of those with a retention, and the limits of skills
+  /// and of stored bytes. Only the word of the node that owns a tenant counts.
   public func decide(
     at now: Instant, owner: (TenantID) -> NodeID
-  ) -> (full: Set<UInt64>, retaining: [UInt64: TenantLimits], skillLimits: [UInt64: UInt64]) {
+  ) -> (
+    full: Set<UInt64>, retaining: [UInt64: TenantLimits], skillLimits: [UInt64: UInt64],
+    storageLimits: [UInt64: UInt64]
+  ) {
+    var storageLimits: [UInt64: UInt64] = [:]
     var skillLimits: [UInt64: UInt64] = [:]
     var full: Set<UInt64> = []
     var retaining: [UInt64: TenantLimits] = [:]
@@ -168,10 +172,11 @@ public struct LimitBoard: Sendable {
       for (org, entry) in table.limits.entries where owner(entry.value.tenant) == node {
         let limits = entry.value.limits
         if limits.storedBytes > 0, stored(org) >= limits.storedBytes { full.insert(org) }
+        if limits.storedBytes > 0 { storageLimits[org] = limits.storedBytes }
         if entry.value.skills > 0 { skillLimits[org] = entry.value.skills }
         if isCurrent, limits.hasRetention, !limits.isRetentionPaused { retaining[org] = limits }
       }
     }
-    return (full, retaining, skillLimits)
+    return (full, retaining, skillLimits, storageLimits)
   }
 }

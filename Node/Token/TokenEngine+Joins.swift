@@ -41,7 +41,6 @@ extension TokenEngine {
     if invite.expires <= now.wall { throw Fault(.notFound, "the invite has expired") }
     if invite.uses >= invite.maxUses { throw Fault(.notFound, "the invite is used up") }
     try requireQuota(caller, at: now)
-    if joiner.isOfPeer, account.isOverQuota(UsageRow.day(now.wall)) { throw Fault(.quotaExceeded) }
     guard (account.waiting[id]?.count ?? 0) < Limits.pendingPerChannel else {
       throw Fault(.conflict, "too many joins of this channel are waiting")
     }

@@ -62,7 +62,7 @@ private func parse(_ line: String) throws -> CommandSyntax.Parsed? {
       ("status --yes", "--yes does not go with status"),
       ("tenant delete x --yes=1", "--yes accepts no value"),
       ("status -o json -o table", "-o is given twice"),
-      ("status -o yaml", "-o requires one of table, wide, json, jsonl, name, not \"yaml\""),
+      ("status -o yaml", "-o requires one of table, wide, json, jsonl, csv, name, not \"yaml\""),
       ("status --timeout soon", "--timeout requires a duration such as 30s, not \"soon\""),
       (
         "status --data a --admin-socket b",

@@ -24,6 +24,10 @@ private struct EchoLink: TenantLink {
     try Response(decoding: AdminQueue(name: method.path).encoded())
   }
 
+  func call<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, at peer: String, timeout: Interval
+  ) throws -> Response { try call(method, request, timeout: timeout) }
+
   func callOnce<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
   ) throws -> Response {

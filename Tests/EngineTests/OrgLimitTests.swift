@@ -31,6 +31,18 @@ struct OrgLimitTests {
     #expect(rig.hear() == ["accepted 1 #1 2"])
   }
 
+  @Test("Near an org's limit, the rest is reserved for its own agents")
+  func reserve() {
+    let rig: EngineRig = EngineRig()
+    let guest: Principal = EngineRig.principal("globex")
+    rig.publish(1, ref, "a")
+    rig.turn { $0.receiveGrant(ref.id, tenant: guest.tenant, granted: true, at: $1) }
+    rig.engine.nearlyFullOrgs = [acme]
+    rig.publish(2, ref, "b", as: guest)
+    rig.publish(1, ref, "c")
+    #expect(rig.hear() == ["accepted 1 #1 1", "refused 2 #1 quota_exceeded", "accepted 1 #1 2"])
+  }
+
   @Test("An org above its share of the disk is refused, but for the logs of its queues")
   func diskShare() {
     let rig = EngineRig()

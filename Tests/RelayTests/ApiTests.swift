@@ -1,6 +1,7 @@
 import Base
 import FoundationEssentials
 import Json
+import Settings
 import TestKit
 import Testing
 import Token

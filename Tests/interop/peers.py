@@ -154,15 +154,15 @@ def limits(case):
     large = bytes(100_000)
     joined.send(large, SOON)
     used = [host.get("/v1/usage", host.key)[1]["total"]["bytes"], host.json("federation", "ls")[0]["bytes_today"]]
-    case.check("a guest's message counts for the tenant and the peer", min(used) > len(large), used)
+    case.check("a guest's message counts for the peer alone", used[0] < len(large) < used[1], used)
     scrape = Scrape(host.metrics())
     counted = scrape.total("peer_today_bytes", peer_cluster="away.example")
     case.check("and in the peer's metrics", counted > len(large) and scrape.total("peers") == 1, counted)
     for account in ("acme", "@away.example"):
-        host.posthouse("tenant", "quota", account, "--bytes", "1KiB")
-        case.check(f"the quota of {account}", poll(SOON, lambda: code_of(joined.send, large, SOON) == "quota_exceeded"))
-        host.posthouse("tenant", "quota", account, "--bytes", "0")
-        case.check("and without it", poll(SOON, lambda: not code_of(joined.send, large, SOON)))
+        host.posthouse("tenant", "quota", account, "--bytes", "1")
+    case.check("the peer's quota holds", poll(SOON, lambda: code_of(joined.send, large, SOON) == "quota_exceeded"))
+    host.posthouse("tenant", "quota", "@away.example", "--bytes", "0")
+    case.check("the host's does not slow a guest", poll(SOON, lambda: not code_of(joined.send, large, SOON)))
 
 
 def states(case):

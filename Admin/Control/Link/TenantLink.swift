@@ -11,6 +11,11 @@ package protocol TenantLink: SendableMetatype {
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval
   ) throws -> Response
 
+  /// Asks a peer cluster, as its guest.
+  func call<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, at peer: String, timeout: Interval
+  ) throws -> Response
+
   /// Never repeats a request that may have had an effect. Throws `unavailable` if the answer is lost.
   func callOnce<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Interval

@@ -2,7 +2,7 @@ internal import Base
 internal import Json
 
 /// `-o`.
-public enum OutputForm: String, Sendable, CaseIterable { case table, wide, json, jsonl, name }
+public enum OutputForm: String, Sendable, CaseIterable { case table, wide, json, jsonl, csv, name }
 
 /// The one place that prints. A command hands over a view, rows or a fault; what they look like is
 /// decided here, so that no command can forget a form.
@@ -14,6 +14,7 @@ package final class Renderer {
   /// A table or list printed row by row.
   private var streamed: (columns: [Column], rows: Int)?
   private var progressShown = false
+  private var csv: CsvTable = CsvTable()
   /// The failure that kept output from arriving; nothing is written after it.
   private(set) var failure: OutputFailure?
   package var readerGone: Bool { failure != nil }
@@ -47,11 +48,12 @@ package final class Renderer {
     switch view {
     case .list(let columns, let rows, let more):
       showList(columns, rows)
-      if let more, form == .table || form == .wide { note(more) }
+      if let more, [.table, .wide, .csv].contains(form) { note(more) }
     case .record(let fields, let json, let name, let notes):
       switch form {
       case .json: out(json.pretty + "\n")
       case .jsonl: out(json.compact + "\n")
+      case .csv: out(csv.lines(of: [json]))
       case .name: out(Printable.text(name) + "\n")
       case .table, .wide: showRecord(fields, notes)
       }
@@ -67,6 +69,7 @@ package final class Renderer {
     switch form {
     case .json: out(JsonValue.array(rows.map(\.json)).pretty + "\n")
     case .jsonl: out(rows.reduce(into: "") { $0 += $1.json.compact + "\n" })
+    case .csv: out(csv.lines(of: rows.map(\.json)))
     case .name: out(rows.reduce(into: "") { $0 += Printable.text($1.name) + "\n" })
     case .table, .wide:
       let shown = columns.indices.filter { form == .wide || !columns[$0].isWide }
@@ -133,7 +136,7 @@ package final class Renderer {
       let visible = columns.filter { form == .wide || !$0.isWide }
       out(head(line(visible.map(\.title), visible, visible.map { max($0.width, $0.title.count) })))
     case .json: out("[")
-    case .jsonl, .name: break
+    case .jsonl, .csv, .name: break
     }
   }
 
@@ -150,6 +153,7 @@ package final class Renderer {
           visible.map { max($0.width, $0.title.count) }))
     case .json: out((current.rows == 0 ? "\n  " : ",\n  ") + row.json.compact)
     case .jsonl: out(row.json.compact + "\n")
+    case .csv: out(csv.lines(of: [row.json]))
     case .name: out(Printable.text(row.name) + "\n")
     }
   }

@@ -35,7 +35,7 @@ struct QueueSource {
   }
 
   /// An agent's variables count only where no node is named or found, so that they never narrow an operator's view.
-  private static func isTenant(_ call: Call) throws(Fault) -> Bool {
+  static func isTenant(_ call: Call) throws(Fault) -> Bool {
     let operatorOption = operatorOptions.first(where: call.parsed.has)
     if let file = call.parsed.value(credential.name) {
       if file.isEmpty { throw Fault(.usage, "\(credential.name) is empty") }
@@ -70,6 +70,19 @@ struct QueueSource {
 
   func find(_ request: AdminFindCallRequest) throws -> AdminFindCallResponse {
     try ask(AdminService.findCall, or: InspectionService.findCall, request)
+  }
+
+  var isOperator: Bool { tenant == nil }
+
+  /// `peer`: the cluster that a tenant asks as a guest.
+  func usage(_ query: AdminCallUsageQuery, at peer: String?) throws -> AdminCallUsagePage {
+    guard let peer else {
+      return try ask(AdminService.getCallUsage, or: InspectionService.getCallUsage, query)
+    }
+    guard let tenant else {
+      throw Fault(.usage, "--peer requires \(Self.credential.name): only an agent can ask a peer")
+    }
+    return try tenant.call(InspectionService.getCallUsage, query, at: peer, timeout: call.timeout())
   }
 
   /// Waits until the change has ended, however long it takes: `--timeout` bounds each answer.

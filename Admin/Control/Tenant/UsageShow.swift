@@ -6,11 +6,21 @@ internal import Settings
 /// Shows what tenants have used today, beside what they may.
 enum UsageShow: Command {
   static let form = CommandForm(
-    "usage", "Show today's usage (UTC) against the quotas.",
+    "usage", "Show today's usage (UTC) against the quotas, or calls by skill and caller.",
     arguments: [CommandArgument("TENANT", required: false)],
-    examples: ["posthouse usage", "posthouse usage acme -o json"])
+    options: CallUsageShow.options,
+    examples: [
+      "posthouse usage", "posthouse usage acme -o json",
+      "posthouse usage acme --calls --days 7 -o csv",
+      "posthouse usage --calls --credential-file buyer.cred",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
+    if try QueueSource.isTenant(call)
+      || CallUsageShow.options.map(\.name).contains(where: call.parsed.has)
+    {
+      return try CallUsageShow.run(call)
+    }
     var rows: [ViewRow] = []
     var missing = MissingNodes()
     if let name = call.parsed.argument(0) {
@@ -18,17 +28,7 @@ enum UsageShow: Command {
         AdminService.getTenant, AdminTenantRequest(tenant: name), timeout: try call.timeout())
       rows.append(row(tenant))
     } else {
-      var after = ""
-      while true {
-        let page: AdminListTenantsResponse = try call.link().call(
-          AdminService.listTenants,
-          AdminListTenantsRequest(after: after, limit: 1000, partial: true),
-          timeout: try call.timeout())
-        missing.add(page.missing)
-        rows += page.tenants.map(row)
-        if page.next.isEmpty || page.next == after || page.tenants.isEmpty { break }
-        after = page.next
-      }
+      rows = try allTenants(call, missing: &missing).map(row)
     }
     call.renderer.show(
       .list(
@@ -37,6 +37,20 @@ enum UsageShow: Command {
           .left("STATE"),
         ], rows))
     missing.tell(call, "tenants")
+  }
+
+  static func allTenants(_ call: Call, missing: inout MissingNodes) throws(Fault) -> [AdminTenant] {
+    var tenants: [AdminTenant] = []
+    var after: String = ""
+    while true {
+      let page: AdminListTenantsResponse = try call.link().call(
+        AdminService.listTenants, AdminListTenantsRequest(after: after, limit: 1000, partial: true),
+        timeout: try call.timeout())
+      missing.add(page.missing)
+      tenants += page.tenants
+      if page.next.isEmpty || page.next == after || page.tenants.isEmpty { return tenants }
+      after = page.next
+    }
   }
 
   static func row(_ t: AdminTenant) -> ViewRow {

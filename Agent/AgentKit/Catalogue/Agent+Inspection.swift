@@ -13,6 +13,17 @@ extension Agent {
     }
   }
 
+  /// The same at a peer cluster, where the agent signs in as a guest.
+  package func inspect<Response: ProtoMessage>(
+    _ method: MethodDescriptor, _ request: some ProtoMessage, at peer: String, timeout: Duration
+  ) async throws(AgentError) -> Response {
+    if isClosed { throw .agentClosed }
+    return try await link.bounded(timeout, "asking \(peer)") {
+      [links] () async throws(AgentError) -> Response in
+      try await links.link(to: peer).askOptional(method, request)
+    }
+  }
+
   /// The same for a request that changes a queue. It is repeated only after `rate_limited`, which proves that it had no effect.
   package func inspectOnce<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, timeout: Duration

@@ -37,7 +37,11 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
     _ slot: UInt16, _ serial: UInt64, _ done: @escaping @Sendable () -> Void
   ) {
     guard held[slot]?.serial == serial else { return }
-    if !tokenHost.isChanging(slot), !tokens.usage.isCountingUsage { return done() }
+    if !tokenHost.isChanging(slot), !tokens.usage.isCountingUsage,
+      !tokenHost.callUsage.isWriting(to: slot)
+    {
+      return done()
+    }
     loop.schedule(after: .milliseconds(1)) { [weak self] in
       self?.waitForQuiet(slot, serial, done)
     }

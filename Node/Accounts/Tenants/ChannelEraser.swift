@@ -140,7 +140,7 @@ final class ChannelEraser: Sendable {
   private func finish() {
     guard failure.value == nil, page.value.next.isEmpty, !hasNewer.value else { return answer() }
     let left = CountDown(node.shardCount) { [self] in
-      node.loops[0].post { [self] in deleteUsage() }
+      node.loops[0].post { [self] in tokenHost.callReporter.collect { [self] in deleteUsage() } }
     }
     tokenHost.plane.eachShard { [tenant] shard in
       shard.engine.forgetUsage(of: tenant)
@@ -153,6 +153,7 @@ final class ChannelEraser: Sendable {
     tokenHost.cluster?.usage.forget(tenant)
     var set = WriteSet()
     TokenRows.deleteUsage(of: tenant, into: &set)
+    tokenHost.callReporter.forget(tenant, into: &set)
     // The sync covers the channels' deletions too: a power cut must not bring them back once the name is free.
     node.store.submit(set, synced: true, reclaims: true) { [self] result in
       if case .failure(let fault) = result { failure.value = fault }

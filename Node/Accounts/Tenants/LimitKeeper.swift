@@ -25,6 +25,8 @@ package final class LimitKeeper: @unchecked Sendable {
   private var reading: Set<NodeID> = []
   /// What the shards were told last.
   private var full: Set<OrgHash> = []
+  private var nearlyFull: Set<OrgHash> = []
+  private var storageLimits: [OrgHash: UInt64] = [:]
   private var overDiskShare: Set<OrgHash> = []
   private var retaining: [OrgHash: TenantLimits] = [:]
 
@@ -83,12 +85,25 @@ package final class LimitKeeper: @unchecked Sendable {
       full = next.full
       tokenHost.plane.eachShard { [full] in $0.engine.receiveFull(full) }
     }
+    reviewReserves(under: next.storageLimits)
     reviewDiskShares()
     if next.retaining != retaining {
       retaining = next.retaining
       let rules = retaining.mapValues { OrgRetention($0) }
       tokenHost.plane.eachShard { $0.engine.receiveRetention(rules) }
       scanner.receive(rules)
+    }
+  }
+
+  private func reviewReserves(under limits: [OrgHash: UInt64]) {
+    let near: Set<OrgHash> = Set(
+      limits.filter { Double(board.stored($0.key)) >= LimitUse.near * Double($0.value) }.keys)
+    guard near != nearlyFull || limits != storageLimits else { return }
+    nearlyFull = near
+    storageLimits = limits
+    tokenHost.plane.eachShard { shard in
+      shard.engine.nearlyFullOrgs = near
+      shard.engine.storageLimits = limits
     }
   }
 

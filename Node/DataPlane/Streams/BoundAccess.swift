@@ -10,8 +10,6 @@ package final class BoundAccess {
   let slim: SlimBinding
   /// Channels of other tenants whose grants admit the agent. `GuestWatch` ends the stream when one no longer does.
   var admitted: Set<ChannelID> = []
-  /// For an agent of a peer: the tenants whose channels it uses.
-  var hosts: Set<TenantID> = []
   /// The channel of the held message, when its grant was just found not to admit the agent. Holds for that message only.
   fileprivate var refused: ChannelID?
 
@@ -57,7 +55,6 @@ extension Session {
     pause(by: Session.grantPause)
     shard.guests.ask(for: self, channel.name, channel.id) { [self] isAdmitted in
       if !isAdmitted { bound.refused = channel.id }
-      if isAdmitted, principal.isOfPeer { bound.hosts.insert(channel.tenant) }
       resume(by: Session.grantPause)
     }
     return false

@@ -96,7 +96,6 @@ package final class PublishSession: Session, GrpcHandler {
       }
     }
     if retries.isActive, refusesOvertaking(publication, channel) { return }
-    if bound != nil { meterPeer(request.payload.count) }
     shard.publish(self, channel, publication)
     shard.brake(self)
   }

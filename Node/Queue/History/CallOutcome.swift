@@ -1,5 +1,5 @@
 import Activity
-import AdminMessages
+public import AdminMessages
 import CallRules
 import ChannelMessages
 
@@ -53,7 +53,7 @@ public struct OutcomeCounts: Sendable, Equatable {
   public static func += (sum: inout Self, more: Self) { sum.counts &+= more.counts }
   static func -= (rest: inout Self, part: Self) { rest.counts &-= part.counts }
 
-  var message: AdminCallOutcomes {
+  public var message: AdminCallOutcomes {
     func count(_ outcome: CallOutcome) -> UInt64 { UInt64(self[outcome]) }
     return AdminCallOutcomes(
       succeeded: count(.succeeded), errored: count(.errored), refused: count(.refused),

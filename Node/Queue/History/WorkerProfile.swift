@@ -2,13 +2,14 @@ import Activity
 import AdminMessages
 import Base
 import CallRules
+import Rights
 
 /// A worker's profile for operators. The records of its calls share it, so it outlasts the worker.
 final class WorkerProfile {
   let id: UInt64
   private var name = ""
   private var version = ""
-  private var agent = ""
+  private(set) var agent = ""
   private var region = ""
   private var firstSeen: Instant?
   var lastSeen = Instant.zero
@@ -27,14 +28,15 @@ final class WorkerProfile {
     let common = id & (1 << 48 - 1)
     return Text.hex((0..<8).map { UInt8(truncatingIfNeeded: common >> (56 - 8 * $0)) })
   }
-  var label: String { name.isEmpty ? hexID : name }
+  private lazy var unnamedLabel: String = hexID
+  var label: String { name.isEmpty ? unnamedLabel : name }
 
   func attach(
     _ client: QueueClient, _ open: WorkerOpening, _ features: QueueFeatures, at now: Instant
   ) {
     name = open.name.displayable(bytes: HistoryLimits.nameBytes)
     version = open.version.displayable(bytes: HistoryLimits.versionBytes)
-    agent = client.agent
+    agent = client.party.name
     region = client.region
     reportsErrors = features.hasJobs
     firstSeen = firstSeen ?? now
