@@ -100,7 +100,7 @@ public struct AgentCredential: Sendable {
     where generation >= held.oldestGeneration
       && generation - held.oldestGeneration < held.secrets.count
     {
-      let node: [UInt8] = held.secrets[Int(generation - held.oldestGeneration)]
+      let node: [UInt8] = held.secrets[Int(clamping: generation - held.oldestGeneration)]
       if let leaf = (try? NamePattern(held.skill))?.leaf(of: name, below: node) {
         return Secret(leaf)
       }

@@ -40,7 +40,7 @@ package func timeText(_ unixSeconds: Int64) -> String {
   let time: Int64 = min(max(unixSeconds, 0), 1 << 33)
   let parts: [Int64] = [time / 3_600 % 24, time / 60 % 60, time % 60]
   let clock: String = parts.map { $0 < 10 ? "0\($0)" : "\($0)" }.joined(separator: ":")
-  return "\(CivilDate(daysSince1970: Int(time / 86_400)).text)T\(clock)Z"
+  return "\(CivilDate(daysSince1970: Int(clamping: time / 86_400)).text)T\(clock)Z"
 }
 
 /// Returns a rate within `CredentialLimits.callerRates` with up to six decimals. Embedded Swift prints no `Double`.

@@ -28,7 +28,8 @@ package struct TrustedRoots: Sendable {
 
   private var configured: [String: String] {
     guard let credential = current?.value else { return ofSettings.roots }
-    var roots: [String: String] = credential.terms.trustedRoots.merging(ofSettings.roots) { $1 }
+    var roots: [String: String] = credential.terms.trustedRoots
+    for (tenant, root) in ofSettings.roots { roots[tenant] = root }
     roots[credential.certificate.tenant] = credential.certificate.rootFingerprint
     return roots
   }

@@ -57,7 +57,7 @@ struct ModuleLookups {
 
   func discover(_ fields: CallFields, _ ticket: Ticket) throws(AgentError) {
     let skill: String = try fields.required("skill")
-    try require(!skill.isEmpty, "discover requires a skill's name")
+    try AgentBase.require(!skill.isEmpty, "discover requires a skill's name")
     let limit: Int = fields.integer("limit") ?? 100
     bound(ticket, by: Self.discoverTimeout, "discovering \(skill)") { steps in
       func list(for tenant: String?, beside exported: [FoundAgent]) {

@@ -1,5 +1,6 @@
 package import AgentBase
 internal import Base
+internal import Credentials
 internal import Json
 
 internal import class Report.Lock

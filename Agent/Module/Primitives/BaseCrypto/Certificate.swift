@@ -35,13 +35,13 @@ public struct Certificate {
       [13, 15].contains(text.count),
       var digits = UInt64(String(decoding: text.dropLast(), as: UTF8.self))
     else { return nil }
-    func takePair() -> Int { Int(exchange(&digits, with: digits / 100) % 100) }
+    func takePair() -> Int { Int(clamping: exchange(&digits, with: digits / 100) % 100) }
     let seconds: Int = takePair() + takePair() * 60 + takePair() * 3_600
     let day: Int = takePair()
     let month: Int = takePair()
     let century: Int = text.count == 15 ? 0 : digits < 50 ? 2_000 : 1_900
     guard (1...12).contains(month) else { return nil }
-    let date = CivilDate(year: century + Int(digits), month: month, day: day)
+    let date = CivilDate(year: century + Int(clamping: digits), month: month, day: day)
     return min(max(Int64(date.daysSince1970) * 86_400 + Int64(seconds), 0), 1 << 33)
   }
 }
