@@ -30,10 +30,17 @@ struct PatternTable<Value: Sendable>: Sendable {
 /// Values by `AgentPattern`.
 struct AgentTable<Value: Sendable>: Sendable {
   private var byTenant: [String: PatternTable<Value>] = [:]
+  private var lastOfTenant: [String: Value] = [:]
 
   /// Returns false if the table had the pattern already.
   mutating func insert(_ value: Value, for pattern: AgentPattern) -> Bool {
-    byTenant[pattern.tenant, default: PatternTable()].insert(value, for: pattern.name)
+    lastOfTenant[pattern.tenant] = value
+    return byTenant[pattern.tenant, default: PatternTable()].insert(value, for: pattern.name)
+  }
+
+  /// Returns the value of a pattern that the party could match under some name.
+  func anyValue(for party: Party) -> Value? {
+    lastOfTenant[party.tenant] ?? (party.isOfPeer ? nil : lastOfTenant[AgentPattern.anyTenant])
   }
 
   /// Returns the values of the patterns that match. Those that name the tenant come first, and the narrowest of them first.

@@ -17,6 +17,8 @@ public struct RightsTable: Sendable, Equatable {
     public var isExported: Bool
     /// The patterns of the caller's API key cover the skill.
     public var isWithinKey: Bool
+    /// Only the worker can learn the caller's name, so any rule for the caller's tenant admits the call so far.
+    public var isNameSealed: Bool = false
 
     public init(workerCallers: [String] = [], isExported: Bool = true, isWithinKey: Bool = true) {
       self.workerCallers = workerCallers
@@ -64,7 +66,8 @@ public struct RightsTable: Sendable, Equatable {
     let policy: TenantPolicy? = policies[queue.tenant]
     if let entry = policy?.revocation(of: party) { return .revoked(by: queue.tenant, entry) }
     let list: AgentTable<PolicyTerms.Caller>? = policy?.callers(of: queue.skill)
-    let rule: PolicyTerms.Caller? = list?.matches(party).first
+    let rule: PolicyTerms.Caller? =
+      list?.matches(party).first ?? (grants.isNameSealed ? list?.anyValue(for: party) : nil)
     if list != nil, rule == nil { return .notListed }
     if let ban = ban(of: party, calling: queue, isListed: rule != nil, occasion) {
       return .banned(ban)

@@ -164,6 +164,17 @@ struct QueueRightsTests {
     #expect(rig.order == [1])
   }
 
+  @Test("The first policy leaves the jobs without a name to the worker")
+  func sealedName() {
+    var rig = Rig(slots: 0)
+    rig.submit(1) { $0.keyed = true }
+    rig.apply { _ in }
+    rig.submit(2) { $0.keyed = true }
+    rig.apply { $0.listed = ["acme/job-*": 0] }
+    rig.join(3, as: "shop", slots: 2)
+    #expect(rig.order == [1] && rig.engine.totals.failed == 1)
+  }
+
   @Test("A new endorsement of the newest key adds no key")
   func endorsement() {
     var rig = Rig()

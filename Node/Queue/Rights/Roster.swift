@@ -9,11 +9,16 @@ extension QueueCall {
       tenant: tenant, name: provedName.isEmpty ? agent : provedName,
       issuedUnix: issuedUnix != 0 ? issuedUnix : createdUnixMs / 1_000)
   }
+
+  /// Before a tenant's first policy, the name that a certificate proves may be only inside the encrypted request.
+  fileprivate var isNameSealed: Bool { policySerial == 0 && agent.isEmpty && provedName.isEmpty }
 }
 
 extension RightsTable {
   func decide(_ row: QueueCall, in queue: QueueName, _ grants: Grants = Grants()) -> Ruling {
-    decide(row.party, calling: queue, grants, .stored(createdUnixMs: row.createdUnixMs))
+    var grants: Grants = grants
+    grants.isNameSealed = row.isNameSealed
+    return decide(row.party, calling: queue, grants, .stored(createdUnixMs: row.createdUnixMs))
   }
 }
 
@@ -24,6 +29,7 @@ struct Roster {
   private struct Name: Hashable {
     let tenant: String
     let agent: AgentName
+    let isSealed: Bool
   }
 
   private static let mostCallers: Int = 512
@@ -45,16 +51,19 @@ struct Roster {
     let rows: [QueueCall] = callers.map { name, first in
       QueueCall(
         tenant: name.tenant, agent: name.agent.text, createdUnixMs: first.createdUnixMs,
-        issuedUnix: first.issuedUnix)
+        issuedUnix: first.issuedUnix, policySerial: name.isSealed ? 0 : 1)
     }
-    return QueueRoster(callers: rows.sorted { ($0.tenant, $0.agent) < ($1.tenant, $1.agent) })
+    return QueueRoster(
+      callers: rows.sorted {
+        ($0.tenant, $0.agent, $0.policySerial) < ($1.tenant, $1.agent, $1.policySerial)
+      })
   }
 
   mutating func add(_ row: QueueCall) { if row.keepsInput { add(callerOf: row) } }
 
   private mutating func add(callerOf row: QueueCall) {
     let party: Party = row.party
-    let name = Name(tenant: party.tenant, agent: AgentName(party.name))
+    let name = Name(tenant: party.tenant, agent: AgentName(party.name), isSealed: row.isNameSealed)
     let first = callers?[name] ?? (issuedUnix: .max, createdUnixMs: .max)
     callers?[name] = (
       min(first.issuedUnix, party.issuedUnix), min(first.createdUnixMs, row.createdUnixMs)
