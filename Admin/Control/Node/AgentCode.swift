@@ -125,7 +125,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .streamDiverged: "Another attempt of the call yielded other parts than the caller has read."
     case .keyReused: "The idempotency key belongs to a call with another request."
     case .laneClosed: "The queue of the skill in one region has returned the call, and no worker holds it."
-    case .overloaded: "The skill's max_waiting, the caller's rate or the tenant's share of memory is used up. The call was not stored."
+    case .overloaded: "The skill's max_waiting, the caller's rate or the tenant's memory is used up. The call was not stored."
     case .noFreeSlot: "A handler called its own skill, and every slot is held by a handler that waits."
     case .attemptTimeout: "The handler ran longer than the skill allows for one attempt."
     case .startFailed: "The start hook of a Swift worker has thrown, so its skill is not served."
