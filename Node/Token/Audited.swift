@@ -109,7 +109,7 @@ extension TrustIssuer: Audited {
     var facts: [String: String] = ["fixed_keys": "\(hasFixedKeys)"]
     // A URL's query may hold a token.
     facts["jwks_url"] = jwksUrl.isEmpty ? nil : String(jwksUrl.prefix { $0 != "?" })
-    facts["ca_sha256"] = digests(self.authorities)
+    facts["ca_sha256"] = digests(authorities)
     facts["key_ids"] = words(keys.map(\.id))
     facts["key_sha256"] = digests(keys.map(\.key))
     return facts
@@ -128,7 +128,7 @@ extension TrustCard: Audited {
   var auditFacts: [String: String] {
     var facts: [String: String] = ["name": name]
     facts["urls"] = words(urls)
-    facts["ca_sha256"] = digests(self.authorities)
+    facts["ca_sha256"] = digests(authorities)
     facts["key_sha256"] = digests(keys)
     return facts
   }

@@ -1,5 +1,6 @@
 internal import Base
 internal import Digest
+internal import Rights
 internal import Trust
 internal import TrustMessages
 
@@ -39,6 +40,11 @@ struct Caller {
     return "guest:" + TrustGuest(tenant: principal.org, agent: binding?.agent ?? "").name
   }
 
+  /// Adds the agent of an unbound key to `actor`, if a verified certificate names one.
+  static func naming(_ standing: Standing?, _ binding: KeyBinding?, in actor: String) -> String {
+    AuditActor.adding("agent", binding == nil ? standing?.party.name : nil, to: actor)
+  }
+
   /// Operators have every right.
   func require(_ scope: Scopes) throws(Fault) {
     guard scopes.contains(scope) else {
@@ -58,6 +64,7 @@ struct Caller {
   }
 
   func audit(_ action: String, _ subject: String, _ values: [AuditValue] = []) -> TokenEffect {
-    .audit(action: action, actor: actor, subject: subject, values: values)
+    let named: String = Self.naming(standing, binding, in: actor)
+    return .audit(action: action, actor: named, subject: subject, values: values)
   }
 }

@@ -21,7 +21,7 @@ public struct InspectionScope: Sendable {
       throw Fault(.forbidden, "the token lacks the scope `channels`")
     }
     tenant = principal.org
-    actor = Caller.actor(principal, binding)
+    actor = Caller.naming(standing, binding, in: Caller.actor(principal, binding))
     self.binding = binding
     skills = standing?.isCertified == true ? standing?.skills : nil
   }
