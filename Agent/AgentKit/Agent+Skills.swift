@@ -85,7 +85,7 @@ extension Agent {
     _ skill: String, tags: [String: String] = [:], limit: Int = 100,
     timeout: Duration = .seconds(30)
   ) async throws(AgentError) -> [FoundAgent] {
-    try require(!skill.isEmpty, "discover requires a skill's name")
+    try AgentBase.require(!skill.isEmpty, "discover requires a skill's name")
     let request = AnycastDiscoverBySkillRequest(
       skillID: skill, tags: tags, limit: Int32(clamping: limit), federated: true)
     await prepareRegistry()
