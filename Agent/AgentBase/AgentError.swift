@@ -68,7 +68,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
   package static func remedy(_ code: FaultCode) -> String {
     let check = "check the api_key or POSTHOUSE_API_KEY"
     return switch code {
-    case .unauthorized, .keyRevoked: "\(check), or ask the tenant's owner for a new key"
+    case .unauthorized: "\(check), or ask the tenant's owner for a new key"
+    case .keyRevoked: "ask the tenant's owner for a new credential or key, or \(check)"
     case .forbidden, .revoked:
       "\(check): it needs the scope, and its tenant must own the channel or skill, or have been given access; "
         + "ask the tenant's owner for that access, or for a new key"
