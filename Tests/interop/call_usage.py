@@ -130,6 +130,7 @@ def guests(case):
     both = {"globex@b.test/bob": 1, "initech@b.test/bob": 1}
     expect(case, "a peer's account has its tenants' calls", lambda: callers(usage(host, "@b.test")), both)
     variables = {"POSTHOUSE_URL": f"http://{away.http}", "POSTHOUSE_API_KEY": keys[0]}
+    variables["POSTHOUSE_DATA_DIR"] = f"{away.home}/command"
     case.same("a guest sees its own tenant", as_tenant(variables, "--peer", "a.test"), {"globex@b.test/bob": 1})
     case.check("and no other", "forbidden" in as_tenant(variables, "--peer", "a.test", "--caller", "initech@b.test"))
     host.posthouse("tenant", "quota", "@b.test", "--messages", "4")
