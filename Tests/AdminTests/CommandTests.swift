@@ -570,7 +570,7 @@ private let acme = AdminTenant(
       #expect(shell.run("backup restore --from \(base)/from --data \(base)/to") == .done)
       #expect(
         try FileManager.default.contentsOfDirectory(atPath: base + "/to").sorted() == [
-          "BACKUP", "db", "signing-keys.json",
+          "BACKUP", "audit.head", "audit.log", "db", "signing-keys.json",
         ])
       #expect(
         try Data(contentsOf: URL(fileURLWithPath: base + "/to/db/1.sst")) == Data("data".utf8))

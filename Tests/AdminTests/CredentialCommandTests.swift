@@ -5,6 +5,7 @@ import Credentials
 import Foundation
 import Loop
 import Testing
+import TrustMessages
 
 @testable import Control
 
@@ -40,7 +41,9 @@ private let secret = "a skill secret with blanks inside it"
       tenant: "acme", label: "credential", scopes: ["channels", "invites", "tokens"])
     let only = AdminCreateBoundKeyRequest(key: key, binding: AdminKeyBinding(agent: "bob"))
     let skills = AdminKeySkillsRequest(keyID: desk.keys[0].keyID, skills: ["shout"])
-    #expect(desk.requests == [[], only.encoded(), skills.encoded()])
+    let query = TrustPolicyQuery(tenant: "acme").encoded()
+    let report = TrustSeenCertificate(certificate: made.certificate.encoded, keyID: skills.keyID)
+    #expect(desk.requests == [[], query, only.encoded(), skills.encoded(), report.encoded()])
   }
 
   @Test("A key whose skills cannot be recorded is revoked, unless the node is older")
@@ -121,11 +124,11 @@ private let secret = "a skill secret with blanks inside it"
     for hidden in [secret, "sk_live_", "phc1_"] { #expect(!shown.contains(hidden)) }
   }
 
-  @Test("Renewing keeps the terms, asks no node, and refuses another root")
+  @Test("Renewing keeps the terms, needs no node, and refuses another root")
   func renew() throws {
     let old = try desk.issue("create bob --serve a --expires 30d --trust globex=\(fingerprint)")
     let asked = desk.requests.count
-    let new = try desk.issue("renew @cred")
+    let new = try desk.issue("renew @cred --offline")
     #expect(new.terms == old.terms && new.certificate != old.certificate)
     #expect(desk.requests.count == asked)
     desk.run("root create acme --out @other")

@@ -125,7 +125,7 @@ private struct EchoLink: TenantLink {
       ("show a/b", answering(AdminQueue(name: text, lanes: [AdminQueueLane(region: text)]))),
     ] {
       #expect(shell.run("queue \(words) -o \(form.rawValue)") == .done)
-      let output = shell.terminal.output
+      let output = shell.terminal.output.replacing(form == .csv ? "\r\n" : "\n", with: "\n")
       #expect(output.contains("[2J"))
       #expect(output.unicodeScalars.allSatisfy { $0 == "\n" || !Printable.steers($0) })
     }

@@ -81,7 +81,7 @@ enum QueuePurge: Command {
 enum QueueErase: Command {
   static let form: CommandForm = CommandForm(
     "queue erase",
-    "Erase one call with its request, result and history; a running call is cancelled.",
+    "Erase one call with its request, result and history. A running call is cancelled.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("CALL")],
     options: [QueueSource.credential, Call.yes],
     examples: ["posthouse queue erase acme/translate 6f1c0a9e5b7d4c32a8e1f0b39d2c7a54"])
