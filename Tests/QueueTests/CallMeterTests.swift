@@ -53,7 +53,8 @@ import Testing
       rig.answer { $0.piece = piece(256 << 10, index: index, last: false) }
     }
     rig.answer(.reject)
-    #expect(charges(&rig) == [globex: [2, 2 + 16 << 20]])
+    let capped: SIMD2<UInt64> = SIMD2(2, 2 + 16 << 20)
+    #expect(charges(&rig) == [globex: capped])
     #expect(rig.change(.retry(.dead)) == 1)
     rig.answer { $0.piece = piece(1_000) }
     #expect(charges(&rig).isEmpty)
