@@ -72,7 +72,7 @@ def manual(report, agents):
     report.check("a generation that a worker lacks is not activated", "shop has not" in shell(activate).stderr)
     run(renew)
     report.check("it is activated after the worker's reload", poll(30, lambda: shell(activate).returncode == 0))
-    report.check("a job of the earlier generation runs", job.result(timeout=60) == "ok")
+    report.check("a job of the earlier generation runs", job.result(wait=60) == "ok")
     run(renew + " --drop-earlier")
     fingerprint = run("posthouse credential show shop.cred -o name")
     report.check(
