@@ -41,7 +41,7 @@ def values(s):
     s.same("a quota has its old and new value", quota["values"], {"messages_per_day": {"old": "0", "new": "900000"}})
     user = pwd.getpwuid(os.getuid()).pw_name
     s.same("the socket's user is named", (quota["actor"], quota["by"]["user"]), ("operator", user))
-    bound = s.node.call("POST", "/v1/keys", {"agent": "ada", "scopes": ["keys", "usage"]}, s.key)[1]
+    bound = s.node.call("POST", "/v1/agents/ada/keys", {"scopes": ["keys", "usage"]}, s.key)[1]
     made = s.node.call("POST", "/v1/keys", {"scopes": ["usage"]}, bound["api_key"])[1]
     key = entry(s.node, "key.create", made["id"])
     s.same("a key has its scopes", key["values"]["scopes"], {"old": None, "new": "usage"})

@@ -73,6 +73,8 @@ def exports(case):
     found = poll(SOON, lambda: bob.discover("who", {"to_lang": "de"}), 0.2)
     case.same("found and called", bob.call(found[0].skills[0].tags["posthouse.queue"]), "bob of acme@away.example")
     case.same("by the named tenants only", (other.discover("who"), code_of(other.call, SKILL)), ([], "forbidden"))
+    job = bob.submit(SKILL)
+    case.same("a guest erases its job", (job.erase(), job.status().state), (True, "unknown"))
     al = host.agent("al")
     case.same("the long name works at home", al.call(SKILL), "al of acme")
     counts = [al.call(name, key="k") for name in ("acme/count", "acme/count@host.example")]

@@ -89,6 +89,7 @@ test("a cancelled handler learns why, and its error frees the slot without a war
   assert.equal(await caller.call(skill, "next"), "next");
   assert.equal(signal?.reason.code, "cancelled");
   assert.deepEqual(failuresOf(skill), []);
+  assert.deepEqual([await handle.erase(), await handle.erase(), (await handle.status()).state], [true, false, "unknown"]);
 });
 
 test("a slow reader gets all parts before the handler's error", async () => {
