@@ -45,16 +45,16 @@ import Testing
     #expect(charges(&rig) == [globex: [2, 101], acme: [2, 11]])
   }
 
-  @Test("A host cannot drain a partner with a huge result, or by retrying its job")
-  func hostileHost() {
+  @Test("A partner pays for a whole result, but not when the host retries its job")
+  func largeResult() {
     var rig: Rig = makeRig()
     rig.submit(1, from: 3) { $0.keyed = true }
     for index: UInt32 in 0..<80 {
       rig.answer { $0.piece = piece(256 << 10, index: index, last: false) }
     }
     rig.answer(.reject)
-    let capped: SIMD2<UInt64> = SIMD2(2, 2 + 16 << 20)
-    #expect(charges(&rig) == [globex: capped])
+    let whole: SIMD2<UInt64> = SIMD2(2, 1 + 20 << 20)
+    #expect(charges(&rig) == [globex: whole])
     #expect(rig.change(.retry(.dead)) == 1)
     rig.answer { $0.piece = piece(1_000) }
     #expect(charges(&rig).isEmpty)

@@ -25,9 +25,6 @@ public struct CallMeter {
     }
   }
 
-  /// A partner pays for a result up to its request's size plus this, so that no single answer uses up its quota.
-  static let resultAllowanceBytes: Int = 16 << 20
-
   /// Charges and finished calls are collected only for a driver that takes them.
   public var isEnabled: Bool = false
   /// The accounts that have used their daily quota.
@@ -82,7 +79,7 @@ public struct CallMeter {
     guard isEnabled, let ended = FinishedCall(call, last, at: now) else { return }
     finished.append((logEnd, ended))
     guard ended.tenant != host, last.resultBytes > 0, !last.isRevived else { return }
-    charge(min(last.resultBytes, last.requestBytes + Self.resultAllowanceBytes), to: ended.tenant)
+    charge(last.resultBytes, to: ended.tenant)
   }
 
   public mutating func nextCharge() -> Charge? { charges.pop() }
