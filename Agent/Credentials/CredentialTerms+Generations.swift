@@ -50,7 +50,9 @@ extension CredentialTerms {
   /// Leaves the skills whose generations a policy sets at the generation that they have in `old`.
   public mutating func keepGenerations(of old: CredentialTerms, ruledBy policy: PolicyTerms) {
     for pattern in patterns where policy.generations.keys.contains(where: { $0.covers(pattern) }) {
-      if let kept = old.generation(for: pattern) { skillGenerations[pattern.description] = kept }
+      if let earlier = old.generation(for: pattern) {
+        skillGenerations[pattern.description] = earlier
+      }
     }
   }
 
@@ -90,7 +92,7 @@ extension CredentialTerms {
         "a generation must be 1 to \(CredentialLimits.highestGeneration)")
       try require(
         range.count <= CredentialLimits.skillGenerations,
-        "a credential accepts at most \(CredentialLimits.skillGenerations) generations of \(pattern): renew it with --drop-earlier"
+        "a credential accepts at most \(CredentialLimits.skillGenerations) generations of \(pattern): renew with --drop-earlier"
       )
     }
   }

@@ -29,9 +29,9 @@ extension PolicyTerms {
   public func difference(from old: PolicyTerms, owner: String) -> [String] {
     let before: [ExactText] = old.lines(owner: owner).map { ExactText($0) }
     let after: [ExactText] = lines(owner: owner).map { ExactText($0) }
-    let kept: Set<ExactText> = Set(before).intersection(after)
-    return before.filter { !kept.contains($0) }.map { "- " + $0.text }
-      + after.filter { !kept.contains($0) }.map { "+ " + $0.text }
+    let unchanged: Set<ExactText> = Set(before).intersection(after)
+    return before.filter { !unchanged.contains($0) }.map { "- " + $0.text }
+      + after.filter { !unchanged.contains($0) }.map { "+ " + $0.text }
   }
 }
 

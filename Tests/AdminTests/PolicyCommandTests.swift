@@ -100,6 +100,15 @@ struct PolicyCommandTests {
     #expect(elsewhere.error.contains("serial 2 of the policy is lost"))
   }
 
+  @Test("Another root has to say that it replaces the policy, and continues its serials")
+  func replacedRoot() throws {
+    desk.policy = try TenantRoot(tenant: "acme").sign(PolicyTerms(), serial: 40, at: 1).encoded
+    try desk.write("file", "tenant = 'acme'")
+    try policy("apply @file --yes", .conflict)
+    try policy("apply @file --yes --replace-root")
+    #expect(try stored.serial == 41)
+  }
+
   @Test("Admitting a partner locks nobody out")
   func admitting() throws {
     desk.openTo = ["initech", "*@c.example"]
@@ -124,7 +133,10 @@ struct PolicyCommandTests {
     #expect(
       typo.contains("Nothing was revoked") && typo.contains("Did you mean billing?")
         && typo.contains("n3 (asia)"))
-    #expect(try !policy("revoke billing").contains("Nothing was revoked"))
+    // This node revokes no key, as for one that the user has supplied.
+    let done = try policy("revoke billing")
+    #expect(
+      !done.contains("Nothing was revoked") && done.contains("key revoke \(desk.keys[0].keyID)"))
     #expect(
       try stored.terms.generations[NamePattern("quote")]
         == PolicyTerms.Generation(active: 1, next: 5))

@@ -169,7 +169,7 @@ struct CredentialWriter {
     if new.certificate.generation > old.certificate.generation, !(hasKey && keepsKey) { return }
     throw Fault(
       .conflict,
-      "the policy revokes this credential: to let \(name) in again, use `posthouse credential rotate\(hasKey ? " --new-key" : "")`"
+      "the policy revokes this credential: to let \(name) in, use `posthouse credential rotate\(hasKey ? " --new-key" : "")`"
     )
   }
 

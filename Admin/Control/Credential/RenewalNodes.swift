@@ -2,7 +2,7 @@ internal import Base
 internal import Credentials
 internal import Settings
 
-/// The ways in which a renewal can reach the relay: as an operator, and with the credential's own key. A renewal requires neither.
+/// The ways in which a renewal can reach the relay: as an operator, and with the credential's own key. Both are optional.
 struct RenewalNodes {
   /// Without `--timeout`, a machine that has no network waits only this long.
   private static let timeout: Interval = .seconds(3)

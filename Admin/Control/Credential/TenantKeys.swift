@@ -20,7 +20,7 @@ final class TenantKeys: KeyService {
   init(apiKey: String, site: RelaySite, timeout: Interval) throws(Fault) {
     guard let url = site.url else { throw Fault(.usage, "--tenant-key-file requires --url") }
     addresses = try RelayUrl.parse(url)
-    caCertificates = site.authorities.map(\.der)
+    caCertificates = site.caCertificates.map(\.der)
     self.apiKey = apiKey
     self.timeout = timeout
   }

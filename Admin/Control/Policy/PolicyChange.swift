@@ -7,6 +7,8 @@ struct KnownCertificate {
   /// 0: no agent has signed in with it.
   var lastSeenUnix: Int64 = 0
   var isRevoked: Bool = false
+  /// The API key or the issuer's rule that it was used with.
+  var keyID: String = ""
 
   func serves(_ skill: NamePattern) -> Bool { certificate.skills.contains(where: skill.overlaps) }
 

@@ -14,6 +14,8 @@ struct PolicyEditor {
     + Call.tenantAccess
   /// A command starts again so often if another command has changed the policy meanwhile.
   private static let attempts: Int = 20
+  /// The serials after which a command can continue without having their policy.
+  private static let adoptedSerials: ClosedRange<Int> = 1...1_000_000_000
 
   let root: TenantRoot
   let service: any PolicyService
@@ -70,7 +72,11 @@ struct PolicyEditor {
     if replacesRoot {
       outcome.warnings.append("The relay will refuse all credentials of the earlier root.")
     }
-    let serial: UInt64 = try lastSerial(base, change.known, mayRewrite: asks, &outcome)
+    // Stored calls name the serial that has admitted them, so a new root continues the earlier root's serials.
+    let replaced: UInt64 = replacesRoot ? (try? TenantPolicy(decoding: stored))?.serial ?? 0 : 0
+    let serial: UInt64 = max(
+      min(replaced, UInt64(Self.adoptedSerials.upperBound)),
+      try lastSerial(base, change.known, mayRewrite: asks, &outcome))
     let policy: TenantPolicy
     if let base, base.serial == serial, outcome.changes.isEmpty {
       policy = base
@@ -79,7 +85,7 @@ struct PolicyEditor {
         throw Fault(.notFound, "neither the node nor this machine has a policy of \(root.tenant)")
       }
       policy = try checked { () throws(CredentialError) in
-        try root.sign(change.terms, serial: serial + 1, at: change.now)
+        try root.sign(change.terms, serial: serial + 1, at: max(change.now, base?.signedUnix ?? 0))
       }
     }
     outcome.serial = policy.serial
@@ -96,6 +102,7 @@ struct PolicyEditor {
         follows: stored.isEmpty ? [] : sha256(stored)))
     try copy.newest(with: policy)
     outcome.warnings += review.misses(keys: answer.revokedKeys)
+    outcome.warnings += review.survivingKeys(beside: answer.revokedKeys)
     outcome.show(answer, call.renderer)
     for note in change.notes { call.renderer.note(note) }
   }
@@ -105,7 +112,7 @@ struct PolicyEditor {
     _ base: TenantPolicy?, _ known: [KnownCertificate], mayRewrite: Bool,
     _ outcome: inout PolicyOutcome
   ) throws(Fault) -> UInt64 {
-    let asked = UInt64(try call.number("--after-serial", in: 1...1_000_000_000) ?? 0)
+    let asked = UInt64(try call.number("--after-serial", in: Self.adoptedSerials) ?? 0)
     let proved: UInt64 = known.map(\.certificate.policySerial).max() ?? 0
     let present: UInt64 = base?.serial ?? 0
     guard proved > present else { return max(present, asked) }
@@ -127,7 +134,8 @@ struct PolicyEditor {
         certificate.rootFingerprint == root.fingerprint
       else { return nil }
       return KnownCertificate(
-        certificate: certificate, lastSeenUnix: seen.lastSeenUnix, isRevoked: seen.isRevoked)
+        certificate: certificate, lastSeenUnix: seen.lastSeenUnix, isRevoked: seen.isRevoked,
+        keyID: seen.keyID)
     }
   }
 

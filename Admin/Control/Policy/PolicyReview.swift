@@ -101,8 +101,21 @@ struct PolicyReview {
           "The relay knows no valid certificate of \(entry.agent). If that agent served a skill, run `posthouse policy rotate`."
       }
       return hit.isEmpty
-        ? "Nothing was revoked: the relay knows no credential or valid API key of \(entry.agent).\(guess(entry.agent.name, among: agents))"
+        ? "Nothing was revoked: the relay knows no credential or valid API key of \(entry.agent)."
+          + guess(entry.agent.name, among: agents)
         : "Nothing was revoked: all known credentials of \(entry.agent) were revoked already."
+    }
+  }
+
+  /// The warnings about keys that a revoked agent has used, and that the node has left active because they are not its own.
+  func survivingKeys(beside keys: [String]) -> [String] {
+    let added: [PolicyTerms.Revocation] = addedRevocations
+    let hit: [KnownCertificate] = change.known.filter {
+      !$0.isRevoked && added.contains(where: $0.isHit)
+    }
+    return Set(hit.map(\.keyID)).subtracting(keys).sorted().prefix(20).map { id in
+      "The revoked agent has signed in with \(id), which stays valid. Unless that is an issuer's rule, "
+        + "the agent can go on without a name until you run: posthouse key revoke \(id)"
     }
   }
 
