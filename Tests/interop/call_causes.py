@@ -105,7 +105,7 @@ def limited_credentials(report: Report, programs: str, node: Node, causes: Cause
     for name, root, options, visible in [
         ("another tenant", other, [], []),
         ("a key that only calls", causes.root, ["--publish", "acme/skills/*"], []),
-        ("a key for another skill", causes.root, ["--read", f"acme/skills/{SKILLS['ok']}"], [QUEUES["ok"]]),
+        ("another skill's worker", causes.root, ["--serve", SKILLS["ok"]], [QUEUES["ok"]]),
     ]:
         viewer = as_tenant(programs, name, root, root.create("limited", *options))
         names = [row["queue"] for row in viewer.json("ls")]
