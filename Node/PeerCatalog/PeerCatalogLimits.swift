@@ -5,9 +5,9 @@ public enum PeerCatalogLimits {
   public static let pageBytes = 512 << 10
   /// A page's policies end with the head that reaches this size. The importer refuses more.
   public static let headPageBytes: Int = 128 << 10
-  /// A head of this size, which has about 25 revocations, is always accepted.
+  /// A head of this size, which has about 25 revocations, is always accepted. `RightsLimits` has the same size.
   public static let assuredHeadBytes: Int = 1 << 10
-  /// Bytes of one peer's larger heads together. A head beyond them is not stored, and `check` says so.
+  /// Bytes of one peer's larger heads together. Beyond them the largest is not stored, and `check` says so.
   public static let largeHeadBytes: Int = 2 << 20
   /// The size of an offer's item, as in gossip. A larger one is not imported.
   public static let itemBytes = 256 << 10

@@ -53,6 +53,7 @@ public struct PeerHeads: Sendable {
       largeBytes = heads.values.reduce(0) { $0 + Self.cost(of: $1) }
     }
     for head in given.heads where tenants?.contains(head.tenant) == true {
+      makeSpace(for: head)
       let total: Int = bytes(with: Self.cost(of: head), for: head.tenant)
       let fits: Bool = total <= PeerCatalogLimits.largeHeadBytes
       omitted[head.tenant] = fits ? nil : head.encoded.count
@@ -73,7 +74,10 @@ public struct PeerHeads: Sendable {
   )] {
     guard let tenants else { return [] }
     var changes: [(tenant: String, head: TenantPolicy?)] = []
-    for tenant in stored.keys where !tenants.contains(tenant) { changes.append((tenant, nil)) }
+    for (tenant, old) in stored {
+      let isEvicted: Bool = omitted[tenant] != nil && heads[tenant] == nil && Self.cost(of: old) > 0
+      if isEvicted || !tenants.contains(tenant) { changes.append((tenant, nil)) }
+    }
     for (tenant, head) in heads {
       // A tenant that is created again with its root may begin at serial 1, so a later signature counts too.
       if let old = stored[tenant], old.rootFingerprint == head.rootFingerprint,
@@ -84,6 +88,17 @@ public struct PeerHeads: Sendable {
       changes.append((tenant, head))
     }
     return changes
+  }
+
+  /// The largest head makes way for a smaller one, so that a few tenants cannot block the revocations of the others.
+  private mutating func makeSpace(for head: TenantPolicy) {
+    guard bytes(with: Self.cost(of: head), for: head.tenant) > PeerCatalogLimits.largeHeadBytes,
+      let largest = heads.values.max(by: { $0.encoded.count < $1.encoded.count }),
+      largest.encoded.count > head.encoded.count
+    else { return }
+    heads[largest.tenant] = nil
+    omitted[largest.tenant] = omitted[largest.tenant] ?? largest.encoded.count
+    largeBytes -= Self.cost(of: largest)
   }
 
   private func bytes(with cost: Int, for tenant: String) -> Int {

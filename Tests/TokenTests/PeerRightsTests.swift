@@ -134,6 +134,46 @@ struct PeerRightsTests {
     }
   }
 
+  @Test("A later signature does not open a partner's rules to another cluster of its name")
+  mutating func laterCluster() throws {
+    var other = TokenBench()
+    try run(.deleteTenant(org: "@away"))
+    try run(.trust(.addPeer(other.card("away"))))
+    let trusted: TenantPolicy = try policy(of: "a", root: 2)
+    var terms = PolicyTerms()
+    terms.callers[try NamePattern("x")] = [.init(who: try AgentPattern("a@away/*", owner: "acme"))]
+    terms.partners["a@away"] = [trusted.rootFingerprint]
+    var rights = RightsTable()
+    rights.policies["acme"] = try policy(of: "acme", terms)
+    let peer: Peer = try host.engine.accounts.peers.peer("away")
+    for head in try [nil, policy(of: "a", root: 3), trusted] {
+      rights.policies["a@away"] = head
+      #expect(peer.admits("a", to: "acme/x", rights, at: host.now) == (head == trusted))
+    }
+  }
+
+  @Test("Large heads make way for a smaller one") func largeHeads() throws {
+    let shared: [TenantPolicy] = try [500, 501, 500, 500, 100].enumerated().map { index, count in
+      var terms = PolicyTerms()
+      terms.revoked = try (0..<count).map {
+        let name: String = String(repeating: "n", count: 1_000) + "\($0)"
+        return .init(agent: try AgentPattern(name, owner: "t\(index)"), issuedBeforeUnix: nil)
+      }
+      return try policy(of: "t\(index)", terms)
+    }
+    var feed = HeadFeed(epoch: 1)
+    feed.receive(shared)
+    var heads = PeerHeads()
+    var stored: [String: TenantPolicy] = [:]
+    repeat {
+      heads.receive(try PeerHeads.Page(feed.page(since: heads.cursor)))
+      for change in heads.changes(from: stored) { stored[change.tenant] = change.head }
+    } while heads.hasMore
+    #expect(stored.keys.sorted() == ["t0", "t2", "t3", "t4"])
+    #expect(heads.missingTenant == "t1" && !heads.cursor.isEmpty)
+    #expect(PeerCatalogLimits.assuredHeadBytes == RightsLimits.assuredHeadBytes)
+  }
+
   @Test("A peer gets the heads of its visitors, also after a restart, and no others")
   mutating func visitors() throws {
     var rights = RightsTable()

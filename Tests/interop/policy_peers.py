@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Policies and bans between two peer clusters over TLS: one command on each side admits a partner, one revokes an
-agent while nine others work on, and operators' commands cancel or hold stored jobs."""
+agent while nine others work on, and operators' commands cancel or hold stored jobs.
+
+`--away FOLDER --only bans` gives the guests' cluster the programs of another version."""
 
 import contextlib
 import json
@@ -9,7 +11,7 @@ import sys
 import time
 
 from kit.busy_agent import BusyAgent
-from kit.credentials import Root, decode
+from kit.credentials import Root
 from kit.node import Report, poll
 from kit.package import raised, use_package
 from kit.tls_peers import IMPORTED, SKILL, Peers, listed, new_key
@@ -43,7 +45,7 @@ def says(p, command, text, status=0):
 
 
 def admit(p, acme, globex):
-    keys = {name: decode(globex.credential(name)).api_key for name in ("buyer-9", "intern")}
+    keys = {name: new_key(p.away, "globex", "--agent", name) for name in ("buyer-9", "intern")}
     acme.policy("admit", "globex@away/buyer-*", "--skill", "quote", "--fingerprint", globex.root.fingerprint)
     globex.policy("trust", "acme@host", acme.root.fingerprint)
     p.within(5, "the partner finds the skill", lambda: f"{QUOTE}@host" in listed(p.away, keys["buyer-9"]))
@@ -57,9 +59,11 @@ def revoke(p, tenant, name, agent, witness):
     before = waiting(p, REPORT)
     began = time.monotonic()
     tenant.policy("revoke", name)
+    command = time.monotonic() - began
     is_cancelled = poll(20, lambda: waiting(p, REPORT) == before - 1, 0.2)
     took = time.monotonic() - began
-    p.check(f"the job of {name} is cancelled within 5 s", is_cancelled and took < 5, f"{took:.1f} s")
+    detail = f"{took:.1f} s, of which the command took {command:.1f} s"
+    p.check(f"the job of {name} is cancelled within 5 s", is_cancelled and took < 5, detail)
     p.check("the load goes on", poll(60, lambda: witness.texts("called", began + 8)))
     took = agent.last_work() - began
     p.check(f"{name} neither calls nor serves after 5 s", took < 5, f"{took:.1f} s")
@@ -82,9 +86,11 @@ def policies(p):
         buyer = admit(p, acme, globex)
         for agent in guests.values():
             agent.send("load", f"{QUOTE}@host")
+        p.within(15, "the partner's agents call", lambda: all(one.texts("called") for one in guests.values()))
         is_busy = poll(60, lambda: all(one.texts("called") for one in callers.values()) and own["ada"].texts("served"))
         p.check("all agents work without a restart", is_busy, {n: a.texts("failed")[:1] for n, a in callers.items()})
 
+        acme.policy("admit", "*", "--skill", "report-*", "--only", "--yes")
         acme.policy("admit", "globex@away/*", "--skill", "report-*")
         p.host.posthouse("queue", "pause", REPORT)
         for name, agent in callers.items():
@@ -120,10 +126,10 @@ def bans(p):
         ("tenant suspend @away", "tenant resume @away", set()),
         ("federation rm away --yes", f"federation add {p.cards['away']}", set(p.keys)),
     ]
-    for number, (command, undo, losers) in enumerate(cases):
+    for command, undo, losers in cases:
         for name, key in p.keys.items():
             with p.agent(p.away, key, name) as agent:
-                agent.submit(IMPORTED, "a", key=f"job-{number}")
+                agent.submit(IMPORTED, "a")
         left = len(p.keys) - len(losers)
         says(p, command, "")
         p.within(5, f"{left} jobs are left", lambda left=left: waiting(p, SKILL) == left)
@@ -177,10 +183,10 @@ def call(p, name):
 
 
 def main():
-    a, report = use_package(__doc__, pause=0.05), Report("policy-peers")
+    a, report = use_package(__doc__, pause=0.05, away=""), Report("policy-peers")
     parts = [part for part in (policies, bans, tenants, failover) if not a.only or part.__name__ in a.only.split(",")]
     with Peers() as peers:
-        peers.open(a, report, is_cluster=failover in parts)
+        peers.open(a, report, is_cluster=failover in parts, away_programs=a.away)
         os.environ["XDG_CONFIG_HOME"] = peers.folder()
         for part in parts:
             part(peers)

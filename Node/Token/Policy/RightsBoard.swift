@@ -6,10 +6,12 @@ public import Rights
 public enum RightsLimits {
   /// Keys of a board. Beyond them, new bans and heads are refused.
   public static let entries: Int = 200_000
-  /// Encoded bytes of all own tenants' policies, and as many of peers' heads. Beyond them, no large policy and no head may grow.
+  /// Encoded bytes of all own tenants' policies, and as many of peers' heads. Beyond them, no large policy or head may grow.
   public static let policyBytes: Int = 16 << 20
   /// Bytes that each own tenant's policy may always have, so that no other tenant can keep it from revoking an agent.
   public static let assuredPolicyBytes: Int = 16 << 10
+  /// Bytes that the head of each tenant of a peer may always have, for the same reason.
+  public static let assuredHeadBytes: Int = 1 << 10
   /// Seconds by which a revocation's `issued_before` may be ahead of the node's clock.
   public static let aheadSeconds: Int64 = 300
   /// Bytes of entries after which a message between nodes ends, and the digests in one message.
@@ -61,7 +63,8 @@ public struct RightsBoard: Sendable {
         || ownBytes + growth <= RightsLimits.policyBytes
     }
     return (items[entry.key] != nil || items.count < RightsLimits.entries)
-      && (growth <= 0 || headBytes + growth <= RightsLimits.policyBytes)
+      && (growth <= 0 || bytes <= RightsLimits.assuredHeadBytes
+        || headBytes + growth <= RightsLimits.policyBytes)
   }
 
   /// Returns whether the board has changed. An expired entry still removes an older one.

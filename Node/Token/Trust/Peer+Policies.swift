@@ -17,7 +17,10 @@ extension Peer {
   /// A rule goes by a name, which a later tenant or cluster may have taken. That one has to show a root that the policy trusts.
   private func isMeant(_ guest: String, by policy: TenantPolicy, _ rights: RightsTable) -> Bool {
     let successor: TrustSuccessor? = successors[guest]?.successor
-    if successor == nil, policy.signedUnix >= account.recreated?.unixSeconds ?? 0 { return true }
+    if successor == nil {
+      guard let added = account.recreated else { return true }
+      if policy.terms.partners[guest] == nil { return policy.signedUnix >= added.unixSeconds }
+    }
     guard let head = rights.policies[guest] else { return false }
     return head.signedUnix >= (successor?.createdUnixMs ?? 0) / 1_000
       && policy.terms.partners[guest]?.contains(head.rootFingerprint) == true
