@@ -358,9 +358,9 @@ let package = Package(
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
     room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
-    room("Credentials", "Agent/Credentials", ["Rights", "Report"], cold: true),
+    room("Credentials", "Agent/Credentials", ["Rights"], cold: true),
     room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
-    room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto"]),
+    room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto", "Report", "Credentials"]),
     room(
       "CallCrypto", "Agent/CallCrypto",
       ["AgentBase", "Report", "MLSCrypto", "Credentials", "Json", "SkillRecords"]),

@@ -22,14 +22,10 @@ extension CredentialTerms {
       .map { skillGenerations[$0.description] ?? generations.upperBound }.max()
   }
 
-  /// Moves an entry of `skills` above all generations that the credential holds for it.
+  /// Moves an entry of `skills` above all generations of the credential, as its certificate can claim each for any skill.
   public mutating func rotate(skill: String) throws(CredentialError) {
     try require(skills.contains(skill), "the credential does not list the skill \(skill)")
-    let pattern = try NamePattern(skill)
-    let inner: [UInt32] = acceptedBySkill.filter { pattern.covers($0.key) }.map {
-      $0.value.upperBound
-    }
-    skillGenerations[skill] = max(accepted(for: pattern).upperBound, inner.max() ?? 1) + 1
+    skillGenerations[skill] = highestGeneration + 1
   }
 
   /// Moves the agent's own secret and all skills to new generations.

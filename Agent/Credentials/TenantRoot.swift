@@ -48,6 +48,15 @@ public struct TenantRoot: Sendable {
   public func issue(_ terms: CredentialTerms, at unixSeconds: Int64) throws(CredentialError)
     -> AgentCredential
   {
+    try issue(terms, at: unixSeconds, replacing: nil)
+  }
+
+  /// The same for the successor of a credential. Unless the agent's secret changes, a revocation covers both or neither.
+  public func issue(
+    _ terms: CredentialTerms, at unixSeconds: Int64, replacing old: AgentCertificate?
+  )
+    throws(CredentialError) -> AgentCredential
+  {
     try terms.check(tenant: tenant)
     let keySeed = Random.bytes(Ed25519.keyBytes)
     var claims = EncodedClaims(
@@ -55,6 +64,7 @@ public struct TenantRoot: Sendable {
       key: Ed25519Key(seed: Secret(keySeed))?.publicKey ?? [], skills: terms.skills,
       generation: terms.generations.upperBound, issuedUnix: unixSeconds,
       expiresUnix: unixSeconds + terms.lifeSeconds, policySerial: terms.policySerial)
+    if let old, claims.generation <= old.generation { claims.firstIssuedUnix = old.firstIssuedUnix }
     if !terms.skillGenerations.isEmpty {
       claims.skillGenerations = terms.skills.map { terms.skillGenerations[$0] ?? claims.generation }
     }

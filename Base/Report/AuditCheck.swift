@@ -46,10 +46,7 @@ public struct AuditCheck: Sendable {
         place: place, text: "the entry was altered: its hash does not match")
       return problem = problem ?? stray.map(Problem.init(stray:)) ?? altered
     }
-    if first == nil {
-      first = (entry, place)
-      unseen.remove(entry.previous.hash)
-    }
+    if first == nil { first = (entry, place) }
     problem = problem ?? Problem(of: entry, at: place, after: last, stray: stray)
     if stray.take() != nil { repairs += 1 }
     unseen.remove(entry.link.hash)

@@ -106,6 +106,18 @@ public final class AuditLog: Sendable {
     return isAccepted
   }
 
+  /// Records an entry that any caller of a skill can cause. A burst of them leaves half of the queue to other entries.
+  public func recordUnlessBusy(_ entry: AuditEntry) {
+    let isBusy: Bool = state.withLock { state in
+      guard state.waiting.count >= Self.waitingEntries / 2 || state.bytes >= Self.waitingBytes / 2
+      else { return false }
+      state.lost += 1
+      state.failures += 1
+      return true
+    }
+    if isBusy { wake.raise() } else { record(entry) }
+  }
+
   /// Entries that could not be written at once since the start.
   public var failures: Int { state.withLock { $0.failures } }
 

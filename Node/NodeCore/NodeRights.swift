@@ -5,7 +5,7 @@ package final class NodeRights: Sendable {
     /// False until a starting node has asked the other nodes for the changes that it has missed. Queues start no call before.
     package var isCurrent: Bool = false
     /// Rises with each change.
-    package fileprivate(set) var revision: UInt64 = 0
+    package fileprivate(set) var edition: UInt64 = 0
 
     package init() {}
   }
@@ -23,7 +23,7 @@ package final class NodeRights: Sendable {
   package func change(_ work: (inout Snapshot) -> Void) {
     state.change {
       work(&$0)
-      $0.revision += 1
+      $0.edition += 1
     }
     for changed in observers.value { changed() }
   }

@@ -462,7 +462,7 @@ final class HostedQueue: @unchecked Sendable {
       commands.changes.removeValue(forKey: token)?(.success(count))
     case .found(let token, let rows): commands.searches.removeValue(forKey: token)?(.success(rows))
     case .erased(let id, let caller):
-      shard.node.audit.record(AuditEntry(erasureOf: id, in: record.name, by: caller))
+      shard.node.audit.recordUnlessBusy(AuditEntry(erasureOf: id, in: record.name, by: caller))
     case .report(let report): host.table.report(report, of: record)
     case .failed(let fault): fail(fault)
     }

@@ -9,7 +9,7 @@ final class RightsWatch: @unchecked Sendable {
   /// The shard outlives its queues.
   @safe private unowned(unsafe) let shard: Shard
   private unowned let host: QueueHost
-  private var revision: UInt64 = 0
+  private var edition: UInt64 = 0
   private var isWalking: Bool = false
   private var isWalkDue: Bool = false
 
@@ -25,7 +25,7 @@ final class RightsWatch: @unchecked Sendable {
   /// Returns whether the rights have changed.
   private func takeSnapshot() -> Bool {
     let snapshot: NodeRights.Snapshot = shard.node.rights.snapshot
-    if exchange(&revision, with: snapshot.revision) == snapshot.revision { return false }
+    if exchange(&edition, with: snapshot.edition) == snapshot.edition { return false }
     known.receive(snapshot.table, isCurrent: snapshot.isCurrent)
     return true
   }

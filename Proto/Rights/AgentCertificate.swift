@@ -21,6 +21,10 @@ public struct AgentCertificate: Sendable, Equatable {
   /// The highest generation of any secret in the credential.
   public var highestGeneration: UInt32 { max(claims.generation, claims.highestGeneration) }
   public var issuedUnix: Int64 { claims.issuedUnix }
+  /// The time by which revocations judge the certificate. A renewal keeps it, and so cannot bring a revoked agent back.
+  public var firstIssuedUnix: Int64 {
+    claims.firstIssuedUnix > 0 ? min(claims.firstIssuedUnix, issuedUnix) : issuedUnix
+  }
   public var expiresUnix: Int64 { claims.expiresUnix }
   /// The serial that the tenant's policy had when the root signed the certificate; 0: there was none.
   public var policySerial: UInt64 { claims.policySerial }

@@ -6,7 +6,7 @@ public struct Party: Sendable, Equatable {
   public var tenant: String
   /// The name that the agent's certificate or its bound key proves; empty: nothing proves a name.
   public var name: String
-  /// The time at which its certificate was issued, or without one its key; 0: unknown, and so before every revocation.
+  /// The time at which its certificate was first issued, or without one its key; 0: unknown, and so before every revocation.
   public var issuedUnix: Int64
   /// The fingerprint of its certificate's root; empty: the agent has shown no certificate.
   public var root: String
@@ -28,7 +28,7 @@ public struct Party: Sendable, Equatable {
   public init(_ certificate: AgentCertificate, tenant: String, name: String? = nil) {
     self.init(
       tenant: tenant, name: name ?? certificate.agent.description,
-      issuedUnix: certificate.issuedUnix, root: certificate.rootFingerprint,
+      issuedUnix: certificate.firstIssuedUnix, root: certificate.rootFingerprint,
       expiresUnix: certificate.expiresUnix)
   }
 

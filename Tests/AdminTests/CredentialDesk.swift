@@ -16,6 +16,7 @@ final class CredentialDesk {
   /// By key id.
   var skills: [String: [String]] = [:]
   var skillsFailure: FaultCode?
+  var uploadFailure: FaultCode?
   var policy: [UInt8] = []
   var certificates: [TrustSeenCertificate] = []
   var openTo: [String] = []
@@ -81,6 +82,7 @@ final class CredentialDesk {
       return [AdminKeySkills(recorded: list != nil, skills: list ?? []).encoded()]
     case AdminService.getPolicy.path: return [TrustStoredPolicy(policy: policy).encoded()]
     case AdminService.putPolicy.path:
+      if let uploadFailure { throw Fault(uploadFailure) }
       policy = try request(bytes, as: TrustPolicyUpload.self).policy
       return [TrustStoredPolicy(policy: policy, unconfirmed: unconfirmed).encoded()]
     case AdminService.explainCall.path: return [TrustExplanation(openTo: openTo).encoded()]

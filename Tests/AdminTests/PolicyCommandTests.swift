@@ -95,7 +95,7 @@ struct PolicyCommandTests {
     #expect(try desk.issue("create ada").certificate.policySerial == 2)
     desk.policy = backup
     let elsewhere = desk.run(
-      "policy trust globex \(root) --root @root",
+      "policy admit ada --skill x --only --yes --root @root",
       environment: ["XDG_CONFIG_HOME": desk.path + "/other"])
     #expect(elsewhere.error.contains("serial 2 of the policy is lost"))
   }
@@ -109,9 +109,18 @@ struct PolicyCommandTests {
     #expect(try stored.serial == 41)
   }
 
+  @Test("A serial is not signed again after a node has refused it")
+  func refusedSerial() throws {
+    desk.uploadFailure = .unavailable
+    try policy("trust globex \(root)", .unreachable)
+    desk.uploadFailure = nil
+    try policy("trust initech \(root)")
+    #expect(try stored.serial == 2 && stored.terms.partners.count == 1)
+  }
+
   @Test("Admitting a partner locks nobody out")
   func admitting() throws {
-    desk.openTo = ["initech", "*@c.example"]
+    desk.openTo = ["initech", "x@c.example"]
     try policy("admit globex --skill quote --fingerprint \(root)", .conflict)
     desk.openTo = ["initech"]
     try policy("admit globex --skill quote --fingerprint \(root) --rate 5")
@@ -145,6 +154,12 @@ struct PolicyCommandTests {
         desk.run("credential \(words) --root @root").error.contains(
           "the policy revokes this credential"))
     }
+    let blind = desk.run(
+      "credential renew @cred --root @root --offline",
+      environment: ["XDG_CONFIG_HOME": desk.path + "/other"])
+    #expect(
+      try stored.revocation(
+        of: Party(AgentCredential(parsing: blind.output).certificate, tenant: "acme")) != nil)
     let rotated = try desk.issue("rotate @cred --new-key")
     #expect(
       rotated.certificate.generation(of: "quote") == 4
@@ -165,13 +180,13 @@ struct PolicyCommandTests {
     #expect(try generations("create shop --serve a --serve b") == [1, 1])
     #expect(try generations("rotate @cred --skill b") == [1, 2])
     desk.keys[0].expiresUnixNs = 3_600_000_000_000
-    #expect(try generations("rotate @cred --new-key") == [2, 3])
+    #expect(try generations("rotate @cred --new-key") == [3, 3])
     #expect(desk.keys[1].expiresUnixNs == 3_600_000_000_000)
-    #expect(try generations("renew @cred --serve c --drop-earlier") == [2, 3, 1])
+    #expect(try generations("renew @cred --serve c --drop-earlier") == [3, 3, 1])
     let renewed = try desk.issue("renew @cred")
-    #expect(renewed.terms.skills.map(renewed.terms.acceptedGenerations) == [2...2, 3...3, 1...2])
+    #expect(renewed.terms.skills.map(renewed.terms.acceptedGenerations) == [3...3, 3...3, 1...2])
     #expect(
       renewed.secret(ofSkill: "b", generation: 3) != nil
-        && renewed.secret(ofSkill: "a", generation: 3) == nil)
+        && renewed.secret(ofSkill: "c", generation: 3) == nil)
   }
 }

@@ -17,7 +17,10 @@ struct ImportLaw {
     ("Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
     (
       "Registry/SkillSearch",
-      ["Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems"]
+      [
+        "Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems",
+        "Rights",
+      ]
     ),
     ("Registry/Catalogue", ["Base", "Codec", "ChannelMessages", "Registry", "SkillItems"]),
     ("Registry/SkillItems", ["Base", "Digest", "Codec", "ChannelMessages", "SkillRecords"]),
@@ -32,12 +35,12 @@ struct ImportLaw {
       ["Base", "Digest", "Codec", "RegistryMessages", "WellKnownMessages", "Registry"]
     ),
     ("Node/Engine", ["Base", "Digest", "Codec"]),
-    ("Node/Activity", ["Base", "AdminMessages"]),
+    ("Node/Activity", ["Base", "Json", "AdminMessages"]),
     (
       "Node/Queue",
       [
         "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
-        "CallRules", "Rights",
+        "CallRules", "Rights", "CredentialMessages",
       ]
     ),
     ("Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
@@ -60,7 +63,7 @@ struct ImportLaw {
     ("Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"]),
     (
       "Node/PeerCatalog",
-      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems"]
+      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems", "Rights"]
     ),
     ("Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "TrustMessages", "Rights"]),
     ("Agent/JsonSchema", ["Base", "Json", "Patterns"]),

@@ -119,6 +119,11 @@ def rotation(a, report, node):
     rotate("offline", offline=True)
     code, whole = run(node, "audit", "verify", "--data", node.data)
     report.check("the files are one chain", (code, whole.get("first"), whole.get("files")) == (0, 1, 4), whole)
+    named = json.loads(gzip.decompress(files[1].read_bytes()).splitlines()[0])["previous"]
+    report.check(
+        "a head that an entry only names proves nothing",
+        run(node, "audit", "verify", files[1], "--head", named)[0] == 1,
+    )
     report.check("in any order", run(node, "audit", "verify", *files[::-1], "--head", whole["head"]) == (0, whole))
     code, gap = run(node, "audit", "verify", files[2], files[0])
     report.check("a missing file shows", (code, gap["file"], gap["line"]) == (1, str(files[2]), 1), gap)

@@ -55,7 +55,11 @@ struct CredentialAdvice {
       let generation: UInt32 = new.certificate.generation(of: skill)
       let before: UInt32 =
         old.certificate.mayServe(skill) ? old.certificate.generation(of: skill) : 1
-      if generation > before {
+      if isRotated, generation == before {
+        lines.append(
+          "The secret of \(skill) is unchanged: `posthouse policy rotate` and `policy activate` replace it."
+        )
+      } else if generation > before {
         lines.append(
           "Deploy this credential to all workers. Other credentials that serve \(skill) need generation \(generation) too."
         )

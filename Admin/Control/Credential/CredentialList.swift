@@ -21,9 +21,7 @@ enum CredentialList: Command {
 
   static func run(_ call: Call) throws(Fault) {
     if call.parsed.has("--tenant-key-file") || call.parsed.has("--url") {
-      let found: [TrustSeenCertificate] = try call.policyService(of: call.parsed.argument(0))
-        .certificates()
-      return show(TrustSeenCertificates(certificates: found), call)
+      return show(try call.policyService(of: call.parsed.argument(0)).certificates(), call)
     }
     let link: any AdminLink = try call.link()
     let timeout: Interval = try call.timeout()

@@ -46,7 +46,7 @@ struct CredentialWriter {
       let credential = try issue(terms, after: old, under: policy)
       try store(credential, in: output)
       report(credential, in: output, old: old, key: nil)
-      if shown == nil, old != nil, terms.policySerial > 0 || policy != nil {
+      if shown == nil, terms.policySerial > 0 || policy != nil {
         call.renderer.note(
           "No node has shown the policy, so the credential may lack the next generation of a skill."
         )
@@ -128,7 +128,9 @@ struct CredentialWriter {
     }
     terms.planGenerations(
       after: old?.terms, policy: policy?.terms, dropsEarlier: call.parsed.has("--drop-earlier"))
-    return try checked { () throws(CredentialError) in try root.issue(terms, at: unixNow()) }
+    return try checked { () throws(CredentialError) in
+      try root.issue(terms, at: unixNow(), replacing: old?.certificate)
+    }
   }
 
   /// Returns the newest policy. A node that has lost it gets it back, because the new agent would wait for it.
@@ -152,7 +154,7 @@ struct CredentialWriter {
     return newest
   }
 
-  /// Keeps a scheduled renewal from bringing a revoked agent back, with the secrets that have leaked.
+  /// Refuses to write a credential that the policy revokes, or whose API key it has revoked.
   private func requireNoRevocation(
     in policy: TenantPolicy?, of old: AgentCredential?, by new: AgentCredential, keepsKey: Bool
   ) throws(Fault) {
@@ -163,7 +165,8 @@ struct CredentialWriter {
       throw Fault(
         .conflict, "the policy revokes each new credential of \(entry.agent) until \(end)")
     }
-    guard let old, policy?.revocation(ofAgent: name, issuedUnix: old.certificate.issuedUnix) != nil
+    guard let old,
+      policy?.revocation(ofAgent: name, issuedUnix: old.certificate.firstIssuedUnix) != nil
     else { return }
     let hasKey: Bool = old.terms.apiKey != nil
     if new.certificate.generation > old.certificate.generation, !(hasKey && keepsKey) { return }

@@ -15,7 +15,7 @@ struct KnownCertificate {
   /// Whether the entry revokes a name that the certificate can use.
   func isHit(by entry: PolicyTerms.Revocation) -> Bool {
     entry.agent.tenant == certificate.tenant && entry.agent.name.overlaps(certificate.agent)
-      && entry.covers(issuedUnix: certificate.issuedUnix)
+      && entry.covers(issuedUnix: certificate.firstIssuedUnix)
   }
 }
 
@@ -30,6 +30,8 @@ struct PolicyChange {
   let now: Int64
   private(set) var terms: PolicyTerms
   private(set) var notes: [String] = []
+  /// A file has stated all rules, so they do not rest on the earlier policy.
+  private(set) var isFromFile: Bool = false
 
   init(of old: PolicyTerms, owner: String, known: [KnownCertificate], at now: Int64) {
     self.owner = owner
@@ -41,6 +43,7 @@ struct PolicyChange {
 
   /// Takes a file's terms. A stale file undoes no revocation and no rotation.
   mutating func replace(with file: PolicyTerms) {
+    isFromFile = true
     terms.partners = file.partners
     terms.callers = file.callers
     terms.requiresCertificates = file.requiresCertificates
@@ -62,7 +65,7 @@ struct PolicyChange {
     if agent.tenant == owner {
       // Another machine may have issued a certificate by a clock that is ahead.
       let latest: Int64 = known.filter { $0.isHit(by: entry) }.reduce(now) {
-        max($0, $1.certificate.issuedUnix)
+        max($0, $1.certificate.firstIssuedUnix)
       }
       if latest < now + Self.furthestRevocationSeconds { entry.issuedBeforeUnix = latest + 1 }
     }

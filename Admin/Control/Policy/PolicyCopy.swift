@@ -32,15 +32,29 @@ struct PolicyCopy {
   func newest(with shown: TenantPolicy?) throws(Fault) -> TenantPolicy? {
     let stored: TenantPolicy? = try read()
     guard let shown, stored.map(shown.isNewer) ?? true else { return stored }
+    write(StandardBase64.encode(shown.encoded), suffix: "")
+    return shown
+  }
+
+  /// The highest serial that this machine has sent to a node, even one that has answered with an error. It is not used again,
+  /// because that node could show the refused policy in place of the next one.
+  var sentSerial: UInt64 {
+    get {
+      let saved: [UInt8] = path.flatMap { try? readWhole($0 + ".serial", limit: 64) } ?? []
+      return UInt64(UInt32(Fingerprint.withoutBlanks(String(decoding: saved, as: UTF8.self))) ?? 0)
+    }
+    nonmutating set { if newValue > sentSerial { write("\(newValue)", suffix: ".serial") } }
+  }
+
+  private func write(_ line: String, suffix: String) {
     do throws(Fault) {
       guard let directory, let path else { throw Fault(.usage, "HOME is not set") }
       try Folder.make(directory)
-      try SecretOutput(path).write(StandardBase64.encode(shown.encoded))
+      try SecretOutput(path + suffix).write(line)
     } catch {
       renderer.note(
         "This machine keeps no copy of the policy, so `policy push` cannot restore it: \(error)")
     }
-    return shown
   }
 
   private func read() throws(Fault) -> TenantPolicy? {

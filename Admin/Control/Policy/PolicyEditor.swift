@@ -76,16 +76,18 @@ struct PolicyEditor {
     let replaced: UInt64 = replacesRoot ? (try? TenantPolicy(decoding: stored))?.serial ?? 0 : 0
     let serial: UInt64 = max(
       min(replaced, UInt64(Self.adoptedSerials.upperBound)),
-      try lastSerial(base, change.known, mayRewrite: asks, &outcome))
+      try lastSerial(base, change.known, mayRewrite: change.isFromFile, &outcome))
     let policy: TenantPolicy
     if let base, base.serial == serial, outcome.changes.isEmpty {
       policy = base
     } else {
-      guard asks || !outcome.changes.isEmpty else {
+      guard change.isFromFile || !outcome.changes.isEmpty else {
         throw Fault(.notFound, "neither the node nor this machine has a policy of \(root.tenant)")
       }
       policy = try checked { () throws(CredentialError) in
-        try root.sign(change.terms, serial: serial + 1, at: max(change.now, base?.signedUnix ?? 0))
+        try root.sign(
+          change.terms, serial: max(serial, copy.sentSerial) + 1,
+          at: max(change.now, base?.signedUnix ?? 0))
       }
     }
     outcome.serial = policy.serial
@@ -96,6 +98,7 @@ struct PolicyEditor {
         question: "The stored jobs of callers that lose their right are cancelled",
         name: root.tenant)
     }
+    copy.sentSerial = policy.serial
     let answer: TrustStoredPolicy = try service.upload(
       TrustPolicyUpload(
         policy: policy.encoded, replaceRoot: replacesRoot,
@@ -129,7 +132,13 @@ struct PolicyEditor {
   }
 
   private func knownCertificates() throws(Fault) -> [KnownCertificate] {
-    try service.certificates().compactMap { seen in
+    let list: TrustSeenCertificates = try service.certificates()
+    if list.omitted > 0 {
+      call.renderer.note(
+        "Warning: The node has omitted \(list.omitted) certificates, so a rotation may overlook their workers."
+      )
+    }
+    return list.certificates.compactMap { seen in
       guard let certificate = try? AgentCertificate(decoding: seen.certificate),
         certificate.rootFingerprint == root.fingerprint
       else { return nil }

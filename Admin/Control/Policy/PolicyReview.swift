@@ -54,6 +54,16 @@ struct PolicyReview {
       if change.old.callers[skill] == nil, !served.contains(where: skill.overlaps) {
         lines.append("No known credential may serve \(skill).\(guess(skill, among: served))")
       }
+      if skill.name == nil, change.old.callers[skill] != list, !change.isFromFile {
+        let inner: [String] = terms.callers.keys.filter { $0 != skill && skill.covers($0) }.map(
+          \.description
+        ).sorted()
+        if !inner.isEmpty {
+          lines.append(
+            "The list of \(skill) does not apply to the skills with lists of their own: \(Shown.list(inner))."
+          )
+        }
+      }
       let before = Set<AgentPattern>(change.old.callers[skill]?.map(\.who) ?? [])
       for who in list.map(\.who) where !before.contains(who) && lines.count < 20 {
         if who.tenant == change.owner, !agents.contains(who.name),

@@ -63,7 +63,8 @@ enum PolicyAdmit: Command {
       let who: AgentPattern = try change.agent(text)
       if let root { try change.trust(who.tenant, root: root, replacing: false) }
       for skill in try change.skills(call) {
-        let others: [PolicyTerms.Caller] = isOnly ? [] : try callers(of: skill, change, editor)
+        let others: [PolicyTerms.Caller] =
+          isOnly ? [] : try callers(of: skill, beside: who, change, editor)
         change.admit(who, rate: rate, to: skill, beside: others)
       }
     }
@@ -77,7 +78,9 @@ enum PolicyAdmit: Command {
   }
 
   /// A list refuses everybody else, so a skill's first list begins with all who can call the skill.
-  private static func callers(of skill: NamePattern, _ change: PolicyChange, _ editor: PolicyEditor)
+  private static func callers(
+    of skill: NamePattern, beside who: AgentPattern, _ change: PolicyChange, _ editor: PolicyEditor
+  )
     throws(Fault) -> [PolicyTerms.Caller]
   {
     if let list = change.callers(of: skill) { return list }
@@ -86,9 +89,10 @@ enum PolicyAdmit: Command {
       throw Fault(.conflict, "the skills of \(skill) may have other callers: \(remedy)")
     }
     let tenants: [String] = Set(try editor.otherTenants(of: name) + [change.owner]).sorted()
-    if let peer = tenants.first(where: { $0.hasPrefix("*@") }) {
+    if let peer = tenants.first(where: { $0.contains("@") && $0 != who.tenant }) {
       throw Fault(
-        .conflict, "\(skill) is exported to all tenants of \(peer.dropFirst(2)): \(remedy)")
+        .conflict,
+        "\(skill) is exported to \(peer), and a rule would outlast that export: \(remedy)")
     }
     return try tenants.map { tenant throws(Fault) in
       PolicyTerms.Caller(who: try change.agent(tenant + "/*"))

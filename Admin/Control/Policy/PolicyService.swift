@@ -11,7 +11,7 @@ protocol PolicyService {
   func policy() throws(Fault) -> [UInt8]
   func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy
   func explain(_ query: TrustExplainQuery) throws(Fault) -> TrustExplanation
-  func certificates() throws(Fault) -> [TrustSeenCertificate]
+  func certificates() throws(Fault) -> TrustSeenCertificates
   /// Tells the node the credential's certificate.
   func report(_ credential: AgentCredential) throws(Fault)
 }
@@ -51,10 +51,9 @@ extension OperatorKeys: PolicyService {
     try link.call(AdminService.explainCall, query, timeout: timeout)
   }
 
-  func certificates() throws(Fault) -> [TrustSeenCertificate] {
-    let seen: TrustSeenCertificates = try link.call(
+  func certificates() throws(Fault) -> TrustSeenCertificates {
+    try link.call(
       AdminService.listCertificates, TrustPolicyQuery(tenant: tenant), timeout: timeout)
-    return seen.certificates
   }
 
   func report(_ credential: AgentCredential) throws(Fault) {
@@ -96,8 +95,9 @@ extension TenantKeys: PolicyService {
       openTo: answer.texts("open_to"))
   }
 
-  func certificates() throws(Fault) -> [TrustSeenCertificate] {
-    try (requestOfNewRoute("GET", "/v1/credentials")["credentials"]?.items ?? []).map {
+  func certificates() throws(Fault) -> TrustSeenCertificates {
+    let answer: JsonValue = try requestOfNewRoute("GET", "/v1/credentials")
+    let all: [TrustSeenCertificate] = (answer["credentials"]?.items ?? []).map {
       TrustSeenCertificate(
         certificate: $0.bytes("certificate"), keyID: $0["key_id"]?.text ?? "",
         lastSeenUnix: $0.number("last_seen_unix") ?? 0,
@@ -105,6 +105,7 @@ extension TenantKeys: PolicyService {
         isRevoked: $0["revoked"] == .bool(true), isVerified: $0["verified"] == .bool(true),
         state: $0["state"]?.text ?? "", problem: $0["problem"]?.text ?? "")
     }
+    return TrustSeenCertificates(certificates: all, omitted: answer.number("omitted") ?? 0)
   }
 
   func report(_ credential: AgentCredential) throws(Fault) {

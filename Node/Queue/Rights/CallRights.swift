@@ -91,7 +91,7 @@ struct CallRights {
   // MARK: stored calls
 
   func admission(of call: Call) -> Admission {
-    let edition: Int = fault == .judgedOnlyOnce ? 0 : known.revision + grantChanges
+    let edition: Int = fault == .judgedOnlyOnce ? 0 : known.edition + grantChanges
     if let (judged, admission) = call.admission, judged == edition { return admission }
     let admission: Admission = judge(call)
     call.admission = (edition, admission)

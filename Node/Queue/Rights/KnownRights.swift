@@ -4,7 +4,7 @@ public import Rights
 /// The policies and bans that the queues of one loop enforce (docs/internals/queue-rights.md). The queues share this object, so
 /// a change costs nothing for a queue that sleeps.
 public final class KnownRights {
-  /// The revisions at which an account's policies or bans have last changed, and have last taken a right away.
+  /// The editions at which an account's policies or bans have last changed, and have last taken a right away.
   private struct Changes {
     var latest: Int = 0
     var stricter: Int = 0
@@ -16,7 +16,7 @@ public final class KnownRights {
   public private(set) var table: RightsTable = RightsTable()
   /// False: the table may be outdated, so no call starts, and none is cancelled.
   public private(set) var isCurrent: Bool
-  private(set) var revision: Int = 0
+  private(set) var edition: Int = 0
   private var changes: [String: Changes] = [:]
   /// The value for the accounts without an entry in `changes`.
   private var forgotten: Changes = Changes()
@@ -28,7 +28,7 @@ public final class KnownRights {
   public func receive(_ next: RightsTable, isCurrent: Bool = true) {
     let old: RightsTable = exchange(&table, with: next)
     self.isCurrent = isCurrent
-    revision += 1
+    edition += 1
     for (tenant, policy) in next.policies where policy != old.policies[tenant] {
       let before: PolicyTerms = old.policies[tenant]?.terms ?? PolicyTerms()
       note(tenant, isStricter: policy.terms.mayRefuseMore(than: before))
@@ -42,21 +42,21 @@ public final class KnownRights {
       return
     }
     changes = [:]
-    forgotten = Changes(latest: revision, stricter: revision)
+    forgotten = Changes(latest: edition, stricter: edition)
   }
 
   private func note(_ tenant: String, isStricter: Bool = false) {
     let account: String = accountName(of: tenant)
-    let stricter: Int = isStricter ? revision : changes[account, default: forgotten].stricter
-    changes[account] = Changes(latest: revision, stricter: stricter)
+    let stricter: Int = isStricter ? edition : changes[account, default: forgotten].stricter
+    changes[account] = Changes(latest: edition, stricter: stricter)
   }
 
-  func hasChanged(for accounts: [String], since revision: Int) -> Bool {
-    accounts.contains { changes[$0, default: forgotten].latest > revision }
+  func hasChanged(for accounts: [String], since edition: Int) -> Bool {
+    accounts.contains { changes[$0, default: forgotten].latest > edition }
   }
 
-  func isStricter(for accounts: [String], since revision: Int) -> Bool {
-    accounts.contains { changes[$0, default: forgotten].stricter > revision }
+  func isStricter(for accounts: [String], since edition: Int) -> Bool {
+    accounts.contains { changes[$0, default: forgotten].stricter > edition }
   }
 
   /// Decodes a certificate. The skills of one worker share the check of its signature.

@@ -26,9 +26,9 @@ extension QueueEngine {
         scheduler.workers[id]?.expire()
       }
     }
-    guard appliedRights != known.revision, known.isCurrent else { return }
+    guard appliedRights != known.edition, known.isCurrent else { return }
     let concernsCalls: Bool = isBehindRights
-    let since: Int = exchange(&appliedRights, with: known.revision)
+    let since: Int = exchange(&appliedRights, with: known.edition)
     scheduler.limits.callerRates.dropFullBuckets(at: now.monotonic)
     reviewClients(at: now)
     dismissWorkers(at: now)

@@ -83,7 +83,7 @@ struct SeenCertificate {
   var party: Party {
     Party(
       tenant: certificate.tenant, name: certificate.agent.description,
-      issuedUnix: certificate.issuedUnix, root: root, expiresUnix: certificate.expiresUnix)
+      issuedUnix: certificate.firstIssuedUnix, root: root, expiresUnix: certificate.expiresUnix)
   }
 
   /// A policy's root replaces all reported ones.

@@ -74,6 +74,8 @@ public struct EncodedClaims: ProtoMessage {
   public var skillGenerations: [UInt32] = []
   /// `highest_generation`, field 11. Of any secret in the credential; 0: `generation`.
   public var highestGeneration: UInt32 = 0
+  /// `first_issued_unix`, field 12. Of the credential that this one renews; 0: `issued_unix`.
+  public var firstIssuedUnix: Int64 = 0
 
   public static var fullName: String { "posthouse.credential.v1.Claims" }
 
@@ -89,7 +91,8 @@ public struct EncodedClaims: ProtoMessage {
     expiresUnix: Int64 = 0,
     policySerial: UInt64 = 0,
     skillGenerations: [UInt32] = [],
-    highestGeneration: UInt32 = 0
+    highestGeneration: UInt32 = 0,
+    firstIssuedUnix: Int64 = 0
   ) {
     self.rootKey = rootKey
     self.tenant = tenant
@@ -102,6 +105,7 @@ public struct EncodedClaims: ProtoMessage {
     self.policySerial = policySerial
     self.skillGenerations = skillGenerations
     self.highestGeneration = highestGeneration
+    self.firstIssuedUnix = firstIssuedUnix
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -122,6 +126,7 @@ public struct EncodedClaims: ProtoMessage {
         try r.packed { r throws(WireError) in values.append(try r.uint32()) }
         skillGenerations += values
       case 88: highestGeneration = try r.uint32()
+      case 96: firstIssuedUnix = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -142,6 +147,7 @@ public struct EncodedClaims: ProtoMessage {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(skillGenerations) { WireSize.uint32($0) })
     }
     if highestGeneration != 0 { n &+= 1 &+ WireSize.uint32(highestGeneration) }
+    if firstIssuedUnix != 0 { n &+= 1 &+ WireSize.int64(firstIssuedUnix) }
     return n
   }
 
@@ -190,6 +196,10 @@ public struct EncodedClaims: ProtoMessage {
     if highestGeneration != 0 {
       w.tag(88)
       w.uint32(highestGeneration)
+    }
+    if firstIssuedUnix != 0 {
+      w.tag(96)
+      w.int64(firstIssuedUnix)
     }
   }
 }

@@ -1,3 +1,5 @@
+package import Credentials
+
 import class Report.Lock
 
 /// The credential that an agent uses now. A renewal replaces it with one of the same tenant and root. Any thread may read it.
