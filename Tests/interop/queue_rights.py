@@ -6,6 +6,7 @@ import contextlib
 import os
 import sys
 import tempfile
+import urllib.request
 from collections.abc import Awaitable, Callable
 
 from kit.cluster import Cluster, whole
@@ -25,6 +26,10 @@ async def outcome(call: Awaitable[object]) -> object:
         return error.code
 
 
+def url_of(node: dict[str, str]) -> str:
+    return "http://" + node["http"].removeprefix("http://")
+
+
 class Stage:
     def __init__(self, report: Report, cluster: Cluster) -> None:
         self.report = report
@@ -36,8 +41,7 @@ class Stage:
     def new_root(self, tenant: str) -> Root:
         self.cluster.json("n1", "tenant", "create", tenant)
         node = self.cluster.nodes["n1"]
-        url = "http://" + node["http"].removeprefix("http://")
-        return Root(self.cluster.a.bin, self.cluster.home, node["admin"], url, tenant)
+        return Root(self.cluster.a.bin, self.cluster.home, node["admin"], url_of(node), tenant)
 
     async def policy(self, tenant: str, *words: str) -> None:
         line = ["policy", *words, "--root", str(self.roots[tenant].file)]
@@ -51,7 +55,7 @@ class Stage:
         agent = Agent(name, credential=credential, data_dir=f"{self.cluster.home}/agents/{name}")
         return await self.agents.enter_async_context(agent)
 
-    async def worker(self, name: str) -> Agent:
+    async def worker(self, name: str) -> None:
         async def handler(call: Call) -> str:
             self.started.append((name, call.input))
             if call.input == f"stall {name}":
@@ -62,7 +66,6 @@ class Stage:
         for skill in SKILLS:
             worker.skill(skill, lease=120)(handler)
         await worker.start()
-        return worker
 
     async def expect(self, what: str, condition: Callable[[], object]) -> None:
         self.report.check(what, await asyncio.to_thread(poll, 30, condition, 0.3))
@@ -75,16 +78,21 @@ class Stage:
         """Asks in a way that loads no queue."""
         return sum(row["waiting"] for row in self.cluster.json("n1", "queue", "ls"))
 
+    def is_unloaded(self, node: dict[str, str]) -> bool:
+        with urllib.request.urlopen(f"{url_of(node)}/metrics", timeout=30) as answer:
+            return b"\nposthouse_queues_loaded 0\n" in answer.read()
+
     async def partner(self) -> None:
         bob = await self.agent("globex", "bob")
         await self.policy("globex", "trust", "acme", self.roots["acme"].fingerprint)
-        rule = ["--skill", "quote-*", "--rate", "0.001", "--fingerprint", self.roots["globex"].fingerprint]
-        await self.policy("acme", "admit", "globex/bob", *rule)
+        rule = ["--rate", "0.001", "--fingerprint", self.roots["globex"].fingerprint]
+        for skill in SKILLS:
+            await self.policy("acme", "admit", "globex/bob", "--skill", skill, *rule)
         await self.answers("a running worker serves a new partner", bob, "old")
         await self.answers("the partner is held to its rate", bob, "overloaded")
         await self.answers("another agent of the partner is refused", await self.agent("globex", "eve"), "forbidden")
 
-    async def revoked_worker(self, caller: Agent) -> Agent:
+    async def revoked_worker(self, caller: Agent) -> None:
         calls = asyncio.gather(*(outcome(caller.call(skill, "stall old", timeout=60)) for skill in SKILLS))
         await self.expect("the calls run", lambda: self.started.count(("old", "stall old")) == len(SKILLS))
         await self.policy("acme", "revoke", "old")
@@ -92,21 +100,20 @@ class Stage:
             "queue show names the revoked credential",
             lambda: self.cluster.json("n1", "queue", "show", f"acme/{SKILLS[0]}")["cause"] == "credential",
         )
-        worker = await self.worker("new")
+        await self.worker("new")
         found = await calls
         self.report.check("a revoked worker's calls move before their leases end", set(found) == {"new"}, found)
-        return worker
 
-    async def revoked_caller(self, caller: Agent, worker: Agent) -> None:
+    async def revoked_caller(self, caller: Agent) -> None:
         thief = await self.agent("acme", "job-*")
         for agent in (thief, caller):
             for skill in SKILLS:
                 await agent.submit(skill, "later", delay=3000)
-        for agent in (thief, caller, worker):
-            await agent.close()
+        await self.agents.aclose()
         await self.expect("the jobs are stored", lambda: self.waiting() == 2 * len(SKILLS))
+        await self.expect("the queues leave memory", lambda: all(map(self.is_unloaded, self.cluster.nodes.values())))
         await self.policy("acme", "revoke", "job-1")
-        await self.expect("queues without clients cancel a revoked agent's jobs", lambda: self.waiting() == len(SKILLS))
+        await self.expect("unloaded queues cancel a revoked agent's jobs", lambda: self.waiting() == len(SKILLS))
 
     async def run(self) -> None:
         async with self.agents:
@@ -114,7 +121,8 @@ class Stage:
             caller = await self.agent("acme", "billing")
             await self.answers("calls work without a policy", caller, "old")
             await self.partner()
-            await self.revoked_caller(caller, await self.revoked_worker(caller))
+            await self.revoked_worker(caller)
+            await self.revoked_caller(caller)
 
 
 def main() -> int:
@@ -122,7 +130,7 @@ def main() -> int:
     report = Report("queue-rights")
     with tempfile.TemporaryDirectory() as home:
         os.environ["XDG_CONFIG_HOME"] = home
-        cluster = Cluster(a, 3, home)
+        cluster = Cluster(a, 3, home, "required", "--seconds", "150")
         try:
             if report.check("the cluster is up", cluster.ready.wait(180) and poll(180, lambda: whole(cluster), 1)):
                 asyncio.run(Stage(report, cluster).run())
