@@ -127,6 +127,8 @@ struct PolicyCommandTests {
     #expect(try callers("quote") == ["acme/*", "initech/*", "globex/*"])
     #expect(try policy("admit globex/* --skill quote").contains("no rule changed"))
     #expect(try policy("deny globex/bob --skill quote", .conflict).contains("would still admit"))
+    try desk.write("file", "tenant = 'acme'")
+    #expect(try policy("apply @file --yes", .conflict).contains("drops the list of quote"))
     try policy("deny globex/* --skill quote")
     #expect(try callers("quote") == ["acme/*", "initech/*"])
     #expect(

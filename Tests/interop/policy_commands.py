@@ -107,7 +107,7 @@ def as_tenant(report, node):
     run(f"posthouse policy rotate refund --root acme.root {access}")
     alone = "POSTHOUSE_ADMIN_SOCKET=$PWD/none XDG_CONFIG_HOME=$PWD/other"
     done = shell(f"{alone} posthouse credential renew spare.cred --root acme.root --out spare.cred -o json")
-    is_current = json.loads(done.stdout)["highest_generation"] > 1 and "not told" not in done.stderr
+    is_current = json.loads(done.stdout)["highest_generation"] > 1 and "not notified" not in done.stderr
     report.check("a renewal gets the policy with the credential's own key", is_current, done.stderr)
 
 

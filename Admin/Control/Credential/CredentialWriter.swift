@@ -58,7 +58,7 @@ struct CredentialWriter {
       } catch {
         if error.code == .unimplemented { return }
         call.renderer.note(
-          "The relay was not told of the renewal (\(error)). It learns of it when the agent signs in, unless the SDK is 0.3.0."
+          "The relay was not notified of the renewal (\(error)). Agents report it at sign-in, except those of 0.3.0."
         )
       }
       return

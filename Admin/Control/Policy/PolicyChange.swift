@@ -42,10 +42,18 @@ struct PolicyChange {
   }
 
   /// Takes a file's terms. A stale file undoes no revocation and no rotation.
-  mutating func replace(with file: PolicyTerms) {
+  mutating func replace(with file: PolicyTerms) throws(Fault) {
     isFromFile = true
     terms.partners = file.partners
     terms.callers = file.callers
+    // Only a list cancels jobs. Without one, the stored jobs of a partner that has lost its right would run or wait.
+    for (skill, list) in old.callers.inOrder
+    where file.listedCallers(of: skill) == nil && list.contains(where: { $0.who.tenant != owner }) {
+      throw Fault(
+        .conflict,
+        "the file drops the list of \(skill), which admits other tenants: first apply callers = [\"*\"], to cancel their jobs"
+      )
+    }
     terms.requiresCertificates = file.requiresCertificates
     for (skill, entry) in file.generations { raise(skill, active: entry.active, next: entry.next) }
     add(file.revoked)

@@ -23,7 +23,7 @@ enum PolicyApply: Command {
       throw Fault(.usage, "\(path) is a root or a credential, not a policy")
     }
     let file = try PolicyFile(saved, name: path, owner: editor.root.tenant, at: unixNow())
-    try editor.run(asks: true) { $0.replace(with: file.terms) }
+    try editor.run(asks: true) { change throws(Fault) in try change.replace(with: file.terms) }
   }
 }
 
