@@ -2,7 +2,7 @@
 """Credentials of two minutes are renewed on disk five times under load, over TLS, and no call fails. Guests, issuers'
 tokens, a new CA and a new URL follow a renewal too.
 
---life SECONDS  of the credentials under load; 20 makes a short run
+--life SECONDS  of the credentials under load; 30 makes a short run
 --nodes DIR     the programs of another version's nodes"""
 
 import argparse
@@ -32,6 +32,7 @@ ARGUMENTS = use_package(__doc__, life=120, nodes="")
 from posthouse import BlockingAgent  # noqa: E402
 
 RENEWALS = 5
+SHORT_LIFE = min(ARGUMENTS.life, 30)
 
 
 class Site(SecureNode):
@@ -169,8 +170,8 @@ def load(case):
 
 
 def guest(case):
-    host = Site(case, life=16)
-    away = Site(case, tenant="globex", life=16)
+    host = Site(case, life=SHORT_LIFE)
+    away = Site(case, tenant="globex", life=SHORT_LIFE)
     for site, name in [(host, "host.example"), (away, "away.example")]:
         address = ["--url", site.tls_url, "--authority", site.authority]
         site.card = site.posthouse("federation", "card", name, *address).stdout
@@ -185,7 +186,7 @@ def guest(case):
 
 def issuer_token(case):
     issuer = case.enter_context(Issuer())
-    site = Site(case, "--issuer-allow", issuer.url, life=16)
+    site = Site(case, "--issuer-allow", issuer.url, life=SHORT_LIFE)
     site.posthouse("issuer", "add", "acme", issuer.url, "--audience", AUDIENCE, "--claim", "team=red")
     worker = site.worker("--token-file", site.root.save(issuer.token("worker")))
     with repeating(case, calls=lambda n: worker.call("echo", n, timeout=SOON) == n):

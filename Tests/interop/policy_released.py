@@ -20,6 +20,16 @@ RELEASE = "3eed38b"
 KINDS = ["old-old", "old-new", "new-old", "new-new"]
 
 
+class RestartingNode(Node):
+    """A restart keeps the ports, as the credentials name one."""
+
+    def command(self):
+        line = super().command()
+        for flag, address in [("--grpc", self.grpc), ("--http", self.http)]:
+            line[line.index(flag) + 1] = address or "127.0.0.1:0"
+        return line
+
+
 def outcome(caller, skill, timeout=SOON):
     """Returns "verified", or the code of the call's error."""
     try:
@@ -30,7 +40,7 @@ def outcome(caller, skill, timeout=SOON):
 
 def released(case):
     old = pathlib.Path(ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")).resolve()
-    node = case.enter_context(Node(str(old)))
+    node = case.enter_context(RestartingNode(str(old)))
     node.create_tenant("acme")
     os.environ["XDG_CONFIG_HOME"] = node.home
     roots = {"old": Root(str(old), node.home, node.admin, f"http://{node.http}")}
@@ -59,7 +69,6 @@ def released(case):
     expect_all("at a node of 0.3.0", callers)
     node.terminate()
     node.programs = pathlib.Path(ARGUMENTS.bin).resolve()
-    node.extra += ["--grpc", node.grpc, "--http", node.http]
     node.start()
     expect_all("after the upgrade, without a policy", callers)
     policy("revoke", "nobody")

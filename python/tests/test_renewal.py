@@ -100,7 +100,7 @@ def test_the_old_key_can_be_revoked_as_soon_as_the_file_has_a_new_one(root, file
     assert agent.call(skill, timeout=SOON) == "worker"
     old = root.show(file.read_text())["key_id"]
     mount(file.parent, root.renew(file.read_text(), "--new-key"))
-    assert not isinstance(cli("key", "revoke", old), int)
+    assert not isinstance(cli("key", "revoke", old, "--yes"), int)
     assert agent.call(skill, timeout=SOON) == "worker"
     assert has_state(agent, skill, "serving")
 

@@ -43,13 +43,13 @@ def test_a_credentials_key_claims_no_other_skill(words, root, relay, holder, new
         assert caller.call(skill, timeout=SOON) == "answered"
 
 
-def test_a_keys_skills_follow_a_renewal_and_the_operator(root, holder, cli, skill):
+def test_a_keys_skills_follow_a_renewal_and_not_the_operator(root, holder, cli, skill):
     renewed = root.renew(root.create("bob", "--serve", "other"), "--serve", skill)
     key = root.show(renewed)["key_id"]
     assert cli("key", "skills", key)["skills"] == ["other", skill]
     assert serve(holder(renewed), skill).call(skill, timeout=SOON) == "answered"
-    assert cli("key", "skills", key, "--none")["skills"] == []
-    assert code_of(serve, holder(renewed), skill) == "forbidden"
+    # The command fails with an exit status, as the certificate decides.
+    assert isinstance(cli("key", "skills", key, "--none"), int)
 
 
 def test_an_expired_worker_finishes_its_call_and_leaves_the_next_to_a_valid_one(root, holder, skill):
