@@ -104,7 +104,8 @@ final class QueueAttachment: TrunkUser {
     // A worker that is slowed would lose its leases.
     if isWorker || !session.isOverQuota { return true }
     // Another tenant's queue refuses new calls instead, and lets those under way finish.
-    if tenant != session.principal.org || session.chargeThrottle(bytes: bytes) { return true }
+    let isGuest: Bool = !session.principal.anonymous && tenant != session.principal.org
+    if isGuest || session.chargeThrottle(bytes: bytes) { return true }
     session.awaitThrottle(self)
     return false
   }
