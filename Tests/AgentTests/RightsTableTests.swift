@@ -1,5 +1,6 @@
 import Base
 import ChannelMessages
+import MLSCrypto
 import Testing
 
 @testable import AgentKit
@@ -64,6 +65,26 @@ struct RightsTableTests {
     let lifted = Ban(.revoked, tenant: "x@b", liftedUnixMs: 6)
     #expect(try decide("x@b", "a", "other", ban: lifted, stored).cancelsStoredCalls)
     #expect(try decide("x@b", "a", "other", ban: lifted, .stored(createdUnixMs: 6)).isAllowed)
+  }
+
+  @Test("A worker endorses its own key again, but not a thief's key under the same id")
+  func reendorsement() throws {
+    let now = CallParty.now
+    let queue = CallParty.skill.queue
+    let thief = try CallParty(acme, issued: now - 10)
+    let worker = try CallParty(acme) { $0.generations = 1...2 }
+    var config = try worker.serve()
+    #expect(try worker.keyring.makeKey(at: now, mayReuse: true).id == config.keys[0].id)
+    var forged = try thief.serve().keys[0]
+    forged.id = config.keys[0].id
+    forged.signature = try thief.keyring.signer.sign(
+      "posthouse queue key", forged.signed(for: queue))
+    forged.endorsement = Endorsement.make(
+      of: forged, identity: config.identity, in: queue, agreementKey: [], expiresUnix: .max,
+      by: thief.settings.credential!)
+    config.keys = [forged]
+    _ = worker.keyring.receive(config)
+    #expect(try worker.keyring.makeKey(at: now, mayReuse: true).publicKey != forged.publicKey)
   }
 
   @Test("No altered byte changes a policy's rules, and its head names no other tenant")

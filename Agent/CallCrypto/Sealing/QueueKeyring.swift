@@ -236,8 +236,10 @@ package struct QueueKeyring {
     let secret = try secret(of: presentGeneration)
     // Callers refuse a key that is older than one they have seen, and another worker's clock may be ahead.
     let created = max(now, min(newest?.createdUnix ?? now, now + 3_600))
+    // `keys` goes by id. A thief of an earlier generation can sign a key of its own under that id, so this one is unwrapped anew.
     let isReused: Bool =
       mayReuse && credential != nil && endorsement != nil && !isNewestDue(at: now)
+      && newest.flatMap { unwrap($0) }?.generation == presentGeneration
     var key: QueueKey =
       if isReused, let newest { newest } else {
         try secret.makeKey(number: (newest?.number ?? 0) &+ 1, at: created)
