@@ -7,11 +7,13 @@ import ChannelMessages
 import Codec
 import CredentialMessages
 import Credentials
+import Digest
 import MLSCrypto
 import RelayAccess
 import Seeded
 
-/// Another agent's content under a valid signature: a certificate's claims, a queue key with its endorsement, and a record.
+/// Another agent's content under a valid signature: a certificate's claims, a queue key with its endorsement, a record, and
+/// the head and the rules of a policy.
 struct SignedTarget: FuzzTarget {
   static let name = "signed"
   static let wantedShare = 20_000
@@ -28,7 +30,17 @@ struct SignedTarget: FuzzTarget {
     let record = SkillRecord(
       name: skill.address.description, description: "Sends mail.", tags: ["a": "b"],
       examples: ["{}"])
-    corpus = [claims.encoded(), key.encoded(), record.encoded()]
+    let head = EncodedPolicyHead(
+      rootKey: root.publicKey, tenant: "acme", serial: 1, signedUnix: skill.now,
+      revoked: [EncodedRevocation(agent: "acme/job-*", issuedBeforeUnix: skill.now)],
+      generations: [EncodedSkillGeneration(skill: "mail-*", active: 2, next: 3)])
+    let rules = EncodedPolicyRules(
+      partners: [EncodedPartner(tenant: "globex@b", roots: [Fingerprint.of(root.publicKey)])],
+      skills: [
+        EncodedSkillCallers(
+          skill: "mail-*", callers: [EncodedCallerRule(who: "globex@b/*", rate: 2.5)])
+      ])
+    corpus = [claims.encoded(), key.encoded(), record.encoded(), head.encoded(), rules.encoded()]
   }
 
   mutating func run(_ input: UnsafeRawBufferPointer, origin: Int, _ random: inout SimRandom)
@@ -39,6 +51,8 @@ struct SignedTarget: FuzzTarget {
     switch origin {
     case 0: return try readCertificate(content)
     case 1: return readKey(content, expiresUnix: Int64(bitPattern: odd))
+    case 3: return try readPolicy(head: content, rules: corpus[4])
+    case 4: return try readPolicy(head: corpus[3], rules: content)
     default: return try readRecord(content, workers: UInt32(truncatingIfNeeded: odd))
     }
   }
@@ -53,6 +67,21 @@ struct SignedTarget: FuzzTarget {
     try check(
       skill.agent.trust.roots.judge(certificate, of: "acme", at: skill.now) != .verified,
       "another root is trusted")
+    return true
+  }
+
+  private func readPolicy(head: [UInt8], rules: [UInt8]) throws(Finding) -> Bool {
+    guard var message = try? EncodedPolicyHead(decoding: head),
+      (try? EncodedPolicyRules(decoding: rules)) != nil
+    else { return false }
+    message.rulesDigest = sha256(rules)
+    let bytes = message.encoded()
+    let signed = EncodedPolicy(
+      head: bytes, signature: root.sign(Array("posthouse policy\0".utf8) + bytes), rules: rules)
+    guard let policy = try? TenantPolicy(decoding: signed.encoded()) else { return false }
+    try check(
+      policy.terms.difference(from: policy.terms, owner: "acme").isEmpty,
+      "a policy differs from itself")
     return true
   }
 
