@@ -63,7 +63,7 @@ import Token
         methods[path, default: []].insert(verb.uppercased())
       }
     }
-    #expect(methods.count == 36)
+    #expect(methods.count == 41)
     for (path, wanted) in methods {
       let filled = path.replacing("{name}", with: "a%2Fb%2Fc").replacing("{tenant}", with: "t")
         .replacing("{id}", with: "i").replacing("{request_id}", with: "r")

@@ -33,7 +33,7 @@ def audited(fleet: Fleet, action: str) -> list[tuple[str, str]]:
 def details(report: Report, fleet: Fleet) -> None:
     by = entries_of(fleet, "channel.delete")[0]["by"]
     report.check("a forwarded change names its origin", by["node"] == "n1" and by["address"].startswith("127."), by)
-    fleet.run("n2", "ring", "stage", "n1", "--weight", "7")
+    report.check("a ring change is staged", fleet.succeeds("n2", "ring", "stage", "n1", "--weight", "7"))
     name = "nodes.n1.weight"
 
     def weights() -> list[dict]:
@@ -145,8 +145,8 @@ def main() -> int:
         key = fleet.nodes["n1"].create_tenant("acme")
         read_only(report, fleet)
         auditing(report, fleet, key)
-        revoking(report, fleet)
         details(report, fleet)
+        revoking(report, fleet)
     return report.finish()
 
 

@@ -48,8 +48,12 @@ def admit(p, acme, globex):
     keys = {name: new_key(p.away, "globex", "--agent", name) for name in ("buyer-9", "intern")}
     acme.policy("admit", "globex@away/buyer-*", "--skill", "quote", "--fingerprint", globex.root.fingerprint)
     globex.policy("trust", "acme@host", acme.root.fingerprint)
-    p.within(5, "the partner finds the skill", lambda: f"{QUOTE}@host" in listed(p.away, keys["buyer-9"]))
-    p.check("its other agents do not", f"{QUOTE}@host" not in listed(p.away, keys["intern"]))
+
+    def finders():
+        return [name for name, key in keys.items() if f"{QUOTE}@host" in listed(p.away, key)]
+
+    # The peer may still list the withdrawn export, which was open to all its agents.
+    p.within(5, "only the admitted agent finds the skill", lambda: finders() == ["buyer-9"])
     p.check("the rule is listed as an export", QUOTE in p.host.posthouse("federation", "exports").stdout)
     says(p, f"federation unexport {QUOTE} away", "policy deny", 6)
     return keys["buyer-9"]
