@@ -192,13 +192,22 @@ class Walk:
             "schemas": "",
             "peer": "other",
             "callers": ["bob"],
+            "caller": "bob",
+            "certificate": "",
+            "key_id": "a" * 26,
+            "ca_expires_unix": 0,
+            "policy": "",
+            "policies": "",
+            "replace_root": False,
+            "follows": "",
             "description": "a skill",
             "tags": {"a": "b"},
         }[name]
 
     def check(self, where: str, name: str, schema: Schema, send: Send) -> None:
         schema = self.resolve(schema)
-        found = list(cases(name, schema, self.good(name)))
+        is_call_id = name == "id" and where.endswith("/calls/{id}")
+        found = list(cases(name, schema, "a" * 32 if is_call_id else self.good(name)))
         if schema.get("type") in ("array", ["array", "null"]):
             items = self.resolve(schema["items"])
             found += [(what, [on], [off]) for what, on, off in cases(name, items, item(name))]
