@@ -246,7 +246,7 @@ class Walk:
 
         def send(name: str) -> Send:
             def call(value: object) -> int:
-                filled, query = path, {}
+                filled, query = path.replace("{tenant}/{skill}/calls/", "acme/chat/calls/"), {}
                 for one in known:
                     mine = value if one["name"] == name else self.good(one["name"])
                     if one["in"] == "path":
