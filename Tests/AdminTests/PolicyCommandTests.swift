@@ -97,6 +97,7 @@ struct PolicyCommandTests {
     let elsewhere = desk.run(
       "policy admit ada --skill x --only --yes --root @root",
       environment: ["XDG_CONFIG_HOME": desk.path + "/other"])
+    #expect(elsewhere.code == .conflict)
     #expect(elsewhere.error.contains("serial 2 of the policy is lost"))
   }
 

@@ -16,10 +16,12 @@ struct undo {
   char bytes[];
 };
 
+enum { LOCKS = 16 };
+
 static struct disk {
   struct undo *newest;
-  /// The descriptor that locks the data directory, plus one.
-  int lock;
+  /// The descriptors that have asked for a lock, each plus one; 0: the place is free.
+  int locks[LOCKS];
   bool hangs, is_full, skips_syncs;
 } disks[MACHINES];
 static uint64_t writes;
@@ -94,18 +96,31 @@ int __wrap_statvfs(const char *path, struct statvfs *facts) {
   return 0;
 }
 
+/// Returns the first place in `locks` that has this value, or NULL.
+static int *find_lock(struct disk *disk, int value) {
+  for (int at = 0; at < LOCKS; at++) {
+    if (disk->locks[at] == value) return &disk->locks[at];
+  }
+  return NULL;
+}
+
 int __wrap_close(int descriptor) {
   if (current_machine() >= 0) {
     struct disk *disk = &disks[current_machine()];
     keep(disk, descriptor, writes);
-    if (disk->lock == descriptor + 1) disk->lock = 0;
+    int *lock = find_lock(disk, descriptor + 1);
+    if (lock) *lock = 0;
   }
   return __real_close(descriptor);
 }
 
-/// A process locks its data directory first. Later locks are those of backups, which it closes itself.
+/// A process that is killed loses all its locks, so its disk remembers them.
 int __wrap_flock(int descriptor, int operation) {
-  if (current_machine() >= 0 && !disks[current_machine()].lock) disks[current_machine()].lock = descriptor + 1;
+  if (current_machine() >= 0 && !find_lock(&disks[current_machine()], descriptor + 1)) {
+    int *place = find_lock(&disks[current_machine()], 0);
+    if (!place) abort();
+    *place = descriptor + 1;
+  }
   return __real_flock(descriptor, operation);
 }
 
@@ -118,8 +133,10 @@ void disk_close_all(int machine, bool loses_writes) {
     disk->newest = one->older;
   }
   database_close(machine);
-  if (disk->lock) __real_close(disk->lock - 1);
-  disk->lock = 0;
+  for (int at = 0; at < LOCKS; at++) {
+    if (disk->locks[at]) __real_close(disk->locks[at] - 1);
+    disk->locks[at] = 0;
+  }
   disk->hangs = false;
 }
 
