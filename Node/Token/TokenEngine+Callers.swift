@@ -88,7 +88,7 @@ extension TokenEngine {
     }
   }
 
-  /// What another node is told of a caller. Older nodes cannot read terms or a standing.
+  /// Describes a caller to another node. Older nodes cannot read terms or a standing.
   func prove(_ caller: Caller, withTerms: Bool, withStanding: Bool = false, at now: Now)
     throws(Fault) -> Decision
   {

@@ -23,7 +23,7 @@ public struct NamePattern: Sendable, Hashable, CustomStringConvertible {
     isOpen ? name.utf8.starts(with: prefix) : name.utf8.elementsEqual(prefix)
   }
 
-  /// Of two patterns that match a name, the narrower one has the higher rank.
+  /// The narrower of two patterns that match a name has the higher rank.
   public var rank: Int { isOpen ? prefix.count : .max }
 
   /// Whether this pattern matches every name that the other one matches.
