@@ -1105,8 +1105,8 @@ public struct TrustCatalogQuery: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.HeadPage`. What has changed since a cursor in the policies of the tenants
-/// that deal with one peer.
+/// `posthouse.trust.v1.HeadPage`. The changes since a cursor in the policies of the tenants that
+/// deal with one peer.
 public struct TrustHeadPage: ProtoMessage {
   /// `cursor`, field 1.
   public var cursor: String = ""
@@ -2932,7 +2932,7 @@ public struct TrustExplanation: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.AgentFacts`. What an agent's account knows about its newest credential.
+/// `posthouse.trust.v1.AgentFacts`. An agent's newest credential, as its account knows it.
 public struct TrustAgentFacts: ProtoMessage {
   /// `is_known`, field 1.
   public var isKnown: Bool = false
