@@ -229,6 +229,12 @@ enum posthouse_command {
   ///                                  version 8.
   ///   13 reports_loss       flag     If the main queue loses the call, it fails with call_lost and is not submitted again.
   ///                                  Since version 8.
+  ///   14 answers_questions  flag     The handler may ask. Otherwise its question fails the call. Since version 8.
+  ///   15 baggage            text     W3C Baggage. Since version 8.
+  ///   16 worker             text     The address of the only worker that may run the call, or empty. If that worker is gone,
+  ///                                  the call fails with worker_gone. Since version 8.
+  ///   17 is_control         flag     The call takes one of the worker's control slots, if it has any. Since version 8.
+  ///   18 reports_worker     flag     WORKER precedes each attempt's pieces, also for readers by FOLLOW. Since version 8.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.
@@ -289,7 +295,9 @@ enum posthouse_command {
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
-  ///    3 mode               mode     COLLECT or STREAM.
+  ///    3 mode               mode     COLLECT, STREAM or EVENTS.
+  ///    4 after              text     With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes
+  ///                                  first if another attempt has replaced that result. Since version 8.
   POSTHOUSE_COMMAND_FOLLOW = 11,
   /// Asks how far a call has come. STATUS answers. Since version 7.
   ///    0 queue              text     The skill.
@@ -321,26 +329,48 @@ enum posthouse_command {
   ///                                  then stops storing a request that is clearly larger.
   ///    4 is_lease_default   flag     The user has not chosen the lease in SERVE. A cluster of several regions then lengthens
   ///                                  it to outlast a region's failover.
+  ///    5 control_slots      integer  The control calls that this worker takes at a time, beside its concurrency.
   POSTHOUSE_COMMAND_LIMIT = 15,
   /// Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers. Since
   /// version 8.
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
-  POSTHOUSE_COMMAND_ERASE = 16
+  POSTHOUSE_COMMAND_ERASE = 16,
+  /// Saves a lease's state for the call's later attempts: one piece of at most 16 MiB, between two parts of the result.
+  /// The parts so far stay. SAVED answers. It requires can_save. Since version 8.
+  POSTHOUSE_COMMAND_SAVE = 17,
+  /// Ends a lease with a question. The piece is the state, as in SAVE; form 0 means none. Without can_ask, the call
+  /// fails with the error type Unanswerable. Since version 8.
+  ///    0 question           text     A JSON value. With the schema it has at most 1 MiB.
+  ///    1 schema             text     The JSON Schema of the answer, or empty.
+  POSTHOUSE_COMMAND_ASK = 18,
+  /// Answers a question, under a new handle. The data is a JSON value other than null, of at most 1 MiB, which the
+  /// program has checked against the schema. ACCEPTED answers, or FAILED with question_closed. Since version 8.
+  ///    0 queue              text     The skill.
+  ///    1 key                text     The call's idempotency key, or empty with `call`.
+  ///    2 wait               time     The time that the program waits, or 0 for no limit.
+  ///    3 question_id        text     The question's id.
+  ///    4 call               handle   The open handle that has got the question, or 0 with `key`.
+  POSTHOUSE_COMMAND_ANSWER = 19,
+  /// Has a worker take only the calls that are addressed to it, until END stops it. Since version 8.
+  POSTHOUSE_COMMAND_RETIRE = 20
 };
 
 /// The codes of the frames that the library sends.
 enum posthouse_event {
   /// The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
   ///    0 call_id            text     The call's id with the first piece of its result, otherwise empty. Since version 7.
+  ///    1 cursor             text     In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise
+  ///                                  empty. Since version 8.
   POSTHOUSE_EVENT_PIECE = 1,
   /// The relay has stored further pieces.
   ///    0 pieces             integer  The number of pieces.
   POSTHOUSE_EVENT_STORED = 2,
   /// The result begins again: drop its pieces so far.
   POSTHOUSE_EVENT_RESTART = 3,
-  /// The request of the mode SUBMIT is stored. Ends the handle.
+  /// The request of the mode SUBMIT, or an answer, is stored. Ends the handle.
+  ///    0 call_id            text     The call's id. Since version 8.
   POSTHOUSE_EVENT_ACCEPTED = 4,
   /// An error, whose message is the data. Ends the handle.
   ///    0 kind               text     The error's class, such as auth or transport.
@@ -361,28 +391,41 @@ enum posthouse_event {
   /// The worker can get calls. Comes once.
   ///    0 fingerprint        text     The skill's fingerprint.
   POSTHOUSE_EVENT_SERVING = 7,
-  /// The worker has a new call. The request's first piece follows.
+  /// The worker has a new call. This frame's piece is the saved state; form 0 means none. The request's first piece
+  /// follows.
   ///    0 handle             handle   The lease's handle.
   ///    1 id                 text     The call's id, in hex.
   ///    2 caller_name        text     The name that the caller has signed.
   ///    3 caller_tenant      text     The caller's tenant.
   ///    4 caller_fingerprint text     The fingerprint of the caller's key.
   ///    5 is_verified        flag     A trusted root or the method `trust` verifies the caller.
-  ///    6 attempt            integer  The number of this start of a handler, from 1.
+  ///    6 attempt            integer  The number of this attempt, from 1. A question does not end an attempt.
   ///    7 timeout            time     The time until the call's deadline.
   ///    8 traceparent        text     W3C Trace Context.
   ///    9 tracestate         text     W3C Trace Context.
   ///   10 is_last_attempt    flag     A counted retry would make the call a dead letter. Since version 7.
   ///   11 affinity           text     The call's affinity key, or empty. Since version 7.
   ///   12 group              text     The call's group, or empty. Since version 7.
+  ///   13 baggage            text     W3C Baggage. Since version 8.
+  ///   14 can_ask            flag     The caller answers questions, and the relay stores them. Since version 8.
+  ///   15 can_save           flag     The relay stores states. Since version 8.
+  ///   16 answer             text     The JSON value that has answered the call's last question, or empty. Since version 8.
+  ///   17 answer_schema      text     The schema against which the program checks the answer before it starts the handler, or
+  ///                                  empty. Since version 8.
+  ///   18 worker             text     The address of this worker, which all skills of the port share. Since version 8.
+  ///   19 is_control         flag     The call takes a control slot. Since version 8.
   POSTHOUSE_EVENT_LEASE = 8,
   /// The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows.
   POSTHOUSE_EVENT_STOPPED = 9,
   /// Answers STATUS, and ends the handle. Its piece is the handler's progress; form 0 means none. Since version 7.
-  ///    0 state              text     unknown, waiting, delayed, running, succeeded, failed, cancelled or dead_letter.
+  ///    0 state              text     unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
   ///    1 attempt            integer  The number of attempts so far.
   ///    2 code               text     The error code of a call that has failed, or empty.
   ///    3 detail             text     The state in words.
+  ///    4 call_id            text     The call's id. Since version 8.
+  ///    5 question_id        text     With the state asking: as in QUESTION. Otherwise empty. Since version 8.
+  ///    6 question           text     As in QUESTION. Since version 8.
+  ///    7 schema             text     As in QUESTION. Since version 8.
   POSTHOUSE_EVENT_STATUS = 10,
   /// Answers CANCEL or ERASE, and ends the handle. Since version 7.
   ///    0 was_found          flag     The relay had the call.
@@ -394,7 +437,20 @@ enum posthouse_event {
   ///    0 queue              text     The skill.
   ///    1 state              text     serving, starting, disconnected, refused, stalled or draining.
   ///    2 reason             text     Why the worker is not serving, or empty.
-  POSTHOUSE_EVENT_HEALTH = 13
+  POSTHOUSE_EVENT_HEALTH = 13,
+  /// The call waits for an answer. Each question comes once, after the pieces before it, and needs no TAKE. Since
+  /// version 8.
+  ///    0 id                 text     The id for ANSWER.
+  ///    1 question           text     A JSON value.
+  ///    2 schema             text     The JSON Schema of the answer, or empty.
+  ///    3 call_id            text     The call's id.
+  POSTHOUSE_EVENT_QUESTION = 14,
+  /// Answers one SAVE, in their order: the state is durable. STORED does not count states. Since version 8.
+  POSTHOUSE_EVENT_SAVED = 15,
+  /// Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none. Since
+  /// version 8.
+  ///    0 address            text     The worker's address: 16 hexadecimal digits.
+  POSTHOUSE_EVENT_WORKER = 16
 };
 
 /// A piece's form is a kind and two flags. Kind 0 has no payload, and ends a stream.
@@ -422,7 +478,9 @@ enum posthouse_mode {
   /// The caller uses each piece as it comes.
   POSTHOUSE_MODE_STREAM = 1,
   /// The caller waits only until the request is stored.
-  POSTHOUSE_MODE_SUBMIT = 2
+  POSTHOUSE_MODE_SUBMIT = 2,
+  /// The caller uses each piece as it comes, gets its cursor, and accepts RESTART. From version 8.
+  POSTHOUSE_MODE_EVENTS = 3
 };
 
 // The generated section ends here.

@@ -6,6 +6,11 @@ extension Limits {
   /// Bytes of a request, and of a result, with `queuePieceCost` for each piece; more: `too_large`.
   public static let queueCallBytes = 1 << 30
   public static let queuePieceCost = 256
+  /// A handler's saved state, and the pieces of its sealed form, which may also have an answer or a schema.
+  public static let queueStateBytes: Int = 16 << 20
+  public static let queueStatePieces: Int = 18
+  /// The bytes that name a question at the start of its piece, and of its answer's.
+  public static let queueQuestionNameBytes: Int = 8
   /// Open calls of one queue, and the bytes of all its calls, results included; more: `quota_exceeded`. Another tenant may have
   /// a quarter of either.
   public static let queueCalls = 10_000_000
@@ -24,7 +29,7 @@ extension Limits {
   /// Milliseconds of a lease.
   public static let queueLeaseMilliseconds: ClosedRange<UInt64> = 1_000...600_000
   /// The revision of the queue protocol that this version speaks.
-  public static let queueRevision: UInt32 = 4
+  public static let queueRevision: UInt32 = 5
   /// Milliseconds without a renewal after which a worker gets no calls; half of its lease if that is less. A worker renews five
   /// times in a lease, and at least every 2 seconds.
   public static let queueSilenceMilliseconds: Int64 = 5_000

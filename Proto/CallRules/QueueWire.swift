@@ -24,6 +24,10 @@ package struct QueueFeatures: Equatable, Sendable {
   package var erasesCalls: Bool { revision >= 4 }
   /// Policies, and new endorsements of a queue's newest key.
   package var hasPolicies: Bool { revision >= 4 }
+  /// Saved states, questions and answers.
+  package var hasQuestions: Bool { revision >= 5 }
+  /// Addressed calls and control calls.
+  package var hasAddresses: Bool { revision >= 5 }
 }
 
 // MARK: requests

@@ -54,6 +54,23 @@ export const enum Command {
   Limit = 15,
   /** Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers. */
   Erase = 16,
+  /**
+   * Saves a lease's state for the call's later attempts: one piece of at most 16 MiB, between two parts of the result.
+   * The parts so far stay. SAVED answers. It requires can_save.
+   */
+  Save = 17,
+  /**
+   * Ends a lease with a question. The piece is the state, as in SAVE; form 0 means none. Without can_ask, the call
+   * fails with the error type Unanswerable.
+   */
+  Ask = 18,
+  /**
+   * Answers a question, under a new handle. The data is a JSON value other than null, of at most 1 MiB, which the
+   * program has checked against the schema. ACCEPTED answers, or FAILED with question_closed.
+   */
+  Answer = 19,
+  /** Has a worker take only the calls that are addressed to it, until END stops it. */
+  Retire = 20,
 }
 
 /** The codes of the frames that the library sends. */
@@ -64,7 +81,7 @@ export const enum Event {
   Stored = 2,
   /** The result begins again: drop its pieces so far. */
   Restart = 3,
-  /** The request of the mode SUBMIT is stored. Ends the handle. */
+  /** The request of the mode SUBMIT, or an answer, is stored. Ends the handle. */
   Accepted = 4,
   /** An error, whose message is the data. Ends the handle. */
   Failed = 5,
@@ -72,7 +89,10 @@ export const enum Event {
   Queue = 6,
   /** The worker can get calls. Comes once. */
   Serving = 7,
-  /** The worker has a new call. The request's first piece follows. */
+  /**
+   * The worker has a new call. This frame's piece is the saved state; form 0 means none. The request's first piece
+   * follows.
+   */
   Lease = 8,
   /** The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows. */
   Stopped = 9,
@@ -84,6 +104,12 @@ export const enum Event {
   Heartbeat = 12,
   /** A worker's health. Only posthouse_port_health returns it. */
   Health = 13,
+  /** The call waits for an answer. Each question comes once, after the pieces before it, and needs no TAKE. */
+  Question = 14,
+  /** Answers one SAVE, in their order: the state is durable. STORED does not count states. */
+  Saved = 15,
+  /** Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none. */
+  Worker = 16,
 }
 
 /** A piece's form is a kind and two flags. Kind 0 has no payload, and ends a stream. */
@@ -112,6 +138,8 @@ export const enum Mode {
   Stream = 1,
   /** The caller waits only until the request is stored. */
   Submit = 2,
+  /** The caller uses each piece as it comes, gets its cursor, and accepts RESTART. From version 8. */
+  Events = 3,
 }
 
 function checked(text = ""): string {
@@ -148,6 +176,19 @@ export interface CallCommand {
   attempts?: number;
   /** If the main queue loses the call, it fails with call_lost and is not submitted again. */
   reportsLoss?: boolean;
+  /** The handler may ask. Otherwise its question fails the call. */
+  answersQuestions?: boolean;
+  /** W3C Baggage. */
+  baggage?: string;
+  /**
+   * The address of the only worker that may run the call, or empty. If that worker is gone, the call fails with
+   * worker_gone.
+   */
+  worker?: string;
+  /** The call takes one of the worker's control slots, if it has any. */
+  isControl?: boolean;
+  /** WORKER precedes each attempt's pieces, also for readers by FOLLOW. */
+  reportsWorker?: boolean;
 }
 
 export function encodeCall(command: CallCommand): string {
@@ -166,6 +207,11 @@ export function encodeCall(command: CallCommand): string {
     command.parent ?? 0,
     command.attempts ?? 0,
     command.reportsLoss ? 1 : 0,
+    command.answersQuestions ? 1 : 0,
+    checked(command.baggage),
+    checked(command.worker),
+    command.isControl ? 1 : 0,
+    command.reportsWorker ? 1 : 0,
   ].join("\0");
 }
 
@@ -319,8 +365,13 @@ export interface FollowCommand {
   key?: string;
   /** The time that the program waits, or 0 for no limit. */
   waitMs?: number;
-  /** COLLECT or STREAM. */
+  /** COLLECT, STREAM or EVENTS. */
   mode?: Mode;
+  /**
+   * With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes first if another attempt
+   * has replaced that result.
+   */
+  after?: string;
 }
 
 export function encodeFollow(command: FollowCommand): string {
@@ -329,6 +380,7 @@ export function encodeFollow(command: FollowCommand): string {
     checked(command.key),
     command.waitMs ?? 0,
     command.mode ?? 0,
+    checked(command.after),
   ].join("\0");
 }
 
@@ -412,6 +464,8 @@ export interface LimitCommand {
    * failover.
    */
   isLeaseDefault?: boolean;
+  /** The control calls that this worker takes at a time, beside its concurrency. */
+  controlSlots?: number;
 }
 
 export function encodeLimit(command: LimitCommand): string {
@@ -421,6 +475,7 @@ export function encodeLimit(command: LimitCommand): string {
     command.maxWaiting ?? 0,
     command.maxInput ?? 0,
     command.isLeaseDefault ? 1 : 0,
+    command.controlSlots ?? 0,
   ].join("\0");
 }
 
@@ -441,15 +496,55 @@ export function encodeErase(command: EraseCommand): string {
   ].join("\0");
 }
 
+export interface AskCommand {
+  /** A JSON value. With the schema it has at most 1 MiB. */
+  question?: string;
+  /** The JSON Schema of the answer, or empty. */
+  schema?: string;
+}
+
+export function encodeAsk(command: AskCommand): string {
+  return [
+    checked(command.question),
+    checked(command.schema),
+  ].join("\0");
+}
+
+export interface AnswerCommand {
+  /** The skill. */
+  queue?: string;
+  /** The call's idempotency key, or empty with `call`. */
+  key?: string;
+  /** The time that the program waits, or 0 for no limit. */
+  waitMs?: number;
+  /** The question's id. */
+  questionId?: string;
+  /** The open handle that has got the question, or 0 with `key`. */
+  call?: number;
+}
+
+export function encodeAnswer(command: AnswerCommand): string {
+  return [
+    checked(command.queue),
+    checked(command.key),
+    command.waitMs ?? 0,
+    checked(command.questionId),
+    command.call ?? 0,
+  ].join("\0");
+}
+
 export interface PieceEvent {
   /** The call's id with the first piece of its result, otherwise empty. */
   callId: string;
+  /** In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise empty. */
+  cursor: string;
 }
 
 export function parsePiece(encoded: string): PieceEvent {
   const fields = encoded.split("\0");
   return {
     callId: fields[0],
+    cursor: fields[1],
   };
 }
 
@@ -462,6 +557,18 @@ export function parseStored(encoded: string): StoredEvent {
   const fields = encoded.split("\0");
   return {
     pieces: Number(fields[0]),
+  };
+}
+
+export interface AcceptedEvent {
+  /** The call's id. */
+  callId: string;
+}
+
+export function parseAccepted(encoded: string): AcceptedEvent {
+  const fields = encoded.split("\0");
+  return {
+    callId: fields[0],
   };
 }
 
@@ -541,7 +648,7 @@ export interface LeaseEvent {
   callerFingerprint: string;
   /** A trusted root or the method `trust` verifies the caller. */
   isVerified: boolean;
-  /** The number of this start of a handler, from 1. */
+  /** The number of this attempt, from 1. A question does not end an attempt. */
   attempt: number;
   /** The time until the call's deadline. */
   timeoutMs: number;
@@ -555,6 +662,20 @@ export interface LeaseEvent {
   affinity: string;
   /** The call's group, or empty. */
   group: string;
+  /** W3C Baggage. */
+  baggage: string;
+  /** The caller answers questions, and the relay stores them. */
+  canAsk: boolean;
+  /** The relay stores states. */
+  canSave: boolean;
+  /** The JSON value that has answered the call's last question, or empty. */
+  answer: string;
+  /** The schema against which the program checks the answer before it starts the handler, or empty. */
+  answerSchema: string;
+  /** The address of this worker, which all skills of the port share. */
+  worker: string;
+  /** The call takes a control slot. */
+  isControl: boolean;
 }
 
 export function parseLease(encoded: string): LeaseEvent {
@@ -573,11 +694,18 @@ export function parseLease(encoded: string): LeaseEvent {
     isLastAttempt: fields[10] === "1",
     affinity: fields[11],
     group: fields[12],
+    baggage: fields[13],
+    canAsk: fields[14] === "1",
+    canSave: fields[15] === "1",
+    answer: fields[16],
+    answerSchema: fields[17],
+    worker: fields[18],
+    isControl: fields[19] === "1",
   };
 }
 
 export interface StatusEvent {
-  /** unknown, waiting, delayed, running, succeeded, failed, cancelled or dead_letter. */
+  /** unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter. */
   state: string;
   /** The number of attempts so far. */
   attempt: number;
@@ -585,6 +713,14 @@ export interface StatusEvent {
   code: string;
   /** The state in words. */
   detail: string;
+  /** The call's id. */
+  callId: string;
+  /** With the state asking: as in QUESTION. Otherwise empty. */
+  questionId: string;
+  /** As in QUESTION. */
+  question: string;
+  /** As in QUESTION. */
+  schema: string;
 }
 
 export function parseStatus(encoded: string): StatusEvent {
@@ -594,6 +730,10 @@ export function parseStatus(encoded: string): StatusEvent {
     attempt: Number(fields[1]),
     code: fields[2],
     detail: fields[3],
+    callId: fields[4],
+    questionId: fields[5],
+    question: fields[6],
+    schema: fields[7],
   };
 }
 
@@ -624,5 +764,38 @@ export function parseHealth(encoded: string): HealthEvent {
     queue: fields[0],
     state: fields[1],
     reason: fields[2],
+  };
+}
+
+export interface QuestionEvent {
+  /** The id for ANSWER. */
+  id: string;
+  /** A JSON value. */
+  question: string;
+  /** The JSON Schema of the answer, or empty. */
+  schema: string;
+  /** The call's id. */
+  callId: string;
+}
+
+export function parseQuestion(encoded: string): QuestionEvent {
+  const fields = encoded.split("\0");
+  return {
+    id: fields[0],
+    question: fields[1],
+    schema: fields[2],
+    callId: fields[3],
+  };
+}
+
+export interface WorkerEvent {
+  /** The worker's address: 16 hexadecimal digits. */
+  address: string;
+}
+
+export function parseWorker(encoded: string): WorkerEvent {
+  const fields = encoded.split("\0");
+  return {
+    address: fields[0],
   };
 }

@@ -31,6 +31,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
   case leaseLost = "lease_lost"
   case streamDiverged = "stream_diverged"
   case keyReused = "key_reused"
+  case questionClosed = "question_closed"
+  case workerGone = "worker_gone"
   case laneClosed = "lane_closed"
   case overloaded = "overloaded"
   case noFreeSlot = "no_free_slot"
@@ -77,6 +79,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .leaseLost: false
     case .streamDiverged: true
     case .keyReused: false
+    case .questionClosed: false
+    case .workerGone: false
     case .laneClosed: true
     case .overloaded: true
     case .noFreeSlot: false
@@ -124,6 +128,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .leaseLost: "The worker's lease on the call ended, so its result is not accepted."
     case .streamDiverged: "Another attempt of the call yielded other parts than the caller has read."
     case .keyReused: "The idempotency key belongs to a call with another request."
+    case .questionClosed: "The question has another answer, or its call has ended."
+    case .workerGone: "The call is addressed to a worker that has stopped, or does not serve the skill."
     case .laneClosed: "The queue of the skill in one region has returned the call, and no worker holds it."
     case .overloaded: "The skill's max_waiting, the caller's rate or the tenant's memory is used up. The call was not stored."
     case .noFreeSlot: "A handler called its own skill, and every slot is held by a handler that waits."
@@ -171,6 +177,8 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .leaseLost: "Stop the handler: the queue decides about another attempt. If this recurs, give the skill a longer lease."
     case .streamDiverged: "Discard the parts and call again, or make the handler repeat its output."
     case .keyReused: "Use a new key for a new request."
+    case .questionClosed: "Ask for the call's status, which has its present question, if any."
+    case .workerGone: "Begin a new session. The state that the worker had in memory is lost."
     case .laneClosed: "Submit the call to the main queue of the skill. The SDKs do so by themselves."
     case .overloaded: "Call again after the time that the error states, or add workers."
     case .noFreeSlot: "Raise the skill's concurrency, add a worker, or move the inner work to another skill."

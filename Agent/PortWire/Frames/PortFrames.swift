@@ -46,6 +46,17 @@ enum PortCommand: UInt8 {
   case limit = 15
   /// Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers.
   case erase = 16
+  /// Saves a lease's state for the call's later attempts: one piece of at most 16 MiB, between two parts of the result.
+  /// The parts so far stay. SAVED answers. It requires can_save.
+  case save = 17
+  /// Ends a lease with a question. The piece is the state, as in SAVE; form 0 means none. Without can_ask, the call
+  /// fails with the error type Unanswerable.
+  case ask = 18
+  /// Answers a question, under a new handle. The data is a JSON value other than null, of at most 1 MiB, which the
+  /// program has checked against the schema. ACCEPTED answers, or FAILED with question_closed.
+  case answer = 19
+  /// Has a worker take only the calls that are addressed to it, until END stops it.
+  case retire = 20
 }
 
 /// The codes of the frames that the library sends.
@@ -56,7 +67,7 @@ enum PortEvent: UInt8 {
   case stored = 2
   /// The result begins again: drop its pieces so far.
   case restart = 3
-  /// The request of the mode SUBMIT is stored. Ends the handle.
+  /// The request of the mode SUBMIT, or an answer, is stored. Ends the handle.
   case accepted = 4
   /// An error, whose message is the data. Ends the handle.
   case failed = 5
@@ -64,7 +75,8 @@ enum PortEvent: UInt8 {
   case queue = 6
   /// The worker can get calls. Comes once.
   case serving = 7
-  /// The worker has a new call. The request's first piece follows.
+  /// The worker has a new call. This frame's piece is the saved state; form 0 means none. The request's first piece
+  /// follows.
   case lease = 8
   /// The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows.
   case stopped = 9
@@ -76,6 +88,12 @@ enum PortEvent: UInt8 {
   case heartbeat = 12
   /// A worker's health. Only posthouse_port_health returns it.
   case health = 13
+  /// The call waits for an answer. Each question comes once, after the pieces before it, and needs no TAKE.
+  case question = 14
+  /// Answers one SAVE, in their order: the state is durable. STORED does not count states.
+  case saved = 15
+  /// Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none.
+  case worker = 16
 }
 
 /// What a caller does with the result.
@@ -86,6 +104,8 @@ enum PortMode: UInt8 {
   case stream = 1
   /// The caller waits only until the request is stored.
   case submit = 2
+  /// The caller uses each piece as it comes, gets its cursor, and accepts RESTART. From version 8.
+  case events = 3
 }
 
 struct CallCommand {
@@ -117,6 +137,17 @@ struct CallCommand {
   let attempts: Int
   /// If the main queue loses the call, it fails with call_lost and is not submitted again.
   let reportsLoss: Bool
+  /// The handler may ask. Otherwise its question fails the call.
+  let answersQuestions: Bool
+  /// W3C Baggage.
+  let baggage: String
+  /// The address of the only worker that may run the call, or empty. If that worker is gone, the call fails with
+  /// worker_gone.
+  let worker: String
+  /// The call takes one of the worker's control slots, if it has any.
+  let isControl: Bool
+  /// WORKER precedes each attempt's pieces, also for readers by FOLLOW.
+  let reportsWorker: Bool
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -133,6 +164,11 @@ struct CallCommand {
     parent = fields.handle(at: 11)
     attempts = fields.integer(at: 12)
     reportsLoss = fields.flag(at: 13)
+    answersQuestions = fields.flag(at: 14)
+    baggage = fields.text(at: 15)
+    worker = fields.text(at: 16)
+    isControl = fields.flag(at: 17)
+    reportsWorker = fields.flag(at: 18)
   }
 }
 
@@ -270,14 +306,18 @@ struct FollowCommand {
   let key: String
   /// The time that the program waits, or 0 for no limit.
   let wait: Duration
-  /// COLLECT or STREAM.
+  /// COLLECT, STREAM or EVENTS.
   let mode: PortMode
+  /// With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes first if another attempt
+  /// has replaced that result.
+  let after: String
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
     key = fields.text(at: 1)
     wait = fields.time(at: 2)
     mode = try fields.choice(at: 3)
+    after = fields.text(at: 4)
   }
 }
 
@@ -351,6 +391,8 @@ struct LimitCommand {
   /// The user has not chosen the lease in SERVE. A cluster of several regions then lengthens it to outlast a region's
   /// failover.
   let isLeaseDefault: Bool
+  /// The control calls that this worker takes at a time, beside its concurrency.
+  let controlSlots: Int
 
   init(_ fields: PortFields) {
     rate = fields.text(at: 0)
@@ -358,6 +400,7 @@ struct LimitCommand {
     maxWaiting = fields.integer(at: 2)
     maxInput = fields.integer(at: 3)
     isLeaseDefault = fields.flag(at: 4)
+    controlSlots = fields.integer(at: 5)
   }
 }
 
@@ -376,14 +419,50 @@ struct EraseCommand {
   }
 }
 
+struct AskCommand {
+  /// A JSON value. With the schema it has at most 1 MiB.
+  let question: String
+  /// The JSON Schema of the answer, or empty.
+  let schema: String
+
+  init(_ fields: PortFields) {
+    question = fields.text(at: 0)
+    schema = fields.text(at: 1)
+  }
+}
+
+struct AnswerCommand {
+  /// The skill.
+  let queue: String
+  /// The call's idempotency key, or empty with `call`.
+  let key: String
+  /// The time that the program waits, or 0 for no limit.
+  let wait: Duration
+  /// The question's id.
+  let questionId: String
+  /// The open handle that has got the question, or 0 with `key`.
+  let call: Int64
+
+  init(_ fields: PortFields) {
+    queue = fields.text(at: 0)
+    key = fields.text(at: 1)
+    wait = fields.time(at: 2)
+    questionId = fields.text(at: 3)
+    call = fields.handle(at: 4)
+  }
+}
+
 struct PieceEvent: EventFields {
   /// The call's id with the first piece of its result, otherwise empty.
   let callId: String
+  /// In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise empty.
+  let cursor: String
 
   static let event = PortEvent.piece
 
   func write(to fields: inout FieldWriter) {
     if fields.version >= 7 { fields.append(callId) }
+    if fields.version >= 8 { fields.append(cursor) }
   }
 }
 
@@ -395,6 +474,17 @@ struct StoredEvent: EventFields {
 
   func write(to fields: inout FieldWriter) {
     fields.append(pieces)
+  }
+}
+
+struct AcceptedEvent: EventFields {
+  /// The call's id.
+  let callId: String
+
+  static let event = PortEvent.accepted
+
+  func write(to fields: inout FieldWriter) {
+    if fields.version >= 8 { fields.append(callId) }
   }
 }
 
@@ -469,7 +559,7 @@ struct LeaseEvent: EventFields {
   let callerFingerprint: String
   /// A trusted root or the method `trust` verifies the caller.
   let isVerified: Bool
-  /// The number of this start of a handler, from 1.
+  /// The number of this attempt, from 1. A question does not end an attempt.
   let attempt: Int
   /// The time until the call's deadline.
   let timeout: Duration
@@ -483,6 +573,20 @@ struct LeaseEvent: EventFields {
   let affinity: String
   /// The call's group, or empty.
   let group: String
+  /// W3C Baggage.
+  let baggage: String
+  /// The caller answers questions, and the relay stores them.
+  let canAsk: Bool
+  /// The relay stores states.
+  let canSave: Bool
+  /// The JSON value that has answered the call's last question, or empty.
+  let answer: String
+  /// The schema against which the program checks the answer before it starts the handler, or empty.
+  let answerSchema: String
+  /// The address of this worker, which all skills of the port share.
+  let worker: String
+  /// The call takes a control slot.
+  let isControl: Bool
 
   static let event = PortEvent.lease
 
@@ -500,11 +604,18 @@ struct LeaseEvent: EventFields {
     if fields.version >= 7 { fields.append(isLastAttempt) }
     if fields.version >= 7 { fields.append(affinity) }
     if fields.version >= 7 { fields.append(group) }
+    if fields.version >= 8 { fields.append(baggage) }
+    if fields.version >= 8 { fields.append(canAsk) }
+    if fields.version >= 8 { fields.append(canSave) }
+    if fields.version >= 8 { fields.append(answer) }
+    if fields.version >= 8 { fields.append(answerSchema) }
+    if fields.version >= 8 { fields.append(worker) }
+    if fields.version >= 8 { fields.append(isControl) }
   }
 }
 
 struct StatusEvent: EventFields {
-  /// unknown, waiting, delayed, running, succeeded, failed, cancelled or dead_letter.
+  /// unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
   let state: String
   /// The number of attempts so far.
   let attempt: Int
@@ -512,6 +623,14 @@ struct StatusEvent: EventFields {
   let code: String
   /// The state in words.
   let detail: String
+  /// The call's id.
+  let callId: String
+  /// With the state asking: as in QUESTION. Otherwise empty.
+  let questionId: String
+  /// As in QUESTION.
+  let question: String
+  /// As in QUESTION.
+  let schema: String
 
   static let event = PortEvent.status
 
@@ -520,6 +639,10 @@ struct StatusEvent: EventFields {
     fields.append(attempt)
     fields.append(code)
     fields.append(detail)
+    if fields.version >= 8 { fields.append(callId) }
+    if fields.version >= 8 { fields.append(questionId) }
+    if fields.version >= 8 { fields.append(question) }
+    if fields.version >= 8 { fields.append(schema) }
   }
 }
 
@@ -548,5 +671,36 @@ struct HealthEvent: EventFields {
     fields.append(queue)
     fields.append(state)
     fields.append(reason)
+  }
+}
+
+struct QuestionEvent: EventFields {
+  /// The id for ANSWER.
+  let id: String
+  /// A JSON value.
+  let question: String
+  /// The JSON Schema of the answer, or empty.
+  let schema: String
+  /// The call's id.
+  let callId: String
+
+  static let event = PortEvent.question
+
+  func write(to fields: inout FieldWriter) {
+    fields.append(id)
+    fields.append(question)
+    fields.append(schema)
+    fields.append(callId)
+  }
+}
+
+struct WorkerEvent: EventFields {
+  /// The worker's address: 16 hexadecimal digits.
+  let address: String
+
+  static let event = PortEvent.worker
+
+  func write(to fields: inout FieldWriter) {
+    fields.append(address)
   }
 }

@@ -163,6 +163,8 @@ public struct QueuePiece: ProtoMessage {
   public var data: [UInt8] = []
   /// `last`, field 3.
   public var last: Bool = false
+  /// `role`, field 4. Revision 5.
+  public var role: QueueRole = QueueRole()
 
   public static var fullName: String { "posthouse.v1.QueuePiece" }
 
@@ -170,11 +172,13 @@ public struct QueuePiece: ProtoMessage {
   public init(
     index: UInt32 = 0,
     data: [UInt8] = [],
-    last: Bool = false
+    last: Bool = false,
+    role: QueueRole = QueueRole()
   ) {
     self.index = index
     self.data = data
     self.last = last
+    self.role = role
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -183,6 +187,7 @@ public struct QueuePiece: ProtoMessage {
       case 8: index = try r.uint32()
       case 18: data = try r.bytes()
       case 24: last = try r.bool()
+      case 32: role = QueueRole(rawValue: try r.int32())
       default: try r.skip(_tag)
       }
     }
@@ -193,6 +198,7 @@ public struct QueuePiece: ProtoMessage {
     if index != 0 { n &+= 1 &+ WireSize.uint32(index) }
     if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
     if last { n &+= 1 &+ WireSize.bool(last) }
+    if role.rawValue != 0 { n &+= 1 &+ WireSize.int32(role.rawValue) }
     return n
   }
 
@@ -208,6 +214,175 @@ public struct QueuePiece: ProtoMessage {
     if last {
       w.tag(24)
       w.bool(last)
+    }
+    if role.rawValue != 0 {
+      w.tag(32)
+      w.int32(role.rawValue)
+    }
+  }
+}
+
+/// `posthouse.v1.SavedState`. A handler's state, inside its encryption. Only the skill's workers
+/// have the key.
+public struct SavedState: ProtoMessage {
+  /// `form`, field 1. The kind of `data`; 0: the handler has no state of its own.
+  public var form: UInt32 = 0
+  /// `data`, field 2.
+  public var data: [UInt8] = []
+  /// `pieces`, field 3. Of the result so far.
+  public var pieces: UInt32 = 0
+  /// `last_tag`, field 4. Of the last of those pieces.
+  public var lastTag: [UInt8] = []
+  /// `streams`, field 5. Those pieces have parts of a stream.
+  public var streams: Bool = false
+  /// `questions`, field 6. Asked so far.
+  public var questions: UInt32 = 0
+  /// `question`, field 7. The 8 bytes of the question that this state waits for; empty: none.
+  public var question: [UInt8] = []
+  /// `schema`, field 8. Of that question's answer.
+  public var schema: String = ""
+  /// `answer`, field 9. JSON: the answer to the last question, if this state waits for none.
+  public var answer: String = ""
+
+  public static var fullName: String { "posthouse.v1.SavedState" }
+
+  public init() {}
+  public init(
+    form: UInt32 = 0,
+    data: [UInt8] = [],
+    pieces: UInt32 = 0,
+    lastTag: [UInt8] = [],
+    streams: Bool = false,
+    questions: UInt32 = 0,
+    question: [UInt8] = [],
+    schema: String = "",
+    answer: String = ""
+  ) {
+    self.form = form
+    self.data = data
+    self.pieces = pieces
+    self.lastTag = lastTag
+    self.streams = streams
+    self.questions = questions
+    self.question = question
+    self.schema = schema
+    self.answer = answer
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: form = try r.uint32()
+      case 18: data = try r.bytes()
+      case 24: pieces = try r.uint32()
+      case 34: lastTag = try r.bytes()
+      case 40: streams = try r.bool()
+      case 48: questions = try r.uint32()
+      case 58: question = try r.bytes()
+      case 66: schema = try r.string()
+      case 74: answer = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if form != 0 { n &+= 1 &+ WireSize.uint32(form) }
+    if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
+    if pieces != 0 { n &+= 1 &+ WireSize.uint32(pieces) }
+    if !lastTag.isEmpty { n &+= 1 &+ WireSize.bytes(lastTag) }
+    if streams { n &+= 1 &+ WireSize.bool(streams) }
+    if questions != 0 { n &+= 1 &+ WireSize.uint32(questions) }
+    if !question.isEmpty { n &+= 1 &+ WireSize.bytes(question) }
+    if !schema.isEmpty { n &+= 1 &+ WireSize.string(schema) }
+    if !answer.isEmpty { n &+= 1 &+ WireSize.string(answer) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if form != 0 {
+      w.tag(8)
+      w.uint32(form)
+    }
+    if !data.isEmpty {
+      w.tag(18)
+      w.bytes(data)
+    }
+    if pieces != 0 {
+      w.tag(24)
+      w.uint32(pieces)
+    }
+    if !lastTag.isEmpty {
+      w.tag(34)
+      w.bytes(lastTag)
+    }
+    if streams {
+      w.tag(40)
+      w.bool(streams)
+    }
+    if questions != 0 {
+      w.tag(48)
+      w.uint32(questions)
+    }
+    if !question.isEmpty {
+      w.tag(58)
+      w.bytes(question)
+    }
+    if !schema.isEmpty {
+      w.tag(66)
+      w.string(schema)
+    }
+    if !answer.isEmpty {
+      w.tag(74)
+      w.string(answer)
+    }
+  }
+}
+
+/// `posthouse.v1.CallQuestion`. A question, inside its encryption.
+public struct CallQuestion: ProtoMessage {
+  /// `value`, field 1. JSON.
+  public var value: String = ""
+  /// `schema`, field 2. The JSON Schema of the answer; empty: any value but null.
+  public var schema: String = ""
+
+  public static var fullName: String { "posthouse.v1.CallQuestion" }
+
+  public init() {}
+  public init(
+    value: String = "",
+    schema: String = ""
+  ) {
+    self.value = value
+    self.schema = schema
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: value = try r.string()
+      case 18: schema = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !value.isEmpty { n &+= 1 &+ WireSize.string(value) }
+    if !schema.isEmpty { n &+= 1 &+ WireSize.string(schema) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !value.isEmpty {
+      w.tag(10)
+      w.string(value)
+    }
+    if !schema.isEmpty {
+      w.tag(18)
+      w.string(schema)
     }
   }
 }
@@ -559,6 +734,16 @@ public struct CallHead: ProtoMessage {
   public var lane: String = ""
   /// `reads_bundles`, field 17. The worker may seal several small pieces of the result as one.
   public var readsBundles: Bool = false
+  /// `answers_questions`, field 18.
+  public var answersQuestions: Bool = false
+  /// `baggage`, field 19. W3C Baggage.
+  public var baggage: String = ""
+  /// `address`, field 20. Of the only worker that may run the call; 0: any.
+  public var address: UInt64 = 0
+  /// `control`, field 21.
+  public var control: Bool = false
+  /// `wants_address`, field 22. Each lease begins its part of the result with its worker's address.
+  public var wantsAddress: Bool = false
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -580,7 +765,12 @@ public struct CallHead: ProtoMessage {
     proof: [UInt8] = [],
     agreement: [UInt8] = [],
     lane: String = "",
-    readsBundles: Bool = false
+    readsBundles: Bool = false,
+    answersQuestions: Bool = false,
+    baggage: String = "",
+    address: UInt64 = 0,
+    control: Bool = false,
+    wantsAddress: Bool = false
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -599,6 +789,11 @@ public struct CallHead: ProtoMessage {
     self.agreement = agreement
     self.lane = lane
     self.readsBundles = readsBundles
+    self.answersQuestions = answersQuestions
+    self.baggage = baggage
+    self.address = address
+    self.control = control
+    self.wantsAddress = wantsAddress
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -621,6 +816,11 @@ public struct CallHead: ProtoMessage {
       case 122: agreement = try r.bytes()
       case 130: lane = try r.string()
       case 136: readsBundles = try r.bool()
+      case 144: answersQuestions = try r.bool()
+      case 154: baggage = try r.string()
+      case 161: address = try r.fixed64()
+      case 168: control = try r.bool()
+      case 176: wantsAddress = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -645,6 +845,11 @@ public struct CallHead: ProtoMessage {
     if !agreement.isEmpty { n &+= 1 &+ WireSize.bytes(agreement) }
     if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
     if readsBundles { n &+= 2 &+ WireSize.bool(readsBundles) }
+    if answersQuestions { n &+= 2 &+ WireSize.bool(answersQuestions) }
+    if !baggage.isEmpty { n &+= 2 &+ WireSize.string(baggage) }
+    if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
+    if control { n &+= 2 &+ WireSize.bool(control) }
+    if wantsAddress { n &+= 2 &+ WireSize.bool(wantsAddress) }
     return n
   }
 
@@ -716,6 +921,26 @@ public struct CallHead: ProtoMessage {
     if readsBundles {
       w.tag(136)
       w.bool(readsBundles)
+    }
+    if answersQuestions {
+      w.tag(144)
+      w.bool(answersQuestions)
+    }
+    if !baggage.isEmpty {
+      w.tag(154)
+      w.string(baggage)
+    }
+    if address != 0 {
+      w.tag(161)
+      w.fixed64(address)
+    }
+    if control {
+      w.tag(168)
+      w.bool(control)
+    }
+    if wantsAddress {
+      w.tag(176)
+      w.bool(wantsAddress)
     }
   }
 }
@@ -911,6 +1136,17 @@ public struct QueueRequest: ProtoMessage {
   /// `idle`, field 46. In a session. a worker's RENEW: it asks that the session's heartbeats stand
   /// in for its further renewals.
   public var idle: Bool = false
+  /// `address`, field 51. Revision 5. a worker's OPEN: random, and equal for all its skills.
+  /// SUBMIT: the only worker for the call.
+  public var address: UInt64 = 0
+  /// `control`, field 52. SUBMIT: the call takes a control slot, if its worker has such slots.
+  public var control: Bool = false
+  /// `control_slots`, field 53. A worker's OPEN or RENEW: control calls that it takes at a time,
+  /// beside `slots`.
+  public var controlSlots: UInt32 = 0
+  /// `retiring`, field 54. A worker's OPEN or RENEW: it takes only the calls that are addressed to
+  /// it.
+  public var retiring: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -963,7 +1199,11 @@ public struct QueueRequest: ProtoMessage {
     release: UInt64 = 0,
     recalls: Bool = false,
     defaultLease: Bool = false,
-    idle: Bool = false
+    idle: Bool = false,
+    address: UInt64 = 0,
+    control: Bool = false,
+    controlSlots: UInt32 = 0,
+    retiring: Bool = false
   ) {
     self.kind = kind
     self.queue = queue
@@ -1013,6 +1253,10 @@ public struct QueueRequest: ProtoMessage {
     self.recalls = recalls
     self.defaultLease = defaultLease
     self.idle = idle
+    self.address = address
+    self.control = control
+    self.controlSlots = controlSlots
+    self.retiring = retiring
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1082,6 +1326,10 @@ public struct QueueRequest: ProtoMessage {
       case 400: recalls = try r.bool()
       case 376: defaultLease = try r.bool()
       case 368: idle = try r.bool()
+      case 409: address = try r.fixed64()
+      case 416: control = try r.bool()
+      case 424: controlSlots = try r.uint32()
+      case 432: retiring = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1139,6 +1387,10 @@ public struct QueueRequest: ProtoMessage {
     if recalls { n &+= 2 &+ WireSize.bool(recalls) }
     if defaultLease { n &+= 2 &+ WireSize.bool(defaultLease) }
     if idle { n &+= 2 &+ WireSize.bool(idle) }
+    if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
+    if control { n &+= 2 &+ WireSize.bool(control) }
+    if controlSlots != 0 { n &+= 2 &+ WireSize.uint32(controlSlots) }
+    if retiring { n &+= 2 &+ WireSize.bool(retiring) }
     return n
   }
 
@@ -1336,6 +1588,22 @@ public struct QueueRequest: ProtoMessage {
       w.tag(368)
       w.bool(idle)
     }
+    if address != 0 {
+      w.tag(409)
+      w.fixed64(address)
+    }
+    if control {
+      w.tag(416)
+      w.bool(control)
+    }
+    if controlSlots != 0 {
+      w.tag(424)
+      w.uint32(controlSlots)
+    }
+    if retiring {
+      w.tag(432)
+      w.bool(retiring)
+    }
   }
 }
 
@@ -1385,6 +1653,9 @@ public struct QueueRequestKind: ProtoEnum {
   /// `KIND_ERASE`. Revision 4. caller: id, tag. STATUS answers, with a stage if the queue had the
   /// call.
   @inlinable public static var erase: Self { Self(rawValue: 19) }
+  /// `KIND_ANSWER`. Revision 5. caller: id, tag, piece. STORED answers, also to a repetition with
+  /// that tag; or ENDED.
+  @inlinable public static var answer: Self { Self(rawValue: 20) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1407,6 +1678,7 @@ public struct QueueRequestKind: ProtoEnum {
     case 17: "KIND_BEGIN"
     case 18: "KIND_THROTTLE"
     case 19: "KIND_ERASE"
+    case 20: "KIND_ANSWER"
     default: nil
     }
   }
@@ -1498,6 +1770,10 @@ public struct QueueResponse: ProtoMessage {
   /// `policy_serial`, field 39. LEASE: of the policy that has admitted the call; 0: the skill's
   /// tenant has none.
   public var policySerial: UInt64 = 0
+  /// `stores_state`, field 40. Revision 5. LEASE: the queue accepts pieces with a role.
+  public var storesState: Bool = false
+  /// `control`, field 41. LEASE: the call takes a control slot.
+  public var control: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1541,7 +1817,9 @@ public struct QueueResponse: ProtoMessage {
     keyed: Bool = false,
     unread: Bool = false,
     policy: [UInt8] = [],
-    policySerial: UInt64 = 0
+    policySerial: UInt64 = 0,
+    storesState: Bool = false,
+    control: Bool = false
   ) {
     self.kind = kind
     self.tag = tag
@@ -1582,6 +1860,8 @@ public struct QueueResponse: ProtoMessage {
     self.unread = unread
     self.policy = policy
     self.policySerial = policySerial
+    self.storesState = storesState
+    self.control = control
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1642,6 +1922,8 @@ public struct QueueResponse: ProtoMessage {
       case 288: unread = try r.bool()
       case 306: policy = try r.bytes()
       case 312: policySerial = try r.uint64()
+      case 320: storesState = try r.bool()
+      case 328: control = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1690,6 +1972,8 @@ public struct QueueResponse: ProtoMessage {
     if unread { n &+= 2 &+ WireSize.bool(unread) }
     if !policy.isEmpty { n &+= 2 &+ WireSize.bytes(policy) }
     if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
+    if storesState { n &+= 2 &+ WireSize.bool(storesState) }
+    if control { n &+= 2 &+ WireSize.bool(control) }
     return n
   }
 
@@ -1851,6 +2135,14 @@ public struct QueueResponse: ProtoMessage {
       w.tag(312)
       w.uint64(policySerial)
     }
+    if storesState {
+      w.tag(320)
+      w.bool(storesState)
+    }
+    if control {
+      w.tag(328)
+      w.bool(control)
+    }
   }
 }
 
@@ -1874,7 +2166,7 @@ public struct QueueResponseKind: ProtoEnum {
   /// `KIND_RENEWED`. Stamp, workers; to a worker in a session also: count (of its leases).
   @inlinable public static var renewed: Self { Self(rawValue: 6) }
   /// `KIND_STATUS`. Revision 1. tag, stage, attempt, code, reason (the stage in words), progress,
-  /// workers.
+  /// workers; with ASKING: piece.
   @inlinable public static var status: Self { Self(rawValue: 7) }
   /// `KIND_BEGUN`. Tag: the handler may start.
   @inlinable public static var begun: Self { Self(rawValue: 8) }
@@ -1884,6 +2176,9 @@ public struct QueueResponseKind: ProtoEnum {
   /// `KIND_POLICY`. Revision 4. tenant, policy. The client's own node sends it, once for all
   /// attachments of a stream.
   @inlinable public static var policy: Self { Self(rawValue: 10) }
+  /// `KIND_QUESTION`. Revision 5. tag, piece. A reader gets it after the result so far, once for
+  /// each FOLLOW or SUBMIT.
+  @inlinable public static var question: Self { Self(rawValue: 11) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -1897,6 +2192,38 @@ public struct QueueResponseKind: ProtoEnum {
     case 8: "KIND_BEGUN"
     case 9: "KIND_NEAREST"
     case 10: "KIND_POLICY"
+    case 11: "KIND_QUESTION"
+    default: nil
+    }
+  }
+}
+
+/// `posthouse.v1.QueueRole`. The contents of a piece. A lease numbers the pieces of all roles
+/// together, from 0 in each direction. Its worker gets the saved state first, then the answer, and
+/// then the request.
+public struct QueueRole: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `QUEUE_ROLE_UNSPECIFIED`. A part of the request or of the result.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `QUEUE_ROLE_STATE`. A part of a sealed SavedState, which takes effect only with STATE_END or
+  /// QUESTION.
+  @inlinable public static var state: Self { Self(rawValue: 1) }
+  /// `QUEUE_ROLE_STATE_END`. Its last part. It replaces the earlier state and answer, and the
+  /// result so far stays.
+  @inlinable public static var stateEnd: Self { Self(rawValue: 2) }
+  /// `QUEUE_ROLE_QUESTION`. A lease's last piece, right after STATE pieces: 8 bytes that name the
+  /// question, then sealed.
+  @inlinable public static var question: Self { Self(rawValue: 3) }
+  /// `QUEUE_ROLE_ANSWER`. The same 8 bytes, then sealed.
+  @inlinable public static var answer: Self { Self(rawValue: 4) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "QUEUE_ROLE_UNSPECIFIED"
+    case 1: "QUEUE_ROLE_STATE"
+    case 2: "QUEUE_ROLE_STATE_END"
+    case 3: "QUEUE_ROLE_QUESTION"
+    case 4: "QUEUE_ROLE_ANSWER"
     default: nil
     }
   }
@@ -1961,6 +2288,8 @@ public struct QueueStage: ProtoEnum {
   @inlinable public static var cancelled: Self { Self(rawValue: 6) }
   /// `QUEUE_STAGE_DEAD_LETTER`.
   @inlinable public static var deadLetter: Self { Self(rawValue: 7) }
+  /// `QUEUE_STAGE_ASKING`. Revision 5; an earlier caller gets DELAYED.
+  @inlinable public static var asking: Self { Self(rawValue: 8) }
   public var name: String? {
     switch rawValue {
     case 0: "QUEUE_STAGE_UNSPECIFIED"
@@ -1971,6 +2300,7 @@ public struct QueueStage: ProtoEnum {
     case 5: "QUEUE_STAGE_FAILED"
     case 6: "QUEUE_STAGE_CANCELLED"
     case 7: "QUEUE_STAGE_DEAD_LETTER"
+    case 8: "QUEUE_STAGE_ASKING"
     default: nil
     }
   }
@@ -1984,7 +2314,8 @@ public enum QueueService {
   /// answer: every request is idempotent. Both sides state their revision of the protocol. A node
   /// of revision 0 (Posthouse 0.2.0) ignores the fields of revision 1, and closes the stream at one
   /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md. Revision 3 adds budgets and
-  /// limits: docs/internals/dispatch.md.
+  /// limits: docs/internals/dispatch.md. Revision 5 adds saved states, questions and addressed
+  /// calls.
   public static let attach = MethodDescriptor(
     path: "/posthouse.v1.QueueService/Attach",
     clientStreaming: true, serverStreaming: true)

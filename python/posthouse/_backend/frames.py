@@ -46,6 +46,17 @@ COMMAND_LIST = 14
 COMMAND_LIMIT = 15
 # Erases a call with its request and its result, and cancels it if it has not ended. CANCELLED answers.
 COMMAND_ERASE = 16
+# Saves a lease's state for the call's later attempts: one piece of at most 16 MiB, between two parts of the result. The
+# parts so far stay. SAVED answers. It requires can_save.
+COMMAND_SAVE = 17
+# Ends a lease with a question. The piece is the state, as in SAVE; form 0 means none. Without can_ask, the call fails
+# with the error type Unanswerable.
+COMMAND_ASK = 18
+# Answers a question, under a new handle. The data is a JSON value other than null, of at most 1 MiB, which the program
+# has checked against the schema. ACCEPTED answers, or FAILED with question_closed.
+COMMAND_ANSWER = 19
+# Has a worker take only the calls that are addressed to it, until END stops it.
+COMMAND_RETIRE = 20
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -53,7 +64,7 @@ EVENT_PIECE = 1
 EVENT_STORED = 2
 # The result begins again: drop its pieces so far.
 EVENT_RESTART = 3
-# The request of the mode SUBMIT is stored. Ends the handle.
+# The request of the mode SUBMIT, or an answer, is stored. Ends the handle.
 EVENT_ACCEPTED = 4
 # An error, whose message is the data. Ends the handle.
 EVENT_FAILED = 5
@@ -61,7 +72,8 @@ EVENT_FAILED = 5
 EVENT_QUEUE = 6
 # The worker can get calls. Comes once.
 EVENT_SERVING = 7
-# The worker has a new call. The request's first piece follows.
+# The worker has a new call. This frame's piece is the saved state; form 0 means none. The request's first piece
+# follows.
 EVENT_LEASE = 8
 # The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows.
 EVENT_STOPPED = 9
@@ -73,6 +85,12 @@ EVENT_CANCELLED = 11
 EVENT_HEARTBEAT = 12
 # A worker's health. Only posthouse_port_health returns it.
 EVENT_HEALTH = 13
+# The call waits for an answer. Each question comes once, after the pieces before it, and needs no TAKE.
+EVENT_QUESTION = 14
+# Answers one SAVE, in their order: the state is durable. STORED does not count states.
+EVENT_SAVED = 15
+# Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none.
+EVENT_WORKER = 16
 
 # The payload is bytes.
 FORM_BYTES = 1
@@ -95,6 +113,8 @@ MODE_COLLECT = 0
 MODE_STREAM = 1
 # The caller waits only until the request is stored.
 MODE_SUBMIT = 2
+# The caller uses each piece as it comes, gets its cursor, and accepts RESTART. From version 8.
+MODE_EVENTS = 3
 
 
 def encode_call(
@@ -127,6 +147,17 @@ def encode_call(
     attempts: int = 0,
     # If the main queue loses the call, it fails with call_lost and is not submitted again.
     reports_loss: bool = False,
+    # The handler may ask. Otherwise its question fails the call.
+    answers_questions: bool = False,
+    # W3C Baggage.
+    baggage: str = "",
+    # The address of the only worker that may run the call, or empty. If that worker is gone, the call fails with
+    # worker_gone.
+    worker: str = "",
+    # The call takes one of the worker's control slots, if it has any.
+    is_control: bool = False,
+    # WORKER precedes each attempt's pieces, also for readers by FOLLOW.
+    reports_worker: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
     encoded = (
@@ -144,8 +175,13 @@ def encode_call(
         f"\0{parent}"
         f"\0{attempts}"
         f"\0{'1' if reports_loss else '0'}"
+        f"\0{'1' if answers_questions else '0'}"
+        f"\0{baggage}"
+        f"\0{worker}"
+        f"\0{'1' if is_control else '0'}"
+        f"\0{'1' if reports_worker else '0'}"
     ).encode()
-    if encoded.count(0) != 13:
+    if encoded.count(0) != 18:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -314,8 +350,11 @@ def encode_follow(
     key: str = "",
     # The time that the program waits, or 0 for no limit.
     wait_ms: int = 0,
-    # COLLECT or STREAM.
+    # COLLECT, STREAM or EVENTS.
     mode: int = 0,
+    # With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes first if another attempt
+    # has replaced that result.
+    after: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_FOLLOW."""
     encoded = (
@@ -323,8 +362,9 @@ def encode_follow(
         f"\0{key}"
         f"\0{wait_ms}"
         f"\0{mode}"
+        f"\0{after}"
     ).encode()
-    if encoded.count(0) != 3:
+    if encoded.count(0) != 4:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -415,6 +455,8 @@ def encode_limit(
     # The user has not chosen the lease in SERVE. A cluster of several regions then lengthens it to outlast a region's
     # failover.
     is_lease_default: bool = False,
+    # The control calls that this worker takes at a time, beside its concurrency.
+    control_slots: int = 0,
 ) -> bytes:
     """Returns the fields of COMMAND_LIMIT."""
     encoded = (
@@ -423,8 +465,9 @@ def encode_limit(
         f"\0{max_waiting}"
         f"\0{max_input}"
         f"\0{'1' if is_lease_default else '0'}"
+        f"\0{control_slots}"
     ).encode()
-    if encoded.count(0) != 4:
+    if encoded.count(0) != 5:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -449,18 +492,64 @@ def encode_erase(
     return encoded
 
 
+def encode_ask(
+    *,
+    # A JSON value. With the schema it has at most 1 MiB.
+    question: str = "",
+    # The JSON Schema of the answer, or empty.
+    schema: str = "",
+) -> bytes:
+    """Returns the fields of COMMAND_ASK."""
+    encoded = (
+        f"{question}"
+        f"\0{schema}"
+    ).encode()
+    if encoded.count(0) != 1:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
+def encode_answer(
+    *,
+    # The skill.
+    queue: str = "",
+    # The call's idempotency key, or empty with `call`.
+    key: str = "",
+    # The time that the program waits, or 0 for no limit.
+    wait_ms: int = 0,
+    # The question's id.
+    question_id: str = "",
+    # The open handle that has got the question, or 0 with `key`.
+    call: int = 0,
+) -> bytes:
+    """Returns the fields of COMMAND_ANSWER."""
+    encoded = (
+        f"{queue}"
+        f"\0{key}"
+        f"\0{wait_ms}"
+        f"\0{question_id}"
+        f"\0{call}"
+    ).encode()
+    if encoded.count(0) != 4:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
 class PieceEvent:
     """The fields of EVENT_PIECE."""
 
     __slots__ = (
         "call_id",
+        "cursor",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 1
+        fields += ("",) * 2
         # The call's id with the first piece of its result, otherwise empty.
         self.call_id = fields[0]
+        # In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise empty.
+        self.cursor = fields[1]
 
 
 class StoredEvent:
@@ -474,6 +563,20 @@ class StoredEvent:
         fields = encoded.decode("utf-8", "replace").split("\0")
         # The number of pieces.
         self.pieces = int(fields[0])
+
+
+class AcceptedEvent:
+    """The fields of EVENT_ACCEPTED."""
+
+    __slots__ = (
+        "call_id",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        fields += ("",) * 1
+        # The call's id.
+        self.call_id = fields[0]
 
 
 class FailedEvent:
@@ -558,11 +661,18 @@ class LeaseEvent:
         "is_last_attempt",
         "affinity",
         "group",
+        "baggage",
+        "can_ask",
+        "can_save",
+        "answer",
+        "answer_schema",
+        "worker",
+        "is_control",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 3
+        fields += ("",) * 10
         # The lease's handle.
         self.handle = int(fields[0])
         # The call's id, in hex.
@@ -575,7 +685,7 @@ class LeaseEvent:
         self.caller_fingerprint = fields[4]
         # A trusted root or the method `trust` verifies the caller.
         self.is_verified = fields[5] == "1"
-        # The number of this start of a handler, from 1.
+        # The number of this attempt, from 1. A question does not end an attempt.
         self.attempt = int(fields[6])
         # The time until the call's deadline.
         self.timeout_ms = int(fields[7])
@@ -589,6 +699,20 @@ class LeaseEvent:
         self.affinity = fields[11]
         # The call's group, or empty.
         self.group = fields[12]
+        # W3C Baggage.
+        self.baggage = fields[13]
+        # The caller answers questions, and the relay stores them.
+        self.can_ask = fields[14] == "1"
+        # The relay stores states.
+        self.can_save = fields[15] == "1"
+        # The JSON value that has answered the call's last question, or empty.
+        self.answer = fields[16]
+        # The schema against which the program checks the answer before it starts the handler, or empty.
+        self.answer_schema = fields[17]
+        # The address of this worker, which all skills of the port share.
+        self.worker = fields[18]
+        # The call takes a control slot.
+        self.is_control = fields[19] == "1"
 
 
 class StatusEvent:
@@ -599,11 +723,16 @@ class StatusEvent:
         "attempt",
         "code",
         "detail",
+        "call_id",
+        "question_id",
+        "question",
+        "schema",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        # unknown, waiting, delayed, running, succeeded, failed, cancelled or dead_letter.
+        fields += ("",) * 4
+        # unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
         self.state = fields[0]
         # The number of attempts so far.
         self.attempt = int(fields[1])
@@ -611,6 +740,14 @@ class StatusEvent:
         self.code = fields[2]
         # The state in words.
         self.detail = fields[3]
+        # The call's id.
+        self.call_id = fields[4]
+        # With the state asking: as in QUESTION. Otherwise empty.
+        self.question_id = fields[5]
+        # As in QUESTION.
+        self.question = fields[6]
+        # As in QUESTION.
+        self.schema = fields[7]
 
 
 class CancelledEvent:
@@ -643,3 +780,38 @@ class HealthEvent:
         self.state = fields[1]
         # Why the worker is not serving, or empty.
         self.reason = fields[2]
+
+
+class QuestionEvent:
+    """The fields of EVENT_QUESTION."""
+
+    __slots__ = (
+        "id",
+        "question",
+        "schema",
+        "call_id",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        # The id for ANSWER.
+        self.id = fields[0]
+        # A JSON value.
+        self.question = fields[1]
+        # The JSON Schema of the answer, or empty.
+        self.schema = fields[2]
+        # The call's id.
+        self.call_id = fields[3]
+
+
+class WorkerEvent:
+    """The fields of EVENT_WORKER."""
+
+    __slots__ = (
+        "address",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        # The worker's address: 16 hexadecimal digits.
+        self.address = fields[0]
