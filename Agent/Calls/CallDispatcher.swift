@@ -31,7 +31,7 @@ package struct CallDispatcher {
     case question
   }
 
-  /// A queue is ready for a call. The host answers with `submit`, `follow`, `inquire`, `refuseKey` or `abandon`.
+  /// A queue is ready for a call. The host answers with `submit`, `follow`, `inquire`, `answer`, `refuseKey` or `abandon`.
   /// A call that moves is offered again. The host then submits it with the same id, and adds all its pieces again.
   package struct Offer {
     let call: RoutedCall
@@ -168,9 +168,12 @@ package struct CallDispatcher {
   }
 
   /// See `CallerEngine.follow`.
-  package mutating func follow(_ offer: Offer, id: [UInt8]) {
+  package mutating func follow(
+    _ offer: Offer, id: [UInt8], from start: (lease: UInt64, index: UInt32) = (0, 0)
+  ) {
     forget(offer.call)
-    queues.main.engine.follow(offer.tag, id: id, wait: offer.call.wait, at: offer.call.waitsSince)
+    queues.main.engine.follow(
+      offer.tag, id: id, from: start, wait: offer.call.wait, at: offer.call.waitsSince)
   }
 
   /// See `CallerEngine.inquire`.
@@ -178,6 +181,12 @@ package struct CallDispatcher {
     forget(offer.call)
     queues.main.engine.inquire(
       offer.tag, id: id, cancels: cancels, erases: erases, deadline: offer.call.waitsUntil)
+  }
+
+  /// See `CallerEngine.answer`.
+  package mutating func answer(_ offer: Offer, id: [UInt8], with sealed: [UInt8]) {
+    forget(offer.call)
+    queues.main.engine.answer(offer.tag, id: id, with: sealed, deadline: offer.call.waitsUntil)
   }
 
   /// The program has taken a piece of the result.
@@ -341,7 +350,8 @@ package struct CallDispatcher {
         fail(
           call, code, code == "deadline_exceeded" ? reason + call.history(in: queue) : reason,
           detail)
-      case .status, .cancelled: break
+      // Only calls that go straight to the main queue have these events.
+      case .status, .cancelled, .result, .question: break
       }
     }
   }

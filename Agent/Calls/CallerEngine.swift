@@ -30,19 +30,23 @@ package struct CallerEngine {
   package enum Event {
     /// So many further pieces of the request are stored.
     case stored(UInt64, pieces: Int)
-    /// The whole request is stored. May come more than once.
+    /// The whole request, or an answer, is stored. May come more than once.
     case accepted(UInt64)
     /// The next piece of the result. With index 0 after others, another attempt has begun.
     case piece(UInt64, QueuePiece)
+    /// The relay's name of a followed call's result, before its first piece.
+    case result(UInt64, lease: UInt64)
+    /// The call waits for the answer to this sealed question. A new stream repeats the question.
+    case question(UInt64, [UInt8])
     case failed(UInt64, code: String, reason: String, detail: FailureDetail? = nil)
     /// The answers to `inquire`.
     indirect case status(UInt64, QueueResponse)
     case cancelled(UInt64, wasFound: Bool)
 
-    var tag: UInt64 {
+    package var tag: UInt64 {
       switch self {
       case .stored(let tag, _), .accepted(let tag), .piece(let tag, _), .failed(let tag, _, _, _),
-        .status(let tag, _), .cancelled(let tag, _):
+        .status(let tag, _), .cancelled(let tag, _), .result(let tag, _), .question(let tag, _):
         tag
       }
     }
@@ -163,12 +167,18 @@ package struct CallerEngine {
   }
 
   /// Reads the outcome of a keyed call, and never starts it. A call that the queue does not have fails with `not_found`.
-  package mutating func follow(_ tag: UInt64, id: [UInt8], wait: Interval?, at now: Instant) {
+  /// The reading begins at `start`, unless the call has another result by now.
+  package mutating func follow(
+    _ tag: UInt64, id: [UInt8], from start: (lease: UInt64, index: UInt32) = (0, 0),
+    wait: Interval?, at now: Instant
+  ) {
     var plan = CallPlan(id: id, keyID: 0, isKeyed: true, deadline: .distantFuture)
     plan.wait = wait
     lastNumber += 1
     let call = Call(number: lastNumber, plan, at: now)
     call.isFollowed = true
+    call.lease = start.lease
+    call.download.restart(at: start.index)
     call.isStored = true
     calls[tag] = call
     resume(tag)
@@ -181,6 +191,19 @@ package struct CallerEngine {
     if cancels { withdraw(id) }
     inquiries[tag] = Inquiries.Inquiry(id: id, cancels: cancels, erases: erases, deadline: deadline)
     ask(tag)
+  }
+
+  /// Sends the sealed answer to a call's question. `accepted` or `failed` follows.
+  package mutating func answer(_ tag: UInt64, id: [UInt8], with sealed: [UInt8], deadline: Instant)
+  {
+    inquiries[tag] = Inquiries.Inquiry(
+      id: id, cancels: false, erases: false, deadline: deadline, answer: sealed)
+    ask(tag)
+  }
+
+  private mutating func endInquiries(with ends: [Event]) {
+    for event in ends { channel.endUpload(event.tag) }
+    events += ends
   }
 
   /// The program has taken a piece of the result.
@@ -261,6 +284,7 @@ package struct CallerEngine {
 
   package mutating func receiveClosed() {
     channel.close()
+    for tag in inquiries.tags { channel.endUpload(tag) }
     inquiries.receiveClosed()
     node = nil
   }
@@ -283,6 +307,13 @@ package struct CallerEngine {
 
   private mutating func ask(_ tag: UInt64) {
     guard let node, let inquiry = inquiries[tag] else { return }
+    if let answer = inquiry.answer {
+      guard node.features.hasQuestions else {
+        return fail(tag, lacking: "questions", before: "0.4.0")
+      }
+      channel.beginUpload(QueueRequest(kind: .answer, id: inquiry.id, tag: tag))
+      return channel.add(answer, isLast: true, role: .answer, to: tag)
+    }
     if inquiry.erases {
       guard node.features.erasesCalls else {
         return fail(tag, lacking: "erasing calls", before: "0.4.0")
@@ -306,7 +337,8 @@ package struct CallerEngine {
 
   package mutating func receive(_ response: QueueResponse, at now: Instant) {
     heardAt = now
-    if !inquiries.isEmpty { events += inquiries.receive(response) }
+    if !inquiries.isEmpty { endInquiries(with: inquiries.receive(response)) }
+    if let piece = response.piece { channel.noteReceived(piece) }
     switch response.kind {
     case .config:
       let hasQueue = response.config?.identity.isEmpty == false
@@ -319,8 +351,10 @@ package struct CallerEngine {
     case .stored: receiveStored(response.count, of: response.tag, at: now)
     case .data:
       guard let piece = response.piece else { return }
-      channel.noteReceived(piece)
       receive(piece, of: response.lease, for: response.tag, at: now)
+    case .question:
+      guard let piece = response.piece, calls[response.tag] != nil else { return }
+      events.append(.question(response.tag, piece.data))
     case .status: receiveStatus(response, at: now)
     case .ended: receiveEnded(response)
     default: break
@@ -368,7 +402,10 @@ package struct CallerEngine {
     _ piece: QueuePiece, of lease: UInt64, for tag: UInt64, at now: Instant
   ) {
     guard let call = calls[tag] else { return }
-    if exchange(&call.lease, with: lease) != lease { call.download.restart() }
+    if exchange(&call.lease, with: lease) != lease {
+      call.download.restart()
+      if call.isFollowed { events.append(.result(tag, lease: lease)) }
+    }
     guard piece.index == call.download.next else { return }
     call.download.receive(piece)
     if isLane, piece.data.count > Limits.queuePieceBytes / 8 {
@@ -421,7 +458,7 @@ package struct CallerEngine {
   /// Fails the calls whose time has run out. The relay is asked first, as it knows how far they have come.
   package mutating func receiveTick(at now: Instant) {
     channel.sendDeferred()
-    events += inquiries.receiveTick(at: now)
+    endInquiries(with: inquiries.receiveTick(at: now))
     var hasPinged = false
     let late = calls.filter { $0.value.overdueAt != nil || $0.value.isOverdue(at: now) }
     for (tag, call) in late.sorted(by: { $0.value.number < $1.value.number }) {

@@ -1,7 +1,7 @@
 import Base
 import ChannelMessages
 
-/// A caller's open questions about calls: their status, or whether a cancellation has found them. No question starts a call.
+/// A caller's open requests about earlier calls: for their status, to cancel them, or to answer them. None starts a call.
 struct Inquiries {
   struct Inquiry {
     let id: [UInt8]
@@ -9,6 +9,8 @@ struct Inquiries {
     /// The cancellation also erases the call.
     let erases: Bool
     let deadline: Instant
+    /// The sealed answer to the call's question; nil: the inquiry is of another kind.
+    var answer: [UInt8]?
     /// A node of revision 0 answers only for a call that is missing or has failed. If the answer to the ping with this stamp
     /// comes first, the node has the call.
     var foundAt: UInt64?
@@ -24,12 +26,16 @@ struct Inquiries {
     set { open[tag] = newValue }
   }
 
-  /// Returns the events for the questions that the response answers.
+  /// Returns the events for the inquiries that the response answers.
   mutating func receive(_ response: QueueResponse) -> [CallerEngine.Event] {
     if response.kind == .renewed {
       return take { $0.foundAt ?? .max <= response.stamp }.map { .cancelled($0, wasFound: true) }
     }
     guard let inquiry = open.removeValue(forKey: response.tag) else { return [] }
+    if inquiry.answer != nil {
+      if response.kind == .stored { return [.accepted(response.tag)] }
+      return [.failed(response.tag, code: response.code, reason: response.reason)]
+    }
     guard inquiry.cancels else { return [.status(response.tag, response)] }
     let wasFound =
       response.kind == .status ? response.stage != .unspecified : response.code != "not_found"

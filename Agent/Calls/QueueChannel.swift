@@ -78,9 +78,9 @@ package struct QueueChannel {
     if !report.isEmpty { uploads[tag]?.lastProgress = report }
   }
 
-  mutating func add(_ data: [UInt8], isLast: Bool, to tag: UInt64) {
+  mutating func add(_ data: [UInt8], isLast: Bool, role: QueueRole = .unspecified, to tag: UInt64) {
     guard let upload = uploads[tag] else { return }
-    upload.pieces.append(QueuePiece(index: upload.count, data: data, last: isLast))
+    upload.pieces.append(QueuePiece(index: upload.count, data: data, last: isLast, role: role))
     upload.count += 1
     line.append(tag)
   }
@@ -156,7 +156,7 @@ struct Download {
     untakenBytes += Int64(piece.cost)
   }
 
-  mutating func restart() { next = 0 }
+  mutating func restart(at index: UInt32 = 0) { next = index }
 
   /// The program has taken a piece. Returns the credit to give, once that is worth a request.
   mutating func take() -> UInt64? {

@@ -182,7 +182,7 @@ package struct WorkerEngine {
   /// `outcome` and `code`: of the last piece, and of the error in it.
   package mutating func add(
     _ data: [UInt8], isLast: Bool, outcome: QueueOutcome = .unspecified, code: String = "",
-    to tag: UInt64
+    role: QueueRole = .unspecified, to tag: UInt64
   ) {
     guard let lease = leases[tag], lease.phase == .running else { return }
     if isLast {
@@ -190,7 +190,7 @@ package struct WorkerEngine {
       finish(tag, lease)
     }
     if outcome != .unspecified { channel.setOutcome(outcome, code: code, of: tag) }
-    channel.add(data, isLast: isLast, to: tag)
+    channel.add(data, isLast: isLast, role: role, to: tag)
   }
 
   /// The program has taken a piece of the request.

@@ -89,7 +89,8 @@ package struct MessageOrder {
     }
     switch kind {
     case .lease: rule = .grants
-    case .data: rule = .follows
+    case .data, .question: rule = .follows
+    case .status: rule = pieceIndex == nil ? .passes : .follows
     case .ended: rule = toWorker ? .revokes : .follows
     case .stored: rule = toWorker ? .passes : .follows
     case .renewed: rule = toWorker && count == 0 ? .awaitsGrants : .passes

@@ -52,12 +52,12 @@ struct DispatchTests {
       return false
     }
     #expect(starts(1))
-    memory.noteError(of: 1)
+    memory.allowLaterAttempt(of: 1)
     memory.endLease(1, .answered)
     #expect(!starts(1) && starts(2))
     memory.withdraw(1)
     #expect(!starts(1) && starts(2))
-    if isCancelled { memory.noteError(of: 1) }
+    if isCancelled { memory.allowLaterAttempt(of: 1) }
     memory.endLease(1, isCancelled ? .cancelled : .answered)
     #expect(!starts(3) && !starts(.max))
   }

@@ -2,7 +2,7 @@ import Base
 
 public struct CallOptions: Sendable {
   /// Until the call's deadline: for a worker to take it and to finish. It counts from the end of `delay`; the two together are
-  /// cut to 7 days.
+  /// cut to 7 days, with a warning in the log. The time that a question waits for its answer counts too.
   public var timeout: Duration
   /// Calls of one agent's name with the same key are one call, while its result is stored. Such a call goes on when its caller
   /// stops waiting. A call without a key that a handler makes inherits the deadline and the cancellation of the handler's call.
@@ -20,11 +20,16 @@ public struct CallOptions: Sendable {
   public var strictKey: Bool
   /// This call's own limit of attempts: 1 to 100. It can only lower the skill's; nil: the skill's.
   public var attempts: Int?
+  /// The address of the only worker that may run the call. If that worker is gone, the call fails with `worker_gone`.
+  public var worker: String?
+  /// The call takes one of its worker's control slots, if the worker has any.
+  public var isControl: Bool
 
   public init(
     timeout: Duration = .seconds(60), idempotencyKey: String? = nil,
     trace: TraceContext = TraceContext(), wait: Duration? = nil, delay: Duration = .zero,
-    affinity: String? = nil, group: String? = nil, strictKey: Bool = false, attempts: Int? = nil
+    affinity: String? = nil, group: String? = nil, strictKey: Bool = false, attempts: Int? = nil,
+    worker: String? = nil, isControl: Bool = false
   ) {
     self.timeout = timeout
     self.idempotencyKey = idempotencyKey
@@ -35,6 +40,8 @@ public struct CallOptions: Sendable {
     self.group = group
     self.strictKey = strictKey
     self.attempts = attempts
+    self.worker = worker
+    self.isControl = isControl
   }
 
   package func check() throws(AgentError) {
@@ -46,7 +53,10 @@ public struct CallOptions: Sendable {
     try require(
       delay < .seconds(Limits.queueKeepSeconds), "a call's delay must be less than 7 days")
     if let attempts { try require(attempts: attempts) }
+    try require(worker == nil || address != nil, "a worker's address has 16 hexadecimal digits")
   }
+
+  package var address: WorkerAddress? { worker.flatMap { WorkerAddress(text: $0) } }
 }
 
 /// Throws `bad_request` with the rule that the program has broken.

@@ -25,6 +25,8 @@ package struct Piece: Sendable {
   package static let kindBits: UInt8 = 0x0f
   /// The data is the handler's error.
   package static let failure: UInt8 = 4
+  /// The data is a `WorkerAddress`. Programs never see this piece.
+  package static let address: UInt8 = 6
   /// The payload is one of several.
   package static let streamed: UInt8 = 0x40
   /// The payload goes on in the next piece.
@@ -64,13 +66,16 @@ public struct Caller: Sendable, Equatable {
 public struct TraceContext: Sendable, Equatable {
   public var traceparent: String
   public var tracestate: String
+  /// W3C Baggage.
+  public var baggage: String
 
-  /// A value that is not printable ASCII, or has more than 512 bytes, is left out.
-  public init(traceparent: String = "", tracestate: String = "") {
-    func checked(_ text: String) -> String {
-      text.utf8.count <= 512 && text.utf8.allSatisfy { (0x20...0x7e).contains($0) } ? text : ""
+  /// A value that is not printable ASCII, or has more than 512 bytes, is left out. Baggage may have 8,192 bytes.
+  public init(traceparent: String = "", tracestate: String = "", baggage: String = "") {
+    func checked(_ text: String, most: Int = 512) -> String {
+      text.utf8.count <= most && text.utf8.allSatisfy { (0x20...0x7e).contains($0) } ? text : ""
     }
     self.traceparent = checked(traceparent)
     self.tracestate = checked(tracestate)
+    self.baggage = checked(baggage, most: 8_192)
   }
 }

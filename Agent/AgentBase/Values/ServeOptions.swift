@@ -23,6 +23,8 @@ public struct ServeOptions: Sendable {
   public var maxRunning: Int?
   /// Calls that may wait in the skill's queue, and in each lane. Further ones fail with `overloaded`; nil: no limit.
   public var maxWaiting: Int?
+  /// The control calls that this worker runs at a time, beside `concurrency`. With 0, they are ordinary calls.
+  public var controlSlots: Int = 0
   /// Other tenants that may call; `"*"`: all.
   public var callers: [String] = []
   /// Refuses callers that neither a trusted root nor `Agent.trust` verifies. An agent with a credential does so by default.
@@ -72,6 +74,9 @@ public struct ServeOptions: Sendable {
     try require(
       (1...Limits.queueSlots).contains(concurrency), "concurrency is 1 to \(Limits.queueSlots)")
     try require(attempts: attempts)
+    try require(
+      (0...Limits.queueSlots).contains(controlSlots),
+      "a worker has 0 to \(Limits.queueSlots) control slots")
     try require(
       Limits.queueRates.contains(rate ?? 1), "rate is 0.00001 to 100000 starts per second")
     let counts = 1...Int(clamping: UInt32.max)

@@ -1,12 +1,12 @@
 public import AgentBase
 import ChannelMessages
 
-/// How far a call has come. All but `progress` is the relay's word.
+/// How far a call has come. All but `id`, `progress` and `question` is the relay's word.
 public struct CallStatus: Sendable, Equatable {
   public enum State: String, Sendable {
     /// The call was never stored, or is no longer.
     case unknown
-    /// By its caller, or before a retry.
+    /// By its caller, before a retry, or until `question` has an answer.
     case delayed
     case waiting, running, succeeded, failed, cancelled
     case deadLetter = "dead_letter"
@@ -20,12 +20,18 @@ public struct CallStatus: Sendable, Equatable {
   public var detail: String
   /// The error code of a call that has failed; otherwise empty.
   public var code: String
+  /// The call's id, for `posthouse queue call`.
+  public var id: String
+  /// The question for whose answer the call waits.
+  public var question: Question?
 
-  init(_ response: QueueResponse, progress: Payload?) {
+  init(_ response: QueueResponse, id: String = "", progress: Payload?, question: Question? = nil) {
+    self.id = id
+    self.question = question
     state =
       switch response.stage {
       case .waiting: .waiting
-      case .delayed: .delayed
+      case .delayed, .asking: .delayed
       case .running: .running
       case .succeeded: .succeeded
       case .failed: .failed

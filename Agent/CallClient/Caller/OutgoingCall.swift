@@ -26,6 +26,10 @@ final class OutgoingCall {
   private(set) var digest: RequestDigest?
   /// The program has got a piece of the result, and with it the call's id.
   var hasDelivered = false
+  /// The id of the last question that the program has got.
+  var question: String?
+  /// The worker that has named itself in the result.
+  var worker: WorkerAddress?
 
   init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
     self.handle = handle
@@ -44,11 +48,24 @@ final class OutgoingCall {
   var key: IdempotencyKey? { order.options.idempotencyKey.map(IdempotencyKey.init) }
   var wasSubmitted: Bool { request != nil }
 
+  /// The program has asked for more time than a queue allows. A timeout of decades stands for no limit.
+  var isTimeoutShortened: Bool {
+    let timeout: Int64 = order.options.timeout.wholeMilliseconds
+    return timeout < 1 << 40
+      && timeout + order.options.delay.wholeMilliseconds > Limits.queueKeepSeconds * 1_000
+  }
+
+  /// Another worker than the addressed one has answered, as one of 0.3.0 would. A call with a key may have joined an earlier call.
+  var isMisdelivered: Bool {
+    guard order.options.worker != nil, order.options.idempotencyKey == nil else { return false }
+    return worker != order.options.address
+  }
+
   func scope(in skill: QueueName) -> CallDispatcher.Scope {
     guard order.purpose == .start else { return .question }
     guard order.options.idempotencyKey == nil, order.options.group == nil,
       order.options.affinity == nil, order.options.delay <= .zero, order.mode != .submit,
-      !order.wantsSecret
+      !order.wantsSecret, !order.answersQuestions
     else { return .global }
     guard let parent, parent.queue.main == skill else { return .local }
     return .nested(lane: parent.queue.lane)
@@ -58,9 +75,21 @@ final class OutgoingCall {
   func identify(to skill: SkillAddress, _ context: SkillContext) throws(AgentError) -> CallKeys {
     if let keys { return keys }
     let made = try context.secrets.keys(ofCallTo: skill, key: order.options.idempotencyKey)
-    keys = made
-    result = ResultReader(made, mayRestart: order.mode == .collect)
+    use(made)
     return made
+  }
+
+  /// Makes this an order about another open call. Returns false if no queue has had that call.
+  func identify(as other: OutgoingCall) -> Bool {
+    if let keys = other.keys { use(keys) }
+    return keys != nil
+  }
+
+  private func use(_ keys: CallKeys) {
+    self.keys = keys
+    result = ResultReader(
+      keys, mayRestart: order.mode == .collect || order.mode == .events,
+      givesCursors: order.mode == .events)
   }
 
   /// Begins a submission, whose pieces `seal` then expects from the first on. `lane` nil: to the main queue.
@@ -76,6 +105,8 @@ final class OutgoingCall {
     plan.isStrict = options.strictKey
     plan.attempts = options.attempts.map { UInt32(clamping: $0) }
     plan.reportsLoss = order.reportsLoss
+    plan.address = options.address?.number ?? 0
+    plan.isControl = options.isControl
     if options.delay > .zero { plan.notBefore = begunAt + options.delay.boundedInterval }
     if let affinity = options.group ?? options.affinity {
       plan.affinity = try context.secrets.hash(affinity: affinity, for: skill)
@@ -110,10 +141,15 @@ final class OutgoingCall {
     head.wantsSecret = order.wantsSecret
     head.traceparent = options.trace.traceparent
     head.tracestate = options.trace.tracestate
+    head.baggage = options.trace.baggage
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.lane = request?.lane ?? ""
     head.readsBundles = true
+    head.answersQuestions = order.answersQuestions
+    head.address = options.address?.number ?? 0
+    head.control = options.isControl
+    head.wantsAddress = order.reportsWorker || options.worker != nil
     head.submission = submission
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1

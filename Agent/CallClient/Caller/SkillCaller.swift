@@ -55,6 +55,17 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) {
     let tag = hub.context.loop.random() | 1
     let call = OutgoingCall(handle, order, at: now)
+    if let answer = order.answer, order.options.idempotencyKey == nil {
+      guard case .call(let asking)? = hub.handles.subject(of: answer.call),
+        let open = calls[asking],
+        call.identify(as: open)
+      else { throw failure("question_closed", "the call has ended", of: call) }
+    }
+    if call.isTimeoutShortened {
+      let text: String =
+        "the timeout of a call of \(skill) is shortened: a call lasts at most 7 days, with its delay"
+      hub.log.warn(.shortenedTimeout, text, at: now)
+    }
     if let parent = call.parent, order.options.idempotencyKey == nil {
       let isLive = parent.addListener(tag) { [self, loop = hub.context.loop] in
         loop.post { self.cancelNested(tag) }
@@ -177,7 +188,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   // MARK: submissions
 
-  /// Submits the calls, and asks the questions, that a queue is ready for.
+  /// Submits the calls, and makes the inquiries, that a queue is ready for.
   private func answerOffers() {
     while let offer = dispatcher.nextOffer(at: now) {
       do throws(AgentError) { try answer(offer) } catch { abandon(offer.tag, error) }
@@ -187,12 +198,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   private func answer(_ offer: CallDispatcher.Offer) throws(AgentError) {
     guard let call = calls[offer.tag], let stream = stream(offer.stream) else { throw .closed }
     if let error = hub.context.policies.revocation { throw error }
-    if call.order.purpose != .start {
-      let id = try call.identify(to: resolved, hub.context).id
-      if call.order.purpose == .follow { return dispatcher.follow(offer, id: id) }
-      return dispatcher.inquire(
-        offer, id: id, cancels: call.order.purpose.cancels, erases: call.order.purpose == .erase)
-    }
+    if call.order.purpose != .start { return try inquire(offer, about: call) }
     if let reason = awaitedPolicy() { return dispatcher.refuseKey(of: offer, reason: reason) }
     let session = try sessions.session(
       to: offer.config, of: resolved, isLane: stream.isLane, &stream.keyCheck, at: hub.now)
@@ -203,6 +209,23 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       offer.tag, for: resolved, lane: offer.lane, in: session, hub.context)
     dispatcher.submit(offer, plan, at: now)
     for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
+  }
+
+  private func inquire(_ offer: CallDispatcher.Offer, about call: OutgoingCall) throws(AgentError) {
+    let id: [UInt8] = try call.identify(to: resolved, hub.context).id
+    let order: CallOrder = call.order
+    if let answer = order.answer {
+      dispatcher.answer(
+        offer, id: id, with: try call.result.seal(answer: answer.json, to: answer.question))
+    } else if let after = order.after {
+      let cursor: ResultCursor = try call.result.resume(after: after)
+      dispatcher.follow(offer, id: id, from: (cursor.lease, cursor.index))
+    } else if order.purpose == .follow {
+      dispatcher.follow(offer, id: id)
+    } else {
+      dispatcher.inquire(
+        offer, id: id, cancels: order.purpose.cancels, erases: order.purpose == .erase)
+    }
   }
 
   /// Returns why calls wait for the agent's own policy.
@@ -316,7 +339,10 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     if isClosed { return }
     answerOffers()
     while case let events = dispatcher.takeEvents(), !events.isEmpty {
-      for event in events { run(event) }
+      for event in events {
+        guard let call = calls[event.tag] else { continue }
+        do throws(AgentError) { try run(event, of: call) } catch { abandon(event.tag, error) }
+      }
     }
     dispatcher.flush(at: now)
     for effect in exchange(&dispatcher.effects, with: []) where !isClosed { run(effect) }
@@ -343,40 +369,61 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     if probes.remove(handle) != nil { hub.handles.end(handle, event) }
   }
 
-  private func run(_ event: CallerEngine.Event) {
+  private func run(_ event: CallerEngine.Event, of call: OutgoingCall) throws(AgentError) {
     switch event {
-    case .stored(let tag, let pieces):
-      if let handle = calls[tag]?.handle { hub.handles.emit(handle, .stored(pieces: pieces)) }
+    case .stored(_, let pieces): hub.handles.emit(call.handle, .stored(pieces: pieces))
     case .accepted(let tag):
-      guard let call = calls[tag], call.order.mode == .submit else { return }
-      hub.handles.emit(call.handle, .accepted)
+      guard call.order.mode == .submit else { return }
+      hub.handles.emit(call.handle, .accepted(callID: Text.hex(id(of: call) ?? [])))
       abandon(tag, nil)
-    case .failed(let tag, let code, let reason, let detail):
-      abandon(tag, failure(AgentError.code(fromRelay: code), reason).with(detail))
+    case .failed(_, let code, let reason, let detail):
+      throw failure(AgentError.code(fromRelay: code), reason, of: call).with(detail)
     case .status(let tag, let response):
-      let progress = calls[tag]?.result.open(progress: response.progress)
-      end(tag, .status(CallStatus(response, progress: progress)))
-    case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
-    case .piece(let tag, let sealed):
-      guard let call = calls[tag] else { return }
-      do throws(AgentError) {
-        let (restarts, pieces) = try call.result.open(sealed)
-        if restarts { hub.handles.emit(call.handle, .restart) }
-        if pieces.isEmpty { return dispatcher.take(from: tag, at: now) }
-        for piece in pieces {
-          if piece.isFailure { throw AgentError(failure: piece.data, of: skill) }
-          let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
-          hub.handles.emit(call.handle, .piece(piece, callID: newID.map { Text.hex($0) }))
-        }
-        if sealed.last { abandon(tag, nil) }
-      } catch {
-        abandon(tag, error)
+      var status: CallStatus = CallStatus(
+        response, id: Text.hex(id(of: call) ?? []),
+        progress: call.result.open(progress: response.progress))
+      if response.stage == .asking {
+        status.question = try call.result.open(question: response.piece?.data ?? [])
       }
+      end(tag, .status(status))
+    case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
+    case .result(_, let lease): call.result.noteResult(named: lease)
+    case .question(_, let sealed):
+      let question: Question = try call.result.open(question: sealed)
+      guard exchange(&call.question, with: question.id) != question.id else { return }
+      hub.handles.emit(call.handle, .question(question))
+    case .piece(let tag, let sealed): try deliver(sealed, to: call, tag)
     }
   }
 
-  private func failure(_ code: String, _ reason: String) -> AgentError {
-    let text = "the call of \(skill) has failed: \(reason)"
+  private func deliver(_ sealed: QueuePiece, to call: OutgoingCall, _ tag: UInt64)
+    throws(AgentError)
+  {
+    let opened: ResultReader.Opened = try call.result.open(sealed)
+    if opened.restarts { hub.handles.emit(call.handle, .restart) }
+    if sealed.index == 0 { call.worker = nil }
+    if let worker = opened.worker {
+      call.worker = worker
+      hub.handles.emit(call.handle, .worker(worker.text))
+    }
+    guard let first = opened.pieces.first else { return dispatcher.take(from: tag, at: now) }
+    if first.isFailure { throw AgentError(failure: first.data, of: skill) }
+    if call.isMisdelivered {
+      throw failure("worker_gone", "another worker than the addressed one has run the call")
+    }
+    for (offset, piece) in opened.pieces.enumerated() {
+      let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
+      let cursor: String? = offset < opened.cursors.count ? opened.cursors[offset] : nil
+      hub.handles.emit(
+        call.handle, .piece(piece, callID: newID.map { Text.hex($0) }, cursor: cursor))
+    }
+    if sealed.last { abandon(tag, nil) }
+  }
+
+  private func failure(_ code: String, _ reason: String, of call: OutgoingCall? = nil) -> AgentError
+  {
+    let subject: String = call?.order.purpose == .answer ? "the answer to" : "the call of"
+    let text = "\(subject) \(skill) has failed: \(reason)"
     if code == "token_expired", hub.context.settings.current != nil {
       return AgentError(
         .auth, "credential_expired", text, remedy: "run `posthouse credential renew`")

@@ -33,6 +33,8 @@ final class HandleTable {
     return handle
   }
 
+  func subject(of handle: Int64) -> Subject? { open[handle]?.subject }
+
   /// Returns false if the handle is not open.
   @discardableResult
   func run(_ command: SkillCommand, for handle: Int64) -> Bool {

@@ -6,6 +6,7 @@ final class HubServices {
   let context: SkillContext
   let turns: HubTurns
   let handles: HandleTable
+  let address: WorkerAddress
   var log: SkillLog
   var callerRules = CallerRules()
   /// The handles of the leases that hold pieces for a bundle, by their pause. A timer runs for each entry.
@@ -18,6 +19,7 @@ final class HubServices {
     self.context = context
     turns = HubTurns(on: context.loop, endBatch: endBatch)
     handles = HandleTable(turns, sink: sink)
+    address = WorkerAddress(random: context.loop.random())
     log = SkillLog(context)
   }
 

@@ -1,4 +1,5 @@
 package import AgentBase
+import Base
 
 /// A call as its program has ordered it.
 package struct CallOrder: Sendable {
@@ -9,12 +10,21 @@ package struct CallOrder: Sendable {
     case stream
     /// It waits only until the request is stored.
     case submit
+    /// The program follows a call, uses each piece as it comes with its cursor, and can start over.
+    case events
   }
   /// All but `start` concern a call that was made before, by its idempotency key.
   package enum Purpose: Sendable {
-    case start, follow, status, cancel, erase
+    case start, follow, status, cancel, erase, answer
 
     var cancels: Bool { self == .cancel || self == .erase }
+  }
+
+  struct Answer: Sendable {
+    let question: String
+    let json: [UInt8]
+    /// The open handle that has got the question; 0: the call is named by its idempotency key.
+    let call: Int64
   }
 
   package var options: CallOptions
@@ -23,6 +33,13 @@ package struct CallOrder: Sendable {
   package var parent: Int64 = 0
   /// As in `CallPlan`.
   package var reportsLoss = false
+  /// The handler may ask. Otherwise its question fails the call.
+  package var answersQuestions: Bool = false
+  /// The event `worker` precedes each attempt's pieces.
+  package var reportsWorker: Bool = false
+  /// In the mode `events`: the cursor of the last piece that the program has.
+  package var after: String?
+  var answer: Answer?
   var purpose = Purpose.start
   var wantsSecret = false
 
@@ -34,6 +51,27 @@ package struct CallOrder: Sendable {
   package init(_ purpose: Purpose, key: String, wait: Duration?, mode: Mode = .collect) {
     self.init(CallOptions(idempotencyKey: key, wait: wait), mode)
     self.purpose = purpose
+  }
+
+  /// Answers a question of the call with this key, or else of the open handle `call`. The event `accepted` confirms the answer.
+  package init(
+    answering question: String, json: [UInt8], key: String?, call: Int64 = 0, wait: Duration?
+  ) {
+    self.init(CallOptions(idempotencyKey: key, wait: wait), .submit)
+    purpose = .answer
+    answer = Answer(question: question, json: json, call: key == nil ? call : 0)
+  }
+
+  func check() throws(AgentError) {
+    try options.check()
+    try require(mode != .events || purpose == .follow, "only a followed call has cursors")
+    try require(after == nil || mode == .events, "a cursor requires the mode EVENTS")
+    guard let answer else { return }
+    try require(!answer.json.isEmpty, "an answer is a JSON value")
+    guard answer.json.count <= Limits.queuePieceBytes else {
+      throw AgentError(
+        .runtime, "too_large", "an answer has at most \(Limits.queuePieceBytes) bytes")
+    }
   }
 }
 
@@ -47,6 +85,12 @@ package struct CallFacts: Sendable {
   package var isLastAttempt: Bool
   package var affinity: String?
   package var group: String?
+  package var resumption: Resumption = Resumption()
+  package var canAsk: Bool = false
+  package var canSave: Bool = false
+  /// The address of this hub.
+  package var worker: String = ""
+  package var isControl: Bool = false
 }
 
 /// An order of the program for a handle. It numbers its calls, probes and workers from 1; leases have negative numbers.
@@ -70,6 +114,12 @@ package enum SkillCommand: Sendable {
   /// Ends a lease whose request has failed a check. No handler has seen it, so another release may accept it.
   case refuse(Piece)
   case progress(Piece)
+  /// Saves a lease's state, and with it the result so far. The event `saved` confirms it.
+  case save(Payload?)
+  /// Ends a lease with a question, which is a JSON value.
+  indirect case ask(String, schema: String?, state: Payload?)
+  /// Has a worker take only the calls that are addressed to it.
+  case retire
   /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds, if they are due.
   case releaseBundle
 }
@@ -78,12 +128,19 @@ package enum SkillCommand: Sendable {
 /// or a call's last piece. `stopped` for handle 0: the agent is closed, and no event follows.
 package enum SkillEvent: Sendable {
   /// `callID`: with the first piece of a call's result, for the errors that the program finds in the result.
-  case piece(Piece, callID: String? = nil)
+  /// `cursor`: in the mode `events`, unless the payload goes on.
+  case piece(Piece, callID: String? = nil, cursor: String? = nil)
   /// So many further pieces that the program added are stored. It should not run more than 4 MiB ahead.
   case stored(pieces: Int)
   /// The result begins again.
   case restart
-  case accepted
+  case accepted(callID: String)
+  /// The call waits for an answer. Each question comes once.
+  indirect case question(Question)
+  /// The address of the worker whose pieces follow.
+  case worker(String)
+  /// The oldest unconfirmed state of a lease is durable.
+  case saved
   indirect case failed(AgentError)
   case queue(exists: Bool, workers: Int)
   case serving(fingerprint: String)

@@ -85,7 +85,7 @@ package final class SkillHub: @unchecked Sendable {
     do throws(AgentError) {
       switch command {
       case .call(let name, let order):
-        try order.options.check()
+        try order.check()
         try caller(of: name).begin(handle, order)
       case .probe(let name, let key, let timeout):
         let caller = try caller(of: name)
@@ -144,7 +144,7 @@ package final class SkillHub: @unchecked Sendable {
     var order = CallOrder(CallOptions(timeout: AgentLimits.secretWait), .collect)
     order.wantsSecret = true
     let handle = services.handles.make { event in
-      if case .piece(let piece, _) = event {
+      if case .piece(let piece, _, _) = event {
         done(.success(piece.data))
       } else if case .failed(let error) = event {
         done(.failure(error))

@@ -6,7 +6,7 @@ import CallCrypto
 struct SkillLog {
   enum Topic {
     case silentRelay, refusal, stall, stuckHandlers, largeProgress, unusableKey, refusedCall
-    case pauseWithoutTime, handOver, silentOwner, pausedLoop
+    case pauseWithoutTime, handOver, silentOwner, pausedLoop, shortenedTimeout
   }
 
   private let context: SkillContext

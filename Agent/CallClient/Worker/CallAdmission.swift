@@ -49,6 +49,9 @@ final class CallAdmission {
 
   /// Returns why a call goes back uncounted, as another worker or a later policy may admit it.
   func objection(to request: RequestOpener.Request) -> String? {
+    guard request.head.address == 0 || request.head.address == hub.address.number else {
+      return "the call is addressed to another worker"
+    }
     switch request.access {
     case .awaitsPolicy(let reason): return reason
     // A worker that can verify no policy, and requires no verified caller, has only the relay's word for the caller's tenant.

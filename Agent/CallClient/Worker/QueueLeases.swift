@@ -17,6 +17,7 @@ final class QueueLeases {
   private let admission: CallAdmission
   /// By tag.
   private var leases: [UInt64: WorkerLease] = [:]
+  private var arriving: [UInt64: ArrivingLease] = [:]
   /// The features that the node lacks, and that the log has named.
   private var missingFeatures: Set<String> = []
   private var orderedLeases: [WorkerLease] { leases.values.sorted { $0.tag < $1.tag } }
@@ -36,7 +37,7 @@ final class QueueLeases {
       callers: options.callers)
   }
 
-  var isEmpty: Bool { leases.isEmpty }
+  var isEmpty: Bool { leases.isEmpty && arriving.isEmpty }
 
   /// The handlers that have ignored their cancellation for a whole lease.
   var stuckHandlers: Int {
@@ -57,7 +58,11 @@ final class QueueLeases {
       add(
         piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
         to: lease)
-      if !piece.isLast { return }
+      if !piece.isLast { return sendStates(of: lease) }
+    case .save(let state): return save(state, of: lease)
+    case .ask(let value, let schema, let state):
+      ask(CallQuestion(value: value, schema: schema ?? ""), with: state, lease)
+    case .retire: return
     case .releaseBundle: return reviewBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)
@@ -91,8 +96,13 @@ final class QueueLeases {
   }
 
   private func add(_ piece: Piece, outcome: QueueOutcome, to lease: WorkerLease) {
-    if outcome == .error { admission.replays?.noteError(of: lease.tag, in: lane) }
-    for ready in lease.bundler.add(piece, at: now) { send(ready, outcome: outcome, of: lease) }
+    if outcome == .error { admission.replays?.allowLaterAttempt(of: lease.tag, in: lane) }
+    // A queue offers a refused call to another release only if the refusal is the lease's first piece.
+    if outcome != .refusal { sendAddress(for: lease) }
+    lease.saves.isInPayload = piece.form & Piece.continued != 0
+    for ready in lease.bundler.add(lease.result.fit(piece), at: now) {
+      send(ready, outcome: outcome, of: lease)
+    }
     hub.releaseSoon(lease)
   }
 
@@ -115,13 +125,21 @@ final class QueueLeases {
   }
 
   private func send(_ piece: Piece, outcome: QueueOutcome, of lease: WorkerLease) {
-    guard let sealed = try? lease.result.seal(piece) else {
-      let reason = "the worker cannot encrypt the result"
-      return queue.engine.abort(
-        lease.tag, .retry(reason: reason), code: "mls", reason: reason, at: now)
-    }
+    guard let sealed = try? lease.result.seal(piece) else { return abortSealing(of: lease) }
+    lease.saves.noteSent(.unspecified)
     queue.engine.add(
       sealed, isLast: piece.isLast, outcome: outcome, code: piece.failureCode, to: lease.tag)
+  }
+
+  private func abortSealing(of lease: WorkerLease) {
+    let reason = "the worker cannot encrypt the result"
+    queue.engine.abort(lease.tag, .retry(reason: reason), code: "mls", reason: reason, at: now)
+  }
+
+  private func sendAddress(for lease: WorkerLease) {
+    guard exchange(&lease.owesAddress, with: false) else { return }
+    lease.bundler.noteOtherPiece()
+    send(hub.address.piece, outcome: .unspecified, of: lease)
   }
 
   private func report(progress: Piece, of lease: WorkerLease) {
@@ -158,6 +176,43 @@ final class QueueLeases {
       "the node of \(skill) does not support \(feature): upgrade the relay to \(version) or later")
   }
 
+  // MARK: states and questions
+
+  private func save(_ state: Payload?, of lease: WorkerLease) {
+    if let reason = lease.saves.obstacle(to: state) {
+      return queue.engine.abort(
+        lease.tag, .reject(reason: reason), code: "bad_request", reason: reason, at: now)
+    }
+    lease.saves.add(state)
+    sendStates(of: lease)
+  }
+
+  private func sendStates(of lease: WorkerLease) {
+    while let state = lease.saves.next() {
+      settleResult(of: lease) { try? $0.seal(state: state) }
+    }
+  }
+
+  private func ask(_ question: CallQuestion, with state: Payload?, _ lease: WorkerLease) {
+    if let error = lease.saves.refusal(of: question, with: state) {
+      return add(Piece(failure: error), outcome: .error, to: lease)
+    }
+    admission.replays?.allowLaterAttempt(of: lease.tag, in: lane)
+    settleResult(of: lease) { try? $0.seal(question, state: state) }
+  }
+
+  /// Sends the result so far, and then the state that `seal` makes of it.
+  private func settleResult(of lease: WorkerLease, seal: (ResultWriter) -> [QueuePiece]?) {
+    sendAddress(for: lease)
+    releaseBundle(of: lease)
+    guard let pieces = seal(lease.result) else { return abortSealing(of: lease) }
+    for piece in pieces {
+      lease.bundler.noteOtherPiece()
+      lease.saves.noteSent(piece.role)
+      queue.engine.add(piece.data, isLast: piece.last, role: piece.role, to: lease.tag)
+    }
+  }
+
   // MARK: the end of a lease
 
   /// Tells the program that the lease is over. A supervised handler that has begun holds its slot until it has ended.
@@ -182,6 +237,7 @@ final class QueueLeases {
   }
 
   func giveBackUnbegun(_ error: AgentError) {
+    for tag in exchange(&arriving, with: [:]).keys.sorted() { queue.engine.giveBack(tag, .unbegun) }
     for lease in orderedLeases where lease.claim.withdraw() {
       giveBack(unbegun: lease)
       lose(lease, error)
@@ -231,15 +287,15 @@ final class QueueLeases {
   private func run(_ event: WorkerEngine.Event, for worker: SkillWorker) {
     switch event {
     case .lease(let grant):
-      do throws(CryptoFault) { try begin(grant, for: worker) } catch {
-        let reason = "the worker cannot decrypt the request, or its caller is not proved"
-        let binding = grant.agent.isEmpty ? "" : " to be \(grant.agent), whose API key it uses"
-        queue.engine.giveBack(grant.tag, .reject(reason: reason + binding))
+      guard let first = grant.piece, first.role != .unspecified else {
+        return open(grant, after: nil, for: worker)
       }
+      arriving[grant.tag] = ArrivingLease(grant, at: now)
+      receive(first, ofArriving: grant.tag, for: worker)
     case .returned(let reason):
       hub.log.warn(.refusedCall, "a call of \(skill) is returned: \(reason)", at: now)
     case .piece(let tag, let sealed):
-      guard let lease = leases[tag] else { return }
+      guard let lease = leases[tag] else { return receive(sealed, ofArriving: tag, for: worker) }
       guard let piece = try? lease.request.open(sealed.data[...], isLast: sealed.last) else {
         let reason = "the worker cannot decrypt the request"
         return queue.engine.abort(
@@ -248,10 +304,33 @@ final class QueueLeases {
       hub.handles.emit(lease.handle, .piece(piece))
     case .stored(let tag, let pieces):
       guard let lease = leases[tag] else { return }
-      hub.handles.emit(lease.handle, .stored(pieces: lease.bundler.receiveStored(pieces)))
+      let own: Int = lease.bundler.receiveStored(pieces)
+      if own > 0 { hub.handles.emit(lease.handle, .stored(pieces: own)) }
+      for _ in 0..<lease.saves.receiveStored(pieces) { hub.handles.emit(lease.handle, .saved) }
     case .lost(let tag, let code, let reason):
+      arriving[tag] = nil
       guard let lease = leases[tag] else { return queue.engine.endHandler(tag) }
       lose(lease, AgentError(.runtime, code, reason))
+    }
+  }
+
+  private func receive(_ piece: QueuePiece, ofArriving tag: UInt64, for worker: SkillWorker) {
+    guard let lease = arriving.removeValue(forKey: tag) else { return }
+    if piece.role == .unspecified {
+      open(lease.grant(with: piece, at: now), after: lease, for: worker)
+    } else if lease.add(piece) {
+      arriving[tag] = lease
+      queue.engine.take(from: tag)
+    } else {
+      queue.engine.giveBack(tag, .reject(reason: "the call's saved state is too large"))
+    }
+  }
+
+  private func open(_ grant: QueueResponse, after saved: ArrivingLease?, for worker: SkillWorker) {
+    do throws(CryptoFault) { try begin(grant, after: saved, for: worker) } catch {
+      let reason = "the worker cannot decrypt the request, or its caller is not proved"
+      let binding = grant.agent.isEmpty ? "" : " to be \(grant.agent), whose API key it uses"
+      queue.engine.giveBack(grant.tag, .reject(reason: reason + binding))
     }
   }
 
@@ -263,13 +342,26 @@ final class QueueLeases {
       grant.tag, .retry(reason: reason, pauseMilliseconds: isEarly ? 100 : 1_000, counts: false))
   }
 
-  private func begin(_ grant: QueueResponse, for worker: SkillWorker) throws(CryptoFault) {
+  private func begin(_ grant: QueueResponse, after saved: ArrivingLease?, for worker: SkillWorker)
+    throws(CryptoFault)
+  {
     if let reason = admission.missingPolicy(for: grant) { return postpone(grant, because: reason) }
     let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
     if let reason = admission.objection(to: request) { return postpone(grant, because: reason) }
     let head = request.head
+    guard head.control || !grant.control else { throw .notAuthentic }
+    var result: ResultWriter = ResultWriter(
+      PieceChain(key: Secret(head.resultKey), id: grant.id), request.stateKey)
+    var resumption: Resumption = Resumption()
+    if let saved {
+      guard let opened = try? result.resume(from: saved.state, answer: saved.answer) else {
+        let reason: String =
+          "the worker cannot decrypt the call's saved state, or the answer to its question"
+        return queue.engine.giveBack(grant.tag, .reject(reason: reason))
+      }
+      resumption = opened
+    }
     if let answer = admission.ownAnswer(to: request) {
-      var result = PieceChain(key: Secret(head.resultKey), id: grant.id)
       let outcome: QueueOutcome = answer.isFailure ? .refusal : .unspecified
       return queue.engine.add(
         try result.seal(answer), isLast: true, outcome: outcome, code: answer.failureCode,
@@ -289,16 +381,19 @@ final class QueueLeases {
     let claim = LeaseClaim(
       grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds), on: hub.context.loop)
     if !options.isSupervised { _ = claim.begin() }
-    let lease = WorkerLease(grant, request, claim)
+    let lease = WorkerLease(grant, request, result, claim)
     leases[grant.tag] = lease
     hub.handles.add(lease.handle, .lease(lease), of: worker)
     let affinity = head.affinity.isEmpty ? nil : head.affinity
     let call = CallFacts(
-      id: lease.callID, caller: request.caller, attempt: Int(clamping: attempt),
+      id: lease.callID, caller: request.caller,
+      attempt: max(Int(clamping: attempt) - Int(result.questions), 1),
       timeout: .milliseconds(milliseconds),
-      trace: TraceContext(traceparent: head.traceparent, tracestate: head.tracestate),
+      trace: TraceContext(
+        traceparent: head.traceparent, tracestate: head.tracestate, baggage: head.baggage),
       isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,
-      group: head.grouped ? affinity : nil)
+      group: head.grouped ? affinity : nil, resumption: resumption, canAsk: lease.saves.canAsk,
+      canSave: lease.saves.canSave, worker: hub.address.text, isControl: grant.control)
     hub.handles.emit(worker.handle, .call(lease.handle, call))
     hub.handles.emit(lease.handle, .piece(request.first))
   }

@@ -70,6 +70,9 @@ struct ResultBundler {
     return [exchange(&held, with: PieceBundle()).carrier]
   }
 
+  /// Counts a piece that leaves with none of the program's, such as a part of a state.
+  mutating func noteOtherPiece() { unstored.append(0) }
+
   /// Takes the number of further pieces that the relay has stored, and returns how many of the program's they contain.
   mutating func receiveStored(_ count: Int) -> Int {
     (0..<count).reduce(0) { sum, _ in sum + (unstored.pop() ?? 0) }

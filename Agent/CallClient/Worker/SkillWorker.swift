@@ -81,7 +81,8 @@ final class SkillWorker: HubMember, QueueEnd {
       queue, id: hub.context.loop.random() | 1,
       leaseMilliseconds: UInt64(options.lease.wholeMilliseconds),
       isLeaseDefault: options.isLeaseDefault,
-      slots: options.concurrency, label: label)
+      slots: options.concurrency, label: label, address: hub.address.number,
+      controlSlots: options.controlSlots)
     main = QueueLeases(queues.main, options, admission, in: hub)
     stream = QueueStream(
       hub.context.sessions, to: queue, heartbeat: queues.heartbeatPause, warn: hub.warnOfOwner)
@@ -101,6 +102,8 @@ final class SkillWorker: HubMember, QueueEnd {
       leases(in: lease.claim.queue.lane)?.run(command, for: lease)
     } else if case .end(let grace) = command {
       stop(after: grace)
+    } else if case .retire = command {
+      queues.retire(at: now)
     }
   }
 

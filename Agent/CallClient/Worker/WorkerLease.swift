@@ -13,8 +13,11 @@ final class WorkerLease {
   let countedAttempts: Int
   let isLastAttempt: Bool
   var request: PieceChain
-  var result: PieceChain
+  var result: ResultWriter
   var bundler: ResultBundler
+  var saves: LeaseSaves
+  /// The caller wants the worker's address, which has not left yet.
+  var owesAddress: Bool
   /// The hub's timer for bundles has this lease.
   var awaitsBundleTimer = false
   /// The handler has reported progress since the last tick.
@@ -25,7 +28,10 @@ final class WorkerLease {
   var tag: UInt64 { claim.tag }
   var handle: Int64 { claim.handle }
 
-  init(_ grant: QueueResponse, _ opened: RequestOpener.Request, _ claim: LeaseClaim) {
+  init(
+    _ grant: QueueResponse, _ opened: RequestOpener.Request, _ result: ResultWriter,
+    _ claim: LeaseClaim
+  ) {
     self.claim = claim
     callID = Text.hex(grant.id)
     let budget = grant.leaseBudget()
@@ -33,6 +39,10 @@ final class WorkerLease {
     isLastAttempt = budget.isSpent
     request = opened.chain
     bundler = ResultBundler(isEnabled: opened.head.readsBundles, deadline: claim.deadline)
-    result = PieceChain(key: Secret(opened.head.resultKey), id: grant.id)
+    self.result = result
+    saves = LeaseSaves(
+      canSave: grant.storesState,
+      isAnswered: opened.head.answersQuestions && claim.queue.lane == nil)
+    owesAddress = opened.head.wantsAddress
   }
 }

@@ -14,12 +14,13 @@ private let suite = CipherSuite.calls
 /// With an `authentication` key the nonce is a MAC of the piece instead, as in SIV (RFC 5297). Whoever has only `key` then cannot
 /// forge a piece, and a worker of 0.2.0 still opens it.
 package struct PieceChain {
-  private static let tagBytes = 16
+  static let tagBytes = 16
   private let key: Secret
-  private let id: [UInt8]
+  let id: [UInt8]
   private var authentication: Secret?
   package private(set) var count: UInt32 = 0
-  private var previous: [UInt8] = []
+  /// The tag of the last piece; empty before the first.
+  private(set) var previous: [UInt8] = []
 
   package init(key: Secret, id: [UInt8], authentication: Secret? = nil) {
     self.authentication = authentication
@@ -27,9 +28,17 @@ package struct PieceChain {
     self.id = id
   }
 
-  package mutating func restart() {
-    count = 0
-    previous = []
+  package mutating func restart() { resume(after: 0, tag: []) }
+
+  /// Goes on after so many pieces, the last of which has this tag.
+  mutating func resume(after pieces: UInt32, tag: [UInt8]) {
+    count = pieces
+    previous = tag
+  }
+
+  /// Returns a key for one purpose beside the chain, such as one question's answer.
+  func derivedKey(for label: String, _ name: [UInt8] = []) -> Secret {
+    suite.expand(key, label: label, context: id + name, count: suite.keyBytes)
   }
 
   /// The overload of `suffix` that returns an array would walk over every byte of the piece.

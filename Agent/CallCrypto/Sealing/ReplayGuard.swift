@@ -36,7 +36,7 @@ package struct ReplayGuard {
     let attempt: UInt32
     let statedAttempt: UInt32
     let before: Memory
-    var hasErrored = false
+    var mayGoOn = false
   }
 
   private let capacity: Int
@@ -92,16 +92,16 @@ package struct ReplayGuard {
     remember(lease.before, of: lease.submission)
   }
 
-  /// The lease's answer is an error, so an operator may retry the call.
-  package mutating func noteError(of tag: UInt64, in lane: String? = nil) {
-    leases[LeaseName(lane: lane, tag: tag)]?.hasErrored = true
+  /// The lease ends with a question, or with an error that an operator may retry.
+  package mutating func allowLaterAttempt(of tag: UInt64, in lane: String? = nil) {
+    leases[LeaseName(lane: lane, tag: tag)]?.mayGoOn = true
   }
 
   package mutating func endLease(_ tag: UInt64, in lane: String? = nil, _ ending: Ending) {
     guard let lease = leases.removeValue(forKey: LeaseName(lane: lane, tag: tag)) else { return }
     switch ending {
     case .returned: break
-    case .answered where lease.hasErrored:
+    case .answered where lease.mayGoOn:
       var memory = last(of: lease.submission)
       memory.endedThrough = max(memory.endedThrough, lease.statedAttempt)
       remember(memory, of: lease.submission)

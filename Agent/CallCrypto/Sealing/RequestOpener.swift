@@ -16,6 +16,7 @@ package struct RequestOpener {
     package let first: Piece
     /// Opens the further pieces.
     package let chain: PieceChain
+    package let stateKey: StateKey
   }
   private final class Known {
     var session: CallSession
@@ -94,7 +95,7 @@ package struct RequestOpener {
       isVerified: doubt == nil)
     return Request(
       head: head, caller: caller, doubt: doubt, access: access(of: caller, known), first: first,
-      chain: chain)
+      chain: chain, stateKey: StateKey(queueKey: key.pair.secret, firstPiece: sealed.data))
   }
 
   private func access(of caller: Caller, _ known: Known) -> CallerAccess {

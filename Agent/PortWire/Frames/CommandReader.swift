@@ -1,4 +1,5 @@
 internal import AgentBase
+internal import Base
 package import CallClient
 internal import CallCrypto
 internal import Json
@@ -8,7 +9,6 @@ package enum CommandReader {
   package typealias Batch = [(handle: Int64, command: SkillCommand)]
 
   private static let headBytes = 19
-  private static let pieceBytes = 1 << 20
 
   package static func read(_ frames: UnsafeRawBufferPointer) throws(MalformedFrame) -> Batch {
     func end(from start: Int, lengthAt offset: Int) throws(MalformedFrame) -> Int {
@@ -24,8 +24,9 @@ package enum CommandReader {
       let text = at + headBytes
       let data = try end(from: text, lengthAt: at + 8)
       let end = try end(from: data, lengthAt: at + 12)
-      guard end - data <= pieceBytes,
-        let code = PortCommand(rawValue: frames[at + 16])
+      guard let code = PortCommand(rawValue: frames[at + 16]),
+        end - data
+          <= (code == .save || code == .ask ? Limits.queueStateBytes : Limits.queuePieceBytes)
       else { throw MalformedFrame() }
       let piece = Piece(
         form: frames[at + 17], data: Array(frames[data..<end]), isLast: frames[at + 18] != 0)
@@ -67,9 +68,10 @@ package enum CommandReader {
     case .follow:
       let follow = try FollowCommand(fields)
       guard follow.mode != .submit else { throw MalformedFrame() }
-      return .call(
-        follow.queue,
-        CallOrder(.follow, key: follow.key, wait: given(follow.wait), mode: mode(follow.mode)))
+      var order: CallOrder = CallOrder(
+        .follow, key: follow.key, wait: given(follow.wait), mode: mode(follow.mode))
+      order.after = given(follow.after)
+      return .call(follow.queue, order)
     case .status:
       let status = StatusCommand(fields)
       return .call(status.queue, CallOrder(.status, key: status.key, wait: given(status.wait)))
@@ -79,18 +81,40 @@ package enum CommandReader {
     case .erase:
       let erase: EraseCommand = EraseCommand(fields)
       return .call(erase.queue, CallOrder(.erase, key: erase.key, wait: given(erase.wait)))
+    case .save: return .save(try state(in: piece))
+    case .ask:
+      let ask: AskCommand = AskCommand(fields)
+      guard !ask.question.isEmpty else { throw MalformedFrame() }
+      return .ask(ask.question, schema: given(ask.schema), state: try state(in: piece))
+    case .answer:
+      let answer: AnswerCommand = AnswerCommand(fields)
+      let order: CallOrder = CallOrder(
+        answering: answer.questionId, json: piece.data, key: given(answer.key), call: answer.call,
+        wait: given(answer.wait))
+      return .call(answer.queue, order)
+    case .retire: return .retire
     }
+  }
+
+  private static func state(in piece: Piece) throws(MalformedFrame) -> Payload? {
+    if piece.form == 0, piece.data.isEmpty { return nil }
+    guard let kind = Payload.Kind(rawValue: piece.form) else { throw MalformedFrame() }
+    return Payload(piece.data, kind: kind)
   }
 
   private static func call(_ call: CallCommand) -> SkillCommand {
     let options = CallOptions(
       timeout: call.timeout, idempotencyKey: given(call.key),
-      trace: TraceContext(traceparent: call.traceparent, tracestate: call.tracestate),
+      trace: TraceContext(
+        traceparent: call.traceparent, tracestate: call.tracestate, baggage: call.baggage),
       wait: given(call.wait), delay: call.delay, affinity: given(call.affinity),
-      group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts))
+      group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts),
+      worker: given(call.worker), isControl: call.isControl)
     var order = CallOrder(options, mode(call.mode))
     order.parent = call.parent
     order.reportsLoss = call.reportsLoss
+    order.answersQuestions = call.answersQuestions
+    order.reportsWorker = call.reportsWorker
     return .call(call.queue, order)
   }
 
@@ -149,6 +173,7 @@ package enum CommandReader {
     options.maxWaiting = given(command.maxWaiting)
     options.maxInput = given(command.maxInput)
     options.isLeaseDefault = command.isLeaseDefault
+    options.controlSlots = command.controlSlots
     return options
   }
 
@@ -178,6 +203,7 @@ package enum CommandReader {
     case .collect: .collect
     case .stream: .stream
     case .submit: .submit
+    case .events: .events
     }
   }
 

@@ -23,10 +23,20 @@ package struct EventWriter {
 
   package mutating func add(_ event: SkillEvent, for handle: Int64) {
     switch event {
-    case .piece(let piece, let callID): write(PieceEvent(callId: callID ?? ""), handle, piece)
+    case .piece(let piece, let callID, let cursor):
+      write(PieceEvent(callId: callID ?? "", cursor: cursor ?? ""), handle, piece)
     case .stored(let pieces): write(StoredEvent(pieces: pieces), handle)
     case .restart: frame(.restart, handle)
-    case .accepted: frame(.accepted, handle)
+    case .accepted(let callID): write(AcceptedEvent(callId: callID), handle)
+    // An older program can follow a call that a newer one has made.
+    case .question where version < 8, .worker where version < 8: break
+    case .question(let question):
+      let fields: QuestionEvent = QuestionEvent(
+        id: question.id, question: question.json, schema: question.schema ?? "",
+        callId: question.callID)
+      write(fields, handle)
+    case .worker(let address): write(WorkerEvent(address: address), handle)
+    case .saved: frame(.saved, handle)
     case .failed(let error):
       let fields = FailedEvent(
         kind: error.kind.rawValue, code: error.code, remedy: error.remedy,
@@ -42,18 +52,27 @@ package struct EventWriter {
         callerTenant: call.caller.tenant, callerFingerprint: call.caller.fingerprint,
         isVerified: call.caller.isVerified, attempt: call.attempt, timeout: call.timeout,
         traceparent: call.trace.traceparent, tracestate: call.trace.tracestate,
-        isLastAttempt: call.isLastAttempt, affinity: call.affinity ?? "", group: call.group ?? "")
-      write(fields, handle)
+        isLastAttempt: call.isLastAttempt, affinity: call.affinity ?? "", group: call.group ?? "",
+        baggage: call.trace.baggage, canAsk: call.canAsk, canSave: call.canSave,
+        answer: call.resumption.answer ?? "", answerSchema: call.resumption.answerSchema ?? "",
+        worker: call.worker, isControl: call.isControl)
+      write(fields, handle, call.resumption.state.map(Self.piece))
     case .stopped: frame(.stopped, handle)
     case .status(let status):
+      let question: Question? = version < 8 ? nil : status.question
       let fields = StatusEvent(
-        state: status.state.rawValue, attempt: status.attempt, code: status.code,
-        detail: status.detail)
-      let piece = status.progress.map { Piece(form: $0.kind.rawValue, data: $0.data, isLast: true) }
-      write(fields, handle, piece)
+        state: question == nil ? status.state.rawValue : "asking", attempt: status.attempt,
+        code: status.code,
+        detail: status.detail, callId: status.id, questionId: question?.id ?? "",
+        question: question?.json ?? "", schema: question?.schema ?? "")
+      write(fields, handle, status.progress.map(Self.piece))
     case .cancelled(let wasFound): write(CancelledEvent(wasFound: wasFound), handle)
     case .heartbeat: frame(.heartbeat, handle)
     }
+  }
+
+  private static func piece(of whole: Payload) -> Piece {
+    Piece(form: whole.kind.rawValue, data: whole.data, isLast: true)
   }
 
   /// Returns one frame for each worker, in the order of their handles.
