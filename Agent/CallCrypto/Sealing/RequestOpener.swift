@@ -95,7 +95,9 @@ package struct RequestOpener {
       isVerified: doubt == nil)
     return Request(
       head: head, caller: caller, doubt: doubt, access: access(of: caller, known), first: first,
-      chain: chain, stateKey: StateKey(queueKey: key.pair.secret, firstPiece: sealed.data))
+      chain: chain,
+      stateKey: StateKey(
+        queueKey: key.pair.secret, agreementKey: key.agreement.secret, firstPiece: sealed.data))
   }
 
   private func access(of caller: Caller, _ known: Known) -> CallerAccess {

@@ -6,7 +6,7 @@ import Codec
 package import MLSCrypto
 
 /// Seals all that one lease sends: the pieces of the result, saved states, and a question. A state records the end of the result's
-/// chain, so a later lease continues that chain (docs/internals/questions.md).
+/// chain, so a later lease continues that chain (docs/specification/sealed-states.md).
 package struct ResultWriter {
   private var chain: PieceChain
   private let stateKey: StateKey

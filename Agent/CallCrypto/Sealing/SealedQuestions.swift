@@ -10,6 +10,9 @@ import MLSCrypto
 
 private let questionLabel: String = "call question"
 private let answerLabel: String = "call answer"
+/// Answers are padded with spaces to a multiple of this size, or the relay could tell `true` from `false`.
+private let answerBlockBytes: Int = 256
+private let space: UInt8 = UInt8(ascii: " ")
 
 extension PieceChain {
   private func seal(_ data: [UInt8], as label: String, named name: [UInt8]) throws(CryptoFault)
@@ -37,8 +40,10 @@ extension PieceChain {
 
   /// Returns nil unless the bytes answer the question with this name.
   func open(answer: [UInt8], to name: [UInt8]) -> String? {
-    guard let json = open(answer, as: answerLabel, named: name), !json.isEmpty else { return nil }
-    return String(decoding: json, as: UTF8.self)
+    guard let json = open(answer, as: answerLabel, named: name),
+      let end = json.lastIndex(where: { $0 != space })
+    else { return nil }
+    return String(decoding: json[...end], as: UTF8.self)
   }
 
   // MARK: at a caller
@@ -59,6 +64,7 @@ extension PieceChain {
     let name: [UInt8] = Array(
       (Text.hexDecode(question) ?? []).prefix(Limits.queueQuestionNameBytes))
     guard questionID(named: name) == question else { return nil }
-    return try? seal(answer, as: answerLabel, named: name)
+    let padding: Int = (answerBlockBytes - answer.count % answerBlockBytes) % answerBlockBytes
+    return try? seal(answer + repeatElement(space, count: padding), as: answerLabel, named: name)
   }
 }

@@ -42,12 +42,14 @@ struct SealedTarget: FuzzTarget {
     throws(Finding) -> Bool
   {
     if origin == 0 {
-      return try openRequest(Array(input) + random.boundaryFields(upTo: 17), &random)
+      return try openRequest(Array(input) + random.boundaryFields(upTo: 22), &random)
     }
     let piece = Piece(
       form: input.first ?? 0, data: Array(input.dropFirst()), isLast: random.oneIn(2))
     var chain = PieceChain(key: Secret(keys.resultKeys[0]), id: keys.id)
-    var reader = ResultReader(keys, mayRestart: random.oneIn(2))
+    var reader = ResultReader(keys, mayRestart: random.oneIn(2), givesCursors: random.oneIn(2))
+    try check((try? reader.open(question: Array(input))) == nil, "a forged question opens")
+    try check((try? reader.resume(after: Text.hex(input))) == nil, "a forged cursor is accepted")
     let progress = reader.open(progress: valid(try? chain.seal(progress: piece)))
     try check(progress == nil || progress?.data == piece.data, "the report has changed")
     let sealed = QueuePiece(data: valid(try? chain.seal(piece)), last: piece.isLast)
