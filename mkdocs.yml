@@ -182,6 +182,7 @@ nav:
       - specification/nodes.md
       - specification/queue-keys.md
       - specification/sealing.md
+      - specification/sealed-states.md
       - specification/trust.md
       - specification/policy.md
       - specification/errors.md
@@ -296,3 +297,4 @@ nav:
               - decisions/0023-pages-in-the-log.md
               - decisions/0024-private-slots.md
               - decisions/0025-signed-policy.md
+              - decisions/0026-saved-states.md
