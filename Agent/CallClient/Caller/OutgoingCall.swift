@@ -28,8 +28,6 @@ final class OutgoingCall {
   var hasDelivered = false
   /// The id of the last question that the program has got.
   var question: String?
-  /// The worker that has named itself in the result.
-  var worker: WorkerAddress?
 
   init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
     self.handle = handle
@@ -53,12 +51,6 @@ final class OutgoingCall {
     let timeout: Int64 = order.options.timeout.wholeMilliseconds
     return timeout < 1 << 40
       && timeout + order.options.delay.wholeMilliseconds > Limits.queueKeepSeconds * 1_000
-  }
-
-  /// Another worker than the addressed one has answered, as one of 0.3.0 would. A call with a key may have joined an earlier call.
-  var isMisdelivered: Bool {
-    guard order.options.worker != nil, order.options.idempotencyKey == nil else { return false }
-    return worker != order.options.address
   }
 
   func scope(in skill: QueueName) -> CallDispatcher.Scope {
@@ -144,10 +136,10 @@ final class OutgoingCall {
     head.baggage = options.trace.baggage
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
-    head.lane = request?.lane ?? ""
     head.readsBundles = true
     head.answersQuestions = order.answersQuestions
     head.address = options.address?.number ?? 0
+    head.lane = head.laneField(for: request?.lane)
     head.control = options.isControl
     head.wantsAddress = order.reportsWorker || options.worker != nil
     head.submission = submission

@@ -401,16 +401,9 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   {
     let opened: ResultReader.Opened = try call.result.open(sealed)
     if opened.restarts { hub.handles.emit(call.handle, .restart) }
-    if sealed.index == 0 { call.worker = nil }
-    if let worker = opened.worker {
-      call.worker = worker
-      hub.handles.emit(call.handle, .worker(worker.text))
-    }
+    if let worker = opened.worker { hub.handles.emit(call.handle, .worker(worker.text)) }
     guard let first = opened.pieces.first else { return dispatcher.take(from: tag, at: now) }
     if first.isFailure { throw AgentError(failure: first.data, of: skill) }
-    if call.isMisdelivered {
-      throw failure("worker_gone", "another worker than the addressed one has run the call")
-    }
     for (offset, piece) in opened.pieces.enumerated() {
       let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
       let cursor: String? = offset < opened.cursors.count ? opened.cursors[offset] : nil

@@ -67,7 +67,7 @@ package struct RequestOpener {
     var first = whole
     let head = try first.takeHead()
     // Otherwise a relay could run one request in several queues at once.
-    guard head.lane == queue.lane ?? "" else { throw .notAuthentic }
+    guard head.lane == head.laneField(for: queue.lane) else { throw .notAuthentic }
     guard lease.agent.isEmpty || lease.agent.utf8.elementsEqual(head.agent.utf8) else {
       throw .notAuthentic
     }
@@ -133,5 +133,13 @@ package struct RequestOpener {
         "its request is not authenticated, as the relay has shown it a key without the endorsement"
     }
     return nil
+  }
+}
+
+extension CallHead {
+  /// Returns the field `lane` for a lane, or with nil for the main queue. A worker of 0.3.0 ignores `address`, but rejects a call
+  /// for an unknown lane.
+  package func laneField(for lane: String?) -> String {
+    address == 0 ? lane ?? "" : "\(lane ?? "")@"
   }
 }
