@@ -61,19 +61,23 @@ extension Agent {
   }
 
   /// Calls a result of `search`.
-  public func call(_ skill: FoundSkill, _ request: Payload, _ options: CallOptions = CallOptions())
+  public func call(
+    _ skill: FoundSkill, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
+  )
     async throws(AgentError) -> Payload
   {
-    try await call(skill.nameToCall(), request, options)
+    try await call(skill.nameToCall(), request, options, onQuestion: onQuestion)
   }
 
   /// Calls a result of `search`, and returns the parts of its answer.
   public func stream(
-    _ skill: FoundSkill, _ request: Payload, _ options: CallOptions = CallOptions()
+    _ skill: FoundSkill, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
   )
     async throws(AgentError) -> CallStream
   {
-    try await stream(skill.nameToCall(), request, options)
+    try await stream(skill.nameToCall(), request, options, onQuestion: onQuestion)
   }
 
   /// Submits a call to a result of `search`.
@@ -83,11 +87,12 @@ extension Agent {
     timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
     group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
-    attempts: Int? = nil
+    attempts: Int? = nil, questions: Bool = true, worker: String? = nil, isControl: Bool = false
   ) async throws(AgentError) -> CallHandle {
     try await submit(
       skill.nameToCall(), request, key: key, timeout: timeout, wait: wait, delay: delay,
-      affinity: affinity, group: group, strictKey: strictKey, trace: trace, attempts: attempts)
+      affinity: affinity, group: group, strictKey: strictKey, trace: trace, attempts: attempts,
+      questions: questions, worker: worker, isControl: isControl)
   }
 }
 

@@ -70,12 +70,12 @@ final class SkillFinder: Sendable {
   {
     let tenant = Lock<String?>(nil)
     let answered = Race<Void>()
-    let listing = Question(answered) { () async throws(AgentError) -> [ListedSkill] in
+    let listing = PendingAnswer(answered) { () async throws(AgentError) -> [ListedSkill] in
       let own = await sources.ownTenant()
       tenant.withLock { $0 = own }
       return try await sources.listed()
     }
-    let registering = Question(answered, sources.registered)
+    let registering = PendingAnswer(answered, sources.registered)
     defer {
       listing.cancel()
       registering.cancel()
@@ -114,7 +114,7 @@ final class SkillFinder: Sendable {
   }
 
   /// Waits until the task is cancelled. Returns nil if the source is closed to this agent, and throws for an outage.
-  private func lateAnswer<Value>(to question: Question<Value>, of source: Source)
+  private func lateAnswer<Value>(to question: PendingAnswer<Value>, of source: Source)
     async throws(AgentError) -> Value?
   {
     // A closed port fails at once. A request that goes unanswered has the same code, but fails later.
@@ -138,7 +138,7 @@ final class SkillFinder: Sendable {
   func registeredAgents(withIDs ids: [String], tags: [String: String], limit: Int)
     async throws(AgentError) -> [FoundSkill]
   {
-    let question = Question(nil) { [registry] () async throws(AgentError) -> [FoundSkill] in
+    let question = PendingAnswer(nil) { [registry] () async throws(AgentError) -> [FoundSkill] in
       var found: [FoundSkill] = []
       for id in ids where found.count < limit {
         let request = AnycastDiscoverBySkillRequest(skillID: id, tags: tags, federated: true)
@@ -156,7 +156,7 @@ final class SkillFinder: Sendable {
 
   /// Returns nil if the source fails or is late. The log has one line for each outage.
   private func answer<Value>(
-    to question: Question<Value>, of source: Source, within limit: Duration
+    to question: PendingAnswer<Value>, of source: Source, within limit: Duration
   )
     async throws(AgentError) -> Value?
   {
@@ -185,7 +185,7 @@ final class SkillFinder: Sendable {
 }
 
 /// A request that runs while its asker does something else.
-private struct Question<Value: Sendable>: Sendable {
+private struct PendingAnswer<Value: Sendable>: Sendable {
   let outcome = Race<Value>()
   private let task: Task<Void, Never>
 

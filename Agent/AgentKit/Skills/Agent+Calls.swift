@@ -5,38 +5,51 @@ internal import Credentials
 /// Calls: an agent asks a skill, `tenant/skill` or one of its own tenant, and a worker of that skill answers. The relay queues
 /// calls and results, and can read neither.
 extension Agent {
-  /// Calls a skill, and waits for the result. The parts of a streamed one are joined.
+  /// Calls a skill, and waits for the result. The parts of a streamed one are joined. Without `onQuestion`, a handler's
+  /// question fails the call with the error type `Unanswerable`.
   /// - Throws: `call_failed` with the handler's error, `timeout`, `dead_letter`, `cancelled`, `forbidden`, `key_changed`,
-  ///   `unverified_skill`, `unverified_caller`, `key_reused`, `no_free_slot`, `overloaded`.
-  public func call(_ skill: String, _ request: Payload, _ options: CallOptions = CallOptions())
+  ///   `unverified_skill`, `unverified_caller`, `key_reused`, `no_free_slot`, `overloaded`, `worker_gone`.
+  public func call(
+    _ skill: String, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
+  )
     async throws(AgentError) -> Payload
   {
-    try await begin(skill, request, CallOrder(options, .collect)).collect()
+    try await begin(skill, request, CallOrder(options, .collect), onQuestion: onQuestion).collect()
   }
 
   /// Calls a skill whose result comes in parts. They throw as `call` does, and `stream_diverged` when a later attempt does not
   /// repeat the parts so far.
-  public func stream(_ skill: String, _ request: Payload, _ options: CallOptions = CallOptions())
+  public func stream(
+    _ skill: String, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
+  )
     async throws(AgentError) -> CallStream
   {
-    CallStream(line: try await begin(skill, request, CallOrder(options, .stream)))
+    CallStream(
+      line: try await begin(skill, request, CallOrder(options, .stream), onQuestion: onQuestion))
   }
 
   /// Returns once the relay has stored the call. Without a `key` it gets a random one. `timeout` is the call's deadline, and
-  /// `wait` the time to wait for the relay; `CallOptions` explains the rest.
+  /// `wait` the time to wait for the relay; `CallOptions` explains the rest. With `questions`, the handler may ask, and the
+  /// call then waits for `CallHandle.answer`.
   @discardableResult
   public func submit(
     _ skill: String, _ request: Payload, key: String? = nil, timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
     group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
-    attempts: Int? = nil
+    attempts: Int? = nil, questions: Bool = true, worker: String? = nil, isControl: Bool = false
   ) async throws(AgentError) -> CallHandle {
     let key = key ?? Text.hex(Random.bytes(16))
     let options = CallOptions(
       timeout: timeout, idempotencyKey: key, trace: trace, wait: wait, delay: delay,
-      affinity: affinity, group: group, strictKey: strictKey, attempts: attempts)
-    _ = try await begin(skill, request, CallOrder(options, .submit)).next()
-    return handle(skill, key: key)
+      affinity: affinity, group: group, strictKey: strictKey, attempts: attempts, worker: worker,
+      isControl: isControl)
+    var order: CallOrder = CallOrder(options, .submit)
+    order.answersQuestions = questions
+    let job: CallHandle = handle(skill, key: key)
+    try await job.submit(request, order)
+    return job
   }
 
   /// Returns the handle of the call with this idempotency key. Nothing is sent.
@@ -52,9 +65,13 @@ extension Agent {
     try await handle(skill, key: key).cancel(wait: timeout)
   }
 
-  func begin(_ skill: String, _ order: CallOrder) async throws(AgentError) -> CallLine {
+  func begin(
+    _ skill: String, _ order: CallOrder, onQuestion: QuestionHandler? = nil,
+    watcher: CallRouter.Watcher? = nil
+  ) async throws(AgentError) -> CallLine {
     var order = order
     order.parent = SkillRunner.currentLease
+    if onQuestion != nil { order.answersQuestions = true }
     if knownTenant == nil, link.api.hasKey, !skill.contains("/") {
       let wait = (order.options.wait ?? order.options.timeout).boundedInterval
       let began = ContinuousClock.now
@@ -63,13 +80,19 @@ extension Agent {
       }
       order.options.deduct(seconds: began.duration(to: .now).components.seconds)
     }
-    return router.begin(.call(try await queueName(skill), order))
+    let queue: String = try await queueName(skill)
+    let line: CallLine = router.begin(.call(queue, order), watcher: watcher)
+    line.answerer = onQuestion.map { Answerer(queue: queue, handler: $0) }
+    return line
   }
 
-  func begin(_ skill: String, _ request: Payload, _ order: CallOrder)
+  func begin(
+    _ skill: String, _ request: Payload, _ order: CallOrder, onQuestion: QuestionHandler? = nil,
+    watcher: CallRouter.Watcher? = nil
+  )
     async throws(AgentError) -> CallLine
   {
-    let line = try await begin(skill, order)
+    let line = try await begin(skill, order, onQuestion: onQuestion, watcher: watcher)
     try await line.send(request, isLast: true)
     return line
   }
@@ -182,8 +205,8 @@ extension Agent {
 }
 
 extension CallOptions {
-  /// Takes the time of signing in from the time for which the caller waits, and leaves a second at least.
-  fileprivate mutating func deduct(seconds: Int64) {
+  /// Takes the time before the call from the time for which the caller waits, and leaves a second at least.
+  mutating func deduct(seconds: Int64) {
     guard seconds > 0 else { return }
     let left = max((wait ?? timeout) - .seconds(seconds), .seconds(1))
     if wait == nil { timeout = left } else { wait = left }

@@ -4,9 +4,13 @@ internal import class Report.Lock
 
 /// The Swift API's hub, and who waits for the events of each handle.
 final class CallRouter: Sendable {
+  /// A watcher sees each event of a handle before its reader does, under the router's lock.
+  typealias Watcher = @Sendable (SkillEvent) -> Void
+
   private struct State {
     var last: Int64 = 0
     var lines: [Int64: AsyncStream<SkillEvent>.Continuation] = [:]
+    var watchers: [Int64: Watcher] = [:]
     /// The events of leases that their workers have not opened yet.
     var leases: [Int64: AsyncStream<SkillEvent>] = [:]
     var runners: [ObjectIdentifier: SkillRunner] = [:]
@@ -33,15 +37,23 @@ final class CallRouter: Sendable {
         state.leases[lease] = line.stream
         state.lines[lease] = line.continuation
       }
+      state.watchers[handle]?(event)
       state.lines[handle]?.yield(event)
     }
   }
 
-  func begin(_ command: SkillCommand) -> CallLine {
+  /// Gives a call up, and has its reader throw the error.
+  func fail(_ handle: Int64, with error: AgentError) {
+    receive(.failed(error), for: handle)
+    hub.send([(handle, .end(after: .zero))])
+  }
+
+  func begin(_ command: SkillCommand, watcher: Watcher? = nil) -> CallLine {
     let (stream, continuation) = AsyncStream.makeStream(of: SkillEvent.self)
     let handle = state.withLock { state in
       state.last += 1
       state.lines[state.last] = continuation
+      if let watcher { state.watchers[state.last] = watcher }
       if state.isClosed { continuation.yield(.failed(.agentClosed)) }
       return state.last
     }
@@ -53,7 +65,12 @@ final class CallRouter: Sendable {
     state.withLock { $0.leases.removeValue(forKey: lease) }.map { CallLine(lease, $0, self) }
   }
 
-  func forget(_ handle: Int64) { state.withLock { $0.lines[handle] = nil } }
+  func forget(_ handle: Int64) {
+    state.withLock { state in
+      state.lines[handle] = nil
+      if !state.watchers.isEmpty { state.watchers[handle] = nil }
+    }
+  }
 
   func add(_ runner: SkillRunner) {
     serving.enter()
@@ -101,6 +118,14 @@ final class CallLine: @unchecked Sendable {
   private var isStreamed = false
   /// `receive` has dropped a partial result: the parts before it are void too.
   private var hasRestarted = false
+  /// The error that has ended the handle. No event follows it, so every later wait throws it again.
+  private var failure: AgentError?
+  /// Without an answerer, the reader sees questions or skips them.
+  var answerer: Answerer?
+  private var answering: Task<Void, Never>?
+  /// The newest state of a lease's call.
+  var state: Payload?
+  private var unconfirmedStates: Int = 0
 
   fileprivate init(_ handle: Int64, _ events: AsyncStream<SkillEvent>, _ router: CallRouter) {
     self.handle = handle
@@ -109,24 +134,29 @@ final class CallLine: @unchecked Sendable {
   }
 
   deinit {
+    answering?.cancel()
     router.forget(handle)
     send(.end(after: .zero))
   }
 
   func send(_ command: SkillCommand) { router.hub.send([(handle, command)]) }
 
-  /// The next event other than `stored`. Throws `failed`, and `cancelled`.
+  /// The next event other than `stored` and `saved`. Throws `failed`, and `cancelled`.
   func next() async throws(AgentError) -> SkillEvent {
     while backlog.isEmpty { try await wait() }
     return backlog.pop()!
   }
 
   private func wait() async throws(AgentError) {
-    switch await events.next() {
-    case nil: throw .cancelled
-    case .failed(let error): throw error
+    if let failure { throw failure }
+    switch await events.next() ?? .failed(.cancelled) {
+    case .failed(let error):
+      failure = error
+      answering?.cancel()
+      throw error
+    case .saved: unconfirmedStates -= 1
     case .stored(let pieces): for _ in 0..<pieces { unstoredBytes -= unstored.pop() ?? 0 }
-    case let event?: backlog.append(event)
+    case let event: backlog.append(event)
     }
   }
 
@@ -148,6 +178,22 @@ final class CallLine: @unchecked Sendable {
       unstoredBytes += data.count + Limits.queuePieceCost
       send(.add(Piece(form: form, data: data, isLast: isLast && rest.isEmpty)))
     } while !rest.isEmpty
+  }
+
+  /// Returns once the state is durable.
+  func save(_ state: Payload?) async throws(AgentError) {
+    self.state = state
+    unconfirmedStates += 1
+    send(.save(state))
+    while unconfirmedStates > 0 { try await wait() }
+  }
+
+  /// Discards parts until the next question; nil: the result has ended.
+  func skipToQuestion() async throws(AgentError) -> Question? {
+    while let event = try await receiveEvent(splitAbove: Limits.queuePieceBytes) {
+      if case .question(let question) = event { return question }
+    }
+    return nil
   }
 
   /// Reads a whole result, and joins its parts.
@@ -187,14 +233,35 @@ final class CallLine: @unchecked Sendable {
   func receive(splitAbove: Int, most: Int = .max, held: Int = 0) async throws(AgentError)
     -> Payload?
   {
+    while let event = try await receiveEvent(splitAbove: splitAbove, most: most, held: held) {
+      switch event {
+      case .part(let payload, _): return payload
+      case .restart: hasRestarted = true
+      case .question(let question):
+        callID = question.callID
+        answering = answerer?.start(question, of: handle, in: router)
+      }
+    }
+    return nil
+  }
+
+  /// Like `receive`, with restarts and questions. Cursors are empty unless the call has the mode `events`.
+  func receiveEvent(splitAbove: Int, most: Int = .max, held: Int = 0) async throws(AgentError)
+    -> CallEvent?
+  {
     var data: [UInt8] = []
     while !hasAll {
       let event = try await next()
-      if case .restart = event {
-        data = []
-        hasRestarted = true
+      answering.take()?.cancel()
+      if case .restart = event { return .restart }
+      if case .question(let question) = event {
+        // A worker asks only between payloads. Returning here would cut the start off this one.
+        guard data.isEmpty else {
+          throw AgentError(.mls, "damaged", "a question has come in the middle of a part")
+        }
+        return .question(question)
       }
-      guard case .piece(let piece, let id) = event else { continue }
+      guard case .piece(let piece, let id, let cursor) = event else { continue }
       callID = callID ?? id
       isStreamed = piece.form & Piece.streamed != 0
       if piece.isLast { hasAll = true } else { send(.take) }
@@ -204,7 +271,7 @@ final class CallLine: @unchecked Sendable {
         throw AgentError(.runtime, "too_large", "the request has more than \(most) bytes")
       }
       if piece.form & Piece.continued == 0 || kind == .bytes && data.count >= splitAbove {
-        return Payload(data, kind: kind)
+        return .part(Payload(data, kind: kind), cursor: cursor ?? "")
       }
     }
     return nil

@@ -8,16 +8,21 @@ package struct CallParts: Sendable {
 
 extension Agent {
   /// Like `call`.
-  package func callParts(_ skill: String, _ request: Payload, _ options: CallOptions)
+  package func callParts(
+    _ skill: String, _ request: Payload, _ options: CallOptions, onQuestion: QuestionHandler? = nil
+  )
     async throws(AgentError) -> CallParts
   {
-    try await begin(skill, request, CallOrder(options, .collect)).collectParts()
+    try await begin(skill, request, CallOrder(options, .collect), onQuestion: onQuestion)
+      .collectParts()
   }
 }
 
 extension CallHandle {
   /// Like `result`.
-  package func resultParts(wait: Duration?) async throws(AgentError) -> CallParts {
-    try await begin(.follow, wait: wait).collectParts()
+  package func resultParts(wait: Duration?, onQuestion: QuestionHandler? = nil)
+    async throws(AgentError) -> CallParts
+  {
+    try await begin(.follow, wait: wait, onQuestion: onQuestion).collectParts()
   }
 }

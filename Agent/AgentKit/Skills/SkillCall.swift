@@ -4,7 +4,7 @@ internal import Base
 public struct SkillCall: Sendable {
   public let id: String
   public let caller: Caller
-  /// 1, 2, 3, ... An earlier attempt may have had effects.
+  /// 1, 2, 3, ... An earlier attempt may have had effects. A question does not end an attempt.
   public let attempt: Int
   public let deadline: ContinuousClock.Instant
   public let trace: TraceContext
@@ -13,7 +13,20 @@ public struct SkillCall: Sendable {
   /// As in the caller's `CallOptions`. Different callers may use the same text.
   public let affinity: String?
   public let group: String?
+  /// The JSON value that has answered the call's last question, and fits its schema; nil: the call has not asked.
+  public let answer: Payload?
+  /// The caller answers questions, and the relay stores them. Otherwise `Ask` fails the call.
+  public let canAsk: Bool
+  /// The relay stores states, which it does from version 0.4.0.
+  public let canSave: Bool
+  /// The address of this worker, which all skills of the agent share.
+  public let worker: String
+  /// The call holds one of `ServeOptions.controlSlots`.
+  public let isControl: Bool
   private let line: CallLine
+
+  /// The newest state from `save` or `Ask`, also from an earlier attempt; nil: the call has none.
+  public var state: Payload? { line.state }
 
   init(_ facts: CallFacts, _ line: CallLine) {
     id = facts.id
@@ -24,7 +37,26 @@ public struct SkillCall: Sendable {
     isLastAttempt = facts.isLastAttempt
     affinity = facts.affinity
     group = facts.group
+    answer = facts.resumption.answer.map(Payload.init(json:))
+    canAsk = facts.canAsk
+    canSave = facts.canSave
+    worker = facts.worker
+    isControl = facts.isControl
     self.line = line
+    line.state = facts.resumption.state
+  }
+
+  /// Saves a state for the call's later attempts, and returns once it is durable. Only the skill's workers can read it. The parts
+  /// so far stay, so a later attempt yields only those that follow them.
+  /// - Throws: `unimplemented` without `canSave`; `too_large` beyond 16 MiB; an error if the lease ends first.
+  public func save(_ state: Payload?) async throws(AgentError) {
+    guard canSave else {
+      throw AgentError(
+        .runtime, "unimplemented", "the relay stores no states",
+        remedy: "upgrade all its nodes to 0.4.0 or later")
+    }
+    try require(state?.data.count ?? 0, bytesOf: "a state", atMost: Limits.queueStateBytes)
+    try await line.save(state)
   }
 
   /// Reports progress for `CallHandle.status`, encrypted like a result, from any task. The newest report replaces the others.
@@ -60,6 +92,11 @@ public struct SkillCall: Sendable {
   public func yield(_ part: Payload) async throws(AgentError) {
     try await line.send(part, isStreamed: true, isLast: false)
   }
+}
+
+extension Caller {
+  /// A key for the caller's data: `tenant/name` if it is verified, which outlasts a redeployment, and else `tenant#fingerprint`.
+  public var id: String { isVerified ? "\(tenant)/\(name)" : "\(tenant)#\(fingerprint)" }
 }
 
 /// The parts of a result, as they come. Dropping it gives the call up.

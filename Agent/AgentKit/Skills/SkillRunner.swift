@@ -147,6 +147,7 @@ final class SkillRunner: Sendable {
   private func start(_ lease: Int64, _ facts: CallFacts) {
     guard let line = router.open(lease: lease), let claim = LeaseClaim.find(lease) else { return }
     let call = SkillCall(facts, line)
+    let schema: String? = facts.resumption.answerSchema
     handlers.enter()
     let task = Task.detached { [self] in
       defer { handlers.leave() }
@@ -154,17 +155,28 @@ final class SkillRunner: Sendable {
       if case .refused(let failure) = verdict { line.send(.refuse(failure)) }
       guard case .admitted(let handler) = verdict, !claim.isLost else { return }
       await Self.$currentRouter.withValue(router) {
-        await Self.$currentLease.withValue(lease) { await answer(call, with: handler, on: line) }
+        await Self.$currentLease.withValue(lease) {
+          await answer(call, answerSchema: schema, with: handler, on: line)
+        }
       }
     }
     if !claim.addListener(0, onLoss: { task.cancel() }) { task.cancel() }
   }
 
   /// Every path sends one closing command, which frees the slot of a lost lease too.
-  private func answer(_ call: SkillCall, with handler: Handler, on line: CallLine) async {
+  private func answer(
+    _ call: SkillCall, answerSchema: String?, with handler: Handler, on line: CallLine
+  ) async {
     do {
+      if let answer = call.answer,
+        let misfit = try AnswerCheck(schema: answerSchema).misfit(of: answer.data)
+      {
+        return line.send(.fail(Piece(failure: misfit, code: "invalid_request"), isRetryable: false))
+      }
       let result = try await handler(call)
       try await line.send(result, isStreamed: result == nil, isLast: true)
+    } catch let ask as Ask {
+      line.send(ask.command(presentState: call.state))
     } catch let retry as Retry {
       line.send(
         .retry(after: retry.after ?? .zero, counts: retry.counts, pausesSkill: retry.pauseSkill))

@@ -5,18 +5,20 @@ extension Agent {
   /// - Throws: as `call` with a payload does; `invalid_request` from the worker; `invalid_result` if the result does not decode.
   public nonisolated func call<Output: Decodable>(
     _ skill: String, _ request: some Encodable, returning type: Output.Type,
-    _ options: CallOptions = CallOptions()
+    _ options: CallOptions = CallOptions(), onQuestion: QuestionHandler? = nil
   ) async throws(AgentError) -> Output {
-    try await begin(skill, Payload(encoding: request), CallOrder(options, .collect)).result(
+    try await begin(
+      skill, Payload(encoding: request), CallOrder(options, .collect), onQuestion: onQuestion
+    ).result(
       as: type)
   }
 
   /// Calls a result of `search` with a value.
   public nonisolated func call<Output: Decodable>(
     _ skill: FoundSkill, _ request: some Encodable, returning type: Output.Type,
-    _ options: CallOptions = CallOptions()
+    _ options: CallOptions = CallOptions(), onQuestion: QuestionHandler? = nil
   ) async throws(AgentError) -> Output {
-    try await call(skill.nameToCall(), request, returning: type, options)
+    try await call(skill.nameToCall(), request, returning: type, options, onQuestion: onQuestion)
   }
 
   /// Serves a skill whose handler takes and returns values. A request that does not fit `options.inputSchema`, or does not
@@ -33,15 +35,34 @@ extension Agent {
 
 extension CallHandle {
   /// Waits for the result, and decodes it as `Agent.call(_:_:returning:_:)` does.
-  public func result<Output: Decodable>(as type: Output.Type, wait: Duration? = nil)
+  public func result<Output: Decodable>(
+    as type: Output.Type, wait: Duration? = nil, onQuestion: QuestionHandler? = nil
+  )
     async throws(AgentError) -> Output
   {
-    try await begin(.follow, wait: wait).result(as: type)
+    try await begin(.follow, wait: wait, onQuestion: onQuestion).result(as: type)
+  }
+}
+
+extension SkillCall {
+  /// Decodes the saved state; nil: the call has none. An earlier release of the program may have saved it.
+  public func state<Value: Decodable>(as type: Value.Type) throws(AgentError) -> Value? {
+    try state?.decode(type)
+  }
+
+  /// Decodes the answer to the call's last question; nil: the call has not asked.
+  public func answer<Value: Decodable>(as type: Value.Type) throws(AgentError) -> Value? {
+    try answer?.decode(type)
+  }
+
+  /// Saves a value as the call's state.
+  public func save(_ state: some Encodable) async throws(AgentError) {
+    try await save(Payload(encoding: state))
   }
 }
 
 extension CallLine {
-  fileprivate func result<Output: Decodable>(as type: Output.Type) async throws(AgentError)
+  func result<Output: Decodable>(as type: Output.Type) async throws(AgentError)
     -> Output
   {
     let parts = try await collectParts()

@@ -9,7 +9,15 @@ extension Payload {
     switch value {
     case let text as String: self.init(text: text)
     case let data as Data: self.init(Array(data))
-    default:
+    default: try self.init(encodingJSON: value)
+    }
+  }
+
+  /// Encodes any value as JSON, a `String` and `Data` too.
+  init(encodingJSON value: some Encodable) throws(AgentError) {
+    if let json = value as? JSONText {
+      self = try json.payload()
+    } else {
       let encoder = JSONEncoder()
       // Strict idempotency keys and repeated streams compare bytes.
       encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

@@ -78,11 +78,17 @@ struct RequestGate: Sendable {
       case .values(let bind): return .admitted(try bind(request))
       }
     } catch {
-      let data = JsonValue.object([("path", .string(error.path))]).bytes
-      let failure = HandlerError(
-        error.description, type: "InvalidRequest", json: String(decoding: data, as: UTF8.self))
+      let failure = HandlerError(error, text: error.description)
       return .refused(Piece(failure: failure, code: "invalid_request"))
     }
+  }
+}
+
+extension HandlerError {
+  /// Makes the error of a request or an answer that does not fit.
+  init(_ violation: SchemaViolation, text: String) {
+    let data: [UInt8] = JsonValue.object([("path", .string(violation.path))]).bytes
+    self.init(text, type: "InvalidRequest", json: String(decoding: data, as: UTF8.self))
   }
 }
 

@@ -1,0 +1,93 @@
+internal import Base
+internal import BaseCrypto
+
+/// Calls that all run at one worker, whichever of its skills they name. The first call chooses the worker, and concurrent calls
+/// wait until that worker has replied. If the worker is gone, calls throw `worker_gone`.
+public struct WorkerSession: Sendable {
+  fileprivate let agent: Agent
+  fileprivate let pin: WorkerPin
+
+  /// The worker's address, with which another process can go on; nil: no worker has replied yet.
+  public var worker: String? { pin.worker }
+
+  /// Calls as `Agent.call` does.
+  public func call(
+    _ skill: String, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
+  ) async throws(AgentError) -> Payload {
+    try await begin(skill, request, CallOrder(options, .collect), onQuestion).collect()
+  }
+
+  /// Calls with a value, and decodes the result.
+  public func call<Output: Decodable>(
+    _ skill: String, _ request: some Encodable, returning type: Output.Type,
+    _ options: CallOptions = CallOptions(), onQuestion: QuestionHandler? = nil
+  ) async throws(AgentError) -> Output {
+    try await begin(skill, Payload(encoding: request), CallOrder(options, .collect), onQuestion)
+      .result(as: type)
+  }
+
+  /// Calls as `Agent.stream` does.
+  public func stream(
+    _ skill: String, _ request: Payload, _ options: CallOptions = CallOptions(),
+    onQuestion: QuestionHandler? = nil
+  ) async throws(AgentError) -> CallStream {
+    CallStream(line: try await begin(skill, request, CallOrder(options, .stream), onQuestion))
+  }
+
+  /// Submits a job as `Agent.submit` does.
+  @discardableResult
+  public func submit(
+    _ skill: String, _ request: Payload, key: String? = nil, timeout: Duration = .seconds(3_600),
+    wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
+    group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
+    attempts: Int? = nil, questions: Bool = true, isControl: Bool = false
+  ) async throws(AgentError) -> CallHandle {
+    let handle: CallHandle = agent.handle(skill, key: key ?? Text.hex(Random.bytes(16)))
+    let options: CallOptions = CallOptions(
+      timeout: timeout, idempotencyKey: handle.key, trace: trace, wait: wait, delay: delay,
+      affinity: affinity, group: group, strictKey: strictKey, attempts: attempts,
+      isControl: isControl)
+    var order: CallOrder = CallOrder(options, .submit)
+    order.answersQuestions = questions
+    let watcher: CallRouter.Watcher? = try await address(&order)
+    try await handle.submit(request, order)
+    guard let watcher else { return handle }
+    // The address is in the job's result, which the program may never read.
+    let line: CallLine = try await agent.begin(
+      skill, CallOrder(.follow, key: handle.key, wait: nil), watcher: watcher)
+    Task.detached { while (try? await line.skipToQuestion()) != nil {} }
+    return handle
+  }
+
+  private func begin(
+    _ skill: String, _ request: Payload, _ order: CallOrder, _ onQuestion: QuestionHandler?
+  ) async throws(AgentError) -> CallLine {
+    var order: CallOrder = order
+    let watcher: CallRouter.Watcher? = try await address(&order)
+    return try await agent.begin(skill, request, order, onQuestion: onQuestion, watcher: watcher)
+  }
+
+  /// Returns a watcher if this call chooses the worker.
+  private func address(_ order: inout CallOrder) async throws(AgentError) -> CallRouter.Watcher? {
+    try AgentBase.require(
+      order.options.worker == nil,
+      "a session's call has no worker of its own: pass it to session(worker:)")
+    order.reportsWorker = true
+    let began: ContinuousClock.Instant = .now
+    defer { order.options.deduct(seconds: began.duration(to: .now).components.seconds) }
+    switch try await pin.nextTurn(within: order.options.wait ?? order.options.timeout) {
+    case .choosing(let watcher): return watcher
+    case .addressed(let worker):
+      order.options.worker = worker
+      return nil
+    }
+  }
+}
+
+extension Agent {
+  /// Returns a session with the worker at this address; nil: with the worker that runs the session's first call.
+  public nonisolated func session(worker: String? = nil) -> WorkerSession {
+    WorkerSession(agent: self, pin: WorkerPin(worker))
+  }
+}
