@@ -354,7 +354,11 @@ enum posthouse_command {
   ///    4 call               handle   The open handle that has got the question, or 0 with `key`.
   POSTHOUSE_COMMAND_ANSWER = 19,
   /// Has a worker take only the calls that are addressed to it, until END stops it. Since version 8.
-  POSTHOUSE_COMMAND_RETIRE = 20
+  POSTHOUSE_COMMAND_RETIRE = 20,
+  /// Changes a worker's concurrency. Running calls go on. Since version 8.
+  ///    0 concurrency        integer  The calls that the worker takes at a time. A number outside 1 to 4,096 counts as the
+  ///                                  nearer bound.
+  POSTHOUSE_COMMAND_RESIZE = 21
 };
 
 /// The codes of the frames that the library sends.
@@ -381,12 +385,17 @@ enum posthouse_event {
   ///    5 call_id            text     The id for `posthouse queue call`, or empty if the error concerns no call. Since version
   ///                                  7.
   ///    6 reason             text     Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call
-  ///                                  of a silent caller. call_unsent: no queue has got the call. Since version 8.
+  ///                                  of a silent caller. call_unsent: no queue has got the call. call_unstarted: the call's
+  ///                                  worker is gone, and no handler has seen the call. Since version 8.
   ///    7 retry_after        time     With overloaded: the time after which to call again. Otherwise 0. Since version 8.
   POSTHOUSE_EVENT_FAILED = 5,
   /// Answers PROBE. Ends the handle.
   ///    0 exists             flag     A worker has served the skill.
   ///    1 workers            integer  The number of its workers.
+  ///    2 addresses          text     The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring
+  ///                                  workers are included. Since version 8.
+  ///    3 unaddressed        integer  The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0.
+  ///                                  Since version 8.
   POSTHOUSE_EVENT_QUEUE = 6,
   /// The worker can get calls. Comes once.
   ///    0 fingerprint        text     The skill's fingerprint.

@@ -15,7 +15,8 @@ package struct CallDispatcher {
     case open(StreamID, QueueName)
     case close(StreamID)
     case send(StreamID, [QueueRequest])
-    case probed(Int64, exists: Bool, workers: Int)
+    /// `addresses` has a 0 for each worker without an address.
+    case probed(Int64, exists: Bool, workers: Int, addresses: [UInt64] = [])
     case probeTimedOut(Int64)
   }
 

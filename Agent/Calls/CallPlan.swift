@@ -24,6 +24,10 @@ package struct CallPlan {
   package var attempts: UInt32?
   /// If the main queue loses the call, as in a restore, the call fails with `call_lost` and is not submitted again.
   package var reportsLoss = false
+  /// The address of the only worker that may run the call; 0: any.
+  package var address: UInt64 = 0
+  /// The call takes a control slot, if its node and its worker have such slots.
+  package var isControl: Bool = false
   /// The attempts that the call may have had in queues that it has left.
   var earlier = AttemptBudget()
   /// The region of the lane that the call has left.
@@ -40,6 +44,7 @@ package struct CallPlan {
 
   /// A feature of this plan that a node would ignore, and the first version that has it.
   func feature(missingIn node: QueueFeatures) -> (name: String, version: String)? {
+    if address != 0, !node.hasAddresses { return ("calls to one worker", "0.4.0") }
     if attempts != nil, !node.hasLimits { return ("a call's own limit of attempts", "0.4.0") }
     if node.hasJobs { return nil }
     if affinity != 0 { return (isGrouped ? "groups" : "affinity keys", "0.3.0") }
@@ -51,6 +56,8 @@ package struct CallPlan {
     var request = QueueRequest(
       kind: .submit, id: id, tag: tag, keyID: keyID, keyed: isKeyed, affinity: affinity,
       grouped: isGrouped, strict: isStrict, parent: parent, formerLane: formerLane ?? "")
+    request.address = address
+    request.control = isControl
     request.state(budget)
     return request
   }

@@ -14,6 +14,8 @@ package struct CallerEngine {
     case callerLapsed
     /// The call has timed out without a queue, and no handler has seen it.
     case unsent
+    /// The call's worker is gone, and no handler has seen the call.
+    case unstarted
     case retryAfter(Interval)
   }
 
@@ -132,6 +134,7 @@ package struct CallerEngine {
   }
 
   package var isIdle: Bool { calls.isEmpty && cancels.isEmpty && inquiries.isEmpty }
+  var hasAddresses: Bool { node?.features.hasAddresses == true }
   var needsTicks: Bool { !isIdle || !channel.deferred.isEmpty || !unsent.isEmpty }
   private var needsLongLease: Bool { channel.isBusy || !largeResults.isEmpty }
   /// The caller still holds the long lease of a transfer that is over. The next `ping` ends it.
@@ -262,11 +265,13 @@ package struct CallerEngine {
 
   /// Asks for a sign of life. Returns the stamp that the answer will have.
   @discardableResult
-  package mutating func ping() -> UInt64 {
+  package mutating func ping(listsWorkers: Bool = false) -> UInt64 {
     stamp += 1
     if !needsLongLease { leaseMilliseconds = Limits.queueCallerLeaseMilliseconds }
     channel.send(
-      QueueRequest(kind: .renew, milliseconds: leaseMilliseconds, stamp: stamp, unsent: unsent))
+      QueueRequest(
+        kind: .renew, milliseconds: leaseMilliseconds, stamp: stamp, unsent: unsent,
+        listsWorkers: listsWorkers))
     return stamp
   }
 
@@ -448,6 +453,7 @@ package struct CallerEngine {
       return events.append(.failed(tag, code: "call_lost", reason: reason))
     }
     var detail: FailureDetail? = response.endCause == .callerLapsed ? .callerLapsed : nil
+    if response.endCause == .unstarted { detail = .unstarted }
     if response.retryAfterMs > 0 {
       detail = .retryAfter(.milliseconds(Int64(response.retryAfterMs)))
     }

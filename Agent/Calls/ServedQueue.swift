@@ -19,13 +19,14 @@ package final class ServedQueue {
 
   init(
     _ name: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool, slots: Int,
-    label: WorkerLabel?
+    label: WorkerLabel?, address: UInt64, control: ControlSlots
   ) {
     self.name = name
     self.id = id
     engine = WorkerEngine(
       name, id: id, leaseMilliseconds: leaseMilliseconds, isLeaseDefault: isLeaseDefault,
-      slots: slots, label: label)
+      slots: slots, label: label, address: address)
+    engine.control = control
   }
 
   var needsTicks: Bool { engine.needsTicks || unlistedSince != nil || !account.isAtRest }

@@ -41,7 +41,7 @@ struct SharedSlots {
     var awaitedStamp: UInt64 = 0
   }
 
-  let count: Int
+  var count: Int
   private var turn: UInt64 = 0
   /// When a slot was last free, or was filled.
   private var movedAt = Instant.zero

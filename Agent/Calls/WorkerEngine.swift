@@ -8,77 +8,6 @@ package import ChannelMessages
 /// `flush` after its inputs and `receiveTick` ten times a second unless `isIdle`, and carries out `events` and the channel's
 /// `outbox`. `flush` may add events.
 package struct WorkerEngine {
-  package enum Event {
-    /// A handler may start, with the first piece of its request. `leaseBudget()` has the limit that holds at this worker.
-    case lease(QueueResponse)
-    /// The relay has leased a call that this worker's terms exclude, and the call has gone back.
-    case returned(reason: String)
-    case piece(UInt64, QueuePiece)
-    /// So many further pieces of the result are stored.
-    case stored(UInt64, pieces: Int)
-    /// The lease has ended before its result was complete: its handler must stop, and holds its slot until `endHandler`.
-    case lost(UInt64, code: String, reason: String)
-  }
-
-  /// A way to end a lease without a result. The relay reads the reasons.
-  package enum Parting {
-    /// No handler has seen the call.
-    case unbegun
-    /// The worker stops while the handler runs.
-    case interrupted
-    /// `pauseMilliseconds` 0: the queue's backoff. `counts`: the attempt counts against the limit.
-    case retry(reason: String, pauseMilliseconds: UInt64 = 0, counts: Bool = true)
-    /// The call becomes a dead letter.
-    case reject(reason: String)
-  }
-
-  private final class Lease {
-    enum Phase {
-      /// The lease has no slot yet, as the worker's other queues may be using it.
-      case waiting
-      /// The handler waits for other handlers to end, or for the relay's `begun`.
-      case held, asking
-      case running
-      /// The lease stays until the relay has its result, or has confirmed `parting`.
-      case finished
-    }
-    var phase = Phase.waiting
-    /// When the grant came.
-    let since: Instant
-    /// The time for which a renewal holds. It never changes, as the queue's log has it for later owners.
-    let duration: Interval
-    var until: Instant
-    let group: UInt64
-    let budget: AttemptBudget
-    /// The grant, and the pieces that have come, until the handler starts.
-    var grant: QueueResponse?
-    var pieces: [QueuePiece] = []
-    /// Renewals from this stamp on extend it.
-    var renewedFrom: UInt64?
-    var download = Download()
-    var hasAllInput: Bool
-    var parting: QueueRequest?
-    var progress: [UInt8]?
-    var isProgressSent = false
-    var backpressure: Backpressure
-
-    init(
-      _ grant: QueueResponse, _ budget: AttemptBudget, from start: Instant, for duration: Interval,
-      at now: Instant
-    ) {
-      self.grant = grant
-      self.grant?.budget = budget.message
-      self.budget = budget
-      self.duration = duration
-      until = start + duration
-      since = now
-      group = grant.group
-      hasAllInput = grant.piece?.last ?? false
-      let halfTime = Interval.milliseconds(Int64(min(grant.milliseconds, 1 << 40)) / 2)
-      backpressure = Backpressure(endsAt: now + halfTime)
-    }
-  }
-
   package var events: [Event] = []
   package var channel = QueueChannel()
   /// An encoded `SkillListing`, which `configure` sends; empty: the worker has no record.
@@ -89,7 +18,9 @@ package struct WorkerEngine {
   package private(set) var node: QueueFeatures?
   private let name: QueueName
   private let open: QueueRequest
-  private let concurrency: Int
+  private var concurrency: Int
+  var control: ControlSlots
+  private(set) var isRetiring: Bool = false
   /// The terms that this worker has stated to the queue, and the limit of attempts in the queue's own.
   private var terms: WorkerTerms?
   private var queueLimit = UInt32.max
@@ -103,7 +34,7 @@ package struct WorkerEngine {
   private var lingering: [UInt64: (group: UInt64, since: Instant)] = [:]
   /// The leases in the phase `waiting`, in order.
   private var waiting: ArraySlice<UInt64> = []
-  /// The number of leases that have a slot: those that are neither waiting nor finished.
+  /// The number of leases that have an ordinary slot. A waiting or finished lease has none.
   private(set) var activeCount = 0
   /// The latest lease that is to run alone.
   private var isolated: UInt64?
@@ -126,12 +57,13 @@ package struct WorkerEngine {
   /// `id`: random, and not 0. `isLeaseDefault`: the queue may grant longer leases.
   package init(
     _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool = false,
-    slots: Int, label: WorkerLabel? = nil
+    slots: Int, label: WorkerLabel? = nil, address: UInt64 = 0, controlSlots: Int = 0
   ) {
     open = QueueRequest(
       kind: .open, queue: queue.description, milliseconds: leaseMilliseconds, worker: id,
       revision: Limits.queueRevision, workerName: label?.name ?? "",
-      workerVersion: label?.version ?? "", defaultLease: isLeaseDefault)
+      workerVersion: label?.version ?? "", defaultLease: isLeaseDefault, address: address)
+    control = ControlSlots(count: controlSlots)
     renewals = Renewals(leaseMilliseconds: leaseMilliseconds)
     concurrency = slots
     name = queue
@@ -152,6 +84,7 @@ package struct WorkerEngine {
   /// Further renewals would all say the same.
   private var mayBeIdle: Bool {
     leases.isEmpty && lingering.isEmpty && !isDraining && offer?.limit ?? concurrency == concurrency
+      && (control.isAtRest || !channel.isOpen)
   }
 
   package var renewalPause: Interval { renewals.pause }
@@ -253,11 +186,24 @@ package struct WorkerEngine {
   package mutating func endBackpressure(of tag: UInt64) { leases[tag]?.backpressure.endsAt = .zero }
 
   /// The handler of a lost lease has ended.
-  package mutating func endHandler(_ tag: UInt64) { lingering[tag] = nil }
+  package mutating func endHandler(_ tag: UInt64) {
+    lingering[tag] = nil
+    control.endHandler(tag)
+  }
 
   /// Offers no slots while the program takes no events. The host then gives back the calls that the program has not begun.
   package mutating func setStalled(_ stalled: Bool, at now: Instant) {
     if exchange(&isStalled, with: stalled) != stalled { renew(at: now) }
+  }
+
+  /// Asks the queue for addressed calls only. Other leases still run, as a node of version 0.3.0 goes on sending them.
+  package mutating func retire(at now: Instant) {
+    if !exchange(&isRetiring, with: true) { renew(at: now) }
+  }
+
+  /// Changes the number of ordinary slots. The next `flush` tells the queue.
+  mutating func resize(to count: Int) {
+    if exchange(&concurrency, with: count) != count { isRenewalDue = true }
   }
 
   /// Takes no further calls; those under way go on.
@@ -395,7 +341,9 @@ package struct WorkerEngine {
         sendProgress(of: tag, lease)
       }
     }
-    if channel.isOpen, renewals.isDue(mayBeIdle: mayBeIdle, at: now) { renew(at: now) }
+    if channel.isOpen, renewals.isDue(mayBeIdle: mayBeIdle, at: now) || control.hasFreedSlots {
+      renew(at: now)
+    }
   }
 
   package mutating func flush(at now: Instant) {
@@ -444,7 +392,7 @@ package struct WorkerEngine {
 
   private mutating func accept(_ grant: QueueResponse, at now: Instant) {
     guard let piece = grant.piece, piece.index == 0, leases[grant.tag] == nil,
-      leases.count < concurrency + WorkerLimits.unconfirmedLeases
+      leases.count < concurrency + control.count + WorkerLimits.unconfirmedLeases
     else { return }
     let budget = grant.leaseBudget(queueLimit: queueLimit).lowered(to: terms?.attempts ?? .max)
     let lease = Lease(
@@ -461,6 +409,8 @@ package struct WorkerEngine {
       // The pause keeps the call from coming straight back.
       giveBack(grant.tag, .retry(reason: reason, pauseMilliseconds: 1_000, counts: false))
       events.append(.returned(reason: reason))
+    } else if let user = ControlUser(of: grant) {
+      activateControl(grant.tag, lease, for: user, at: now)
     } else if activeCount + waiting.count >= slots(within: concurrency) {
       decline(grant.tag, at: now)
     } else if offer != nil {
@@ -503,6 +453,18 @@ package struct WorkerEngine {
     if lease.grant?.alone == true { isolated = tag }
   }
 
+  private mutating func activateControl(
+    _ tag: UInt64, _ lease: Lease, for user: ControlUser, at now: Instant
+  ) {
+    guard control.take(for: user) else {
+      if control.isStatementStale { renew(at: now) }
+      return giveBack(tag, .unbegun)
+    }
+    lease.controlUser = user
+    lease.phase = .held
+    proceed(tag, lease, at: now)
+  }
+
   private mutating func proceed(_ tag: UInt64, _ lease: Lease, at now: Instant) {
     if !acceptsCalls || lease.until <= now {
       giveBack(tag, .unbegun)
@@ -523,7 +485,8 @@ package struct WorkerEngine {
       return true
     }
     return lease.grant?.alone == true && (now - lease.since).nanoseconds < duration.nanoseconds / 4
-      && (offer?.hasHandlersElsewhere == true || leases.values.contains { $0.phase == .running })
+      && (offer?.hasHandlersElsewhere == true
+        || leases.values.contains { $0.phase == .running && $0.controlUser == nil })
   }
 
   private mutating func start(_ tag: UInt64, _ lease: Lease, at now: Instant) {
@@ -549,14 +512,16 @@ package struct WorkerEngine {
   }
 
   private mutating func renewal(_ head: QueueRequest, at now: Instant) -> QueueRequest {
+    var request: QueueRequest = head
+    control.state(in: &request)
     let asksForIdleness: Bool = head.kind == .renew && mayBeIdle
     let stamp: UInt64 = renewals.next(asksForIdleness: asksForIdleness, at: now)
     offered = slots
     isRenewalDue = false
     silentSince = silentSince ?? now
-    var request = head
     request.stamp = stamp
     request.idle = asksForIdleness
+    request.retiring = isRetiring
     request.slots = UInt32(clamping: slots)
     request.paused = slots == 0 && !isDraining
     request.leases = leases.keys.sorted()
@@ -573,7 +538,11 @@ package struct WorkerEngine {
   private mutating func lose(
     _ tag: UInt64, _ lease: Lease, code: String, reason: String, at now: Instant
   ) {
-    lingering[tag] = (lease.group, now)
+    if let user = lease.controlUser {
+      control.linger(tag, for: user)
+    } else {
+      lingering[tag] = (lease.group, now)
+    }
     isRenewalDue = isRunningLimited
     events.append(.lost(tag, code: code, reason: reason))
   }
@@ -584,7 +553,8 @@ package struct WorkerEngine {
     switch exchange(&lease.phase, with: .finished) {
     case .waiting where waiting.first == tag: waiting.removeFirst()
     case .waiting: waiting.removeAll { $0 == tag }
-    case .held, .asking, .running: activeCount -= 1
+    case .held, .asking, .running:
+      if let user = lease.controlUser { control.release(for: user) } else { activeCount -= 1 }
     case .finished: break
     }
   }

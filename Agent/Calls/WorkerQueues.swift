@@ -33,6 +33,7 @@ package struct WorkerQueues {
   private let leaseMilliseconds: UInt64
   private let isLeaseDefault: Bool
   private let label: WorkerLabel?
+  private let address: UInt64
   private var slots: SharedSlots
   private var lastID: UInt64
   private var phase = Phase.starting
@@ -47,12 +48,13 @@ package struct WorkerQueues {
   /// `id`: random, and not 0. The worker's ids in lanes derive from it.
   package init(
     _ skill: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool = false,
-    slots: Int, label: WorkerLabel? = nil
+    slots: Int, label: WorkerLabel? = nil, address: UInt64 = 0, controlSlots: Int = 0
   ) {
     invariant(skill.lane == nil, "a worker is made for the lane \(skill)")
     main = ServedQueue(
       skill, id: id, leaseMilliseconds: leaseMilliseconds, isLeaseDefault: isLeaseDefault,
-      slots: slots, label: label)
+      slots: slots, label: label, address: address, control: ControlSlots(count: controlSlots))
+    self.address = address
     all = [main]
     lastID = id
     self.label = label
@@ -69,6 +71,8 @@ package struct WorkerQueues {
 
   /// The longest pause between two heartbeats of the session that keeps this worker healthy while it is idle.
   package var heartbeatPause: Interval { main.engine.renewalPause }
+
+  package var concurrency: Int { slots.count }
 
   private var ownLane: ServedQueue? { all.first { $0.name == nearest } }
 
@@ -104,6 +108,17 @@ package struct WorkerQueues {
   package mutating func setStalled(_ stalled: Bool, at now: Instant) {
     isStalled = stalled
     for queue in all { queue.engine.setStalled(stalled, at: now) }
+  }
+
+  /// Takes only the calls that are addressed to this worker from here on.
+  package mutating func retire(at now: Instant) {
+    for queue in all { queue.engine.retire(at: now) }
+  }
+
+  /// Changes the concurrency, within its bounds. Running calls go on.
+  package mutating func resize(to count: Int) {
+    slots.count = min(max(count, 1), Limits.queueSlots)
+    for queue in all { queue.engine.resize(to: slots.count) }
   }
 
   package mutating func drain(at now: Instant) {
@@ -205,7 +220,7 @@ package struct WorkerQueues {
       }
       let since: Instant = lane.unlistedSince ?? now
       lane.unlistedSince = since
-      if lane.isRefused || now - since >= WorkerLimits.laneGrace { retire(lane, at: now) }
+      if lane.isRefused || now - since >= WorkerLimits.laneGrace { leave(lane, at: now) }
     }
     if let nearest { attach(nearest, at: now) }
     for name in listed { attach(name, at: now) }
@@ -220,7 +235,8 @@ package struct WorkerQueues {
     let lane = ServedQueue(
       name, id: max(lastID, 1), leaseMilliseconds: leaseMilliseconds,
       isLeaseDefault: isLeaseDefault, slots: slots.count,
-      label: label)
+      label: label, address: address, control: ControlSlots(sharing: main.engine.control))
+    if main.engine.isRetiring { lane.engine.retire(at: now) }
     lane.engine.setStalled(isStalled, at: now)
     all.append(lane)
     for queue in all where queue.engine.offer == nil {
@@ -229,9 +245,10 @@ package struct WorkerQueues {
     events.append(.attach(lane))
   }
 
-  private mutating func retire(_ lane: ServedQueue, at now: Instant) {
+  private mutating func leave(_ lane: ServedQueue, at now: Instant) {
     if !lane.engine.isDraining { lane.engine.drain(at: now) }
-    guard lane.engine.usedSlots == 0, lane.canLeave(at: now) else { return }
+    guard lane.engine.usedSlots == 0, !lane.engine.control.hasHandlers, lane.canLeave(at: now)
+    else { return }
     all.removeAll { $0 === lane }
     events.append(.detach(lane))
   }

@@ -33,6 +33,8 @@ public enum FaultReason: String, Sendable, CaseIterable {
   case callerLapsed = "caller_lapsed"
   /// The call has timed out before any queue got it.
   case callUnsent = "call_unsent"
+  /// The worker that the call is addressed to is gone, and no handler has seen the call.
+  case callUnstarted = "call_unstarted"
 
   // MARK: connections
 

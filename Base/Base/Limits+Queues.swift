@@ -49,6 +49,12 @@ extension Limits {
   public static let queueDeadlockMilliseconds: Int64 = 500
   /// Leases of one worker at a time.
   public static let queueSlots = 4_096
+  /// The addresses that a queue lists for a caller, and those of departed workers that it remembers.
+  public static let queueAddresses: Int = 1_024
+  /// Milliseconds for which an addressed call waits for an absent worker, or that worker's lease if longer; then: `worker_gone`.
+  public static let queueAbsenceMilliseconds: Int64 = 15_000
+  /// The calls by which control calls may exceed `max_waiting`, and twice as many within their quota; more: `overloaded`.
+  public static let queueControlBacklog: Int = 1_024
   public static let queueAttempts: ClosedRange<UInt32> = 1...100
   /// Starts per second to which a skill can be limited: from about one a day. Others: `bad_request`.
   public static let queueRates: ClosedRange<Double> = 0.000_01...100_000

@@ -3,17 +3,20 @@ import ChannelMessages
 
 /// A call in a queue. `CallTable` changes its durable part, `QueueEngine` the rest.
 final class Call: Hashable, Comparable {
-  enum Side { case input, output }
+  /// A list of pieces. `StatePieces` describes the last two, which no cursor has.
+  enum Side: Int, CaseIterable { case input, output, saved, draft }
 
   /// A client's place in the call's request or result.
   struct Cursor {
     let client: UInt64
     let tag: UInt64
     let side: Side
-    /// The lease whose result is being sent.
+    /// The name of the result that is being sent.
     var lease: UInt64 = 0
     var next = 0
     var credit = Limits.queueCallWindow
+    /// The `askingStart` of the last question that the reader has got.
+    var askingStart: UInt32 = 0
   }
 
   /// Orders the calls of one run of the engine.
@@ -25,6 +28,7 @@ final class Call: Hashable, Comparable {
   var entry = LogPlace.end
   var input = PieceList()
   var output = PieceList()
+  var states: StatePieces?
 
   /// Its index in `ResidentCalls`; nil: the call is deleted or paged out, and this object is of no further use.
   var residentIndex: Int?
@@ -57,6 +61,10 @@ final class Call: Hashable, Comparable {
   /// Tells its entry in its group from those that it has left behind; 0: it is in no group.
   var membership = 0
   var dormancy: DormantCalls.Cause?
+  /// The address under which `Addresses` lists the waiting call; 0: it does not.
+  var awaitedAddress: UInt64 = 0
+  /// The call would be ready, but the worker that it is addressed to is not present.
+  var awaitsWorker: Bool = false
   /// The last answer of `CallRights`, and the edition of the rights that it holds for.
   var admission: (edition: Int, Admission)?
   /// The number of leases that the queue had granted when the call was found unlikely to finish; nil: it has time.
@@ -96,14 +104,34 @@ final class Call: Hashable, Comparable {
   }
 
   subscript(side: Side) -> PieceList {
-    get { side == .input ? input : output }
-    _modify { if side == .input { yield &input } else { yield &output } }
+    get {
+      switch side {
+      case .input: input
+      case .output: output
+      case .saved: states?.saved ?? PieceList()
+      case .draft: states?.draft ?? PieceList()
+      }
+    }
+    _modify {
+      switch side {
+      case .input: yield &input
+      case .output: yield &output
+      case .saved, .draft:
+        let lists: StatePieces = states ?? StatePieces()
+        states = lists
+        if side == .saved { yield &lists.saved } else { yield &lists.draft }
+      }
+    }
   }
 
   var isInGroup: Bool { membership != 0 }
   /// No entry that the call needs lies before this place.
-  var floor: LogPlace { min(entry, min(input.floor, output.floor)) }
-  var entryBytes: Int { entry.bytes + input.entryBytes + output.entryBytes }
+  var floor: LogPlace { min(min(entry, states?.floor ?? .end), min(input.floor, output.floor)) }
+  var entryBytes: Int {
+    entry.bytes + input.entryBytes + output.entryBytes + (states?.entryBytes ?? 0)
+  }
+  /// The bytes that all pieces count in limits.
+  var cost: Int { input.cost + output.cost + (states?.cost ?? 0) }
 
   func sequence(ofPiece index: Int, _ side: Side) -> UInt64 {
     guard let place = self[side].places[index] else {
@@ -113,15 +141,17 @@ final class Call: Hashable, Comparable {
   }
 
   func hasPiece(_ index: Int, at sequence: UInt64) -> Bool {
-    index < input.count && input.places[index]?.sequence == sequence
-      || index < output.count && output.places[index]?.sequence == sequence
+    Side.allCases.contains {
+      index < self[$0].count && self[$0].places[index]?.sequence == sequence
+    }
   }
 
   /// Whether the call has every piece that its newest entry counts on this side.
   func isWhole(_ side: Side) -> Bool {
-    let count = side == .input ? (row.keepsInput ? row.inputs : 0) : row.storedOutput.count
-    return self[side].count == count && !self[side].places.contains(nil)
+    self[side].count == row.pieceCount(side) && !self[side].places.contains(nil)
   }
+
+  var isIntact: Bool { Side.allCases.allSatisfy(isWhole) && !row.hasLostState }
 
   static func == (a: Call, b: Call) -> Bool { a === b }
   static func < (a: Call, b: Call) -> Bool { a.number < b.number }

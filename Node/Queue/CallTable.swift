@@ -1,4 +1,5 @@
 import Base
+import CallRules
 import ChannelMessages
 
 /// The durable state of a queue: what its log's entries add up to. New entries and those that are read at a start take the same
@@ -20,6 +21,8 @@ struct CallTable {
   private(set) var leases: [UInt64: [UInt64: Call]] = [:]
   /// The number of those that other tenants have submitted.
   private(set) var guestLeases: Int = 0
+  /// The control slots that the leases hold, by worker. No entry is unused.
+  private(set) var controlUse: [UInt64: ControlUse] = [:]
   /// The leased calls that have lost a worker before, by worker. No set is empty.
   private(set) var suspects: [UInt64: Set<Call>] = [:]
   /// The open calls that a handler of this queue has made.
@@ -50,8 +53,17 @@ struct CallTable {
   var count: Int { sums.count }
   var isEmpty: Bool { count == 0 }
   var openCount: Int { count(.uploading) + count(.waiting) + count(.leased) }
+  /// The calls that wait for a worker, and not for an answer.
+  var waitingCount: Int { max(count(.waiting) - sums.askingCount, 0) }
 
   func count(_ state: QueueCallState) -> Int { sums.count(state) }
+
+  /// The leases that hold no control slot.
+  var ordinaryLeases: Int { controlUse.values.reduce(count(.leased)) { $0 - $1.slots } }
+
+  func ordinaryLeases(of worker: UInt64) -> Int {
+    (leases[worker]?.count ?? 0) - (controlUse[worker]?.slots ?? 0)
+  }
 
   /// The oldest entry in use, or an older one; nil: the queue has no configuration.
   var floor: LogPlace? {
@@ -86,7 +98,12 @@ struct CallTable {
     beginChange(of: call)
     let isNew = row.submission != call.row.submission || call.row.state == .gone
     if isNew || !row.keepsInput { drop(.input, of: call) }
-    if isNew || row.storedOutput.lease != call.row.storedOutput.lease { drop(.output, of: call) }
+    let isRenamed: Bool = isNew || row.storedOutput.lease != call.row.storedOutput.lease
+    if isRenamed { drop(.output, of: call, from: isNew ? 0 : Int(row.settledOutputs)) }
+    if isRenamed || row.settledOutputs != call.row.settledOutputs {
+      call.output.cost = Int(row.settledCost)
+    }
+    if call.states != nil { updateStates(of: call, for: row, isNew: isNew) }
     call.row = row
     if row.state == .gone {
       calls.remove(call)
@@ -97,6 +114,8 @@ struct CallTable {
     call.entry = place
     if let piece = entry.input ?? entry.retained { add(piece, to: .input, of: call, at: now) }
     if let piece = entry.output ?? entry.partial { add(piece, to: .output, of: call, at: now) }
+    if let piece = entry.saved { add(piece, to: .saved, of: call, at: now) }
+    if let piece = entry.draft { add(piece, to: .draft, of: call, at: now) }
     endChange(of: call)
     return call
   }
@@ -117,6 +136,8 @@ struct CallTable {
     steps += 1
     call.input.raiseFloor()
     call.output.raiseFloor()
+    call.states?.saved.raiseFloor()
+    call.states?.draft.raiseFloor()
     calls.noteFloor(of: call)
   }
 
@@ -144,7 +165,7 @@ struct CallTable {
   ) {
     if let moved = call[side].set(Int(piece.index), to: call.entry) {
       pieces.remove(moved.sequence)
-    } else {
+    } else if side != .output || piece.index >= call.row.settledOutputs {
       call[side].cost += piece.cost
     }
     call.entry.bytes = 0
@@ -153,10 +174,20 @@ struct CallTable {
     pieces.markSpare(call.entry.sequence, bytes: piece.data.count)
   }
 
-  private mutating func drop(_ side: Call.Side, of call: Call) {
-    for case let place? in exchange(&call[side], with: PieceList()).places {
-      pieces.remove(place.sequence)
+  private mutating func drop(_ side: Call.Side, of call: Call, from index: Int = 0) {
+    for case let place? in call[side].removePieces(from: index) { pieces.remove(place.sequence) }
+  }
+
+  /// Drops the states that the call's next row has no use for. A complete draft takes the place of the saved state.
+  private mutating func updateStates(of call: Call, for row: QueueCall, isNew: Bool) {
+    if isNew || !row.keepsInput {
+      drop(.saved, of: call)
+    } else if row.saves != call.row.saves {
+      drop(.saved, of: call)
+      if row.hasState { call[.saved] = exchange(&call[.draft], with: PieceList()) }
     }
+    if isNew || row.pieceCount(.draft) == 0 { drop(.draft, of: call) }
+    if call.states?.count == 0 { call.states = nil }
   }
 
   // MARK: pages
@@ -193,7 +224,7 @@ struct CallTable {
     guard let stored = contents[slot], let row = stored.row,
       stored.liesWithin(page.floor.sequence..<page.sequence), !stored.place.isEmpty,
       pages.remove(row, at: slot, of: page), let call = restore(stored), call.mayLeaveMemory,
-      call.isWhole(.input), call.isWhole(.output)
+      call.isIntact
     else { return nil }
     call.clockOffset = page.clockOffset
     call.walk = page.walk
@@ -281,6 +312,11 @@ struct CallTable {
     let worker = call.row.worker
     leases[worker, default: [:]][call.row.lease] = sign > 0 ? call : nil
     if leases[worker]!.isEmpty { leases[worker] = nil }
+    if call.row.hasControlSlot {
+      controlUse[worker, default: ControlUse()].add(call.row.controlUser, sign)
+      if controlUse[worker]?.slots == 0 { controlUse[worker] = nil }
+      return
+    }
     guard call.row.losses > 0 else { return }
     list(in: &suspects[worker, default: []])
     if suspects[worker]!.isEmpty { suspects[worker] = nil }

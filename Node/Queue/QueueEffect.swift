@@ -70,6 +70,7 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case firstComeFirstServed = "first-come-first-served"
   case groupsUnordered = "groups-unordered"
   case routesForgotten = "routes-forgotten"
+  case addressesIgnored = "addresses-ignored"
   case lastWorkerWins = "last-worker-wins"
   case termsLeftBehind = "terms-left-behind"
   case ranksForgotten = "ranks-forgotten"
@@ -87,6 +88,7 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case pagedGroupsIgnored = "paged-groups-ignored"
   case walksInOneTurn = "walks-in-one-turn"
   case judgedOnlyOnce = "judged-only-once"
+  case answersAnyQuestion = "answers-any-question"
 }
 
 /// The figures of a queue.
@@ -144,6 +146,8 @@ public struct QueueFacts: Sendable, Equatable {
   public var workers = 0
   public var slots = 0
   public var waiting = 0
+  /// The calls that wait for an answer are not among the waiting ones.
+  public var asking: Int = 0
   public var running = 0
   /// Results and failures that are stored for their callers.
   public var finished = 0

@@ -36,14 +36,14 @@ extension QueueEngine {
     let lease = clients[id]!.lease
     lease?.renew()
     switch message {
-    case .renew(let stamp, let milliseconds, let unsent, let fence, let recalls):
+    case .renew(let stamp, let milliseconds, let unsent, let fence, let recalls, let listsWorkers):
       lease?.renew(milliseconds: milliseconds)
       receive(fence, from: id, at: now)
       if !exists, !isLane, !unsent.isEmpty {
         history.unsent.receive(unsent, from: caller, at: now.monotonic)
       }
       if isLane, let lease { recallCalls(of: lease, isAsked: recalls, at: now) }
-      sendRenewed(stamp, to: id, at: now)
+      sendRenewed(stamp, to: id, addresses: listsWorkers ? listedAddresses : [], at: now)
     case .credit(let bytes): addCredit(bytes, of: id)
     case .submit(let request, let fence):
       receive(fence, from: id, at: now)
@@ -52,6 +52,10 @@ extension QueueEngine {
       do throws(Fault) { try submit(request, from: id, caller, at: now) } catch {
         sendEnded(request.tag, error.code.rawValue, error.detail, to: id, frees: request.piece.cost)
       }
+    case .answer(let callID, let tag, let question, let piece):
+      try admit(piece, from: id)
+      try requireQueue()
+      receiveAnswer(piece, to: question, of: callID, tag: tag, from: id, at: now)
     case .erase(let callID, let tag): receiveErase(of: callID, tag: tag, from: id, caller, at: now)
     case .call(let callID, let tag, let action):
       // Another caller's call is like one that does not exist.
@@ -74,6 +78,7 @@ extension QueueEngine {
     case .status:
       var response = status(of: call, at: now)
       response.tag = tag
+      if let call, call.row.isAsking { addQuestion(of: call, to: &response, for: id) }
       emit(.send(response, to: id))
     case .follow(let lease, let next, let credit):
       try requireQueue()
@@ -128,10 +133,20 @@ extension QueueEngine {
     endFinishedReaders(of: call)
   }
 
-  /// A reader learns of a call's failure after the last stored piece.
+  /// A job's reader learns of its failure after the last stored piece. A reader behind the end would wait for ever.
   mutating func endFinishedReaders(of call: Call) {
+    func isBeyond(_ count: Int, _ cursor: Call.Cursor) -> Bool {
+      cursor.next > count && cursor.lease == call.row.storedOutput.lease
+    }
     endReaders(of: call) {
-      call.output.isEmpty || $0.lease == call.row.partialLease && $0.next >= call.output.count
+      call.output.isEmpty || !call.row.keyed || isBeyond(call.output.count - 1, $0)
+    }
+    guard call.row.state == .done else { return }
+    for cursor in call.cursors where isBeyond(call.output.count, cursor) {
+      sendEnded(
+        cursor.tag, "bad_request", "the reader's place lies behind the end of the result",
+        to: cursor.client)
+      unfollow(call) { $0.client == cursor.client && $0.tag == cursor.tag }
     }
   }
 
@@ -173,6 +188,8 @@ extension QueueEngine {
       isDead ? call.time(now) + Limits.queueKeepSeconds * 1_000 : retention(of: call, at: now)
     table.preserveAttempt(of: call, in: &row)
     if !keepsOutput { row.dropPartialResult() }
+    // A retry continues the settled pieces.
+    if !row.keepsInput, !keepsOutput || !row.keyed { row.dropSettledOutput() }
     let before = call.row
     let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call)
     write(row, at: now)
@@ -181,7 +198,7 @@ extension QueueEngine {
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
     meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
     if before.state == .leased {
-      if table.config.maxRunning > 0 {
+      if table.config.maxRunning > 0, !before.hasControlSlot {
         scheduler.workers[before.worker]?.revoked.append(before.lease)
       }
       revoke(before, of: call, code, reason)

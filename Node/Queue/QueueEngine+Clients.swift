@@ -84,7 +84,8 @@ extension QueueEngine {
         try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
       } else if followers.contains(id) {
         try receive(LaneMessage(request), from: id, at: now)
-      } else if request.kind == .credit || !heldRequests.contains(id) && pageIn(request.id, at: now)
+      } else if request.kind == .credit
+        || !heldRequests.contains(id) && prepare(request, from: id, at: now)
       {
         try receive(CallerMessage(request), from: id, identity, at: now)
       } else {
@@ -97,13 +98,13 @@ extension QueueEngine {
     }
   }
 
-  /// Takes the requests whose pages have been read.
+  /// Takes the requests that need not wait any longer.
   mutating func resumeHeldRequests(at now: Now) {
     for _ in 0..<4 * sizes.sliceCalls {
       guard let (id, request) = heldRequests.next(), let identity = clients[id]?.identity else {
         return
       }
-      guard pageIn(request.id, at: now) else {
+      guard prepare(request, from: id, at: now) else {
         heldRequests.block(id)
         continue
       }
@@ -117,6 +118,7 @@ extension QueueEngine {
 
   mutating func addCredit(_ bytes: Int, of id: UInt64) {
     clients[id]!.credit = min(clients[id]!.credit + bytes, Limits.queueStreamWindow)
+    heldRequests.unblock(id)
     for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
   }
 
@@ -191,9 +193,10 @@ extension QueueEngine {
   }
 
   /// Answers a caller.
-  mutating func sendRenewed(_ stamp: UInt64, to id: UInt64, at now: Now) {
+  mutating func sendRenewed(_ stamp: UInt64, to id: UInt64, addresses: [UInt64] = [], at now: Now) {
     let response = QueueResponse(
-      kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now))
+      kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now),
+      addresses: addresses)
     emit(.send(response, to: id))
   }
 
@@ -247,23 +250,36 @@ extension QueueEngine {
         cursor.lease = lease
         cursor.next = 0
       }
-      while cursor.next < call[cursor.side].count, cursor.credit > 0 {
-        guard clients[cursor.client]!.credit > 0 else {
-          clients[cursor.client]!.starved.insert(call)
-          break
-        }
-        guard let piece = pieceToSend(cursor.next, cursor.side, of: call) else {
-          readPieces(from: cursor.next, cursor.side, of: call)
-          break
-        }
+      let indexes: Range<Int> = call.download(cursor.side)
+      cursor.next = max(cursor.next, indexes.lowerBound)
+      while cursor.next < indexes.upperBound, cursor.credit > 0,
+        let piece = takePiece(
+          call.source(of: cursor.next, cursor.side), as: cursor.next, of: call, for: cursor.client)
+      {
         cursor.next += 1
         cursor.credit -= piece.cost
-        clients[cursor.client]!.credit -= piece.cost
         emit(
           .send(
             QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: lease),
             to: cursor.client))
       }
+      if call.row.isAsking { sendQuestion(of: call, to: &cursor) }
     }
+  }
+
+  /// Returns a piece for a cursor, and charges the stream's credit; nil: `pump` runs again after further credit, or a read.
+  mutating func takePiece(_ source: Call.Source, as index: Int, of call: Call, for id: UInt64)
+    -> QueuePiece?
+  {
+    guard clients[id]!.credit > 0 else {
+      clients[id]!.starved.insert(call)
+      return nil
+    }
+    guard let piece = pieceToSend(source, as: index, of: call) else {
+      readPieces(from: source.index, source.side, of: call)
+      return nil
+    }
+    clients[id]!.credit -= piece.cost
+    return piece
   }
 }

@@ -65,7 +65,9 @@ extension QueueEngine {
     if fault == .workerTermsIgnored { own = QueueConfig(callers: ["*"], maxAttempts: .max) }
     var terms = WorkerTerms(own, release: release)
     terms.followsPolicy = worker.features.hasPolicies
+    terms.readsStates = worker.features.hasQuestions
     scheduler.workers.configure(worker, terms)
+    reviewAddress(of: worker, at: now)
     reviewStrictestAttempts(at: now)
   }
 

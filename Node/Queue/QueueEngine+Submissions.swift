@@ -69,8 +69,14 @@ extension QueueEngine {
         return sendOverloaded(
           request.tag, reason, retryAfter: .seconds(1), to: id, frees: piece.cost)
       }
-      if isBacklogFull, caller.tenant != name.tenant || ownBacklog >= table.config.maxWaiting {
-        return refuseAsOverloaded(request, from: id, at: now)
+      if isBacklogFull {
+        let allowance: Int = backlogAllowance(
+          for: makeRow(request, from: id, time: now.unixMilliseconds), at: now)
+        if (caller.tenant == name.tenant ? ownBacklog : backlog) - allowance
+          >= table.config.maxWaiting
+        {
+          return refuseAsOverloaded(request, from: id, at: now)
+        }
       }
       if let rule, let delay = scheduler.limits.callerRates.delay(under: rule, at: now.monotonic) {
         overloadedCalls += 1
@@ -115,6 +121,9 @@ extension QueueEngine {
     row.store(request.budget(within: table.config.maxAttempts))
     if row.starts > 0 { row.reason = LeaseEnd.queueLost(mayHaveStarted: true).reason }
     if request.isGrouped, request.affinity != 0 { row.place = table.lastPlace + 1 }
+    row.address = request.address
+    // A member of a group cannot overtake.
+    row.control = request.isControl && row.place == 0
     if request.delayMilliseconds > 0 {
       row.notBeforeUnixMs = time + request.delayMilliseconds
     }

@@ -48,9 +48,11 @@ extension QueueEngine {
     case .throttle(let pause): scheduler.limits.throttle(until: now.monotonic + pause)
     case .lease(let tag, let action, let progress):
       var cost = 0
-      if case .output(let piece, _, _) = action {
+      switch action {
+      case .output(let piece, _, _), .save(let piece, _):
         try admit(piece, from: id)
         cost = piece.cost
+      default: break
       }
       guard let call = table.leases[worker.id]?[tag] else {
         return sendEnded(tag, "lease_lost", "the lease has ended", to: id, frees: cost)
@@ -66,10 +68,13 @@ extension QueueEngine {
     let tag = call.row.lease
     switch action {
     case .output(let piece, let outcome, let code):
-      let count = output(piece, outcome, code: code, of: call, worker, at: now)
-      sendStored(
-        count, after: piece, tag: tag, to: id, isReaderBehind: call.isReaderBehind,
-        readers: JobReaders(of: call), at: now)
+      receive(piece, of: call, from: id, at: now) { engine throws(Fault) in
+        try engine.output(piece, outcome, code: code, of: call, worker, at: now)
+      }
+    case .save(let piece, let part):
+      receive(piece, of: call, from: id, at: now) { engine throws(Fault) in
+        try engine.save(piece, part, of: call, worker, at: now)
+      }
     case .follow(let next, let credit):
       follow(call, Call.Cursor(client: id, tag: tag, side: .input, next: next, credit: credit))
     case .read(let credit): addCredit(credit, to: call, tag: tag, of: id)
@@ -98,6 +103,7 @@ extension QueueEngine {
     let isIdle: Bool = request.isIdle && table.leases[worker.id] == nil
     worker.renew(by: request, idleOn: isIdle ? clients[id]!.heartbeat : nil, at: now.monotonic)
     election.receiveRenewal(from: worker)
+    reviewAddress(of: worker, at: now)
     for lease in request.leases.prefix(2 * Limits.queueSlots)
     where table.leases[worker.id]?[lease] == nil {
       sendEnded(lease, "lease_lost", "the lease has ended", to: id)
@@ -132,63 +138,83 @@ extension QueueEngine {
     emit(.send(response, to: id))
   }
 
-  /// Returns how many pieces of the result are stored.
+  /// Takes a worker's piece of any role, and confirms the lease's stored pieces. `store` runs if the piece is the next one.
+  private mutating func receive(
+    _ piece: QueuePiece, of call: Call, from id: UInt64, at now: Now,
+    store: (inout Self) throws(Fault) -> Void
+  ) {
+    if piece.index > call.row.leasePieces {
+      let reason = "the queue has lost a part of the result"
+      endLease(of: call, .retry(pause: .seconds(0), counts: true), reason, at: now)
+    } else if piece.index == call.row.leasePieces {
+      do throws(Fault) { try store(&self) } catch {
+        let isDead: Bool = error.code == .diskFull
+        fail(
+          call, isDead ? "dead_letter" : error.code.rawValue, error.detail, isDead: isDead,
+          keepsOutput: false, at: now)
+      }
+    }
+    sendStored(
+      call.row.leasePieces, after: piece, tag: call.row.lease, to: id,
+      isAwaited: piece.role != .unspecified,
+      isReaderBehind: call.isReaderBehind, readers: JobReaders(of: call), at: now)
+  }
+
+  /// Drops an earlier attempt's unsettled pieces. Throws `disk_full` if the call's end would not free as much as it stores.
+  mutating func makeSpace(for piece: QueuePiece, of call: Call, at now: Now) throws(Fault) {
+    dropPartialResult(of: call, at: now)
+    guard diskSpace == .critical else { return }
+    let added: Int = call.output.cost - Int(call.row.settledCost) + call[.draft].cost + piece.cost
+    guard added > call.input.cost + call[.saved].cost + DiskSpace.resultSlackBytes else { return }
+    awaitsSpace = true
+    throw Fault(
+      .diskFull,
+      "the node's disk has no space for the \(piece.role == .unspecified ? "result" : "state")")
+  }
+
   private mutating func output(
-    _ piece: QueuePiece, _ outcome: QueueOutcome, code: String, of call: Call, _ worker: Worker,
+    _ sent: QueuePiece, _ outcome: QueueOutcome, code: String, of call: Call, _ worker: Worker,
     at now: Now
-  ) -> UInt32 {
-    if outcome == .refusal, piece.index == 0, scheduler.passOn(call, refusedBy: worker, in: table) {
+  ) throws(Fault) {
+    if outcome == .refusal, sent.index == 0, scheduler.passOn(call, refusedBy: worker, in: table) {
       worker.profile.errors += 1
       endLease(
         of: call, .unopened, "the worker has refused the call, and another release may accept it",
         at: now)
-      return 0
+      return
     }
-    dropPartialResult(of: call, at: now)
+    try makeSpace(for: sent, of: call, at: now)
     var row = call.row
+    guard row.draftPieces == 0 else {
+      throw Fault(.badRequest, "the worker has sent a part of the result inside a state")
+    }
     // Otherwise each piece's entry would repeat the report of an earlier attempt.
     row.progress = []
-    if piece.index > row.outputs {
-      let reason = "the queue has lost a part of the result"
-      endLease(of: call, .retry(pause: .seconds(0), counts: true), reason, at: now)
-    } else if piece.index == row.outputs, diskSpace == .critical,
-      call.output.cost + piece.cost > call.input.cost + DiskSpace.resultSlackBytes
-    {
-      awaitsSpace = true
-      fail(
-        call, "dead_letter", "the node's disk has no space for the result", isDead: true,
-        keepsOutput: false, at: now)
-    } else if piece.index == row.outputs {
-      do throws(Fault) {
-        try admit(piece, bytes: call.output.cost, of: name.tenant)
-        row.outputs += 1
-        if piece.last {
-          row.state = .done
-          row.untilUnixMs = retention(of: call, at: now)
-          row.outcome = outcome
-          row.code = code
-          if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
-          if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
-          // A request that several releases refuse says nothing about the last worker.
-          if outcome != .refusal || call.refusedBy.isEmpty {
-            scheduler.noteAnswer(to: call, hasFailed: outcome != .unspecified, at: now.monotonic)
-          }
-          table.preserveAttempt(of: call, in: &row)
-          unfollow(call) { $0.side == .input }
-          totals.completed += 1
-        }
-        let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call, adding: piece.data.count)
-        meter.noteResult(piece, for: row.tenant)
-        write(row, output: piece, holding: piece.last ? nil : call.holdsUntil, at: now)
-        if piece.last {
-          history.noteEnd(of: call, isHolderAlive: true, &totals, at: now)
-          meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
-        }
-      } catch {
-        fail(call, error.code.rawValue, error.detail, keepsOutput: false, at: now)
+    let piece: QueuePiece = QueuePiece(index: row.outputs, data: sent.data, last: sent.last)
+    try admit(piece, bytes: call.output.cost, of: name.tenant)
+    row.outputs += 1
+    if piece.last {
+      row.state = .done
+      row.untilUnixMs = retention(of: call, at: now)
+      row.outcome = outcome
+      row.code = code
+      if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
+      if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
+      // A request that several releases refuse says nothing about the last worker.
+      if outcome != .refusal || call.refusedBy.isEmpty {
+        scheduler.noteAnswer(to: call, hasFailed: outcome != .unspecified, at: now.monotonic)
       }
+      table.preserveAttempt(of: call, in: &row)
+      unfollow(call) { $0.side == .input }
+      totals.completed += 1
     }
-    return row.outputs
+    let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call, adding: piece.data.count)
+    meter.noteResult(piece, for: row.tenant)
+    write(row, output: piece, holding: piece.last ? nil : call.holdsUntil, at: now)
+    if piece.last {
+      history.noteEnd(of: call, isHolderAlive: true, &totals, at: now)
+      meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
+    }
   }
 
   /// Tells a call's worker when the caller stops or resumes reading. A result with an idempotency key is stored regardless.
@@ -201,7 +227,7 @@ extension QueueEngine {
       let id = scheduler.workers[call.row.worker]?.client
     else { return }
     let response = QueueResponse(
-      kind: .stored, tag: call.row.lease, count: call.row.outputs, readerBehind: isBehind)
+      kind: .stored, tag: call.row.lease, count: call.row.leasePieces, readerBehind: isBehind)
     emit(.send(response, to: id))
   }
 
@@ -242,7 +268,7 @@ extension QueueEngine {
     }
     precedence = pageInPredecessor(of: call, at: now)
     guard precedence == .none else { return precedence == .pagedIn }
-    guard let piece = pieceToSend(0, .input, of: call) else {
+    guard let piece = pieceToSend(call.source(of: 0, .input), as: 0, of: call) else {
       readRequest(of: call)
       return false
     }
@@ -254,8 +280,8 @@ extension QueueEngine {
     return true
   }
 
-  private mutating func route(_ call: Call, to worker: Worker, at now: Now) {
-    guard call.row.affinity != 0 else { return }
+  mutating func route(_ call: Call, to worker: Worker, at now: Now) {
+    guard call.row.affinity != 0, call.row.address == 0 else { return }
     for row in scheduler.routes.assign(call.row.affinity, to: worker, in: table, at: now) {
       write(row, at: now)
     }
@@ -277,29 +303,34 @@ extension QueueEngine {
     let isLast = budget.isSpent
     call.holderVersion = worker.version
     call.neighbours = []
-    row.outputs = 0
+    row.beginLeaseNumbering()
     row.notBeforeUnixMs = 0
     row.lease = lastLease
     row.worker = worker.id
+    row.hasControlSlot = call.ticket?.track.slot == .control
     row.leaseMs = leaseMilliseconds(for: worker)
     // The row's stamp has to be below that of the worker's next OPEN, which a heartbeat's need not be.
     row.stamp = worker.stamp
     worker.answeredStamp = worker.leaseStamp
     // A call must not become a dead letter through a worker that froze before it saw the lease.
     row.unbegun = isLast && worker.features.hasJobs
-    let isAlone = isLast && row.losses > 1
+    let isAlone = isLast && row.losses > 1 && !row.hasControlSlot
     if isAlone { worker.reserve(for: row.lease, at: now.monotonic) }
     let end = now.monotonic + .milliseconds(Int64(row.leaseMs))
     writeLease(row, of: call, request: piece, holding: end, at: now)
     history.noteLease(of: call, to: worker, &totals, at: now)
     clients[id]!.credit -= piece.cost
-    let lease = QueueResponse(
+    var lease = QueueResponse(
       kind: .lease, tag: row.lease, piece: piece, id: row.id, keyID: row.keyID,
       stamp: worker.leaseStamp, attempt: row.starts, tenant: row.tenant, agent: row.agent,
       milliseconds: UInt64(max(row.untilUnixMs - call.time(now), 0)), uncounted: row.uncounted,
       group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
       budget: budget.message, leaseMs: row.leaseMs == worker.leaseMilliseconds ? 0 : row.leaseMs,
-      policySerial: scheduler.rights.policy?.serial ?? 0)
+      policySerial: scheduler.rights.policy?.serial ?? 0, storesState: storesStates || row.hasState)
+    if row.hasControlSlot {
+      lease.control = true
+      lease.controlUsers = [row.controlUser.tenant, row.controlUser.caller]
+    }
     emit(.send(lease, to: id))
     if piece.last { return }
     let credit = Limits.queueCallWindow - piece.cost
@@ -317,7 +348,7 @@ extension QueueEngine {
       if unfencedCaller(of: call, lease: before.leaseMs, at: now) != nil {
         return abandon(call, at: now)
       }
-      let summary = "attempt \(before.starts) was the last: \(reason)"
+      let summary = "attempt \(before.attemptNumber) was the last: \(reason)"
       return fail(call, "dead_letter", summary, isDead: true, at: now)
     }
     table.preserveAttempt(of: call, in: &row)

@@ -57,7 +57,11 @@ public struct QueueEngine {
   /// The bytes that the links to the followers carry without delaying later entries; nil: any number.
   public var linkWindow: Int?
   /// The least length of a new lease in a main queue, unless the worker's program has chosen one. It may change at any time.
-  public var defaultLeaseMilliseconds: UInt32 = 0
+  public var defaultLeaseMilliseconds: UInt32 = 0 {
+    didSet { scheduler.addresses.defaultLeaseMilliseconds = defaultLeaseMilliseconds }
+  }
+  /// False: a failover could reach a node that loses saved states, so leases do not offer to store any.
+  public var storesStates: Bool = true
   /// A result has not fitted on the disk. No lease is granted, as further calls would run in vain.
   var awaitsSpace = false
   let fault: QueueFault?
@@ -245,7 +249,7 @@ public struct QueueEngine {
     noteChange(of: call, holding: holding, at: now)
   }
 
-  private mutating func noteChange(of call: Call, holding: Instant?, at now: Now) {
+  mutating func noteChange(of call: Call, holding: Instant?, at now: Now) {
     call.holdsUntil = holding
     call.isScheduled = true
     call.staysWithGroup = false
@@ -288,6 +292,10 @@ public struct QueueEngine {
     let next = scheduler.place(call, in: table, at: now) ?? call.holdsUntil ?? .distantFuture
     let end = min(call.instant(call.row.untilUnixMs, now), next)
     timers.setTimer(of: call, to: call.row.state == .gone ? nil : end)
+    if lacksWorker(call) {
+      background.chores.append((call, .address))
+      background.isStalled = false
+    }
     lines.update(call)
   }
 
@@ -297,7 +305,7 @@ public struct QueueEngine {
     followHeartbeats(at: now)
     // Before the pool forgets a worker that has left.
     tickTerms(at: now)
-    scheduler.tick(table, at: now.monotonic)
+    check(scheduler.tick(table, at: now.monotonic), for: .address, at: now)
     reviewStrictestAttempts(at: now)
     if isLane { tickLane(at: now) } else { reviewFollowers(at: now) }
     background.isStalled = false
@@ -323,7 +331,11 @@ public struct QueueEngine {
       if call.row.state.isOpen {
         scheduler.noteExpiry(of: call, at: now.monotonic)
         let code = call.dormancy == .forbidden ? "forbidden" : "deadline_exceeded"
-        return fail(call, code, status(of: call, at: now).reason, at: now)
+        let reason: String =
+          call.row.isAsking
+          ? "the call has waited for an answer to its handler's question"
+          : status(of: call, at: now).reason
+        return fail(call, code, reason, at: now)
       }
       if call.cursors.isEmpty { return remove(call, at: now) }
       // A caller is still reading.

@@ -29,18 +29,23 @@ package struct WorkerOpening {
   package let isLeaseDefault: Bool
   package let name: String
   package let version: String
+  /// The address is 0 for a worker of version 0.3.0.
+  package let address: UInt64
   package let renewal: WorkerRenewal
 }
 
 package enum CallerMessage {
   /// `unsent`: the ids of the calls that wait for the skill's first worker.
   case renew(
-    stamp: UInt64, leaseMilliseconds: UInt64?, unsent: [[UInt8]], fence: QueueFence?, recalls: Bool)
+    stamp: UInt64, leaseMilliseconds: UInt64?, unsent: [[UInt8]], fence: QueueFence?, recalls: Bool,
+    listsWorkers: Bool)
   case credit(bytes: Int)
   case submit(Submission, fence: QueueFence?)
   /// `tag`: of the caller's submission or question.
   case call(id: [UInt8], tag: UInt64, CallAction)
   case erase(id: [UInt8], tag: UInt64)
+  /// `question`: the name at the start of the piece.
+  case answer(id: [UInt8], tag: UInt64, question: UInt64, QueuePiece)
 }
 
 package enum CallAction: Equatable {
@@ -74,6 +79,9 @@ package struct Submission {
   /// The lease whose handler waits for the call; 0: none.
   package let parent: UInt64
   package let formerLane: String
+  /// The address of the only worker that may run the call; 0: any.
+  package let address: UInt64
+  package let isControl: Bool
   let past: Past
 
   /// The call's budget in a queue with this limit.
@@ -107,6 +115,11 @@ package struct WorkerRenewal {
   package let isPaused: Bool
   /// The worker asks that its session's heartbeats stand in for further renewals.
   package let isIdle: Bool
+  /// The worker takes only the calls that are addressed to it.
+  package let isRetiring: Bool
+  package let controlSlots: Int
+  /// The control slots that other queues and cancelled handlers use.
+  package let controlElsewhere: ControlUse
 }
 
 /// The terms that a worker states, with its identity and at most one new key.
@@ -125,6 +138,7 @@ package struct Declaration {
 package enum LeaseAction {
   /// `code`: of the sealed error, unless that is `call_failed`.
   case output(QueuePiece, QueueOutcome, code: String)
+  case save(QueuePiece, StatePart)
   case follow(next: Int, credit: Int)
   case read(credit: Int)
   case begin
@@ -132,6 +146,14 @@ package enum LeaseAction {
   /// `reason`: the worker's own words; nil: it gives none.
   case end(LeaseEnd, reason: String?)
   case reject(reason: String)
+}
+
+/// The place of a worker's piece in a saved state.
+package enum StatePart: Equatable {
+  case inner
+  case last
+  /// The piece follows the state's last one, and ends the lease.
+  case question(name: UInt64)
 }
 
 package enum LaneMessage {

@@ -48,7 +48,7 @@ extension Opening {
         WorkerOpening(
           id: open.worker, leaseMilliseconds: UInt32(open.milliseconds),
           isLeaseDefault: open.defaultLease, name: open.workerName,
-          version: open.workerVersion, renewal: WorkerRenewal(open)))
+          version: open.workerVersion, address: open.address, renewal: WorkerRenewal(open)))
     } else {
       let bounds: ClosedRange<UInt64> = Limits.queueLeaseMilliseconds
       throw Fault(.badRequest, "a lease lasts \(bounds.lowerBound)...\(bounds.upperBound) ms")
@@ -63,10 +63,15 @@ extension CallerMessage {
     case .renew:
       self = .renew(
         stamp: request.stamp, leaseMilliseconds: request.callerLease, unsent: request.unsent,
-        fence: request.fence, recalls: request.recalls)
+        fence: request.fence, recalls: request.recalls, listsWorkers: request.listsWorkers)
     case .credit: self = .credit(bytes: request.credit)
     case .submit: self = .submit(try Submission(request), fence: request.fence)
     case .erase: self = .erase(id: request.id, tag: request.tag)
+    case .answer:
+      guard let piece = try request.checkedPiece(), request.id.count == 16, request.tag != 0 else {
+        throw Fault(.badRequest, "ANSWER requires an id of 16 bytes, a tag and a piece")
+      }
+      self = .answer(id: request.id, tag: request.tag, question: try questionName(in: piece), piece)
     default: self = .call(id: request.id, tag: request.tag, try CallAction(request))
     }
   }
@@ -106,6 +111,8 @@ extension Submission {
     isGrouped = request.grouped
     parent = request.parent
     formerLane = request.formerLane
+    address = request.address
+    isControl = request.control
     if let budget = request.budget {
       past = .budget(AttemptBudget(budget))
     } else {
@@ -146,6 +153,9 @@ extension WorkerRenewal {
     busyElsewhere = min(Int(clamping: request.busyElsewhere), Limits.queueSlots)
     isPaused = request.paused
     isIdle = request.idle && request.kind == .renew
+    isRetiring = request.retiring
+    controlSlots = min(Int(clamping: request.controlSlots), Limits.queueSlots)
+    controlElsewhere = request.controlElsewhere.map { ControlUse($0) } ?? ControlUse()
   }
 }
 
@@ -167,13 +177,19 @@ extension Declaration {
 
 extension LeaseAction {
   /// The codes besides `call_failed` that a worker's sealed error can have.
-  private static let workerCodes = ["invalid_request", "too_large", "unverified_caller"]
+  private static let workerCodes = [
+    "invalid_request", "too_large", "unverified_caller", "worker_gone",
+  ]
 
   fileprivate init(_ request: borrowing QueueRequest, from worker: QueueFeatures) throws(Fault) {
     switch request.kind {
     case .output:
       guard let piece = try request.checkedPiece() else {
         throw Fault(.badRequest, "OUTPUT requires a piece")
+      }
+      guard piece.role == .unspecified else {
+        self = .save(piece, try StatePart(of: piece))
+        return
       }
       let code = request.reason
       let isKnown = !code.isEmpty && Self.workerCodes.contains(code)
@@ -193,6 +209,25 @@ extension LeaseAction {
     default: throw request.refusal(from: "a worker")
     }
   }
+}
+
+extension StatePart {
+  fileprivate init(of piece: QueuePiece) throws(Fault) {
+    switch piece.role {
+    case .state: self = .inner
+    case .stateEnd: self = .last
+    case .question: self = .question(name: try questionName(in: piece))
+    default: throw Fault(.badRequest, "a worker cannot send pieces of role \(piece.role.rawValue)")
+    }
+  }
+}
+
+private func questionName(in piece: QueuePiece) throws(Fault) -> UInt64 {
+  let count: Int = Limits.queueQuestionNameBytes
+  guard piece.data.count >= count else {
+    throw Fault(.badRequest, "a question and its answer begin with a name of \(count) bytes")
+  }
+  return piece.data.prefix(count).reduce(0) { $0 << 8 | UInt64($1) }
 }
 
 extension LaneMessage {

@@ -33,6 +33,12 @@ package struct CallSummary: Sendable {
   package var isListed: Bool
   /// The reason for which the caller's rights let no worker start the call; nil: there is none.
   package var hold: Obstacle?
+  /// Only one worker may run the call.
+  package var isAddressed: Bool = false
+  /// The call asks for a control slot, and a worker that may run it has such slots.
+  package var takesControlSlot: Bool = false
+  /// A handler has saved a state, from which the call goes on.
+  package var hasState: Bool = false
 
   package init(
     guest: String?, budget: AttemptBudget, refusedBy: [UInt64] = [], isListed: Bool = false
@@ -54,6 +60,8 @@ package struct WorkerTerms: Hashable, Sendable {
   package var maxInput: UInt32
   /// False: the worker knows no policies, and returns the calls of any tenant that its `callers` omit.
   package var followsPolicy: Bool = true
+  /// False: the worker would take a saved state for a part of the request.
+  package var readsStates: Bool = true
 
   package init(_ config: QueueConfig, release: UInt64 = 0) {
     callers = TenantSet(config.callers)
@@ -65,6 +73,7 @@ package struct WorkerTerms: Hashable, Sendable {
 
 /// One worker's state, as far as it concerns one call.
 package struct WorkerCondition: Sendable {
+  /// The worker has a slot of the kind that the call takes.
   package var hasFreeSlot = true
   /// The worker's latest calls have failed, another worker may do better, and no probe is due.
   package var isHeldBack = false
@@ -89,9 +98,11 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
   case forbidden, suspended
   case stalePolicy = "stale_policy"
   case paused
+  case workerAbsent = "worker_absent"
   case noWorker = "no_worker"
-  case tenant, attempts, refused, throttled, rate
+  case tenant, attempts, state, refused, throttled, rate
   case maxRunning = "max_running"
+  case noControlSlot = "no_control_slot"
   case noSlot = "no_slot"
   case setAside = "set_aside"
   case warmingUp = "warming_up"
@@ -108,15 +119,18 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
     case .suspended: "the tenant \(tenant) is suspended"
     case .stalePolicy: "the queue's node has yet to get the newest policies"
     case .paused: "the queue is paused"
+    case .workerAbsent: "the worker that the call is addressed to is disconnected or stalled"
     case .noWorker: "the skill has no healthy worker"
     case .tenant: "no healthy worker has the tenant \(tenant) among its callers"
     case .attempts: "no healthy worker's limit of attempts allows another start"
+    case .state: "the call has a saved state, which requires a worker of version 0.4.0 or later"
     case .refused: "a worker has refused the call, which waits for a worker of another release"
     case .throttled: "a handler has paused the skill"
     case .rate: "the skill has reached its rate limit of starts per second"
     case .maxRunning: "the skill has reached its limit of running calls (max_running)"
     case .setAside: "the only free workers are held back, as their latest calls have failed"
     case .warmingUp: "the only free workers have yet to finish their first call"
+    case .noControlSlot: "the control slots are in use, or the caller has its share of them"
     case .noSlot: "no worker has a free slot for it"
     case .late: "the skill is overloaded, so calls with more time left go first"
     }
@@ -125,19 +139,21 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
 
 /// The one rule for starting a call (docs/internals/dispatch.md).
 package enum StartRule {
-  /// Returns why the call may not start on a worker; nil: it may. `terms` nil: the skill has no healthy worker.
+  /// Returns why the call may not start on a worker; nil: it may. `terms` nil: the call has no healthy worker.
   package static func obstacle(
     to call: CallSummary, on terms: WorkerTerms?, _ worker: WorkerCondition,
     under queue: QueueCondition
   ) -> Obstacle? {
     if let hold = call.hold { return hold }
     if queue.isPaused { return .paused }
-    guard let terms else { return .noWorker }
+    guard let terms else { return call.isAddressed ? .workerAbsent : .noWorker }
     if let obstacle = obstacle(to: call, in: terms) { return obstacle }
+    if call.takesControlSlot { return worker.hasFreeSlot ? nil : .noControlSlot }
     if queue.isThrottled { return .throttled }
     if queue.isAtRate { return .rate }
     if queue.isAtMaxRunning { return .maxRunning }
     if !worker.hasFreeSlot { return .noSlot }
+    if call.isAddressed { return nil }
     if worker.isHeldBack { return .setAside }
     return worker.isWarmingUp ? .warmingUp : nil
   }
@@ -147,6 +163,7 @@ package enum StartRule {
     let isListed: Bool = call.isListed && terms.followsPolicy
     if !terms.callers.admits(call.guest, isListed: isListed) { return .tenant }
     if !call.budget.allowsStart(within: terms.attempts) { return .attempts }
+    if call.hasState, !terms.readsStates { return .state }
     return call.refusedBy.contains(terms.release) ? .refused : nil
   }
 }

@@ -89,7 +89,7 @@ private final class CallerHost {
     case .send(let id, let requests):
       let queue = streams.first { $0.value == id }?.key ?? "closed"
       for request in requests { serve(request, in: queue) }
-    case .probed(let handle, _, _): probed.append(handle)
+    case .probed(let handle, _, _, _): probed.append(handle)
     case .probeTimedOut: failures.append("probe")
     }
   }

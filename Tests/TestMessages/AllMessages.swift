@@ -388,6 +388,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   QueueCheckpoint.self,
   QueueCheckpointPart.self,
   QueueConfig.self,
+  QueueControlUse.self,
   QueueEntry.self,
   QueueFence.self,
   QueueIndex.self,

@@ -71,6 +71,8 @@ export const enum Command {
   Answer = 19,
   /** Has a worker take only the calls that are addressed to it, until END stops it. */
   Retire = 20,
+  /** Changes a worker's concurrency. Running calls go on. */
+  Resize = 21,
 }
 
 /** The codes of the frames that the library sends. */
@@ -533,6 +535,17 @@ export function encodeAnswer(command: AnswerCommand): string {
   ].join("\0");
 }
 
+export interface ResizeCommand {
+  /** The calls that the worker takes at a time. A number outside 1 to 4,096 counts as the nearer bound. */
+  concurrency?: number;
+}
+
+export function encodeResize(command: ResizeCommand): string {
+  return [
+    command.concurrency ?? 0,
+  ].join("\0");
+}
+
 export interface PieceEvent {
   /** The call's id with the first piece of its result, otherwise empty. */
   callId: string;
@@ -587,7 +600,8 @@ export interface FailedEvent {
   callId: string;
   /**
    * Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
-   * call_unsent: no queue has got the call.
+   * call_unsent: no queue has got the call. call_unstarted: the call's worker is gone, and no handler has seen the
+   * call.
    */
   reason: string;
   /** With overloaded: the time after which to call again. Otherwise 0. */
@@ -613,6 +627,10 @@ export interface QueueEvent {
   exists: boolean;
   /** The number of its workers. */
   workers: number;
+  /** The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring workers are included. */
+  addresses: string;
+  /** The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0. */
+  unaddressed: number;
 }
 
 export function parseQueue(encoded: string): QueueEvent {
@@ -620,6 +638,8 @@ export function parseQueue(encoded: string): QueueEvent {
   return {
     exists: fields[0] === "1",
     workers: Number(fields[1]),
+    addresses: fields[2],
+    unaddressed: Number(fields[3]),
   };
 }
 

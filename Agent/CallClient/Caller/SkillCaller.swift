@@ -358,8 +358,8 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       stream(id)?.stream.close()
       streams.removeAll { $0.id == id }
     case .send(let id, let requests): stream(id)?.stream.send(requests)
-    case .probed(let handle, let exists, let workers):
-      endProbe(handle, .queue(exists: exists, workers: workers))
+    case .probed(let handle, let exists, let workers, let addresses):
+      endProbe(handle, .queue(exists: exists, workers: workers, addresses: addresses))
     case .probeTimedOut(let handle):
       endProbe(handle, .failed(failure("deadline_exceeded", "the relay has not answered")))
     }
@@ -435,6 +435,7 @@ extension AgentError {
     var error = self
     switch detail {
     case .callerLapsed: error.reason = .callerLapsed
+    case .unstarted: error.reason = .callUnstarted
     case .unsent: error.reason = .callUnsent
     case .retryAfter(let time): error.retryAfter = .nanoseconds(time.nanoseconds)
     case nil: break

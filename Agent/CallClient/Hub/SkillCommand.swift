@@ -120,6 +120,8 @@ package enum SkillCommand: Sendable {
   indirect case ask(String, schema: String?, state: Payload?)
   /// Has a worker take only the calls that are addressed to it.
   case retire
+  /// Changes the number of calls that a worker takes at a time.
+  case resize(concurrency: Int)
   /// The hub's own command: sends the pieces that a lease's `ResultBundler` holds, if they are due.
   case releaseBundle
 }
@@ -142,7 +144,8 @@ package enum SkillEvent: Sendable {
   /// The oldest unconfirmed state of a lease is durable.
   case saved
   indirect case failed(AgentError)
-  case queue(exists: Bool, workers: Int)
+  /// `addresses` has a 0 for each worker without an address.
+  case queue(exists: Bool, workers: Int, addresses: [UInt64] = [])
   case serving(fingerprint: String)
   /// A worker has a new lease, with this handle. Its first piece follows.
   indirect case call(Int64, CallFacts)

@@ -62,7 +62,7 @@ final class QueueLeases {
     case .save(let state): return save(state, of: lease)
     case .ask(let value, let schema, let state):
       ask(CallQuestion(value: value, schema: schema ?? ""), with: state, lease)
-    case .retire: return
+    case .retire, .resize: return
     case .releaseBundle: return reviewBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
     case .progress(let piece): return report(progress: piece, of: lease)

@@ -102,6 +102,8 @@ final class SkillWorker: HubMember, QueueEnd {
       leases(in: lease.claim.queue.lane)?.run(command, for: lease)
     } else if case .end(let grace) = command {
       stop(after: grace)
+    } else if case .resize(let concurrency) = command {
+      queues.resize(to: concurrency)
     } else if case .retire = command {
       queues.retire(at: now)
     }
@@ -197,7 +199,7 @@ final class SkillWorker: HubMember, QueueEnd {
 
   /// Whether every slot has a handler that has ignored its cancellation for a whole lease.
   private var areHandlersStuck: Bool {
-    allLeases.reduce(0) { $0 + $1.stuckHandlers } >= options.concurrency
+    allLeases.reduce(0) { $0 + $1.stuckHandlers } >= queues.concurrency
   }
 
   private var condition: (state: SkillHealth.State, reason: String, topic: SkillLog.Topic?) {

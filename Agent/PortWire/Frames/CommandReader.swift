@@ -93,6 +93,7 @@ package enum CommandReader {
         wait: given(answer.wait))
       return .call(answer.queue, order)
     case .retire: return .retire
+    case .resize: return .resize(concurrency: ResizeCommand(fields).concurrency)
     }
   }
 

@@ -1,4 +1,5 @@
 internal import AgentBase
+internal import Base
 package import CallClient
 internal import CallCrypto
 
@@ -43,8 +44,12 @@ package struct EventWriter {
         errorType: error.handlerError?.type ?? "", errorData: error.handlerError?.json ?? "",
         callId: error.callID ?? "", reason: error.reasonName, retryAfter: error.retryAfter ?? .zero)
       write(fields, handle, Piece(form: 0, data: Array(error.description.utf8), isLast: true))
-    case .queue(let exists, let workers):
-      write(QueueEvent(exists: exists, workers: workers), handle)
+    case .queue(let exists, let workers, let addresses):
+      let texts: [String] = addresses.compactMap { WorkerAddress(bytes: bigEndianBytes($0))?.text }
+      let fields: QueueEvent = QueueEvent(
+        exists: exists, workers: workers, addresses: texts.joined(separator: " "),
+        unaddressed: addresses.count - texts.count)
+      write(fields, handle)
     case .serving(let fingerprint): write(ServingEvent(fingerprint: fingerprint), handle)
     case .call(let lease, let call):
       let fields = LeaseEvent(

@@ -57,6 +57,8 @@ enum PortCommand: UInt8 {
   case answer = 19
   /// Has a worker take only the calls that are addressed to it, until END stops it.
   case retire = 20
+  /// Changes a worker's concurrency. Running calls go on.
+  case resize = 21
 }
 
 /// The codes of the frames that the library sends.
@@ -452,6 +454,15 @@ struct AnswerCommand {
   }
 }
 
+struct ResizeCommand {
+  /// The calls that the worker takes at a time. A number outside 1 to 4,096 counts as the nearer bound.
+  let concurrency: Int
+
+  init(_ fields: PortFields) {
+    concurrency = fields.integer(at: 0)
+  }
+}
+
 struct PieceEvent: EventFields {
   /// The call's id with the first piece of its result, otherwise empty.
   let callId: String
@@ -502,7 +513,8 @@ struct FailedEvent: EventFields {
   /// The id for `posthouse queue call`, or empty if the error concerns no call.
   let callId: String
   /// Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
-  /// call_unsent: no queue has got the call.
+  /// call_unsent: no queue has got the call. call_unstarted: the call's worker is gone, and no handler has seen the
+  /// call.
   let reason: String
   /// With overloaded: the time after which to call again. Otherwise 0.
   let retryAfter: Duration
@@ -526,12 +538,18 @@ struct QueueEvent: EventFields {
   let exists: Bool
   /// The number of its workers.
   let workers: Int
+  /// The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring workers are included.
+  let addresses: String
+  /// The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0.
+  let unaddressed: Int
 
   static let event = PortEvent.queue
 
   func write(to fields: inout FieldWriter) {
     fields.append(exists)
     fields.append(workers)
+    if fields.version >= 8 { fields.append(addresses) }
+    if fields.version >= 8 { fields.append(unaddressed) }
   }
 }
 

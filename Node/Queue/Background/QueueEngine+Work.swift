@@ -14,6 +14,7 @@ struct BackgroundWork {
     case lapsedCaller
     case changedRights
     case closedLane
+    case address
   }
 
   var chores = Fifo<(call: Call, chore: Chore)>()
@@ -139,6 +140,7 @@ extension QueueEngine {
     case .timer: expire(call, at: now)
     case .lapsedCaller: if callerLeases.hasLapsed(for: call) { abandon(call, at: now) }
     case .changedRights: applyRights(to: call, at: now)
+    case .address: applyAddress(to: call, at: now)
     case .closedLane: returnIfClosed(call, at: now)
     }
   }

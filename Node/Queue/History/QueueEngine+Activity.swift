@@ -18,7 +18,7 @@ extension QueueEngine {
       case .silent: figures.silentWorkers += 1
       case .sick: figures.sickWorkers += 1
       default:
-        for call in table.leases[worker.id, default: [:]].values {
+        for call in table.leases[worker.id, default: [:]].values where !call.row.hasControlSlot {
           figures.longestRunNs = max(figures.longestRunNs, call.trace.elapsed(at: now.monotonic))
         }
       }
@@ -30,6 +30,7 @@ extension QueueEngine {
     figures.paused = table.config.paused
     figures.obstacles = obstacles(at: now)
     figures.failedJobs = UInt64(table.sums.retainedCount)
+    figures.asking = UInt64(table.sums.askingCount)
     figures.overloaded = overloadedCalls
     return figures
   }
@@ -127,7 +128,7 @@ extension QueueEngine {
     }
     let paged = lines.pagedWaiting.values.reduce(0) { $0 + $1.all }
     let waiting = table.count(.waiting) + table.count(.uploading) - paged
-    if waiting > 0, !selection.states.isDisjoint(with: [.waiting, .delayed]) {
+    if waiting > 0, !selection.states.isDisjoint(with: [.waiting, .delayed, .asking]) {
       calls += table.calls.all.prefix(most).filter {
         $0.row.state == .waiting || $0.row.state == .uploading
       }
@@ -139,6 +140,7 @@ extension QueueEngine {
   func record(of call: Call, at now: Now) -> CallRecord {
     let state: CallState =
       switch call.row.state {
+      case .waiting where call.row.isAsking: .asking
       case .uploading, .waiting: call.row.notBeforeUnixMs > call.time(now) ? .delayed : .waiting
       case .leased: .running
       default: call.outcome?.state ?? .moved

@@ -21,13 +21,17 @@ struct LineKey: Hashable {
       kind = .group
       track = call.row.affinity
     } else if call.isEarly {
-      kind = call.row.starts == 0 ? .delayed : .backingOff
+      kind = call.row.starts == 0 || call.row.isAsking ? .delayed : .backingOff
     } else {
       kind = call.lateSince == nil ? .ready : .late
       agent = AgentName(call.row.agent)
       share = call.row.share
-      let past = UInt64(call.row.starts) << 32 | UInt64(call.row.losses) << 1
-      track = (call.ticket?.track.worker ?? 0) ^ splitMix(past | min(call.row.parent, 1))
+      let past = UInt64(call.row.attemptNumber) << 32 | UInt64(call.row.losses) << 1
+      let worker: UInt64 =
+        call.row.address != 0 ? splitMix(call.row.address) : call.ticket?.track.worker ?? 0
+      track = worker ^ splitMix(past | min(call.row.parent, 1))
+      if call.row.control { track = splitMix(track) }
+      if call.row.hasState { track = splitMix(track) }
       for release in call.refusedBy { track = splitMix(track ^ release) }
     }
   }
@@ -73,6 +77,6 @@ struct LineKey: Hashable {
 
   /// Whether a call can lead the line. A call that waits for its group cannot, as the calls behind it need not wait.
   func mayBeLed(by call: Call) -> Bool {
-    kind == .group || call.ticket != nil || call.dormancy == .forbidden
+    kind == .group || call.ticket != nil || call.dormancy == .forbidden || call.awaitsWorker
   }
 }

@@ -45,9 +45,9 @@ struct Outliers {
 
   // MARK: the decision
 
-  /// Adds what the worker's record says about one call. `leases`: the worker's.
+  /// Adds what the worker's record says about one call. `leases`: the worker's. `ordinary`: the number without control slots.
   func review(
-    _ condition: inout WorkerCondition, of worker: Worker, leases: [UInt64: Call],
+    _ condition: inout WorkerCondition, of worker: Worker, leases: [UInt64: Call], ordinary: Int,
     for call: CallSummary, of caller: UInt64, in pool: WorkerPool, at now: Instant
   ) {
     if worker.record.isProven { return }
@@ -57,7 +57,7 @@ struct Outliers {
       let isProbing = streak.probe.map { leases[$0] != nil } ?? false
       condition.isHeldBack = isProbing || !streak.isProbeDue(among: pool.count, at: now)
     }
-    guard leases.count >= Self.warmUpCalls, now < worker.record.warmAt ?? now else { return }
+    guard ordinary >= Self.warmUpCalls, now < worker.record.warmAt ?? now else { return }
     condition.isWarmingUp = pool.hasWorker(for: call) { sibling in
       let isEstablished = now >= sibling.record.warmAt ?? .distantFuture
       return (isEstablished || sibling.terms?.release != worker.terms?.release)

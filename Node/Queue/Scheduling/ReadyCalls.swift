@@ -11,6 +11,13 @@ struct Track: Hashable, Comparable {
     case suspect(slotsEach: Int)
   }
 
+  enum Slot: Hashable, Comparable {
+    case control
+    /// The calls ask for control slots, and their workers have none so far. They are ordinary calls in every other respect.
+    case fallback
+    case ordinary
+  }
+
   /// The only worker that may take the calls; 0: any.
   var worker: UInt64
   var kind: Kind
@@ -19,12 +26,17 @@ struct Track: Hashable, Comparable {
   var refusedBy: [UInt64] = []
   /// The calls are unlikely to finish. They run only if no other call can, and the one with the most time left goes first.
   var isLate = false
+  /// The calls have named `worker` by its address, and not by an affinity key.
+  var isAddressed: Bool = false
+  var slot: Slot = .ordinary
 
   /// The rare fields are left out, as tracks are hashed several times for each call.
   func hash(into hasher: inout Hasher) { hasher.combine(worker) }
 
   static func < (a: Track, b: Track) -> Bool {
     if (a.kind, a.worker) != (b.kind, b.worker) { return (a.kind, a.worker) < (b.kind, b.worker) }
+    if a.slot != b.slot { return a.slot < b.slot }
+    if a.isAddressed != b.isAddressed { return b.isAddressed }
     if a.isLate != b.isLate { return b.isLate }
     if a.barred != b.barred { return a.barred.lexicographicallyPrecedes(b.barred) }
     return a.refusedBy.lexicographicallyPrecedes(b.refusedBy)
@@ -49,7 +61,10 @@ struct ReadyCalls {
 
     /// Orders the first calls of different tracks.
     func isBefore(_ other: Ticket) -> Bool {
-      track.isLate == other.track.isLate ? rank < other.rank : other.track.isLate
+      if track.slot == .control || other.track.slot == .control {
+        return (track.slot, order, number) < (other.track.slot, other.order, other.number)
+      }
+      return track.isLate == other.track.isLate ? rank < other.rank : other.track.isLate
     }
 
     private var rank: (tenant: Instant, kind: Int, caller: Instant, order: Instant, number: Int) {
@@ -79,6 +94,8 @@ struct ReadyCalls {
   private let round = Turn()
   /// By worker. Each has waiting calls.
   private var roundsAtWorkers: [UInt64: Turn] = [:]
+  /// Each track of control calls has its own round, so that they cost their caller no other turn. Each round has waiting calls.
+  private var controlRounds: [Track: Turn] = [:]
   private var byTrack: [Track: TurnOrder<TurnOrder<Line>>] = [:]
   private var all = Line()
   /// Entries in all lines: two for each call, and those left behind.
@@ -86,6 +103,8 @@ struct ReadyCalls {
   private var lastTicket = 0
   private(set) var count = 0
   private(set) var callerCount = 0
+  /// The number of calls that ask for a control slot.
+  private(set) var controlCount: Int = 0
 
   var tracks: [Track] { byTrack.keys.sorted() }
 
@@ -101,10 +120,13 @@ struct ReadyCalls {
   /// Adds a call, or moves it to another track.
   mutating func set(_ call: Call, of name: Turn.Name, in track: Track, at now: Now) {
     if call.ticket?.track == track { return }
-    let seat = Seat(of: name, in: round)
+    let isControl: Bool = track.slot == .control
+    let seat = Seat(of: name, in: isControl ? controlRounds[track] ?? Turn() : round)
+    if isControl { controlRounds[track] = seat.round }
+    if track.slot != .ordinary { controlCount += 1 }
     if seat.caller.calls == 1 { callerCount += 1 }
     var seatAtWorker: Seat?
-    if track.worker != 0 {
+    if track.worker != 0, !isControl {
       seatAtWorker = Seat(of: name, in: roundsAtWorkers[track.worker] ?? Turn())
       roundsAtWorkers[track.worker] = seatAtWorker?.round
     }
@@ -126,6 +148,10 @@ struct ReadyCalls {
     ticket.seat.leave()
     ticket.seatAtWorker?.leave()
     if ticket.seatAtWorker?.round.calls == 0 { roundsAtWorkers[ticket.track.worker] = nil }
+    if ticket.track.slot != .ordinary { controlCount -= 1 }
+    if ticket.track.slot == .control, ticket.seat.round.calls == 0 {
+      controlRounds[ticket.track] = nil
+    }
     if ticket.seat.caller.calls == 0 { callerCount -= 1 }
     count -= 1
     _ = oldest()

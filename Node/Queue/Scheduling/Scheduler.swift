@@ -14,6 +14,7 @@ struct Scheduler {
   var ready = ReadyCalls()
   var groups = CallGroups()
   var routes = AffinityRoutes()
+  var addresses: Addresses = Addresses()
   var limits = SkillLimits()
   var rights: CallRights
   private(set) var dormant: DormantCalls
@@ -32,12 +33,15 @@ struct Scheduler {
     workers = WorkerPool(home: name.region)
   }
 
-  mutating func tick(_ table: CallTable, at now: Instant) {
+  /// Returns the addressed calls whose workers have come or gone.
+  mutating func tick(_ table: CallTable, at now: Instant) -> [Call] {
+    let before: [Worker] = workers.order
     workers.tick()
     outliers.tick(workers, table, at: now)
+    return addresses.tick(before, in: workers, table.log)
   }
 
-  func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) }
+  func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) && addresses.isAtRest }
 
   /// Takes a row of a log that was just read.
   mutating func restore(_ call: Call) {
@@ -49,6 +53,7 @@ struct Scheduler {
   /// Forgets a call that leaves memory. Returns the call that has become the first of its group there.
   mutating func withdraw(_ call: Call) -> Call? {
     dormant.update(call, nil)
+    addresses.update(call, isWaiting: false)
     ready.remove(call)
     return groups.remove(call)
   }
@@ -58,17 +63,25 @@ struct Scheduler {
   mutating func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
     let isWaiting = call.row.state == .waiting
     call.isEarly = false
+    call.awaitsWorker = false
+    addresses.update(call, isWaiting: isWaiting)
     guard isWaiting, rights.admission(of: call).hold == nil else {
       dormant.update(call, isWaiting ? .forbidden : nil)
       ready.remove(call)
       return nil
     }
-    let isEarly = call.row.notBeforeUnixMs > call.time(now)
+    let isEarly = call.row.notBeforeUnixMs > call.time(now) || call.row.isAsking
     call.isEarly = isEarly
-    dormant.update(call, isEarly && call.row.starts == 0 ? .delayed : nil)
+    dormant.update(call, isEarly && (call.row.starts == 0 || call.row.isAsking) ? .delayed : nil)
     if isEarly || groups.obstacle(of: call) != nil && fault != .groupsUnordered {
       ready.remove(call)
       return isEarly ? call.instant(call.row.notBeforeUnixMs, now) : nil
+    }
+    // Callers can invent addresses, so these calls get no tracks.
+    if addresses.isStranded(call) {
+      call.awaitsWorker = true
+      ready.remove(call)
+      return nil
     }
     if call.row.losses > 0, call.sharesAt == nil {
       call.sharesAt = now.monotonic + .seconds(Limits.queueApartSeconds)
@@ -87,9 +100,13 @@ struct Scheduler {
     call: Call, worker: Worker
   )? {
     // Under a backlog all workers are full after most inputs, and then no call has to be looked at.
-    func isFree(_ worker: Worker) -> Bool { table.leases[worker.id]?.count ?? 0 < worker.slots }
+    func isFree(_ worker: Worker) -> Bool {
+      table.ordinaryLeases(of: worker.id) < worker.slots
+        || ready.controlCount > 0 && worker.controlSlots > 0
+    }
     guard ready.count > 0, workers.choose(avoiding: 0, where: isFree) != nil else { return nil }
     // A worker may be held back from up to two callers only. They then pass their turns, so that it serves the others.
+    // So do the callers that have their share of the control slots.
     for _ in 0..<min(ready.callerCount, 3) {
       var heldBack: [Call] = []
       if let found = choose(in: table, at: now, hasCredit, &heldBack) { return found }
@@ -109,11 +126,13 @@ struct Scheduler {
       guard let ticket = call.ticket, best.map({ ticket.isBefore($0.ticket) }) ?? true else {
         continue
       }
-      let summary = summary(of: call, in: table)
+      var summary = summary(of: call, in: table)
+      summary.takesControlSlot = ticket.track.slot == .control
       var passesTurn = false
       func fits(_ worker: Worker) -> Bool {
         let found = obstacle(to: call, summary, on: worker, queue, in: table, at: now.monotonic)
         if found == .setAside, worker.record.servesOtherCallers { passesTurn = true }
+        if found == .noControlSlot, worker.hasUnusedControlSlot(in: table) { passesTurn = true }
         return found == nil && worker.client.map(hasCredit) == true
       }
       let worker =
@@ -154,13 +173,16 @@ struct Scheduler {
 
   /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: its affinity's worker is offline.
   func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
-    let summary = summary(of: call, in: table)
+    let track: Track = track(of: call, in: table, at: now)
+    var summary = summary(of: call, in: table)
+    summary.takesControlSlot = track.slot == .control
     let queue = condition(in: table, at: now)
-    let healthy = workers.healthy(at: now)
+    let healthy: [Worker] =
+      track.isAddressed ? addresses[call.row.address].map { [$0] } ?? [] : workers.healthy(at: now)
     if healthy.isEmpty {
       return StartRule.obstacle(to: summary, on: nil, WorkerCondition(), under: queue)
     }
-    let route = track(of: call, in: table, at: now).worker
+    let route: UInt64 = track.worker
     // A paced call that the rule allows waits for the next tick.
     let otherwise: Obstacle = table.config.rate > 0 ? .rate : .noSlot
     let found = healthy.filter { route == 0 || $0.id == route }
@@ -173,14 +195,21 @@ struct Scheduler {
     to call: Call, _ summary: CallSummary, on worker: Worker, _ queue: QueueCondition,
     in table: CallTable, at now: Instant
   ) -> Obstacle? {
-    let isHealthy = fault == .silentWorkerLeased ? worker.isConfigured : worker.isHealthy(at: now)
+    var isHealthy: Bool =
+      summary.isAddressed ? worker.isHealthyForAddressedCalls(at: now) : worker.isHealthy(at: now)
+    if fault == .silentWorkerLeased { isHealthy = worker.isConfigured }
     let leases = table.leases[worker.id] ?? [:]
+    let ordinary: Int = leases.count - (table.controlUse[worker.id]?.slots ?? 0)
     var condition = WorkerCondition()
     condition.hasFreeSlot =
-      worker.hasFreeSlot(beside: leases, at: now) && hasSpace(worker, for: call, in: table)
+      summary.takesControlSlot
+      ? worker.hasControlSlot(for: call.row, in: table)
+      : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now)
+        && hasSpace(worker, for: call, in: table)
     if isHealthy, condition.hasFreeSlot {
       outliers.review(
-        &condition, of: worker, leases: leases, for: summary, of: caller(of: call), in: workers,
+        &condition, of: worker, leases: leases, ordinary: ordinary, for: summary,
+        of: caller(of: call), in: workers,
         at: now)
     }
     return StartRule.obstacle(
@@ -189,7 +218,7 @@ struct Scheduler {
 
   private func condition(in table: CallTable, at now: Instant) -> QueueCondition {
     if fault == .limitsIgnored { return QueueCondition() }
-    return limits.condition(running: table.count(.leased) + workers.lingering, at: now)
+    return limits.condition(running: table.ordinaryLeases + workers.lingering, at: now)
   }
 
   /// Refusals count only while another release is present. Otherwise the caller should get a worker's sealed refusal.
@@ -198,6 +227,8 @@ struct Scheduler {
     var summary = CallSummary(
       guest: name.guest(call.row.tenant), budget: call.row.budget(under: table.config),
       refusedBy: call.refusedBy, isListed: admission == .admitted(isListed: true))
+    summary.isAddressed = call.row.address != 0
+    summary.hasState = call.row.hasState
     summary.hold = rights.known.isCurrent ? admission.hold : .stalePolicy
     if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary, of: caller(of: call)) {
       summary.refusedBy = []
@@ -227,20 +258,25 @@ struct Scheduler {
       call: call.number, caller: caller(of: call), lease: lease, startedAt: now,
       usualTime: runTimes.mean,
       isRouted: call.ticket?.track.worker != 0)
-    call.attempt = attempt
-    leaseCount += 1
     ready.endTurn(of: call)
     if !attempt.isRouted { workers.endTurn(of: worker) }
+    // A control call says nothing about the skill's load, its run times or its workers.
+    if call.ticket?.track.slot == .control { return }
+    call.attempt = attempt
+    leaseCount += 1
     limits.noteStart(at: now)
+    if call.row.address != 0 { return }
     outliers.noteStart(
       attempt, of: summary(of: call, in: table), on: worker,
-      wasIdle: table.leases[worker.id] == nil,
+      wasIdle: table.ordinaryLeases(of: worker.id) == 0,
       in: workers)
   }
 
   /// Takes a worker's answer to a leased call.
   mutating func noteAnswer(to call: Call, hasFailed: Bool, at now: Instant) {
     guard let attempt = call.attempt, let worker = workers[call.row.worker] else { return }
+    // Otherwise callers could aim bad requests at one worker, and have it set aside.
+    if hasFailed, call.row.address != 0 { return }
     outliers.noteEnd(attempt, hasFailed: hasFailed, on: worker, in: workers, at: now)
     if !hasFailed { runTimes.add(now - attempt.startedAt, of: attempt.caller, at: now) }
   }
@@ -260,7 +296,7 @@ struct Scheduler {
 
   /// Takes a worker's refusal of a leased call. Returns whether the call goes on to a worker of another release.
   func passOn(_ call: Call, refusedBy worker: Worker, in table: CallTable) -> Bool {
-    guard let release = worker.terms?.release else { return false }
+    guard call.row.address == 0, let release = worker.terms?.release else { return false }
     var summary = summary(of: call, in: table)
     _ = summary.budget.end(.unopened)
     summary.refusedBy = Set(call.refusedBy + [release]).sorted()
@@ -281,7 +317,7 @@ struct Scheduler {
     var hasMoved = false
     for track in ready.tracks {
       while let call = ready.first(in: track) {
-        if ready.count > 1, call.lateSince == nil, isLate(call, at: now) {
+        if ready.count > 1, call.lateSince == nil, track.slot != .control, isLate(call, at: now) {
           call.lateSince = leaseCount
         }
         if self.track(of: call, in: table, at: now.monotonic) == track {
@@ -310,12 +346,16 @@ struct Scheduler {
       worker: 0, kind: call.row.parent == 0 ? .plain : .nested, refusedBy: call.refusedBy,
       isLate: call.lateSince != nil)
     let summary = summary(of: call, in: table)
-    let unrefused = CallSummary(
-      guest: summary.guest, budget: summary.budget, isListed: summary.isListed)
+    var unrefused: CallSummary = summary
+    unrefused.refusedBy = []
     for cohort in workers.cohorts where StartRule.obstacle(to: unrefused, in: cohort.terms) != nil {
       track.barred.append(cohort.id)
     }
-    if let id = AffinityRoutes.worker(of: call.row.affinity, in: table), let worker = workers[id],
+    if summary.isAddressed, fault != .addressesIgnored {
+      track.isAddressed = true
+      track.worker = addresses[call.row.address]?.id ?? 0
+    } else if let id = AffinityRoutes.worker(of: call.row.affinity, in: table),
+      let worker = workers[id],
       worker.isPresent,
       !outliers.releasesRoute(of: worker, for: summary, of: caller(of: call), in: workers, at: now),
       worker.terms.flatMap({ StartRule.obstacle(to: summary, in: $0) }) == nil,
@@ -323,6 +363,14 @@ struct Scheduler {
     {
       track.worker = id
     }
+    if call.row.control {
+      let hasSlots: Bool =
+        track.worker != 0 || track.isAddressed
+        ? workers[track.worker]?.controlSlots ?? 0 > 0
+        : workers.hasWorker(for: summary) { $0.controlSlots > 0 }
+      track.slot = hasSlots ? .control : .fallback
+    }
+    if track.isAddressed || track.slot == .control { return track }
     if let sharesAt = call.sharesAt, fault != .suspectsTogether {
       track.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call, table.config))
     }

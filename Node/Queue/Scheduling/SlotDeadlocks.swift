@@ -36,24 +36,28 @@ struct SlotDeadlocks {
     Call
   > {
     guard table.nested.contains(where: { $0.row.state == .waiting }) else { return [] }
-    let workers = scheduler.workers.healthy(at: now)
+    let workers = scheduler.workers.order.filter { $0.isHealthyForAddressedCalls(at: now) }
     let leases = Set(table.leases.values.flatMap(\.keys))
+    let ordinary: Set<UInt64> = Set(
+      table.leases.values.joined().filter { !$0.value.row.hasControlSlot }.map(\.key))
     var calls = table.nested.filter { leases.contains($0.row.parent) || isElsewhere($0.row.parent) }
     while true {
       let blocked = Set(calls.map(\.row.parent))
+      let holders: Set<UInt64> = blocked.intersection(ordinary)
       let jammed = Set(
         workers.filter { worker in
-          let held = table.leases[worker.id]?.keys.count(where: blocked.contains) ?? 0
+          let held = table.leases[worker.id]?.keys.count(where: holders.contains) ?? 0
           return held >= worker.slots + worker.lingering
         }.map(\.id))
-      let isAtLimit = blocked.count(where: leases.contains) >= scheduler.limits.maxRunning ?? .max
+      let isAtLimit = holders.count >= scheduler.limits.maxRunning ?? .max
       let rest = calls.filter { nested in
         let call = scheduler.groups.obstacle(of: nested) ?? nested
         if call.row.state == .leased { return blocked.contains(call.row.lease) }
         guard call.ticket != nil, !jammed.isEmpty || isAtLimit else { return false }
+        let track: Track = scheduler.track(of: call, in: table, at: now)
+        if track.slot == .control { return false }
         if isAtLimit { return true }
-        let worker = scheduler.track(of: call, in: table, at: now).worker
-        if worker != 0 { return jammed.contains(worker) }
+        if track.worker != 0 || track.isAddressed { return jammed.contains(track.worker) }
         let summary = scheduler.summary(of: call, in: table)
         return scheduler.workers.hasWorker(for: summary) { jammed.contains($0.id) }
           && !scheduler.workers.hasWorker(for: summary) { !jammed.contains($0.id) }

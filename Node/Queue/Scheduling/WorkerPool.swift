@@ -37,7 +37,17 @@ final class Worker {
   private(set) var heartbeat: SessionHeartbeat?
   /// It has shown the queue's identity on its present stream.
   var isConfigured = false
-  /// It is neither draining nor stalled.
+  /// The address is 0 for a worker of version 0.3.0. It never changes.
+  private(set) var address: UInt64 = 0
+  /// The `reach` that `Addresses` has last seen.
+  var knownReach: Addresses.Reach = .unknown
+  private(set) var controlSlots: Int = 0
+  private(set) var controlElsewhere: ControlUse = ControlUse()
+  /// The worker accepts calls, or would do so if it were not retiring.
+  private var acceptsAddressedCalls: Bool = true
+  /// The worker is draining of its own accord, and has stopped taking addressed calls too.
+  private var isStopping: Bool = false
+  /// The worker is neither draining, retiring nor stalled.
   private(set) var acceptsCalls = true
   private(set) var isDraining = false
   /// The certificate of its latest stream is no longer valid.
@@ -61,6 +71,16 @@ final class Worker {
 
   func isHealthy(at now: Instant) -> Bool { isConfigured && acceptsCalls && !isSilent(at: now) }
 
+  func isHealthyForAddressedCalls(at now: Instant) -> Bool {
+    isConfigured && acceptsAddressedCalls && !isSilent(at: now)
+  }
+
+  /// A worker that has never shown the queue's identity cannot claim an address.
+  var reach: Addresses.Reach {
+    if terms == nil { return .unknown }
+    return isStopping ? .stopping : ticksLeft > 0 ? .present : .unknown
+  }
+
   func isSilent(at now: Instant) -> Bool {
     guard let heartbeat else { return now >= silentAt }
     return now >= heartbeat.heardAt + .milliseconds(silenceMilliseconds)
@@ -69,7 +89,7 @@ final class Worker {
   /// The newest known time of its clock, from which a lease counts.
   var leaseStamp: UInt64 { heartbeat?.stamp ?? stamp }
 
-  fileprivate var silenceMilliseconds: Int64 {
+  var silenceMilliseconds: Int64 {
     min(Int64(leaseMilliseconds) / 2, Limits.queueSilenceMilliseconds)
   }
 
@@ -81,9 +101,9 @@ final class Worker {
     return record.isSetAside ? .setAside : .healthy
   }
 
-  func hasFreeSlot(beside leases: [UInt64: Call], at now: Instant) -> Bool {
+  func hasFreeSlot(beside leases: [UInt64: Call], ordinary: Int, at now: Instant) -> Bool {
     if let reservation, now < reservation.until, leases[reservation.lease] != nil { return false }
-    return leases.count < slots
+    return ordinary < slots
   }
 
   func attach(_ client: UInt64, in region: String, _ open: WorkerOpening, _ features: QueueFeatures)
@@ -91,6 +111,7 @@ final class Worker {
     invariant(self.client == nil, "worker \(id) has two streams")
     self.client = client
     hasExpired = false
+    if address == 0 { address = open.address }
     self.region = region
     self.features = features
     version = open.version.displayable(bytes: HistoryLimits.versionBytes)
@@ -113,7 +134,11 @@ final class Worker {
     lingering = renewal.lingering
     if !revoked.isEmpty { revoked = revoked.filter(Set(renewal.leases).contains) }
     busyElsewhere = renewal.busyElsewhere
-    acceptsCalls = slots + lingering + busyElsewhere > 0
+    controlSlots = renewal.controlSlots
+    controlElsewhere = renewal.controlElsewhere
+    acceptsAddressedCalls = slots + lingering + busyElsewhere > 0
+    acceptsCalls = acceptsAddressedCalls && !renewal.isRetiring
+    isStopping = !acceptsAddressedCalls && !renewal.isPaused
     profile.renew(slots: slots + lingering + busyElsewhere, at: now)
     isDraining = !acceptsCalls && !renewal.isPaused
     if hasExpired { expire() }
@@ -125,6 +150,7 @@ final class Worker {
   func expire() {
     hasExpired = true
     acceptsCalls = false
+    acceptsAddressedCalls = false
     isDraining = true
   }
 
@@ -142,7 +168,7 @@ final class Worker {
 /// The workers that have a stream or may come back, and whose turn it is.
 struct WorkerPool {
   private var byID: [UInt64: Worker] = [:]
-  private var order: [Worker] = []
+  private(set) var order: [Worker] = []
   private var turn = 0
   /// The same among the workers of each region.
   private var regionalTurns: [String: Int] = [:]
@@ -164,6 +190,7 @@ struct WorkerPool {
     order.reduce(0) { $0 + ($1.ticksLeft > 0 ? $1.lingering + $1.revoked.count : 0) }
   }
   var attached: [Worker] { order.filter { $0.client != nil } }
+  var reachable: [Worker] { order.filter { $0.reach == .present } }
   var idle: [Worker] { order.filter { $0.heartbeat != nil } }
   var configuredCount: Int { order.count(where: \.isConfigured) }
   /// A worker is between two streams.

@@ -29,6 +29,8 @@ public struct QueueStub {
   fileprivate let logBytes: Int
   /// The ticks for which the terms of replicas that have just left keep their place.
   fileprivate let expectedTicks: Int64
+  /// The last few addresses that are gone.
+  fileprivate let goneAddresses: [UInt64]
   fileprivate var details: Details?
 
   public var storedCalls: Int { details?.facts.storedCalls ?? 0 }
@@ -67,6 +69,7 @@ public struct QueueStub {
     guard let details else { return figures }
     figures.paused = isPaused
     figures.failedJobs = UInt64(details.facts.failedJobs)
+    figures.asking = UInt64(details.facts.asking)
     figures.obstacles = details.obstacles
     if details.longestWaitNanoseconds > 0 {
       figures.longestWaitNs =
@@ -88,7 +91,7 @@ public struct QueueStub {
 }
 
 extension QueueFacts {
-  public var storedCalls: Int { waiting + running + finished + dead }
+  public var storedCalls: Int { waiting + asking + running + finished + dead }
 }
 
 extension QueueEngine {
@@ -96,6 +99,7 @@ extension QueueEngine {
   public var mayUnload: Bool {
     exists && clients.isEmpty && earlyCallers.isEmpty && followState == .none && isLogAtRest
       && table.leases.isEmpty && callerLeases.withCalls { _ in true }.isEmpty
+      && scheduler.addresses.isAtRest
       && (isLane || reporter.isCurrent && election.isUncontested)
   }
 
@@ -103,7 +107,8 @@ extension QueueEngine {
   public mutating func makeStub(at now: Now) -> QueueStub {
     let facts: QueueFacts = facts(at: now)
     var stub = QueueStub(
-      unloadedAt: now.monotonic, logBytes: facts.bytes, expectedTicks: election.expectedTicks)
+      unloadedAt: now.monotonic, logBytes: facts.bytes, expectedTicks: election.expectedTicks,
+      goneAddresses: scheduler.addresses.gone.suffix(8))
     let isThrottled: Bool = scheduler.limits.condition(running: .max, at: now.monotonic).isThrottled
     scheduler.limits.callerRates.dropFullBuckets(at: now.monotonic)
     let hasRate: Bool = config.rate > 0 || !scheduler.limits.callerRates.isEmpty
@@ -142,6 +147,7 @@ extension QueueEngine {
     }
     let ticks: Int64 =
       (now.monotonic - stub.unloadedAt).nanoseconds / (Limits.queueTickMilliseconds * 1_000_000)
+    scheduler.addresses.gone = stub.goneAddresses
     election.expect(forTicks: stub.expectedTicks - ticks)
     for _ in 0..<min(ticks, Presence.absenceTicks) { scheduler.workers.tick() }
   }

@@ -8397,6 +8397,8 @@ public struct AdminQueueFigures: ProtoMessage {
   /// `overloaded`, field 16. Calls that `max_waiting` or a rate has refused since its node loaded
   /// the queue.
   public var overloaded: UInt64 = 0
+  /// `asking`, field 20. Calls that wait for an answer. They are not among the waiting ones.
+  public var asking: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueFigures" }
 
@@ -8417,7 +8419,8 @@ public struct AdminQueueFigures: ProtoMessage {
     paused: Bool = false,
     obstacles: [AdminQueueObstacle] = [],
     failedJobs: UInt64 = 0,
-    overloaded: UInt64 = 0
+    overloaded: UInt64 = 0,
+    asking: UInt64 = 0
   ) {
     self.outcomes = outcomes
     self.waited = waited
@@ -8435,6 +8438,7 @@ public struct AdminQueueFigures: ProtoMessage {
     self.obstacles = obstacles
     self.failedJobs = failedJobs
     self.overloaded = overloaded
+    self.asking = asking
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8474,6 +8478,7 @@ public struct AdminQueueFigures: ProtoMessage {
         obstacles.append(value)
       case 120: failedJobs = try r.uint64()
       case 128: overloaded = try r.uint64()
+      case 160: asking = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -8497,6 +8502,7 @@ public struct AdminQueueFigures: ProtoMessage {
     for value in obstacles { n &+= 1 &+ WireSize.message(value) }
     if failedJobs != 0 { n &+= 1 &+ WireSize.uint64(failedJobs) }
     if overloaded != 0 { n &+= 2 &+ WireSize.uint64(overloaded) }
+    if asking != 0 { n &+= 2 &+ WireSize.uint64(asking) }
     return n
   }
 
@@ -8565,13 +8571,18 @@ public struct AdminQueueFigures: ProtoMessage {
       w.tag(128)
       w.uint64(overloaded)
     }
+    if asking != 0 {
+      w.tag(160)
+      w.uint64(asking)
+    }
   }
 }
 
 /// `posthouse.v1.QueueObstacle`. Why some of the waiting calls do not start.
 public struct AdminQueueObstacle: ProtoMessage {
   /// `kind`, field 1. Forbidden, paused, throttled, rate, max_running, no_worker, tenant, attempts,
-  /// refused, set_aside, warming_up, no_slot, late, suspended, stale_policy, credential.
+  /// refused, set_aside, warming_up, no_slot, late, suspended, stale_policy, credential,
+  /// worker_absent, no_control_slot, state.
   public var kind: String = ""
   /// `reason`, field 2.
   public var reason: String = ""
@@ -9375,7 +9386,7 @@ public struct AdminCallRecord: ProtoMessage {
   public var tenant: String = ""
   /// `agent`, field 5. That the caller's key is bound to.
   public var agent: String = ""
-  /// `state`, field 6. Open: unsent, waiting, delayed, running. Ended: a field's name in
+  /// `state`, field 6. Open: unsent, waiting, delayed, running, asking. Ended: a field's name in
   /// CallOutcomes; moved: the queue has handed it back to its caller; unserved: its caller has
   /// stopped waiting for the skill's first worker.
   public var state: String = ""
@@ -9560,7 +9571,7 @@ public struct AdminCallEvent: ProtoMessage {
   /// `unix_ns`, field 1.
   public var unixNs: Int64 = 0
   /// `kind`, field 2. Unsent, submitted, moved, reloaded, leased, released, lease_lost, retried,
-  /// finished, revived (by an operator).
+  /// asked, answered, finished, revived (by an operator).
   public var kind: String = ""
   /// `attempt`, field 3.
   public var attempt: UInt32 = 0

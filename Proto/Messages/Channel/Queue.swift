@@ -235,7 +235,7 @@ public struct SavedState: ProtoMessage {
   public var lastTag: [UInt8] = []
   /// `streams`, field 5. Those pieces have parts of a stream.
   public var streams: Bool = false
-  /// `questions`, field 6. Asked so far.
+  /// `questions`, field 6. Answered so far.
   public var questions: UInt32 = 0
   /// `question`, field 7. The 8 bytes of the question that this state waits for; empty: none.
   public var question: [UInt8] = []
@@ -696,6 +696,77 @@ public struct QueueBudget: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.QueueControlUse`. Control slots that are in use at one worker.
+public struct QueueControlUse: ProtoMessage {
+  /// `slots`, field 1.
+  public var slots: UInt32 = 0
+  /// `users`, field 2. The `control_users` that are near their quota.
+  public var users: [UInt64] = []
+  /// `counts`, field 3. The slots of each.
+  public var counts: [UInt32] = []
+
+  public static var fullName: String { "posthouse.v1.QueueControlUse" }
+
+  public init() {}
+  public init(
+    slots: UInt32 = 0,
+    users: [UInt64] = [],
+    counts: [UInt32] = []
+  ) {
+    self.slots = slots
+    self.users = users
+    self.counts = counts
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: slots = try r.uint32()
+      case 17: users.append(try r.fixed64())
+      case 18:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        users += values
+      case 24: counts.append(try r.uint32())
+      case 26:
+        var values: [UInt32] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint32()) }
+        counts += values
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+    if !users.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(users) { WireSize.fixed64($0) })
+    }
+    if !counts.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(counts) { WireSize.uint32($0) })
+    }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if slots != 0 {
+      w.tag(8)
+      w.uint32(slots)
+    }
+    if !users.isEmpty {
+      w.tag(18)
+      w.length(WireSize.packed(users) { WireSize.fixed64($0) })
+      for value in users { w.fixed64(value) }
+    }
+    if !counts.isEmpty {
+      w.tag(26)
+      w.length(WireSize.packed(counts) { WireSize.uint32($0) })
+      for value in counts { w.uint32(value) }
+    }
+  }
+}
+
 /// `posthouse.v1.CallHead`. The beginning of a request, inside its encryption.
 public struct CallHead: ProtoMessage {
   /// `agent`, field 1.
@@ -1147,6 +1218,11 @@ public struct QueueRequest: ProtoMessage {
   /// `retiring`, field 54. A worker's OPEN or RENEW: it takes only the calls that are addressed to
   /// it.
   public var retiring: Bool = false
+  /// `control_elsewhere`, field 55. A worker's OPEN or RENEW: the use by other queues and by
+  /// cancelled handlers.
+  public var controlElsewhere: QueueControlUse?
+  /// `lists_workers`, field 56. A caller's RENEW: it asks for `addresses`.
+  public var listsWorkers: Bool = false
 
   public static var fullName: String { "posthouse.v1.QueueRequest" }
 
@@ -1203,7 +1279,9 @@ public struct QueueRequest: ProtoMessage {
     address: UInt64 = 0,
     control: Bool = false,
     controlSlots: UInt32 = 0,
-    retiring: Bool = false
+    retiring: Bool = false,
+    controlElsewhere: QueueControlUse? = nil,
+    listsWorkers: Bool = false
   ) {
     self.kind = kind
     self.queue = queue
@@ -1257,6 +1335,8 @@ public struct QueueRequest: ProtoMessage {
     self.control = control
     self.controlSlots = controlSlots
     self.retiring = retiring
+    self.controlElsewhere = controlElsewhere
+    self.listsWorkers = listsWorkers
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1330,6 +1410,11 @@ public struct QueueRequest: ProtoMessage {
       case 416: control = try r.bool()
       case 424: controlSlots = try r.uint32()
       case 432: retiring = try r.bool()
+      case 442:
+        var value = controlElsewhere ?? QueueControlUse()
+        try r.merge(into: &value)
+        controlElsewhere = value
+      case 448: listsWorkers = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -1391,6 +1476,8 @@ public struct QueueRequest: ProtoMessage {
     if control { n &+= 2 &+ WireSize.bool(control) }
     if controlSlots != 0 { n &+= 2 &+ WireSize.uint32(controlSlots) }
     if retiring { n &+= 2 &+ WireSize.bool(retiring) }
+    if let value = controlElsewhere { n &+= 2 &+ WireSize.message(value) }
+    if listsWorkers { n &+= 2 &+ WireSize.bool(listsWorkers) }
     return n
   }
 
@@ -1604,6 +1691,14 @@ public struct QueueRequest: ProtoMessage {
       w.tag(432)
       w.bool(retiring)
     }
+    if let value = controlElsewhere {
+      w.tag(442)
+      w.message(value)
+    }
+    if listsWorkers {
+      w.tag(448)
+      w.bool(listsWorkers)
+    }
   }
 }
 
@@ -1774,6 +1869,10 @@ public struct QueueResponse: ProtoMessage {
   public var storesState: Bool = false
   /// `control`, field 41. LEASE: the call takes a control slot.
   public var control: Bool = false
+  /// `control_users`, field 42. With `control`: a hash of the call's tenant, and one of its caller.
+  public var controlUsers: [UInt64] = []
+  /// `addresses`, field 43. RENEWED: of at most 1,024 workers; 0 for each one that has none.
+  public var addresses: [UInt64] = []
 
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
@@ -1819,7 +1918,9 @@ public struct QueueResponse: ProtoMessage {
     policy: [UInt8] = [],
     policySerial: UInt64 = 0,
     storesState: Bool = false,
-    control: Bool = false
+    control: Bool = false,
+    controlUsers: [UInt64] = [],
+    addresses: [UInt64] = []
   ) {
     self.kind = kind
     self.tag = tag
@@ -1862,6 +1963,8 @@ public struct QueueResponse: ProtoMessage {
     self.policySerial = policySerial
     self.storesState = storesState
     self.control = control
+    self.controlUsers = controlUsers
+    self.addresses = addresses
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1924,6 +2027,16 @@ public struct QueueResponse: ProtoMessage {
       case 312: policySerial = try r.uint64()
       case 320: storesState = try r.bool()
       case 328: control = try r.bool()
+      case 337: controlUsers.append(try r.fixed64())
+      case 338:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        controlUsers += values
+      case 345: addresses.append(try r.fixed64())
+      case 346:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        addresses += values
       default: try r.skip(_tag)
       }
     }
@@ -1974,6 +2087,12 @@ public struct QueueResponse: ProtoMessage {
     if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
     if storesState { n &+= 2 &+ WireSize.bool(storesState) }
     if control { n &+= 2 &+ WireSize.bool(control) }
+    if !controlUsers.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
+    }
+    if !addresses.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(addresses) { WireSize.fixed64($0) })
+    }
     return n
   }
 
@@ -2143,6 +2262,16 @@ public struct QueueResponse: ProtoMessage {
       w.tag(328)
       w.bool(control)
     }
+    if !controlUsers.isEmpty {
+      w.tag(338)
+      w.length(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
+      for value in controlUsers { w.fixed64(value) }
+    }
+    if !addresses.isEmpty {
+      w.tag(346)
+      w.length(WireSize.packed(addresses) { WireSize.fixed64($0) })
+      for value in addresses { w.fixed64(value) }
+    }
   }
 }
 
@@ -2176,8 +2305,8 @@ public struct QueueResponseKind: ProtoEnum {
   /// `KIND_POLICY`. Revision 4. tenant, policy. The client's own node sends it, once for all
   /// attachments of a stream.
   @inlinable public static var policy: Self { Self(rawValue: 10) }
-  /// `KIND_QUESTION`. Revision 5. tag, piece. A reader gets it after the result so far, once for
-  /// each FOLLOW or SUBMIT.
+  /// `KIND_QUESTION`. Revision 5. tag, piece, lease. A reader gets it after the result so far, once
+  /// for each FOLLOW or SUBMIT.
   @inlinable public static var question: Self { Self(rawValue: 11) }
   public var name: String? {
     switch rawValue {
@@ -2238,10 +2367,13 @@ public struct QueueCause: ProtoEnum {
   /// `QUEUE_CAUSE_CALLER_LAPSED`. The caller's lease has expired. With `not_found`, no handler has
   /// seen the call.
   @inlinable public static var callerLapsed: Self { Self(rawValue: 1) }
+  /// `QUEUE_CAUSE_UNSTARTED`. With `worker_gone`: no handler has seen the call.
+  @inlinable public static var unstarted: Self { Self(rawValue: 2) }
   public var name: String? {
     switch rawValue {
     case 0: "QUEUE_CAUSE_UNSPECIFIED"
     case 1: "QUEUE_CAUSE_CALLER_LAPSED"
+    case 2: "QUEUE_CAUSE_UNSTARTED"
     default: nil
     }
   }

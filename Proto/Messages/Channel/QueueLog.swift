@@ -20,6 +20,11 @@ public struct QueueEntry: ProtoMessage {
   public var partial: QueuePiece?
   /// `retained`, field 7. The same for a piece of a failed job's request.
   public var retained: QueuePiece?
+  /// `saved`, field 8. A piece of the saved state, or the question or the answer behind those
+  /// pieces.
+  public var saved: QueuePiece?
+  /// `draft`, field 9. A piece of a state that is not complete.
+  public var draft: QueuePiece?
   /// `index`, field 10. Only version 0.3.0 uses it, as an entry's first field; it changes no state.
   public var index: QueueIndex?
   /// `unused_since_unix_ms`, field 15. Alone, and only as the last entry of the log: the start of
@@ -37,6 +42,8 @@ public struct QueueEntry: ProtoMessage {
     terms: [UInt8] = [],
     partial: QueuePiece? = nil,
     retained: QueuePiece? = nil,
+    saved: QueuePiece? = nil,
+    draft: QueuePiece? = nil,
     index: QueueIndex? = nil,
     unusedSinceUnixMs: Int64 = 0
   ) {
@@ -47,6 +54,8 @@ public struct QueueEntry: ProtoMessage {
     self.terms = terms
     self.partial = partial
     self.retained = retained
+    self.saved = saved
+    self.draft = draft
     self.index = index
     self.unusedSinceUnixMs = unusedSinceUnixMs
   }
@@ -79,6 +88,14 @@ public struct QueueEntry: ProtoMessage {
         var value = retained ?? QueuePiece()
         try r.merge(into: &value)
         retained = value
+      case 66:
+        var value = saved ?? QueuePiece()
+        try r.merge(into: &value)
+        saved = value
+      case 74:
+        var value = draft ?? QueuePiece()
+        try r.merge(into: &value)
+        draft = value
       case 82:
         var value = index ?? QueueIndex()
         try r.merge(into: &value)
@@ -98,6 +115,8 @@ public struct QueueEntry: ProtoMessage {
     if !terms.isEmpty { n &+= 1 &+ WireSize.bytes(terms) }
     if let value = partial { n &+= 1 &+ WireSize.message(value) }
     if let value = retained { n &+= 1 &+ WireSize.message(value) }
+    if let value = saved { n &+= 1 &+ WireSize.message(value) }
+    if let value = draft { n &+= 1 &+ WireSize.message(value) }
     if let value = index { n &+= 1 &+ WireSize.message(value) }
     if unusedSinceUnixMs != 0 { n &+= 1 &+ WireSize.int64(unusedSinceUnixMs) }
     return n
@@ -130,6 +149,14 @@ public struct QueueEntry: ProtoMessage {
     }
     if let value = retained {
       w.tag(58)
+      w.message(value)
+    }
+    if let value = saved {
+      w.tag(66)
+      w.message(value)
+    }
+    if let value = draft {
+      w.tag(74)
       w.message(value)
     }
     if let value = index {
@@ -443,7 +470,8 @@ public struct QueueCall: ProtoMessage {
   public var leaseMs: UInt32 = 0
   /// `stamp`, field 14. The worker's clock when it got the lease.
   public var stamp: UInt64 = 0
-  /// `inputs`, field 15. Pieces.
+  /// `inputs`, field 15. Pieces; one more if the next lease needs a state, so that version 0.3.0
+  /// fails the call.
   public var inputs: UInt32 = 0
   /// `outputs`, field 16.
   public var outputs: UInt32 = 0
@@ -508,6 +536,44 @@ public struct QueueCall: ProtoMessage {
   public var issuedUnix: Int64 = 0
   /// `policy_serial`, field 46. Of the policy of the skill's tenant that has admitted the call.
   public var policySerial: UInt64 = 0
+  /// `address`, field 80. Addressed calls and control calls. of the only worker that may run the
+  /// call; 0: any.
+  public var address: UInt64 = 0
+  /// `control`, field 81. The caller has asked for a control slot.
+  public var control: Bool = false
+  /// `has_control_slot`, field 82. The latest lease has got one.
+  public var hasControlSlot: Bool = false
+  /// `saves`, field 61. Saved states and questions: docs/internals/queue-states.md. the states so
+  /// far. With each change, the draft becomes the saved state.
+  public var saves: UInt32 = 0
+  /// `state_pieces`, field 62. 0: the call has never had a state.
+  public var statePieces: UInt32 = 0
+  /// `result`, field 63. Names the result for its readers; 0: the lease does.
+  public var result: UInt64 = 0
+  /// `settled_outputs`, field 64. The pieces of the result that outlast their lease.
+  public var settledOutputs: UInt32 = 0
+  /// `settled_cost`, field 65. The bytes that those count in limits.
+  public var settledCost: UInt32 = 0
+  /// `asking_start`, field 66. The start of the handler that has ended the state with a question;
+  /// 0: the state has none.
+  public var askingStart: UInt32 = 0
+  /// `question`, field 67. The name of the latest question.
+  public var question: UInt64 = 0
+  /// `unanswered`, field 68.
+  public var unanswered: Bool = false
+  /// `answers`, field 69.
+  public var answers: UInt32 = 0
+  /// `answer_tag`, field 70. Of the latest answer.
+  public var answerTag: UInt64 = 0
+  /// `resume_pieces`, field 71. The next four are about the latest lease. the pieces that its
+  /// worker gets before the request.
+  public var resumePieces: UInt32 = 0
+  /// `inherited_outputs`, field 72. The pieces of the result that earlier leases have written.
+  public var inheritedOutputs: UInt32 = 0
+  /// `role_pieces`, field 73. The pieces with a role that its worker has sent.
+  public var rolePieces: UInt32 = 0
+  /// `draft_pieces`, field 74.
+  public var draftPieces: UInt32 = 0
 
   public static var fullName: String { "posthouse.queue.v1.Call" }
 
@@ -556,7 +622,24 @@ public struct QueueCall: ProtoMessage {
     erased: Bool = false,
     provedName: String = "",
     issuedUnix: Int64 = 0,
-    policySerial: UInt64 = 0
+    policySerial: UInt64 = 0,
+    address: UInt64 = 0,
+    control: Bool = false,
+    hasControlSlot: Bool = false,
+    saves: UInt32 = 0,
+    statePieces: UInt32 = 0,
+    result: UInt64 = 0,
+    settledOutputs: UInt32 = 0,
+    settledCost: UInt32 = 0,
+    askingStart: UInt32 = 0,
+    question: UInt64 = 0,
+    unanswered: Bool = false,
+    answers: UInt32 = 0,
+    answerTag: UInt64 = 0,
+    resumePieces: UInt32 = 0,
+    inheritedOutputs: UInt32 = 0,
+    rolePieces: UInt32 = 0,
+    draftPieces: UInt32 = 0
   ) {
     self.id = id
     self.state = state
@@ -602,6 +685,23 @@ public struct QueueCall: ProtoMessage {
     self.provedName = provedName
     self.issuedUnix = issuedUnix
     self.policySerial = policySerial
+    self.address = address
+    self.control = control
+    self.hasControlSlot = hasControlSlot
+    self.saves = saves
+    self.statePieces = statePieces
+    self.result = result
+    self.settledOutputs = settledOutputs
+    self.settledCost = settledCost
+    self.askingStart = askingStart
+    self.question = question
+    self.unanswered = unanswered
+    self.answers = answers
+    self.answerTag = answerTag
+    self.resumePieces = resumePieces
+    self.inheritedOutputs = inheritedOutputs
+    self.rolePieces = rolePieces
+    self.draftPieces = draftPieces
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -651,6 +751,23 @@ public struct QueueCall: ProtoMessage {
       case 354: provedName = try r.string()
       case 360: issuedUnix = try r.int64()
       case 368: policySerial = try r.uint64()
+      case 641: address = try r.fixed64()
+      case 648: control = try r.bool()
+      case 656: hasControlSlot = try r.bool()
+      case 488: saves = try r.uint32()
+      case 496: statePieces = try r.uint32()
+      case 505: result = try r.fixed64()
+      case 512: settledOutputs = try r.uint32()
+      case 520: settledCost = try r.uint32()
+      case 528: askingStart = try r.uint32()
+      case 537: question = try r.fixed64()
+      case 544: unanswered = try r.bool()
+      case 552: answers = try r.uint32()
+      case 561: answerTag = try r.fixed64()
+      case 568: resumePieces = try r.uint32()
+      case 576: inheritedOutputs = try r.uint32()
+      case 584: rolePieces = try r.uint32()
+      case 592: draftPieces = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -702,6 +819,23 @@ public struct QueueCall: ProtoMessage {
     if !provedName.isEmpty { n &+= 2 &+ WireSize.string(provedName) }
     if issuedUnix != 0 { n &+= 2 &+ WireSize.int64(issuedUnix) }
     if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
+    if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
+    if control { n &+= 2 &+ WireSize.bool(control) }
+    if hasControlSlot { n &+= 2 &+ WireSize.bool(hasControlSlot) }
+    if saves != 0 { n &+= 2 &+ WireSize.uint32(saves) }
+    if statePieces != 0 { n &+= 2 &+ WireSize.uint32(statePieces) }
+    if result != 0 { n &+= 2 &+ WireSize.fixed64(result) }
+    if settledOutputs != 0 { n &+= 2 &+ WireSize.uint32(settledOutputs) }
+    if settledCost != 0 { n &+= 2 &+ WireSize.uint32(settledCost) }
+    if askingStart != 0 { n &+= 2 &+ WireSize.uint32(askingStart) }
+    if question != 0 { n &+= 2 &+ WireSize.fixed64(question) }
+    if unanswered { n &+= 2 &+ WireSize.bool(unanswered) }
+    if answers != 0 { n &+= 2 &+ WireSize.uint32(answers) }
+    if answerTag != 0 { n &+= 2 &+ WireSize.fixed64(answerTag) }
+    if resumePieces != 0 { n &+= 2 &+ WireSize.uint32(resumePieces) }
+    if inheritedOutputs != 0 { n &+= 2 &+ WireSize.uint32(inheritedOutputs) }
+    if rolePieces != 0 { n &+= 2 &+ WireSize.uint32(rolePieces) }
+    if draftPieces != 0 { n &+= 2 &+ WireSize.uint32(draftPieces) }
     return n
   }
 
@@ -881,6 +1015,74 @@ public struct QueueCall: ProtoMessage {
     if policySerial != 0 {
       w.tag(368)
       w.uint64(policySerial)
+    }
+    if address != 0 {
+      w.tag(641)
+      w.fixed64(address)
+    }
+    if control {
+      w.tag(648)
+      w.bool(control)
+    }
+    if hasControlSlot {
+      w.tag(656)
+      w.bool(hasControlSlot)
+    }
+    if saves != 0 {
+      w.tag(488)
+      w.uint32(saves)
+    }
+    if statePieces != 0 {
+      w.tag(496)
+      w.uint32(statePieces)
+    }
+    if result != 0 {
+      w.tag(505)
+      w.fixed64(result)
+    }
+    if settledOutputs != 0 {
+      w.tag(512)
+      w.uint32(settledOutputs)
+    }
+    if settledCost != 0 {
+      w.tag(520)
+      w.uint32(settledCost)
+    }
+    if askingStart != 0 {
+      w.tag(528)
+      w.uint32(askingStart)
+    }
+    if question != 0 {
+      w.tag(537)
+      w.fixed64(question)
+    }
+    if unanswered {
+      w.tag(544)
+      w.bool(unanswered)
+    }
+    if answers != 0 {
+      w.tag(552)
+      w.uint32(answers)
+    }
+    if answerTag != 0 {
+      w.tag(561)
+      w.fixed64(answerTag)
+    }
+    if resumePieces != 0 {
+      w.tag(568)
+      w.uint32(resumePieces)
+    }
+    if inheritedOutputs != 0 {
+      w.tag(576)
+      w.uint32(inheritedOutputs)
+    }
+    if rolePieces != 0 {
+      w.tag(584)
+      w.uint32(rolePieces)
+    }
+    if draftPieces != 0 {
+      w.tag(592)
+      w.uint32(draftPieces)
     }
   }
 }

@@ -104,6 +104,14 @@ public struct QueueStoredCall: ProtoMessage {
   public var region: String = ""
   /// `refused_by`, field 9.
   public var refusedBy: [UInt64] = []
+  /// `saved`, field 20. A place for each piece, as the next.
+  public var saved: [UInt64] = []
+  /// `draft`, field 21.
+  public var draft: [UInt64] = []
+  /// `saved_cost`, field 22.
+  public var savedCost: UInt64 = 0
+  /// `draft_cost`, field 23.
+  public var draftCost: UInt64 = 0
 
   public static var fullName: String { "posthouse.queue.v1.StoredCall" }
 
@@ -117,7 +125,11 @@ public struct QueueStoredCall: ProtoMessage {
     outputCost: UInt64 = 0,
     arrival: Int64 = 0,
     region: String = "",
-    refusedBy: [UInt64] = []
+    refusedBy: [UInt64] = [],
+    saved: [UInt64] = [],
+    draft: [UInt64] = [],
+    savedCost: UInt64 = 0,
+    draftCost: UInt64 = 0
   ) {
     self.row = row
     self.place = place
@@ -128,6 +140,10 @@ public struct QueueStoredCall: ProtoMessage {
     self.arrival = arrival
     self.region = region
     self.refusedBy = refusedBy
+    self.saved = saved
+    self.draft = draft
+    self.savedCost = savedCost
+    self.draftCost = draftCost
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -161,6 +177,18 @@ public struct QueueStoredCall: ProtoMessage {
         var values: [UInt64] = []
         try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
         refusedBy += values
+      case 160: saved.append(try r.uint64())
+      case 162:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        saved += values
+      case 168: draft.append(try r.uint64())
+      case 170:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        draft += values
+      case 176: savedCost = try r.uint64()
+      case 184: draftCost = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -185,6 +213,14 @@ public struct QueueStoredCall: ProtoMessage {
     if !refusedBy.isEmpty {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(refusedBy) { WireSize.fixed64($0) })
     }
+    if !saved.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(saved) { WireSize.uint64($0) })
+    }
+    if !draft.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(draft) { WireSize.uint64($0) })
+    }
+    if savedCost != 0 { n &+= 2 &+ WireSize.uint64(savedCost) }
+    if draftCost != 0 { n &+= 2 &+ WireSize.uint64(draftCost) }
     return n
   }
 
@@ -228,6 +264,24 @@ public struct QueueStoredCall: ProtoMessage {
       w.tag(74)
       w.length(WireSize.packed(refusedBy) { WireSize.fixed64($0) })
       for value in refusedBy { w.fixed64(value) }
+    }
+    if !saved.isEmpty {
+      w.tag(162)
+      w.length(WireSize.packed(saved) { WireSize.uint64($0) })
+      for value in saved { w.uint64(value) }
+    }
+    if !draft.isEmpty {
+      w.tag(170)
+      w.length(WireSize.packed(draft) { WireSize.uint64($0) })
+      for value in draft { w.uint64(value) }
+    }
+    if savedCost != 0 {
+      w.tag(176)
+      w.uint64(savedCost)
+    }
+    if draftCost != 0 {
+      w.tag(184)
+      w.uint64(draftCost)
     }
   }
 }
@@ -462,7 +516,7 @@ public struct QueueLineKind: ProtoEnum {
   @inlinable public static var failed: Self { Self(rawValue: 1) }
   /// `KIND_DEAD`.
   @inlinable public static var dead: Self { Self(rawValue: 2) }
-  /// `KIND_DELAYED`. Tenant.
+  /// `KIND_DELAYED`. Tenant. Also the calls that wait for an answer.
   @inlinable public static var delayed: Self { Self(rawValue: 3) }
   /// `KIND_BACKING_OFF`. Tenant.
   @inlinable public static var backingOff: Self { Self(rawValue: 4) }
@@ -723,6 +777,8 @@ public struct QueueCheckpoint: ProtoMessage {
   public var counts: [UInt64] = []
   /// `retained`, field 11.
   public var retained: UInt64 = 0
+  /// `asking`, field 20.
+  public var asking: UInt64 = 0
   /// `entry_bytes`, field 12.
   public var entryBytes: UInt64 = 0
   /// `key_uses`, field 13. Pairs of a key's id and the number of its requests.
@@ -747,6 +803,7 @@ public struct QueueCheckpoint: ProtoMessage {
     lastPlace: UInt64 = 0,
     counts: [UInt64] = [],
     retained: UInt64 = 0,
+    asking: UInt64 = 0,
     entryBytes: UInt64 = 0,
     keyUses: [UInt64] = [],
     accounts: [QueueAccountUse] = [],
@@ -763,6 +820,7 @@ public struct QueueCheckpoint: ProtoMessage {
     self.lastPlace = lastPlace
     self.counts = counts
     self.retained = retained
+    self.asking = asking
     self.entryBytes = entryBytes
     self.keyUses = keyUses
     self.accounts = accounts
@@ -803,6 +861,7 @@ public struct QueueCheckpoint: ProtoMessage {
         try r.packed { r throws(WireError) in values.append(try r.uint64()) }
         counts += values
       case 88: retained = try r.uint64()
+      case 160: asking = try r.uint64()
       case 96: entryBytes = try r.uint64()
       case 104: keyUses.append(try r.uint64())
       case 106:
@@ -845,6 +904,7 @@ public struct QueueCheckpoint: ProtoMessage {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(counts) { WireSize.uint64($0) })
     }
     if retained != 0 { n &+= 1 &+ WireSize.uint64(retained) }
+    if asking != 0 { n &+= 2 &+ WireSize.uint64(asking) }
     if entryBytes != 0 { n &+= 1 &+ WireSize.uint64(entryBytes) }
     if !keyUses.isEmpty {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(keyUses) { WireSize.uint64($0) })
@@ -903,6 +963,10 @@ public struct QueueCheckpoint: ProtoMessage {
     if retained != 0 {
       w.tag(88)
       w.uint64(retained)
+    }
+    if asking != 0 {
+      w.tag(160)
+      w.uint64(asking)
     }
     if entryBytes != 0 {
       w.tag(96)

@@ -57,6 +57,8 @@ COMMAND_ASK = 18
 COMMAND_ANSWER = 19
 # Has a worker take only the calls that are addressed to it, until END stops it.
 COMMAND_RETIRE = 20
+# Changes a worker's concurrency. Running calls go on.
+COMMAND_RESIZE = 21
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -535,6 +537,18 @@ def encode_answer(
     return encoded
 
 
+def encode_resize(
+    *,
+    # The calls that the worker takes at a time. A number outside 1 to 4,096 counts as the nearer bound.
+    concurrency: int = 0,
+) -> bytes:
+    """Returns the fields of COMMAND_RESIZE."""
+    encoded = (
+        f"{concurrency}"
+    ).encode()
+    return encoded
+
+
 class PieceEvent:
     """The fields of EVENT_PIECE."""
 
@@ -609,7 +623,8 @@ class FailedEvent:
         # The id for `posthouse queue call`, or empty if the error concerns no call.
         self.call_id = fields[5]
         # Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
-        # call_unsent: no queue has got the call.
+        # call_unsent: no queue has got the call. call_unstarted: the call's worker is gone, and no handler has seen the
+        # call.
         self.reason = fields[6]
         # With overloaded: the time after which to call again. Otherwise 0.
         self.retry_after_ms = int(fields[7])
@@ -621,14 +636,21 @@ class QueueEvent:
     __slots__ = (
         "exists",
         "workers",
+        "addresses",
+        "unaddressed",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
+        fields += ("",) * 2
         # A worker has served the skill.
         self.exists = fields[0] == "1"
         # The number of its workers.
         self.workers = int(fields[1])
+        # The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring workers are included.
+        self.addresses = fields[2]
+        # The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0.
+        self.unaddressed = int(fields[3])
 
 
 class ServingEvent:
