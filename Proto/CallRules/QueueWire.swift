@@ -178,7 +178,7 @@ extension Declaration {
 extension LeaseAction {
   /// The codes besides `call_failed` that a worker's sealed error can have.
   private static let workerCodes = [
-    "invalid_request", "too_large", "unverified_caller", "worker_gone",
+    "invalid_request", "too_large", "unverified_caller",
   ]
 
   fileprivate init(_ request: borrowing QueueRequest, from worker: QueueFeatures) throws(Fault) {

@@ -36,7 +36,7 @@ package struct CallSummary: Sendable {
   /// Only one worker may run the call.
   package var isAddressed: Bool = false
   /// The call asks for a control slot, and a worker that may run it has such slots.
-  package var takesControlSlot: Bool = false
+  package var usesControlSlot: Bool = false
   /// A handler has saved a state, from which the call goes on.
   package var hasState: Bool = false
 
@@ -148,7 +148,7 @@ package enum StartRule {
     if queue.isPaused { return .paused }
     guard let terms else { return call.isAddressed ? .workerAbsent : .noWorker }
     if let obstacle = obstacle(to: call, in: terms) { return obstacle }
-    if call.takesControlSlot { return worker.hasFreeSlot ? nil : .noControlSlot }
+    if call.usesControlSlot { return worker.hasFreeSlot ? nil : .noControlSlot }
     if queue.isThrottled { return .throttled }
     if queue.isAtRate { return .rate }
     if queue.isAtMaxRunning { return .maxRunning }

@@ -127,7 +127,7 @@ struct Scheduler {
         continue
       }
       var summary = summary(of: call, in: table)
-      summary.takesControlSlot = ticket.track.slot == .control
+      summary.usesControlSlot = ticket.track.slot == .control
       var passesTurn = false
       func fits(_ worker: Worker) -> Bool {
         let found = obstacle(to: call, summary, on: worker, queue, in: table, at: now.monotonic)
@@ -175,7 +175,7 @@ struct Scheduler {
   func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
     let track: Track = track(of: call, in: table, at: now)
     var summary = summary(of: call, in: table)
-    summary.takesControlSlot = track.slot == .control
+    summary.usesControlSlot = track.slot == .control
     let queue = condition(in: table, at: now)
     let healthy: [Worker] =
       track.isAddressed ? addresses[call.row.address].map { [$0] } ?? [] : workers.healthy(at: now)
@@ -202,7 +202,7 @@ struct Scheduler {
     let ordinary: Int = leases.count - (table.controlUse[worker.id]?.slots ?? 0)
     var condition = WorkerCondition()
     condition.hasFreeSlot =
-      summary.takesControlSlot
+      summary.usesControlSlot
       ? worker.hasControlSlot(for: call.row, in: table)
       : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now)
         && hasSpace(worker, for: call, in: table)
