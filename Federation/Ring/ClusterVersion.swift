@@ -16,6 +16,8 @@ public struct ClusterVersion: Hashable, Comparable, Sendable, CustomStringConver
   public static let elections = ClusterVersion(major: 0, minor: 3)
   /// Nodes read maps with private slots. A cluster that has such a map admits no older node.
   public static let privateSlots = ClusterVersion(major: 0, minor: 4)
+  /// Queues store the states and the questions of handlers.
+  public static let savedStates: ClusterVersion = ClusterVersion(major: 0, minor: 4)
 
   public init(major: UInt16, minor: UInt16) {
     self.major = major

@@ -1,17 +1,17 @@
 /// The values of `AdminCallRecord.state`.
 public enum CallState: String, CaseIterable, Sendable {
-  case unsent, waiting, delayed, running
+  case unsent, waiting, delayed, running, asking
   case succeeded, errored, refused, unknown, expired, cancelled, dead, aborted
   case moved, unserved
 
   /// The states in which a failed job keeps its request.
   public static let retryable: [Self] = [.dead, .errored, .refused, .expired, .aborted]
   /// The states that a retry or a purge can select.
-  public static let selectable = retryable + [.waiting]
+  public static let selectable = retryable + [.waiting, .asking]
 
   public var isOpen: Bool {
     switch self {
-    case .unsent, .waiting, .delayed, .running: true
+    case .unsent, .waiting, .delayed, .running, .asking: true
     default: false
     }
   }
@@ -33,6 +33,7 @@ public enum WorkerState: String, CaseIterable, Sendable {
 
 /// The values of `AdminCallEvent.kind`.
 public enum CallEventKind: String, Sendable {
-  case unsent, submitted, moved, reloaded, leased, released, retried, finished, revived
+  case unsent, submitted, moved, reloaded, leased, released, retried, asked, answered, finished,
+    revived
   case leaseLost = "lease_lost"
 }

@@ -23,6 +23,7 @@ extension AdminQueueFigures {
     sum.paused = paused || other.paused
     let further = other.obstacles.filter { !obstacles.contains($0) }
     sum.obstacles = Array((obstacles + further).prefix(Self.mostFindings))
+    sum.asking = asking &+ other.asking
     sum.failedJobs = failedJobs &+ other.failedJobs
     sum.overloaded = overloaded &+ other.overloaded
     return sum

@@ -62,9 +62,10 @@ private struct Evidence {
   private static let mostNamed = 3
   /// The kinds of `AdminQueueObstacle` that further workers of the same release do not remove.
   private static let blockingKinds = [
-    "forbidden", "suspended", "stale_policy", "tenant", "attempts", "refused",
+    "forbidden", "suspended", "stale_policy", "tenant", "attempts", "state", "refused",
   ]
   private static let remedies: [String: String] = [
+    "state": "Upgrade the skill's workers.",
     "suspended": "Resume the tenant, or purge its calls.",
     "stale_policy":
       "Check the links between the nodes. After a restore, run `posthouse policy push`.",

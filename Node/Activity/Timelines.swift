@@ -52,6 +52,8 @@ extension AdminCallEvent {
     case .released: "released by \(worker)\(reason)"
     case .leaseLost: "lease lost by \(worker)\(reason)"
     case .retried: "given back for a retry by \(worker)\(reason)"
+    case .asked: "parked with a question by \(worker)"
+    case .answered: "answered by its caller"
     case .revived: "retried by an operator"
     case .finished where detail == CallState.moved.rawValue: "handed back by \(queue)"
     case .finished, nil: kind + reason

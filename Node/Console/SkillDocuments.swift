@@ -86,6 +86,7 @@ public enum SkillDocuments {
       ("oldest_ms", .milliseconds(queue.oldestWaitingNs)), ("retries", .count(queue.retries)),
       ("dead", .count(queue.dead)), ("problem", .string(condition.problem ?? "")),
       ("findings", findings), ("recent", recent ?? .null),
+      ("asking", .count(queue.figures?.asking ?? 0)),
       ("failed_jobs", .count(queue.figures?.failedJobs ?? 0)),
     ])
   }

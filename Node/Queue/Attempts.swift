@@ -17,7 +17,7 @@ extension LeaseEnd {
 
 // A call's row stores its `AttemptBudget`.
 extension QueueCall {
-  /// How often a handler may have started: the number of the latest attempt.
+  /// How often a handler may have started.
   var starts: UInt32 { attempts &+ uncounted }
 
   /// A row of version 0.3.0 has no limit of its own, and does not say why a start is uncounted.
@@ -55,10 +55,14 @@ extension QueueCall {
   {
     invariant(state == .leased, "a lease ends in state \(state)")
     let end = unbegun ? .unopened : end
-    var budget = budget(under: config)
-    guard case .wait(let pause) = budget.end(end, onWorkerWith: holderLimit) else { return nil }
+    // The starts after answers do not lengthen the backoff.
+    let resumed: UInt32 = min(answers, uncounted)
     var row = self
+    row.uncounted -= resumed
+    var budget = row.budget(under: config)
+    guard case .wait(let pause) = budget.end(end, onWorkerWith: holderLimit) else { return nil }
     row.store(budget)
+    row.uncounted += resumed
     row.state = .waiting
     row.unbegun = false
     if pause > .seconds(0) { row.notBeforeUnixMs = time + pause.nanoseconds / 1_000_000 }

@@ -9,12 +9,15 @@ extension QueueResponse {
     self.init(kind: .status, reason: "the queue does not have the call", workers: workers)
     guard let call else { return }
     let row = call.row
-    attempt = row.starts
+    attempt = row.attemptNumber
     progress = row.state == .leased ? call.progress : row.progress
     switch row.state {
     case .uploading:
       stage = .waiting
       reason = "the request is incomplete"
+    case .waiting where row.isAsking:
+      stage = .asking
+      reason = "the call waits for an answer to its handler's question"
     case .waiting: describeWaiting(call, obstacle ?? .noSlot, at: now)
     case .leased:
       stage = .running
@@ -38,9 +41,13 @@ extension QueueResponse {
     let isDelayed = call.row.notBeforeUnixMs > call.time(now)
     stage = isDelayed ? .delayed : .waiting
     let past =
-      attempt == 0
-      ? "no worker has taken the call"
-      : "attempt \(attempt) has ended without a result (\(call.row.reason))"
+      if attempt == 0 {
+        "no worker has taken the call"
+      } else if call.row.isJustAnswered {
+        call.row.reason
+      } else {
+        "attempt \(attempt) has ended without a result (\(call.row.reason))"
+      }
     let present =
       if isDelayed, obstacle > .suspended {
         attempt == 0 ? "its delay has not passed" : "the pause before the next one has not passed"

@@ -12,7 +12,7 @@ struct CallSums {
     fileprivate mutating func add(_ call: Call, _ sign: Int) -> Int {
       calls += sign
       if call.row.state.isOpen { openCalls += sign }
-      bytes += sign * (call.input.cost + call.output.cost + call.row.progress.count)
+      bytes += sign * (call.cost + call.row.progress.count)
       return calls
     }
   }
@@ -24,6 +24,8 @@ struct CallSums {
   private(set) var usage: [String: Usage] = [:]
   /// The failed jobs that have their request.
   private(set) var retainedCount = 0
+  /// The calls in the state `waiting` that wait for an answer.
+  private(set) var askingCount: Int = 0
   /// The bytes of the entries that the calls need.
   private(set) var entryBytes = 0
 
@@ -40,6 +42,7 @@ struct CallSums {
     entryBytes += sign * call.entryBytes
     if call.row.state == .route { return }
     if call.row.retainsRequest { retainedCount = max(retainedCount + sign, 0) }
+    if call.row.isAsking { askingCount = max(askingCount + sign, 0) }
     let account = accountName(of: call.row.tenant)
     if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
     guard call.row.keepsInput else { return }
@@ -53,6 +56,7 @@ struct CallSums {
     let size = LogPlace.size
     for (state, count) in zip(counts.indices, checkpoint.counts) { counts[state] = size(count) }
     retainedCount = size(checkpoint.retained)
+    askingCount = size(checkpoint.asking)
     entryBytes = size(checkpoint.entryBytes)
     for at in stride(from: 1, to: checkpoint.keyUses.count, by: 2) {
       keyUses[checkpoint.keyUses[at - 1]] = size(checkpoint.keyUses[at])
@@ -66,6 +70,7 @@ struct CallSums {
   func store(in checkpoint: inout QueueCheckpoint) {
     checkpoint.counts = counts.indices.map { UInt64(clamping: counts[$0]) }
     checkpoint.retained = UInt64(clamping: retainedCount)
+    checkpoint.asking = UInt64(clamping: askingCount)
     checkpoint.entryBytes = UInt64(clamping: entryBytes)
     checkpoint.keyUses = keyUses.sorted(by: <).flatMap { [$0.key, UInt64(clamping: $0.value)] }
     checkpoint.accounts = usage.sorted { $0.key < $1.key }.map { account, use in

@@ -99,9 +99,9 @@ struct CallTable {
     let isNew = row.submission != call.row.submission || call.row.state == .gone
     if isNew || !row.keepsInput { drop(.input, of: call) }
     let isRenamed: Bool = isNew || row.storedOutput.lease != call.row.storedOutput.lease
-    if isRenamed { drop(.output, of: call, from: isNew ? 0 : Int(row.settledOutputs)) }
-    if isRenamed || row.settledOutputs != call.row.settledOutputs {
-      call.output.cost = Int(row.settledCost)
+    if isRenamed { drop(.output, of: call, from: isNew ? 0 : Int(row.savedOutputs)) }
+    if isRenamed || row.savedOutputs != call.row.savedOutputs {
+      call.output.cost = Int(row.savedOutputCost)
     }
     if call.states != nil { updateStates(of: call, for: row, isNew: isNew) }
     call.row = row
@@ -165,7 +165,7 @@ struct CallTable {
   ) {
     if let moved = call[side].set(Int(piece.index), to: call.entry) {
       pieces.remove(moved.sequence)
-    } else if side != .output || piece.index >= call.row.settledOutputs {
+    } else if side != .output || piece.index >= call.row.savedOutputs {
       call[side].cost += piece.cost
     }
     call.entry.bytes = 0

@@ -19,14 +19,16 @@ extension Call {
     if row.state == .leased { ended.workerVersion = holderVersion }
   }
 
-  /// Returns the call as it waits again, with all attempts.
+  /// Returns the call as it waits again, with all attempts. A saved state stays, and so does an open question.
   func retried(under config: QueueConfig, at now: Now) -> QueueCall {
+    if row.isAsking { return row }
     var next = row
     var budget = row.budget(under: config)
     budget.refill(to: config.maxAttempts)
     next.store(budget)
     next.reason = "an operator has retried the \(row.state == .dead ? "dead letter" : "call")"
     if row.state == .waiting { return next }
+    if row.state == .done { next.abandonUnsavedOutput() }
     next.state = .waiting
     // Its caller has had its answer.
     next.caller = 0
@@ -39,6 +41,10 @@ extension Call {
     next.dropPartialResult()
     next.progress = []
     next.untilUnixMs = time(now) + max(row.timeoutMs, Limits.queueRetrySeconds * 1_000)
+    if next.isAsking {
+      next.notBeforeUnixMs = next.untilUnixMs
+      next.reason = QueueCall.askedReason
+    }
     return next
   }
 }

@@ -17,11 +17,11 @@ struct JobReaders {
 extension QueueEngine {
   /// Has the worker of an unread job send the parts that it holds. Precedes the new reader's cursor.
   mutating func announceReader(of call: Call) {
-    guard call.row.state == .leased, call.row.outputs > 0, JobReaders(of: call).isUnread,
+    guard call.row.state == .leased, call.row.leasePieces > 0, JobReaders(of: call).isUnread,
       let id = scheduler.workers[call.row.worker]?.client
     else { return }
     let response = QueueResponse(
-      kind: .stored, tag: call.row.lease, count: call.row.outputs, keyed: true)
+      kind: .stored, tag: call.row.lease, count: call.row.leasePieces, keyed: true)
     emit(.send(response, to: id))
   }
 }

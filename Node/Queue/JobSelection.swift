@@ -40,7 +40,8 @@ public struct JobSelection: Sendable, Equatable {
   func includes(_ row: QueueCall) -> Bool {
     guard row.state == .waiting || !row.state.isOpen && row.keepsInput,
       let state = row.state == .waiting
-        ? .waiting : CallOutcome(ofEnded: row, reportsErrors: true)?.state
+        ? (row.isAsking ? .asking : .waiting)
+        : CallOutcome(ofEnded: row, reportsErrors: true)?.state
     else { return false }
     return states.contains(state) && unixMilliseconds.contains(time(of: row))
       && tenant ?? row.tenant == row.tenant && (agent == nil || agent == AgentName(row.agent))
@@ -50,9 +51,9 @@ public struct JobSelection: Sendable, Equatable {
   func mayInclude(_ line: LineKey) -> Bool {
     switch line.kind {
     case .finished: false
-    case .failed: !states.isSubset(of: [.waiting, .dead])
+    case .failed: !states.isSubset(of: [.waiting, .asking, .dead])
     case .dead: states.contains(.dead)
-    default: states.contains(.waiting) && tenant ?? line.tenant == line.tenant
+    default: !states.isDisjoint(with: [.waiting, .asking]) && tenant ?? line.tenant == line.tenant
     }
   }
 

@@ -10,10 +10,11 @@ extension Limits {
 }
 
 extension QueueCall {
-  /// The lease that has written the call's output, and the number of its pieces. Both are 0 if no output is stored.
+  /// The name of the call's output, which is usually its lease, and the number of its pieces. Both are 0 if no output is stored.
   var storedOutput: (lease: UInt64, count: UInt32) {
     if partialLease != 0 { return (partialLease, partialOutputs) }
-    return state == .leased || state == .done ? (lease, outputs) : (0, 0)
+    guard state == .leased || state == .done else { return (result, savedOutputs) }
+    return (result == 0 ? lease : result, outputs)
   }
 
   /// While an attempt runs, readers wait for its pieces: those of an earlier attempt are about to be replaced.
@@ -28,9 +29,11 @@ extension QueueCall {
 extension CallTable {
   /// Adds what a call's running attempt has shown to the row with which that attempt ends.
   func preserveAttempt(of call: Call, in row: inout QueueCall) {
-    guard call.row.state == .leased, row.keyed else { return }
-    if row.state != .done, row.outputs > 0 {
-      row.partialLease = row.lease
+    guard call.row.state == .leased else { return }
+    if row.state != .done { row.abandonUnsavedOutput() }
+    guard row.keyed else { return }
+    if row.state != .done, row.outputs > row.savedOutputs {
+      row.partialLease = call.row.storedOutput.lease
       row.partialOutputs = row.outputs
     }
     // A lease that no handler has seen is no attempt.
@@ -42,5 +45,19 @@ extension CallTable {
 
 extension QueueEntry {
   /// An entry has at most one piece.
-  var piece: QueuePiece? { input ?? output ?? partial ?? retained }
+  var piece: QueuePiece? { input ?? output ?? partial ?? retained ?? saved ?? draft }
+
+  /// Chooses the field by which version 0.3.0 sees only the pieces that it expects.
+  init(_ piece: QueuePiece, _ side: Call.Side, of row: QueueCall) {
+    self.init(call: row)
+    switch side {
+    case .input where row.retainsRequest: retained = piece
+    case .input: input = piece
+    case .output where row.partialLease == 0 && (row.state == .leased || row.state == .done):
+      output = piece
+    case .output: partial = piece
+    case .saved: saved = piece
+    case .draft: draft = piece
+    }
+  }
 }

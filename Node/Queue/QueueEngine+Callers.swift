@@ -188,8 +188,8 @@ extension QueueEngine {
       isDead ? call.time(now) + Limits.queueKeepSeconds * 1_000 : retention(of: call, at: now)
     table.preserveAttempt(of: call, in: &row)
     if !keepsOutput { row.dropPartialResult() }
-    // A retry continues the settled pieces.
-    if !row.keepsInput, !keepsOutput || !row.keyed { row.dropSettledOutput() }
+    // A retry continues the saved pieces.
+    if !row.keepsInput, !keepsOutput || !row.keyed { row.dropSavedOutput() }
     let before = call.row
     let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call)
     write(row, at: now)

@@ -32,7 +32,7 @@ extension QueueEngine {
       scheduler.limits.endThrottle()
       setPaused(false, at: now)
     }
-    emit(.changed(token: token, count: table.count(.waiting)))
+    emit(.changed(token: token, count: table.waitingCount))
   }
 
   /// Whether a retry has to wait for the requests of its jobs to be written again. They stay in memory until then.
@@ -65,12 +65,15 @@ extension QueueEngine {
     let workers = scheduler.workers.healthy(at: now.monotonic)
     return QueueFacts(
       workers: workers.count, slots: workers.reduce(0) { $0 + $1.slots + $1.busyElsewhere },
-      waiting: table.count(.waiting) + table.count(.uploading), running: table.count(.leased),
+      waiting: table.waitingCount + table.count(.uploading), asking: table.sums.askingCount,
+      running: table.count(.leased),
       finished: table.count(.done) + table.count(.failed), dead: table.count(.dead),
       failedJobs: table.sums.retainedCount, setAsideWorkers: workers.count { $0.record.isSetAside },
       pausedQueues: table.config.paused ? 1 : 0, bytes: table.log.bytes,
       oldestWaitingMilliseconds: scheduler.ready.oldest().map {
-        max($0.time(now) - $0.row.createdUnixMs, 0)
+        $0.row.answers > 0
+          ? $0.trace.elapsed(at: now.monotonic) / 1_000_000
+          : max($0.time(now) - $0.row.createdUnixMs, 0)
       } ?? 0,
       totals: totals)
   }

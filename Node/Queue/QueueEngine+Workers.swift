@@ -160,11 +160,12 @@ extension QueueEngine {
       isReaderBehind: call.isReaderBehind, readers: JobReaders(of: call), at: now)
   }
 
-  /// Drops an earlier attempt's unsettled pieces. Throws `disk_full` if the call's end would not free as much as it stores.
+  /// Drops an earlier attempt's unsaved pieces. Throws `disk_full` if the call's end would not free as much as it stores.
   mutating func makeSpace(for piece: QueuePiece, of call: Call, at now: Now) throws(Fault) {
     dropPartialResult(of: call, at: now)
     guard diskSpace == .critical else { return }
-    let added: Int = call.output.cost - Int(call.row.settledCost) + call[.draft].cost + piece.cost
+    let added: Int =
+      call.output.cost - Int(call.row.savedOutputCost) + call[.draft].cost + piece.cost
     guard added > call.input.cost + call[.saved].cost + DiskSpace.resultSlackBytes else { return }
     awaitsSpace = true
     throw Fault(

@@ -230,6 +230,7 @@ final class HostedQueue: @unchecked Sendable {
     engine.meter.exhaustedAccounts = shard.slowTenants
     engine.diskSpace = log.diskSpace
     engine.defaultLeaseMilliseconds = shard.far?.defaultLeaseMilliseconds ?? 0
+    engine.storesStates = shard.far?.storesStates ?? true
     engine.memory = shard.memoryLevels[record.name.tenant]
   }
 

@@ -270,7 +270,7 @@ components:
     Queue:
       type: object
       required: [name, node, workers, waiting, running, oldest_ms, retries, dead, slots, problem, findings, recent,
-        failed_jobs]
+        failed_jobs, asking]
       properties:
         name: {type: string, description: "tenant/skill."}
         node: {type: string}
@@ -280,6 +280,7 @@ components:
         oldest_ms: {type: integer, description: "The age of the call that is next for a worker."}
         retries: {type: integer, description: "Since the node loaded the queue."}
         dead: {type: integer}
+        asking: {type: integer, description: "Calls that wait for an answer. They are not among the waiting ones."}
         failed_jobs: {type: integer, description: "Those that can be retried, without the dead letters."}
         slots: {type: integer}
         problem: {type: string, description: "The title of the likeliest problem; empty without one."}

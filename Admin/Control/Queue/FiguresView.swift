@@ -146,6 +146,7 @@ struct FiguresView {
       ("silent_workers", .count(figures.silentWorkers)),
       ("sick_workers", .count(figures.sickWorkers)), ("unserved", .bool(figures.unserved)),
       ("unsent", .unsigned(figures.unsent)), ("last_called", Shown.timeJson(figures.askedUnixNs)),
+      ("asking", .unsigned(figures.asking)),
       ("paused", .bool(figures.paused)), ("failed_jobs", .unsigned(figures.failedJobs)),
       ("overloaded", .unsigned(figures.overloaded)),
       ("obstacles", .array(figures.obstacles.map(Self.json))),

@@ -12,7 +12,8 @@ struct JobFilter {
   static let options = [
     CommandOption("--failed", "All failed jobs: dead, errored, refused, expired and aborted."),
     CommandOption(
-      "--state", value: "STATE,...", "Calls in some of those states, or waiting. Default: dead.",
+      "--state", value: "STATE,...",
+      "Calls in some of those states, waiting or asking. Default: dead.",
       repeats: true),
     CommandOption(
       "--since", value: "TIME",

@@ -71,7 +71,7 @@ enum QueueView {
       Field("Fingerprint", queue.fingerprint),
       Field("Workers", "\(queue.workers), for \(queue.slots) calls at a time"),
       Field("Waiting", "\(queue.waiting)"), Field("Oldest", oldest(queue)),
-      Field("Running", "\(queue.running)"),
+      Field("Running", "\(queue.running)"), Field("Asking", "\(queue.figures?.asking ?? 0)"),
       Field("Stored results", "\(queue.finished)"), Field("Dead letters", "\(queue.dead)"),
       Field("Failed jobs", "\(failedJobs)"), Field("Limits", limits(queue)),
       Field("Attempts", "at most \(queue.maxAttempts)"),

@@ -13,7 +13,7 @@ import { UNKNOWN, count, duration, plural, timeOfDay, timestamp } from "./format
  */
 
 const HEADINGS = ["Call", "State", "Submitted, UTC", "Caller", "Worker", "Attempts", "Waited", "Ran"];
-const FILTERS = [["", "all"], ["open", "open"], ["running", "running"], ["failed", "failed"], ["slow", "slow"], ["dead", "dead"]];
+const FILTERS = [["", "all"], ...["open", "running", "asking", "failed", "slow", "dead"].map((state) => [state, state])];
 
 /** @type {Record<string, string>} */
 const STATE_TONES = {

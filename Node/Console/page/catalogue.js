@@ -9,7 +9,8 @@ import { UNKNOWN, count, duration, percent, plural } from "./format.js";
  *   lost_leases: number, wait_mean_ms: number | null, wait_max_ms: number | null, run_mean_ms: number | null,
  *   run_max_ms: number | null}} Period
  * @typedef {{name: string, node: string, workers: number, slots: number, waiting: number, running: number, oldest_ms: number,
- *   retries: number, dead: number, failed_jobs: number, problem: string, findings: Finding[], recent: Period | null}} Queue
+ *   retries: number, dead: number, failed_jobs: number, asking: number, problem: string, findings: Finding[],
+ *   recent: Period | null}} Queue
  * @typedef {{skills: {name: string, description: string, queue: Queue | null}[], next_page_token: string}} Results
  */
 

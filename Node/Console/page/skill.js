@@ -63,8 +63,9 @@ function figures({ queue }) {
   const { recent } = queue;
   /** @param {number | null | undefined} milliseconds */
   const longest = (milliseconds) => (milliseconds == null ? "" : `longest ${duration(milliseconds)}`);
+  const remarks = [queue.oldest_ms && `oldest ${duration(queue.oldest_ms)}`, queue.asking && `${count(queue.asking)} asking`];
   const tiles = [
-    ["Waiting", count(queue.waiting), queue.oldest_ms ? `oldest ${duration(queue.oldest_ms)}` : ""],
+    ["Waiting", count(queue.waiting), remarks.filter(Boolean).join(", ")],
     ["Running", count(queue.running), `of ${plural(queue.slots, "slot")}`],
     ["Calls, 5 min", count(recent?.submitted), recent ? `${count(recent.finished)} finished` : ""],
     ["Errors, 5 min", recent ? percent(recent.errors, recent.finished) : UNKNOWN, recent ? plural(recent.errors, "call") : ""],

@@ -71,10 +71,11 @@ struct QueueScrape: Sendable {
 extension QueueFacts {
   /// These two give a skill its claim to a label.
   var recentCalls: Int { max(totals.submitted, totals.completed + totals.failed) }
-  var backlog: Int { waiting + running + dead + pausedQueues }
+  var backlog: Int { waiting + asking + running + dead + pausedQueues }
 
   mutating func addGauges(of other: QueueFacts) {
     waiting += other.waiting
+    asking += other.asking
     running += other.running
     dead += other.dead
     failedJobs += other.failedJobs

@@ -145,6 +145,9 @@ package final class WorkMetrics: Sendable {
     number(.gauge, "posthouse_skill_running_calls", "The skill's calls that a worker has") {
       $0.running
     }
+    number(.gauge, "posthouse_skill_asking_calls", "The skill's calls that wait for an answer") {
+      $0.asking
+    }
     number(.gauge, "posthouse_skill_dead_letters", "The skill's dead letters") { $0.dead }
     number(
       .gauge, "posthouse_skill_failed_jobs",

@@ -56,7 +56,7 @@ extension PageQuery {
       if let id = selection.id { return table.candidates(id: id).map(\.page) }
       includesDead = selection.states.contains(.dead)
       includesWaiting = selection.states.contains(.waiting)
-      includesDelayed = selection.states.contains(.delayed)
+      includesDelayed = !selection.states.isDisjoint(with: [.delayed, .asking])
     }
     return table.all.compactMap { page in
       guard let line = page?.line else { return nil }

@@ -21,7 +21,7 @@ struct CallRecord {
     code = row.state == .done ? "" : row.code
     // The row of a result still has the reason for its last retry.
     reason = row.state == .done ? "" : row.reason
-    attempts = row.starts
+    attempts = row.attemptNumber
     self.state = state
     self.trace = trace
   }

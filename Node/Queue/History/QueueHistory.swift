@@ -66,14 +66,15 @@ public struct QueueHistory {
 
   func noteRevival(of call: Call, at now: Now) {
     let time = now.monotonic
-    call.trace = CallTrace(at: time, readyAt: time, first: [.init(kind: .revived, time: time)])
+    call.trace = CallTrace(
+      at: time, readyAt: call.readyAt(now), first: [.init(kind: .revived, time: time)])
   }
 
   mutating func noteLease(of call: Call, to worker: Worker, _ totals: inout Totals, at now: Now) {
     let wait = call.trace.elapsed(at: now.monotonic) / 1_000
     totals.waited.add(microseconds: wait)
     series.count(at: now) { $0.waits.add(microseconds: wait) }
-    call.trace.lease(to: worker.profile, attempt: call.row.starts, at: now.monotonic)
+    call.trace.lease(to: worker.profile, attempt: call.row.attemptNumber, at: now.monotonic)
   }
 
   /// Called before the row changes. `next`: the row as it will wait again; nil: the call is about to end.
@@ -97,6 +98,18 @@ public struct QueueHistory {
     }
     let readyAt = max(call.instant(next?.notBeforeUnixMs ?? 0, now), now.monotonic)
     call.trace.wait(from: readyAt, at: now.monotonic)
+  }
+
+  /// The time until the answer is no part of the call's wait, like a delay.
+  mutating func noteQuestion(of call: Call, _ totals: inout Totals, at now: Now) {
+    countRun(of: call, &totals, at: now)
+    add(.asked, to: call, at: now)
+    call.trace.wait(from: call.readyAt(now), at: now.monotonic)
+  }
+
+  func noteAnswer(to call: Call, at now: Now) {
+    add(.answered, to: call, at: now)
+    call.trace.wait(from: now.monotonic, at: now.monotonic)
   }
 
   /// `isHolderAlive`: false if the time of the call's lease says nothing about its handler.
@@ -129,7 +142,7 @@ public struct QueueHistory {
   private func add(_ kind: CallEventKind, to call: Call, _ detail: String = "", at now: Now) {
     guard recordsCalls else { return }
     let event = CallTrace.Event(
-      kind: kind, time: now.monotonic, attempt: call.row.starts, worker: call.trace.worker,
+      kind: kind, time: now.monotonic, attempt: call.row.attemptNumber, worker: call.trace.worker,
       detail: detail)
     call.trace.add(event)
   }

@@ -83,8 +83,10 @@ extension QueueEngine {
   mutating func returnIfClosed(_ call: Call, at now: Now) {
     let isResendable: Bool =
       call.row.state == .waiting && call.input.cost <= Limits.laneResendableBytes
+    // A saved state does not move with its call. A caller recalls calls only from a lane without workers.
     let isUnwanted: Bool =
-      intake == .draining || isLane && callerLeases[call.row.caller]?.recalls == true
+      intake == .draining && !call.row.hasState
+      || isLane && callerLeases[call.row.caller]?.recalls == true
     guard isClosedLane || isUnwanted && isResendable, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }

@@ -1,6 +1,6 @@
 import Base
 
-/// The places of the pieces of one request or result.
+/// The places of the pieces of one request, result or state.
 struct PieceList {
   /// By index. A place is nil only while the log is being read.
   private(set) var places: [LogPlace?] = []
@@ -22,6 +22,13 @@ struct PieceList {
     entryBytes += place.bytes - (old?.bytes ?? 0)
     floor = min(floor, place)
     return old
+  }
+
+  /// Returns the places of the removed pieces, and sets `cost` to 0. Takes time in proportion to the pieces.
+  mutating func removePieces(from index: Int) -> ArraySlice<LogPlace?> {
+    let old: [LogPlace?] = exchange(&self, with: PieceList()).places
+    for case (let at, let place?) in old.prefix(index).enumerated() { set(at, to: place) }
+    return old.dropFirst(index)
   }
 
   /// Takes time in proportion to the pieces.

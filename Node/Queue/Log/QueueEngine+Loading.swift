@@ -110,7 +110,7 @@ extension QueueEngine {
     guard let call = table.apply(entry, at: place, writtenAt: nil), !isLane else { return true }
     loader.recentCalls.append(call)
     if loader.recentCalls.count > sizes.replayCalls, let old = loader.recentCalls.pop(),
-      old.mayLeaveMemory, !old.isScheduled, old.isWhole(.input), old.isWhole(.output)
+      old.mayLeaveMemory, !old.isScheduled, old.isIntact
     {
       schedule(old, at: now)
     }
@@ -133,7 +133,7 @@ extension QueueEngine {
     guard let call = loader.unscheduled?.popLast() else { return false }
     guard call.isResident else { return true }
     table.steps += 1
-    if !call.isWhole(.input) || !call.isWhole(.output) {
+    if !call.isIntact {
       call.pins += 1
       loader.incomplete.append(call)
     } else if call.row.state.isOpen, call.row.keyed, call.row.failedUnixMs != 0 {
@@ -170,11 +170,13 @@ extension QueueEngine {
   }
 
   private mutating func dropMissingPieces(of call: Call, at now: Now) {
-    // An owner of version 0.3.0 trims partial results, and the requests of failed jobs.
-    if !call.isWhole(.input) { dropRequest(of: call, at: now) }
+    // An owner of version 0.3.0 trims partial results, saved states, and the requests of failed jobs.
+    if !call.isWhole(.input) || !call.isWhole(.saved) { dropRequest(of: call, at: now) }
     if !call.isWhole(.output) { dropPartialResult(of: call, at: now) }
-    if call.isWhole(.input), call.isWhole(.output) { return }
-    let reason = "a part of the call is missing from the queue's log"
+    if call.isIntact { return }
+    let hasLostState: Bool = call.row.hasLostState || !call.isWhole(.saved)
+    let reason =
+      "\(hasLostState ? "the saved state" : "a part") of the call is missing from the queue's log"
     fail(call, "damaged", reason, keepsOutput: false, isRetryable: false, at: now)
   }
 }

@@ -7,15 +7,19 @@ extension QueueEngine {
   /// Returns a piece if it is in memory.
   func cachedPiece(_ index: Int, _ side: Call.Side, of call: Call) -> QueuePiece? {
     guard let data = table.pieces[call.sequence(ofPiece: index, side)] else { return nil }
-    let isComplete = side == .input ? call.row.state != .uploading : call.row.state == .done
+    let isComplete =
+      side == .input ? call.row.state != .uploading : side == .output && call.row.state == .done
     return QueuePiece(
       index: UInt32(index), data: data, last: isComplete && index == call[side].count - 1)
   }
 
-  /// The same for a piece that is about to be sent.
-  mutating func pieceToSend(_ index: Int, _ side: Call.Side, of call: Call) -> QueuePiece? {
-    guard let piece = cachedPiece(index, side, of: call) else { return nil }
-    table.pieces.markSpare(call.sequence(ofPiece: index, side), bytes: piece.data.count)
+  /// The same for a piece that is about to be sent, with the index that its receiver expects.
+  mutating func pieceToSend(_ source: Call.Source, as index: Int, of call: Call) -> QueuePiece? {
+    guard var piece = cachedPiece(source.index, source.side, of: call) else { return nil }
+    table.pieces.markSpare(
+      call.sequence(ofPiece: source.index, source.side), bytes: piece.data.count)
+    piece.index = UInt32(clamping: index)
+    piece.role = source.role
     return piece
   }
 
@@ -27,12 +31,16 @@ extension QueueEngine {
     }
   }
 
-  /// Reads the first piece of a request, with those of the calls that are likely to start next.
+  /// Reads the first piece of a lease, with the rest of its state, or with the requests that are likely to start next.
   mutating func readRequest(of call: Call) {
-    let sequence = call.sequence(ofPiece: 0, .input)
+    let source: Call.Source = call.source(of: 0, .input)
+    let sequence = call.sequence(ofPiece: source.index, source.side)
     let committed = table.log.committed
     reads.ask(for: sequence) {
-      call.neighbours.isEmpty
+      if source.side == .saved {
+        return .entries(call[.saved].sequences(from: source.index, before: committed))
+      }
+      return call.neighbours.isEmpty
         ? .start(of: sequence..<committed)
         : .entries([sequence] + call.neighbours.filter { $0 > sequence && $0 < committed })
     }

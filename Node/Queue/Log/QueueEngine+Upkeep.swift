@@ -91,7 +91,9 @@ extension QueueEngine {
           }
           break
         }
-        write(QueueEntry(moving: piece, side, of: row), at: now)
+        var entry: QueueEntry = QueueEntry(piece, side, of: row)
+        entry.call?.progress = []
+        write(entry, at: now)
       }
       // A job's report is written once behind its moved pieces, and not with each of them.
       if call.row.progress != row.progress { write(QueueEntry(call: row), at: now) }
@@ -137,18 +139,5 @@ extension QueueEngine {
     guard floor > table.log.start else { return }
     table.log.start = floor
     emit(.trim(before: fault == .trimsLiveEntries ? floor.sequence + 2 : floor.sequence))
-  }
-}
-
-extension QueueEntry {
-  fileprivate init(moving piece: QueuePiece, _ side: Call.Side, of row: QueueCall) {
-    self.init(call: row)
-    call?.progress = []
-    switch side {
-    case .input where row.retainsRequest: retained = piece
-    case .input: input = piece
-    case .output where row.partialLease != 0: partial = piece
-    case .output: output = piece
-    }
   }
 }

@@ -4,9 +4,8 @@ import Base
 struct RewrittenCalls {
   /// `horizon`: the entries before this sequence are meant.
   private var calls = Fifo<(call: Call, horizon: UInt64)>()
-  /// The pieces of the first call before these indexes are done.
-  private var nextInput = 0
-  private var nextOutput = 0
+  /// The pieces of the first call before these indexes are done, by side.
+  private var next: SIMD4<Int> = .zero
 
   var isEmpty: Bool { calls.isEmpty }
   var count: Int { calls.count }
@@ -19,8 +18,7 @@ struct RewrittenCalls {
 
   mutating func removeFirst() {
     calls.pop()?.call.pins -= 1
-    nextInput = 0
-    nextOutput = 0
+    next = .zero
     if calls.isEmpty { calls = Fifo() }
   }
 
@@ -31,8 +29,12 @@ struct RewrittenCalls {
       while index < call[side].count, call.sequence(ofPiece: index, side) >= horizon { index += 1 }
       return index < call[side].count
     }
-    if skipNewPieces(.input, &nextInput) { return (.input, nextInput) }
-    return skipNewPieces(.output, &nextOutput) ? (.output, nextOutput) : nil
+    // A draft can become the saved state between two slices.
+    next[Call.Side.saved.rawValue] = 0
+    for side in Call.Side.allCases where skipNewPieces(side, &next[side.rawValue]) {
+      return (side, next[side.rawValue])
+    }
+    return nil
   }
 
   /// The sequences to read for the first call's next piece: that piece, and those that are needed soon after it.
@@ -41,8 +43,7 @@ struct RewrittenCalls {
     let first = sequences[0]
     for (call, _) in calls.dropFirst().prefix(LogReads.mostEntries)
     where sequences.count < LogReads.mostEntries {
-      sequences += call.input.sequences(from: 0, before: end)
-      sequences += call.output.sequences(from: 0, before: end)
+      for side in Call.Side.allCases { sequences += call[side].sequences(from: 0, before: end) }
     }
     return Array(Set(sequences).filter { $0 >= first }.sorted().prefix(LogReads.mostEntries))
   }

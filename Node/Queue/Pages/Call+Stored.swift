@@ -10,7 +10,7 @@ extension Call {
   private static let mostPagedPieces = 32_768
 
   var isResident: Bool { residentIndex != nil }
-  private var pieceCount: Int { input.count + output.count }
+  private var pieceCount: Int { input.count + output.count + (states?.count ?? 0) }
 
   var memoryBytes: Int {
     Self.baseBytes + pieceCount * Self.pieceBytes + row.progress.count + row.reason.utf8.count
@@ -32,7 +32,9 @@ extension Call {
     QueueStoredCall(
       row: row, place: entry.numbers, inputs: input.numbers, outputs: output.numbers,
       inputCost: UInt64(input.cost), outputCost: UInt64(output.cost), arrival: arrival,
-      region: region ?? "", refusedBy: refusedBy)
+      region: region ?? "", refusedBy: refusedBy, saved: states?.saved.numbers ?? [],
+      draft: states?.draft.numbers ?? [], savedCost: UInt64(states?.saved.cost ?? 0),
+      draftCost: UInt64(states?.draft.cost ?? 0))
   }
 
   /// Returns nil if the message is malformed.
@@ -51,6 +53,11 @@ extension Call {
     region = stored.region.isEmpty ? nil : stored.region
     refusedBy = stored.refusedBy
     guard addPieces(of: stored) else { return nil }
+    if stored.saved.isEmpty, stored.draft.isEmpty { return }
+    self[.saved].cost = LogPlace.size(stored.savedCost)
+    self[.draft].cost = LogPlace.size(stored.draftCost)
+    guard self[.saved].append(numbers: stored.saved), self[.draft].append(numbers: stored.draft)
+    else { return nil }
   }
 
   /// Returns false if the message is malformed.
@@ -66,7 +73,7 @@ extension QueueStoredCall {
         sequences.contains(numbers[$0])
       }
     }
-    return check(place) && check(inputs) && check(outputs)
+    return check(place) && check(inputs) && check(outputs) && check(saved) && check(draft)
   }
 }
 

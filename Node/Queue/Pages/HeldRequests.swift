@@ -2,7 +2,7 @@ import Base
 import ChannelMessages
 import Codec
 
-/// Callers' requests that wait for a page to be read. The later requests of the same stream wait behind them, to keep the order.
+/// Callers' requests that wait for a read, or for credit. The stream's later requests wait behind them, to keep the order.
 struct HeldRequests {
   private final class Stream {
     var requests = Fifo<(request: QueueRequest, bytes: Int)>()
@@ -25,6 +25,7 @@ struct HeldRequests {
   var isRunnable: Bool { !runnable.isEmpty }
 
   func contains(_ id: UInt64) -> Bool { streams[id] != nil }
+  func hasEnded(_ id: UInt64) -> Bool { streams[id]?.hasEnded == true }
 
   mutating func add(_ request: QueueRequest, from id: UInt64) throws(Fault) {
     let stream = streams[id] ?? Stream()
@@ -39,14 +40,23 @@ struct HeldRequests {
   }
 
   /// Returns whether the stream has requests left.
-  func noteEnd(of id: UInt64) -> Bool {
+  mutating func noteEnd(of id: UInt64) -> Bool {
+    unblock(id)
     streams[id]?.hasEnded = true
     return contains(id)
   }
 
-  mutating func remove(_ id: UInt64) { bytes -= streams.removeValue(forKey: id)?.bytes ?? 0 }
+  mutating func remove(_ id: UInt64) {
+    unblock(id)
+    bytes -= streams.removeValue(forKey: id)?.bytes ?? 0
+  }
 
   mutating func noteRead() { for id in exchange(&blocked, with: []) { runnable.append(id) } }
+
+  mutating func unblock(_ id: UInt64) {
+    guard !blocked.isEmpty, contains(id), let at = blocked.firstIndex(of: id) else { return }
+    runnable.append(blocked.remove(at: at))
+  }
 
   /// The streams take turns. The caller answers with `block` or `finishFirst`.
   mutating func next() -> (id: UInt64, request: QueueRequest)? {

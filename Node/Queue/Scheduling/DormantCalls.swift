@@ -3,7 +3,7 @@ import ChannelMessages
 /// The waiting calls that are no part of the backlog, since more workers would not start them sooner.
 struct DormantCalls {
   enum Cause {
-    /// The caller has asked for a later start.
+    /// The caller has asked for a later start, or has yet to answer a question.
     case delayed
     /// The caller's rights do not let the call start.
     case forbidden

@@ -550,10 +550,10 @@ public struct QueueCall: ProtoMessage {
   public var statePieces: UInt32 = 0
   /// `result`, field 63. Names the result for its readers; 0: the lease does.
   public var result: UInt64 = 0
-  /// `settled_outputs`, field 64. The pieces of the result that outlast their lease.
-  public var settledOutputs: UInt32 = 0
-  /// `settled_cost`, field 65. The bytes that those count in limits.
-  public var settledCost: UInt32 = 0
+  /// `saved_outputs`, field 64. The pieces of the result that outlast their lease.
+  public var savedOutputs: UInt32 = 0
+  /// `saved_output_cost`, field 65. The bytes that those count in limits.
+  public var savedOutputCost: UInt32 = 0
   /// `asking_start`, field 66. The start of the handler that has ended the state with a question;
   /// 0: the state has none.
   public var askingStart: UInt32 = 0
@@ -629,8 +629,8 @@ public struct QueueCall: ProtoMessage {
     saves: UInt32 = 0,
     statePieces: UInt32 = 0,
     result: UInt64 = 0,
-    settledOutputs: UInt32 = 0,
-    settledCost: UInt32 = 0,
+    savedOutputs: UInt32 = 0,
+    savedOutputCost: UInt32 = 0,
     askingStart: UInt32 = 0,
     question: UInt64 = 0,
     unanswered: Bool = false,
@@ -691,8 +691,8 @@ public struct QueueCall: ProtoMessage {
     self.saves = saves
     self.statePieces = statePieces
     self.result = result
-    self.settledOutputs = settledOutputs
-    self.settledCost = settledCost
+    self.savedOutputs = savedOutputs
+    self.savedOutputCost = savedOutputCost
     self.askingStart = askingStart
     self.question = question
     self.unanswered = unanswered
@@ -757,8 +757,8 @@ public struct QueueCall: ProtoMessage {
       case 488: saves = try r.uint32()
       case 496: statePieces = try r.uint32()
       case 505: result = try r.fixed64()
-      case 512: settledOutputs = try r.uint32()
-      case 520: settledCost = try r.uint32()
+      case 512: savedOutputs = try r.uint32()
+      case 520: savedOutputCost = try r.uint32()
       case 528: askingStart = try r.uint32()
       case 537: question = try r.fixed64()
       case 544: unanswered = try r.bool()
@@ -825,8 +825,8 @@ public struct QueueCall: ProtoMessage {
     if saves != 0 { n &+= 2 &+ WireSize.uint32(saves) }
     if statePieces != 0 { n &+= 2 &+ WireSize.uint32(statePieces) }
     if result != 0 { n &+= 2 &+ WireSize.fixed64(result) }
-    if settledOutputs != 0 { n &+= 2 &+ WireSize.uint32(settledOutputs) }
-    if settledCost != 0 { n &+= 2 &+ WireSize.uint32(settledCost) }
+    if savedOutputs != 0 { n &+= 2 &+ WireSize.uint32(savedOutputs) }
+    if savedOutputCost != 0 { n &+= 2 &+ WireSize.uint32(savedOutputCost) }
     if askingStart != 0 { n &+= 2 &+ WireSize.uint32(askingStart) }
     if question != 0 { n &+= 2 &+ WireSize.fixed64(question) }
     if unanswered { n &+= 2 &+ WireSize.bool(unanswered) }
@@ -1040,13 +1040,13 @@ public struct QueueCall: ProtoMessage {
       w.tag(505)
       w.fixed64(result)
     }
-    if settledOutputs != 0 {
+    if savedOutputs != 0 {
       w.tag(512)
-      w.uint32(settledOutputs)
+      w.uint32(savedOutputs)
     }
-    if settledCost != 0 {
+    if savedOutputCost != 0 {
       w.tag(520)
-      w.uint32(settledCost)
+      w.uint32(savedOutputCost)
     }
     if askingStart != 0 {
       w.tag(528)

@@ -1,0 +1,146 @@
+import Base
+import CallRules
+import ChannelMessages
+import Rights
+
+// A saved state preserves the result so far. A question is a saved state and a wait (docs/internals/queue-states.md).
+extension QueueEngine {
+  // MARK: workers
+
+  /// Stores the lease's next piece, which belongs to a state. The entry of the last piece replaces the earlier state.
+  mutating func save(
+    _ piece: QueuePiece, _ part: StatePart, of call: Call, _ worker: Worker, at now: Now
+  ) throws(Fault) {
+    try makeSpace(for: piece, of: call, at: now)
+    var row: QueueCall = call.row
+    let stored: QueuePiece = QueuePiece(index: row.draftPieces, data: piece.data)
+    try admit(stored, bytes: 0, of: name.tenant)
+    row.progress = []
+    row.rolePieces &+= 1
+    meter.noteResult(stored, for: row.tenant)
+    if case .question(let question) = part {
+      guard row.draftPieces > 0, !isLane else {
+        throw Fault(.badRequest, "a question requires a state before it, and the main queue")
+      }
+      row.commitDraft(outputCost: call.output.cost, question: question)
+      return ask(stored, of: call, as: row, worker, at: now)
+    }
+    guard row.draftPieces < Limits.queueStatePieces else {
+      throw Fault(.tooLarge, "a saved state has at most \(Limits.queueStatePieces) pieces")
+    }
+    row.draftPieces += 1
+    if part == .last { row.commitDraft(outputCost: call.output.cost, question: nil) }
+    write(QueueEntry(stored, part == .last ? .saved : .draft, of: row), at: now)
+  }
+
+  /// Ends the lease and parks the call, in the entry that completes the state.
+  private mutating func ask(
+    _ question: QueuePiece, of call: Call, as leased: QueueCall, _ worker: Worker, at now: Now
+  ) {
+    let end: LeaseEnd = .retry(pause: .seconds(0), counts: false)
+    guard
+      var row = leased.waitingAgain(
+        after: end, QueueCall.askedReason, table.config, time: call.time(now))
+    else { invariantFailure("a question uses up an attempt") }
+    row.notBeforeUnixMs = row.untilUnixMs
+    // The scheduler avoids a call's last worker, and this one has not failed.
+    row.worker = 0
+    table.preserveAttempt(of: call, in: &row)
+    if !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
+    scheduler.noteAnswer(to: call, hasFailed: false, at: now.monotonic)
+    unfollow(call) { $0.side == .input }
+    write(QueueEntry(question, .saved, of: row), at: now)
+    noteChange(of: call, holding: nil, at: now)
+    history.noteQuestion(of: call, &totals, at: now)
+  }
+
+  // MARK: callers
+
+  /// Answers a caller's ANSWER.
+  mutating func receiveAnswer(
+    _ piece: QueuePiece, to question: UInt64, of callID: [UInt8], tag: UInt64, from id: UInt64,
+    at now: Now
+  ) {
+    var refusal: (code: String, reason: String) = (
+      "question_closed", "the question has another answer, or its call has ended"
+    )
+    do throws(Fault) {
+      if try answer(question, of: callID, with: piece, tag: tag, by: clients[id]!.identity, at: now)
+      {
+        return sendStored(1, after: piece, tag: tag, to: id, isAwaited: true, at: now)
+      }
+    } catch {
+      refusal = (error.code.rawValue, error.detail)
+    }
+    // The commit proves that no newer owner has the question.
+    write(QueueEntry(), at: now)
+    sendEnded(tag, refusal.code, refusal.reason, to: id, frees: piece.cost)
+  }
+
+  /// Returns false if the question is not open. A repetition of the latest answer succeeds, whatever has happened since.
+  private mutating func answer(
+    _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, tag: UInt64,
+    by caller: QueueClient,
+    at now: Now
+  ) throws(Fault) -> Bool {
+    guard let call = table.calls[callID], caller.owns(call.row), !call.row.erased else {
+      throw Fault(.notFound, "the queue does not have the call")
+    }
+    if call.row.answerTag == tag { return true }
+    if caller.party.hasExpired(atUnix: now.unixSeconds) {
+      throw Ruling.expired(atUnix: caller.party.expiresUnix).fault(
+        for: caller.party, skill: name.main.description)
+    }
+    cancelIfWithdrawn(call, at: now)
+    // The call's timer may be late.
+    if call.row.isAsking { expire(call, at: now) }
+    guard call.row.isAsking, call.row.question == question || fault == .answersAnyQuestion else {
+      return false
+    }
+    // A small answer lets a call end, which frees space.
+    guard diskSpace == .enough || piece.data.count <= DiskSpace.resultSlackBytes else {
+      throw Fault(.diskFull, "the node of queue \(name) has no space for the answer")
+    }
+    var row: QueueCall = call.row
+    let stored: QueuePiece = QueuePiece(index: row.statePieces + 1, data: piece.data)
+    if piece.data.count > DiskSpace.resultSlackBytes { try admit(stored, bytes: 0, of: row.tenant) }
+    try meter.admit(stored, of: row.tenant, table.sums)
+    row.acceptAnswer(tag: tag, time: call.time(now))
+    write(QueueEntry(stored, .saved, of: row), at: now)
+    noteChange(of: call, holding: nil, at: now)
+    history.noteAnswer(to: call, at: now)
+    return true
+  }
+
+  /// Sends the open question to a reader that has the result so far.
+  mutating func sendQuestion(of call: Call, to cursor: inout Call.Cursor) {
+    guard cursor.askingStart != call.row.askingStart, cursor.next >= call.output.count,
+      clients[cursor.client]!.features.hasQuestions,
+      let piece = takePiece(call.questionSource, as: 0, of: call, for: cursor.client)
+    else { return }
+    cursor.askingStart = call.row.askingStart
+    let response: QueueResponse = QueueResponse(
+      kind: .question, tag: cursor.tag, piece: piece, lease: cursor.lease)
+    emit(.send(response, to: cursor.client))
+  }
+
+  /// Returns false if a caller's request has to wait: for a page, or for the question and the credit that a STATUS needs.
+  mutating func prepare(_ request: QueueRequest, from id: UInt64, at now: Now) -> Bool {
+    guard pageIn(request.id, at: now) else { return false }
+    guard request.kind == .status, let call = table.calls[request.id], call.row.isAsking,
+      let client = clients[id], client.features.hasQuestions, client.identity.owns(call.row),
+      !heldRequests.hasEnded(id)
+    else { return true }
+    guard client.credit > 0 else { return false }
+    if cachedPiece(call.row.questionIndex, .saved, of: call) != nil { return true }
+    readPieces(from: call.row.questionIndex, .saved, of: call)
+    return false
+  }
+
+  /// Completes the STATUS of an asking call, after `prepare`.
+  mutating func addQuestion(of call: Call, to status: inout QueueResponse, for id: UInt64) {
+    guard clients[id]!.features.hasQuestions else { return status.stage = .delayed }
+    status.piece = pieceToSend(call.questionSource, as: 0, of: call)
+    clients[id]!.credit -= status.piece?.cost ?? 0
+  }
+}
