@@ -19,7 +19,7 @@ package struct WorkerEngine {
   private let name: QueueName
   private let open: QueueRequest
   private var concurrency: Int
-  var control: ControlSlots
+  var control: ControlSlots = ControlSlots(count: 0)
   private(set) var isRetiring: Bool = false
   /// The terms that this worker has stated to the queue, and the limit of attempts in the queue's own.
   private var terms: WorkerTerms?
@@ -57,13 +57,12 @@ package struct WorkerEngine {
   /// `id`: random, and not 0. `isLeaseDefault`: the queue may grant longer leases.
   package init(
     _ queue: QueueName, id: UInt64, leaseMilliseconds: UInt64, isLeaseDefault: Bool = false,
-    slots: Int, label: WorkerLabel? = nil, address: UInt64 = 0, controlSlots: Int = 0
+    slots: Int, label: WorkerLabel? = nil, address: UInt64 = 0
   ) {
     open = QueueRequest(
       kind: .open, queue: queue.description, milliseconds: leaseMilliseconds, worker: id,
       revision: Limits.queueRevision, workerName: label?.name ?? "",
       workerVersion: label?.version ?? "", defaultLease: isLeaseDefault, address: address)
-    control = ControlSlots(count: controlSlots)
     renewals = Renewals(leaseMilliseconds: leaseMilliseconds)
     concurrency = slots
     name = queue
