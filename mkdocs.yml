@@ -179,6 +179,7 @@ nav:
       - specification/callers.md
       - specification/workers.md
       - specification/lanes.md
+      - specification/addresses.md
       - specification/nodes.md
       - specification/queue-keys.md
       - specification/sealing.md

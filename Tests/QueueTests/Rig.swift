@@ -19,6 +19,8 @@ struct Rig {
   var closed: [UInt64: FaultCode] = [:]
   /// The slots of the workers that renew as time passes. A worker that is taken out is frozen.
   var renewing: [UInt64: UInt32] = [:]
+  /// The further fields of each worker's renewals.
+  var renewals: [UInt64: QueueRequest] = [:]
   /// Every lease, in order.
   private(set) var leases: [(worker: UInt64, call: UInt8, response: QueueResponse)] = []
   private(set) var reports: [SkillReport] = []
@@ -128,7 +130,10 @@ struct Rig {
     for _ in 0..<milliseconds / 100 {
       now = Now(monotonic: now.monotonic + .milliseconds(100), wall: now.wall + .milliseconds(100))
       for (id, slots) in renewing {
-        engine.receive(QueueRequest(kind: .renew, stamp: stamp, slots: slots), from: id, at: now)
+        var renewal: QueueRequest = renewals[id] ?? QueueRequest(kind: .renew)
+        renewal.stamp = stamp
+        renewal.slots = slots
+        engine.receive(renewal, from: id, at: now)
       }
       engine.receiveTick(at: now)
       settle()

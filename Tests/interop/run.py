@@ -154,6 +154,7 @@ TESTS = [
     ("region-restart-221", ["region_restart.py", "--layout", "2+2+1"], (1200, 1200), "nor does one of 2+2+1 (root)"),
     ("region-restart-31", ["region_restart.py", "--layout", "3+1"], (1200, 1200), "nor does one of 3+1 (root)"),
     ("region-policy", ["region_policy.py"], (600, 600), "a revocation while a region is cut off (root)"),
+    ("region-sessions", ["region_sessions.py"], (600, 600), "addressed and control calls through lanes (root)"),
     ("region-cut-jobs", ["region_cut_jobs.py"], (900, 900), "jobs outlast the failover of their queue's region (root)"),
     ("region-cut-late", ["region_cut_jobs.py", "--failover-after", "10s"], (900, 900), "and a later failover too (root)"),
     ("starved-crowd", ["skill_crowd.py", "--parts", "served", "--share", "0.25"], (600, 600), "a slow node relists its skills"),

@@ -9,6 +9,8 @@ struct BacklogJob {
   var delayMilliseconds: UInt64 = 0
   /// 0: none.
   var group: UInt64 = 0
+  var address: UInt64 = 0
+  var isControl: Bool = false
 
   static func number(of id: [UInt8]) -> UInt64 { UInt64(bigEndianBytes: id.prefix(8)) }
 
@@ -25,6 +27,8 @@ struct BacklogJob {
     submit.milliseconds = timeoutMilliseconds
     submit.delayMs = delayMilliseconds
     submit.affinity = group
+    submit.address = address
+    submit.control = isControl
     submit.grouped = group != 0
     return [submit, request(.leave)]
   }

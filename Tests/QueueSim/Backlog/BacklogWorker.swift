@@ -9,7 +9,11 @@ final class BacklogWorker {
       identity: [1], keys: [Rollout.key], callers: ["globex"], maxAttempts: 10, keepSeconds: 86_400)
   )
 
+  static let address: UInt64 = 77
+
   var slots: UInt32 = 0
+  var controlSlots: UInt32 = 0
+  var isRetiring: Bool = false
   /// Each job gets an error, or becomes a dead letter.
   var isBroken = false
   private(set) var violation: String?
@@ -19,7 +23,7 @@ final class BacklogWorker {
   static func opening(slots: UInt32, at now: Instant) -> QueueRequest {
     QueueRequest(
       kind: .open, milliseconds: 60_000, worker: 1, stamp: UInt64(now.nanoseconds), slots: slots,
-      revision: Limits.queueRevision)
+      revision: Limits.queueRevision, address: address)
   }
 
   static func answer(to lease: UInt64, of job: BacklogJob, fails: Bool) -> QueueRequest {
@@ -31,14 +35,14 @@ final class BacklogWorker {
 
   func attach(_ next: SimStream, at now: Instant) {
     stream = next
-    send(Self.opening(slots: slots, at: now))
+    renew(with: Self.opening(slots: slots, at: now))
     send(Self.configuration)
   }
 
   func advance(at now: Instant) {
     if now >= renewsAt {
       renewsAt = now + .milliseconds(500)
-      send(QueueRequest(kind: .renew, stamp: UInt64(now.nanoseconds), slots: slots))
+      renew(with: QueueRequest(kind: .renew, stamp: UInt64(now.nanoseconds), slots: slots))
     }
     while let response = stream?.responses.pop() {
       guard response.kind == .lease else { continue }
@@ -46,6 +50,13 @@ final class BacklogWorker {
       if response.piece != job.input { violation = "job \(job.number) has another request" }
       send(Self.answer(to: response.tag, of: job, fails: isBroken))
     }
+  }
+
+  private func renew(with head: QueueRequest) {
+    var request: QueueRequest = head
+    request.controlSlots = controlSlots
+    request.retiring = isRetiring
+    send(request)
   }
 
   private func send(_ request: QueueRequest) { stream?.inputs.append(.request(request)) }

@@ -30,6 +30,7 @@ package final class BacklogWorld {
     world.inspect()
     world.workOff(world.apply(fate))
     outcome.attempts = world.cluster.rows.values.reduce(0) { $0 + Int($1.attempts + $1.uncounted) }
+    if seed % 5 == 0 { world.runSessions() }
     world.expireAll()
     outcome.calls = world.jobCount
     outcome.failovers = world.cluster.failovers
@@ -246,6 +247,36 @@ package final class BacklogWorld {
         cluster.violate("job \(job.number) has another result")
       }
     }
+  }
+
+  /// One caller's paged jobs wait for a missing worker, for any worker, and for one that retires. No kind holds up another.
+  private func runSessions() {
+    let missing: UInt64 = 13
+    var kinds: [UInt64: [BacklogJob]] = [:]
+    func expect(_ address: UInt64, _ goal: String, _ isReached: (QueueCall) -> Bool) {
+      var left: [BacklogJob] = kinds[address] ?? []
+      cluster.expect("the jobs for address \(address) \(goal)") {
+        while let job = left.last, cluster.rows[job.id].map(isReached) == true { left.removeLast() }
+        return left.isEmpty
+      }
+    }
+    cluster.worker.isRetiring = true
+    cluster.worker.slots = 2
+    cluster.worker.controlSlots = random.pick([0, 4])
+    cluster.failOver()
+    for _ in 0..<jobCount {
+      var job: BacklogJob = nextJob()
+      job.address = random.pick([0, missing, BacklogWorker.address])
+      job.isControl = random.oneIn(3)
+      kinds[job.address, default: []].append(job)
+      cluster.callers[1].submit(job)
+    }
+    expect(BacklogWorker.address, "have run") { $0.state == .done }
+    expect(missing, "have failed") { $0.code == "worker_gone" && $0.cause == .unstarted }
+    expect(0, "wait") { $0.state == .waiting }
+    checkMemory()
+    cluster.worker.isRetiring = false
+    runJobs()
   }
 
   private func expireAll() {

@@ -53,6 +53,9 @@ package final class LaneWorld {
     outcome.marks = world.cluster.setup.marks
     outcome.violation?.append(
       " (second \(seconds), incident in \(world.victim.region))")
+    if outcome.violation == nil, seed % 2 == 0 {
+      outcome.violation = SessionWorld(seed: seed, fault: fault).run()
+    }
     return outcome
   }
 

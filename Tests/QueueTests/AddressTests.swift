@@ -1,0 +1,142 @@
+import Base
+import ChannelMessages
+import Queue
+import Testing
+
+@Suite("Addressed calls and control calls") struct AddressTests {
+  private var rig: Rig = Rig(named: "acme/echo")
+  private var config: QueueConfig = LoadRig().config
+
+  init() { rig.attach(1, "acme") }
+
+  /// A worker's address is its id, unless it has another.
+  private mutating func addWorker(_ id: UInt64, address: UInt64? = nil, controlSlots: UInt32 = 0) {
+    rig.renewing[id] = 1
+    rig.renewals[id] = QueueRequest(kind: .renew, controlSlots: controlSlots)
+    let open: QueueRequest = QueueRequest(
+      kind: .open, milliseconds: 10_000, worker: id, stamp: rig.stamp, slots: 1, revision: 5,
+      address: address ?? id, controlSlots: controlSlots)
+    rig.attach(id, "acme", open)
+    rig.send(id, QueueRequest(kind: .configure, config: config, release: id))
+  }
+
+  private mutating func withdrawSlots(of id: UInt64, isStalled: Bool = false) {
+    rig.renewing[id] = 0
+    rig.renewals[id]?.paused = isStalled
+    rig.pass(milliseconds: 100)
+  }
+
+  private var causes: [QueueCause] {
+    rig.sent[1]?.filter { $0.code == "worker_gone" }.map(\.cause) ?? []
+  }
+
+  @Test mutating func callsForABusyWorkerTakeTurnsAndBlockNoOther() {
+    addWorker(2)
+    addWorker(3)
+    rig.attach(9, "acme")
+    for number: UInt8 in 1...4 { rig.submit(number) { $0.address = 2 } }
+    rig.submit(5, from: 9) { $0.address = 2 }
+    rig.submit(6)
+    rig.answer(call: 1)
+    rig.answer()
+    #expect(rig.holders == [2, 3, 2, 2] && rig.order.sorted() == [1, 2, 5, 6])
+  }
+
+  @Test mutating func aStopFailsCallsAtOnceAndSaysWhichHaveStarted() {
+    addWorker(2)
+    addWorker(3)
+    for number: UInt8 in 1...2 { rig.submit(number) { $0.address = 2 } }
+    withdrawSlots(of: 2)
+    rig.answer(.release) { $0.begun = true }
+    rig.submit(3) { $0.address = 2 }
+    #expect(causes == [.unstarted, .unspecified, .unstarted] && rig.holders == [2])
+  }
+
+  @Test mutating func aCallWaitsForAStalledWorkerButNotForEverForASilentOne() {
+    addWorker(2)
+    withdrawSlots(of: 2, isStalled: true)
+    rig.submit(1) { $0.address = 2 }
+    rig.pass(milliseconds: 30_000)
+    rig.renewing[2] = nil
+    rig.pass(milliseconds: 14_500)
+    #expect(rig.status(1).reason.contains("disconnected or stalled"))
+    #expect(rig.engine.sleep(at: rig.now) == nil)
+    rig.pass(milliseconds: 1_000)
+    #expect(causes == [.unstarted])
+  }
+
+  @Test mutating func aNewOwnerWaitsForTheWorkerAgain() throws {
+    addWorker(2)
+    rig.submit(1) { $0.address = 3 }
+    rig.pass(milliseconds: 14_000)
+    try rig.failOver()
+    addWorker(2)
+    rig.pass(milliseconds: 14_000)
+    addWorker(3)
+    #expect(rig.holders == [3])
+  }
+
+  @Test mutating func aSkillThatIsDefinedAgainKeepsItsAddress() {
+    addWorker(2)
+    addWorker(3, address: 2)
+    withdrawSlots(of: 2)
+    rig.submit(1) { $0.address = 2 }
+    withdrawSlots(of: 3)
+    addWorker(4, address: 2)
+    rig.submit(2) { $0.address = 2 }
+    #expect(rig.holders == [3, 4])
+  }
+
+  @Test mutating func aWorkerWithAnotherIdentityCannotClaimAnAddress() {
+    addWorker(2)
+    config.identity = [9]
+    addWorker(3, address: 2)
+    rig.submit(1) { $0.address = 2 }
+    #expect(rig.holders == [2])
+  }
+
+  @Test mutating func refusalsAreFinalAndDoNotHoldTheWorkerBack() {
+    addWorker(2)
+    addWorker(3)
+    for number: UInt8 in 1...12 {
+      rig.submit(number) { $0.address = 2 }
+      rig.answer { $0.outcome = .refusal }
+    }
+    for number: UInt8 in 13...14 { rig.submit(number) }
+    #expect(rig.order == Array(1...14))
+  }
+
+  @Test("A control call passes a skill's limits only in a control slot", arguments: [UInt32(0), 4])
+  mutating func limits(controlSlots: UInt32) {
+    config.rate = 0.01
+    config.maxRunning = 1
+    config.maxWaiting = 1
+    addWorker(2, controlSlots: controlSlots)
+    for number: UInt8 in 1...3 { rig.submit(number) { $0.control = number == 3 } }
+    #expect(rig.order == (controlSlots > 0 ? [1, 3] : [1]))
+    #expect(rig.endings(1) == (controlSlots > 0 ? [] : ["overloaded"]))
+  }
+
+  @Test mutating func aFloodOfControlCallsIsBoundedAndLeavesSlotsForOthers() {
+    config.maxWaiting = 1
+    addWorker(2, controlSlots: 8)
+    rig.attach(9, "acme")
+    for number in 0..<Limits.queueControlBacklog + 10 {
+      rig.submit(0) {
+        $0.id = LoadRig.id(number)
+        $0.control = true
+      }
+    }
+    rig.submit(1, from: 9) { $0.control = true }
+    #expect(rig.order == [0, 0, 0, 0, 0, 0, 1] && rig.endings(1).count == 3)
+  }
+
+  @Test mutating func aLaneReturnsTheCallsOfAWorkerThatItLacks() {
+    rig = Rig.lane()
+    addWorker(2)
+    rig.submit(1) { $0.address = 3 }
+    rig.submit(2) { $0.address = 2 }
+    rig.repeatFence()
+    #expect(rig.endings(1) == ["lane_closed"] && rig.order == [2])
+  }
+}
