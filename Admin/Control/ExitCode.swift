@@ -36,7 +36,7 @@ public enum ExitCode: Int32, Sendable {
       case .badCredential, .credentialExpired, .credentialOutdated, .unauthenticated,
         .unverifiedCaller, .unverifiedSkill, .keyChanged, .wrongSkillSecret:
         .refused
-      case .keyReused: .conflict
+      case .keyReused, .questionClosed: .conflict
       case .timeout: .timedOut
       default: .failed
       }

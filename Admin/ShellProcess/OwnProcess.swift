@@ -17,19 +17,7 @@ package enum OwnProcess {
 
   /// Reads standard input from its present position to its end. Throws `too_large` beyond `limit` bytes.
   package static func readInput(limit: Int) throws(Fault) -> [UInt8] {
-    var bytes: [UInt8] = []
-    while bytes.count <= limit {
-      var ready = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
-      if let chunk = readChunk(from: STDIN_FILENO) {
-        if chunk.isEmpty { return bytes }
-        bytes += chunk
-      } else if errno == EAGAIN || errno == EINTR {
-        poll(&ready, 1, -1)
-      } else {
-        throw Fault(.usage, "cannot read standard input: \(reason(errno))")
-      }
-    }
-    throw Fault(.tooLarge, "standard input has more than \(limit) bytes")
+    try readToEnd(STDIN_FILENO, named: "standard input", limit: limit)
   }
 
   /// Passes each SIGINT, SIGTERM and SIGHUP to `receive`, on a thread of its own. A signal that is ignored, as under nohup,
@@ -58,6 +46,22 @@ package enum OwnProcess {
     // The kernel takes no default action on PID 1.
     _exit(128 + number)
   }
+}
+
+func readToEnd(_ descriptor: Int32, named name: String, limit: Int) throws(Fault) -> [UInt8] {
+  var bytes: [UInt8] = []
+  while bytes.count <= limit {
+    var ready = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+    if let chunk = readChunk(from: descriptor) {
+      if chunk.isEmpty { return bytes }
+      bytes += chunk
+    } else if errno == EAGAIN || errno == EINTR {
+      poll(&ready, 1, -1)
+    } else {
+      throw Fault(.usage, "cannot read \(name): \(reason(errno))")
+    }
+  }
+  throw Fault(.tooLarge, "\(name) has more than \(limit) bytes")
 }
 
 /// Reads up to a pipe's capacity. Empty: the end of the input; nil: see `errno`.

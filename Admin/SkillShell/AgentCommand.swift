@@ -11,8 +11,8 @@ extension ClientCommands {
     "Finds, calls and serves skills, with an agent's credential.",
     [
       SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
-      StatusCommand.self, ResultCommand.self, CancelCommand.self, EraseCommand.self,
-      ServeCommand.self,
+      StatusCommand.self, QuestionCommand.self, AnswerCommand.self,
+      ResultCommand.self, CancelCommand.self, EraseCommand.self, ServeCommand.self,
     ], skills: SearchCommand.complete, tenantLink: AgentLink.self, runTrial: TrialAgent.run)
 }
 
@@ -31,7 +31,7 @@ extension AgentCommand {
 }
 
 extension ShownError {
-  init(_ error: AgentError) {
+  init(_ error: AgentError, remedy: String? = nil) {
     var details: [JsonMember] = []
     if let thrown = error.handlerError {
       let data = thrown.json.flatMap { try? JsonValue(document: Array($0.utf8)) }
@@ -40,16 +40,21 @@ extension ShownError {
     if let time = error.retryAfter {
       details.append(("retry_after_ms", .integer(Int64(time / .milliseconds(1)))))
     }
-    let advice = [
+    var advice = [
       "invalid_request":
         "`posthouse skill show` prints the schema. --json and --bytes set the form of a request.",
       "unverified_caller":
         "Call with a credential whose root the worker trusts, or serve with --allow-unverified.",
       "forbidden": "`posthouse skill search` lists the skills that this credential may call.",
     ]
+    if error.handlerError?.type == "Unanswerable" {
+      advice[error.code] =
+        "Call at a terminal, or use `posthouse skill submit` and then `posthouse skill answer`."
+    }
     self.init(
       code: error.code, message: error.text,
-      remedy: advice[error.code] ?? (error.remedy.isEmpty ? nil : error.remedy), details: details)
+      remedy: remedy ?? advice[error.code] ?? (error.remedy.isEmpty ? nil : error.remedy),
+      details: details)
     callID = error.callID
   }
 }
@@ -63,6 +68,16 @@ extension Call {
     } catch {
       throw error as? Fault ?? Fault(.internal, "\(error)")
     }
+  }
+
+  /// Returns the argument's bytes, or standard input if the argument is missing or `-`.
+  func input(_ argument: String?, named name: String) throws(Fault) -> [UInt8] {
+    if let argument, argument != "-" { return Array(argument.utf8) }
+    if argument == nil, renderer.terminal.isInputTerminal {
+      throw Fault(
+        .usage, "the \(name) is missing: pass it as an argument, pipe it in, or pass - to type it")
+    }
+    return try OwnProcess.readInput(limit: Limits.queueCallBytes)
   }
 
   func duration(_ option: String, allowsZero: Bool = false) throws(Fault) -> Duration? {

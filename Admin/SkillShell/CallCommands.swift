@@ -3,7 +3,6 @@ internal import Base
 internal import BaseCrypto
 internal import Control
 internal import Settings
-internal import ShellProcess
 
 /// The arguments that `skill call` and `skill submit` share.
 struct CallRequest: Sendable {
@@ -37,23 +36,19 @@ struct CallRequest: Sendable {
       idempotencyKey: parsed.value("--key"),
       trace: TraceContext(
         traceparent: call.environment["TRACEPARENT"] ?? "",
-        tracestate: call.environment["TRACESTATE"] ?? ""),
+        tracestate: call.environment["TRACESTATE"] ?? "",
+        baggage: call.environment["BAGGAGE"] ?? ""),
       wait: try call.duration("--wait"),
       delay: try call.duration("--delay", allowsZero: true) ?? .zero,
       affinity: parsed.value("--affinity"), group: parsed.value("--group"),
       strictKey: parsed.has("--strict-key"), attempts: attempts.map { Int($0) })
     let kind: Payload.Kind? = parsed.has("--json") ? .json : parsed.has("--bytes") ? .bytes : nil
-    payload = try Payload(Self.data(call), as: kind, source: "the request")
-  }
-
-  private static func data(_ call: Call) throws(Fault) -> [UInt8] {
-    let argument = call.parsed.argument(1)
-    if let argument, argument != "-" { return Array(argument.utf8) }
-    if argument == nil, call.renderer.terminal.isInputTerminal {
-      throw Fault(
-        .usage, "the request is missing: pass it as an argument, pipe it in, or pass - to type it")
+    let argument: String? = parsed.argument(1)
+    if let files = try FileOptions.payload(call, argument: argument) {
+      payload = files
+    } else {
+      payload = try Payload(call.input(argument, named: "request"), as: kind, source: "the request")
     }
-    return try OwnProcess.readInput(limit: Limits.queueCallBytes)
   }
 }
 
@@ -61,7 +56,8 @@ enum CallCommand: AgentCommand {
   static let form = CommandForm(
     "skill call", "Call a skill and print the result. The request is REQUEST or standard input.",
     arguments: CallRequest.arguments,
-    options: CallRequest.options + [
+    options: CallRequest.options + FileOptions.options + [
+      FileSaver.option, QuestionPrompt.option,
       CommandOption("--stream", "Print the parts of the result as they come."),
       CommandOption("--timeout", value: "DURATION", "The call's deadline. Default: 60s."),
       CommandOption("--wait", value: "DURATION", "Stop waiting sooner; a call with a key goes on."),
@@ -73,16 +69,18 @@ enum CallCommand: AgentCommand {
 
   static func perform(_ call: Call) throws {
     let request = try CallRequest(call, defaultTimeout: CallOptions().timeout)
-    var printer = ResultPrinter(call.renderer)
+    var printer = ResultPrinter(call.renderer, saver: try FileSaver(call))
+    let prompt: QuestionHandler? = QuestionPrompt.handler(call, key: request.options.idempotencyKey)
     try AgentSession.run(call) { session in
       if call.parsed.has("--stream") {
         let stream = try session.wait {
-          try await $0.stream(request.skill, request.payload, request.options)
+          try await $0.stream(request.skill, request.payload, request.options, onQuestion: prompt)
         }
         try printer.print(stream, in: session)
       } else {
         let result = try session.wait {
-          try await $0.callParts(request.skill, request.payload, request.options)
+          try await $0.callParts(
+            request.skill, request.payload, request.options, onQuestion: prompt)
         }
         try printer.print(result)
       }
@@ -95,7 +93,8 @@ enum SubmitCommand: AgentCommand {
     "skill submit",
     "Start a background call and print its key. The call is stored, and continues without this command.",
     arguments: CallRequest.arguments,
-    options: CallRequest.options + [
+    options: CallRequest.options + FileOptions.options + [
+      CommandOption("--no-questions", "Nobody will answer: a question fails the call at once."),
       CommandOption("--timeout", value: "DURATION", "The call's deadline. Default: 1h."),
       CommandOption("--wait", value: "DURATION", "Longest wait for the relay. Default: 60s."),
     ] + AgentSource.options,
@@ -104,6 +103,7 @@ enum SubmitCommand: AgentCommand {
   static func perform(_ call: Call) throws {
     let request = try CallRequest(call, defaultTimeout: .seconds(3_600))
     let options = request.options
+    let questions: Bool = !call.parsed.has("--no-questions")
     let key = options.idempotencyKey ?? Text.hex(Random.bytes(16))
     try AgentSession.run(call) { session in
       session.handleSignals { number in
@@ -115,7 +115,7 @@ enum SubmitCommand: AgentCommand {
           request.skill, request.payload, key: key, timeout: options.timeout,
           wait: options.wait ?? .seconds(60), delay: options.delay, affinity: options.affinity,
           group: options.group, strictKey: options.strictKey, trace: options.trace,
-          attempts: options.attempts)
+          attempts: options.attempts, questions: questions)
       }
       call.renderer.show(job.view())
       if options.idempotencyKey == nil, call.renderer.flush() == .readerGone {

@@ -78,6 +78,7 @@ struct CommandHandler: Sendable {
     variables["POSTHOUSE_CALLER_VERIFIED"] = "\(call.caller.isVerified)"
     variables["TRACEPARENT"] = call.trace.traceparent.isEmpty ? nil : call.trace.traceparent
     variables["TRACESTATE"] = call.trace.tracestate.isEmpty ? nil : call.trace.tracestate
+    variables["BAGGAGE"] = call.trace.baggage.isEmpty ? nil : call.trace.baggage
     do {
       return try RunningCommand(program, environment: variables)
     } catch {

@@ -3,7 +3,7 @@ internal import Control
 internal import Json
 internal import Settings
 
-private let jobArguments = [CommandArgument("SKILL"), CommandArgument("KEY")]
+let jobArguments: [CommandArgument] = [CommandArgument("SKILL"), CommandArgument("KEY")]
 
 enum StatusCommand: AgentCommand {
   static let form = CommandForm(
@@ -18,16 +18,20 @@ enum StatusCommand: AgentCommand {
       let status = try session.wait { _ in try await job.status(wait: timeout) }
       guard status.state != .unknown else { throw job.missing }
       let fields = [
-        Field("State", status.state.rawValue), Field("Attempt", "\(status.attempt)"),
+        Field("State", status.stateName), Field("Attempt", "\(status.attempt)"),
         Field("Progress", status.progress?.text ?? "-"), Field("Error", Shown.orDash(status.code)),
         Field("Detail", Shown.orDash(status.detail)),
       ]
       let members: [JsonMember] = [
-        ("state", .string(status.state.rawValue)), ("attempt", .count(status.attempt)),
+        ("state", .string(status.stateName)), ("attempt", .count(status.attempt)),
         ("progress", (try? status.progress?.typedValue()) ?? .null),
         ("code", .string(status.code)), ("detail", .string(status.detail)),
+        ("question", status.question?.record ?? .null),
       ]
-      call.renderer.show(job.view(fields, members, name: status.state.rawValue))
+      call.renderer.show(
+        job.view(
+          fields + (status.question?.fields ?? []), members, name: status.stateName,
+          note: status.question.map(AnswerHint(call, key: job.key).text)))
     }
   }
 }
@@ -37,6 +41,7 @@ enum ResultCommand: AgentCommand {
     "skill result", "Wait for a call and print its result.",
     arguments: jobArguments,
     options: [
+      FileSaver.option, QuestionPrompt.option,
       CommandOption("--stream", "Print the parts of the result as they come."),
       CommandOption(
         "--timeout", value: "DURATION", "Longest wait; the call goes on. Default: until it ends."),
@@ -45,13 +50,19 @@ enum ResultCommand: AgentCommand {
 
   static func perform(_ call: Call) throws {
     let timeout = try call.duration("--timeout")
-    var printer = ResultPrinter(call.renderer)
+    var printer = ResultPrinter(call.renderer, saver: try FileSaver(call))
     try AgentSession.run(call) { session in
       let job = session.agent.handle(call.word(0), key: call.word(1))
+      let prompt: QuestionHandler =
+        QuestionPrompt.handler(call, key: job.key)
+        ?? QuestionPrompt.announcer(AnswerHint(call, key: job.key), log: session.log)
       if call.parsed.has("--stream") {
-        try printer.print(session.wait { _ in try await job.stream(wait: timeout) }, in: session)
+        try printer.print(
+          session.wait { _ in try await job.stream(wait: timeout, onQuestion: prompt) }, in: session
+        )
       } else {
-        try printer.print(session.wait { _ in try await job.resultParts(wait: timeout) })
+        try printer.print(
+          session.wait { _ in try await job.resultParts(wait: timeout, onQuestion: prompt) })
       }
     }
   }
@@ -96,16 +107,23 @@ enum EraseCommand: AgentCommand {
   }
 }
 
+extension CallStatus {
+  var stateName: String { question == nil ? state.rawValue : "asking" }
+}
+
 extension CallHandle {
   /// The skill and the key, followed by the given facts. `-o name` prints `name`, or else the key.
-  func view(_ fields: [Field] = [], _ members: [JsonMember] = [], name: String? = nil) -> View {
+  func view(
+    _ fields: [Field] = [], _ members: [JsonMember] = [], name: String? = nil, note: String? = nil
+  ) -> View {
     let own: [JsonMember] = [("skill", .string(skill)), ("key", .string(key))]
+    let known: [JsonMember] = id.map { [("call_id", .string($0))] } ?? []
     return .record(
-      [Field("Skill", skill), Field("Key", key)] + fields, .object(own + members), name: name ?? key
-    )
+      [Field("Skill", skill), Field("Key", key)] + fields, .object(own + members + known),
+      name: name ?? key, notes: note.map { [Note($0)] } ?? [])
   }
 
-  fileprivate var missing: AgentError {
+  var missing: AgentError {
     AgentError(
       .runtime, "not_found", "\(skill) has no call with the key \(key)",
       remedy:

@@ -6,10 +6,14 @@ internal import Json
 /// Prints a call's result. A pipe or a file gets its exact bytes; a terminal gets text with visible control characters.
 struct ResultPrinter {
   private let renderer: Renderer
+  private let saver: FileSaver?
   /// The terminal's last line has no end yet.
   private var hasOpenLine = false
 
-  init(_ renderer: Renderer) { self.renderer = renderer }
+  init(_ renderer: Renderer, saver: FileSaver? = nil) {
+    self.renderer = renderer
+    self.saver = saver
+  }
 
   /// Prints the parts as they come, until their end or that of the reader.
   mutating func print(_ stream: CallStream, in session: AgentSession) throws {
@@ -17,6 +21,7 @@ struct ResultPrinter {
     defer { finish() }
     while !renderer.readerGone, let part = try session.wait({ _ in try await stream.next() }) {
       do {
+        let part: Payload = try saver?.save(filesOf: part) ?? part
         if renderer.isJson {
           renderer.row(ViewRow(cells: [], json: try part.typedValue(), name: ""))
         } else {
@@ -30,6 +35,8 @@ struct ResultPrinter {
 
   mutating func print(_ result: CallParts) throws {
     do {
+      var result: CallParts = result
+      if let saver { result.parts = try result.parts.map(saver.save(filesOf:)) }
       if renderer.isJson { return renderer.show(.record([], try Self.json(of: result), name: "")) }
       defer { finish() }
       for part in result.parts { try write(part.piped) }

@@ -60,10 +60,10 @@ enum ServeCommand: AgentCommand {
 
   static func perform(_ call: Call) throws {
     let skill = call.word(0)
-    var options = try options(call)
+    // The relay is not told --max-size: its `too_large` has another exit code than the worker's `call_failed`.
+    let options = try options(call)
     let handler = try CommandHandler(call)
-    options.maxInput = handler.streams ? nil : handler.maximumBytes
-    try AgentSession.run(call) { [options] session in
+    try AgentSession.run(call) { session in
       if !OwnProcess.hideMemory() {
         session.log.write(.warning, "cannot hide this process's environment from its commands")
       }

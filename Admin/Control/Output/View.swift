@@ -78,7 +78,7 @@ package enum Shown {
   package static func orDash(_ text: String) -> String { text.isEmpty ? "-" : text }
 
   /// Quotes a path for a command that the reader is to paste into a shell.
-  static func shellWord(_ text: String) -> String { ShellWord.quote(text) }
+  package static func shellWord(_ text: String) -> String { ShellWord.quote(text) }
 
   /// `0.4 ms`, `312 ms`, `4.2 s`, `17 min`. A negative time, as from the clocks of two nodes, is shown as 0.
   static func duration(_ nanoseconds: Int64) -> String {
