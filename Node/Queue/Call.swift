@@ -15,8 +15,12 @@ final class Call: Hashable, Comparable {
     var lease: UInt64 = 0
     var next = 0
     var credit = Limits.queueCallWindow
+    /// The reader has named pieces that the result lacks, as after a restore. Under another name, it begins again.
+    var isRewound: Bool = false
     /// The `askingStart` of the last question that the reader has got.
     var askingStart: UInt32 = 0
+
+    var shownLease: UInt64 { isRewound ? ~lease : lease }
   }
 
   /// Orders the calls of one run of the engine.

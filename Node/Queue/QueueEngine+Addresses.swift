@@ -22,7 +22,8 @@ extension QueueEngine {
   func lacksWorker(_ call: Call) -> Bool {
     guard scheduler.addresses.isStranded(call) else { return false }
     return scheduler.addresses.isGone(for: call)
-      || isLane && call.row.caller != 0 && call.input.cost <= Limits.laneResendableBytes
+      || isLane && call.row.caller != 0 && !call.row.hasState
+        && call.input.cost <= Limits.laneResendableBytes
   }
 
   /// Follows a change of the call's worker.

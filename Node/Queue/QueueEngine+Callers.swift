@@ -133,20 +133,11 @@ extension QueueEngine {
     endFinishedReaders(of: call)
   }
 
-  /// A job's reader learns of its failure after the last stored piece. A reader behind the end would wait for ever.
+  /// A job's reader learns of its failure after the last stored piece.
   mutating func endFinishedReaders(of call: Call) {
-    func isBeyond(_ count: Int, _ cursor: Call.Cursor) -> Bool {
-      cursor.next > count && cursor.lease == call.row.storedOutput.lease
-    }
     endReaders(of: call) {
-      call.output.isEmpty || !call.row.keyed || isBeyond(call.output.count - 1, $0)
-    }
-    guard call.row.state == .done else { return }
-    for cursor in call.cursors where isBeyond(call.output.count, cursor) {
-      sendEnded(
-        cursor.tag, "bad_request", "the reader's place lies behind the end of the result",
-        to: cursor.client)
-      unfollow(call) { $0.client == cursor.client && $0.tag == cursor.tag }
+      call.output.isEmpty || !call.row.keyed
+        || $0.lease == call.row.storedOutput.lease && $0.next >= call.output.count
     }
   }
 

@@ -249,6 +249,12 @@ extension QueueEngine {
       if cursor.side == .output, cursor.lease != lease {
         cursor.lease = lease
         cursor.next = 0
+        cursor.isRewound = false
+      } else if cursor.side == .input {
+        cursor.lease = lease
+      } else if cursor.next > call.output.count {
+        cursor.next = 0
+        cursor.isRewound = true
       }
       let indexes: Range<Int> = call.download(cursor.side)
       cursor.next = max(cursor.next, indexes.lowerBound)
@@ -260,7 +266,7 @@ extension QueueEngine {
         cursor.credit -= piece.cost
         emit(
           .send(
-            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: lease),
+            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: cursor.shownLease),
             to: cursor.client))
       }
       if call.row.isAsking { sendQuestion(of: call, to: &cursor) }

@@ -120,7 +120,7 @@ extension QueueEngine {
     else { return }
     cursor.askingStart = call.row.askingStart
     let response: QueueResponse = QueueResponse(
-      kind: .question, tag: cursor.tag, piece: piece, lease: cursor.lease)
+      kind: .question, tag: cursor.tag, piece: piece, lease: cursor.shownLease)
     emit(.send(response, to: cursor.client))
   }
 
