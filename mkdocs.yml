@@ -178,6 +178,7 @@ nav:
       - specification/attachments.md
       - specification/callers.md
       - specification/workers.md
+      - specification/parked-calls.md
       - specification/lanes.md
       - specification/addresses.md
       - specification/nodes.md
@@ -221,6 +222,7 @@ nav:
               - internals/queue-rights.md
               - internals/dispatch.md
               - internals/queue-pages.md
+              - internals/queue-states.md
               - internals/queue-loading.md
               - internals/sessions.md
               - internals/payloads.md

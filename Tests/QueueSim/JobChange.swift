@@ -75,7 +75,8 @@ final class JobChange {
   }
 
   private func selects(_ row: QueueCall) -> Bool {
-    (selectsWaiting ? row.state == .waiting : row.isFailedJob) && row.tenant == tenant ?? row.tenant
+    (selectsWaiting ? row.state == .waiting && !row.isParked : row.isFailedJob)
+      && row.tenant == tenant ?? row.tenant
   }
 }
 

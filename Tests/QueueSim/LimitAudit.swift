@@ -25,8 +25,8 @@ final class LimitAudit {
   func apply(_ entry: QueueEntry) {
     if let next = entry.config, exchange(&config, with: next).rate != next.rate { starts = [] }
     guard let row = entry.call else { return }
-    if rows[row.id]?.state == .leased { running -= 1 }
-    if row.state == .leased { running += 1 }
+    if rows[row.id]?.holdsOrdinarySlot == true { running -= 1 }
+    if row.holdsOrdinarySlot { running += 1 }
     rows[row.id] = row.state == .gone ? nil : row
   }
 
@@ -34,7 +34,11 @@ final class LimitAudit {
     defer { apply(entry) }
     guard let row = entry.call, row.state != .gone, row.state != .route else { return }
     guard let before = rows[row.id], before.submission == row.submission else {
-      return checkAdmission(of: row.tenant)
+      if !row.control { checkAdmission(of: row.tenant) }
+      return
+    }
+    if before.state == .leased, row.isParked, row.attempts >= before.attempts {
+      violation = "a question uses up an attempt"
     }
     if row.state == .leased, before.state != .leased {
       checkStart(of: row, isLane: isLane, at: now.monotonic)
@@ -61,7 +65,10 @@ final class LimitAudit {
 
   private func checkStart(of row: QueueCall, isLane: Bool, at now: Instant) {
     if !config.admits(row.tenant) { violation = "a call of an excluded tenant starts" }
+    if row.unanswered { violation = "a call starts without its answer" }
     if config.paused { violation = "a call starts in a paused queue" }
+    if row.unanswered { violation = "a call starts before its answer" }
+    if row.hasControlSlot { return }
     if now < throttle.certain { violation = "a call starts during a handler's pause" }
     if config.maxRunning > 0, running >= config.maxRunning {
       violation = "more than \(config.maxRunning) calls run"
@@ -82,8 +89,13 @@ final class LimitAudit {
       if tenant == QueueWorld.name.tenant, row.tenant != tenant { return false }
       let mayBeDelayed = row.notBeforeUnixMs != 0 && row.attempts + row.uncounted == 0
       return row.state == .uploading
-        || row.state == .waiting && !mayBeDelayed && config.admits(row.tenant)
+        || row.state == .waiting && !mayBeDelayed && !row.isParked
+          && config.admits(row.tenant)
     }
     if backlog >= config.maxWaiting { violation = "a call joins a full backlog of \(backlog)" }
   }
+}
+
+extension QueueCall {
+  var holdsOrdinarySlot: Bool { state == .leased && !hasControlSlot }
 }

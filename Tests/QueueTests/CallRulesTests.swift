@@ -55,6 +55,9 @@ import Testing
     let budget = AttemptBudget(limit: 3, starts: 1, wasInterrupted: true)
     var call = CallSummary(guest: "globex", budget: budget, refusedBy: [7])
     call.hold = .forbidden
+    call.hasState = true
+    var older: WorkerTerms = WorkerTerms(QueueConfig(maxAttempts: 1), release: 7)
+    older.readsStates = false
     var terms: WorkerTerms?
     var worker = WorkerCondition()
     worker.hasFreeSlot = false
@@ -70,9 +73,10 @@ import Testing
       (.suspended, { call.hold = .stalePolicy }),
       (.stalePolicy, { call.hold = nil }),
       (.paused, { queue.isPaused = false }),
-      (.noWorker, { terms = WorkerTerms(QueueConfig(maxAttempts: 1), release: 7) }),
+      (.noWorker, { terms = older }),
       (.tenant, { terms?.callers = TenantSet(["globex"]) }),
       (.attempts, { terms?.attempts = 2 }),
+      (.state, { call.hasState = false }),
       (.refused, { terms?.release = 8 }),
       (.throttled, { queue.isThrottled = false }),
       (.rate, { queue.isAtRate = false }),

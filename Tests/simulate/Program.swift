@@ -9,6 +9,7 @@ import TestKit
 /// `simulate queue [--seed N] [--seeds M] [--plant NAME] [--trace]`: a skill's queue.
 /// `simulate lanes [--seed N] [--seeds M] [--plant NAME] [--trace]`: its lanes in three regions.
 /// `simulate backlog [--seed N] [--seeds M] [--plant NAME] [--trace]`: a queue with a paged backlog.
+/// `simulate questions [--seed N] [--seeds M] [--plant NAME]`: jobs that save states and ask.
 /// `simulate rights [--seed N] [--seeds M] [--plant NAME] [--trace]`: a queue under changing policies.
 /// `simulate options`: checks that the simulators know every option of calls and skills.
 @main struct Main {
@@ -19,7 +20,9 @@ import TestKit
     if words.first == "tasks" { return TaskRuns(words.dropFirst()).run() }
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
     if words == ["options"] { return OptionCheck.run() }
-    if let world = words.first, ["queue", "lanes", "backlog", "rights"].contains(world) {
+    if let world = words.first,
+      ["queue", "lanes", "backlog", "questions", "rights"].contains(world)
+    {
       return QueueRuns(world, words.dropFirst()).run()
     }
     engine()

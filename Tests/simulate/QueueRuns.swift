@@ -3,7 +3,7 @@ import Glibc
 import Queue
 import QueueSim
 
-/// `simulate queue`, `lanes`, `backlog` and `rights`: queues with their callers and workers under a seed.
+/// `simulate queue`, `lanes`, `backlog`, `questions` and `rights`: queues with their callers and workers under a seed.
 struct QueueRuns {
   /// A run of so many seeds must reach every `PagingMark`.
   private static let seedsForMarks: UInt64 = 12
@@ -46,6 +46,7 @@ struct QueueRuns {
         switch world {
         case "lanes": LaneWorld.run(seed: n, fault: plant, trace: trace)
         case "backlog": BacklogWorld.run(seed: n, fault: plant, trace: trace)
+        case "questions": QuestionWorld.run(seed: n, fault: plant)
         case "rights": RightsWorld.run(seed: n, fault: plant, trace: trace)
         default: QueueWorld.run(seed: n, fault: plant, trace: trace)
         }
@@ -81,7 +82,7 @@ struct QueueRuns {
     if seeds >= Self.seedsForMarks, let mark = wanted.first(where: { !marks.contains($0) }) {
       return "no seed reaches the mark \(mark.rawValue)"
     }
-    return world == "backlog" || world == "rights"
+    return world == "backlog" || world == "questions" || world == "rights"
       ? nil : SimOption.checkAll(areIn: options, seeds: seeds)
   }
 }

@@ -35,7 +35,7 @@ package struct SampleLog {
       SimLog(), of: QueueWorld.name, sizes: sizes, usesCheckpoint: true, at: now)
     Self.attachClients(to: host, at: now)
     Self.send(Self.jobs.flatMap(\.submission), to: host, at: now)
-    _ = Self.runJobs(10, on: host, at: now)
+    _ = Self.runJobs(17, on: host, at: now)
     host.engine.receiveTick(at: now)
     _ = Self.runJobs(2, on: host, at: now)
     entries = host.log.entries
@@ -61,6 +61,11 @@ package struct SampleLog {
     host.engine.search(.deadLetters(atMost: 10), token: 0, at: now)
     host.engine.change(.retry(JobSelection([.dead, .errored])), token: 0, at: now)
     Self.send(Self.jobs.prefix(4).map(\.fetch), to: host, at: now)
+    for job in Self.jobs.prefix(12) {
+      var answer: QueueRequest = job.request(.answer)
+      answer.piece = job.input
+      Self.send([job.request(.status), answer], to: host, at: now)
+    }
     // The lease in the log, the deadlines and the retention end one after the other.
     for minutes: Int64 in [0, 2, 2 * 24 * 60, 8 * 24 * 60] {
       now = Now(monotonic: now.monotonic + .minutes(minutes), wall: now.wall + .minutes(minutes))
@@ -80,11 +85,20 @@ package struct SampleLog {
     let client = QueueClient(tenant: QueueWorld.name.tenant)
     host.engine.attach(worker, client, BacklogWorker.opening(slots: 1, at: now.monotonic), at: now)
     host.engine.receive(BacklogWorker.configuration, from: worker, at: now)
-    host.engine.attach(caller, client, QueueRequest(kind: .open), at: now)
+    host.engine.attach(
+      caller, client, QueueRequest(kind: .open, revision: Limits.queueRevision), at: now)
   }
 
   private static func send(_ requests: [QueueRequest], to host: InstantHost, at now: Now) {
     for request in requests { host.engine.receive(request, from: caller, at: now) }
+  }
+
+  private static func ask(in lease: UInt64, of job: BacklogJob, on host: InstantHost, at now: Now) {
+    for (index, role) in [QueueRole.unspecified, .state, .question].enumerated() {
+      let piece: QueuePiece = QueuePiece(index: UInt32(index), data: job.input.data, role: role)
+      host.engine.receive(
+        QueueRequest(kind: .output, tag: lease, piece: piece), from: worker, at: now)
+    }
   }
 
   /// Returns false if the engine does not come to rest.
@@ -94,6 +108,10 @@ package struct SampleLog {
       if host.failure != nil { break }
       for lease in exchange(&host.responses, with: []) where lease.kind == .lease {
         let job = jobs.first { $0.id == lease.id } ?? jobs[0]
+        if job.number % 2 == 0, lease.piece?.role == .unspecified {
+          ask(in: lease.tag, of: job, on: host, at: now)
+          continue
+        }
         let answer = BacklogWorker.answer(to: lease.tag, of: job, fails: job.number % 3 != 1)
         host.engine.receive(answer, from: worker, at: now)
       }

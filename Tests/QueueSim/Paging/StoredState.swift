@@ -50,7 +50,9 @@ struct StoredState {
   private mutating func add(_ call: QueueStoredCall) {
     let essence = QueueStoredCall(
       row: call.row, place: withoutOffsets(call.place), inputs: withoutOffsets(call.inputs),
-      outputs: withoutOffsets(call.outputs), inputCost: call.inputCost, outputCost: call.outputCost)
+      outputs: withoutOffsets(call.outputs), inputCost: call.inputCost, outputCost: call.outputCost,
+      saved: withoutOffsets(call.saved), draft: withoutOffsets(call.draft),
+      savedCost: call.savedCost, draftCost: call.draftCost)
     if calls.updateValue(essence, forKey: call.row?.id ?? []) != nil {
       violation = "the queue has a call twice"
     }
