@@ -34,6 +34,22 @@ package struct CallChoices {
   /// The pieces of the request.
   package var pieces = 1
   package var pieceBytes = 0...3_000
+  /// The handler saves states between its parts.
+  private(set) var saves: Bool = false
+  /// The call's first state has two pieces.
+  private(set) var hasLargeState: Bool = false
+  /// The number of questions that the handler asks. Each reader answers them.
+  private(set) var questions: Int = 0
+  /// Each answer has a rival, which names the call by its key.
+  private(set) var hasRivalAnswers: Bool = false
+  /// A further reader takes the stored call's events, and each start of the handler yields other parts.
+  private(set) var hasEvents: Bool = false
+  /// That reader often stops, and later goes on from its cursor.
+  private(set) var usesCursors: Bool = false
+  /// The call names one of the latest workers, which may be gone.
+  private(set) var isAddressed: Bool = false
+  private(set) var reportsWorker: Bool = false
+  private(set) var isControl: Bool = false
 
   /// A call without further options.
   package init(isKeyed: Bool = false) { self.isKeyed = isKeyed }
@@ -70,7 +86,28 @@ package struct CallChoices {
       pieces = 3
       pieceBytes = 25_000...50_000
     }
+    drawConversation(from: mix)
     hasTokens = streams && isKeyed && mix.random.oneIn(3)
+    isAddressed = mix.draws(.worker, oneIn: 5)
+    reportsWorker = mix.draws(.reportsWorker, oneIn: 3)
+    isControl = mix.draws(.isControl, oneIn: 4)
+  }
+
+  private mutating func drawConversation(from mix: OptionMix) {
+    hasLargeState = mix.draws(.largeState, oneIn: 100)
+    saves = mix.draws(.save, oneIn: 2) || hasLargeState
+    usesCursors = mix.draws(.after, oneIn: 6)
+    hasEvents = mix.draws(.events, oneIn: 12) || usesCursors
+    if hasEvents { streams = true }
+    // A parked call that has lost its readers holds its group until its deadline, which an operator's retry extends.
+    if !isGrouped || !mix.includes(.retryJobs) {
+      hasRivalAnswers = mix.draws(.answer, oneIn: 6)
+      if mix.draws(.answersQuestions, oneIn: 5) || hasRivalAnswers {
+        questions = mix.random.within(1...3)
+      }
+    }
+    if isGrouped, questions > 0 { timeout = min(timeout, .seconds(20)) }
+    if hasEvents || hasRivalAnswers { isKeyed = true }
   }
 
   /// Ends the program's interest in the call after this time, whatever the queue does.

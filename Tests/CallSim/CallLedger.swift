@@ -28,6 +28,8 @@ package final class CallLedger {
   /// Returns the time that the next handler of a call needs.
   package var workTime: (SimCall) -> Interval = { $0.work }
   var heads: HeadReader
+  /// All workers that have attached, the newest last.
+  var addressees: [Addressee] = []
   private var calls: [SimCall] = []
   private var byID: [[UInt8]: SimCall] = [:]
   private var running: [(call: SimCall, worker: WorkerProgram)] = []
@@ -103,6 +105,7 @@ package final class CallLedger {
   package func allowRollback(to time: Instant) {
     for call in calls {
       call.mayBeRolledBack = true
+      call.journal.durableBefore = min(call.journal.durableBefore, time)
       if call.acceptedAt ?? .distantFuture >= time { call.mayBeLost = true }
     }
   }
@@ -120,13 +123,26 @@ package final class CallLedger {
 
   // MARK: workers
 
-  /// `uncounted`: the earlier attempts that do not count against the limit.
+  /// `uncounted`: the earlier attempts that do not count against the limit. Returns the place from which the handler goes on.
   func noteStart(
     of call: SimCall, _ facts: CallFacts, uncounted: UInt32, by worker: WorkerProgram,
     at now: Instant
-  ) {
-    let attempt = UInt32(facts.attempt)
-    note(call, "starts attempt \(attempt) at \(worker)", at: now)
+  ) -> SimProgress {
+    let progress: SimProgress = resume(call, from: facts.resumption, at: now)
+    let attempt = UInt32(facts.attempt + progress.questions)
+    note(
+      call,
+      "starts attempt \(facts.attempt) at \(worker)"
+        + (progress.state.map { " from state \($0)" } ?? ""), at: now)
+    if let addressee = call.addressee, addressee.address.number != worker.address {
+      violate("\(call) starts at another worker than the addressed one")
+    }
+    if facts.isControl, !call.choices.isControl {
+      violate("\(call) takes a control slot without asking for one")
+    }
+    if facts.canAsk != (facts.canSave && call.choices.questions > 0) {
+      violate("a handler of \(call) is misinformed about whether its caller answers")
+    }
     if !worker.release.config.admits(call.tenant) {
       violate("\(call) starts at a worker that does not admit its tenant")
     }
@@ -154,6 +170,22 @@ package final class CallLedger {
     totals.attempts += 1
     running.append((call, worker))
     checkHolders(at: now)
+    return progress
+  }
+
+  private func resume(_ call: SimCall, from resumption: Resumption, at now: Instant) -> SimProgress
+  {
+    var progress: SimProgress = SimProgress()
+    if let violation = call.journal.resume(&progress, from: resumption, at: now) {
+      violate("\(call) \(violation)")
+    }
+    // A state stays in the lane that has stored it.
+    if let lost = call.journal.lostState(before: progress), !call.hasMoved,
+      !excuses.mayBeReplaced(call, at: now)
+    {
+      violate("\(call) starts without its confirmed state \(lost)")
+    }
+    return progress
   }
 
   private func checkAttempt(
@@ -199,6 +231,14 @@ package final class CallLedger {
 
   // MARK: callers
 
+  /// Addresses a new call to one of the latest workers that admit its tenant.
+  func address(_ call: SimCall) {
+    let latest: [Addressee] = addressees.filter { $0.terms.admits(call.tenant) }.suffix(4)
+    if latest.isEmpty { return }
+    call.addressee = mix.random.pick(latest)
+    call.addressee?.hasSessions = true
+  }
+
   func noteSubmission(of call: SimCall, to lane: String?, at now: Instant) {
     note(call, "goes to \(lane ?? "the main queue")", at: now)
     if call.hasEnteredLane {
@@ -214,7 +254,8 @@ package final class CallLedger {
     note(call, "has its result", at: now)
     totals.results += 1
     guard call.returned.contains(result) else {
-      return violate("the result of \(call) is not that of one of its attempts")
+      return violate(
+        "the result of \(call) is not that of one of its attempts, with its parts and its worker")
     }
     if exchange(&call.result, with: result) ?? result != result,
       !excuses.mayStartAnew(call, at: now)

@@ -7,9 +7,16 @@ import Seeded
 /// A program that calls one skill. It does with each call what the call's `CallChoices` say. SAFETY: a simulation has one thread.
 package final class CallerProgram: @unchecked Sendable {
   private enum Step {
-    case start, follow, status, cancel
+    case start, follow, events, status, cancel
     /// The same request, or another one, under the key of a call that the queue has stored.
     case repeatKey, reuseKey
+  }
+
+  /// The part of a result that a reader has. The reader can go on from it under another handle.
+  private struct Reading {
+    var parts: [[UInt8]] = []
+    var worker: String?
+    var cursor: String?
   }
 
   private final class Request {
@@ -18,7 +25,7 @@ package final class CallerProgram: @unchecked Sendable {
     let call: SimCall
     let begunAt: Instant
     let wasOver: Bool
-    var pieces: [[UInt8]] = []
+    var reading: Reading
 
     // These fields record what the wire has shown.
     /// The number in the last sealed head.
@@ -27,7 +34,8 @@ package final class CallerProgram: @unchecked Sendable {
     /// The main queue has said that it does not have the call.
     var isLost = false
 
-    init(_ handle: Int64, _ step: Step, _ call: SimCall, at now: Instant) {
+    init(_ handle: Int64, _ step: Step, _ call: SimCall, _ reading: Reading, at now: Instant) {
+      self.reading = reading
       self.handle = handle
       self.step = step
       self.call = call
@@ -52,6 +60,7 @@ package final class CallerProgram: @unchecked Sendable {
   /// The handles, by the tags of their submissions.
   private var handles: [UInt64: Int64] = [:]
   private var now: Instant { agent.time }
+  private var answers: CallAnswers { CallAnswers(agent, ledger) }
 
   package init(
     _ number: UInt64, tenant: String = ownTenant, in agent: SimAgent, _ ledger: CallLedger
@@ -78,7 +87,9 @@ package final class CallerProgram: @unchecked Sendable {
 
   /// The next turn of the agent's loop makes the call.
   package func start(_ call: SimCall) {
-    call.tenant = tenant
+    if exchange(&call.tenant, with: tenant).isEmpty, call.choices.isAddressed {
+      ledger.address(call)
+    }
     plan(.start, call)
     if let time = call.choices.cancelsAfter { plan(.cancel, call, after: time) }
   }
@@ -100,12 +111,15 @@ package final class CallerProgram: @unchecked Sendable {
 
   // MARK: requests
 
-  private func plan(_ step: Step, _ call: SimCall, after pause: Interval = .seconds(0)) {
+  private func plan(
+    _ step: Step, _ call: SimCall, after pause: Interval = .seconds(0),
+    from reading: Reading = Reading()
+  ) {
     let handle = agent.makeHandle()
     planned[handle] = call
     agent.run(after: pause) { [self] in
       planned[handle] = nil
-      begin(Request(handle, step, call, at: now))
+      begin(Request(handle, step, call, reading, at: now))
     }
   }
 
@@ -136,10 +150,14 @@ package final class CallerProgram: @unchecked Sendable {
 
   private func order(for request: Request) -> CallOrder {
     let call = request.call
-    let mode: CallOrder.Mode = call.choices.streams && call.number % 2 == 0 ? .stream : .collect
+    let mode: CallOrder.Mode = call.isReadAsStream ? .stream : .collect
     let wait = call.choices.readerWait?.duration
     switch request.step {
     case .follow: return CallOrder(.follow, key: call.key, wait: wait, mode: mode)
+    case .events:
+      var order: CallOrder = CallOrder(.follow, key: call.key, wait: wait, mode: .events)
+      order.after = request.reading.cursor
+      return order
     case .status: return CallOrder(.status, key: call.key, wait: wait)
     case .cancel: return CallOrder(.cancel, key: call.key, wait: wait)
     case .start, .repeatKey, .reuseKey:
@@ -149,12 +167,18 @@ package final class CallerProgram: @unchecked Sendable {
         traceparent: "\(call.number)", tracestate: "\(request.handle)")
       order.parent = call.parent?.handle ?? 0
       order.reportsLoss = call.choices.reportsLoss
+      order.answersQuestions = call.choices.questions > 0
+      order.reportsWorker = call.choices.reportsWorker
       return order
     }
   }
 
   private func abandon(_ call: SimCall) {
     guard let handle = open.values.first(where: { $0.call === call })?.handle else { return }
+    close(handle)
+  }
+
+  private func close(_ handle: Int64) {
     open[handle] = nil
     agent.listen(to: handle, nil)
     agent.send([.end(after: .zero)], to: handle)
@@ -169,30 +193,59 @@ package final class CallerProgram: @unchecked Sendable {
     }
     switch event {
     case .stored: return
-    case .restart: return request.pieces = []
-    case .piece(let piece, _) where !piece.isLast:
-      request.pieces.append(piece.data)
-      return agent.send([.take], to: request.handle)
-    case .piece(let last, _):
-      if request.pieces != call.parts {
-        ledger.violate("the result of \(call) has the wrong parts")
-      }
-      receiveResult(CallResult(mark: String(decoding: last.data, as: UTF8.self)), of: request)
+    case .restart: return request.reading = Reading()
+    case .worker(let address): return request.reading.worker = address
+    case .question(let question): return receive(question, for: request)
+    case .piece(let piece, _, let cursor) where !piece.isLast:
+      return receive(part: piece.data, cursor: cursor, for: request)
+    case .piece(let last, _, _):
+      let mark: String = String(decoding: last.data, as: UTF8.self)
+      receiveResult(
+        CallResult(mark: mark, parts: request.reading.parts, worker: request.reading.worker),
+        of: request)
     case .failed(let error): receive(error, of: request)
     case .accepted:
       if !request.isAccepted {
         ledger.violate("\(call) is accepted before the queue has stored it")
       }
       if let time = call.choices.fetchesAfter { plan(.follow, call, after: time) }
-    case .status(let status): ledger.noteStatus(status, of: call, wasOver: request.wasOver, at: now)
+    case .status(let status):
+      ledger.noteStatus(status, of: call, wasOver: request.wasOver, at: now)
+      if let question = status.question { answers.receive(question, of: call, reader: nil) }
     case .cancelled(let wasFound):
       guard wasFound else { break }
       call.isCancellationConfirmed = true
       plan(.status, call)
-    case .queue, .serving, .call, .stopped, .heartbeat:
+    case .queue, .serving, .call, .saved, .stopped, .heartbeat:
       ledger.violate("\(call) has the event \(event)")
     }
     open[request.handle] = nil
+  }
+
+  private func receive(part: [UInt8], cursor: String?, for request: Request) {
+    request.reading.parts.append(part)
+    request.reading.cursor = cursor
+    let call: SimCall = request.call
+    guard request.step == .events, call.choices.usesCursors,
+      ledger.mix.random.oneIn(2 + call.parts.count / 4)
+    else {
+      return agent.send([.take], to: request.handle)
+    }
+    ledger.note(call, "has a cursor after \(request.reading.parts.count) parts", at: now)
+    close(request.handle)
+    let pause: Int = ledger.mix.random.below(ledger.mix.random.pick([100, 2_000]))
+    plan(.events, call, after: .milliseconds(Int64(pause)), from: request.reading)
+  }
+
+  private func receive(_ question: Question, for request: Request) {
+    let call: SimCall = request.call
+    let settled: [[UInt8]] = answers.receive(question, of: call, reader: request.handle)
+    // A reader of a stream may have further parts of an earlier attempt.
+    let parts: [[UInt8]] = request.reading.parts
+    if call.isReadAsStream ? !parts.starts(with: settled) : parts != settled {
+      ledger.violate(
+        "a question of \(call) follows other parts than its \(settled.count) settled ones")
+    }
   }
 
   private func receiveResult(_ result: CallResult, of request: Request) {
@@ -213,6 +266,11 @@ package final class CallerProgram: @unchecked Sendable {
     }
     if error.code == "overloaded", error.retryAfter == nil {
       ledger.violate("`overloaded` states no time")
+    }
+    if error.reason == .callUnstarted, call.starts.count > call.refusals,
+      !ledger.excuses.mayStartAnew(call, at: now)
+    {
+      ledger.violate("\(call) is reported as unstarted after its start")
     }
     // A nested call may hear of its parent's end before the handler does.
     if call.parent?.isLost == true { call.giveUp(at: now) }
@@ -277,6 +335,7 @@ extension CallerProgram: WireObserver {
     }
     if call.choices.isStrict { planSoon(.reuseKey) }
     if call.choices.isFollowed { planSoon(.follow) }
+    if call.choices.hasEvents { planSoon(.events) }
     if call.choices.asksStatus { planSoon(.status) }
   }
 }

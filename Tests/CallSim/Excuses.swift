@@ -7,6 +7,8 @@ package struct Excuses {
   package var clockError = Interval.milliseconds(2)
   /// A caller may be cut off from a queue for longer than its lease.
   package var callersMayLapse = false
+  /// A running worker may be cut off from a queue until its address counts as gone.
+  package var workersMayLapse: Bool = true
   package var disksMayFill = false
   /// Whether faults may have used up the attempts of a call, if it has few.
   package var mayLoseAttempts: (SimCall) -> Bool = { _ in true }
@@ -31,6 +33,8 @@ package struct Excuses {
     case "overloaded": configs.contains { $0.maxWaiting > 0 }
     case "forbidden": mayBeForbidden(call)
     case "too_large": configs.contains(where: call.exceedsLimit)
+    case "worker_gone": call.addressee.map { $0.isGone || workersMayLapse } ?? false
+    case "stream_diverged": call.choices.usesCursors && call.mayBeRolledBack
     case "disk_full": disksMayFill
     case "not_found": mayBeForgotten(call, at: now)
     case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
@@ -43,11 +47,17 @@ package struct Excuses {
     }
   }
 
-  /// Whether the queue may take the call for a new one. A key starts a new call after a failure or a refusal.
+  /// Whether the queue may take the call for a new one, or run it again after its end.
   func mayStartAnew(_ call: SimCall, at now: Instant) -> Bool {
-    if call.mayBeRolledBack || call.wasRetried || mayBeForgotten(call, at: now) { return true }
+    call.mayBeRolledBack || call.wasRetried || mayBeReplaced(call, at: now)
+  }
+
+  /// Whether a new call may have taken the call's id. A key starts a new call after a failure or a refusal.
+  func mayBeReplaced(_ call: SimCall, at now: Instant) -> Bool {
+    if mayBeForgotten(call, at: now) { return true }
     guard call.submissions > 1 else { return false }
     return mayBeCancelled(call) || mayBeOverdue(call, at: now) || mayBeDead(call)
+      || explain("worker_gone", of: call, at: now)
       || call.returned.contains { $0.outcome == .refusal }
       || configs.contains(where: call.exceedsLimit)
   }
@@ -67,8 +77,10 @@ package struct Excuses {
     }
     let end = min(
       call.deadline, call.returnedAt ?? call.deadline, call.cancelledAt ?? call.deadline)
-    // The queue fails an oversized request while it arrives.
-    let earliestEnd = configs.contains(where: call.exceedsLimit) ? call.madeAt : end
+    // The queue fails an oversized request while it arrives, and at once a call whose worker is gone.
+    let failsEarly: Bool =
+      configs.contains(where: call.exceedsLimit) || explain("worker_gone", of: call, at: now)
+    let earliestEnd = failsEarly ? call.madeAt : end
     return now + clockError >= earliestEnd + shortestKeep
   }
 

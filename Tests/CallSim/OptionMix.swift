@@ -16,6 +16,8 @@ package final class OptionMix: CustomStringConvertible {
 
   package var description: String { subset.map(\.rawValue).joined(separator: " ") }
 
+  func includes(_ option: SimOption) -> Bool { subset.contains(option) }
+
   /// Whether the next call or release gets the option. An option of the subset is taken at its first chance.
   package func draws(_ option: SimOption, oneIn chance: Int = 1) -> Bool {
     subset.contains(option) && (drawn.insert(option.rawValue).inserted || random.oneIn(chance))

@@ -26,6 +26,7 @@ package struct Release: CustomStringConvertible {
   package var leaseMilliseconds: UInt64
   package var isLeaseDefault = false
   package private(set) var slots: Int
+  package private(set) var controlSlots: Int = 0
   package var grace = Interval.milliseconds(200)
   /// The pause of its retry policy; 0: it has none.
   private(set) var retryMilliseconds: UInt64 = 0
@@ -40,7 +41,8 @@ package struct Release: CustomStringConvertible {
   package var lease: Interval { .milliseconds(Int64(leaseMilliseconds)) }
 
   package var description: String {
-    "(\(slots) slots, \(config.maxAttempts) attempts, lease \(leaseMilliseconds) ms, keep \(config.keepSeconds) s, "
+    "(\(slots) + \(controlSlots) slots, \(config.maxAttempts) attempts, lease \(leaseMilliseconds) ms, "
+      + "keep \(config.keepSeconds) s, "
       + "callers \(config.callers), rate \(config.rate), running \(config.maxRunning), waiting \(config.maxWaiting)"
       + (isBroken ? ", broken)" : ")")
   }
@@ -49,6 +51,7 @@ package struct Release: CustomStringConvertible {
     var options = record
     options.isSupervised = true
     options.concurrency = slots
+    options.controlSlots = controlSlots
     options.lease = lease.duration
     options.isLeaseDefault = isLeaseDefault
     options.attemptTimeout = attemptTimeout?.duration
@@ -139,6 +142,7 @@ package struct Release: CustomStringConvertible {
     draw(.canary, oneIn: 2, \.isBroken, [false, true])
     draw(.maxInput, \.config.maxInput, [0, 15_000, 120_000])
     draw(.isLeaseDefault, \.isLeaseDefault, [false, true])
+    draw(.controlSlots, \.controlSlots, [0, 1, 4])
     return pair
   }
 }

@@ -17,6 +17,9 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   var isErratic = false
   /// The lease whose handler waits for this call.
   var parent: LeaseClaim?
+  /// The only worker that may run the call.
+  var addressee: Addressee?
+  var journal: CallJournal = CallJournal()
 
   // These fields record what the callers have done and seen.
   /// Empty until its request is on the wire.
@@ -39,11 +42,11 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   // These fields record what the workers have done.
   /// The region of each worker that has started it.
   package internal(set) var starts: [String] = []
-  /// The attempt that the last handler was told.
+  /// The attempt that the last handler was told, plus the questions that were answered before.
   package internal(set) var attempt: UInt32 = 0
   /// The attempts that its handlers have used up by errors, retries and timeouts.
   package internal(set) var spentAttempts = 0
-  /// The starts that no limit forbids to repeat: refusals, and retries that the handler has not counted.
+  /// The starts that no limit forbids to repeat: refusals, and the questions and retries that the handler has not counted.
   var refusals = 0
   var freeRetries = 0
   /// The lowest limit among the workers whose handlers have had the call.
@@ -70,6 +73,9 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   /// That of its first submission.
   var deadline: Instant { madeAt + choices.delay + choices.timeout }
 
+  /// The call's readers cannot start over, so each attempt has to yield the same parts.
+  var isReadAsStream: Bool { choices.streams && !choices.hasEvents && number % 2 == 0 }
+  var namesWorker: Bool { choices.reportsWorker || addressee != nil }
   var key: String { "key \(number)" }
   /// The parts of its result, before the last piece.
   var parts: [[UInt8]] {
@@ -88,7 +94,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
       wait: choices.wait?.duration,
       delay: choices.delay.duration, affinity: choices.isGrouped ? nil : affinity,
       group: choices.isGrouped ? affinity : nil,
-      strictKey: choices.isStrict, attempts: choices.attempts.map(Int.init))
+      strictKey: choices.isStrict, attempts: choices.attempts.map(Int.init),
+      worker: addressee?.address.text, isControl: choices.isControl)
   }
 
   func giveUp(at now: Instant) {
@@ -102,6 +109,24 @@ struct CallResult: Equatable {
   /// The last piece, or the error's text. It names the attempt's lease.
   var mark: String
   var outcome = QueueOutcome.unspecified
+  /// The parts before the last piece. An error has none.
+  var parts: [[UInt8]] = []
+  /// The address of the worker that has finished the call, if the call asks for it. An error has none.
+  var worker: String?
+}
+
+/// A worker, as the calls that are addressed to it see it.
+final class Addressee {
+  let address: WorkerAddress
+  let terms: QueueConfig
+  var hasSessions: Bool = false
+  /// The worker has begun to stop, or has crashed.
+  var isGone: Bool = false
+
+  init(_ address: WorkerAddress, _ terms: QueueConfig) {
+    self.address = address
+    self.terms = terms
+  }
 }
 
 extension Interval {

@@ -14,12 +14,17 @@ package enum SimOption: String, CaseIterable, Sendable {
   // The `situations`.
   case callAttempts, unequalAttempts, unequalCallers, canary, pauseSkill, pauseQueue, retryJobs
   case largePayload, silentAddress, webSocket, oldNode
+  // States, questions and cursors. The first two are `situations`.
+  case save, largeState, answersQuestions, answer, events, after
+  // Sessions.
+  case worker, reportsWorker, isControl, controlSlots
 
   /// The cases that are no property of the SDK's option types.
-  package static let situations = [.largePayload, .silentAddress, .webSocket] + modelledSituations
+  package static let situations =
+    [.largePayload, .silentAddress, .webSocket, .save] + modelledSituations
   private static let modelledSituations: [SimOption] = [
     .callAttempts, .unequalAttempts, .unequalCallers, .canary, .pauseSkill, .pauseQueue, .retryJobs,
-    .oldNode,
+    .oldNode, .largeState,
   ]
   /// The cases that need the queue's log, an operator or a model of a node. `simnodes` does not draw them.
   private static let modelled =

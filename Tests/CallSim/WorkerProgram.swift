@@ -16,7 +16,13 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     /// The time at which its work is done.
     var readyAt = Instant.zero
     var request: [[UInt8]] = []
-    var sentParts = 0
+    var progress: SimProgress = SimProgress()
+    /// The number of this start among all of the call.
+    var start: Int = 0
+    var savesLeft: Int = 3
+    /// The states that are not durable yet, and whether the handler waits for them.
+    var unconfirmed: Fifo<Int> = Fifo()
+    var awaitsStates: Bool = false
     var nested: SimCall?
 
     init(_ call: SimCall, _ facts: CallFacts, _ claim: LeaseClaim, at now: Instant) {
@@ -39,8 +45,10 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   /// The process has crashed, or has stopped after its drain.
   package private(set) var hasExited = false
   package private(set) var hasCrashed = false
-  /// The handlers that have lost their leases, and have yet to end.
+  /// The handlers that have lost their leases, and have yet to end: in ordinary slots, and in control slots.
   package private(set) var lingeringCount = 0
+  private var lingeringControlCount: Int = 0
+  private var addressee: Addressee?
   private(set) var isFrozen = false
   private let ledger: CallLedger
   private let agent: SimAgent
@@ -72,8 +80,22 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 
   package var runningCalls: [SimCall] { handlers.map(\.call) }
 
-  /// Stops as on SIGTERM.
-  package func drain() { agent.send([.end(after: release.grace.duration)], to: handle) }
+  /// The address is 0 until the worker has attached.
+  package var address: UInt64 { addressee?.address.number ?? 0 }
+
+  /// Stops as on SIGTERM. A worker with sessions may retire for a moment first, as a bridge does.
+  package func drain() {
+    guard addressee?.hasSessions == true, !hasExited, mix.random.oneIn(2) else {
+      return stopServing()
+    }
+    agent.send([.retire], to: handle)
+    agent.run(after: .milliseconds(Int64(mix.random.below(1_000)))) { [self] in stopServing() }
+  }
+
+  private func stopServing() {
+    addressee?.isGone = true
+    agent.send([.end(after: release.grace.duration)], to: handle)
+  }
 
   package func crash() {
     for handler in handlers { stop(handler, "crash") }
@@ -91,6 +113,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 
   private func exit() {
     hasExited = true
+    addressee?.isGone = true
     agent.kill()
   }
 
@@ -117,8 +140,9 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 
   private func receive(_ event: SkillEvent, for handler: Handler) {
     switch event {
-    case .piece(let piece, _): agent.whenRunning { [self] in read(piece, in: handler) }
+    case .piece(let piece, _, _): agent.whenRunning { [self] in read(piece, in: handler) }
     case .stored: break
+    case .saved: noteSaved(in: handler)
     case .failed(let error): if handler.isRunning { cancel(handler, error.code) }
     default: ledger.violate("a handler of \(handler.call) has the event \(event)")
     }
@@ -128,9 +152,13 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 
   private func start(_ handler: Handler) {
     let call = handler.call
-    ledger.noteStart(
+    handler.start = call.starts.count
+    handler.progress = ledger.noteStart(
       of: call, handler.facts, uncounted: uncounted[handler.claim.tag] ?? 0, by: self, at: now)
-    if handlers.count + lingeringCount >= release.slots {
+    let isControl: Bool = handler.facts.isControl
+    let slots: Int =
+      isControl ? release.controlSlots - lingeringControlCount : release.slots - lingeringCount
+    if handlers.count(where: { $0.facts.isControl == isControl }) >= slots {
       ledger.violate("a worker runs more handlers than it has slots")
     }
     handler.isRunning = true
@@ -166,7 +194,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     if call.isPoison { return crash() }
     if release.refuses(call) {
       // Another release may get the same attempt.
-      call.attempt = UInt32(handler.facts.attempt - 1)
+      call.attempt = UInt32(handler.facts.attempt + handler.progress.questions - 1)
       call.refusals += 1
       return finish(
         handler, .refusal, .refuse(Piece(failure: handler.mark, code: "invalid_request")))
@@ -176,17 +204,66 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
       return mix.random.oneIn(2)
         ? raise(in: handler, isRetryable: release.retryMilliseconds > 0) : retry(handler)
     }
+    if saveOrAsk(in: handler) { return }
     let form = Payload.Kind.bytes.rawValue | (call.choices.streams ? Piece.streamed : 0)
-    guard let part = call.parts.dropFirst(handler.sentParts).first else {
+    guard var part = call.parts.dropFirst(handler.progress.parts.count).first else {
       return finish(
         handler, .unspecified, .add(Piece(form: form, data: Array(handler.mark.utf8), isLast: true))
       )
     }
-    handler.sentParts += 1
+    if call.choices.hasEvents { part.append(UInt8(truncatingIfNeeded: handler.start)) }
+    handler.progress.parts.append(part)
     agent.send([.add(Piece(form: form, data: part, isLast: false))], to: handler.claim.handle)
     // Parts without a pause leave in a bundle.
     let longest = call.choices.hasTokens ? 15 : mix.random.pick([1, 100, 100])
     resume(handler, after: .milliseconds(Int64(mix.random.below(longest))))
+  }
+
+  /// Returns whether the handler has ended, or waits for its state.
+  private func saveOrAsk(in handler: Handler) -> Bool {
+    let call: SimCall = handler.call
+    let partsLeft: Int = call.parts.count - handler.progress.parts.count
+    if call.choices.saves, handler.facts.canSave, handler.savesLeft > 0,
+      mix.random.oneIn(2 + partsLeft / 4)
+    {
+      handler.savesLeft -= 1
+      agent.send([.save(makeState(in: handler, isQuestion: false))], to: handler.claim.handle)
+      handler.unconfirmed.append(handler.progress.state!)
+      handler.awaitsStates = mix.random.oneIn(2)
+      if handler.awaitsStates { return true }
+    }
+    guard handler.facts.canAsk, handler.progress.questions < call.choices.questions,
+      mix.random.oneIn(1 + partsLeft)
+    else { return false }
+    let state: Payload = makeState(in: handler, isQuestion: true)
+    call.freeRetries += 1
+    stop(handler, "question")
+    agent.send(
+      [.ask("\(handler.progress.state!)", schema: nil, state: state)], to: handler.claim.handle)
+    return true
+  }
+
+  private func makeState(in handler: Handler, isQuestion: Bool) -> Payload {
+    let call: SimCall = handler.call
+    let isLarge: Bool = call.choices.hasLargeState && handler.progress.state == nil
+    let padding: Int = isLarge ? Limits.queuePieceBytes : mix.random.within(call.choices.pieceBytes)
+    let state: Payload = call.journal.add(
+      &handler.progress, isQuestion: isQuestion, padding: padding)
+    ledger.note(
+      call, "sends state \(handler.progress.state!) after \(handler.progress.parts.count) parts",
+      at: now)
+    return state
+  }
+
+  private func noteSaved(in handler: Handler) {
+    guard let state = handler.unconfirmed.pop() else {
+      return ledger.violate("\(handler.call) has more confirmations than states")
+    }
+    ledger.note(handler.call, "has saved state \(state)", at: now)
+    handler.call.journal.confirm(state, at: now)
+    if handler.unconfirmed.isEmpty, exchange(&handler.awaitsStates, with: false) {
+      resume(handler, after: .milliseconds(Int64(mix.random.below(500))))
+    }
   }
 
   private func raise(in handler: Handler, isRetryable: Bool) {
@@ -209,7 +286,12 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   }
 
   private func finish(_ handler: Handler, _ outcome: QueueOutcome, _ command: SkillCommand) {
-    handler.call.returned.append(CallResult(mark: handler.mark, outcome: outcome))
+    var result: CallResult = CallResult(mark: handler.mark, outcome: outcome)
+    if outcome == .unspecified {
+      result.parts = handler.progress.parts
+      result.worker = handler.call.namesWorker ? addressee?.address.text : nil
+    }
+    handler.call.returned.append(result)
     handler.call.returnedAt = handler.call.returnedAt ?? now
     stop(handler, outcome == .unspecified ? "result" : "error or refusal")
     agent.send([command], to: handler.claim.handle)
@@ -219,9 +301,9 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   private func cancel(_ handler: Handler, _ code: String) {
     if code == "attempt_timeout" { handler.call.spentAttempts += 1 }
     stop(handler, code)
-    lingeringCount += 1
+    if handler.facts.isControl { lingeringControlCount += 1 } else { lingeringCount += 1 }
     agent.run(after: .milliseconds(Int64(mix.random.below(500)))) { [self] in
-      lingeringCount -= 1
+      if handler.facts.isControl { lingeringControlCount -= 1 } else { lingeringCount -= 1 }
       agent.send([.end(after: .zero)], to: handler.claim.handle)
     }
   }
@@ -239,6 +321,11 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 extension WorkerProgram: WireObserver {
   func observe(_ request: QueueRequest, to queue: QueueName) {
     if request.kind == .open, queue.lane == nil { id = request.worker }
+    if request.kind == .open, addressee == nil {
+      let own: Addressee = Addressee(WorkerAddress(random: request.address), release.config)
+      addressee = own
+      ledger.addressees.append(own)
+    }
     for key in request.config?.keys ?? [] { ledger.heads.add(key) }
   }
 

@@ -67,7 +67,6 @@ final class LimitAudit {
     if !config.admits(row.tenant) { violation = "a call of an excluded tenant starts" }
     if row.unanswered { violation = "a call starts without its answer" }
     if config.paused { violation = "a call starts in a paused queue" }
-    if row.unanswered { violation = "a call starts before its answer" }
     if row.hasControlSlot { return }
     if now < throttle.certain { violation = "a call starts during a handler's pause" }
     if config.maxRunning > 0, running >= config.maxRunning {
@@ -98,4 +97,5 @@ final class LimitAudit {
 
 extension QueueCall {
   var holdsOrdinarySlot: Bool { state == .leased && !hasControlSlot }
+  var isParked: Bool { state == .waiting && unanswered }
 }

@@ -133,6 +133,7 @@ package final class QueueWorld {
     let audit = ScheduleAudit(ledger, owners[0].limits)
     self.audit = audit
     owners[0].audits.schedule = audit
+    ledger.excuses.workersMayLapse = false
     // The faults here use up two attempts, or those that handlers have left.
     ledger.excuses.mayLoseAttempts = { [unowned audit, excuses = ledger.excuses] call in
       (excuses.fewestAttempts(of: call) <= 2 || call.spentAttempts > 0)

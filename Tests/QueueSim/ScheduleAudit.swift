@@ -18,6 +18,7 @@ final class ScheduleAudit {
 
     var fitsAnyWorker: Bool {
       row.state == .waiting && row.affinity == 0 && row.losses == 0 && row.notBeforeUnixMs == 0
+        && row.address == 0 && !row.control
     }
 
     /// Calls with more time may overtake it.
@@ -70,6 +71,11 @@ final class ScheduleAudit {
     if worker.condition != .healthy, now.monotonic - worker.since > worker.program.release.lease {
       violation = "a worker that has been \(worker.condition) for a whole lease gets a call"
     }
+    if row.address == 0 { checkRoute(of: row, to: worker) }
+    if !row.hasControlSlot { checkTurns(after: row, at: worker) }
+  }
+
+  private func checkRoute(of row: QueueCall, to worker: SimWorker) {
     if let last = routes[row.affinity], last !== worker, last.wasAlwaysHealthy,
       isEligible(last, for: row), failures[last.id, default: 0] < 3
     {
@@ -79,14 +85,13 @@ final class ScheduleAudit {
     if row.affinity != 0, routes[row.affinity] !== worker, !mayBeRefused(row) {
       violation = "an affinity key does not follow \(ledger.call(row.id))"
     }
-    checkTurns(after: row, at: worker)
   }
 
   private func noteAnswer(_ row: QueueCall, to lease: QueueCall) {
     routes[row.affinity] = storedRoutes[row.affinity]
     if row.state == .failed { cutOffLeases[row.id, default: 0] += 1 }
-    if row.state == .done, row.outcome == .unspecified {
-      failures[lease.worker] = 0
+    if row.state == .done && row.outcome == .unspecified || row.isParked {
+      if !lease.hasControlSlot { failures[lease.worker] = 0 }
     } else if row.state != .leased, row.code != "cancelled", row.attempts == lease.attempts {
       failures[lease.worker, default: 0] += 1
     }
@@ -165,7 +170,8 @@ final class ScheduleAudit {
     let isLimited = limits.mayHoldCallsBack(lingering: lingering, at: now.monotonic)
     let free = workers.values.filter { worker in
       !isLimited && worker.condition == .healthy && !mayBeHeldBack(worker)
-        && leased.count { $0.worker == worker.id } + worker.program.lingeringCount
+        && leased.count { $0.worker == worker.id && $0.holdsOrdinarySlot }
+          + worker.program.lingeringCount
           < worker.program.release.slots
     }
     for call in open.values where call.row.state == .waiting {
@@ -184,9 +190,13 @@ final class ScheduleAudit {
     _ call: OpenCall, on worker: SimWorker, beside leased: [QueueCall], at now: Now
   ) -> Bool {
     let row = call.row
-    if row.notBeforeUnixMs * 1_000_000 > now.wall.nanoseconds { return false }
+    // A control call may wait for a control slot beside a free ordinary one.
+    if row.control, ledger.releases.contains(where: { $0.controlSlots > 0 }) { return false }
+    if row.address != 0, row.address != worker.program.address { return false }
+    if row.isParked || row.notBeforeUnixMs * 1_000_000 > now.wall.nanoseconds { return false }
     guard limits.config.admits(row.tenant), isEligible(worker, for: row) else { return false }
-    if let routed = routes[row.affinity], routed !== worker, routed.condition == .healthy,
+    if row.address == 0, let routed = routes[row.affinity], routed !== worker,
+      routed.condition == .healthy,
       isEligible(routed, for: row) || mayBeRefused(row)
     {
       return false

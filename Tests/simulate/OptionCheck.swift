@@ -35,7 +35,8 @@ enum OptionCheck {
     case .follow: .status
     case .status: .cancel
     case .cancel: .erase
-    case .erase: nil
+    case .erase: .answer
+    case .answer: nil
     }
   }
 }
