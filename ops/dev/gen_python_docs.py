@@ -21,7 +21,7 @@ INTERNAL = {"Channel.orders", "ConnectionState.of", "Offer.orders", "SkytaleClie
 # The attributes of these classes are the methods of another package's interface.
 FOREIGN_INTERFACES = {"SkillTransport"}
 # Each blocking class is documented by the entries of its asyncio class.
-ASYNC_TWINS = {"BlockingAgent": "Agent", "BlockingCallHandle": "CallHandle"}
+ASYNC_TWINS = {"BlockingAgent": "Agent", "BlockingCallHandle": "CallHandle", "BlockingSession": "Session"}
 BLOCKING_DIFFERENCES = {
     "BlockingAgent": """\
 It has the constructor, methods and attributes of [`Agent`](#agent), with the same arguments and errors. Any thread may
@@ -33,10 +33,12 @@ use it. These are the differences:
 | a method shown as `async def` | is awaited | blocks |
 | `stream` returns | an asynchronous generator | an iterator |
 | `submit` and `handle` return | [`CallHandle`](#callhandle) | [`BlockingCallHandle`](#blockingcallhandle) |
+| `session` returns | [`Session`](#session) | [`BlockingSession`](#blockingsession) |
 | a channel is | [`aio.Channel`](python-channels.md#channel) | [`Channel`](python-blocking.md#channel) |
 | to interrupt a call or `serve` | cancel the task | press Ctrl-C |""",
     "BlockingCallHandle": "It has the methods and attributes of [`CallHandle`](#callhandle). Its methods block, and "
-    "`stream` returns an iterator.",
+    "`stream` and `events` return iterators.",
+    "BlockingSession": "It has the methods and attributes of [`Session`](#session), and its methods block.",
 }
 
 
@@ -58,6 +60,7 @@ PAGES = [
         "seconds. Further pages cover [channels](python-channels.md), [channels without asyncio](python-blocking.md), "
         "[integrations and tests](python-integrations.md), and the [compatibility classes](python-compatibility.md).",
         "Agent BlockingAgent Call Caller Retry RetryPolicy HandlerError CallHandle BlockingCallHandle CallStatus "
+        "Ask Question Part Restart File Session BlockingSession current_call "
         "FoundSkill SkillPage FoundAgent Skill Health SkillHealth ConnectionState CredentialInfo IssuerToken "
         "PosthouseError CallError AuthError TransportError ChannelError QuotaExceededError MlsError",
     ),

@@ -16,7 +16,7 @@ from ._channels.outbox import Posting, Sent
 from ._version import __version__ as __version__
 from .agent import Agent
 from .blocking import BlockingAgent
-from .call import Call, Caller, HandlerError, Retry, RetryPolicy
+from .call import Call, Caller, HandlerError, Retry, RetryPolicy, current_call
 from .catalogue import FoundSkill, SkillPage
 from .channel import Channel, MessageIterator
 from .envelope import Envelope, Protocol
@@ -31,15 +31,20 @@ from .errors import (
     TransportError,
     UnknownChannelError,
 )
+from .file import File
 from .handle import BlockingCallHandle, CallHandle, CallStatus
 from .health import Health, SkillHealth
+from .question import Ask, Part, Question, Restart
+from .session import BlockingSession, Session
 from .skytale import Offer, SkytaleChannelManager, SkytaleClient
 
 __all__ = [
     "Agent",
+    "Ask",
     "AuthError",
     "BlockingAgent",
     "BlockingCallHandle",
+    "BlockingSession",
     "Call",
     "CallError",
     "CallHandle",
@@ -50,6 +55,7 @@ __all__ = [
     "ConnectionState",
     "CredentialInfo",
     "Envelope",
+    "File",
     "FoundAgent",
     "FoundSkill",
     "HandlerError",
@@ -63,16 +69,20 @@ __all__ = [
     "MessageIterator",
     "MlsError",
     "Offer",
+    "Part",
     "PosthouseError",
     "Posting",
     "Protection",
     "Protocol",
+    "Question",
     "QuotaExceededError",
     "Readers",
+    "Restart",
     "Retry",
     "RetryPolicy",
     "Role",
     "Sent",
+    "Session",
     "Skill",
     "SkillHealth",
     "SkillPage",
@@ -82,4 +92,5 @@ __all__ = [
     "TextMessage",
     "TransportError",
     "UnknownChannelError",
+    "current_call",
 ]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import numbers
 import os
 import time
@@ -11,6 +12,8 @@ Path = str | os.PathLike[str]
 
 # About three years. Longer timeouts are cut to this, which fits every clock in the library.
 FOREVER = 1e8
+# The library gives a call with this timeout the maximum. It warns when it shortens a smaller one.
+_NO_LIMIT_MS = 2**40
 # Larger counts are cut to this, which no bound of a relay reaches.
 _LARGEST_COUNT = 2**31 - 1
 _LARGEST_PLACE = 2**64 - 1
@@ -39,6 +42,11 @@ def seconds(timeout: float | None, what: str = "timeout") -> float:
 
 def milliseconds(timeout: float | None, what: str = "timeout") -> int:
     return round(seconds(timeout, what) * 1000)
+
+
+def call_milliseconds(timeout: float | None) -> int:
+    """A call's timeout, where None and infinity ask for the maximum."""
+    return _NO_LIMIT_MS if timeout is None or timeout == math.inf else milliseconds(timeout)
 
 
 def limit_milliseconds(limit: float | None, what: str) -> int:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import functools
+import logging
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
 from . import _arguments
 from ._agent import credential as _credential
-from ._agent import issuer, local_node
+from ._agent import issuer, local_node, notebook
 from ._agent import settings as _settings
 from ._agent import skill_secret as _skill_secret
 from ._agent.core import AgentCore
@@ -21,13 +23,17 @@ from ._agent.settings import KEY_UPDATE_SECONDS, Settings
 from ._backend import async_wait, library
 from ._calls.calls import Calls
 from ._calls.listing import JsonSchema, Listing, example_texts, schema_text
+from ._calls.sigterm import SigtermListener
 from ._calls.skill_server import Hook, OfferedSkill, SkillServer
 from ._calls.worker import SkillOptions
+from ._channels.closing import FLUSH_SECONDS
 from ._typing.signature import Signature
 from .call import Handler, RetryPolicy
 from .catalogue import FoundSkill
 from .errors import PosthouseError, closed_error
 from .health import Health
+
+logger = logging.getLogger("posthouse")
 
 HandlerType = TypeVar("HandlerType", bound=Handler)
 
@@ -35,6 +41,9 @@ HandlerType = TypeVar("HandlerType", bound=Handler)
 _NAMED_SKILLS = 10
 # Seconds that `trust_skill` waits for the name of the agent's tenant.
 _TENANT_SECONDS = 30.0
+
+# The open agents that a notebook's cells have made.
+_notebook_agents: dict[AgentBase, notebook.Origin] = {}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -145,6 +154,7 @@ class AgentBase:
         self._opened: _Opened | None = None
         self._renewed: CredentialInfo | None = None
         self._is_closed = False
+        self._origin = notebook.origin()
 
     @functools.cached_property
     def _settings(self) -> Settings:
@@ -228,6 +238,7 @@ class AgentBase:
         callers: str | Sequence[str] = (),
         requires_verified: bool | None = None,
         concurrency: int = SkillOptions.concurrency,
+        control_slots: int = 0,
         rate: float | None = None,
         max_running: int | None = None,
         max_waiting: int | None = None,
@@ -243,10 +254,12 @@ class AgentBase:
         on_stop: Hook | None = None,
     ) -> Callable[[HandlerType], HandlerType]:
         """Decorates the handler of a skill. It gets a ``Call``, and returns the result or yields its parts; a plain
-        function runs in a thread. An exception fails the call, ``Retry`` has it attempted again.
+        function runs in a thread. An exception fails the call, ``Retry`` has it attempted again, and ``Ask`` parks it.
 
         The catalogue gets the handler's docstring, and the schemas of annotations such as
         ``(call: Call[Order]) -> Receipt``. The relay and the skill's callers can read them.
+
+        Defining a skill again replaces it, also while it is served. Running handlers then get 10 s to finish.
 
         Args:
             name: The skill's name.
@@ -261,6 +274,7 @@ class AgentBase:
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time.
+            control_slots: How many calls with ``control=True`` this worker runs at a time, beside those.
             rate: How many attempts start per second, over all workers and regions. None sets no limit.
             max_running: How many calls run at a time, over all workers and regions. None sets no limit.
             max_waiting: How many calls may wait before further ones fail with ``overloaded``. None sets no limit.
@@ -281,8 +295,7 @@ class AgentBase:
             The decorator, which returns the handler unchanged.
 
         Raises:
-            ValueError: The name is blank, a schema is not JSON, a limit is out of range, or the agent has such a
-                skill already.
+            ValueError: The name is blank, a schema is not JSON, or a limit is out of range.
             TypeError: A hook is not a function, ``retry`` is not a ``RetryPolicy``, or an example has no JSON form.
         """
         name = _arguments.word(name, 'the name in @agent.skill("NAME")')
@@ -300,6 +313,7 @@ class AgentBase:
         )
         options = SkillOptions(
             concurrency=concurrency,
+            control_slots=control_slots,
             rate=rate,
             max_running=max_running,
             max_waiting=max_waiting,
@@ -347,17 +361,71 @@ class AgentBase:
 
     async def _open(self) -> None:
         await async_wait.load()
-        if self._opened or self._is_closed:
-            return
+        if self._opened and not self._is_closed:
+            return await self._move_to_this_loop(self._opened)
         if self._given.is_unconfigured:
             await local_node.wait(self._given)
             self._given = self._given.with_dev_credential()
             vars(self).pop("_settings", None)
+        await self._close_earlier_runs(lambda _, earlier, own: bool(own.line) and earlier.line == own.line)
         core = AgentCore.open_replica(dataclasses.replace(self._settings, skill_secret=self._find_skill_secret()))
         with core.closing_on_error():
             if core.settings.must_locate:
                 await core.requests.await_relay().run_async()
             self._opened = _Opened(core, await Calls.open(core.requests))
+        if self._is_closed:
+            self._server = self._server.renewed()
+            self._is_closed = False
+        if self._origin:
+            _notebook_agents[self] = self._origin
+
+    async def _move_to_this_loop(self, opened: _Opened) -> None:
+        """Leaves an event loop that no longer runs. The agent keeps its directory and its channels."""
+        if not opened.calls.port.loop.is_running():
+            opened.calls.port.close()
+            self._server = self._server.renewed()
+            self._opened = _Opened(opened.core, await Calls.open(opened.core.requests))
+
+    async def _close_earlier_runs(
+        self, is_replaced: Callable[[AgentBase, notebook.Origin, notebook.Origin], bool]
+    ) -> None:
+        """Closes the agents with this one's settings that a notebook has made earlier, and that this one replaces."""
+        if not (own := self._origin):
+            return
+        for other, earlier in _notebook_agents.copy().items():
+            if earlier.run < own.run and other._identity == self._identity and is_replaced(other, earlier, own):
+                logger.warning(
+                    "%s: the agent from cell [%d] is closed, as a new one replaces it", self.name, earlier.run
+                )
+                await other._close_replaced()
+
+    @property
+    def _identity(self) -> tuple[object, ...]:
+        settings = self._settings
+        tenant = settings.credential.info.tenant if settings.credential else None
+        return settings.name, tenant, settings.sign_in, settings.url, settings.relay, settings.directory
+
+    async def _close_replaced(self) -> None:
+        if _notebook_agents.pop(self, None) is None:
+            return
+        opened = self._parts
+        # Another event loop may be blocked by the cell that waits for this close.
+        if opened.calls.port.loop is asyncio.get_running_loop():
+            await self._end_calls(0)
+        self._is_closed = True
+        if closing := opened.core.begin_close(FLUSH_SECONDS, None):
+            await closing.run_async()
+
+    async def _start(self) -> None:
+        await self._take_over_skills()
+        await self._server.start(self._core, self._calls)
+
+    async def _serve(self, grace: float, sigterm: SigtermListener) -> None:
+        await self._take_over_skills()
+        await self._server.serve(self._core, self._calls, _arguments.seconds(grace), sigterm)
+
+    async def _take_over_skills(self) -> None:
+        await self._close_earlier_runs(lambda other, *_: other._server.shares_a_skill(self._server))
 
     async def _trust_skill(self, skill: str | FoundSkill, fingerprint: str) -> None:
         name = await self._calls.full_name(skill, _TENANT_SECONDS)
@@ -368,7 +436,11 @@ class AgentBase:
         """Returns the core that is left to close."""
         if self._is_closed or self._opened is None:
             return None
+        if self._opened.calls.port.loop.is_closed():
+            # The workers have ended with their event loop.
+            self._server = self._server.renewed()
         await self._server.close(_arguments.seconds(grace, "grace"))
         self._is_closed = True
+        _notebook_agents.pop(self, None)
         self._opened.calls.port.flush()
         return self._opened.core

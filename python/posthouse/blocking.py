@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from types import TracebackType
 from typing import Self
 
@@ -12,21 +12,19 @@ from . import _arguments
 from ._agent import search as _search
 from ._agent.connection import ConnectionState
 from ._agent.requests import ANSWER_SECONDS, FoundAgent
-from ._calls.calls import CallOptions
-from ._calls.payload import Value
+from ._calls.methods import BlockingCallMethods
 from ._calls.sigterm import SigtermListener
-from ._calls.threads import iterate_blocking, run_blocking
+from ._calls.threads import run_blocking
 from ._channels.closing import FLUSH_SECONDS
 from ._channels.members import Invitation
-from ._typing import results
-from ._typing.type_variables import UNTYPED, Result, TypeForm
-from .agent import CALL_SECONDS, GRACE_SECONDS, SUBMIT_SECONDS, AgentBase
+from .agent import GRACE_SECONDS, AgentBase
 from .catalogue import FoundSkill, SkillPage
 from .channel import Channel
 from .handle import BlockingCallHandle, CallHandle
+from .session import BlockingSession
 
 
-class BlockingAgent(AgentBase):
+class BlockingAgent(AgentBase, BlockingCallMethods):
     """An agent for programs without asyncio: ``with BlockingAgent("reader") as agent``.
 
     It requires real threads, so it refuses to run under gevent.
@@ -41,6 +39,8 @@ class BlockingAgent(AgentBase):
         If the relay is down, the agent opens within 5 s and keeps trying. Only an agent without any address or
         credential waits, up to 30 s, for ``posthouse dev``.
 
+        A closed agent can be opened again, and keeps its skills.
+
         Returns:
             This agent.
 
@@ -51,125 +51,19 @@ class BlockingAgent(AgentBase):
         run_blocking(self._open())
         return self
 
-    def call(
-        self,
-        skill: str | FoundSkill,
-        request: Value = None,
-        *,
-        timeout: float | None = CALL_SECONDS,
-        key: str | None = None,
-        wait: float | None = None,
-        affinity: str | None = None,
-        group: str | None = None,
-        strict_key: bool = False,
-        attempts: int | None = None,
-        result_type: TypeForm[Result] = UNTYPED,
-    ) -> Result:
-        """Calls a skill, and waits for its result.
+    def session(self, worker: str | None = None) -> BlockingSession:
+        """Begins a session, whose calls all go to one worker. It sends nothing.
 
         Args:
-            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
-            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
-            timeout: Seconds until the call's deadline. None is the maximum, 7 days.
-            key: An idempotency key. Calls with one key are one call, which goes on without its caller.
-            wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same worker while that is healthy.
-            group: Calls of one group go to the same worker, and run one at a time, in order.
-            strict_key: Whether it is an error if the key was used for another request.
-            attempts: This call's own limit of attempts. It can only lower the skill's.
-            result_type: The type that the result is checked against and converted to, such as a dataclass.
+            worker: The ``worker`` of an earlier session, to continue it. With None, the first call chooses.
 
         Returns:
-            The result. That of a handler that yields is the list of its parts.
+            The session.
 
         Raises:
-            CallError: The handler has raised, the call is a dead letter, or the request or the result does not fit
-                its type (``invalid_request``, ``invalid_result``). Or the skill's backlog is full (``overloaded``).
-            TransportError: The deadline or the wait has passed (``timeout``).
-            AuthError: This agent may not call the skill.
+            ValueError: The address is blank.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        load = results.loader(result_type)
-        return run_blocking(self._calls.deliver(skill, request, options)).load(load)
-
-    def stream(
-        self,
-        skill: str | FoundSkill,
-        request: Value = None,
-        *,
-        timeout: float | None = CALL_SECONDS,
-        key: str | None = None,
-        wait: float | None = None,
-        affinity: str | None = None,
-        group: str | None = None,
-        strict_key: bool = False,
-        attempts: int | None = None,
-        result_type: TypeForm[Result] = UNTYPED,
-    ) -> Iterator[Result]:
-        """Calls a skill, and reads its result part by part.
-
-        Args:
-            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
-            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
-            timeout: Seconds until the call's deadline. None is the maximum, 7 days.
-            key: An idempotency key. Calls with one key are one call, which goes on without its caller.
-            wait: Seconds that this program waits. None waits until the deadline.
-            affinity: Calls with one affinity key go to the same worker while that is healthy.
-            group: Calls of one group go to the same worker, and run one at a time, in order.
-            strict_key: Whether it is an error if the key was used for another request.
-            attempts: This call's own limit of attempts. It can only lower the skill's.
-            result_type: The type that each part is checked against and converted to, such as a dataclass.
-
-        Yields:
-            The parts as they come. The call begins when the first is asked for.
-
-        Raises:
-            CallError: As for ``call``, or a later attempt has yielded other parts (``stream_diverged``).
-            TransportError: The deadline or the wait has passed (``timeout``).
-            AuthError: This agent may not call the skill.
-        """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, attempts=attempts)
-        yield from iterate_blocking(self._calls.stream(skill, request, options, results.loader(result_type)))
-
-    def submit(
-        self,
-        skill: str | FoundSkill,
-        request: Value = None,
-        *,
-        key: str | None = None,
-        timeout: float | None = SUBMIT_SECONDS,
-        wait: float | None = CALL_SECONDS,
-        delay: float = 0.0,
-        affinity: str | None = None,
-        group: str | None = None,
-        strict_key: bool = False,
-        attempts: int | None = None,
-    ) -> BlockingCallHandle:
-        """Stores a call at the relay, where it goes on without this program.
-
-        Args:
-            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
-            request: Bytes, text, a value of JSON, a dataclass or a model. A file or an iterator is sent in parts.
-            key: The idempotency key, by which ``handle`` finds the call again. None makes a random one.
-            timeout: Seconds from the end of the delay until the call's deadline. Both together are at most 7 days.
-            wait: Seconds to wait for the relay to store the request, or the next piece of a large one.
-            delay: Seconds before the call may run.
-            affinity: Calls with one affinity key go to the same worker while that is healthy.
-            group: Calls of one group go to the same worker, and run one at a time, in order.
-            strict_key: Whether it is an error if the key was used for another request.
-            attempts: This call's own limit of attempts. It can only lower the skill's.
-
-        Returns:
-            The call's handle, once the relay has stored the request.
-
-        Raises:
-            CallError: With ``strict_key``, the key belongs to another request (``key_reused``). Or the skill's
-                backlog is full (``overloaded``).
-            TransportError: The wait has passed. The call may be stored, so repeat it with the error's ``key``.
-            AuthError: This agent may not call the skill.
-        """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay, attempts)
-        return self.handle(skill, run_blocking(self._calls.submit(skill, request, options)))
+        return BlockingSession(self, worker)
 
     def handle(self, skill: str | FoundSkill, key: str) -> BlockingCallHandle:
         """Finds a call again, also in another process with this agent's name and skill secret. It sends nothing.
@@ -213,7 +107,7 @@ class BlockingAgent(AgentBase):
             TypeError: A handler's request type cannot be used.
             ValueError: An ``input_schema`` cannot be used.
         """
-        run_blocking(self._server.start(self._core, self._calls))
+        run_blocking(self._start())
 
     def serve(self, grace: float = GRACE_SECONDS) -> None:
         """Serves the skills until the agent is closed, Ctrl-C is pressed, or SIGTERM comes.
@@ -232,7 +126,7 @@ class BlockingAgent(AgentBase):
             ValueError: An ``input_schema`` cannot be used.
         """
         with SigtermListener(grace) as sigterm:
-            run_blocking(self._server.serve(self._core, self._calls, _arguments.seconds(grace), sigterm))
+            run_blocking(self._serve(grace, sigterm))
 
     def search(
         self,

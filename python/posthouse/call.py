@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import time
+import weakref
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple
 
 from . import _arguments
 from ._backend.frames import LeaseEvent
-from ._calls.payload import END, Reader, Value, encode
+from ._calls.payload import END, Reader, Value, decode, encode, encode_state
 from ._calls.request_check import RequestCheck
 from ._calls.service import Service
-from ._typing.type_variables import Input
+from ._typing import results
+from ._typing.shapes import Mismatch
+from ._typing.type_variables import Input, Result, TypeForm
+from .errors import PosthouseError
 
 PROGRESS_BYTES = 4 << 10
 # A call's input until the request has been read.
 _UNREAD: Any = None
+
+# The lease of the handler that runs in this context, or 0. The library ties nested calls to it.
+current_lease = contextvars.ContextVar("posthouse lease", default=0)
+# The reference is weak, so that a task which outlives its handler does not hold the request in memory.
+running_call: contextvars.ContextVar[weakref.ref[Call[Any]]] = contextvars.ContextVar("posthouse call")
 
 
 class Caller(NamedTuple):
@@ -34,6 +45,13 @@ class Caller(NamedTuple):
     fingerprint: str
     is_verified: bool
 
+    @property
+    def id(self) -> str:
+        """A key for the caller's data: ``tenant/name`` if it is verified, otherwise ``tenant#fingerprint``.
+
+        A verified caller keeps its id when it is redeployed. The name of an unverified one is only its own claim."""
+        return f"{self.tenant}/{self.name}" if self.is_verified else f"{self.tenant}#{self.fingerprint}"
+
 
 class Call(Generic[Input]):
     """A call at its handler. With the annotation ``Call[Order]``, the request is checked and arrives as an ``Order``.
@@ -43,13 +61,20 @@ class Call(Generic[Input]):
         skill: The skill's full name.
         id: The call's id, which is the same in every attempt.
         caller: The agent that has made the call.
-        attempt: The number of this start of a handler, from 1. An earlier attempt may have had effects.
+        attempt: The number of this attempt, from 1. An earlier attempt may have had effects. A question ends none.
         is_last_attempt: Whether a counted retry would make the call a dead letter.
         deadline: The call's deadline, by ``time.monotonic``.
         affinity: The call's affinity key, or None.
         group: The call's group, or None.
         is_cancelled: Whether this attempt was given up. A handler in a thread should check it regularly.
         traceparent: The caller's W3C trace context, with ``tracestate``.
+        baggage: The caller's W3C baggage, or empty.
+        state: The state of the last ``Ask`` or ``save``, or None.
+        answer: The answer to the call's last question, or None. It stays until the next question.
+        can_ask: Whether the caller answers questions, and the relay stores them.
+        can_save: Whether the relay stores states.
+        worker: This worker's address, which all skills of the open agent share.
+        is_control: Whether the call has one of the skill's ``control_slots``.
     """
 
     def __init__(self, skill: str, fields: LeaseEvent, reader: Reader, check: RequestCheck | None = None) -> None:
@@ -65,6 +90,13 @@ class Call(Generic[Input]):
         self.is_cancelled = False
         self.traceparent = fields.traceparent
         self.tracestate = fields.tracestate
+        self.baggage = fields.baggage
+        self.state: Value = None
+        self.answer: Value = None
+        self.can_ask = fields.can_ask
+        self.can_save = fields.can_save
+        self.worker = fields.worker
+        self.is_control = fields.is_control
         self._reader = reader
         self._check = check
         self._service: Service | None = None
@@ -96,6 +128,93 @@ class Call(Generic[Input]):
         if len(data) > PROGRESS_BYTES:
             raise ValueError(f"a progress report has at most {PROGRESS_BYTES} bytes, and this one has {len(data)}")
         self._reader.exchange.report_progress(form, data)
+
+    async def save(self, state: Value) -> None:
+        """Stores a state for the call's later attempts, and waits until it is durable. The parts so far stay.
+
+        Args:
+            state: Bytes, text or a value of JSON, which only the skill can read. It replaces ``state``.
+
+        Raises:
+            ValueError: The state is larger than 16 MiB.
+            TypeError: The state cannot be written as JSON.
+            PosthouseError: The attempt has ended (``lease_lost``), or ``can_save`` is false (``unimplemented``).
+        """
+        loop = self._reader.exchange.loop
+        saving = self._store(state, *encode_state(state))
+        if asyncio.get_running_loop() is loop:
+            return await saving
+        # A handler in a thread may run an event loop of its own.
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(saving, loop))
+
+    def save_blocking(self, state: Value) -> None:
+        """Does the same as ``save`` for a handler that is a plain function.
+
+        Args:
+            state: Bytes, text or a value of JSON, which only the skill can read. It replaces ``state``.
+
+        Raises:
+            RuntimeError: The handler is async.
+        """
+        loop = self._reader.exchange.loop
+        if asyncio._get_running_loop() is loop:
+            raise RuntimeError("save_blocking would block the event loop: use `await call.save(state)`")
+        asyncio.run_coroutine_threadsafe(self._store(state, *encode_state(state)), loop).result()
+
+    async def _store(self, state: Value, form: int, data: bytes) -> None:
+        if not self.can_save:
+            remedy = "upgrade all nodes to 0.4.0, or check call.can_save"
+            raise PosthouseError(f"runtime error: this call cannot save a state ({remedy})", "unimplemented", remedy)
+        if not await self._reader.exchange.save(form, data):
+            raise PosthouseError("runtime error: the attempt has ended before its state was confirmed", "lease_lost")
+        self.state = state
+
+    def state_as(self, state_type: TypeForm[Result]) -> Result | None:
+        """Converts ``state``, which arrives as plain JSON.
+
+        Args:
+            state_type: The state's type, such as a dataclass.
+
+        Returns:
+            A copy of the state in that type, or None if there is no state.
+
+        Raises:
+            ValueError: The state does not fit the type.
+        """
+        return _convert(self.state, state_type, "state", is_result=True)
+
+    def answer_as(self, answer_type: TypeForm[Result]) -> Result | None:
+        """Converts ``answer``, which arrives as plain JSON.
+
+        Args:
+            answer_type: The answer's type, such as the dataclass that ``Ask`` has got as its schema.
+
+        Returns:
+            The answer in that type, or None if there is no answer.
+
+        Raises:
+            ValueError: The answer does not fit the type.
+        """
+        return _convert(self.answer, answer_type, "answer", is_result=False)
+
+
+def _convert(value: Value, annotation: TypeForm[Result], what: str, *, is_result: bool) -> Result | None:
+    shape = results.shape_of(annotation, f"{what}_type", is_result=is_result)
+    try:
+        # After `save`, the state is the program's own object.
+        return None if value is None else shape.load_payload(decode(*encode(value)))
+    except Mismatch as mismatch:
+        raise ValueError(f"the {what} does not fit {what}_type: {mismatch}") from None
+
+
+def current_call() -> Call[Any] | None:
+    """Finds the running handler's call, also from the functions and tasks that the handler has started.
+
+    Returns:
+        The call, or None outside of a handler.
+    """
+    reference = running_call.get(None)
+    return reference() if reference and current_lease.get() else None
 
 
 Handler = Callable[[Call[Any]], Any]

@@ -110,7 +110,9 @@ _CODES: dict[str, type[PosthouseError]] = {
     "key_reused": CallError,
     "no_free_slot": CallError,
     "overloaded": CallError,
+    "question_closed": CallError,
     "stream_diverged": CallError,
+    "worker_gone": CallError,
 }
 
 

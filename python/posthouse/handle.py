@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from dataclasses import dataclass, field
 
 from . import _arguments
 from ._backend import frames
 from ._calls.calls import Calls, Delivery
 from ._calls.payload import END, Reader, Value, decode
+from ._calls.pin import WorkerPin
+from ._calls.port import Exchange
+from ._calls.questions import read_question
 from ._calls.threads import iterate_blocking, run_blocking
 from ._typing import results
 from ._typing.type_variables import UNTYPED, Result, TypeForm
+from .errors import CallError, PosthouseError, make_error
+from .question import Part, Question, QuestionHandler, Restart
 
 ASK_SECONDS = 30.0
+_ENDED = ("succeeded", "failed", "cancelled", "dead_letter")
 
 
 @dataclass(frozen=True)
@@ -22,12 +28,14 @@ class CallStatus:
     """How far a call has come.
 
     Attributes:
-        state: ``unknown``, ``waiting``, ``delayed``, ``running``, ``succeeded``, ``failed``, ``cancelled`` or
-            ``dead_letter``.
+        state: ``unknown``, ``waiting``, ``delayed``, ``running``, ``asking``, ``succeeded``, ``failed``,
+            ``cancelled`` or ``dead_letter``.
         attempt: The number of attempts so far.
         progress: The latest attempt's last ``report_progress``, also after its end, or None.
         detail: The state in words.
         code: The error code of a call that has failed, or empty.
+        id: The call's id.
+        question: The open question in the state ``asking``, otherwise None.
     """
 
     state: str
@@ -35,6 +43,8 @@ class CallStatus:
     progress: Value
     detail: str
     code: str
+    id: str = field(default="", compare=False)
+    question: Question | None = None
 
 
 class CallHandle:
@@ -43,12 +53,17 @@ class CallHandle:
     Attributes:
         skill: The skill's name, as it was given.
         key: The call's idempotency key.
+        id: The call's id. A handle from ``Agent.handle`` has None until it has read a status or a result.
+        worker: The address of the worker that has run a session's call. It is None until the result is read.
     """
 
-    def __init__(self, calls: Calls, skill: str, key: str) -> None:
+    def __init__(self, calls: Calls, skill: str, key: str, call_id: str = "", pin: WorkerPin | None = None) -> None:
         self.skill = _arguments.word(skill, "a skill's name")
         self.key = _arguments.key(key, "key")
+        self.id = call_id or None
+        self.worker: str | None = None
         self._calls = calls
+        self._pin = pin
 
     async def status(self, wait: float | None = ASK_SECONDS) -> CallStatus:
         """Asks how far the call has come.
@@ -69,14 +84,27 @@ class CallHandle:
             # A report that cannot be read must not hide the state.
             with contextlib.suppress(ValueError, RecursionError):
                 progress = decode(kind, event.data)
-        return CallStatus(status.state, status.attempt, progress, status.detail, status.code)
+        question = None
+        if status.question_id:
+            with contextlib.suppress(CallError):
+                question = read_question(status.question_id, status.question, status.schema, status.call_id)
+        self.id = status.call_id or self.id
+        return CallStatus(status.state, status.attempt, progress, status.detail, status.code, status.call_id, question)
 
-    async def result(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Result:
+    async def result(
+        self,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
+    ) -> Result:
         """Waits for the call's result.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
+            on_question: A function, plain or async, that returns the answer to a ``Question``. Without one, this
+                method waits until the question is answered elsewhere.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
@@ -87,23 +115,42 @@ class CallHandle:
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
         load = results.loader(result_type)
-        return (await self._collect(wait)).load(load)
+        return (await self._collect(wait, on_question)).load(load)
 
-    async def _collect(self, wait: float | None) -> Delivery:
-        exchange = await self._calls.follow(frames.MODE_COLLECT, self.skill, self.key, wait)
-        try:
+    async def _collect(self, wait: float | None, on_question: QuestionHandler | None) -> Delivery:
+        async with self._following(frames.MODE_COLLECT, wait, on_question) as exchange:
             return Delivery(await Reader(exchange).whole(), exchange)
-        finally:
-            exchange.end()
+
+    @contextlib.asynccontextmanager
+    async def _following(
+        self, mode: int, wait: float | None, on_question: QuestionHandler | None = None, after: str = ""
+    ) -> AsyncIterator[Exchange]:
+        with await self._calls.follow(mode, self.skill, self.key, wait, after, on_question) as exchange:
+            try:
+                yield exchange
+            finally:
+                self._learn(exchange)
+        if self._pin and exchange.worker:
+            self._pin.end_job((await self._calls.full_name(self.skill), self.key), exchange)
+
+    def _learn(self, exchange: Exchange) -> None:
+        self.id = self.id or exchange.call_id or None
+        self.worker = exchange.worker or self.worker
 
     def stream(
-        self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
+        self,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
     ) -> AsyncGenerator[Result, None]:
         """Reads the call's result part by part, from its beginning.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
+            on_question: A function, plain or async, that returns the answer to a ``Question``. Without one, this
+                method waits until the question is answered elsewhere.
 
         Returns:
             The parts, as they come.
@@ -113,16 +160,106 @@ class CallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        return self._parts(wait, results.loader(result_type))
+        return self._parts(wait, results.loader(result_type), on_question)
 
-    async def _parts(self, wait: float | None, load: Callable[[Value], Result]) -> AsyncGenerator[Result, None]:
-        exchange = await self._calls.follow(frames.MODE_STREAM, self.skill, self.key, wait)
-        try:
+    async def _parts(
+        self, wait: float | None, load: Callable[[Value], Result], on_question: QuestionHandler | None
+    ) -> AsyncGenerator[Result, None]:
+        async with self._following(frames.MODE_STREAM, wait, on_question) as exchange:
             reader = Reader(exchange)
             while (part := await reader.next()) is not END:
-                yield Delivery(part, exchange).load(load)
-        finally:
-            exchange.end()
+                self._learn(exchange)
+                yield load(part)
+
+    def events(
+        self, after: str | None = None, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
+    ) -> AsyncGenerator[Part[Result] | Restart | Question, None]:
+        """Reads the call's result from a cursor, with its questions. It goes on when another attempt takes over.
+
+        Args:
+            after: The ``cursor`` of the last part that the program has. None reads from the beginning.
+            wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
+
+        Returns:
+            Each ``Part``, a ``Restart`` if the parts so far were replaced, and each ``Question`` that is open.
+
+        Raises:
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
+            TransportError: The wait or the call's deadline has passed (``timeout``).
+            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed.
+        """
+        return self._events("" if after is None else _arguments.text(after, "after"), wait, results.loader(result_type))
+
+    async def _events(
+        self, after: str, wait: float | None, load: Callable[[Value], Result]
+    ) -> AsyncGenerator[Part[Result] | Restart | Question, None]:
+        async with self._following(frames.MODE_EVENTS, wait, after=after) as exchange:
+            reader = Reader(exchange, has_events=True)
+            while (event := await reader.next()) is not END:
+                self._learn(exchange)
+                yield Part(load(event.value), event.cursor) if isinstance(event, Part) else event
+
+    async def question(self, wait: float | None = None) -> Question | None:
+        """Waits until the call asks a question, or ends.
+
+        Args:
+            wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+
+        Returns:
+            The open question, or None if the call has ended. ``result`` then has its result or its error.
+
+        Raises:
+            TransportError: The wait has passed (``timeout``).
+            PosthouseError: The relay has no call with this key (``not_found``).
+        """
+        end = _arguments.deadline(wait)
+        # The status spares the download of the result so far.
+        status = await self._known_status(wait)
+        if status.question or status.state in _ENDED:
+            return status.question
+        try:
+            async with contextlib.aclosing(self.events(wait=_arguments.remaining(end))) as events:
+                async for event in events:
+                    if isinstance(event, Question):
+                        return event
+        except PosthouseError:
+            # The status tells the call's own error from one of this wait.
+            left = _arguments.remaining(end)
+            if left == 0 or (await self.status(left)).state not in (*_ENDED, "unknown"):
+                raise
+        return None
+
+    async def _known_status(self, wait: float | None) -> CallStatus:
+        status = await self.status(wait)
+        if status.state == "unknown":
+            raise make_error("", "not_found", f"runtime error: {self.skill} has no call with this key", "")
+        return status
+
+    async def answer(self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS) -> None:
+        """Answers a question, and returns once the relay has stored the answer. The first answer wins.
+
+        Args:
+            question: The question, or its id.
+            value: Any value of JSON but None, up to 1 MiB.
+            wait: Seconds to wait for the relay. None waits without a limit.
+
+        Raises:
+            CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
+                question has an answer already, or its call has ended (``question_closed``).
+            TransportError: The relay has not answered in time. The answer may be stored.
+            PosthouseError: The relay has no call with this key (``not_found``).
+            ValueError: The value is too large.
+        """
+        end = _arguments.deadline(wait)
+        if not isinstance(question, Question):
+            question_id = _arguments.word(question, "a question's id")
+            status = await self._known_status(wait)
+            if status.question is None or status.question.id != question_id:
+                text = f"runtime error: the call does not wait for this question (its state is {status.state})"
+                raise CallError(text, "question_closed")._of_call(self.id)
+            question = status.question
+        await self._calls.answer(self.skill, self.key, _arguments.remaining(end), question, value)
 
     async def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.
@@ -172,6 +309,16 @@ class BlockingCallHandle:
         self.key = handle.key
         self._handle = handle
 
+    @property
+    def id(self) -> str | None:
+        """The call's id. A handle from ``BlockingAgent.handle`` has None until it has read a status or a result."""
+        return self._handle.id
+
+    @property
+    def worker(self) -> str | None:
+        """The address of the worker that has run a session's call. It is None until the result is read."""
+        return self._handle.worker
+
     def status(self, wait: float | None = ASK_SECONDS) -> CallStatus:
         """Asks how far the call has come.
 
@@ -186,12 +333,20 @@ class BlockingCallHandle:
         """
         return run_blocking(self._handle.status(wait))
 
-    def result(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Result:
+    def result(
+        self,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
+    ) -> Result:
         """Waits for the call's result.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that the result is checked against and converted to, such as a dataclass.
+            on_question: A function, plain or async, that returns the answer to a ``Question``. Without one, this
+                method waits until the question is answered elsewhere.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
@@ -202,14 +357,22 @@ class BlockingCallHandle:
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
         load = results.loader(result_type)
-        return run_blocking(self._handle._collect(wait)).load(load)
+        return run_blocking(self._handle._collect(wait, on_question)).load(load)
 
-    def stream(self, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED) -> Iterator[Result]:
+    def stream(
+        self,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
+    ) -> Iterator[Result]:
         """Reads the call's result part by part, from its beginning.
 
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
+            on_question: A function, plain or async, that returns the answer to a ``Question``. Without one, this
+                method waits until the question is answered elsewhere.
 
         Yields:
             Each part as it comes.
@@ -219,7 +382,59 @@ class BlockingCallHandle:
             TransportError: The wait or the call's deadline has passed (``timeout``).
             PosthouseError: The call was ``cancelled``, or the relay has no call with this key (``not_found``).
         """
-        yield from iterate_blocking(self._handle.stream(wait, result_type=result_type))
+        yield from iterate_blocking(self._handle.stream(wait, result_type=result_type, on_question=on_question))
+
+    def events(
+        self, after: str | None = None, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
+    ) -> Iterator[Part[Result] | Restart | Question]:
+        """Reads the call's result from a cursor, with its questions. It goes on when another attempt takes over.
+
+        Args:
+            after: The ``cursor`` of the last part that the program has. None reads from the beginning.
+            wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+            result_type: The type that each part is checked against and converted to, such as a dataclass.
+
+        Returns:
+            Each ``Part``, a ``Restart`` if the parts so far were replaced, and each ``Question`` that is open.
+
+        Raises:
+            CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
+            TransportError: The wait or the call's deadline has passed (``timeout``).
+            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed.
+        """
+        return iterate_blocking(self._handle.events(after, wait, result_type=result_type))
+
+    def question(self, wait: float | None = None) -> Question | None:
+        """Waits until the call asks a question, or ends.
+
+        Args:
+            wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
+
+        Returns:
+            The open question, or None if the call has ended. ``result`` then has its result or its error.
+
+        Raises:
+            TransportError: The wait has passed (``timeout``).
+            PosthouseError: The relay has no call with this key (``not_found``).
+        """
+        return run_blocking(self._handle.question(wait))
+
+    def answer(self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS) -> None:
+        """Answers a question, and returns once the relay has stored the answer. The first answer wins.
+
+        Args:
+            question: The question, or its id.
+            value: Any value of JSON but None, up to 1 MiB.
+            wait: Seconds to wait for the relay. None waits without a limit.
+
+        Raises:
+            CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
+                question has an answer already, or its call has ended (``question_closed``).
+            TransportError: The relay has not answered in time. The answer may be stored.
+            PosthouseError: The relay has no call with this key (``not_found``).
+            ValueError: The value is too large.
+        """
+        run_blocking(self._handle.answer(question, value, wait))
 
     def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.

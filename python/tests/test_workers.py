@@ -221,12 +221,11 @@ def test_hooks_run_once_and_stop_in_reverse_order(skill, new_agent):
     assert events == ["on_start a", "on_start b", "on_stop b", "on_stop a"]
 
 
-def test_an_agent_refuses_to_start_without_a_skill_or_to_have_one_twice(skill, new_agent):
+def test_an_agent_refuses_to_start_without_a_skill(skill, new_agent):
     worker = new_agent("worker")
     assert worker.is_healthy
     assert code_of(worker.start) == "RuntimeError"
     assert worker.skill(skill)(echo) is echo
-    assert code_of(worker.skill(skill), echo) == "ValueError"
 
 
 async def test_cancelling_serve_stops_the_skills_until_the_next_start(skill, settings):

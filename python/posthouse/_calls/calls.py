@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import io
+import math
 import time
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
@@ -14,16 +15,20 @@ from dataclasses import dataclass, replace
 from .. import _arguments
 from .._agent.requests import AgentRequests
 from .._agent.search import name_to_call
-from .._arguments import limit_milliseconds, milliseconds
+from .._arguments import call_milliseconds, limit_milliseconds, milliseconds
 from .._backend import frames
 from .._typing.read_back import REQUEST
 from .._typing.type_variables import Result
 from ..call import Handler
 from ..catalogue import FoundSkill
 from ..errors import PosthouseError
+from ..question import Question, QuestionHandler
 from . import trace as _trace
 from .payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
+from .pin import WorkerPin
 from .port import PIECE_BYTES, Event, Exchange, Port
+from .questions import write_answer
+from .threads import run_callback
 from .worker import SkillOptions, Worker, current_lease
 
 # A request's form and data, or else its parts.
@@ -44,6 +49,22 @@ class CallOptions:
     attempts: int | None = None
     # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
     reports_loss: bool = False
+    # The handler may ask, also without `on_question`.
+    answers_questions: bool = False
+    on_question: QuestionHandler | None = None
+    worker: str | None = None
+    is_control: bool = False
+    # `Exchange.worker` gets the address of the worker that runs the call.
+    reports_worker: bool = False
+    # The call belongs to this session, which sets `worker` and `reports_worker`.
+    pin: WorkerPin | None = None
+    # These members of W3C Baggage are sent before those of the trace.
+    baggage: str = ""
+
+    def route(self, worker: str | None, is_control: bool, pin: WorkerPin | None) -> None:
+        self.worker = worker
+        self.is_control = is_control
+        self.pin = pin
 
     def lookup_limit(self) -> float | None:
         """Seconds that the lookup of the tenant's name may take."""
@@ -55,18 +76,22 @@ class CallOptions:
         """The options of a call that has already waited so many seconds."""
         return replace(self, timeout=_less(self.timeout, spent), wait=_less(self.wait, spent))
 
-    def fields(self, skill: str, mode: int, traceparent: str, tracestate: str) -> bytes:
+    def fields(self, skill: str, mode: int, carrier: dict[str, str] | None) -> bytes:
         is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
-        has_extras = self.delay or self.strict_key or self.reports_loss or traceparent or tracestate
-        if is_plain and self.attempts is None and not has_extras and type(self.timeout) in (int, float):
+        is_plain = is_plain and self.attempts is None and self.worker is None and self.on_question is None
+        has_extras = self.delay or self.strict_key or self.reports_loss or self.baggage or carrier
+        has_extras = has_extras or self.answers_questions or self.is_control or self.reports_worker
+        if is_plain and not has_extras and type(self.timeout) in (int, float):
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
+        _check_callback(self.on_question)
+        carrier = carrier or {}
         return frames.encode_call(
             queue=skill,
             mode=mode,
-            timeout_ms=milliseconds(self.timeout),
+            timeout_ms=call_milliseconds(self.timeout),
             key="" if self.key is None else _arguments.key(self.key, "key"),
-            traceparent=traceparent,
-            tracestate=tracestate,
+            traceparent=carrier.get("traceparent", ""),
+            tracestate=carrier.get("tracestate", ""),
             wait_ms=limit_milliseconds(self.wait, "wait"),
             delay_ms=milliseconds(self.delay, "delay") if self.delay else 0,
             affinity="" if self.affinity is None else _arguments.key(self.affinity, "affinity"),
@@ -75,16 +100,26 @@ class CallOptions:
             parent=current_lease.get(),
             attempts=_arguments.limit(self.attempts, "attempts", _arguments.MOST_ATTEMPTS),
             reports_loss=self.reports_loss,
+            answers_questions=self.answers_questions or self.on_question is not None,
+            baggage=",".join(filter(None, (self.baggage, carrier.get("baggage")))),
+            worker=_arguments.optional_word(self.worker, "worker") or "",
+            is_control=self.is_control,
+            reports_worker=self.reports_worker,
         )
 
 
+def _check_callback(on_question: QuestionHandler | None) -> None:
+    if on_question is not None and not callable(on_question):
+        raise TypeError(f"on_question must be a function, not {type(on_question).__name__}")
+
+
 def _less(limit: float | None, spent: float) -> float | None:
-    return _arguments.seconds(limit) - spent if spent and limit is not None else limit
+    return _arguments.seconds(limit) - spent if spent and limit not in (None, math.inf) else limit
 
 
 @functools.lru_cache(256)
 def _plain_fields(skill: str, mode: int, timeout: float, parent: int) -> bytes:
-    return frames.encode_call(queue=skill, mode=mode, timeout_ms=milliseconds(timeout), parent=parent)
+    return frames.encode_call(queue=skill, mode=mode, timeout_ms=call_milliseconds(timeout), parent=parent)
 
 
 @dataclass(slots=True)
@@ -156,12 +191,58 @@ class Calls:
         name, spent = await self._resolve(skill, options.lookup_limit())
         options = options.after(spent) if spent else options
         payload = _prepare(request)
+        if pin := options.pin:
+            options = await self._address(pin, name, options)
         with (
-            _trace.calling(name) as trace,
-            self.port.begin(frames.COMMAND_CALL, options.fields(name, mode, *trace)) as exchange,
+            _trace.calling(name) as span,
+            self._open_call(mode, name, options, span) as exchange,
+            pin.choosing(exchange, name, options.key) if pin and not options.worker else contextlib.nullcontext(),
         ):
             await _send_request(exchange, payload)
             yield exchange
+
+    def _open_call(self, mode: int, name: str, options: CallOptions, span: _trace.ClientSpan | None) -> Exchange:
+        exchange = self.port.begin(frames.COMMAND_CALL, options.fields(name, mode, span.carrier if span else None))
+        if span:
+            span.exchange = exchange
+        if options.on_question is not None:
+            exchange.on_question = functools.partial(self._answer_by, options.on_question, name)
+        return exchange
+
+    async def _address(self, pin: WorkerPin, name: str, options: CallOptions) -> CallOptions:
+        if options.worker is not None:
+            raise ValueError("a session's call cannot name a worker: pass the address to agent.session()")
+        began = time.monotonic()
+        worker = await pin.address(name, options.key, options.lookup_limit(), self._read_to_end)
+        return replace(options.after(time.monotonic() - began), worker=worker, reports_worker=True)
+
+    async def _read_to_end(self, name: str, key: str) -> Exchange:
+        """Waits for the end of a call, and drops its result or its error."""
+        with await self.follow(frames.MODE_COLLECT, name, key, None) as exchange:
+            try:
+                while not (await exchange.next()).is_last:
+                    continue
+            except PosthouseError as error:
+                if error.code == "closed":
+                    raise
+        return exchange
+
+    async def _answer_by(self, on_question: QuestionHandler, name: str, call: Exchange, question: Question) -> None:
+        answer = write_answer(question, await run_callback(on_question, question))
+        fields = frames.encode_answer(queue=name, question_id=question.id, call=call.handle)
+        try:
+            await self._ask(frames.COMMAND_ANSWER, fields, frames.FORM_JSON, answer)
+        except PosthouseError as error:
+            # Another answer has won, or the call has ended. The call's own exchange tells how it goes on.
+            if error.code not in ("question_closed", "not_found") and not call.is_over:
+                raise
+
+    async def answer(self, skill: str, key: str, wait: float | None, question: Question, value: Value) -> None:
+        answer = write_answer(question, value)
+        name, spent = await self._resolve(skill, wait)
+        wait_ms = limit_milliseconds(_less(wait, spent), "wait")
+        fields = frames.encode_answer(queue=name, key=key, wait_ms=wait_ms, question_id=question.id)
+        await self._ask(frames.COMMAND_ANSWER, fields, frames.FORM_JSON, answer)
 
     def collecting(
         self, skill: str | FoundSkill, request: Value, options: CallOptions
@@ -179,14 +260,14 @@ class Calls:
         return (await self.deliver(skill, request, options)).value
 
     async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
+        if options.pin:
+            async with self.collecting(skill, request, options) as exchange:
+                return Delivery(await Reader(exchange).whole(), exchange)
         # These are the steps of `_begin`, whose asynchronous generator is a large share of a plain call's cost.
         name, spent = await self._resolve(skill, options.lookup_limit())
         options = options.after(spent) if spent else options
         payload = _prepare(request)
-        with (
-            _trace.calling(name) as trace,
-            self.port.begin(frames.COMMAND_CALL, options.fields(name, frames.MODE_COLLECT, *trace)) as exchange,
-        ):
+        with _trace.calling(name) as span, self._open_call(frames.MODE_COLLECT, name, options, span) as exchange:
             await _send_request(exchange, payload)
             return Delivery(await Reader(exchange).whole(), exchange)
 
@@ -197,12 +278,17 @@ class Calls:
             reader = Reader(exchange)
             while (part := reader.poll()) is not END:
                 if part is PENDING:
-                    await exchange.change()
+                    await reader.change()
                 else:
                     yield load(part)
 
     async def submit(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> str:
         """Returns the call's key, which is random unless the options have one."""
+        key, _ = await self.store(skill, request, options)
+        return key
+
+    async def store(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> tuple[str, str]:
+        """Submits a call, and returns its key and its id."""
         if options.key is None:
             options.key = uuid.uuid4().hex
         try:
@@ -211,14 +297,28 @@ class Calls:
         except PosthouseError as error:
             error.key = options.key
             raise
-        return options.key
+        return options.key, exchange.call_id
 
-    async def follow(self, mode: int, skill: str, key: str, wait: float | None) -> Exchange:
+    async def follow(
+        self,
+        mode: int,
+        skill: str,
+        key: str,
+        wait: float | None,
+        after: str = "",
+        on_question: QuestionHandler | None = None,
+    ) -> Exchange:
         """Begins to read the result of the call with this key. The caller ends the exchange."""
+        _check_callback(on_question)
         name, spent = await self._resolve(skill, wait)
         wait = _less(wait, spent)
-        fields = frames.encode_follow(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"), mode=mode)
-        return self.port.begin(frames.COMMAND_FOLLOW, fields)
+        fields = frames.encode_follow(
+            queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"), mode=mode, after=after
+        )
+        exchange = self.port.begin(frames.COMMAND_FOLLOW, fields)
+        if on_question is not None:
+            exchange.on_question = functools.partial(self._answer_by, on_question, name)
+        return exchange
 
     async def status(self, skill: str, key: str, wait: float | None) -> Event:
         name, spent = await self._resolve(skill, wait)
@@ -246,8 +346,8 @@ class Calls:
         event = await self._ask(frames.COMMAND_PROBE, fields)
         return frames.QueueEvent(event.fields)
 
-    async def _ask(self, command: int, fields: bytes) -> Event:
-        exchange = self.port.begin(command, fields)
+    async def _ask(self, command: int, fields: bytes, form: int = 0, data: bytes = b"") -> Event:
+        exchange = self.port.begin(command, fields, form, data)
         try:
             return await exchange.next()
         finally:

@@ -11,7 +11,10 @@ from .._backend import frames
 from .._typing.json_values import to_json
 from .._typing.read_back import ERROR_DATA
 from ..call import Call, HandlerError, Retry, RetryPolicy
+from ..question import Ask
+from .payload import encode_state
 from .port import Exchange
+from .questions import InvalidAnswer, ask_fields
 from .request_check import InvalidRequest
 
 logger = logging.getLogger("posthouse")
@@ -24,7 +27,7 @@ _RETRIED = "a call of %s is retried after attempt %d: %s (call id: %s)"
 
 
 def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPolicy | None, is_refusal: bool) -> None:
-    """Retries or fails the call. An exception group is retried only if each of its members would be.
+    """Parks, retries or fails the call. In an exception group, a final error comes first, and then the first ``Ask``.
 
     ``is_refusal``: the request could not be loaded, so no handler has seen it.
     """
@@ -32,8 +35,10 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
     if invalid := next((one for one in members if isinstance(one, InvalidRequest)), None):
         return _report_invalid(lease, call, invalid, is_refusal)
     retries = [one for one in members if isinstance(one, Retry)]
-    errors = [one for one in members if not isinstance(one, Retry)]
+    errors = [one for one in members if not isinstance(one, Retry | Ask)]
     final = [one for one in errors if not _is_retried(one, policy)]
+    if not final and (asks := [one for one in members if isinstance(one, Ask)]):
+        return _ask(lease, call, asks[0])
     if retries and not final:
         counts = bool(errors) or any(one.counts for one in retries)
         _log_retry(call, raised, counts)
@@ -62,6 +67,30 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
         is_refusal=is_refusal,
     )
     lease.end(frames.COMMAND_FAIL, fields, text.encode(errors="replace")[:TEXT_BYTES])
+
+
+def _ask(lease: Exchange, call: Call, ask: Ask) -> None:
+    try:
+        fields = ask_fields(ask)
+        form, state = encode_state(ask.state if ask.has_state else call.state)
+    except Exception as error:
+        # The log then shows where the handler has asked.
+        error.__cause__ = ask
+        return report(lease, call, error, None, is_refusal=False)
+    lease.end(frames.COMMAND_ASK, fields, state, form)
+
+
+def will_retry(call: Call, raised: BaseException, policy: RetryPolicy | None) -> bool:
+    """Whether the call gets another attempt after this exception."""
+    members = list(_flatten(raised))
+    if call.is_last_attempt:
+        return all(isinstance(one, Retry) and not one.counts for one in members)
+    return all(isinstance(one, Retry) or _is_retried(one, policy) for one in members)
+
+
+def is_question(raised: BaseException) -> bool:
+    """Whether this is an ``Ask``, or a group with no other member."""
+    return all(isinstance(one, Ask) for one in _flatten(raised))
 
 
 def count_as_failed(call: Call) -> None:
@@ -99,7 +128,10 @@ def _cause(error: BaseException) -> BaseException | None:
 
 def _report_invalid(lease: Exchange, call: Call, error: InvalidRequest, is_refusal: bool) -> None:
     # The text is not logged, because a validator of the program may quote the request in it.
-    logger.info("a request for %s does not fit its input schema (call id: %s)", call.skill, call.id)
+    if isinstance(error, InvalidAnswer):
+        logger.info("an answer for %s does not fit its question's schema (call id: %s)", call.skill, call.id)
+    else:
+        logger.info("a request for %s does not fit its input schema (call id: %s)", call.skill, call.id)
     data = ""
     # The path into a deep request can be too long.
     with contextlib.suppress(ValueError):

@@ -7,11 +7,12 @@ import functools
 import inspect
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from typing import Any
 
 from .._backend.frames import (
     EVENT_PIECE,
+    EVENT_QUESTION,
     EVENT_RESTART,
     FORM_BYTES,
     FORM_CONTINUED,
@@ -19,16 +20,22 @@ from .._backend.frames import (
     FORM_KIND,
     FORM_STREAMED,
     FORM_TEXT,
+    PieceEvent,
+    QuestionEvent,
 )
 from .._typing.json_values import to_json
 from .._typing.read_back import RESULT
 from ..errors import CallError, PosthouseError
-from .port import PIECE_COST, WINDOW_BYTES, Exchange
+from ..file import loads
+from ..question import Part, Question, Restart
+from .port import PIECE_COST, WINDOW_BYTES, Event, Exchange
+from .questions import read_question
 from .request_check import InvalidRequest
 from .threads import in_thread
 
 # Bytes, text, or what JSON can hold.
 Value = Any
+STATE_BYTES = 16 << 20
 END = object()
 # The rest of a part has not arrived.
 PENDING = object()
@@ -50,8 +57,15 @@ def encode(value: Value, encoder: json.JSONEncoder = RESULT) -> tuple[int, bytes
     return FORM_JSON, to_json(value, encoder).encode()
 
 
+def encode_state(state: Value) -> tuple[int, bytes]:
+    form, data = (0, b"") if state is None else encode(state)
+    if len(data) > STATE_BYTES:
+        raise ValueError(f"a state has at most {STATE_BYTES} bytes, and this one has {len(data)}")
+    return form, data
+
+
 def decode(kind: int, data: bytes) -> Value:
-    return data.decode() if kind == FORM_TEXT else json.loads(data) if kind == FORM_JSON else data
+    return data.decode() if kind == FORM_TEXT else loads(data) if kind == FORM_JSON else data
 
 
 @functools.lru_cache(256)
@@ -71,10 +85,15 @@ def _form_problem(previous: int | None, form: int, is_last: bool) -> str:
 
 
 class Reader:
-    """Joins the pieces of a request or a result to its parts. Raises ``too_large`` beyond ``most`` bytes in memory."""
+    """Joins the pieces of a request or a result to its parts. Raises ``too_large`` beyond ``most`` bytes in memory.
 
-    def __init__(self, exchange: Exchange, most: float = float("inf")) -> None:
+    With ``has_events``, each part comes whole in a ``Part``, and a ``Restart`` or a ``Question`` comes like a part."""
+
+    def __init__(self, exchange: Exchange, most: float = float("inf"), has_events: bool = False) -> None:
         self.exchange = exchange
+        self._has_events = has_events
+        # The next wait answers this question.
+        self._question: Question | None = None
         self._most = most
         self._has_all = False
         # Bytes that `gather` has read, and the kind and data of each part.
@@ -95,11 +114,8 @@ class Reader:
             if not (event := self.exchange.poll()):
                 return PENDING
             if event.code != EVENT_PIECE:
-                if event.code == EVENT_RESTART:
-                    self._pieces = []
-                    self._parts = []
-                    self._size = self.held = 0
-                    self._form = None
+                if (change := self._interpret(event)) and self._has_events:
+                    return change
                 continue
             self._has_all = event.is_last
             previous = self._form
@@ -115,7 +131,9 @@ class Reader:
             size = self._size + len(data)
             if self.held + size > self._most:
                 raise PosthouseError(f"the request has more than {self._most} bytes", "too_large")
-            if event.form & FORM_CONTINUED and (gathers or kind != FORM_BYTES or size < WINDOW_BYTES):
+            if event.form & FORM_CONTINUED and (
+                gathers or self._has_events or kind != FORM_BYTES or size < WINDOW_BYTES
+            ):
                 self._pieces.append(data)
                 self._size = size
                 continue
@@ -124,21 +142,53 @@ class Reader:
                 self._pieces = []
                 self._size = 0
             if not gathers:
-                return self._decode(kind, data)
+                part = self._decode(kind, data)
+                return Part(part, PieceEvent(event.fields).cursor) if self._has_events else part
             self.held += size + 64
             self._parts.append((kind, data))
         return END
 
+    def _interpret(self, event: Event) -> Restart | Question | None:
+        if event.code == EVENT_RESTART:
+            self._pieces = []
+            self._parts = []
+            self._size = self.held = 0
+            self._form = None
+            return Restart()
+        # A question that another event follows has been answered.
+        if event.code == EVENT_QUESTION and not self.exchange.has_news:
+            asked = QuestionEvent(event.fields)
+            self._question = read_question(asked.id, asked.question, asked.schema, asked.call_id)
+            return self._question
+        return None
+
+    def change(self) -> Awaitable[None]:
+        """Waits after ``PENDING``, and answers the call's question meanwhile. Raises the exchange's failure."""
+        if (question := self._question) and self.exchange.on_question:
+            self._question = None
+            return self._run_until_news(self.exchange.on_question(self.exchange, question))
+        return self.exchange.change()
+
+    async def _run_until_news(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        try:
+            while not (task.done() or self.exchange.has_news):
+                await asyncio.wait([task, self.exchange.change()], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            is_finished = not task.cancel()
+        if is_finished:
+            task.result()
+
     async def next(self) -> Value:
         """The next part, or ``END``."""
         while (part := self.poll()) is PENDING:
-            await self.exchange.change()
+            await self.change()
         return part
 
     async def gather(self) -> None:
         """Waits for all parts, and decodes none."""
         while self.poll(gathers=True) is PENDING:
-            await self.exchange.change()
+            await self.change()
 
     def value(self, joins: bool = False) -> Value:
         """Follows ``gather``, once. Returns the one payload, or the list of a stream's parts.

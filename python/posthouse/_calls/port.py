@@ -9,14 +9,17 @@ import json
 import struct
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._agent.requests import AgentRequests
 from .._backend import frames as _frames
 from .._backend import library
 from ..errors import CallError, PosthouseError, closed_error, make_error
+
+if TYPE_CHECKING:
+    from ..question import Question
 
 _HEAD = struct.Struct("<qIIBB?")
 _LAST_EVENTS = {
@@ -45,6 +48,8 @@ _BATCH_PAYLOADS = 24
 _BATCH_BYTES = 4 << 20
 # A lease and its request are two events.
 _EVENTS_OF_ONE_CALL = 2
+
+_open_ports: set[Port] = set()
 
 
 @dataclass(slots=True)
@@ -85,14 +90,21 @@ def _read_error(event: Event) -> PosthouseError:
     return error._of_call(failed.call_id)
 
 
+def _loop_closed_error() -> PosthouseError:
+    remedy = "open the agent again"
+    return PosthouseError(f"runtime error: the agent's event loop was closed ({remedy})", "closed", remedy)
+
+
 class Exchange:
     """One call, lease or worker. One task at a time waits on it."""
 
     __slots__ = (
+        "_call_id",
         "_costs",
         "_events",
         "_piece_fields",
         "_port",
+        "_saves",
         "_taken",
         "_taken_bytes",
         "_unstored",
@@ -103,6 +115,9 @@ class Exchange:
         "is_over",
         "on_failure",
         "on_lease",
+        "on_question",
+        "on_worker",
+        "worker",
     )
 
     def __init__(self, port: Port, handle: int) -> None:
@@ -124,7 +139,15 @@ class Exchange:
         self.is_over = False
         self.error: PosthouseError | None = None
         self.on_failure: Callable[[], None] | None = None
-        self.on_lease: Callable[[Exchange, _frames.LeaseEvent], None] | None = None
+        self.on_lease: Callable[[Exchange, _frames.LeaseEvent, Event], None] | None = None
+        # The call's reader runs this function, which answers the question.
+        self.on_question: Callable[[Exchange, Question], Coroutine[Any, Any, None]] | None = None
+        # The address of the worker whose pieces came last, or empty.
+        self.worker = ""
+        self.on_worker: Callable[[], None] | None = None
+        self._call_id = ""
+        # Each future learns whether its state is stored, in the order of the SAVE commands.
+        self._saves: deque[asyncio.Future[bool]] | None = None
 
     def __enter__(self) -> Exchange:
         return self
@@ -138,13 +161,23 @@ class Exchange:
 
     @property
     def call_id(self) -> str:
-        """The id of a call whose result has begun, otherwise empty."""
-        return _frames.PieceEvent(self._piece_fields).call_id
+        """The call's id, or empty before the first reply."""
+        return self._call_id or _frames.PieceEvent(self._piece_fields).call_id
+
+    @property
+    def has_result(self) -> bool:
+        """Whether a piece of the call's result has come."""
+        return bool(self._piece_fields)
+
+    @property
+    def has_news(self) -> bool:
+        """Whether an event waits, or the exchange is over."""
+        return self.is_over or bool(self._events)
 
     def receive(self, event: Event) -> None:
         if event.code == _frames.EVENT_PIECE:
             self._events.append(event)
-            if event.fields:
+            if not self._piece_fields:
                 self._piece_fields = event.fields
             if event.is_last and self.handle > 0:
                 self._forget()
@@ -158,7 +191,16 @@ class Exchange:
                 return
         elif event.code == _frames.EVENT_FAILED:
             return self.fail(_read_error(event))
+        elif event.code == _frames.EVENT_SAVED:
+            return self._end_save(is_stored=True)
+        elif event.code == _frames.EVENT_WORKER:
+            self.worker = _frames.WorkerEvent(event.fields).address
+            return self.on_worker() if self.on_worker else None
         else:
+            if event.code == _frames.EVENT_QUESTION:
+                self._call_id = _frames.QuestionEvent(event.fields).call_id
+            elif event.code == _frames.EVENT_ACCEPTED:
+                self._call_id = _frames.AcceptedEvent(event.fields).call_id
             self._events.append(event)
             if event.code in _LAST_EVENTS:
                 self._forget()
@@ -167,6 +209,7 @@ class Exchange:
 
     def fail(self, error: PosthouseError) -> None:
         self.error = error
+        self._call_id = error.call_id or self._call_id
         self._forget()
         self._wake()
         if self.on_failure:
@@ -175,6 +218,26 @@ class Exchange:
     def _forget(self) -> None:
         self.is_over = True
         self._port.exchanges.pop(self.handle, None)
+        while self._saves:
+            self._end_save(is_stored=False)
+
+    def _end_save(self, is_stored: bool) -> None:
+        if self._saves and not (saved := self._saves.popleft()).done():
+            saved.set_result(is_stored)
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return self._port.loop
+
+    async def save(self, form: int, data: bytes) -> bool:
+        """Sends a lease's state. Returns whether it is stored before the lease has ended."""
+        if self.is_over:
+            return False
+        saved: asyncio.Future[bool] = self.loop.create_future()
+        self._saves = self._saves or deque()
+        self._saves.append(saved)
+        self._port.send(self.handle, _frames.COMMAND_SAVE, b"", form, data)
+        return await saved
 
     def _wake(self) -> None:
         if self._waiter and not self._waiter.done():
@@ -217,10 +280,10 @@ class Exchange:
         if not self.is_over:
             self._port.send(self.handle, code, fields)
 
-    def end(self, code: int = _frames.COMMAND_END, fields: bytes = _NO_GRACE, data: bytes = b"") -> None:
+    def end(self, code: int = _frames.COMMAND_END, fields: bytes = _NO_GRACE, data: bytes = b"", form: int = 0) -> None:
         """Sends the last command. By default that gives up the call, or gives back the lease."""
         if not self.is_over:
-            self._port.send(self.handle, code, fields, 0, data)
+            self._port.send(self.handle, code, fields, form, data)
             self._forget()
 
     def claim(self) -> bool:
@@ -280,9 +343,14 @@ class Port:
         self._early_flushes_left = 0
         self._next_refill = 0.0
         self.link = library.loaded().link_port(opened, self)
+        _open_ports.add(self)
 
     @classmethod
     async def open(cls, requests: AgentRequests) -> Port:
+        for port in _open_ports.copy():
+            # The workers of a closed event loop would take calls that no handler can run.
+            if port.loop.is_closed():
+                port.close(_loop_closed_error)
         fields = await requests.request("open_port", lambda answer: answer.fields, version=_frames.VERSION).run_async()
         return cls(fields)
 
@@ -291,12 +359,13 @@ class Port:
         if self.is_closed:
             raise self._closed_error()
         if asyncio.get_running_loop() is not self.loop:
-            raise RuntimeError("an agent is used in the event loop that has opened it; BlockingAgent is for threads")
+            advice = "BlockingAgent is for threads" if self.loop.is_running() else "open the agent again in this one"
+            raise RuntimeError(f"an agent is used in the event loop that has opened it; {advice}")
 
-    def begin(self, code: int, fields: bytes) -> Exchange:
+    def begin(self, code: int, fields: bytes, form: int = 0, data: bytes = b"") -> Exchange:
         self.check_usable()
         exchange = Exchange(self, next(self._handles))
-        self.send(exchange.handle, code, fields)
+        self.send(exchange.handle, code, fields, form, data)
         self.exchanges[exchange.handle] = exchange
         return exchange
 
@@ -351,16 +420,17 @@ class Port:
         for event in events:
             exchange = self.exchanges.get(event.handle)
             if event.code == _frames.EVENT_LEASE:
-                self._lease(exchange, _frames.LeaseEvent(event.fields))
+                self._lease(exchange, event)
             elif exchange:
                 exchange.receive(event)
             elif event.handle == 0 and event.code == _frames.EVENT_STOPPED:
                 self.close()
 
-    def _lease(self, worker: Exchange | None, fields: _frames.LeaseEvent) -> None:
+    def _lease(self, worker: Exchange | None, event: Event) -> None:
+        fields = _frames.LeaseEvent(event.fields)
         lease = self.exchanges[fields.handle] = Exchange(self, fields.handle)
         if worker and worker.on_lease:
-            worker.on_lease(lease, fields)
+            worker.on_lease(lease, fields, event)
         else:
             lease.end()
 
@@ -370,6 +440,9 @@ class Port:
         self.is_closed = True
         self._closed_error = error
         library.check_fork()
+        _open_ports.discard(self)
         self.link.close()
+        if self.loop.is_closed():
+            self.exchanges.clear()
         for exchange in list(self.exchanges.values()):
             exchange.fail(error())

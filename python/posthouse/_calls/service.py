@@ -2,15 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Protocol
 
 # `functools.wraps` copies a function's attributes, so a decorated handler keeps its service.
 _ATTRIBUTE = "_posthouse_service"
 
 
+class Host(Protocol):
+    """The worker, as its service sees it."""
+
+    def resize(self, concurrency: int) -> None:
+        """Changes the number of slots. Running calls go on."""
+
+    def retire(self) -> None:
+        """Accepts only addressed calls from now on."""
+
+
 class Service(Protocol):
-    """A service enforces the skill's ``concurrency`` itself, as only it can tell which calls are work."""
+    # The worker has so many control slots, unless the skill names a number.
+    control_slots: int
+
+    def bind(self, worker: Host) -> None:
+        """Runs before the worker's first call."""
+
+    def has_one_result(self, given: object) -> bool:
+        """Whether the handler yields one part for this input, which the caller gets as a result and not as a stream."""
 
     async def start(self) -> None:
         """Runs after the skill's start hook."""
@@ -22,12 +39,12 @@ class Service(Protocol):
         """Runs before the skill's stop hook, also if ``start`` has failed."""
 
 
-def attach(handler: object, factory: Callable[[int], Service]) -> None:
-    """Gives each worker of this handler a service, which ``factory`` makes from the skill's concurrency."""
+def attach(handler: object, factory: Callable[[int, Mapping[str, str]], Service]) -> None:
+    """Gives each worker of this handler a service, which ``factory`` makes from the skill's concurrency and tags."""
     setattr(handler, _ATTRIBUTE, factory)
 
 
-def make(handler: object, concurrency: int) -> Service | None:
+def make(handler: object, concurrency: int, tags: Mapping[str, str]) -> Service | None:
     # A mock or a proxy answers `getattr` for any name.
     factory = getattr(handler, "__dict__", {}).get(_ATTRIBUTE)
-    return factory(concurrency) if factory else None
+    return factory(concurrency, tags) if factory else None

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import contextvars
 import dataclasses
-import inspect
 import logging
 from collections.abc import Callable
 
@@ -20,7 +21,7 @@ from .calls import Calls
 from .listing import Listing
 from .request_check import RequestCheck
 from .sigterm import SigtermListener
-from .threads import in_thread
+from .threads import run_callback
 from .worker import HOOK_SECONDS, SkillOptions, Worker
 
 logger = logging.getLogger("posthouse")
@@ -31,6 +32,8 @@ REGISTRY_SECONDS = 2.0
 REGISTRY_SKILLS = 256
 # The tag of a registered skill that has the name to call it by.
 QUEUE_TAG = "posthouse.queue"
+# Seconds for the running handlers of a skill that is defined again.
+REPLACE_SECONDS = 10.0
 
 Hook = Callable[[], object]
 
@@ -61,8 +64,9 @@ class OfferedSkill:
         self.options = dataclasses.replace(self.options, list_fields=fields, check=check)
 
     async def start_service(self) -> None:
-        if service := _service.make(self.handler, self.options.concurrency):
-            self.options = dataclasses.replace(self.options, service=service)
+        if service := _service.make(self.handler, self.options.concurrency, self.listing.tags):
+            control_slots = self.options.control_slots or service.control_slots
+            self.options = dataclasses.replace(self.options, service=service, control_slots=control_slots)
             await service.start()
 
     async def stop_service(self) -> None:
@@ -76,11 +80,26 @@ class OfferedSkill:
 
 
 async def _run_hook(hook: Hook | None) -> None:
-    if hook is None:
-        return
-    result = hook() if inspect.iscoroutinefunction(hook) else await in_thread(hook)
-    if inspect.isawaitable(result):
-        await result
+    if hook is not None:
+        await run_callback(hook)
+
+
+async def _release(skill: OfferedSkill) -> None:
+    """Runs the stop hooks of a skill whose worker has stopped."""
+    skill.worker = None
+    if skill.is_prepared:
+        skill.is_prepared = False
+        for hook in (skill.stop_service, skill.on_stop):
+            try:
+                async with asyncio.timeout(HOOK_SECONDS):
+                    await _run_hook(hook)
+            except Exception:
+                logger.exception("the stop hook of %s has failed or timed out", skill.listing.name)
+
+
+def _log_failed_restart(restart: asyncio.Task[None]) -> None:
+    if not restart.cancelled() and (error := restart.exception()):
+        logger.error("a skill's new definition cannot start, so all skills have stopped", exc_info=error)
 
 
 class SkillServer:
@@ -94,24 +113,75 @@ class SkillServer:
         self._starting: asyncio.Task[None] | None = None
         self._stopping: asyncio.Task[None] | None = None
         self._is_closed = False
+        # Earlier definitions of skills, until they have stopped.
+        self._replaced: list[OfferedSkill] = []
+        # The arguments and the context of the last start, until a stop begins.
+        self._served: tuple[AgentCore, Calls, contextvars.Context] | None = None
+        # The latest start for a new definition, and the event that tells `serve` of it.
+        self._restart: asyncio.Task[None] | None = None
+        self._redefined = asyncio.Event()
+
+    def renewed(self) -> SkillServer:
+        """A server with the same skills, which has started none and is bound to no event loop."""
+        server = SkillServer()
+        server.fingerprints = self.fingerprints
+        for name, skill in self._skills.items():
+            server._skills[name] = dataclasses.replace(skill, worker=None, is_prepared=False)
+        return server
+
+    def shares_a_skill(self, other: SkillServer) -> bool:
+        """Whether this server runs a skill that the other one has too."""
+        return bool(self._served) and not self._skills.keys().isdisjoint(other._skills)
 
     def add(self, name: str, skill: OfferedSkill) -> None:
-        if name in self._skills:
-            raise ValueError(f"the agent has a skill {name!r} already")
+        """Any thread may call this. A skill that is being served restarts with its new definition."""
+        earlier = self._skills.get(name)
         self._skills[name] = skill
+        if earlier is None:
+            return
+        before, after = (getattr(one.handler, "__name__", type(one.handler).__name__) for one in (earlier, skill))
+        # Two functions under one skill's name may be a mistake.
+        level = logging.INFO if before == after else logging.WARNING
+        logger.log(level, "the skill %s is defined again: its handler %s replaces %s", name, after, before)
+        if not (earlier.is_prepared or self._starting):
+            return
+        self._replaced.append(earlier)
+        if served := self._served:
+            loop = served[1].port.loop
+            if asyncio._get_running_loop() is loop:
+                return self._begin_restart()
+            # The loop may have been closed.
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(self._begin_restart)
+
+    def _begin_restart(self) -> None:
+        if not self._served:
+            return
+        core, calls, context = self._served
+        # The program's next call must not reach the earlier handler.
+        for skill in self._replaced:
+            if skill.worker:
+                skill.worker.drain(REPLACE_SECONDS)
+        self._restart = asyncio.create_task(self.start(core, calls, is_restart=True), context=context.copy())
+        self._restart.add_done_callback(_log_failed_restart)
+        self._redefined.set()
+
+    def _all(self) -> list[OfferedSkill]:
+        return [*self._replaced, *self._skills.values()]
 
     def _workers(self) -> list[Worker]:
-        return [skill.worker for skill in list(self._skills.values()) if skill.worker]
+        return [skill.worker for skill in self._all() if skill.worker]
 
-    async def start(self, core: AgentCore, calls: Calls) -> None:
+    async def start(self, core: AgentCore, calls: Calls, is_restart: bool = False) -> None:
         """Starts the skills that have no live worker. If one cannot start, all stop."""
         if not self._skills:
             raise RuntimeError('the agent has no skill: decorate a handler with @agent.skill("NAME")')
         async with self._start_lock:
             if self._stopping:
                 await asyncio.wait([self._stopping])
-            if self._is_closed:
+            if self._is_closed or (is_restart and not self._served):
                 return
+            self._served = (core, calls, contextvars.copy_context())
             starting = self._starting = asyncio.create_task(self._start_all(core, calls))
             try:
                 await asyncio.wait([starting])
@@ -124,6 +194,11 @@ class SkillServer:
                 self._starting = None
 
     async def _start_all(self, core: AgentCore, calls: Calls) -> None:
+        while self._replaced:
+            if worker := self._replaced[0].worker:
+                await worker.stop(REPLACE_SECONDS)
+            await _release(self._replaced[0])
+            del self._replaced[0]
         skills = self._skills.copy()
         for skill in skills.values():
             skill.complete_options()
@@ -161,14 +236,32 @@ class SkillServer:
 
         watching = asyncio.create_task(drain_at_sigterm())
         try:
+            self._redefined.clear()
             await self.start(core, calls)
-            if ends := [worker.ended for worker in self._workers()]:
-                done, _ = await asyncio.wait(ends, return_when=asyncio.FIRST_EXCEPTION)
-                for end in done:
-                    end.result()
+            while await self._wait_for_redefinition():
+                self._redefined.clear()
+                if self._restart:
+                    await asyncio.shield(self._restart)
         finally:
             watching.cancel()
             await self._abort()
+
+    async def _wait_for_redefinition(self) -> bool:
+        """Returns False once the workers have stopped, and raises the first one's failure."""
+        if not (ends := [worker.ended for worker in self._workers()]):
+            return self._redefined.is_set()
+        ending = asyncio.create_task(asyncio.wait(ends, return_when=asyncio.FIRST_EXCEPTION))
+        redefining = asyncio.create_task(self._redefined.wait())
+        try:
+            await asyncio.wait([ending, redefining], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            ending.cancel()
+            redefining.cancel()
+        if self._redefined.is_set():
+            return True
+        for end in ending.result()[0]:
+            end.result()
+        return False
 
     async def close(self, grace: float) -> None:
         self._is_closed = True
@@ -179,6 +272,7 @@ class SkillServer:
         await asyncio.shield(self._stopping or self._begin_stop(0))
 
     def _begin_stop(self, grace: float) -> asyncio.Task[None]:
+        self._served = None
         for worker in self._workers():
             worker.drain(grace)
         if self._stopping is None:
@@ -196,16 +290,8 @@ class SkillServer:
             await asyncio.wait([starting], timeout=HOOK_SECONDS)
         # A start hook that swallows its cancellation lets further workers start, so all are told again.
         await asyncio.gather(*(worker.stop(grace) for worker in self._workers()))
-        for name, skill in reversed(self._skills.copy().items()):
-            skill.worker = None
-            if skill.is_prepared:
-                skill.is_prepared = False
-                for hook in (skill.stop_service, skill.on_stop):
-                    try:
-                        async with asyncio.timeout(HOOK_SECONDS):
-                            await _run_hook(hook)
-                    except Exception:
-                        logger.exception("the stop hook of %s has failed or timed out", name)
+        for skill in reversed(self._all()):
+            await _release(skill)
 
     def health(self, calls: Calls | None) -> dict[str, SkillHealth]:
         """Any thread may ask, also while the event loop is blocked."""

@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import contextvars
 import functools
+import inspect
 import logging
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
@@ -48,6 +49,13 @@ def in_thread(work: Callable[[], T], on_end: Callable[[], None] | None = None) -
 
     start_thread(functools.partial(contextvars.copy_context().run, run), "posthouse call")
     return outcome
+
+
+async def run_callback(function: Callable[..., object], *arguments: object) -> object:
+    """Runs a function of the program. A plain one may block, so it gets a thread."""
+    work = functools.partial(function, *arguments)
+    result = work() if inspect.iscoroutinefunction(function) else await in_thread(work)
+    return await result if inspect.isawaitable(result) else result
 
 
 def _run_forever(made: concurrent.futures.Future[asyncio.AbstractEventLoop]) -> None:

@@ -5,11 +5,17 @@ from __future__ import annotations
 import contextlib
 import importlib
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Any
 
 from .._optional import imported
+from ..call import Call
+from .handler_errors import is_question
+from .port import Exchange
 
-_NO_SPAN = contextlib.nullcontext(("", ""))
+CALL_ID = "posthouse.call_id"
+
+_NO_SPAN = contextlib.nullcontext()
 
 
 def _library() -> Any:  # noqa: ANN401 - an optional module
@@ -27,30 +33,69 @@ def _start(trace: Any, skill: str, kind: str, parent: object = None) -> Any:  # 
     return trace.get_tracer("posthouse").start_span(skill, parent, trace.SpanKind[kind], attributes)
 
 
-def calling(skill: str) -> contextlib.AbstractContextManager[tuple[str, str]]:
-    """A caller's span; yields its ``traceparent`` and ``tracestate``. It is not the current span: a stream's
-    consumer runs meanwhile."""
+def _baggage_propagator() -> Any:  # noqa: ANN401
+    """None if the program propagates no baggage, as with ``OTEL_PROPAGATORS=tracecontext``."""
+    if "baggage" not in importlib.import_module("opentelemetry.propagate").get_global_textmap().fields:
+        return None
+    return importlib.import_module("opentelemetry.baggage.propagation").W3CBaggagePropagator()
+
+
+@dataclass(slots=True)
+class ClientSpan:
+    # The W3C headers for the call.
+    carrier: dict[str, str]
+    # The span gets this call's id when it ends.
+    exchange: Exchange | None = None
+
+
+def calling(skill: str) -> contextlib.AbstractContextManager[ClientSpan | None]:
+    """A caller's span. It is not the current span: a stream's consumer runs meanwhile."""
     return _client_span(trace, skill) if (trace := _library()) else _NO_SPAN
 
 
 @contextlib.contextmanager
-def _client_span(trace: Any, skill: str) -> Iterator[tuple[str, str]]:  # noqa: ANN401
+def _client_span(trace: Any, skill: str) -> Iterator[ClientSpan]:  # noqa: ANN401
+    client = ClientSpan({})
     span = _start(trace, skill, "CLIENT")
-    carrier: dict[str, str] = {}
-    _propagator().inject(carrier, trace.set_span_in_context(span))
+    _propagator().inject(client.carrier, trace.set_span_in_context(span))
+    if (baggage := imported("opentelemetry.baggage")) and baggage.get_all() and (propagator := _baggage_propagator()):
+        propagator.inject(client.carrier)
     try:
-        yield carrier.get("traceparent", ""), carrier.get("tracestate", "")
+        yield client
     except Exception as error:
-        span.set_status(trace.StatusCode.ERROR, getattr(error, "code", type(error).__name__))
+        if not is_question(error):
+            span.set_status(trace.StatusCode.ERROR, str(getattr(error, "code", type(error).__name__)))
         raise
     finally:
+        if span.is_recording() and client.exchange and (call_id := client.exchange.call_id):
+            span.set_attribute(CALL_ID, call_id)
         span.end()
 
 
-def answering(skill: str, traceparent: str, tracestate: str) -> contextlib.AbstractContextManager[object]:
-    """A handler's span, which is the current one while it runs."""
-    if not (trace := _library()):
-        return _NO_SPAN
-    parent = _propagator().extract({"traceparent": traceparent, "tracestate": tracestate})
-    manager: contextlib.AbstractContextManager[object] = trace.use_span(_start(trace, skill, "SERVER", parent), True)
-    return manager
+def answering(call: Call) -> contextlib.AbstractContextManager[None]:
+    """A handler's span. It is the current one while the handler runs, and so is the caller's baggage."""
+    return _server_span(trace, call) if (trace := _library()) else _NO_SPAN
+
+
+@contextlib.contextmanager
+def _server_span(trace: Any, call: Call) -> Iterator[None]:  # noqa: ANN401
+    parent = _propagator().extract({"traceparent": call.traceparent, "tracestate": call.tracestate})
+    current = None
+    if call.baggage and (propagator := _baggage_propagator()):
+        # Samplers and span processors read the baggage from the parent.
+        parent = propagator.extract({"baggage": call.baggage}, parent)
+        current = propagator.extract({"baggage": call.baggage})
+    span = _start(trace, call.skill, "SERVER", parent)
+    span.set_attribute(CALL_ID, call.id)
+    contexts = importlib.import_module("opentelemetry.context")
+    token = contexts.attach(trace.set_span_in_context(span, current))
+    try:
+        yield
+    except Exception as error:
+        if span.is_recording() and not is_question(error):
+            span.record_exception(error)
+            span.set_status(trace.StatusCode.ERROR, f"{type(error).__name__}: {error}")
+        raise
+    finally:
+        contexts.detach(token)
+        span.end()

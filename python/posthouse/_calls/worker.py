@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
 import inspect
 import logging
 import math
 import time
+import weakref
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -16,11 +16,12 @@ from typing import Any
 from .. import _arguments
 from .._arguments import milliseconds
 from .._backend import frames
-from ..call import Call, Handler, RetryPolicy
+from ..call import Call, Handler, RetryPolicy, running_call
+from ..call import current_lease as current_lease
 from ..errors import PosthouseError
-from . import handler_errors, trace
-from .payload import PLAIN_TYPES, Reader, Value, encode, send_parts
-from .port import Exchange, Port
+from . import handler_errors, questions, trace
+from .payload import PLAIN_TYPES, Reader, Value, decode, encode, send_parts
+from .port import Event, Exchange, Port
 from .request_check import RequestCheck
 from .service import Service
 from .threads import in_thread
@@ -36,8 +37,6 @@ SLOW_LOAD_SECONDS = 0.05
 # The most leases that the relay gives one worker.
 MOST_SLOTS = 4_096
 
-# The lease of the handler that runs in this context, or 0. The library ties nested calls to it.
-current_lease = contextvars.ContextVar("posthouse lease", default=0)
 DEFAULT_LEASE_MS = 10_000
 
 
@@ -46,6 +45,7 @@ class SkillOptions:
     """How a skill is served. ``Agent.skill`` explains the fields."""
 
     concurrency: int = 16
+    control_slots: int = 0
     rate: float | None = None
     max_running: int | None = None
     max_waiting: int | None = None
@@ -79,15 +79,13 @@ class SkillOptions:
             max_waiting=_arguments.limit(self.max_waiting, "max_waiting"),
             max_input=0 if self.stream_input else _arguments.count(self.max_input, "max_input"),
             is_lease_default=self.lease is None,
+            control_slots=_arguments.limit(self.control_slots or None, "control_slots", MOST_SLOTS),
         )
 
     def serve_fields(self, skill: str) -> bytes:
-        concurrency = _arguments.count(self.concurrency, "concurrency")
-        if self.service and 0 < concurrency < MOST_SLOTS:
-            concurrency = MOST_SLOTS
         return frames.encode_serve(
             queue=skill,
-            concurrency=concurrency,
+            concurrency=_arguments.count(self.concurrency, "concurrency"),
             attempts=_arguments.count(self.attempts, "attempts"),
             lease_ms=DEFAULT_LEASE_MS if self.lease is None else milliseconds(self.lease, "lease"),
             keep_ms=milliseconds(self.keep, "keep"),
@@ -136,6 +134,8 @@ class Worker:
         self.exchange.on_lease = self._add
         self.serving: asyncio.Future[str] = port.loop.create_future()
         self.ended = port.loop.create_task(self._watch())
+        if options.service:
+            options.service.bind(self)
 
     async def _watch(self) -> None:
         while (event := await self.exchange.next()).code != frames.EVENT_STOPPED:
@@ -150,6 +150,13 @@ class Worker:
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         if not self.serving.done():
             self.ended.result()
+
+    def resize(self, concurrency: int) -> None:
+        self.exchange.command(frames.COMMAND_RESIZE, frames.encode_resize(concurrency=concurrency))
+
+    def retire(self) -> None:
+        """Accepts only the calls that are addressed to this worker from now on."""
+        self.exchange.command(frames.COMMAND_RETIRE)
 
     def drain(self, grace: float) -> None:
         """Accepts no more calls, and cancels those that still run after so many seconds. It can only shorten them."""
@@ -190,8 +197,8 @@ class Worker:
         self.drain(grace)
         await self.wait_until_stopped()
 
-    def _add(self, lease: Exchange, fields: frames.LeaseEvent) -> None:
-        self._attempts.add(Attempt(self, lease, fields))
+    def _add(self, lease: Exchange, fields: frames.LeaseEvent, state: Event) -> None:
+        self._attempts.add(Attempt(self, lease, fields, state))
 
     def remove(self, attempt: Attempt) -> None:
         self._attempts.discard(attempt)
@@ -204,13 +211,13 @@ class Attempt:
 
     __slots__ = ("_call", "_has_task", "_has_thread", "_lease", "_task", "_worker")
 
-    def __init__(self, worker: Worker, lease: Exchange, fields: frames.LeaseEvent) -> None:
+    def __init__(self, worker: Worker, lease: Exchange, fields: frames.LeaseEvent, state: Event) -> None:
         self._worker = worker
         self._lease = lease
         self._call = Call(worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check)
         self._has_thread = False
         self._has_task = True
-        self._task = worker.port.loop.create_task(self._answer())
+        self._task = worker.port.loop.create_task(self._answer(fields, state))
         self._task.add_done_callback(self._end_task)
         lease.on_failure = self._cancel
 
@@ -218,7 +225,7 @@ class Attempt:
         self._call.is_cancelled = True
         self._task.cancel()
 
-    async def _answer(self) -> None:
+    async def _answer(self, fields: frames.LeaseEvent, state: Event) -> None:
         call = self._call
         options = self._worker.options
         is_loaded = False
@@ -234,12 +241,17 @@ class Attempt:
                 if options.check:
                     call.input = options.check.load(call.input)
             is_loaded = True
+            if state.form:
+                call.state = decode(state.form & frames.FORM_KIND, state.data)
+            if fields.answer:
+                call.answer = questions.read_answer(fields.answer, fields.answer_schema)
             if time.monotonic() - claimed_at > SLOW_LOAD_SECONDS:
                 # The lease may have ended meanwhile. The loop reads that news before it runs a timer.
                 await asyncio.sleep(0.001)
             current_lease.set(self._lease.handle)
+            running_call.set(weakref.ref(call))
             call._service = options.service
-            with trace.answering(call.skill, call.traceparent, call.tracestate):
+            with trace.answering(call):
                 await self._run()
             # As a callback this would cost another turn of the loop.
             self._task.remove_done_callback(self._end_task)
@@ -263,6 +275,10 @@ class Attempt:
             result = await self._in_thread(lambda: handler(self._call))
         if inspect.isawaitable(result):
             result = await result
+        service = self._call._service
+        if service and isinstance(result, AsyncIterator) and service.has_one_result(self._call.input):
+            parts = [part async for part in result]
+            result = parts[0] if len(parts) == 1 else parts
         if type(result) not in PLAIN_TYPES and isinstance(result, AsyncIterator | Iterator):
             await send_parts(self._lease, result, self._in_thread)
         else:

@@ -12,6 +12,7 @@ import re
 import uuid
 from collections.abc import Callable
 
+from ..file import File
 from . import pydantic_adapter
 from .shapes import Mismatch
 
@@ -31,6 +32,8 @@ def simplify(value: object) -> object:
         return value.isoformat()
     if isinstance(value, uuid.UUID | decimal.Decimal):
         return str(value)
+    if isinstance(value, File):
+        return value.to_json()
     if pydantic_adapter.owns(type(value)):
         return pydantic_adapter.dump(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):

@@ -6,6 +6,7 @@ import collections
 import dataclasses
 from collections.abc import Callable, Iterable, Mapping
 
+from ..file import File
 from .shapes import Value
 
 COLLECTIONS = (list, tuple, set, frozenset, collections.deque)
@@ -13,7 +14,7 @@ COLLECTIONS = (list, tuple, set, frozenset, collections.deque)
 
 def fields_of(value: Value) -> dict[str, Value] | None:
     """The fields of a dataclass or a pydantic model, and None for any other value."""
-    if hasattr(type(value), "__dataclass_fields__"):
+    if hasattr(type(value), "__dataclass_fields__") and not isinstance(value, File):
         return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     if hasattr(type(value), "__pydantic_fields_set__"):
         declared = type(value).model_fields

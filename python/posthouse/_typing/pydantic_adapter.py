@@ -9,6 +9,7 @@ import itertools
 import json
 from typing import Any, Literal, get_args, get_origin
 
+from ..file import File, json_default
 from .aliases import Aliases
 from .parts import find
 from .shapes import Definitions, Memo, Mismatch, Schema, Shape, Value
@@ -20,7 +21,7 @@ _MASK = "**********"
 def owns(cls: object) -> bool:
     """Whether this is a model, a dataclass of pydantic, or a type such as ``AnyUrl``."""
     marks = ("__pydantic_serializer__", "__get_pydantic_core_schema__")
-    return isinstance(cls, type) and any(hasattr(cls, mark) for mark in marks)
+    return isinstance(cls, type) and any(hasattr(cls, mark) for mark in marks) and not issubclass(cls, File)
 
 
 def is_constraint(metadata: object) -> bool:
@@ -101,7 +102,7 @@ class Model(Shape):
         """Raises ``Mismatch``."""
         value = self.aliases.apply(value)
         try:
-            text = json.dumps(value)
+            text = json.dumps(value, default=json_default)
         except TypeError:
             raise Mismatch("expected JSON, not bytes") from None
         try:

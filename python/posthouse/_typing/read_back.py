@@ -11,6 +11,7 @@ import json
 import typing
 from collections.abc import Callable
 
+from ..file import File, loads
 from . import core_schema, pydantic_adapter
 from .comparison import Comparison, is_choice, types_in
 from .json_values import make_encoder, simplify, simplify_deeply
@@ -77,6 +78,8 @@ def _plan_dataclass(cls: type) -> _Plan:
 
 @functools.lru_cache(1024)
 def _plan(cls: type, is_request: bool) -> _Plan | None:
+    if issubclass(cls, File):
+        return None
     try:
         if pydantic_adapter.owns(cls):
             return _plan_model(cls, is_request)
@@ -97,7 +100,7 @@ def _simplify_checked(is_request: bool, value: Value) -> object:
             arrived = plan.load(simple)
         else:
             text = RESULT.encode(simplify_deeply(simple, RESULT.default))
-            arrived = plan.load(json.loads(text))
+            arrived = plan.load(loads(text))
             # The instances inside are compared with this one, and are not read back again.
             simple = json.loads(text)
     except Exception:

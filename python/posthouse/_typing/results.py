@@ -18,32 +18,33 @@ def _unchanged(value: Value) -> Value:
     return value
 
 
-def _build(result_type: object) -> Shape:
+def _build(annotation: object, what: str, is_result: bool) -> Shape:
     try:
-        return ShapeBuilder(Scopes(), is_result=True).build(result_type)
+        return ShapeBuilder(Scopes(), is_result=is_result).build(annotation)
     except (NameError, TypeError) as error:
-        raise TypeError(f"result_type cannot be used: {error}") from None
+        raise TypeError(f"{what} cannot be used: {error}") from None
 
 
 @functools.lru_cache(256)
-def _cached(result_type: Hashable, spelling: str) -> Shape:
+def _cached(annotation: Hashable, spelling: str, what: str, is_result: bool) -> Shape:
     """The spelling is part of the key, because unions are equal whatever the order of their members."""
-    return _build(result_type)
+    return _build(annotation, what, is_result)
 
 
-def _shape(result_type: Value) -> Shape:
+def shape_of(annotation: Value, what: str, *, is_result: bool) -> Shape:
+    """``what`` names the argument in a ``TypeError``."""
     try:
-        hash(result_type)
+        hash(annotation)
     except TypeError:
-        return _build(result_type)
-    return _cached(result_type, repr(result_type))
+        return _build(annotation, what, is_result)
+    return _cached(annotation, repr(annotation), what, is_result)
 
 
 def loader(result_type: TypeForm[Result]) -> Callable[[Value], Result]:
     """Call this before the request is sent, and on the program's own thread, whose stack has its local classes."""
     if result_type is UNTYPED:
         return _unchanged
-    return functools.partial(_load, _shape(result_type))
+    return functools.partial(_load, shape_of(result_type, "result_type", is_result=True))
 
 
 def _load(shape: Shape, value: Value) -> Value:

@@ -15,6 +15,7 @@ import uuid
 from collections import abc
 from typing import Any, get_args, get_origin
 
+from ..file import File
 from . import pydantic_adapter, shapes
 from .json_values import to_json
 from .scopes import Scopes, origin_of
@@ -172,6 +173,8 @@ class ShapeBuilder:
             return Union([self.build(one) for one in arguments])
         if type(origin).__name__ == "TypeAliasType":
             return self._define(annotation, lambda: self.build(_substitute(origin.__value__, _bindings(annotation))))
+        if isinstance(origin, type) and issubclass(origin, File):
+            return shapes.FileShape(origin)
         if isinstance(origin, type) and (shape := self._of_class(annotation, origin, arguments)):
             has_fields = dataclasses.is_dataclass(origin) or hasattr(origin, "model_fields")
             return _Exact(shape, origin) if self._field_depth and has_fields else shape
@@ -179,7 +182,7 @@ class ShapeBuilder:
 
     def _of_class(self, annotation: Value, cls: Value, arguments: tuple[Any, ...]) -> Shape | None:
         if cls is bytes and self._field_depth:
-            raise TypeError("JSON has no bytes, so send them as the whole payload, or as a string in Base64")
+            raise TypeError("JSON has no bytes, so send them as the whole payload, as a File, or as a string in Base64")
         if cls in _SIMPLE:
             return _SIMPLE[cls]
         if pydantic_adapter.owns(cls):

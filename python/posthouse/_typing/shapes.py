@@ -12,6 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from ..file import File, file_schema
+
 Value = Any
 Schema = dict[str, Any]
 # The result of each union for each container in one payload, by their ids.
@@ -29,6 +31,7 @@ _KINDS = {
     bytes: "bytes",
     list: "an array",
     dict: "an object",
+    File: "a file",
 }
 
 
@@ -198,6 +201,27 @@ class Formatted(Shape):
 
     def schema(self, definitions: Definitions) -> Schema:
         return {"type": "string", **self._keywords}
+
+
+class FileShape(Shape):
+    expected = "a file"
+
+    def __init__(self, cls: type[File]) -> None:
+        self._class = cls
+
+    def distance(self, value: Value) -> int | None:
+        # A file with further fields or a fault is still a dict.
+        return 0 if isinstance(value, File) else len(value) + 1 if isinstance(value, dict) else None
+
+    def load(self, value: Value, memo: Memo) -> Value:
+        self._check_kind(value)
+        try:
+            return self._class.from_json(value)
+        except ValueError as error:
+            raise Mismatch(str(error)) from None
+
+    def schema(self, definitions: Definitions) -> Schema:
+        return file_schema()
 
 
 class Choice(Shape):

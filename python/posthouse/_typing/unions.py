@@ -7,6 +7,7 @@ import enum
 import json
 from collections.abc import Sequence
 
+from ..file import json_default
 from .json_values import to_json
 from .parts import COLLECTIONS
 from .shapes import Definitions, Memo, Mismatch, Schema, Shape, Value
@@ -59,7 +60,8 @@ def _is_converted(loaded: Value, value: Value) -> bool:
 def _writes(loaded: Value, value: Value) -> bool:
     """Whether the payload is what a sender makes of the loaded value. As text, 1, 1.0 and true differ."""
     try:
-        return json.dumps(json.loads(to_json(loaded)), sort_keys=True) == json.dumps(value, sort_keys=True)
+        written = json.dumps(json.loads(to_json(loaded)), sort_keys=True)
+        return written == json.dumps(value, sort_keys=True, default=json_default)
     except (TypeError, ValueError):
         return False
 

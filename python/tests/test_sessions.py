@@ -1,0 +1,73 @@
+"""A session's calls reach one worker, or fail."""
+
+import asyncio
+
+import pytest
+from kit.package import SOON, code_of, raised
+from posthouse import Agent, Ask, Caller
+
+
+@pytest.fixture
+def workers(skill, new_agent):
+    """Two replicas with two skills each."""
+    agents = [new_agent("worker") for _ in range(2)]
+    for number, agent in enumerate(agents):
+        for name in (skill, f"{skill}-other"):
+            agent.skill(name)(lambda call, number=number: [number, call.worker] if call.input is None else 1 / 0)
+        agent.start()
+    return agents
+
+
+async def test_concurrent_first_calls_agree_across_skills(skill, workers, settings):
+    async with Agent(**settings("caller")) as agent:
+        session = agent.session()
+        results = await asyncio.gather(*(session.call(name) for name in [skill, f"{skill}-other"] * 20))
+    assert {address for _, address in results} == {session.worker}
+
+
+def test_a_job_or_an_error_chooses_the_worker_too(skill, workers, new_agent):
+    agent = new_agent("caller")
+    unread, read, failed = agent.session(), agent.session(), agent.session()
+    job = unread.submit(skill)
+    assert unread.call(skill) == job.result(SOON) and job.worker == unread.worker
+    assert read.submit(skill).result(SOON)[1] == read.worker
+    assert code_of(failed.call, skill, "fail") == "call_failed" and failed.worker
+
+
+def test_a_session_never_reaches_another_worker(skill, workers, new_agent):
+    agent = new_agent("caller")
+    number, address = agent.session().call(skill)
+    session = agent.session(address)
+    assert list(session.stream(skill)) == [[number, address]]
+    assert code_of(agent.call, skill, worker="mistyped") == "bad_request"
+    workers[number].close()
+    assert code_of(session.call, skill) == "worker_gone"
+
+
+def test_a_first_call_that_leaves_its_session_fails(skill, serving, new_agent):
+    def handler(call):
+        if call.input and not call.answer:
+            raise Ask("?")
+
+    def redeploy(question):
+        session.call(skill)
+        first.close()
+        return bool(serving(handler))
+
+    first = serving(handler)
+    session = new_agent("caller").session()
+    assert "first call has finished at another worker" in str(raised(session.call, skill, True, on_question=redeploy))
+
+
+def test_a_control_call_passes_a_full_worker(skill, serving, gate):
+    async def handler(call):
+        return "stopped" if call.is_control else await gate.handle(call)
+
+    agent = serving(handler, concurrency=1, control_slots=1)
+    agent.submit(skill)
+    assert agent.call(skill, worker=gate.wait_for().worker, control=True, timeout=SOON) == "stopped"
+
+
+def test_only_a_verified_caller_is_known_by_its_name():
+    ids = [Caller("ada", "acme", key, is_verified).id for is_verified in (True, False) for key in "12"]
+    assert ids == ["acme/ada", "acme/ada", "acme#1", "acme#2"]
