@@ -1,4 +1,5 @@
 import Base
+import Calls
 import ChannelMessages
 import Queue
 import Testing
@@ -129,6 +130,33 @@ import Testing
     }
     rig.submit(1, from: 9) { $0.control = true }
     #expect(rig.order == [0, 0, 0, 0, 0, 0, 1] && rig.endings(1).count == 3)
+  }
+
+  @Test func anEarlierNodeGetsControlCallsButNoAddressedOnes() {
+    let now: Instant = rig.now.monotonic
+    var caller: CallerEngine = CallerEngine(rig.engine.name, id: 1, share: 1)
+    caller.receiveOpened()
+    for tag: UInt64 in 1...2 {
+      var plan: CallPlan = CallPlan(id: [1], keyID: 7, isKeyed: false, deadline: now + .seconds(9))
+      plan.address = tag - 1
+      plan.isControl = true
+      caller.begin(tag, plan, at: now)
+      caller.add([], isLast: true, to: tag)
+    }
+    caller.receive(QueueResponse(kind: .config, config: config, revision: 4), at: now)
+    caller.flush(at: now)
+    #expect(caller.channel.outbox.filter { $0.kind == .submit }.map(\.tag) == [1])
+    if case .failed(2, "unimplemented", _, _) = caller.events.first { return }
+    Issue.record("the addressed call has not failed")
+  }
+
+  @Test func aWorkerTellsAllItsQueuesOfANewConcurrency() {
+    let host: WorkerRig = WorkerRig.started(slots: 4)
+    for count: UInt32 in [1, 3] {
+      host.worker.resize(to: Int(count))
+      host.pass(400)
+      #expect([host.main, host.near, host.far].allSatisfy { $0.renewal.slots == count })
+    }
   }
 
   @Test mutating func aLaneReturnsTheCallsOfAWorkerThatItLacks() {

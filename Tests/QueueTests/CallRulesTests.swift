@@ -55,6 +55,7 @@ import Testing
     let budget = AttemptBudget(limit: 3, starts: 1, wasInterrupted: true)
     var call = CallSummary(guest: "globex", budget: budget, refusedBy: [7])
     call.hold = .forbidden
+    call.isAddressed = true
     call.hasState = true
     var older: WorkerTerms = WorkerTerms(QueueConfig(maxAttempts: 1), release: 7)
     older.readsStates = false
@@ -73,6 +74,7 @@ import Testing
       (.suspended, { call.hold = .stalePolicy }),
       (.stalePolicy, { call.hold = nil }),
       (.paused, { queue.isPaused = false }),
+      (.workerAbsent, { call.isAddressed = false }),
       (.noWorker, { terms = older }),
       (.tenant, { terms?.callers = TenantSet(["globex"]) }),
       (.attempts, { terms?.attempts = 2 }),
@@ -80,7 +82,14 @@ import Testing
       (.refused, { terms?.release = 8 }),
       (.throttled, { queue.isThrottled = false }),
       (.rate, { queue.isAtRate = false }),
-      (.maxRunning, { queue.isAtMaxRunning = false }),
+      (.maxRunning, { call.usesControlSlot = true }),
+      (
+        .noControlSlot,
+        {
+          call.usesControlSlot = false
+          queue.isAtMaxRunning = false
+        }
+      ),
       (.noSlot, { worker.hasFreeSlot = true }),
       (.setAside, { worker.isHeldBack = false }),
       (.warmingUp, { worker.isWarmingUp = false }),
