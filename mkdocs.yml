@@ -60,6 +60,10 @@ nav:
           - agents/schemas.md
           - agents/streams.md
           - agents/jobs.md
+          - agents/questions.md
+          - agents/files.md
+          - agents/sessions.md
+          - agents/chat.md
           - agents/retries.md
           - agents/scheduling.md
           - agents/overload.md
@@ -77,6 +81,7 @@ nav:
           - agents/delivery.md
       - Frameworks and assistants:
           - agents/frameworks.md
+          - agents/conversations.md
           - agents/assistants.md
           - agents/mcp-servers.md
           - agents/mcp.md

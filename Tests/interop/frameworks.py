@@ -24,6 +24,7 @@ import unittest.mock
 
 from kit.backend import native_only
 from kit.framework_agents import FRAMEWORKS, Forecast
+from kit.framework_conversations import SCENES, Stage
 from kit.framework_outcomes import INNER, SAMPLES
 from kit.node import ROOT, Report, poll
 from kit.package import SOON, raised, run_cases, use_package
@@ -71,6 +72,13 @@ def with_agent(case):
             await asyncio.wait_for(case(one, agent, framework), 240)
 
     return functools.wraps(case)(lambda one: asyncio.run(run(one)))
+
+
+def staged(scene):
+    def run(case):
+        asyncio.run(Stage(case, FRAMEWORKS[NAME](MODEL.url), adapter(), MODEL).play(scene))
+
+    return functools.wraps(scene)(run)
 
 
 async def listed(agent, pattern, count=1):
@@ -402,7 +410,7 @@ def main():
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
         shared = [manual, results, outcomes, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
-        return run_cases(title, ARGUMENTS, shared + own)
+        return run_cases(title, ARGUMENTS, [*shared, *own, *map(staged, SCENES[NAME])])
 
 
 if __name__ == "__main__":

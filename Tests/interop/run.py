@@ -40,6 +40,7 @@ TESTS = [
     ("ops", ["ops_files.py"], (180, 180), "configurations, units, alerts, metrics page; check, top, usage"),
     ("console", ["console.py"], (240, 900), "the page in Chromium: sign-in, a node dies and returns, advice, 50 nodes"),
     ("console-skills", ["console_skills.py"], (420, 420), "a skill's page: five causes, hostile texts, 360 px"),
+    ("chat-example", ["chat_example.py"], (420, 420), "examples/chat in Chromium: reload, redeployments, a file, an approval"),
     ("console-many", ["console_skills.py", "--skills", "10000"], (900, 900), "the console with 10,000 skills"),
     # It binds the ports of the documents; one of them lies where the kernel takes ports for connections.
     ("readme", ["readme_commands.py"], (300, 300), "a node run by hand; no unmarked command in the README"),
@@ -387,7 +388,7 @@ HEAVY = {"silent-region", "nodejs-many", "compose", "release-upgrade", "catalogu
          "skill-sick", "skill-fairness", "skill-versions", "credential-containers", "member-versions",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
-         "console-skills", "console-many",
+         "console-skills", "console-many", "chat-example",
          "agent-regions",
          "failover", "python-slow", "tenant-flood", "switchover", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "pool-migration", "lane-loss", "lane-versions",

@@ -3,6 +3,8 @@
 import dataclasses
 import typing
 
+from kit.lazy_package import posthouse
+
 INNER = "We could go down to 40"
 ANSWER = "It costs 90"
 # The parts of an answer that is streamed as it is written, and of one that is held back until the run ends.
@@ -61,7 +63,8 @@ def langchain_outcomes(framework, model):
     yield Sample("an output schema", reporting, "Hi", [{"result": {"report": ANSWER}}])
     yield Sample("an unwritten output", _graph(State, lambda _: {}, output_schema=Report).compile(), "Hi", INCOMPLETE)
     picture = [{"type": "text", "text": "A map"}, {"type": "image", "base64": "AAAA", "mime_type": "image/png"}]
-    yield Sample("a picture", _graph(State, says(("ai", picture))).compile(), "Hi", [{"result": {"content": picture}}])
+    content = ["A map", posthouse.File(bytes(3), "", "image/png")]
+    yield Sample("a picture", _graph(State, says(("ai", picture))).compile(), "Hi", [{"result": {"content": content}}])
 
     thread = {"configurable": {"thread_id": "1"}}
     for title, node in {"a node": says(("ai", ANSWER)), "a subgraph": refund.compile()}.items():

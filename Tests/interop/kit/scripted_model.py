@@ -19,8 +19,8 @@ class Script:
     """Answers the conversations that contain `prompt`: one turn for each of `calls`, and then `answer`."""
 
     prompt: str
-    # A word of the tool's name, and the arguments.
-    calls: Sequence[tuple[str, object]] = ()
+    # A word of the tool's name, and the arguments. A list has parallel calls.
+    calls: Sequence[tuple[str, object] | list[tuple[str, object]]] = ()
     # None repeats the last tool's result.
     answer: str | None = None
     finish_reason: str = "stop"
@@ -41,14 +41,20 @@ class Script:
 
     def reply(self, request: dict[str, Any]) -> dict[str, Any]:
         self.requests.append(request)
-        if (turn := len(self.results)) < len(self.calls):
-            word, arguments = self.calls[turn]
-            function = {"name": self.tool(word)["name"], "arguments": json.dumps(arguments)}
+        turn = sum(bool(one.get("tool_calls")) for one in request["messages"])
+        if turn < len(self.calls):
+            calls = self.calls[turn] if isinstance(self.calls[turn], list) else [self.calls[turn]]
+            functions = [{"name": self.tool(word)["name"], "arguments": json.dumps(given)} for word, given in calls]
         elif name := next((one for one in OUTPUT_TOOLS if one in self.tools), None):
-            function = {"name": name, "arguments": self.answer}
+            functions = [{"name": name, "arguments": self.answer}]
         else:
             return {"content": self.answer or self.results[-1]}
-        return {"tool_calls": [{"index": 0, "id": f"call_{turn}", "type": "function", "function": function}]}
+        return {
+            "tool_calls": [
+                {"index": index, "id": f"call_{turn}_{index}", "type": "function", "function": one}
+                for index, one in enumerate(functions)
+            ]
+        }
 
 
 class ScriptedModel(http.server.ThreadingHTTPServer):

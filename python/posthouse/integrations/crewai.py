@@ -57,8 +57,8 @@ def tools(
     Args:
         manager: The open agent that makes the calls. A channel manager gets three tools for its channels instead.
         *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
-        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
-            each call in seconds.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, the ``timeout`` of
+            each call in seconds, and ``on_question``.
 
     Returns:
         The tools. With an ``Agent`` they are awaited.

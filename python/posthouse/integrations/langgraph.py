@@ -11,7 +11,8 @@ from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
 from ..skytale.manager import SkytaleChannelManager
 from ._graphs.skills import add_skill as add_skill
-from ._graphs.skills import as_tool, check_version
+from ._graphs.skills import check_version
+from ._graphs.tools import as_tool
 from ._toolkit.channel_tools import CHANNELS, RECEIVE, SEND, ChannelTools, explained
 from ._toolkit.tool_calls import PendingTools, ToolOptions, make_tools
 
@@ -45,8 +46,8 @@ def tools(
     Args:
         manager: The open agent that makes the calls. A channel manager gets three tools for its channels instead.
         *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
-        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
-            each call in seconds.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, the ``timeout`` of
+            each call in seconds, ``on_question`` and ``attaches_files``.
 
     Returns:
         The tools. With an ``Agent`` they are awaited.

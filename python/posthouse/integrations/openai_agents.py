@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import json
+import functools
+from collections.abc import Callable
 from typing import Any, Unpack, overload
 
 import agents
@@ -12,9 +13,10 @@ from .._calls.payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
-from ..call import Call
+from ._openai.contents import SessionHistory, as_item, pictures_of, with_files
+from ._openai.gates import SkillInvoker
+from ._openai.runs import Result, SdkRun
 from ._toolkit.agent_skill import (
-    PROMPT_SCHEMA,
     Emit,
     RunIncomplete,
     RunInterrupted,
@@ -24,9 +26,10 @@ from ._toolkit.agent_skill import (
     check_not_blank,
     checked,
     derive_schema,
-    prompt_of,
 )
-from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
+from ._toolkit.chat import CHAT_SCHEMA, messages_of
+from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolOptions, make_tools
+from ._toolkit.tool_jobs import ToolJobs
 from ._toolkit.tool_schemas import Schema
 
 
@@ -38,9 +41,13 @@ def add_skill(
     stream: bool = False,
     inner_text: bool = False,
     run_options: RunOptions | None = None,
+    history: Callable[[str], agents.Session] | None = None,
+    resumable: bool = True,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
-    """Serves an agent as a skill, whose request is a prompt and whose result is the run's final output.
+    """Serves an agent as a skill, whose request is a prompt or a list of messages.
+
+    The result is the run's final output. Approvals of tools become questions for the caller.
 
     Args:
         agent: The Posthouse agent that serves the skill.
@@ -49,39 +56,74 @@ def add_skill(
         stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
         inner_text: Whether the stream also has text that a guardrail has yet to check.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``context``.
+        history: A function that returns the ``Session`` with an id. Each caller and ``group`` then has one.
+        resumable: Whether the run is saved, so that it can ask and another attempt repeats no finished tool.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
         TypeError: An argument has the wrong type.
-        ValueError: The name is blank, or the agent has such a skill already.
+        ValueError: The name is blank.
     """
     if not isinstance(served, agents.Agent):
         raise TypeError(f"the third argument must be an agents.Agent, not {type(served)}")
     options_for = checked(run_options)
+    if history is not None and not callable(history):
+        raise TypeError("history must be a function that returns a session, such as lambda id: SQLiteSession(id, path)")
 
-    async def run(call: Call, emit: Emit | None) -> Value:
-        arguments = options_for(call)
-        config = arguments.get("run_config") or {}
-        settings = config if isinstance(config, dict) else dict(vars(config))
-        if emit is None:
-            return _output(await agents.Runner.run(served, prompt_of(call), **arguments), settings)
-        result = agents.Runner.run_streamed(served, prompt_of(call), **arguments)
-        # The result's `current_agent` runs ahead of the events.
-        speaker = served
-        async for event in result.stream_events():
-            if event.type == "agent_updated_stream_event":
-                speaker = event.new_agent
-            is_text = event.type == "raw_response_event" and event.data.type == "response.output_text.delta"
-            if is_text and (inner_text or not _is_guarded(served, speaker, settings)):
-                emit(event.data.delta)
-        return _output(result, settings)
+    async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
+        arguments = dict(options_for(jobs.run.call))
+        settings = _settings(arguments)
+        session = history(jobs.run.conversation) if history and jobs.run.conversation else None
+        messages = messages_of(jobs.run, session is not None)
+        items = [as_item(one) for one in messages]
+
+        async def finish(request: Value) -> Result:
+            # A pause would close the run's sandbox.
+            is_gated = jobs.run.can_save and not settings.get("sandbox")
+            advance = functools.partial(_advance, emit, inner_text)
+            return await SdkRun(jobs, served, arguments, is_gated).finish(request, advance)
+
+        if session is None:
+            is_prompt = len(messages) == 1 and not messages[0].has_files
+            return _output(await finish(messages[0].text if is_prompt else items), settings)
+
+        # The SDK itself would store the prompt at the start of every attempt.
+        async def turn() -> tuple[Value, Value]:
+            result = await finish([*await session.get_items(), *items])
+            added = [one.to_input_item() for one in result.new_items if one.type != "tool_approval_item"]
+            return _output(result, settings), items + added
+
+        return await jobs.run.take_turn(SessionHistory(session), turn)
 
     derived = {
         "description": served.handoff_description,
-        "input_schema": PROMPT_SCHEMA,
+        "input_schema": CHAT_SCHEMA,
         "output_schema": _output_schema(name, served),
     }
-    add_runs(agent, name, run, stream, derived | options)
+    add_runs(agent, name, run, derived | options, framework="openai_agents", stream=stream, resumable=resumable)
+
+
+def _settings(arguments: dict[str, Any]) -> dict[str, Any]:
+    config = arguments.get("run_config") or {}
+    return config if isinstance(config, dict) else dict(vars(config))
+
+
+async def _advance(
+    emit: Emit | None, inner_text: bool, first: agents.Agent[Any], request: Value, arguments: dict[str, Any]
+) -> Result:
+    if emit is None:
+        return await agents.Runner.run(first, request, **arguments)
+    settings = _settings(arguments)
+    result = agents.Runner.run_streamed(first, request, **arguments)
+    # The result's `current_agent` runs ahead of the events.
+    speaker = result.current_agent
+    async for event in result.stream_events():
+        if event.type == "agent_updated_stream_event":
+            speaker = event.new_agent
+        is_text = event.type == "raw_response_event" and event.data.type == "response.output_text.delta"
+        if is_text and (inner_text or not _is_guarded(first, speaker, settings)):
+            emit(event.data.delta)
+    return result
 
 
 def _is_guarded(first: agents.Agent[Any], speaker: agents.Agent[Any], settings: dict[str, Any]) -> bool:
@@ -91,8 +133,8 @@ def _is_guarded(first: agents.Agent[Any], speaker: agents.Agent[Any], settings: 
     return bool(of_output) or any(one.run_in_parallel for one in of_input)
 
 
-def _output(result: agents.RunResult | agents.RunResultStreaming, settings: dict[str, Any]) -> Value:
-    if result.interruptions or result.checkpoint_reason:
+def _output(result: Result, settings: dict[str, Any]) -> Value:
+    if result.checkpoint_reason:
         raise RunInterrupted
     response = result.raw_responses[-1] if result.raw_responses else None
     # After a tool's call, the output is that of the tool or of an error handler.
@@ -104,8 +146,10 @@ def _output(result: agents.RunResult | agents.RunResultStreaming, settings: dict
         limit = result.last_agent.model_settings.resolve(settings.get("model_settings")).max_tokens
         if response.usage.output_tokens == limit:
             raise RunIncomplete(f"the model has used all of its {limit} tokens")
+        if isinstance(result.final_output, str) and (pictures := pictures_of(response)):
+            return {"content": [result.final_output, *pictures]}
         check_not_blank(result.final_output)
-    return result.final_output
+    return with_files(result.final_output)
 
 
 def _output_schema(name: str, served: agents.Agent[Any]) -> Schema | None:
@@ -113,6 +157,8 @@ def _output_schema(name: str, served: agents.Agent[Any]) -> Schema | None:
     if served.handoffs or served.tool_use_behavior != "run_llm_again":
         return None
     kind = served.output_type or str
+    if kind is str and any(isinstance(one, agents.ImageGenerationTool) for one in served.tools):
+        return None
     if isinstance(kind, agents.AgentOutputSchema):
         kind = kind.output_type
     return derive_schema(name, "output", lambda: TypeAdapter(kind).json_schema(mode="serialization"))
@@ -130,8 +176,8 @@ def tools(
     Args:
         agent: The open agent that makes the calls.
         *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
-        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
-            each call in seconds.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, the ``timeout`` of
+            each call in seconds, ``on_question`` and ``attaches_files``.
 
     Returns:
         The tools. With an ``Agent`` they are awaited.
@@ -144,15 +190,8 @@ def tools(
 
 
 def _as_tool(caller: ToolCaller) -> agents.FunctionTool:
-    async def invoke(_: object, arguments: str) -> str:
-        # An exception would end the run. The SDK's own tools also report errors as their output.
-        try:
-            return await caller.call(json.loads(arguments.strip() or "{}"))
-        except json.JSONDecodeError as error:
-            return f"Error: the arguments are not JSON: {error}."
-        except ToolCallError as error:
-            return str(error)
-
     tool = caller.tool
     # Strict mode would make optional fields required, and refuses open objects.
-    return agents.FunctionTool(tool.name, tool.description, tool.parameters, invoke, strict_json_schema=False)
+    return agents.FunctionTool(
+        tool.name, tool.description, tool.parameters, SkillInvoker(caller), strict_json_schema=False
+    )

@@ -5,16 +5,18 @@ from __future__ import annotations
 from types import UnionType
 from typing import Any, Union, Unpack, get_args, get_origin, overload
 
-from pydantic_ai import DeferredToolRequests, Tool, ToolFailed, messages
+from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, Tool, ToolFailed, messages
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
+from pydantic_ai.capabilities import ReinjectSystemPrompt
+from pydantic_ai.conversation_store import ConversationStore
 
 from .._calls.payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
-from ..call import Call
+from ._pydantic.contents import StoredHistory, as_content, as_message, as_prompt, dump_messages, with_files
+from ._pydantic.resumption import Progress, Resumption, place_of
 from ._toolkit.agent_skill import (
-    PROMPT_SCHEMA,
     Emit,
     RunInterrupted,
     RunOptions,
@@ -23,9 +25,11 @@ from ._toolkit.agent_skill import (
     check_not_blank,
     checked,
     derive_schema,
-    prompt_of,
 )
-from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolCallError, ToolOptions, make_tools
+from ._toolkit.chat import CHAT_SCHEMA, Message, messages_of
+from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolOptions, make_tools
+from ._toolkit.tool_jobs import ToolCallError, ToolJobs
+from ._toolkit.tool_schemas import Schema
 
 
 def add_skill(
@@ -36,9 +40,13 @@ def add_skill(
     stream: bool = False,
     inner_text: bool = False,
     run_options: RunOptions | None = None,
+    history: ConversationStore | None = None,
+    resumable: bool = True,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
-    """Serves an agent as a skill, whose request is a prompt and whose result is the run's output.
+    """Serves an agent as a skill, whose request is a prompt or a list of messages.
+
+    The result is the run's output. Approvals of tools become questions for the caller.
 
     Args:
         agent: The Posthouse agent that serves the skill.
@@ -47,42 +55,83 @@ def add_skill(
         stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
         inner_text: Whether the stream also has text that is not the output, or is yet to be validated.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``deps``.
+        history: The store in which each caller and ``group`` has a conversation.
+        resumable: Whether the run is saved, so that it can ask and another attempt repeats no finished tool.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
         TypeError: An argument has the wrong type.
-        ValueError: The name is blank, or the agent has such a skill already.
+        ValueError: The name is blank.
     """
     if not isinstance(served, AbstractAgent):
         raise TypeError(f"the third argument must be a pydantic_ai.Agent, not {type(served)}")
     options_for = checked(run_options)
+    if history is not None and not isinstance(history, ConversationStore):
+        raise TypeError(f"history must be a ConversationStore of Pydantic AI, not {type(history)}")
 
-    async def run(call: Call, emit: Emit | None) -> Value:
-        arguments = {"infer_name": False, **options_for(call)}
+    async def finish(arguments: dict[str, Any], emit: Emit | None) -> AgentRunResult[Any]:
         if emit is None:
-            result = await served.run(prompt_of(call), **arguments)
-        else:
-            shows_text = inner_text or _is_text_final(served, arguments.get("output_type") or served.output_type)
-            async with served.run_stream_events(prompt_of(call), **arguments) as events:
-                async for event in events:
-                    if shows_text:
-                        emit(_text_of(event))
-            # The last event carries the result.
-            result = event.result
-        if isinstance(result.output, DeferredToolRequests):
-            raise RunInterrupted
-        check_finish_reason(result.response.finish_reason)
-        check_finish_reason(result.response.state)
-        if result.output == result.response.text:
-            check_not_blank(result.output)
-        return result.output
+            return await served.run(**arguments)
+        shows_text = inner_text or _is_text_final(served, arguments.get("output_type") or served.output_type)
+        async with served.run_stream_events(**arguments) as events:
+            async for event in events:
+                if shows_text:
+                    emit(_text_of(event))
+        # The last event carries the result.
+        return event.result
+
+    async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
+        own = {"infer_name": False, **options_for(jobs.run.call)}
+        if history is None or not (conversation := jobs.run.conversation):
+            return _output(await finish(_run_arguments(jobs, messages_of(jobs.run), own), emit))
+        stored = StoredHistory(history, conversation, jobs.run.call.caller.id)
+
+        async def turn() -> tuple[Value, Value]:
+            earlier = {"message_history": (await stored.load()).messages, "conversation_id": conversation}
+            result = await finish(_run_arguments(jobs, messages_of(jobs.run, True), own | earlier), emit)
+            return _output(result), dump_messages(result.all_messages())
+
+        return await jobs.run.take_turn(stored, turn)
 
     derived = {
         "description": served.description,
-        "input_schema": PROMPT_SCHEMA,
-        "output_schema": derive_schema(name, "output", served.output_json_schema),
+        "input_schema": CHAT_SCHEMA,
+        "output_schema": _output_schema(name, served),
     }
-    add_runs(agent, name, run, stream, derived | options)
+    add_runs(agent, name, run, derived | options, framework="pydantic_ai", stream=stream, resumable=resumable)
+
+
+def _run_arguments(jobs: ToolJobs, request: list[Message], own: dict[str, Any]) -> dict[str, Any]:
+    *earlier, last = request
+    capabilities = list(own.get("capabilities") or ())
+    arguments = {**own, "user_prompt": as_prompt(last), "capabilities": capabilities}
+    if earlier:
+        arguments["message_history"] = [*(own.get("message_history") or ()), *map(as_message, earlier)]
+        # Pydantic AI leaves out the system prompt if there is any history, so a caller could remove it.
+        capabilities.append(ReinjectSystemPrompt(id=None))
+    if jobs.run.can_save:
+        progress = Progress(jobs)
+        capabilities.append(Resumption(progress))
+        if progress.messages:
+            arguments |= dict.fromkeys(("user_prompt", "conversation", "deferred_tool_results", "run_id"))
+            arguments |= {"message_history": progress.messages, "usage": own.get("usage") or progress.usage}
+    return arguments
+
+
+def _output(result: AgentRunResult[Any]) -> Value:
+    if isinstance(result.output, DeferredToolRequests):
+        raise RunInterrupted
+    check_finish_reason(result.response.finish_reason)
+    check_finish_reason(result.response.state)
+    if result.output == result.response.text:
+        check_not_blank(result.output)
+    return with_files(result.output)
+
+
+def _output_schema(name: str, served: AbstractAgent[Any, Any]) -> Schema | None:
+    schema = derive_schema(name, "output", served.output_json_schema)
+    # The result has a file where Pydantic AI's schema has its own form.
+    return None if "BinaryImage" in str(schema) or "BinaryContent" in str(schema) else schema
 
 
 def _is_text_final(served: AbstractAgent[Any, Any], output_type: object) -> bool:
@@ -116,8 +165,8 @@ def tools(
     Args:
         agent: The open agent that makes the calls.
         *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.
-        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, and the ``timeout`` of
-            each call in seconds.
+        **options: ``search`` (words), ``tags``, ``tenant``, ``limit``, ``allows_unverified``, the ``timeout`` of
+            each call in seconds, ``on_question`` and ``attaches_files``.
 
     Returns:
         The tools. With an ``Agent`` they are awaited.
@@ -130,12 +179,14 @@ def tools(
 
 
 def _as_tool(caller: ToolCaller) -> Tool[Any]:
-    async def invoke(**arguments: object) -> str:
+    async def invoke(context: RunContext[Any], /, **arguments: object) -> Value:
         try:
-            return await caller.call(arguments)
+            shown = await caller.call(arguments, place_of(context))
         except ToolCallError as error:
             # ModelRetry would urge the model to repeat the call, and end the run at the second failure.
             raise ToolFailed(str(error)) from error
+        return [shown.text, *map(as_content, shown.files)] if shown.files else shown.text
 
     tool = caller.tool
-    return Tool.from_schema(invoke, tool.name, tool.description, tool.parameters)
+    has_context = True
+    return Tool.from_schema(invoke, tool.name, tool.description, tool.parameters, has_context)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import copy
+import json
 import re
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -14,12 +15,14 @@ import pydantic
 from crewai.tools import BaseTool
 
 from ..._calls.payload import Value
+from ..._calls.request_check import InvalidRequest
 from ..._calls.threads import in_thread
 from ...agent_base import AgentBase
-from ...call import Call
-from .._toolkit.agent_skill import PROMPT_SCHEMA, Emit, add_runs, derive_schema, prompt_of
+from .._toolkit.agent_skill import Emit, add_runs, derive_schema
+from .._toolkit.chat import CHAT_SCHEMA, Message, messages_of
 from .._toolkit.skill_tools import hashed_name
-from .._toolkit.tool_calls import ToolCaller, ToolCallError
+from .._toolkit.tool_calls import ToolCaller
+from .._toolkit.tool_jobs import ToolCallError, ToolJobs
 from .._toolkit.tool_schemas import Schema
 from .._toolkit.versions import require_for_skills
 from .runs import CrewRun
@@ -40,8 +43,8 @@ def add_skill(
 ) -> None:
     """Serves a crew or an agent as a skill. Each call runs a copy of it.
 
-    A crew's request is an object with a text for each ``{placeholder}``, and an agent's is a prompt. The result is the
-    last task's output, which is structured with ``output_pydantic`` or ``output_json``.
+    A crew's request is an object with a text for each ``{placeholder}``, and an agent's is a prompt or a list of
+    messages. The result is the last task's output, which is structured with ``output_pydantic`` or ``output_json``.
 
     Args:
         agent: The Posthouse agent that serves the skill.
@@ -54,7 +57,7 @@ def add_skill(
     Raises:
         ImportError: ``crewai`` is older than 1.15.44.
         TypeError: An argument has the wrong type.
-        ValueError: The name is blank, or the agent has such a skill already.
+        ValueError: The name is blank.
     """
     check_version()
     is_crew = isinstance(served, crewai.Crew)
@@ -63,16 +66,27 @@ def add_skill(
     # A run replaces the placeholders, so the program's own runs must not reach this template.
     template = (served if is_crew else _crew_of(served)).copy()
 
-    async def run(call: Call, emit: Emit | None) -> Value:
-        inputs = call.input if is_crew else {"prompt": prompt_of(call)}
+    async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
+        inputs = jobs.run.call.input if is_crew else {"prompt": _prompt(messages_of(jobs.run))}
         return await _in_own_loop(lambda: CrewRun(template.copy(), emit, inner_text).result(inputs))
 
     model = template.tasks[-1].output_pydantic or template.tasks[-1].output_json or str
     derived = {
-        "input_schema": _input_schema(template) if is_crew else PROMPT_SCHEMA,
+        "input_schema": _input_schema(template) if is_crew else CHAT_SCHEMA,
         "output_schema": derive_schema(name, "output", pydantic.TypeAdapter(model).json_schema),
     }
-    add_runs(agent, name, run, stream, derived | options)
+    add_runs(agent, name, run, derived | options, framework="crewai", stream=stream, resumable=False)
+
+
+def _prompt(messages: list[Message]) -> str:
+    """A task has one text, so the earlier messages are quoted in it."""
+    if any(one.has_files for one in messages):
+        raise InvalidRequest("this agent reads only text and text files")
+    *earlier, last = messages
+    if not earlier:
+        return last.text
+    quoted = [{"role": "user" if one.is_user else "assistant", "content": one.text} for one in earlier]
+    return f"The conversation so far: {json.dumps(quoted, ensure_ascii=False)}\n\nThe user's new message: {last.text}"
 
 
 def _crew_of(member: crewai.Agent) -> crewai.Crew:
@@ -127,13 +141,13 @@ def as_tool(caller: ToolCaller) -> BaseTool:
     class Skill(BaseTool):  # type: ignore[misc]
         def _run(self, /, **arguments: object) -> object:
             try:
-                return caller.call_blocking(arguments)
+                return caller.call_blocking(arguments).text
             except ToolCallError as error:
                 return crewai.tools.ToolFailure(message=str(error))
 
         async def _arun(self, /, **arguments: object) -> object:
             try:
-                return await caller.call(arguments)
+                return (await caller.call(arguments)).text
             except ToolCallError as error:
                 return crewai.tools.ToolFailure(message=str(error))
 

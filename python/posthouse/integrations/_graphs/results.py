@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import re
-import uuid
 from typing import Any
 
 from langchain_core.messages import AIMessage, BaseMessage, HumanMessage, SystemMessage, ToolMessage
@@ -14,6 +13,7 @@ from langchain_core.runnables.config import merge_configs
 
 from ..._calls.payload import Value
 from .._toolkit.agent_skill import RunIncomplete, RunInterrupted, check_finish_reason, check_not_blank
+from .contents import MEDIA, part_of
 
 try:
     from langgraph.callbacks import GraphCallbackHandler as CallbackHandler
@@ -24,7 +24,6 @@ _INTERRUPT = "__interrupt__"
 _STRUCTURED = "structured_response"
 # LangChain passes on each provider's own name for the reason why a model has stopped.
 _FINISH_FIELDS = ("finish_reason", "stop_reason", "stopReason", "done_reason", "status")
-_MEDIA = frozenset({"image", "audio", "video", "file"})
 # At a limit or a failure, `create_react_agent` and LangChain's middleware write a message in the model's place.
 # Only its text marks such a message.
 _FAILURE_TEXT = re.compile(
@@ -48,45 +47,55 @@ def is_graph(served: Runnable[Any, Any]) -> bool:
 
 
 @dataclasses.dataclass
-class _FinishedRun:
+class GraphPass:
+    """One invocation, until the end or a pause."""
+
     output: Value = None
     # A graph's output fields before its first node. On a stored thread they hold the answers of earlier runs.
     before: dict[str, Value] = dataclasses.field(default_factory=dict)
     # The output fields that this run has written.
     written: set[str] = dataclasses.field(default_factory=set)
+    is_paused: bool = False
+    # By id. A pause at a breakpoint has none.
+    interrupts: dict[str, Value] = dataclasses.field(default_factory=dict)
+
+    def include_writes_since(self, start: Value) -> None:
+        """Accounts for the run's earlier passes. ``start`` is the thread's state before the first."""
+        if isinstance(self.output, dict) and isinstance(start, dict):
+            changed = {one for one in self.output if one != _STRUCTURED or self.output[one] != start.get(one)}
+            self.written |= changed
+            if _STRUCTURED in changed:
+                self.before = {name: value for name, value in self.before.items() if name != _STRUCTURED}
 
 
-async def result_of(
-    served: Runnable[Any, Any], request: Value, config: RunnableConfig, arguments: dict[str, Any], *, is_chat: bool
-) -> Value:
-    """Runs it once. With ``is_chat`` the request is a prompt. Raises ``RunInterrupted`` and ``RunIncomplete``."""
-    prompt = HumanMessage(request, id=str(uuid.uuid4())) if is_chat else None
-    has_own_format = "stream_mode" in arguments
-    invoke = _run_graph if is_graph(served) and not has_own_format else _run_chain
-    run = await invoke(served, {"messages": [prompt]} if prompt else request, config, arguments)
+def result_of(run: GraphPass, prompt: HumanMessage | None) -> Value:
+    """Raises ``RunInterrupted`` and ``RunIncomplete``."""
+    if run.is_paused:
+        raise RunInterrupted
     answer = _chat_answer(run, prompt) if prompt and isinstance(run.output, dict) else run.output
     return _content(answer) if isinstance(answer, BaseMessage) else answer
 
 
-async def _run_graph(
+async def run_graph(
     graph: Runnable[Any, Any], request: Value, config: RunnableConfig, arguments: dict[str, Any]
-) -> _FinishedRun:
+) -> GraphPass:
     # Only the updates show a pause by `interrupt_before` or `interrupt_after`. These arguments change their format.
     arguments = {name: one for name, one in arguments.items() if name not in ("version", "subgraphs")}
     chunks = await graph.ainvoke(request, config, stream_mode=["updates", "values"], **arguments)
-    run = _FinishedRun()
+    run = GraphPass()
     for index, (mode, chunk) in enumerate(chunks):
         if mode == "values":
             run.output = chunk
             if index == 0 and isinstance(chunk, dict):
                 run.before = chunk
         elif _INTERRUPT in chunk:
-            raise RunInterrupted
+            run.is_paused = True
+            run.interrupts |= {one.id: one for one in chunk[_INTERRUPT]}
         else:
             for update in chunk.values():
                 writes = update if isinstance(update, list) else [update]
                 run.written.update(field for one in writes if isinstance(one, dict) for field in one)
-    if run.output is None and hasattr(graph, "builder"):
+    if run.output is None and not run.is_paused and hasattr(graph, "builder"):
         raise RunIncomplete("the graph has written none of its output fields")
     return run
 
@@ -111,9 +120,9 @@ class _ChainObserver(CallbackHandler):  # type: ignore[misc]
         self.last_reply = getattr(first, "message", None)
 
 
-async def _run_chain(
+async def run_chain(
     chain: Runnable[Any, Any], request: Value, config: RunnableConfig, arguments: dict[str, Any]
-) -> _FinishedRun:
+) -> GraphPass:
     observer = _ChainObserver()
     output = await chain.ainvoke(request, merge_configs(config, {"callbacks": [observer]}), **arguments)
     fields = output if isinstance(output, dict) else {}
@@ -123,10 +132,10 @@ async def _run_chain(
         _check_finished(reply)
         if isinstance(output, str) and output == reply.text:
             output = reply
-    return _FinishedRun(output, written=set(fields))
+    return GraphPass(output, written=set(fields))
 
 
-def _chat_answer(run: _FinishedRun, prompt: HumanMessage) -> Value:
+def _chat_answer(run: GraphPass, prompt: HumanMessage) -> Value:
     if not run.written:
         raise RunIncomplete(_NO_ANSWER)
     structured = run.output.get(_STRUCTURED) if _STRUCTURED in run.written else None
@@ -162,9 +171,9 @@ def _content(message: BaseMessage) -> Value:
             raise RunIncomplete("the model has asked for a tool that has not run")
         if not message.response_metadata and _FAILURE_TEXT.match(text):
             raise RunIncomplete(text)
-    blocks = [one for one in message.content_blocks if one["type"] == "text" or one["type"] in _MEDIA]
-    if any(one["type"] in _MEDIA for one in blocks):
-        return {"content": blocks}
+    blocks = [one for one in message.content_blocks if one["type"] == "text" or one["type"] in MEDIA]
+    if any(one["type"] in MEDIA for one in blocks):
+        return {"content": [part_of(one) for one in blocks]}
     if not isinstance(message, ToolMessage):
         check_not_blank(text)
     return text

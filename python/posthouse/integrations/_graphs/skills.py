@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
-import uuid
 from typing import Any
 
 import langchain_core
 from langchain_core.runnables import Runnable, RunnableConfig, RunnableLambda
-from langchain_core.tools import BaseTool, ToolException
 from pydantic import PydanticUserError
 
 from ..._calls.payload import Value
 from ..._typing.scopes import Scopes
 from ..._typing.shape_builder import ShapeBuilder
 from ...agent_base import AgentBase
-from ...call import Call
-from .._toolkit.agent_skill import PROMPT_SCHEMA, Emit, RunOptions, add_runs, checked, derive_schema, prompt_of
-from .._toolkit.tool_calls import ToolCaller, ToolCallError
+from .._toolkit.agent_skill import Emit, RunOptions, add_runs, checked, derive_schema
+from .._toolkit.chat import CHAT_SCHEMA, messages_of
+from .._toolkit.tool_jobs import ToolJobs
 from .._toolkit.tool_schemas import Schema
 from .._toolkit.versions import require_for_skills
-from .results import result_of
+from .contents import as_message
+from .results import GraphPass, is_graph, result_of, run_chain, run_graph, unbound
 from .streams import TextFilter
 
 
@@ -35,26 +34,31 @@ def add_skill(
     stream: bool = False,
     inner_text: bool = False,
     run_options: RunOptions | None = None,
+    history: bool = False,
+    resumable: bool = True,
     **options: Any,  # noqa: ANN401 - those of Agent.skill
 ) -> None:
     """Serves an agent, a compiled graph or a chain as a skill.
 
-    If its input has ``messages``, the request is a prompt, and the result is the ``structured_response`` or else the
-    text of the last message that the run has added. Otherwise the request is its input, and the result is its output.
+    If its input has ``messages``, the request is a prompt or a list of messages, and the result is the
+    ``structured_response`` or else the last message that the run has added. Otherwise the request is its input, and the
+    result is its output. A graph's interrupts become questions for the caller.
 
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.
-        served: The graph or chain. With a checkpointer, each run has a new thread.
+        served: The graph or chain. With a checkpointer, each call has a thread, which a later attempt resumes.
         stream: Whether the skill yields the answer's text as it comes, and then ``{"result": ...}``.
         inner_text: Whether the stream also has the text of inner agents, tools, middleware and earlier steps.
         run_options: A function of the ``Call`` that returns further arguments of the run, such as ``config``.
+        history: Whether all calls of one caller and ``group`` share a thread of the graph's checkpointer.
+        resumable: Whether the run is saved, so that it can ask and another attempt repeats no finished tool.
         **options: The arguments of ``Agent.skill``, such as ``description``.
 
     Raises:
         ImportError: ``langchain-core`` is older than 1.0.
         TypeError: An argument has the wrong type.
-        ValueError: The name is blank, or the agent has such a skill already.
+        ValueError: The name is blank, or ``history`` has no checkpointer.
     """
     check_version()
     if not isinstance(served, Runnable):
@@ -62,18 +66,40 @@ def add_skill(
     options_for = checked(run_options)
     schema = derive_schema(name, "input", lambda: _schema(served, "input"))
     is_chat = "messages" in (schema.get("properties", {}) if schema else getattr(served, "channels", {}))
+    if not isinstance(history, bool):
+        raise TypeError("history must be True or False: the conversations are in the graph's checkpointer")
+    if history and not (resumable and is_graph(served) and unbound(served).checkpointer):
+        raise ValueError("history=True requires a resumable graph that is compiled with a checkpointer")
+    has_thread = resumable and is_graph(served) and unbound(served).checkpointer is not False
+    if has_thread:
+        # LangGraph need not be installed for a chain.
+        from .threads import ThreadRun
+        from .tool_tasks import with_tool_tasks
 
-    async def run(call: Call, emit: Emit | None) -> Value:
-        request = prompt_of(call) if is_chat else call.input
-        arguments = dict(options_for(call))
+        graph = with_tool_tasks(served)
+
+    async def invoke(jobs: ToolJobs, request: Value, config: RunnableConfig, arguments: dict[str, Any]) -> GraphPass:
+        if not is_graph(served) or "stream_mode" in arguments:
+            return await run_chain(served, request, config, arguments)
+        if has_thread and (jobs.run.can_save or unbound(served).checkpointer):
+            return await ThreadRun(jobs, graph, config, arguments).finish(request, is_chat)
+        return await run_graph(served, request, config, arguments)
+
+    async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
+        run_id = jobs.run.record.id
+        conversation = jobs.run.conversation if history else None
+        given = messages_of(jobs.run, bool(conversation)) if is_chat else []
+        messages = [as_message(one, f"{run_id}-{index}") for index, one in enumerate(given)]
+        request = {"messages": list(messages)} if is_chat else jobs.run.call.input
+        arguments = dict(options_for(jobs.run.call))
         config = dict(arguments.pop("config", None) or {})
-        config["configurable"] = {"thread_id": str(uuid.uuid4()), **config.get("configurable", {})}
+        config["configurable"] = {"thread_id": conversation or run_id, **config.get("configurable", {})}
         result = None
 
         # A graph's own stream of events ends with another value than `ainvoke` returns, and hides interrupts.
         async def skill(given: Value, config: RunnableConfig) -> None:
             nonlocal result
-            result = await result_of(served, given, config, arguments, is_chat=is_chat)
+            result = result_of(await invoke(jobs, given, config, arguments), messages[-1] if is_chat else None)
 
         if emit is None:
             await skill(request, config)
@@ -83,13 +109,13 @@ def add_skill(
                 emit(texts.text_of(event))
         return result
 
-    derived = {"input_schema": PROMPT_SCHEMA if is_chat else schema}
+    derived = {"input_schema": CHAT_SCHEMA if is_chat else schema}
     # Only a graph declares its output. That of a chain is often a message, which becomes text.
     if not is_chat and (builder := getattr(served, "builder", None)):
         derived["output_schema"] = _all_optional(derive_schema(name, "output", lambda: _schema(served, "output")))
         if builder.input_schema is builder.state_schema:
             derived["input_schema"] = _all_optional(schema)
-    add_runs(agent, name, run, stream, derived | options)
+    add_runs(agent, name, run, derived | options, framework="langgraph", stream=stream, resumable=has_thread)
 
 
 def _schema(served: Runnable[Any, Any], side: str) -> Schema:
@@ -106,22 +132,3 @@ def _schema(served: Runnable[Any, Any], side: str) -> Schema:
 def _all_optional(state: Schema | None) -> Schema | None:
     """A graph's state lacks the fields that no node has written yet, whatever its type says."""
     return state and {key: value for key, value in state.items() if key != "required"}
-
-
-def as_tool(caller: ToolCaller) -> BaseTool:
-    # A StructuredTool would replace a skill's arguments `config` and `run_manager` with its own.
-    class Skill(BaseTool):  # type: ignore[misc]
-        def _run(self, /, **arguments: object) -> str:
-            try:
-                return caller.call_blocking(arguments)
-            except ToolCallError as error:
-                raise ToolException(str(error)) from error
-
-        async def _arun(self, /, **arguments: object) -> str:
-            try:
-                return await caller.call(arguments)
-            except ToolCallError as error:
-                raise ToolException(str(error)) from error
-
-    tool = caller.tool
-    return Skill(name=tool.name, description=tool.description, args_schema=tool.parameters, handle_tool_error=True)

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from typing import Any
 
+from ..._calls.handler_errors import is_question, will_retry
 from ..._calls.listing import schema_text
 from ..._calls.payload import Value
-from ..._typing.json_values import UNICODE, to_json
 from ...agent_base import AgentBase
-from ...call import Call
+from ...call import Call, RetryPolicy
+from .chat import CHAT_SCHEMA
+from .served_run import RunInterrupted as RunInterrupted
+from .served_run import RunPaused, ServedRun
 from .skill_tools import RESULT, TEXT_STREAM_TAG
+from .tool_jobs import ToolJobs, current_jobs
 from .tool_schemas import Schema, text_stream
 
 logger = logging.getLogger("posthouse")
@@ -21,24 +26,18 @@ logger = logging.getLogger("posthouse")
 # Gets a fragment of the model's text. Any thread may call it.
 Emit = Callable[[str], None]
 # Runs the agent once, and returns its result. Without an `Emit`, the model does not stream.
-Run = Callable[[Call[Any], Emit | None], Coroutine[Any, Any, Value]]
+Run = Callable[[ToolJobs, Emit | None], Coroutine[Any, Any, Value]]
 # Makes further keyword arguments of one run.
 RunOptions = Callable[[Call[Any]], Mapping[str, Any]]
 
-PROMPT_SCHEMA = {"type": "string", "description": "What the agent is asked, in plain words."}
+# A lease that ends with one of these codes has no successor.
+_CALL_ENDINGS = frozenset({"cancelled", "forbidden", "key_revoked"})
 # The providers' words for a response that has stopped before its end.
 _UNFINISHED = frozenset(
     "length max_tokens max_output_tokens model_length model_context_window_exceeded "
     "content_filter content_filtered guardrail_intervened refusal safety recitation blocklist prohibited_content spii "
     "error failed cancelled malformed_function_call incomplete interrupted suspended pause_turn".split()
 )
-
-
-class RunInterrupted(Exception):
-    """A run has paused for a person. Its output so far must not pass for the result."""
-
-    def __init__(self) -> None:
-        super().__init__("the run has stopped for an approval or for more input, which a call cannot give")
 
 
 class RunIncomplete(Exception):
@@ -58,11 +57,6 @@ def check_not_blank(answer: Value) -> None:
         raise RunIncomplete("the model has written no text")
 
 
-def prompt_of(call: Call[Any]) -> str:
-    """The user's message. With an ``input_schema`` of the program's own, the request can be any JSON."""
-    return call.input if isinstance(call.input, str) else to_json(call.input, UNICODE)
-
-
 def checked(run_options: RunOptions | None) -> RunOptions:
     if run_options is not None and not callable(run_options):
         raise TypeError("run_options must be a function of the call, so that runs share no state")
@@ -78,13 +72,17 @@ def derive_schema(skill: str, side: str, derive: Callable[[], Schema]) -> Schema
         return None
 
 
-def add_runs(agent: AgentBase, name: str, run: Run, stream: bool, options: dict[str, Any]) -> None:
+def add_runs(
+    agent: AgentBase, name: str, run: Run, options: dict[str, Any], *, framework: str, stream: bool, resumable: bool
+) -> None:
     """Adds the skill. ``options`` are those of ``Agent.skill``, whose ``output_schema`` is that of a run's result."""
     if not isinstance(agent, AgentBase):
         raise TypeError(f"the first argument must be a posthouse.Agent or BlockingAgent, not {type(agent)}")
 
     async def answer(call: Call) -> Value:
-        return _stream(run, call) if stream else await run(call, None)
+        served = ServedRun(call, framework, resumable, accepts_messages=options.get("input_schema") is CHAT_SCHEMA)
+        attempt = functools.partial(_attempt, run, ToolJobs(served, agent._calls), options.get("retry"))
+        return _stream(attempt, served) if stream else await attempt(None)
 
     if stream:
         result = json.loads(schema_text(options.get("output_schema"), "output_schema") or "true")
@@ -95,27 +93,78 @@ def add_runs(agent: AgentBase, name: str, run: Run, stream: bool, options: dict[
     agent.skill(name, **options)(answer)
 
 
-async def _stream(run: Run, call: Call[Any]) -> AsyncIterator[Value]:
+async def _attempt(run: Run, jobs: ToolJobs, policy: RetryPolicy | None, emit: Emit | None) -> Value:
+    """The tools' jobs outlive an attempt, and end with the call."""
+    call = jobs.run.call
+    is_final = True
+    token = current_jobs.set(jobs)
+    try:
+        return await _result_or_question(run, jobs, emit)
+    except BaseException as error:
+        if lost := call._reader.exchange.error:
+            is_final = lost.code in _CALL_ENDINGS
+        else:
+            is_final = not (jobs.is_leaving or is_question(error) or will_retry(call, error, policy))
+        raise
+    finally:
+        current_jobs.reset(token)
+        if is_final:
+            await jobs.cancel_all()
+
+
+async def _result_or_question(run: Run, jobs: ToolJobs, emit: Emit | None) -> Value:
+    try:
+        jobs.run.check_no_questions()
+        result = await run(jobs, emit)
+        jobs.run.check_no_questions()
+    except Exception as error:
+        if not _is_pause(error):
+            raise
+        jobs.run.park()
+    return result
+
+
+def _is_pause(error: BaseException) -> bool:
+    """A framework may wrap a tool's exception in its own, or in a group."""
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(_is_pause, error.exceptions))
+    return isinstance(error, RunPaused) or isinstance(error.__cause__, RunPaused)
+
+
+async def _stream(attempt: Callable[[Emit], Coroutine[Any, Any, Value]], run: ServedRun) -> AsyncIterator[Value]:
     loop = asyncio.get_running_loop()
     # The model's output bounds this queue. None follows the last fragment.
     fragments: asyncio.Queue[str | None] = asyncio.Queue()
+    progress = asyncio.Event()
+    is_closed = False
 
     def emit(text: str) -> None:
         if text:
+            run.record.has_text = True
             loop.call_soon_threadsafe(fragments.put_nowait, str(text))
 
-    running = asyncio.create_task(run(call, emit))
+    async def flush() -> None:
+        # A fragment reaches the queue in the loop's next turn.
+        await asyncio.sleep(0)
+        while not (fragments.empty() or is_closed):
+            progress.clear()
+            await progress.wait()
+
+    run.flush = flush
+    running = asyncio.create_task(attempt(emit))
     running.add_done_callback(lambda _: fragments.put_nowait(None))
-    has_text = False
     try:
         while (fragment := await fragments.get()) is not None:
-            has_text = True
             yield fragment
+            progress.set()
         result = running.result()
         # A caller that shows only the fragments also gets an answer that could not be streamed.
-        if isinstance(result, str) and result and not has_text:
+        if isinstance(result, str) and result and not run.record.has_text:
             yield result
         yield {RESULT: result}
     finally:
         running.cancel()
+        # A framework waits for its last saves even when it is cancelled, and those wait for the fragments.
+        is_closed = True
+        progress.set()
         await asyncio.gather(running, return_exceptions=True)

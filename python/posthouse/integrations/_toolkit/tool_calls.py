@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 import logging
@@ -11,7 +12,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from ... import _arguments
-from ..._backend import library
+from ..._backend import frames, library
 from ..._calls.calls import CallOptions
 from ..._calls.payload import Reader
 from ..._calls.port import Exchange
@@ -21,12 +22,17 @@ from ..._system.threads import result_of
 from ...agent_base import AgentBase
 from ...blocking import BlockingAgent
 from ...errors import PosthouseError
-from .skill_tools import Selection, SkillTool, error_text, result_text, select_tools
+from ...question import QuestionHandler
+from .results import Shown, is_picture
+from .sessions import ToolSessions
+from .skill_tools import Selection, SkillTool, error_text, select_tools
+from .tool_jobs import Place, ToolCallError
 from .tool_schemas import WRAPPER, check_expansion
 
 logger = logging.getLogger("posthouse")
 
 Tool = TypeVar("Tool")
+Outcome = TypeVar("Outcome")
 PendingTools: TypeAlias = Coroutine[Any, Any, list[Tool]]
 
 # A skill that runs a model needs longer than the usual deadline of a call.
@@ -49,7 +55,11 @@ class ToolOptions(TypedDict, total=False):
         tenant: The tenant that a skill must belong to.
         limit: The largest number of tools. Default: the best 10 with ``search``, else 128.
         allows_unverified: Whether unverified skills of tenants that are not named become tools too.
-        timeout: The deadline of each call, in seconds. Default: 300.
+        timeout: The deadline of each call, in seconds. Default: 300. The time that a served agent's caller takes to
+            answer a skill's question does not count.
+        on_question: A function that answers the skills' questions. Without it, a served agent asks its own caller,
+            and in any other agent the tool fails.
+        attaches_files: Whether the model gets the pictures and PDFs of a result, beside a note. Default: True.
     """
 
     search: str
@@ -58,27 +68,30 @@ class ToolOptions(TypedDict, total=False):
     limit: int
     allows_unverified: bool
     timeout: float | None
-
-
-class ToolCallError(Exception):
-    """A tool's call has failed. The text is for the model."""
+    on_question: QuestionHandler | None
+    attaches_files: bool
 
 
 class ToolCaller:
     """Calls one skill. It holds nothing of a run, so concurrent runs can share it."""
 
-    def __init__(self, agent: AgentBase, tool: SkillTool, timeout: float | None) -> None:
+    def __init__(self, agent: AgentBase, tool: SkillTool, options: ToolOptions) -> None:
         self.tool = tool
+        self.timeout = options.get("timeout", TOOL_SECONDS)
+        self.on_question = options.get("on_question")
+        self.sessions = ToolSessions.of(agent._calls)
+        self._attaches_files = options.get("attaches_files", True)
         self._calls = agent._calls
         self._loop = self._calls.port.loop
-        self._timeout = timeout
 
-    async def call(self, arguments: object) -> str:
-        """The result as text. Raises ``ToolCallError``. Cancelling the task cancels the call."""
+    async def call(self, arguments: object, place: Place | None = None) -> Shown:
+        """Raises ``ToolCallError``, and with a place also ``RunPaused``. Cancelling the task cancels the call."""
         self._check_open()
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self._call(arguments), self._loop))
+        if place and place.jobs.run.can_save:
+            return await _in_loop(place.jobs.run.loop, place.jobs.call(self, arguments, place))
+        return await self.send(arguments, CallOptions(self.timeout, on_question=self.on_question), self.sessions)
 
-    def call_blocking(self, arguments: object) -> str:
+    def call_blocking(self, arguments: object, place: Place | None = None) -> Shown:
         """The same for a thread."""
         self._check_open()
         if asyncio._get_running_loop() is self._loop:
@@ -88,7 +101,7 @@ class ToolCaller:
         self._loop.call_soon_threadsafe(has_turn.set)
         if not has_turn.wait(BLOCKED_SECONDS):
             raise RuntimeError(_BLOCKED)
-        outcome = asyncio.run_coroutine_threadsafe(self._call(arguments), self._loop)
+        outcome = asyncio.run_coroutine_threadsafe(self.call(arguments, place), self._loop)
         try:
             return result_of(outcome)
         finally:
@@ -99,24 +112,58 @@ class ToolCaller:
         if self._calls.port.is_closed or not self._loop.is_running():
             raise RuntimeError(f"the tool {self.tool.name} is used after its agent or its event loop has stopped")
 
-    async def _call(self, arguments: object) -> str:
-        try:
-            request = self.tool.request(arguments)
-            async with self._calls.collecting(self.tool.skill, request, CallOptions(self._timeout)) as exchange:
-                return await self._read(exchange)
-        except (PosthouseError, TypeError, ValueError) as error:
-            raise ToolCallError(error_text(error)) from error
+    async def send(
+        self, arguments: object, options: CallOptions, sessions: ToolSessions, follows: bool = False
+    ) -> Shown:
+        """Makes the call, or with ``follows`` only reads the job that has the options' key."""
 
-    async def _read(self, exchange: Exchange) -> str:
+        async def attempt(options: CallOptions, note: Callable[[str | None], None]) -> Shown:
+            async with contextlib.AsyncExitStack() as stack:
+                if follows:
+                    exchange = stack.enter_context(await self._follow(options))
+                else:
+                    call = self._calls.collecting(self.tool.skill, self.tool.request(arguments), options)
+                    exchange = await stack.enter_async_context(call)
+                stack.callback(lambda: note(exchange.worker))
+                return await self._read(exchange)
+
         try:
-            return result_text(self.tool.collect(await Reader(exchange, RESULT_BYTES).whole()))
-        except (ValueError, RecursionError):
-            raise PosthouseError("the skill has run, but its result is malformed", "invalid_result") from None
+            shown = await _in_loop(self._loop, sessions.run(self.tool.skill, options, attempt))
+        except (PosthouseError, TypeError, ValueError) as error:
+            is_lost = follows and getattr(error, "code", "") == "not_found"
+            cause = PosthouseError("the relay no longer has the call", "call_lost") if is_lost else error
+            raise ToolCallError(error_text(cause)) from error
+        files = [one for one in shown.files if is_picture(one) or one.media_type == "application/pdf"]
+        return Shown(shown.text, files if self._attaches_files else [])
+
+    async def _follow(self, options: CallOptions) -> Exchange:
+        skill = self.tool.skill.name
+        key = options.key or ""
+        return await self._calls.follow(frames.MODE_COLLECT, skill, key, options.wait, on_question=options.on_question)
+
+    async def cancel(self, key: str, wait: float) -> None:
+        self._check_open()
+        await _in_loop(self._loop, self._calls.cancel(self.tool.skill.name, key, wait))
+
+    async def _read(self, exchange: Exchange) -> Shown:
+        reader = Reader(exchange, RESULT_BYTES)
+        try:
+            await reader.gather()
         except PosthouseError as error:
             if error.code != "too_large" or exchange.error:
                 raise
             text = f"the skill has run, but its result has more than {RESULT_BYTES >> 20} MiB"
             raise PosthouseError(text, "too_large") from None
+        try:
+            return self.tool.show(reader.value())
+        except (ValueError, RecursionError):
+            raise PosthouseError("the skill has run, but its result is malformed", "invalid_result") from None
+
+
+async def _in_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Outcome]) -> Outcome:
+    if asyncio.get_running_loop() is loop:
+        return await work
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
 
 
 def _usable(tool: SkillTool) -> SkillTool:
@@ -144,8 +191,9 @@ def make_tools(
         raise TypeError(f"tools() has no argument {min(unknown)!r}; it has {', '.join(ToolOptions.__annotations__)}")
     if not isinstance(options.get("allows_unverified", False), bool):
         raise TypeError("allows_unverified must be True or False; to admit one tenant, name it in a pattern")
-    timeout = options.get("timeout", TOOL_SECONDS)
-    _arguments.interval(timeout, "timeout")
+    if options.get("on_question") is not None and not callable(options["on_question"]):
+        raise TypeError("on_question must be a function of the question")
+    _arguments.interval(options.get("timeout", TOOL_SECONDS), "timeout")
     selection = Selection(
         patterns=[_arguments.word(one, "a pattern") for one in patterns],
         words=options.get("search", ""),
@@ -159,6 +207,6 @@ def make_tools(
         if not (found := await select_tools(agent._core.requests, selection)):
             text = "the model gets no tools: no skill of this, a named or a verified tenant matches %s"
             logger.warning(text, ", ".join(patterns) or "the search")
-        return [convert(ToolCaller(agent, _usable(one), timeout)) for one in found]
+        return [convert(ToolCaller(agent, _usable(one), options)) for one in found]
 
     return run_blocking(tools()) if isinstance(agent, BlockingAgent) else tools()

@@ -1,0 +1,112 @@
+"""Drives a run of the OpenAI Agents SDK from pause to pause, and saves its state before and after its tools."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeAlias
+
+import agents
+
+from ..._calls.payload import Value
+from .._toolkit.served_run import RunInterrupted, RunLost, approval, digest
+from .._toolkit.tool_jobs import Place, ToolJobs
+from .gates import Gates, arguments_of
+
+Result: TypeAlias = "agents.RunResult | agents.RunResultStreaming"
+# Runs an agent with an input and further arguments, until it ends or pauses.
+Advance = Callable[[agents.Agent[Any], Value, dict[str, Any]], Awaitable[Result]]
+
+
+class SdkRun:
+    """The run's checkpoint has the SDK's ``state`` as JSON text, and the number of the model's ``responses``."""
+
+    def __init__(self, jobs: ToolJobs, served: agents.Agent[Any], arguments: dict[str, Any], is_gated: bool) -> None:
+        self._run = jobs.run
+        self._saved = self._run.record.checkpoint
+        self._gates = Gates(lambda name: Place(jobs, str(self._saved["responses"]), name))
+        self._agent = self._gates.copy_of(served) if is_gated else served
+        hooks = self._gates.relay(agents.RunHooks(), arguments.get("hooks") or agents.RunHooks(), self._save_results)
+        self._arguments = arguments | {"hooks": hooks}
+        # The state from which the SDK has resumed. The SDK keeps it up to date only until the next model request.
+        self._resumed: agents.RunState[Any] | None = None
+        # The names of the answers that the SDK has got since the last checkpoint.
+        self._applied: list[str] = []
+        self._problem = ""
+        self._run.before_saving.append(self._check_checkpoint)
+
+    async def finish(self, request: Value, advance: Advance) -> Result:
+        """Raises ``RunPaused`` if the run has questions."""
+        state = await self._restore() if "state" in self._saved else None
+        while True:
+            if state:
+                self._decide(state)
+            self._resumed = state
+            result = await advance(self._agent, state or request, self._arguments)
+            self._run.check_no_questions()
+            if not result.interruptions:
+                return result
+            if not self._run.can_save:
+                raise RunInterrupted
+            state = result.to_state()
+            self._gates.is_continuing = True
+            self._saved["responses"] = len(result.raw_responses)
+            self._take_checkpoint(state)
+            for item in state.get_interruptions():
+                await self._review(item, result.context_wrapper)
+            self._run.check_no_questions()
+            await self._run.save()
+
+    async def _restore(self) -> agents.RunState[Any]:
+        context = self._arguments.get("context")
+        try:
+            return await agents.RunState.from_string(self._agent, self._saved["state"], context_override=context)
+        except agents.UserError as error:
+            raise RunLost(f"its state does not fit this worker's agent: {error}") from error
+
+    async def _review(self, item: agents.ToolApprovalItem, context: agents.RunContextWrapper[Any]) -> None:
+        if (name := _name(item)) in self._run.record.answers:
+            return
+        if await self._gates.needs_person(item, context):
+            self._run.add_questions([approval(name, item.qualified_name or "", arguments_of(item))])
+        else:
+            self._run.record.answers[name] = True
+
+    def _decide(self, state: agents.RunState[Any]) -> None:
+        """A skill's question takes the run back to its checkpoint, so all other tools finish before the skills."""
+        items = state.get_interruptions()
+        others = [one for one in items if not self._gates.is_skill(one)]
+        for item in others if others and self._run.can_ask else items:
+            self._applied.append(_name(item))
+            if self._run.record.answers[_name(item)] is True:
+                state.approve(item)
+            else:
+                state.reject(item)
+
+    async def _save_results(self) -> None:
+        self._run.check_no_questions()
+        if state := self._resumed:
+            self._resumed = None
+            self._take_checkpoint(state)
+            await self._run.save()
+
+    def _take_checkpoint(self, state: agents.RunState[Any]) -> None:
+        while self._applied:
+            self._run.record.answers.pop(self._applied.pop(), None)
+        self._run.record.outcomes.clear()
+        try:
+            # Each attempt gets its context from `run_options`.
+            fields = state.to_json(context_serializer=lambda _: {})
+            fields["context"]["context"] = fields["context"]["context"] and {}
+            self._saved["state"] = json.dumps(fields)
+            self._problem = ""
+        except (agents.UserError, TypeError, ValueError) as error:
+            self._problem = str(error)
+
+    def _check_checkpoint(self) -> None:
+        if self._problem:
+            raise ValueError(self._problem)
+
+
+def _name(item: agents.ToolApprovalItem) -> str:
+    return digest(item.agent.name, item.qualified_name, item.call_id, item.arguments)
