@@ -358,7 +358,8 @@ package struct CallerEngine {
       guard let piece = response.piece else { return }
       receive(piece, of: response.lease, for: response.tag, at: now)
     case .question:
-      guard let piece = response.piece, calls[response.tag] != nil else { return }
+      guard let piece = response.piece, let call = calls[response.tag] else { return }
+      noteResult(named: response.lease, of: call, response.tag)
       events.append(.question(response.tag, piece.data))
     case .status: receiveStatus(response, at: now)
     case .ended: receiveEnded(response)
@@ -407,10 +408,7 @@ package struct CallerEngine {
     _ piece: QueuePiece, of lease: UInt64, for tag: UInt64, at now: Instant
   ) {
     guard let call = calls[tag] else { return }
-    if exchange(&call.lease, with: lease) != lease {
-      call.download.restart()
-      if call.isFollowed { events.append(.result(tag, lease: lease)) }
-    }
+    noteResult(named: lease, of: call, tag)
     guard piece.index == call.download.next else { return }
     call.download.receive(piece)
     if isLane, piece.data.count > Limits.queuePieceBytes / 8 {
@@ -424,6 +422,12 @@ package struct CallerEngine {
     guard piece.last else { return }
     // Until FINISH the relay keeps the result, which matters only for a large one.
     finish(tag, mayWait: piece.index == 0 && piece.data.count <= Limits.queueSlackBytes)
+  }
+
+  private mutating func noteResult(named lease: UInt64, of call: Call, _ tag: UInt64) {
+    guard exchange(&call.lease, with: lease) != lease else { return }
+    call.download.restart()
+    if call.isFollowed { events.append(.result(tag, lease: lease)) }
   }
 
   private mutating func receiveEnded(_ response: QueueResponse) {

@@ -56,9 +56,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     let tag = hub.context.loop.random() | 1
     let call = OutgoingCall(handle, order, at: now)
     if let answer = order.answer, order.options.idempotencyKey == nil {
-      guard case .call(let asking)? = hub.handles.subject(of: answer.call),
-        let open = calls[asking],
-        call.identify(as: open)
+      guard let open = openCall(answer.call), call.identify(as: open)
       else { throw failure("question_closed", "the call has ended", of: call) }
     }
     if call.isTimeoutShortened {
@@ -79,6 +77,10 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     dispatcher.begin(
       tag, call.scope(in: skill.queue), deadline: call.deadline, wait: call.wait, at: usedAt)
     answerOffers()
+  }
+
+  private func openCall(_ handle: Int64) -> OutgoingCall? {
+    if case .call(let tag)? = hub.handles.subject(of: handle) { calls[tag] } else { nil }
   }
 
   private func noteUse() {
@@ -133,6 +135,12 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   private func end(_ tag: UInt64, _ event: SkillEvent?) {
     guard let call = calls.removeValue(forKey: tag) else { return }
     call.parent?.removeListener(tag)
+    // A restored queue may have lost the answer, and then asks the same question again.
+    if let answer = call.order.answer, let open = openCall(answer.call),
+      open.question == answer.question
+    {
+      open.question = nil
+    }
     guard case .failed(let error)? = event else { return hub.handles.end(call.handle, event) }
     hub.handles.end(call.handle, .failed(error.ofCall(id(of: call).map { Text.hex($0) })))
   }
@@ -387,7 +395,8 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       }
       end(tag, .status(status))
     case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
-    case .result(_, let lease): call.result.noteResult(named: lease)
+    case .result(_, let lease):
+      if call.result.noteResult(named: lease) { hub.handles.emit(call.handle, .restart) }
     case .question(_, let sealed):
       let question: Question = try call.result.open(question: sealed)
       guard exchange(&call.question, with: question.id) != question.id else { return }

@@ -79,8 +79,14 @@ package struct ResultReader {
       remedy: "read the result without a cursor")
   }
 
-  /// Takes the relay's name of the result whose pieces follow.
-  package mutating func noteResult(named name: UInt64) { lease = name }
+  /// Takes the relay's name of a new result. Returns whether the program has to drop its pieces at once, as the new result may
+  /// begin with a question.
+  package mutating func noteResult(named name: UInt64) -> Bool {
+    lease = name
+    guard mayRestart, start.take() != nil || chain.count > 0 else { return false }
+    chain.restart()
+    return true
+  }
 
   private mutating func decrypt(_ sealed: QueuePiece) throws(AgentError) -> Piece {
     for var candidate in sealed.index == 0 ? candidates : [chain] {
