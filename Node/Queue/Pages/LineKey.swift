@@ -31,7 +31,7 @@ struct LineKey: Hashable {
         call.row.address != 0 ? splitMix(call.row.address) : call.ticket?.track.worker ?? 0
       track = worker ^ splitMix(past | min(call.row.parent, 1))
       if call.row.control { track = splitMix(track) }
-      if call.row.hasState { track = splitMix(track) }
+      if call.row.hasState { track = splitMix(~track) }
       for release in call.refusedBy { track = splitMix(track ^ release) }
     }
   }
