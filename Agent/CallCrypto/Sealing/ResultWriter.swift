@@ -5,8 +5,8 @@ package import ChannelMessages
 import Codec
 package import MLSCrypto
 
-/// Seals all that one lease sends: the pieces of the result, saved states, and a question. A state records the end of the result's
-/// chain, so a later lease continues that chain (docs/specification/sealed-states.md).
+/// Seals all that one lease sends: the pieces of the result, saved states, and a question. A state records the end of the
+/// result's chain, so a later lease continues that chain (docs/specification/sealed-states.md).
 package struct ResultWriter {
   private var chain: PieceChain
   private let stateKey: StateKey

@@ -5,8 +5,8 @@ import ChannelMessages
 import Codec
 import MLSCrypto
 
-// A question and its answer stand outside the result's chain. Each has a key that derives from the result's key, the call's id and
-// the question's random name, so the relay cannot move an answer to another question.
+// A question and its answer stand outside the result's chain. Each has a key that derives from the result's key, the call's id
+// and the question's random name, so the relay cannot move an answer to another question.
 
 private let questionLabel: String = "call question"
 private let answerLabel: String = "call answer"
