@@ -240,6 +240,7 @@ package final class CallerProgram: @unchecked Sendable {
   private func receive(_ question: Question, for request: Request) {
     let call: SimCall = request.call
     let settled: [[UInt8]] = answers.receive(question, of: call, reader: request.handle)
+    if ledger.excuses.explain("damaged", of: call, at: now) { return }
     // A reader of a stream may have further parts of an earlier attempt.
     let parts: [[UInt8]] = request.reading.parts
     if call.isReadAsStream ? !parts.starts(with: settled) : parts != settled {

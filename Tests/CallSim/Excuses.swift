@@ -35,6 +35,8 @@ package struct Excuses {
     case "too_large": configs.contains(where: call.exceedsLimit)
     case "worker_gone": call.addressee.map { $0.isGone || workersMayLapse } ?? false
     case "stream_diverged": call.choices.usesCursors && call.mayBeRolledBack
+    // A result keeps its name in a restore, so a reader may have pieces that the new ones do not continue.
+    case "damaged": call.mayBeRolledBack && (call.choices.saves || call.choices.questions > 0)
     case "disk_full": disksMayFill
     case "not_found": mayBeForgotten(call, at: now)
     case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
