@@ -10,6 +10,7 @@ FILE_LINES = 620  # "about 500": a file past this wants to be two
 LINE_COLUMNS = 130
 GENERATED = re.compile(
     r"^(Proto/Messages/|Tests/TestMessages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
+    r"|Agent/PortWire/Frames/PortFrames\.swift"
     r"|python/posthouse/_backend/frames\.py|nodejs/src/frames\.ts|LICENSE$|docs/reference/errors\.md)")
 TEXT = re.compile(
     r"(\.(swift|c|cpp|h|modulemap|proto|json|ya?ml|py|m?ts|m?js|sh|md|toml|service|txt|supp)$"
