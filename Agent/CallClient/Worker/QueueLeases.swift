@@ -387,7 +387,7 @@ final class QueueLeases {
     let affinity = head.affinity.isEmpty ? nil : head.affinity
     let call = CallFacts(
       id: lease.callID, caller: request.caller,
-      attempt: max(Int(clamping: attempt) - Int(result.questions), 1),
+      attempt: max(Int(clamping: attempt) - Int(clamping: result.questions), 1),
       timeout: .milliseconds(milliseconds),
       trace: TraceContext(
         traceparent: head.traceparent, tracestate: head.tracestate, baggage: head.baggage),
