@@ -2,7 +2,8 @@
 """A proxy in front of a real node lies about who joins. In a channel that requires verified members each lie ends in a
 named error or event, and the liar reads nothing. In an ordinary channel it shows as an unverified member.
 
---part calls     the lies about calls instead, which are in kit/lying_calls.py; with --backend wasm, on the module
+--part calls     the lies about calls instead, which are in kit/lying_calls.py and kit/lying_questions.py;
+                 with --backend wasm, on the module
 --part policies  the lies about policies, which are in kit/lying_policies.py; likewise"""
 
 import base64
@@ -19,6 +20,7 @@ from kit.api_proxy import Answer, ApiProxy, Request, Tap
 from kit.certified import certified, new_root, verified
 from kit.lying_calls import CALL_CASES
 from kit.lying_policies import POLICY_CASES
+from kit.lying_questions import QUESTION_CASES
 from kit.node import base64_text, poll
 from kit.package import SOON, Case, await_event, code_of, member, run_cases, use_package
 
@@ -421,7 +423,7 @@ LIES += [borrowed_key, borrowed_admin, stripped_proof, cut_proof, replayed_reque
 if __name__ == "__main__":
     cases = [as_case(lie, is_required) for lie in LIES for is_required in (True, False)]
     a = use_package(__doc__, part="channels")
-    parts = {"channels": cases, "calls": CALL_CASES, "policies": POLICY_CASES}
+    parts = {"channels": cases, "calls": CALL_CASES + QUESTION_CASES, "policies": POLICY_CASES}
     with tempfile.TemporaryDirectory() as folder:
         # The command remembers each root's last policy there.
         os.environ["XDG_CONFIG_HOME"] = folder
