@@ -118,6 +118,12 @@ def test_python(p: Project) -> None:
         def refuse(call: posthouse.Call) -> None:
             raise posthouse.HandlerError("refused", data=call.input)
 
+        @agent.skill("python-ask")
+        def ask(call: posthouse.Call) -> object:
+            if call.answer is None:
+                raise posthouse.Ask(call.input, schema={"type": "array"})
+            return [call.input, *call.answer]
+
         agent.start()
         channel = agent.create_channel("acme/team/both")
         invitation = channel.invite_verified()
@@ -137,6 +143,9 @@ def test_python(p: Project) -> None:
             found = (error.type, error.data)
             expected = ("Forwarded", ["HandlerError", {"field": [1]}])
             p.report.check("with its type and its data", found == expected, found)
+            photo, note = posthouse.File(os.urandom(300_000), "café.png"), posthouse.File(b"a", "note.txt")
+            result = agent.call("forward-question", photo, on_question=lambda question: note)
+            p.report.check("they ask each other, and exchange files", result == [photo, "café.png", note])
             call_from_c(p)
             channel.send(b"goodbye")
             said = peer.communicate(timeout=SOON)[0]

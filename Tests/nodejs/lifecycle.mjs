@@ -9,7 +9,6 @@ test("the library gets a skill's defaults, and its options as they were when it 
   const agent = await open("worker");
   const options = { keepMs: 0, leaseMs: 20_000.5, attemptTimeoutMs: 0.2, retry: { initialMs: 7 } };
   agent.skill(own("plain"), () => 1).skill(own("tuned"), () => 1, options);
-  assert.throws(() => agent.skill(` ${own("plain")} `, () => 2), /already/);
   options.keepMs = 9;
   options.retry.initialMs = 9;
   const supervised = await commandsOf("encodeSupervise", async () => {
@@ -186,4 +185,29 @@ test("SIGTERM drains every server once, also one of another copy of the package 
     process.emit("SIGTERM");
     serve("late");`;
   assert.equal(await program(text), "0 first\nsecond\nother\nlate");
+});
+
+test("a skill can be defined again while it is served, and its agent opened again", async () => {
+  const agent = await open("worker");
+  const skill = own("skill");
+  const [begun, finish] = [gate(), gate()];
+  /** @type {string[]} */
+  const steps = [];
+  agent.skill(`acme/${skill}`, () => "never").skill(skill, () => {
+    begun.open();
+    return finish.opened.then(() => "old");
+  }, { onStop: () => steps.push("old stops") });
+  const serving = agent.serve().then(() => steps.push("served"));
+  const running = agent.call(skill);
+  await begun.opened;
+  agent.skill(skill, () => "skipped", { onStart: () => steps.push("skipped starts") });
+  agent.skill(skill, () => "new", { onStart: () => steps.push("new starts") });
+  assert.throws(() => agent.skill(skill, () => "wrong", { inputSchema: "{" }), TypeError);
+  const next = agent.call(skill);
+  finish.open();
+  assert.deepEqual([await running, await next, steps], ["old", "new", ["old stops", "new starts"]]);
+  await Promise.all([agent.close(), serving]);
+  const again = await open("worker");
+  await again.skill(skill, () => "again").start();
+  assert.deepEqual([await again.call(skill), again.fingerprint], ["again", agent.fingerprint]);
 });

@@ -1,4 +1,4 @@
-import { Calls, Handle } from "./calls";
+import { Calls } from "./calls";
 import { FoundSkill, nameOf, parseFound, SearchOptions, SkillPage, SkillTarget } from "./catalogue";
 import { Channel } from "./channel";
 import { CredentialInfo, followRenewals } from "./credential";
@@ -7,6 +7,7 @@ import { Mode } from "./frames";
 import { CallHandle, CallOptions, SubmitOptions } from "./handle";
 import { AgentOptions, openAgent, Opened } from "./home";
 import { check, checkOptions, NONE, Rules, seconds, toBytes, WAIT, WaitOptions } from "./input";
+import { Handle } from "./job";
 import { log } from "./log";
 import { Invitation } from "./members";
 import { checkSkill, SkillNames } from "./names";
@@ -14,9 +15,11 @@ import { Answer, backend, skipped } from "./native";
 import { Port } from "./port";
 import { STOP_SIGNAL } from "./runtime";
 import { Server } from "./server";
+import { Session } from "./session";
 import { onSigterm } from "./sigterm";
 import { Handler, Health, SkillOptions } from "./skill";
 import { Limits, request } from "./waiting";
+import { GRACE_MS } from "./worker";
 
 /** The options of `Agent.serve`. */
 export interface ServeOptions {
@@ -75,7 +78,6 @@ const SEARCH: Rules<SearchOptions> = {
   includeRegistry: "flag",
 };
 const LOOKUP_MS = 30_000;
-const GRACE_MS = 10_000;
 /** A skill works without the registry, so a silent one delays the start no longer than this. */
 const REGISTRY_MS = 2_000;
 /** `Health.reason` names at most so many skills. */
@@ -202,16 +204,24 @@ export class Agent {
     return new Handle(this.calls, nameOf(skill), key);
   }
 
+  /** Begins a session, whose calls all run at one worker: the one with this address, else the one that gets the first call. */
+  session(options: { worker?: string } = NONE): Session {
+    return new Session(this.calls, checkOptions(options, { worker: "address" }).worker);
+  }
+
   /** Cancels the call with this key unless it has ended, and resolves to whether the relay had it. */
   async cancel(skill: SkillTarget, key: string, options: WaitOptions = NONE): Promise<boolean> {
     const { signal, timeoutMs } = checkOptions(options, WAIT);
     return this.handle(skill, key).cancel({ signal, waitMs: timeoutMs });
   }
 
-  /** Adds a skill, which the next `start` or `serve` begins to serve. `Output` is the type of the result, or of each part. */
-  skill<Input = unknown, Output = unknown>(
+  /**
+   * Adds a skill, which the next `start` or `serve` begins to serve. `Output` is the type of the result, or of each part.
+   * Defining a skill again replaces it, also while it is served: the running handlers then get 10 s to finish.
+   */
+  skill<Input = unknown, Output = unknown, State = unknown>(
     name: string,
-    handler: Handler<Input, Explicit<Output>>,
+    handler: Handler<Input, Explicit<Output>, State>,
     options: SkillOptions = NONE,
   ): this {
     this.server.add(name, handler as Handler, options);

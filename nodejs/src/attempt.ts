@@ -1,15 +1,18 @@
 // One run of a skill's handler, for a call that the relay has leased to this agent.
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { isRetry } from "./errors";
+import { isAsk, isRetry, PosthouseError } from "./errors";
 import { judge } from "./failure";
+import { fromJsonWithFiles } from "./file";
 import { Command, encodeFail, encodeRetry, LeaseEvent } from "./frames";
 import { classOf, milliseconds } from "./input";
 import { log } from "./log";
-import { encode, isStream, PayloadReader, sendPayload } from "./payload";
-import { Line } from "./port";
+import { decode, encode, isStream, PayloadReader, sendPayload } from "./payload";
+import { Frame, Line } from "./port";
+import { checkAnswer, encodeState } from "./question";
 import { CheckedReader, InputSchema } from "./schema";
 import { Call, Handler, SkillOptions } from "./skill";
+import { inServerSpan } from "./trace";
 import { nextTurn } from "./waiting";
 
 /** Bytes of a handler's error that its caller gets. */
@@ -36,13 +39,28 @@ export interface Skill {
 function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadReader): Call {
   const lost = new AbortController();
   lease.onFailure = (error) => lost.abort(error);
-  return {
+  const save = async (state: unknown): Promise<void> => {
+    const remedy = "upgrade all nodes to 0.4.0, or check call.canSave";
+    if (!event.canSave) throw new PosthouseError(`runtime error: this call cannot save (${remedy})`, "unimplemented", remedy);
+    const saving = lease.save(...encodeState(state));
+    call.state = state ?? undefined;
+    await saving;
+  };
+  const call: Call = {
     input: undefined,
+    state: undefined,
+    answer: undefined,
+    canAsk: event.canAsk,
+    canSave: event.canSave,
+    save,
+    worker: event.worker,
+    isControl: event.isControl,
     parts: () => reader.parts(),
     skill: skill.name,
     id: event.id,
     attempt: event.attempt,
     caller: {
+      id: event.callerTenant + (event.isVerified ? `/${event.callerName}` : `#${event.callerFingerprint}`),
       name: event.callerName,
       tenant: event.callerTenant,
       fingerprint: event.callerFingerprint,
@@ -57,6 +75,7 @@ function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadR
     },
     traceparent: event.traceparent,
     tracestate: event.tracestate,
+    baggage: event.baggage,
     reportProgress(value) {
       const [form, data] = encode(value);
       if (data.length > PROGRESS_BYTES) throw new RangeError(`a progress report has more than ${PROGRESS_BYTES} bytes`);
@@ -65,6 +84,15 @@ function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadR
       lease.port.flush();
     },
   };
+  return call;
+}
+
+/** Gives the call what its earlier starts have left. A caller can send any answer, so the worker checks it too. */
+function resume(call: Call, event: LeaseEvent, state?: Frame): void {
+  if (state) call.state = decode(state.form, state.data);
+  if (!event.answer) return;
+  checkAnswer(event.answer, event.answerSchema);
+  call.answer = fromJsonWithFiles(event.answer);
 }
 
 /** Ends a readable stream when its call is lost: a stalled one would hold the slot. A generator is the handler's own code. */
@@ -81,8 +109,17 @@ function bindToCall(result: unknown, call: Call): unknown {
 }
 
 /** `isRefusal`: the request could not be loaded, so no handler has seen it. */
-function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown, isRefusal: boolean): void {
+function fail(skill: Skill, lease: Line, event: LeaseEvent, call: Call, error: unknown, isRefusal: boolean): void {
   const verdict = judge(error, isRefusal ? undefined : skill.options.retry);
+  if (isAsk(verdict)) {
+    try {
+      const { fields, state = call.state } = verdict.command;
+      const [form, data] = encodeState(state);
+      return lease.end(Command.Ask, fields, data, form);
+    } catch (cause) {
+      return fail(skill, lease, event, call, cause, false);
+    }
+  }
   if (isRetry(verdict)) {
     const fields = { afterMs: milliseconds(verdict.afterMs), isUncounted: !verdict.counts, pausesSkill: verdict.pauseSkill };
     return lease.end(Command.Retry, encodeRetry(fields));
@@ -96,7 +133,7 @@ function fail(skill: Skill, lease: Line, event: LeaseEvent, error: unknown, isRe
 }
 
 /** Resolves when the handler has really ended, which frees its slot. It does not reject. */
-export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent): Promise<void> {
+export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent, state?: Frame): Promise<void> {
   const { handler, options, schema } = skill;
   const { maxInput = MAX_INPUT } = options;
   const reader = schema ? new CheckedReader(lease, maxInput, schema) : new PayloadReader(lease, maxInput);
@@ -111,11 +148,13 @@ export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent): 
     const claimedAt = performance.now();
     if (!options.streamInput) call.input = reader.value(true);
     isLoaded = true;
+    resume(call, event, state);
     if (performance.now() - claimedAt > SLOW_LOAD_MS) await nextTurn();
     if (lease.isOver) return;
-    await currentLease.run(event.handle, async () => sendPayload(lease, bindToCall(await handler(call), call)));
+    const run = async (): Promise<void> => sendPayload(lease, bindToCall(await handler(call), call));
+    await currentLease.run(event.handle, () => inServerSpan(call, run));
   } catch (error) {
-    if (!lease.isOver) fail(skill, lease, event, error, !isLoaded);
+    if (!lease.isOver) fail(skill, lease, event, call, error, !isLoaded);
   } finally {
     lease.freeSlot();
   }

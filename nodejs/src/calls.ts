@@ -1,28 +1,23 @@
-// The calls that an agent makes, and their handles.
+// The calls that an agent makes.
 
 import { randomBytes } from "node:crypto";
 import { currentLease } from "./attempt";
-import { PosthouseError } from "./errors";
-import {
-  Command,
-  encodeCall,
-  encodeCancel,
-  encodeErase,
-  encodeFollow,
-  encodeStatus,
-  Mode,
-  parseCancelled,
-  parseStatus,
-} from "./frames";
-import { CallHandle, CallOptions, CallStatus, HandleOptions, SubmitOptions } from "./handle";
-import { check, checkOptions, limitMilliseconds, milliseconds, NONE, Rules, WAIT } from "./input";
-import { checkSkill, SkillNames } from "./names";
-import { decode, PayloadReader, sendPayload, snapshot } from "./payload";
-import { Frame, Line, Port } from "./port";
-import { Limits, onAbort } from "./waiting";
+import { codeOf, PosthouseError } from "./errors";
+import { isStandardFile } from "./file";
+import { Command, encodeAnswer, encodeCall, Mode, parseQuestion } from "./frames";
+import { CallHandle, CallOptions, HandleOptions, SubmitOptions } from "./handle";
+import { checkOptions, limitMilliseconds, milliseconds, Rules, WAIT } from "./input";
+import { Handle } from "./job";
+import { SkillNames } from "./names";
+import { sendPayload, snapshot } from "./payload";
+import { WorkerPin } from "./pin";
+import { Line, Port } from "./port";
+import { answerData, QuestionHandler, readQuestion } from "./question";
+import { Reply } from "./reply";
+import { startClientSpan } from "./trace";
+import { Limits } from "./waiting";
 
-const HANDLE: Rules<HandleOptions> = { signal: "signal", waitMs: "time" };
-const CALL: Rules<CallOptions> = {
+const SHARED: Rules<Omit<CallOptions, "onQuestion">> = {
   ...WAIT,
   waitMs: "time",
   key: "word",
@@ -32,43 +27,16 @@ const CALL: Rules<CallOptions> = {
   attempts: "attempts",
   traceparent: "text",
   tracestate: "text",
+  baggage: "text",
+  worker: "address",
+  control: "flag",
 };
-const SUBMIT: Rules<SubmitOptions> = { ...CALL, delayMs: "time" };
-/** The default wait for a status or a cancellation. */
-const QUERY_MS = 30_000;
+const CALL: Rules<CallOptions> = { ...SHARED, onQuestion: "function" };
+const SUBMIT: Rules<SubmitOptions> = { ...SHARED, delayMs: "time", questions: "flag" };
+/** The library reads this timeout as the longest that it allows. It warns when it shortens any other. */
+const NO_LIMIT_MS = 2 ** 40;
 
-/** The answer to a command. One of its methods must be called, once: that gives the line up. */
-class Reply {
-  private readonly unlisten?: () => void;
-
-  constructor(
-    readonly line: Line,
-    signal?: AbortSignal,
-  ) {
-    this.unlisten = signal && onAbort(signal, () => line.abort(signal.reason));
-  }
-
-  frame(): Promise<Frame> {
-    return this.line.next().finally(() => this.end());
-  }
-
-  whole<Result>(): Promise<Result> {
-    return new PayloadReader(this.line).whole().finally(() => this.end()) as Promise<Result>;
-  }
-
-  async *parts<Part>(): AsyncIterableIterator<Part> {
-    try {
-      yield* new PayloadReader(this.line).parts() as AsyncIterable<Part>;
-    } finally {
-      this.end();
-    }
-  }
-
-  private end(): void {
-    this.unlisten?.();
-    this.line.end();
-  }
-}
+type Order = CallOptions & SubmitOptions;
 
 /** Resumes a command after the lookup of the tenant, with the error if that has failed. */
 type Turn = (error: unknown) => void;
@@ -83,21 +51,23 @@ export class Calls {
     private readonly names: SkillNames,
   ) {}
 
-  call(mode: Mode, skill: string, input: unknown, options: CallOptions): Promise<Reply> {
-    return this.begin(mode, skill, input, checkOptions(options, CALL));
+  call(mode: Mode, skill: string, input: unknown, options: CallOptions, pin?: WorkerPin): Promise<Reply> {
+    const { key } = checkOptions(options, CALL);
+    return this.begin(mode, skill, input, options, pin, pin && key ? new Handle(this, skill, key) : undefined);
   }
 
-  async submit<Result>(skill: string, input: unknown, options: SubmitOptions): Promise<CallHandle<Result>> {
+  async submit<Result>(skill: string, input: unknown, options: SubmitOptions, pin?: WorkerPin): Promise<CallHandle<Result>> {
     const { key = randomBytes(16).toString("hex"), timeoutMs = 3_600_000, waitMs = 60_000 } = checkOptions(options, SUBMIT);
+    const order = { ...options, key, timeoutMs, waitMs, questions: options.questions ?? true };
+    const job = new Handle<Result>(this, skill, key);
     try {
-      const reply = await this.begin(Mode.Submit, skill, input, { ...options, key, timeoutMs, waitMs });
-      await reply.frame();
+      await job.observe(await this.begin(Mode.Submit, skill, input, order, pin, job)).frame();
     } catch (error) {
       // A signal's reason may be shared with other calls.
       const isOwnTimeout = error instanceof PosthouseError && error.code === "timeout" && error !== options.signal?.reason;
       throw isOwnTimeout ? Object.assign(error, { key }) : error;
     }
-    return new Handle(this, skill, key);
+    return job;
   }
 
   /** Sends a command about a call that has a key. */
@@ -107,12 +77,29 @@ export class Calls {
     encode: (fields: { queue: string; key: string; waitMs: number }) => string,
     options: HandleOptions,
     defaultMs = Infinity,
+    data?: Uint8Array,
   ): Promise<Reply> {
-    const { signal, waitMs = defaultMs } = checkOptions(options, HANDLE);
+    const { signal, waitMs = defaultMs } = options;
     const limits = new Limits({ signal, timeoutMs: waitMs }, "the agent's tenant", this.agent);
     let queue = this.names.known(skill);
     if (!queue || this.turns) queue = await this.waitForTurn(skill, limits);
-    return this.send(code, encode({ queue, key, waitMs: limitMilliseconds(limits.remainingMs) }), signal);
+    return this.send(code, encode({ queue, key, waitMs: limitMilliseconds(limits.remainingMs) }), signal, data);
+  }
+
+  /** Has a function answer the questions of a line. Its error, or an answer that does not fit, gives the line up. */
+  answerWith(onQuestion: QuestionHandler, line: Line, skill: string): void {
+    const answer = async (fields: string, signal: AbortSignal): Promise<void> => {
+      const question = readQuestion(parseQuestion(fields));
+      const data = await answerData(question, await onQuestion(question, signal));
+      const command = encodeAnswer({ queue: this.names.known(skill), questionId: question.id, call: line.handle });
+      try {
+        await this.send(Command.Answer, command, signal, data).frame();
+      } catch (error) {
+        // The call's own line tells what has become of it.
+        if (codeOf(error) !== "question_closed" && codeOf(error) !== "not_found") throw error;
+      }
+    };
+    line.onQuestion = (fields, signal) => void answer(fields, signal).catch((error) => signal.aborted || line.abort(error));
   }
 
   /** Waits for the skill's full name, and for earlier commands: a group and a cancellation rely on the order. */
@@ -142,24 +129,41 @@ export class Calls {
     return turns;
   }
 
-  private async begin(mode: Mode, skill: string, input: unknown, options: SubmitOptions): Promise<Reply> {
-    const { signal, key, strictKey, affinity, group, attempts, traceparent, tracestate } = options;
-    const { timeoutMs = 60_000, waitMs = Infinity, delayMs = 0 } = options;
+  private async begin(
+    mode: Mode,
+    skill: string,
+    input: unknown,
+    order: Order,
+    pin?: WorkerPin,
+    job?: Handle<unknown>,
+  ): Promise<Reply> {
+    if (pin && order.worker) throw new TypeError("a session's call has no option worker: pass the address to agent.session");
+    // A later call would overtake this one while the file is read.
+    if (order.group && isStandardFile(input)) throw new TypeError("in a group, convert a File with await CallFile.from");
+    const { signal, timeoutMs = 60_000, waitMs = Infinity } = order;
     const began = performance.now();
     // A readable stream that fails before it is read would end the process. Its iterator throws the error later.
     const emitter = input as { on?: unknown } | null | undefined;
     if (typeof emitter?.on === "function") emitter.on("error", () => {});
     let queue = this.names.known(skill);
-    if (!queue || this.turns) {
-      input = snapshot(input);
-      const limits = new Limits({ signal, timeoutMs: Math.min(timeoutMs, waitMs) }, "a call, which was not sent", this.agent);
-      queue = await this.waitForTurn(skill, limits);
-    }
+    if (queue && !this.turns && !pin) return this.start(mode, queue, input, order, began);
+    if (!queue || this.turns || !pin?.worker) input = snapshot(input);
+    const limits = new Limits({ signal, timeoutMs: Math.min(timeoutMs, waitMs) }, "a call, which was not sent", this.agent);
+    if (!queue || this.turns) queue = await this.waitForTurn(skill, limits);
+    if (!pin) return this.start(mode, queue, input, order, began);
+    return pin.send((worker) => this.start(mode, queue!, input, { ...order, worker }, began, true), job, limits, signal);
+  }
+
+  private start(mode: Mode, queue: string, input: unknown, order: Order, began: number, reportsWorker = false): Reply {
+    const { signal, key, strictKey, affinity, group, attempts, worker, control, questions, onQuestion } = order;
+    const { timeoutMs = 60_000, waitMs = Infinity, delayMs = 0 } = order;
+    const span = startClientSpan(queue, order);
+    const { traceparent, tracestate, baggage } = span?.headers ?? order;
     const spentMs = performance.now() - began;
     const fields = encodeCall({
       queue,
       mode,
-      timeoutMs: milliseconds(timeoutMs - spentMs),
+      timeoutMs: timeoutMs === Infinity ? NO_LIMIT_MS : milliseconds(timeoutMs - spentMs),
       waitMs: limitMilliseconds(waitMs - spentMs),
       delayMs: milliseconds(delayMs),
       key,
@@ -169,58 +173,30 @@ export class Calls {
       attempts,
       traceparent,
       tracestate,
+      baggage,
       parent: currentLease.getStore(),
+      answersQuestions: questions ?? onQuestion !== undefined,
+      worker,
+      isControl: control,
+      reportsWorker,
     });
-    const reply = this.send(Command.Call, fields, signal);
+    let reply: Reply;
+    try {
+      reply = this.send(Command.Call, fields, signal);
+    } catch (error) {
+      span?.end(undefined, error);
+      throw error;
+    }
+    const { line } = reply;
+    if (span) reply.onEnd.push((error) => span.end(line.callId, error));
+    if (onQuestion) this.answerWith(onQuestion, line, queue);
     // Not awaited: a stalled source must not outlast the deadline or the signal.
-    sendPayload(reply.line, input).catch((error) => reply.line.abort(error));
+    sendPayload(line, input).catch((error) => line.abort(error));
     return reply;
   }
 
-  private send(code: Command, fields: string, signal?: AbortSignal): Reply {
+  private send(code: Command, fields: string, signal?: AbortSignal, data?: Uint8Array): Reply {
     signal?.throwIfAborted();
-    return new Reply(this.port.begin(code, fields), signal);
-  }
-}
-
-export class Handle<Result> implements CallHandle<Result> {
-  readonly skill: string;
-  readonly key: string;
-  /** Hidden from `JSON.stringify`, so that a program can store a handle. */
-  readonly #calls: Calls;
-
-  constructor(calls: Calls, skill: string, key: string) {
-    this.#calls = calls;
-    this.skill = checkSkill(skill);
-    this.key = check(key, "word", "key");
-  }
-
-  async status<Progress>(options: HandleOptions = NONE): Promise<CallStatus<Progress>> {
-    const reply = await this.#calls.query(this, Command.Status, encodeStatus, options, QUERY_MS);
-    const { fields, form, data } = await reply.frame();
-    const progress = form === 0 ? undefined : decode(form, Buffer.from(data));
-    return { ...parseStatus(fields), progress } as CallStatus<Progress>;
-  }
-
-  async result(options: HandleOptions = NONE): Promise<Result> {
-    return (await this.follow(Mode.Collect, options)).whole();
-  }
-
-  async *stream<Part>(options: HandleOptions = NONE): AsyncIterableIterator<Part> {
-    yield* (await this.follow(Mode.Stream, options)).parts<Part>();
-  }
-
-  async cancel(options: HandleOptions = NONE): Promise<boolean> {
-    const reply = await this.#calls.query(this, Command.Cancel, encodeCancel, options, QUERY_MS);
-    return parseCancelled((await reply.frame()).fields).wasFound;
-  }
-
-  async erase(options: HandleOptions = NONE): Promise<boolean> {
-    const reply = await this.#calls.query(this, Command.Erase, encodeErase, options, QUERY_MS);
-    return parseCancelled((await reply.frame()).fields).wasFound;
-  }
-
-  private follow(mode: Mode, options: HandleOptions): Promise<Reply> {
-    return this.#calls.query(this, Command.Follow, (fields) => encodeFollow({ ...fields, mode }), options);
+    return new Reply(this.port.begin(code, fields, data), signal);
   }
 }

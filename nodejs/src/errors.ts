@@ -1,8 +1,11 @@
 import { check, checkOptions, NONE } from "./input";
+import type { Ask } from "./question";
 
 // Unlike `instanceof`, these marks also tell the classes of another copy of this package.
 const RETRY = Symbol.for("posthouse.Retry");
 const HANDLER_ERROR = Symbol.for("posthouse.HandlerError");
+/** @internal */
+export const ASK = Symbol.for("posthouse.Ask");
 
 /** A failure of an agent. A wrong argument is a `TypeError`, and an aborted operation rejects with its signal's reason. */
 export class PosthouseError extends Error {
@@ -74,6 +77,11 @@ export class InvalidRequest extends PosthouseError {
     super(message, "invalid_request");
     this.data = { path };
   }
+}
+
+/** @internal */
+export function isAsk(error: unknown): error is Ask {
+  return ASK in Object(error);
 }
 
 /** @internal */

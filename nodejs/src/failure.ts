@@ -1,8 +1,9 @@
-// What follows from a value that a handler throws: another attempt, or an error for the caller.
+// What follows from a value that a handler throws: a question, another attempt, or an error for the caller.
 
-import { codeOf, describe, InvalidRequest, isHandlerError, isRetry, Retry } from "./errors";
+import { codeOf, describe, InvalidRequest, isAsk, isHandlerError, isRetry, Retry } from "./errors";
 import { FailCommand } from "./frames";
 import { toJson } from "./json";
+import { Ask } from "./question";
 import { RetryPolicy } from "./skill";
 
 /** Bytes of an error's data that its caller gets, and characters of its type's name. */
@@ -54,15 +55,17 @@ function withData(failure: Failure, error: unknown): Failure {
   }
 }
 
-/** Of several errors, one that is not retried decides. It does not throw. */
-export function judge(thrown: unknown, policy?: RetryPolicy): Retry | Failure {
+/** Of several errors, one that is not retried decides, and then the first question. It does not throw. */
+export function judge(thrown: unknown, policy?: RetryPolicy): Ask | Retry | Failure {
   try {
     const errors = unwrap(thrown);
     const invalid = errors.find((error): error is InvalidRequest => error instanceof InvalidRequest);
     if (invalid) {
       return { text: invalid.message, code: invalid.code, errorType: "InvalidRequest", errorData: JSON.stringify(invalid.data) };
     }
-    const final = errors.filter((error) => !isRetry(error) && !matches(policy, error));
+    const final = errors.filter((error) => !isAsk(error) && !isRetry(error) && !matches(policy, error));
+    const ask = errors.find(isAsk);
+    if (ask && final.length === 0) return ask;
     const retries = errors.filter(isRetry);
     if (retries.length > 0 && final.length === 0) {
       // One call's long wait must not become the pause of the whole skill.

@@ -1,10 +1,11 @@
 // The types of a caller.
 
 import { WaitOptions } from "./input";
+import { Question, QuestionHandler } from "./question";
 
 /** The options of `Agent.call` and `Agent.stream`. Aborting, and the end of `waitMs`, cancel a call unless it has a key. */
 export interface CallOptions extends WaitOptions {
-  /** The call's deadline. Default: 60 s. */
+  /** The call's deadline, with the waits for answers. Default: 60 s. More than 7 days, but for `Infinity`, logs a warning. */
   timeoutMs?: number;
   /** Time for which this program waits. Default: until the deadline. */
   waitMs?: number;
@@ -22,10 +23,18 @@ export interface CallOptions extends WaitOptions {
   traceparent?: string;
   /** The vendors' part of the W3C trace context. */
   tracestate?: string;
+  /** W3C baggage for the handler. */
+  baggage?: string;
+  /** The address of the only worker that may run the call. If that worker is gone, the call rejects with `worker_gone`. */
+  worker?: string;
+  /** The call takes one of its worker's `controlSlots`, if the worker has any. */
+  control?: boolean;
+  /** Answers the handler's questions. Without it, a question fails the call with the error type `Unanswerable`. */
+  onQuestion?: QuestionHandler;
 }
 
 /** The options of `Agent.submit`. */
-export interface SubmitOptions extends CallOptions {
+export interface SubmitOptions extends Omit<CallOptions, "onQuestion"> {
   /** The call's deadline, counted from the end of `delayMs`. Default: an hour. */
   timeoutMs?: number;
   /** Time for which this program waits while the relay stores nothing more of the request. Default: 60 s. */
@@ -34,6 +43,8 @@ export interface SubmitOptions extends CallOptions {
   key?: string;
   /** Time before the call may run. */
   delayMs?: number;
+  /** false: nobody will answer, so a question fails the call at once. */
+  questions?: boolean;
 }
 
 /** Limits a wait. The call goes on when the wait is given up. */
@@ -44,10 +55,28 @@ export interface HandleOptions {
   waitMs?: number;
 }
 
+/** The options of `CallHandle.result` and `CallHandle.stream`. */
+export interface ResultOptions extends HandleOptions {
+  /** Answers the handler's questions. Without it, the wait goes on until somebody else has answered. */
+  onQuestion?: QuestionHandler;
+}
+
+/** The options of `CallHandle.events`. */
+export interface EventOptions extends HandleOptions {
+  /** The cursor of the last part that the program has. Default: the events begin with the first part. */
+  after?: string;
+}
+
+/** An event of a call. After `restart`, drop the parts so far: the result begins again. */
+export type CallEvent<Part = unknown> =
+  | { type: "part"; value: Part; cursor: string }
+  | { type: "restart" }
+  | { type: "question"; question: Question };
+
 /** How far a call has come. */
 export interface CallStatus<Progress = unknown> {
   /** `unknown`: the relay has no call with this key, or no longer. */
-  state: "unknown" | "waiting" | "delayed" | "running" | "succeeded" | "failed" | "cancelled" | "dead_letter";
+  state: "unknown" | "waiting" | "delayed" | "running" | "asking" | "succeeded" | "failed" | "cancelled" | "dead_letter";
   /** The number of attempts so far. */
   attempt: number;
   /** What the latest attempt has last passed to `Call.reportProgress`, also after its end. */
@@ -56,6 +85,10 @@ export interface CallStatus<Progress = unknown> {
   detail: string;
   /** The error code of a call that has failed; else empty. */
   code: string;
+  /** The call's id. */
+  id: string;
+  /** With the state `asking`: the open question. */
+  question?: Question;
 }
 
 /** A call with a key. No method starts the call. */
@@ -64,12 +97,29 @@ export interface CallHandle<Result = unknown> {
   readonly skill: string;
   /** The call's idempotency key, by which `Agent.handle` finds the call again. */
   readonly key: string;
+  /** The call's id. A handle from `Agent.handle` has it after the first status, part, question or error. */
+  readonly id?: string;
+  /** The address of the worker that has run a session's call, once the result is read. */
+  readonly worker?: string;
   /** Asks the relay how far the call has come. Waits 30 s for the relay by default. */
   status<Progress = unknown>(options?: HandleOptions): Promise<CallStatus<Progress>>;
   /** Settles as `Agent.call` does, by default when the call ends. An unknown key rejects with the code `not_found`. */
-  result(options?: HandleOptions): Promise<Result>;
+  result(options?: ResultOptions): Promise<Result>;
   /** The parts of the result from the first one on, as they come. */
-  stream<Part = unknown>(options?: HandleOptions): AsyncIterableIterator<Part>;
+  stream<Part = unknown>(options?: ResultOptions): AsyncIterableIterator<Part>;
+  /** The parts with their cursors, the restarts and the questions, as they come. A cursor is valid in any process. */
+  events<Part = unknown>(options?: EventOptions): AsyncIterableIterator<CallEvent<Part>>;
+  /** Waits until the call has an open question. Resolves to undefined if the call has ended, in any way. */
+  question<Value = unknown>(options?: HandleOptions): Promise<Question<Value> | undefined>;
+  /**
+   * Answers a question, and resolves once the relay has stored the answer. Waits 30 s for the relay by default.
+   *
+   * @param question The question, or its id.
+   * @param answer Text, a file or a value of JSON other than null, of at most 1 MiB.
+   * @throws `PosthouseError` if the answer does not fit the schema (`invalid_request`), which leaves the question open, or if
+   *   the question has another answer or its call has ended (`question_closed`).
+   */
+  answer(question: Question | string, answer: unknown, options?: HandleOptions): Promise<void>;
   /** Cancels the call unless it has ended, and resolves to whether the relay had it. Waits 30 s for the relay by default. */
   cancel(options?: HandleOptions): Promise<boolean>;
   /**

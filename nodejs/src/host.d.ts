@@ -3,7 +3,7 @@
 
 interface Buffer extends Uint8Array {
   subarray(start?: number, end?: number): Buffer;
-  toString(encoding?: "utf8" | "hex", start?: number, end?: number): string;
+  toString(encoding?: "utf8" | "hex" | "base64", start?: number, end?: number): string;
   write(text: string, at: number): number;
   readUInt32LE(at: number): number;
   readInt32LE(at: number): number;
@@ -13,7 +13,8 @@ interface Buffer extends Uint8Array {
   writeInt32LE(value: number, at: number): number;
 }
 declare const Buffer: {
-  from(value: string | Uint8Array | ArrayBuffer, encoding?: "hex"): Buffer;
+  from(value: string | Uint8Array | ArrayBuffer, encoding?: "hex" | "base64"): Buffer;
+  from(value: ArrayBuffer, at: number, count: number): Buffer;
   alloc(size: number, fill?: string): Buffer;
   allocUnsafe(size: number): Buffer;
   byteLength(text: string): number;
@@ -180,6 +181,7 @@ declare module "node:fs" {
 }
 declare module "node:fs/promises" {
   function readFile(path: string, encoding: "utf8"): Promise<string>;
+  function readFile(path: string): Promise<Buffer>;
   function writeFile(path: string, text: string, options?: { mode: number }): Promise<void>;
   function mkdir(path: string, options?: { recursive: true; mode: number }): Promise<unknown>;
   function open(path: string, flags: string): Promise<{ sync(): Promise<void>; close(): Promise<void> }>;

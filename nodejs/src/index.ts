@@ -4,6 +4,9 @@ export type { FoundSkill, JsonSchema, SearchOptions, SkillPage, SkillTarget } fr
 export type { AddOptions, Channel, InviteOptions, MemberOptions, SendOptions } from "./channel";
 export type { CredentialInfo } from "./credential";
 export { HandlerError, PosthouseError, Retry } from "./errors";
+export { CallFile } from "./file";
+export type { FileOptions } from "./file";
+export type { CallEvent, EventOptions, ResultOptions } from "./handle";
 export type { CallHandle, CallOptions, CallStatus, HandleOptions, SubmitOptions } from "./handle";
 export type { AgentOptions } from "./home";
 export type { WaitOptions } from "./input";
@@ -11,4 +14,7 @@ export type { CredentialOptions, TokenSource } from "./issuer";
 export { setLogger } from "./log";
 export type { LogEvent } from "./log";
 export type { Invitation, Member, MemberEvent, Message, Protection, Readers, Role } from "./members";
+export { Ask } from "./question";
+export type { AskOptions, Question, QuestionHandler } from "./question";
+export type { Session } from "./session";
 export type { Call, Caller, Handler, Health, RetryPolicy, SkillHealth, SkillOptions } from "./skill";

@@ -40,7 +40,7 @@ function isBetween(value: unknown, least: number, most: number): boolean {
 
 type Kind =
   | "text" | "word" | "words" | "tags" | "flag" | "count" | "time" | "period" | "factor" | "signal" | "function" | "filter"
-  | "object" | "array" | "limit" | "attempts" | "rate" | "any";
+  | "object" | "array" | "limit" | "attempts" | "rate" | "address" | "any";
 /** A kind of value, or the values that are allowed. */
 type Rule = Kind | readonly string[];
 export type Rules<T> = { readonly [name in keyof T]-?: Rule };
@@ -55,6 +55,7 @@ const KINDS: Record<Kind, [string, (value: unknown) => boolean]> = {
   limit: ["a whole number from 1 to 2147483647", (value) => Number.isInteger(value) && isBetween(value, 1, 2 ** 31 - 1)],
   attempts: ["a whole number from 1 to 100", (value) => Number.isInteger(value) && isBetween(value, 1, 100)],
   rate: ["a number from 0.00001 to 100000", (value) => isBetween(value, 0.000_01, 100_000)],
+  address: ["an address of 16 hexadecimal digits", (value) => typeof value === "string" && /^[\da-f]{16}$/.test(value)],
   time: ["a number of milliseconds", (value) => typeof value === "number" && !Number.isNaN(value)],
   period: ["a positive number of milliseconds", (value) => typeof value === "number" && value > 0],
   factor: ["a number from 1 to 100", (value) => isBetween(value, 1, 100)],

@@ -134,7 +134,8 @@ export function toJson(root: unknown, check?: (key: string, value: unknown) => v
 
 function refusal(path: string, unfit: string): TypeError {
   const expected = path ? `${path} must be a value of JSON` : "a payload is bytes, text or a value of JSON";
-  return new TypeError(`${expected}, not ${unfit}`);
+  const advice = unfit === "File" || unfit === "Blob" ? "; convert it with await CallFile.from" : "";
+  return new TypeError(`${expected}, not ${unfit}${advice}`);
 }
 
 /** An integer becomes a bigint if a number would have other digits. So whatever was a number in JavaScript stays one. */

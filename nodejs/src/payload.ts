@@ -1,11 +1,12 @@
 // Requests and results: bytes stay bytes, text stays text, and any other value travels as JSON.
 
 import { InvalidRequest, PosthouseError } from "./errors";
-import { Event, Form } from "./frames";
+import { CallFile, fromJsonWithFiles, isStandardFile } from "./file";
+import { Event, Form, parsePiece } from "./frames";
 import { asBytes, isUnicode } from "./input";
-import { fromJson, toJson } from "./json";
+import { toJson } from "./json";
 import { EMPTY } from "./native";
-import { Line, WINDOW_BYTES } from "./port";
+import { Frame, Line, WINDOW_BYTES } from "./port";
 import { isTurnOver, nextTurn } from "./waiting";
 
 /** What a part in memory counts besides its data. */
@@ -29,7 +30,7 @@ function textOf(data: Buffer): string {
 
 export function decode(kind: Form, data: Buffer): unknown {
   if (kind === Form.Text) return textOf(data);
-  return kind === Form.Json ? fromJson(textOf(data)) : data;
+  return kind === Form.Json ? fromJsonWithFiles(textOf(data)) : data;
 }
 
 /** Why a piece of this form cannot follow one of the previous form, or empty. */
@@ -48,18 +49,19 @@ export function isStream(value: unknown): value is AsyncIterable<unknown> | Iter
   return Symbol.asyncIterator in value || (Symbol.iterator in value && "next" in value);
 }
 
-/** A copy that later changes of the value do not reach. A stream stays as it is. */
+/** A copy that later changes of the value do not reach. A stream and a standard `File` stay as they are. */
 export function snapshot(value: unknown): unknown {
-  if (isStream(value)) return value;
+  if (isStream(value) || isStandardFile(value)) return value;
   const [kind, data] = encode(value);
   return decode(kind, Buffer.from(data));
 }
 
 /** Sends a whole request or result. */
 export async function sendPayload(line: Line, value: unknown): Promise<void> {
+  if (isStandardFile(value)) value = await CallFile.from(value);
   if (!isStream(value)) return line.send(...encode(value), true);
   for await (const part of value) {
-    const [kind, data] = encode(part);
+    const [kind, data] = encode(isStandardFile(part) ? await CallFile.from(part) : part);
     await line.send(kind | Form.Streamed, data, false);
     if (line.isOver) return;
     if (isTurnOver()) await nextTurn();
@@ -75,6 +77,8 @@ export class PayloadReader {
   /** The parts that `gather` has read, and their cost. */
   private gathered: [Form, Buffer][] = [];
   private heldBytes = 0;
+  /** The fields of the last piece. */
+  private fields = "";
 
   constructor(
     private readonly line: Line,
@@ -83,7 +87,14 @@ export class PayloadReader {
 
   /** More than 4 MiB of bytes come as several parts. */
   async *parts(): AsyncGenerator<unknown, void, undefined> {
-    for (let part; (part = await this.next(false)) !== undefined; ) yield this.decodePart(...part);
+    for (let part; (part = await this.next("parts")) !== undefined; ) yield this.decodePart(...part);
+  }
+
+  /** Yields whole parts, and the frames between them. */
+  async *events(): AsyncGenerator<{ value: unknown; cursor: string } | Frame, void, undefined> {
+    for (let event; (event = await this.next("events")) !== undefined; ) {
+      yield Array.isArray(event) ? { value: this.decodePart(...event), cursor: parsePiece(this.fields).cursor } : event;
+    }
   }
 
   async whole(): Promise<unknown> {
@@ -93,7 +104,7 @@ export class PayloadReader {
 
   /** Waits for all parts, and decodes none. */
   async gather(): Promise<void> {
-    for (let part; (part = await this.next(true)) !== undefined; ) this.gathered.push(part);
+    for (let part; (part = await this.next("whole")) !== undefined; ) this.gathered.push(part);
   }
 
   /** Follows `gather`, once: the one payload, or the array of a stream's parts. `joins`: bytes, or texts, become one. */
@@ -128,11 +139,14 @@ export class PayloadReader {
   }
 
   /** Returns a part's kind and data, or undefined at the end. */
-  private async next(gathers: boolean): Promise<[Form, Buffer] | undefined> {
+  private next(use: "parts" | "whole"): Promise<[Form, Buffer] | undefined>;
+  private next(use: "events"): Promise<[Form, Buffer] | Frame | undefined>;
+  private async next(use: "parts" | "whole" | "events"): Promise<[Form, Buffer] | Frame | undefined> {
     let pieces: Buffer[] = [];
     let size = 0;
     while (!this.hasAll) {
-      const { code, form, isLast, data } = await this.line.next();
+      const frame = await this.line.next();
+      const { code, form, isLast, data } = frame;
       if (code === Event.Restart) {
         pieces = [];
         size = 0;
@@ -140,7 +154,9 @@ export class PayloadReader {
         this.heldBytes = 0;
         this.lastForm = undefined;
       }
+      if (code !== Event.Piece && use === "events" && pieces.length === 0) return frame;
       if (code !== Event.Piece) continue;
+      this.fields = frame.fields;
       this.checkPiece(form, isLast, data);
       this.hasAll = isLast;
       this.isStreamed = (form & Form.Streamed) !== 0;
@@ -151,8 +167,8 @@ export class PayloadReader {
       if (this.heldBytes + size > this.mostBytes) {
         throw new PosthouseError(`the request has more than ${this.mostBytes} bytes`, "too_large");
       }
-      if (!(form & Form.Continued) || (!gathers && kind === Form.Bytes && size >= WINDOW_BYTES)) {
-        if (gathers) this.heldBytes += size + PART_COST;
+      if (!(form & Form.Continued) || (use === "parts" && kind === Form.Bytes && size >= WINDOW_BYTES)) {
+        if (use === "whole") this.heldBytes += size + PART_COST;
         return [kind, Buffer.concat(pieces)];
       }
     }

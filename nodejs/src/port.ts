@@ -1,8 +1,22 @@
 // An agent's calls and workers: frames to and from the library, as posthouse.h lays them out.
 
 import { closedError, PosthouseError } from "./errors";
-import { Command, Event, Form, HealthEvent, LeaseEvent, parseFailed, parseHealth, parseLease, parseStored } from "./frames";
-import { fromJson } from "./json";
+import { fromJsonWithFiles } from "./file";
+import {
+  Command,
+  Event,
+  Form,
+  HealthEvent,
+  LeaseEvent,
+  parseAccepted,
+  parseFailed,
+  parseHealth,
+  parseLease,
+  parsePiece,
+  parseQuestion,
+  parseStored,
+  parseWorker,
+} from "./frames";
 import { addon, begin, cancel, EMPTY, hold, listeners, release } from "./native";
 import { Condition, isTurnOver, nextTurn } from "./waiting";
 
@@ -15,6 +29,14 @@ const PIECE_COST = 256;
 const BATCH_BYTES = 4 << 20;
 /** These end a handle, as do a failure and the last piece of a result. */
 const LAST_EVENTS = new Set([Event.Accepted, Event.Stopped, Event.Status, Event.Cancelled]);
+/** The frames of one SERVE must stay together, so only these commands, which have data, end a batch. */
+const DATA_COMMANDS = new Set([Command.Add, Command.Save, Command.Ask, Command.Answer]);
+const PARSERS_WITH_CALL_ID: { [code in Event]?: (fields: string) => { callId: string } } = {
+  [Event.Piece]: parsePiece,
+  [Event.Accepted]: parseAccepted,
+  [Event.Question]: parseQuestion,
+  [Event.Failed]: parseFailed,
+};
 
 export interface Frame {
   handle: number;
@@ -53,7 +75,7 @@ function errorOf(frame: Frame): PosthouseError {
   if (callId) Object.assign(error, { callId, stack: `${error.stack}\n    call id: ${callId}` });
   if (errorType) Object.assign(error, { type: errorType });
   try {
-    if (errorData) Object.assign(error, { data: fromJson(errorData) });
+    if (errorData) Object.assign(error, { data: fromJsonWithFiles(errorData) });
   } catch {
     // The data comes from another program, and the error stands without it.
   }
@@ -64,7 +86,14 @@ function errorOf(frame: Frame): PosthouseError {
 export class Line {
   /** The library has forgotten the handle, or was told to. */
   isOver = false;
-  onLease?: (lease: Line, event: LeaseEvent) => void;
+  /** The last piece of the result has come. */
+  hasResult = false;
+  callId?: string;
+  onCallId?: (id: string) => void;
+  onWorker?: (address: string) => void;
+  /** The reader has come to a question that is still open. The signal aborts when the call moves on. */
+  onQuestion?: (fields: string, signal: AbortSignal) => void;
+  onLease?: (lease: Line, event: LeaseEvent, state?: Frame) => void;
   onFailure?: (error: unknown) => void;
   private failure?: { error: unknown };
   private frames: Frame[] = [];
@@ -72,10 +101,14 @@ export class Line {
   /** The costs of the pieces that the relay has not stored, and their sum. */
   private readonly costs: number[] = [];
   private unstored = 0;
+  private asking?: AbortController;
+  /** The numbers of states that were sent, and that are durable. */
+  private sentStates = 0;
+  private savedStates = 0;
 
   constructor(
     readonly port: Port,
-    private readonly handle: number,
+    readonly handle: number,
   ) {
     port.lines.set(handle, this);
     hold();
@@ -87,13 +120,21 @@ export class Line {
 
   receive(frame: Frame): void {
     const { code, fields } = frame;
+    if (!this.callId && !this.isLease) {
+      this.callId = PARSERS_WITH_CALL_ID[code]?.(fields).callId;
+      if (this.callId) this.onCallId?.(this.callId);
+    }
     if (code === Event.Failed) return this.fail(errorOf(frame));
+    if (code === Event.Worker) return this.onWorker?.(parseWorker(fields).address);
     if (code === Event.Stored) {
       for (const cost of this.costs.splice(0, parseStored(fields).pieces)) this.unstored -= cost;
+    } else if (code === Event.Saved) {
+      this.savedStates += 1;
     } else {
       this.frames.push(frame);
-      const endsResult = frame.isLast && !this.isLease;
-      if (endsResult || LAST_EVENTS.has(code)) this.forget();
+      this.endQuestion();
+      this.hasResult = code === Event.Piece && frame.isLast && !this.isLease;
+      if (this.hasResult || LAST_EVENTS.has(code)) this.forget();
     }
     this.changed.notify();
   }
@@ -120,7 +161,21 @@ export class Line {
     }
     const frame = this.frames.shift()!;
     if (frame.code === Event.Piece && !frame.isLast) this.command(Command.Take);
+    if (frame.code === Event.Question && this.onQuestion && this.frames.length === 0 && !this.isOver) {
+      this.asking = new AbortController();
+      this.onQuestion(frame.fields, this.asking.signal);
+    }
     return frame;
+  }
+
+  /** Resolves once the lease's state is durable. */
+  async save(form: number, data: Uint8Array): Promise<void> {
+    const number = ++this.sentStates;
+    this.command(Command.Save, "", form, data);
+    while (this.savedStates < number) {
+      if (this.isOver) throw new PosthouseError("runtime error: the attempt has ended before its state was saved", "lease_lost");
+      await this.changed.wait();
+    }
   }
 
   command(code: Command, fields = "", form = 0, data: Uint8Array = EMPTY): void {
@@ -128,8 +183,8 @@ export class Line {
   }
 
   /** Gives up the call, or gives back the lease. */
-  end(code = Command.End, fields = "", data: Uint8Array = EMPTY): void {
-    this.command(code, fields, 0, data);
+  end(code = Command.End, fields = "", data: Uint8Array = EMPTY, form = 0): void {
+    this.command(code, fields, form, data);
     this.forget();
   }
 
@@ -158,10 +213,16 @@ export class Line {
     if (isLast && this.isLease) this.forget();
   }
 
+  private endQuestion(): void {
+    this.asking?.abort();
+    this.asking = undefined;
+  }
+
   private forget(): void {
     if (this.isOver) return;
     this.isOver = true;
     this.port.lines.delete(this.handle);
+    this.endQuestion();
     this.changed.notify();
     release();
   }
@@ -188,10 +249,10 @@ export class Port {
     });
   }
 
-  begin(code: Command, fields: string): Line {
+  begin(code: Command, fields: string, data?: Uint8Array): Line {
     if (this.isClosed) throw closedError();
     if (this.failure) throw this.failure;
-    this.send(++this.lastHandle, code, fields);
+    this.send(++this.lastHandle, code, fields, 0, data);
     return new Line(this, this.lastHandle);
   }
 
@@ -208,8 +269,7 @@ export class Port {
     frame.set(data, HEAD_BYTES + textBytes);
     if (this.output.push(frame) === 1) process.nextTick(() => this.flush());
     this.outputBytes += frame.length;
-    // The frames of one SERVE must stay together, so only a piece ends a batch.
-    if (code === Command.Add && this.outputBytes >= BATCH_BYTES) this.flush();
+    if (this.outputBytes >= BATCH_BYTES && DATA_COMMANDS.has(code)) this.flush();
   }
 
   flush(): void {
@@ -246,7 +306,9 @@ export class Port {
       if (frame.code === Event.Lease) {
         const event = parseLease(frame.fields);
         const lease = new Line(this, event.handle);
-        if (line?.onLease) line.onLease(lease, event);
+        // A view would hold the whole batch in memory while the handler runs.
+        const state = frame.form ? { ...frame, data: Buffer.from(frame.data) } : undefined;
+        if (line?.onLease) line.onLease(lease, event, state);
         else lease.end();
       } else {
         line?.receive(frame);

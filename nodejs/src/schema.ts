@@ -42,9 +42,9 @@ function asJson(kind: Form, data: Buffer): string {
 export class InputSchema {
   private readonly id: number;
 
-  constructor(text: string) {
+  constructor(text: string, name = "inputSchema") {
     const result = addon.compileSchema(Buffer.from(text));
-    if (typeof result !== "number") throw new TypeError(`inputSchema cannot be used: ${result.toString()}`);
+    if (typeof result !== "number") throw new TypeError(`${name} cannot be used: ${result.toString()}`);
     this.id = result;
     compiled.register(this, result);
   }

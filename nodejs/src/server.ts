@@ -8,7 +8,7 @@ import { Port } from "./port";
 import { listFields } from "./record";
 import { InputSchema, schemaText } from "./schema";
 import { Handler, RetryPolicy, SkillHealth, SkillOptions } from "./skill";
-import { Limits } from "./waiting";
+import { Condition, Limits } from "./waiting";
 import { Worker } from "./worker";
 
 /** The registry refuses an entry with more skills. The catalogue has them all. */
@@ -25,6 +25,7 @@ const SKILL: Rules<SkillOptions> = {
   callers: "words",
   requiresVerified: "flag",
   concurrency: "count",
+  controlSlots: "count",
   rate: "rate",
   maxRunning: "limit",
   maxWaiting: "limit",
@@ -48,6 +49,7 @@ export class Server {
   private readonly workers = new Map<string, Worker>();
   /** For each start that has yet to make its workers, a function that ends it. */
   private readonly pendingStarts = new Set<() => void>();
+  private readonly replacement = new Condition();
 
   constructor(
     private readonly agentName: string,
@@ -57,18 +59,41 @@ export class Server {
 
   add(skill: string, handler: Handler, options: SkillOptions): void {
     const name = checkSkill(skill);
-    if (this.skills.has(name)) throw new TypeError(`the agent has a skill ${name} already`);
     check(handler, "function", "the handler");
     const { retry, inputSchema } = checkOptions(options, SKILL);
     const warn = (problem: string): void => {
       log({ level: "warning", agent: this.agentName, text: `the skill ${name} exceeds a limit of the catalogue: ${problem}` });
     };
-    this.skills.set(name, {
+    const definition = {
       handler,
       options: { ...options, retry: retry && { ...checkOptions(retry, RETRY) } },
       schema: inputSchema === undefined ? undefined : new InputSchema(schemaText(inputSchema, "inputSchema")),
       record: listFields(options, warn),
+    };
+    // A skill has two names, with and without its tenant, and the last definition counts.
+    this.skills.delete(name);
+    this.skills.set(name, definition);
+    this.replace({ agentName: this.agentName, name: this.names.known(name) ?? name, ...definition });
+  }
+
+  /** Has a new definition take over if the skill is being served. */
+  private replace(skill: Skill): void {
+    const old = this.workers.get(skill.name);
+    if (!old?.isActive) return;
+    const worker = new Worker(this.port, skill, old);
+    this.workers.set(skill.name, worker);
+    this.replacement.notify();
+    worker.serving.catch((error) => {
+      log({ level: "warning", agent: this.agentName, text: `the new definition of ${skill.name} cannot be served`, error });
     });
+  }
+
+  /** Waits for something of all workers, also of those that replace others meanwhile. */
+  private async awaitAll(wait: (worker: Worker, name: string) => Promise<void>): Promise<void> {
+    for (let isDone = false; !isDone; ) {
+      const all = Promise.all([...this.workers].map(([name, worker]) => wait(worker, name)));
+      isDone = await Promise.race([this.replacement.wait().then(() => false), all.then(() => true)]);
+    }
   }
 
   /** Resolves to false if a stop came between. If it rejects, no skill is served. */
@@ -76,11 +101,11 @@ export class Server {
     if (this.skills.size === 0) throw new TypeError("the agent has no skill: add one with agent.skill(name, handler)");
     try {
       if (!(await this.makeWorkers(limits))) return false;
-      const serving = [...this.workers].map(async ([name, worker]) => {
+      const serving = this.awaitAll(async (worker, name) => {
         const fingerprint = await worker.serving;
         if (fingerprint) this.fingerprints.set(name, fingerprint);
       });
-      await limits.wait(Promise.all(serving));
+      await limits.wait(serving);
     } catch (error) {
       await this.abort();
       throw error;
@@ -90,7 +115,7 @@ export class Server {
 
   /** Resolves when all workers have stopped, and rejects as soon as one has failed. */
   async ended(): Promise<void> {
-    await Promise.all([...this.workers.values()].map((worker) => worker.ended));
+    await this.awaitAll((worker) => worker.ended);
   }
 
   async stop(graceMs: number): Promise<void> {
@@ -144,9 +169,8 @@ export class Server {
     } finally {
       this.pendingStarts.delete(interrupt);
     }
-    for (const [skill, definition] of skills) {
-      const name = this.names.known(skill)!;
-      if (this.workers.get(name)?.isActive) continue;
+    for (const [name, definition] of new Map([...this.skills].map(([skill, latest]) => [this.names.known(skill), latest]))) {
+      if (!name || this.workers.get(name)?.isActive) continue;
       this.workers.set(name, new Worker(this.port, { agentName: this.agentName, name, ...definition }));
     }
     return true;

@@ -2,6 +2,8 @@
 
 /** The agent that has made a call. */
 export interface Caller {
+  /** A key for the caller's data: `tenant/name` if it is verified, which outlasts a redeployment; else `tenant#fingerprint`. */
+  id: string;
   /** The name that the caller has signed with its key. */
   name: string;
   /** The caller's tenant, as the relay reports it. */
@@ -13,7 +15,7 @@ export interface Caller {
 }
 
 /** A call at its handler. Only the skill's `inputSchema` checks that the request is an `Input`. */
-export interface Call<Input = unknown> {
+export interface Call<Input = unknown, State = unknown> {
   /** The request; undefined with `streamInput`. */
   input: Input;
   /** With `streamInput`: the request, part by part. */
@@ -22,7 +24,7 @@ export interface Call<Input = unknown> {
   skill: string;
   /** The call's id, which is the same in every attempt. */
   id: string;
-  /** Counts every start of a handler, from 1. An earlier attempt may have had effects. */
+  /** The number of this attempt, from 1. An earlier attempt may have had effects. A question does not end one. */
   attempt: number;
   /** The agent that has made the call. */
   caller: Caller;
@@ -38,6 +40,27 @@ export interface Call<Input = unknown> {
   traceparent: string;
   /** The vendors' part of the W3C trace context, or empty. */
   tracestate: string;
+  /** The caller's W3C baggage, or empty. */
+  baggage: string;
+  /** The state of the last `Ask` or `save`, if there is one. */
+  state?: State;
+  /** The answer to the call's last question, or undefined. It stays until the next question. */
+  answer?: unknown;
+  /** Whether the caller answers questions, and the relay stores them. Otherwise `Ask` fails the call at once. */
+  canAsk: boolean;
+  /** Whether the relay stores states. */
+  canSave: boolean;
+  /** This worker's address, which all skills of the open agent share. */
+  worker: string;
+  /** Whether the call has one of the skill's `controlSlots`. */
+  isControl: boolean;
+  /**
+   * Stores a state for the call's later attempts, and resolves once it is durable. The parts so far stay.
+   *
+   * @param state Bytes, text or a value of JSON, of at most 16 MiB, which only the skill can read.
+   * @throws `PosthouseError` if the attempt has ended (`lease_lost`), or `canSave` is false (`unimplemented`).
+   */
+  save(state: State | null): Promise<void>;
   /** Sets what `CallHandle.status` shows: bytes, text or a value of JSON, of at most 4 KiB. The relay cannot read it. */
   reportProgress(value: unknown): void;
 }
@@ -45,8 +68,9 @@ export interface Call<Input = unknown> {
 /** A result, or its parts. */
 type Produced<Output> = Output | AsyncIterable<Output> | IterableIterator<Output>;
 
-/** Returns the result or its promise, or yields its parts. An exception fails the call; `Retry` has it attempted again. */
-export type Handler<Input = unknown, Output = unknown> = (call: Call<Input>) => Produced<Output> | PromiseLike<Produced<Output>>;
+/** Returns the result or its promise, or yields its parts. An exception fails the call, unless it is `Retry` or `Ask`. */
+export type Handler<Input = unknown, Output = unknown, State = unknown> =
+  (call: Call<Input, State>) => Produced<Output> | PromiseLike<Produced<Output>>;
 
 /** Which errors of a handler lead to another attempt, and when. In the last attempt the caller gets the error. */
 export interface RetryPolicy {
@@ -102,6 +126,8 @@ export interface SkillOptions {
   requiresVerified?: boolean;
   /** Handlers at a time, with those that have lost their calls and still run. Default: 16. */
   concurrency?: number;
+  /** Calls with the option `control` that run at a time, beside `concurrency`. Default: 0. */
+  controlSlots?: number;
   /** Attempts that start per second, over all workers and regions. Default: no limit. */
   rate?: number;
   /** Calls that run at a time, over all workers and regions. Default: no limit. */

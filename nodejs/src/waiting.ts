@@ -73,7 +73,8 @@ export class Limits {
   /** Keeps the process alive while it waits. `start` returns a function that gives the work up. */
   run<T>(start: (resolve: (value: T) => void, reject: (error: unknown) => void) => () => void): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      const { signal, remainingMs } = this;
+      const { signal } = this;
+      let timer: ReturnType<typeof setTimeout> | undefined;
       let isOver = false;
       const finish = (): void => {
         if (isOver) return;
@@ -94,8 +95,12 @@ export class Limits {
         giveUp();
         void this.timeoutError().then(fail);
       };
+      const arm = (): void => {
+        const { remainingMs } = this;
+        timer = remainingMs > LONGEST_TIMER_MS ? setTimeout(arm, LONGEST_TIMER_MS) : setTimeout(expire, remainingMs);
+      };
       hold();
-      const timer = remainingMs <= LONGEST_TIMER_MS ? setTimeout(expire, remainingMs) : undefined;
+      if (this.end !== Infinity) arm();
       const unlisten = signal && onAbort(signal, abort);
       const giveUp = start((value) => {
         finish();

@@ -5,13 +5,15 @@ import { describe } from "./errors";
 import { Command, encodeEnd, encodeLimit, encodeServe, encodeSupervise, Event, LeaseEvent, parseServing } from "./frames";
 import { limitMilliseconds, milliseconds } from "./input";
 import { log } from "./log";
-import { Line, Port } from "./port";
+import { Frame, Line, Port } from "./port";
 import { SkillHealth, SkillOptions } from "./skill";
 import { Condition, settlesWithin } from "./waiting";
 
 /** Time that a handler or a start hook gets to end after its signal has aborted. Nothing can force it to. */
 const CLEANUP_MS = 5_000;
 const STOP_HOOK_MS = 10_000;
+/** The default time that running handlers get when their worker stops. */
+export const GRACE_MS = 10_000;
 
 function serveFields({ name, options }: Skill): string {
   return encodeServe({
@@ -48,6 +50,7 @@ function limitFields(options: SkillOptions): string {
     maxRunning,
     maxWaiting,
     maxInput: streamInput ? 0 : maxInput,
+    controlSlots: options.controlSlots,
     isLeaseDefault: options.leaseMs === undefined,
   });
 }
@@ -68,6 +71,8 @@ export class Worker {
   constructor(
     private readonly port: Port,
     private readonly skill: Skill,
+    /** The worker of the skill's earlier definition, until it has drained. */
+    private replaced?: Worker,
   ) {
     let announce: (fingerprint: string) => void;
     const announced = new Promise<string>((resolve) => (announce = resolve));
@@ -93,13 +98,15 @@ export class Worker {
     if (this.isActive) this.phase = "draining";
     if (this.line) this.line.command(Command.End, encodeEnd({ graceMs: milliseconds(graceMs) }));
     else this.stopping.abort();
-    await Promise.allSettled([this.ended]);
+    await Promise.allSettled([this.replaced?.stop(graceMs), this.ended]);
   }
 
   private async run(announce: (fingerprint: string) => void): Promise<void> {
     let hasStarted = false;
     try {
-      hasStarted = await this.runStartHook();
+      if (this.replaced) await this.replaced.stop(GRACE_MS);
+      this.replaced = undefined;
+      if (this.isActive) hasStarted = await this.runStartHook();
       if (this.isActive) await this.serve(announce);
     } catch (error) {
       if (this.stopping.signal.aborted) return;
@@ -131,7 +138,7 @@ export class Worker {
     this.line.command(Command.Supervise, superviseFields(this.skill.options));
     this.line.command(Command.Limit, limitFields(this.skill.options));
     this.line.command(Command.List, this.skill.record);
-    this.line.onLease = (lease, event) => void this.answer(lease, event);
+    this.line.onLease = (lease, event, state) => void this.answer(lease, event, state);
     for (;;) {
       const { code, fields } = await this.line.next();
       if (code === Event.Stopped) return;
@@ -139,9 +146,9 @@ export class Worker {
     }
   }
 
-  private async answer(lease: Line, event: LeaseEvent): Promise<void> {
+  private async answer(lease: Line, event: LeaseEvent, state?: Frame): Promise<void> {
     this.runningAttempts += 1;
-    await runAttempt(this.skill, lease, event);
+    await runAttempt(this.skill, lease, event, state);
     this.runningAttempts -= 1;
     if (this.runningAttempts === 0) this.idle.notify();
   }

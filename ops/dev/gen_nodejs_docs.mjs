@@ -124,8 +124,8 @@ function* renderObject(node) {
   const properties = members.filter((member) => !isMethod(member));
   if (ts.isClassDeclaration(node)) {
     const head = ["class", genericName(node), ...(node.heritageClauses ?? []).map((clause) => clause.getText())].join(" ");
-    // Programs construct errors. The package makes all other objects.
-    const constructor = head.endsWith("extends Error") && node.members.find(ts.isConstructorDeclaration);
+    // Programs construct errors and files. The package makes all other objects.
+    const constructor = /(extends Error|CallFile)$/.test(head) && node.members.find(ts.isConstructorDeclaration);
     yield fence(constructor ? `${head}\n${signature(`new ${nameOf(node)}`, constructor)}` : head);
   } else {
     yield fence(`interface ${genericName(node)}`);
