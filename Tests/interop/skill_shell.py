@@ -260,25 +260,32 @@ def exiting(report):
     report.check("libcrypto stays usable during exit", b"usable=1" in done.stderr, done.stderr)
 
 
+@contextlib.contextmanager
+def dev_home(programs: str) -> Iterator[Dev]:
+    """Runs `posthouse dev` in a new home, which is also the working directory."""
+    for name in list(os.environ):
+        if name.startswith(("POSTHOUSE_", "XDG_")) and name not in ("POSTHOUSE_AGENT_LIBRARY", *backend_variables()):
+            del os.environ[name]
+    with tempfile.TemporaryDirectory() as home:
+        os.environ.update(HOME=home, PATH=f"{pathlib.Path(programs).resolve()}:{os.environ['PATH']}")
+        with contextlib.chdir(home), Dev() as dev:
+            yield dev
+
+
 def main() -> int:
     a = use_package(__doc__)
     report = Report("posthouse skill")
     steps = (manual, catalogue, payloads, failures, cancellation, draining, credentials, exiting)
     parts = {one.__name__: one for one in steps}
-    for name in list(os.environ):
-        if name.startswith(("POSTHOUSE_", "XDG_")) and name not in ("POSTHOUSE_AGENT_LIBRARY", *backend_variables()):
-            del os.environ[name]
-    with tempfile.TemporaryDirectory() as home:
-        os.environ.update(HOME=home, PATH=f"{pathlib.Path(a.bin).resolve()}:{os.environ['PATH']}")
-        with contextlib.chdir(home), Dev() as dev:
-            for name in a.only.split(",") if a.only else parts:
-                parts[name](report)
-            line = dev.credential.read_text()
-            dev.stop(signal.SIGTERM)
-            if not a.only:
-                done = skill("search --timeout 3s -o json", POSTHOUSE_CREDENTIAL=line)
-                expect(report, "a stopped node", done, code=5, error="refused")
-                report.check("its warnings are JSON", all(row.startswith(b"{") for row in done.stderr.splitlines()))
+    with dev_home(a.bin) as dev:
+        for name in a.only.split(",") if a.only else parts:
+            parts[name](report)
+        line = dev.credential.read_text()
+        dev.stop(signal.SIGTERM)
+        if not a.only:
+            done = skill("search --timeout 3s -o json", POSTHOUSE_CREDENTIAL=line)
+            expect(report, "a stopped node", done, code=5, error="refused")
+            report.check("its warnings are JSON", all(row.startswith(b"{") for row in done.stderr.splitlines()))
     return report.finish()
 
 

@@ -1,0 +1,23 @@
+#!/bin/bash
+# A job asks for an approval, its worker is killed, and another worker finishes it after the answer.
+# Requires posthouse on PATH, the package posthouse in $PYTHON (default: python3), and `posthouse dev` or a credential.
+set -euo pipefail
+
+start_worker() {
+  "${PYTHON:-python3}" "$(dirname "$0")/refund.py" &
+  worker=$!
+}
+start_worker
+trap 'kill "$worker" && wait "$worker"' EXIT
+
+key=$(posthouse skill submit refund "broken teapot" -o name)
+question=$(posthouse skill question refund "$key" --timeout 1m -o name)
+posthouse skill question refund "$key"
+
+printf '\n== Process %s has asked, and is killed. A person answers "yes", and a new worker starts.\n' "$worker"
+kill -KILL "$worker"
+wait "$worker" 2>/dev/null || true
+posthouse skill answer refund "$key" "$question" yes >/dev/null
+start_worker
+posthouse skill result refund "$key" --timeout 1m
+echo
