@@ -2,6 +2,7 @@
 """a2a-sdk over a skill with several replicas: tasks, lost attempts, drains, slots, errors, cards, and version 0.2.0."""
 
 import asyncio
+import collections
 import contextlib
 import functools
 import importlib.util
@@ -16,6 +17,7 @@ from a2a.helpers import new_task_from_user_message
 from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
 from a2a.utils import errors
+from google.protobuf.json_format import ParseDict
 from kit.history import source_of
 from kit.node import poll
 from kit.package import SOON, code_of, run_cases, use_package
@@ -23,14 +25,16 @@ from kit.package import SOON, code_of, run_cases, use_package
 ARGUMENTS = use_package(__doc__)
 
 from kit.serving import shown  # noqa: E402
-from posthouse import Agent  # noqa: E402
+from posthouse import Agent, Ask, File  # noqa: E402
 from posthouse.integrations import a2a_skill  # noqa: E402
+from posthouse.integrations._a2a_bridge import client as a2a_client  # noqa: E402
+from posthouse.integrations._a2a_bridge import owners  # noqa: E402
 from posthouse.integrations._a2a_bridge import wire as a2a_wire  # noqa: E402
-from posthouse.integrations._bridge import client as bridge_client  # noqa: E402
 from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
 
 RELEASE = "d2d7aae"
 COMPLETED = types.TaskState.TASK_STATE_COMPLETED
+PICTURE = File(b"\x89PNG\r\n", "map.png")
 
 
 class Refusal(errors.ContentTypeNotSupportedError):
@@ -61,7 +65,11 @@ class Executor:
             return
         if wish == "call":
             await self.agent.call("inner")
-        await (updater.requires_input() if wish == "ask" else updater.complete())
+        if wish == "ask":
+            await updater.requires_input(updater.new_agent_message([types.Part(text="Where to?")]))
+            return
+        await updater.add_artifact(context.message.parts)
+        await updater.complete()
 
     async def cancel(self, context, queue):
         self.cancelled.append(context.task_id)
@@ -95,6 +103,8 @@ class Stage(contextlib.AsyncExitStack):
         return agent
 
     def client(self, module=a2a_skill, timeout=30, **config):
+        # Each client knows as little as one in a new process.
+        a2a_client._homes.clear()
         bindings = getattr(module, "BINDINGS", [module.BINDING])
         factory = ClientFactory(ClientConfig(supported_protocol_bindings=bindings, **config))
         module.register(factory, self.caller, timeout)
@@ -182,7 +192,6 @@ async def own_stores(case, stage):
 
 @staged
 async def lost_attempts(case, stage):
-    case.enter_context(unittest.mock.patch.object(bridge_client, "SEARCH_SECONDS", 0.5))
     old = await stage.replica()
     client = stage.client()
     waiting = (await send(client, "ask"))[0].task.id
@@ -303,6 +312,117 @@ async def details(case, stage):
         case.same(f"{fields!s:.40} is refused", part["error"]["code"], code)
 
 
+async def failure(work):
+    return (await asyncio.gather(work, return_exceptions=True))[0]
+
+
+@staged
+async def conversations(case, stage):
+    for _ in range(2):
+        await stage.replica()
+    contexts = [(await send(stage.client(), "go"))[0].task.context_id for _ in range(4)] + list("abcd")
+    tasks = collections.defaultdict(set)
+    for _ in range(2):
+        for events in await asyncio.gather(*(send(stage.client(), "go", context_id=one) for one in contexts * 2)):
+            tasks[events[0].task.context_id].add(events[0].task.id)
+        await stage.replica()
+        stage.caller = await stage.enter_async_context(Agent(credential=case.relay.credential("caller")))
+    places = [sum(bool(ids & set(one.begun)) for one in stage.executors) for ids in tasks.values()]
+    case.same("each stays at one worker while workers join and the caller is redeployed", places, [1] * 8)
+    case.same("the caller keeps its tasks", (await stage.client().list_tasks(types.ListTasksRequest())).total_size, 36)
+    stage.caller = await stage.enter_async_context(Agent(credential=case.relay.credential("other")))
+    case.same(
+        "another has none", type(await send(stage.client(), "go", task_id=tasks["a"].pop())), errors.TaskNotFoundError
+    )
+
+
+@staged
+async def stateful_agent(case, stage):
+    old = await stage.replica(tags={"session": "desk"})
+    client = stage.client()
+    task = (await send(client, "ask"))[0].task
+    await stage.replica(tags={"session": "desk"})
+    await old.close(60)
+    for one in (client, client, stage.client()):
+        for ids in ({"context_id": task.context_id}, {"task_id": task.id}):
+            case.same("a conversation ends with its worker", (await send(one, "go", **ids)).data["code"], "worker_gone")
+    case.same("its task can be read", (await client.get_task(types.GetTaskRequest(id=task.id))).id, task.id)
+    case.check("a new one begins", completes(await send(client, "go", context_id="new")))
+
+
+@staged
+async def tasks_of_a_key(case, stage):
+    await stage.replica()
+    with unittest.mock.patch.object(owners, "user_of", owners._user_of_key):
+        tasks = [await stage.start_task("ask") for _ in range(3)]
+    tasks += [await stage.start_task("go") for _ in range(2)]
+    case.check("a task of 0.3.0 goes on", completes(await send(stage.client(), "go", task_id=tasks[0])))
+    for size in (1, 2, 3, 50):
+        pages = [await stage.client().list_tasks(types.ListTasksRequest(page_size=size))]
+        while token := pages[-1].next_page_token:
+            pages.append(await stage.client().list_tasks(types.ListTasksRequest(page_size=size, page_token=token)))
+        case.check(
+            f"pages of {size} have each task once", sorted(t.id for p in pages for t in p.tasks) == sorted(tasks)
+        )
+
+
+@staged
+async def plain_caller(case, stage):
+    call = functools.partial(stage.caller.call, case.name)
+    old = await stage.replica(store=InMemoryTaskStore(), concurrency=1)
+    handle = await stage.caller.submit(case.name, "ask")
+    case.same("input-required is a question", (await handle.question()).value, "Where to?")
+    for value in ("hello", {"method": "card", "count": 2}, PICTURE, ["look", PICTURE]):
+        case.same("a value returns through parts", await call(value), value)
+    case.same("a failed task", (await failure(call("fail"))).data["state"], "TASK_STATE_FAILED")
+    case.same("a caller that cannot answer", (await failure(call("ask"))).type, "Unanswerable")
+    await failure(call("hold", timeout=2))
+    await until(lambda: stage.executors[0].cancelled == stage.executors[0].begun[-2:])
+    for _ in range(2):
+        await stage.replica(store=InMemoryTaskStore())
+    await old.close(0)
+    answers = [PICTURE, "ask", "ask", "ask"]
+    case.same("other workers resume the task", await handle.result(on_question=lambda _: answers.pop()), PICTURE)
+    case.same(
+        "once for each answer", stage.executors[1].begun + stage.executors[2].begun, stage.executors[0].begun[:1] * 4
+    )
+    request = message("", parts=[ParseDict({"data": PICTURE.to_json()}, types.Part())])
+    (event,) = await rest(stage.client(streaming=False).send_message(request))
+    case.check("an A2A client's data passes unchanged", event.task.artifacts[0].parts == request.message.parts)
+
+
+@staged
+async def plain_skill(case, stage):
+    @stage.caller.skill("inner")
+    async def inner(call):
+        if call.answer is None:
+            yield call.input
+            raise Ask("How many?", int)
+        if call.state is None:
+            raise Ask({"message": "Sure?"}, bool, state=10 // call.answer)
+        yield {"each": call.state}
+
+    await stage.caller.start()
+    stage.card = await a2a_skill.skill_card(stage.caller, "inner")
+    client = stage.client(streaming=False)
+    picture = types.Part(raw=PICTURE.data, filename=PICTURE.name, media_type=PICTURE.media_type)
+    task = (await rest(client.send_message(message("", parts=[picture]))))[0].task
+    case.same("a question is input-required", task.status.state, types.TaskState.TASK_STATE_INPUT_REQUIRED)
+    case.same("with its text", task.status.message.parts[0].text, "How many?")
+    case.same("a misfit", type(await send(client, "many", task_id=task.id)), errors.InvalidParamsError)
+    first, second = [await send(client, "5", task_id=task.id, message_id="m") for _ in range(2)]
+    case.same("the next question", first[0].task.status.message.parts[0].text, "Sure?")
+    case.same("a repeated message does not answer it", type(second), errors.UnsupportedOperationError)
+    case.check("a new client does", completes(await send(stage.client(), "true", task_id=task.id)))
+    made = (await stage.client().get_task(types.GetTaskRequest(id=task.id))).artifacts[0].parts
+    case.same("the result", (made[0] == picture, made[1].data.struct_value["each"], len(made)), (True, 2, 2))
+    (event,) = await send(client, "0", task_id=await stage.start_task("go"))
+    case.same("an error fails the task", event.task.status.state, types.TaskState.TASK_STATE_FAILED)
+    cancelled = await client.cancel_task(types.CancelTaskRequest(id=await stage.start_task("go")))
+    case.same("a cancellation", cancelled.status.state, types.TaskState.TASK_STATE_CANCELED)
+    case.same("an unknown task", type(await send(client, "1", task_id=task.id + "x")), errors.TaskNotFoundError)
+
+
 @functools.cache
 def released():
     """The adapter of version 0.2.0, on this version's agent. skill_versions.py tests the agents."""
@@ -356,6 +476,11 @@ if __name__ == "__main__":
     CASES = [
         shared_store,
         own_stores,
+        conversations,
+        stateful_agent,
+        tasks_of_a_key,
+        plain_caller,
+        plain_skill,
         lost_attempts,
         drain,
         slots_and_time,

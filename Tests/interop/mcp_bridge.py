@@ -25,11 +25,10 @@ use_sdk(ARGUMENTS.sdk, "mcp-bridge")
 import mcp  # noqa: E402
 from kit.mcp_shop import IS_SDK_2, MODES, NOTE, Customer, Shop, soon  # noqa: E402
 from kit.serving import cli  # noqa: E402
-from posthouse import Agent, Caller, PosthouseError  # noqa: E402
+from posthouse import Agent, PosthouseError  # noqa: E402
 from posthouse.integrations import mcp_skill  # noqa: E402
 from posthouse.integrations._bridge import feed as bridge_feed  # noqa: E402
 from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
-from posthouse.integrations._bridge import slots as bridge_slots  # noqa: E402
 from posthouse.integrations._mcp_bridge import messages  # noqa: E402
 
 RELEASE = "d2d7aae"
@@ -301,8 +300,8 @@ async def callers(s):
         inner = mcp_skill.handler(server)
         return functools.wraps(inner)(lambda call: bodies.append(call.input) or inner(call))
 
-    await s.serve("a", recording)
-    namesake = await s.agent("alice")
+    await s.serve("a", recording, requires_verified=False)
+    namesake = await s.enter_async_context(Agent(**s.case.relay.settings("alice")))
     alice = await s.customer()
     bob = await s.customer(await s.agent("bob"))
     seen = [json.loads(text) for text in await asyncio.gather(*(one.call("who") for one in (alice, bob, alice)))]
@@ -312,9 +311,10 @@ async def callers(s):
     await (alice.call("where") if s.mode == "legacy" else alice.question())
     body = bodies[-1]
     s.same("its owner can send a request again", "result" in (await s.alice.call(s.skill, body))[-1])
+    s.same("also with a new key", "result" in (await (await s.agent("alice")).call(s.skill, body))[-1])
     refusal = (await namesake.call(s.skill, body))[-1]
     is_refused = refusal == messages.UNKNOWN_SESSION or "no such task or request state" in str(refusal)
-    s.same("an agent with another key cannot use the session or the question", is_refused)
+    s.same("an unverified namesake cannot use the session or the question", is_refused)
 
 
 @staged("auto", when=IS_SDK_2)
@@ -403,33 +403,41 @@ async def lost_backlog(s):
     customer = await s.customer()
     asked = [customer.begin("pay", item="running")]
     await s.sees("running")
-    acquire = bridge_slots.FairSlots.acquire
-    with mock.patch.object(bridge_slots.FairSlots, "acquire", autospec=True, side_effect=acquire) as waiting:
-        asked += [customer.begin("pay", item="paid"), customer.begin("price", item="priced")]
-        await soon(lambda: waiting.call_count == 2)
+    asked += [customer.begin("pay", item="paid"), customer.begin("price", item="priced")]
+    s.same("it waits in the queue", await soon(lambda: cli(s.case, "queue", "show", f"acme/{s.skill}")["waiting"] == 2))
     (await s.serve("b")).gate.set()
-    # As in a crash, the worker hands nothing back.
-    with mock.patch.object(bridge_server.BridgeServer, "wind_down", mock.AsyncMock()):
-        await s.workers["a"].close(0)
-    s.same("a waiting request counts as lost", await asyncio.gather(*asked), ["unknown", "unknown", "b"])
+    await s.workers["a"].close(0)
+    s.same("only the running request is lost", await asyncio.gather(*asked), ["unknown", "b", "b"])
 
 
-@staged("legacy")
-async def turns(s):
-    slots = bridge_slots.FairSlots(0)
-    order = []
+@staged()
+async def waiting_questions(s):
+    shop = await s.serve("a", concurrency=1)
+    customers = [await s.customer() for _ in range(20)]
+    for one in customers:
+        one.may_answer.clear()
+    asked = [one.question() for one in customers]
+    s.same("20 wait at a worker with one slot", await soon(lambda: all(one.is_asked.is_set() for one in customers)))
+    for one in customers:
+        one.may_answer.set()
+    s.same("each gets its answer", await asyncio.gather(*asked), ["red a"] * 20)
+    paying = [one.begin("pay", item="lamp") for one in customers[:3]]
+    await s.sees("lamp")
+    s.same("the slots return", await soon(lambda: cli(s.case, "queue", "show", f"acme/{s.skill}")["waiting"] == 2))
+    shop.gate.set()
+    await asyncio.gather(*paying)
 
-    async def take(name):
-        await slots.acquire(Caller(name, name[0], "", True))
-        order.append(name)
-        slots.release()
 
-    waiting = [asyncio.create_task(take(name)) for name in "c1 a1 a1 a1 a2 b1 b1".split()]
-    await asyncio.sleep(0)
-    slots.release()
-    waiting[0].cancel()
-    await asyncio.wait(waiting)
-    s.same("tenants and callers take turns", (" ".join(order), slots.free), ("a1 b1 a2 b1 a1 a1", 1))
+@staged()
+async def stateful_server(s):
+    await s.serve("a", concurrency=1, tags={"session": "shop"})
+    customer = await s.customer()
+    await s.serve("b", concurrency=1, tags={"session": "shop"})
+    s.same("no request overflows", await asyncio.gather(*(customer.call("where") for _ in range(6))), ["a"] * 6)
+    await s.workers["a"].close(60)
+    errors = [await customer.call("where") for _ in range(2)]
+    s.same("the client hears that its worker is gone", ["worker_gone" in str(one) for one in errors], [True] * 2)
+    s.same("a new client begins anew", await (await s.customer()).call("where"), "b")
 
 
 @staged("legacy")
@@ -441,6 +449,9 @@ async def bad_input(s):
     bodies = ["text", {}, {"request": {"id": []}}, *(ping | extra for extra in extras)]
     errors = await asyncio.gather(*(s.alice.call(s.skill, body) for body in bodies), return_exceptions=True)
     s.same("a malformed call is refused", [getattr(one, "type", one) for one in errors], ["ValueError"] * len(bodies))
+    work = s.alice.call(s.skill, {"request": messages.own_request("tools/list")}, control=True)
+    (error,) = await asyncio.gather(work, return_exceptions=True)
+    s.same("so is work in a control call", "cannot be a control call" in str(error))
     await s.workers["a"].close()
     results = ["text", {"sum": 3}]
     await s.serve("b", lambda _: lambda _: results.pop())
@@ -495,7 +506,7 @@ async def node_without_affinity(s):
     send = calls.streaming
 
     def stream(skill, request, options):
-        if options.affinity:
+        if options.affinity or options.worker:
             raise PosthouseError("the node does not support affinity keys", "unimplemented")
         return send(skill, request, options)
 

@@ -14,7 +14,8 @@ from queue_restart import FixedNode
 from restored_calls import outcome, restore
 
 # isort: split
-from posthouse.integrations._bridge.client import Errand, Link
+from posthouse.integrations._bridge.client import Errand
+from posthouse.integrations._bridge.link import Link
 from posthouse.integrations._bridge.server import Backend, Kind, bridge_handler
 
 

@@ -12,7 +12,8 @@ from kit.node import poll
 from kit.package import SOON, code_of, raised
 from kit.serving import echo
 from posthouse import Agent, BlockingAgent, Call, CallError, PosthouseError, Retry
-from posthouse.integrations._bridge.client import Errand, Link
+from posthouse.integrations._bridge.client import Errand
+from posthouse.integrations._bridge.link import Link
 from posthouse.integrations._bridge.wire import Envelope, OutcomeUnknown, Signal
 
 

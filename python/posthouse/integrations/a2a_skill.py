@@ -16,6 +16,7 @@ from ..agent import Agent
 from ..call import Handler
 from ._a2a_bridge.backend import A2aBackend
 from ._a2a_bridge.client import SkillClient
+from ._a2a_bridge.plain_skill import PlainSkillClient
 from ._a2a_bridge.wire import METHODS, VERSION, Message
 from ._bridge.server import bridge_handler
 
@@ -26,6 +27,8 @@ BINDING = "POSTHOUSE"
 BINDINGS = [BINDING_URI, BINDING]
 # The beginning of the binding's URLs.
 SCHEME = "posthouse:"
+# The URL of an ordinary skill ends in this, and the client then makes each task a job.
+_PLAIN = "?plain"
 
 
 def interfaces(skill: str) -> list[Message]:
@@ -83,6 +86,33 @@ async def fetch_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
     return card
 
 
+async def skill_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> Message:
+    """Makes a card for an ordinary skill, so that an A2A client can call it and answer its questions.
+
+    Args:
+        agent: The open agent that reads the catalogue.
+        skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+        timeout: Seconds to wait for the relay.
+
+    Returns:
+        The ``AgentCard``, for a factory that was given to ``register``.
+
+    Raises:
+        PosthouseError: The catalogue does not show the skill to this agent (``not_found``).
+    """
+    found = await agent.describe(skill, timeout=timeout)
+    about = {"name": found.skill, "description": found.description or found.name}
+    return types.AgentCard(
+        **about,
+        version=found.version or "0",
+        supported_interfaces=interfaces(found.name + _PLAIN),
+        capabilities=types.AgentCapabilities(streaming=True),
+        default_input_modes=["*/*"],
+        default_output_modes=["*/*"],
+        skills=[types.AgentSkill(**about, id=found.skill, tags=list(found.tags) or ["skill"], examples=found.examples)],
+    )
+
+
 def register(factory: Any, agent: Agent, timeout: float | None = 300.0) -> None:  # noqa: ANN401 - a ClientFactory
     """Lets a factory whose config has ``BINDINGS`` among its bindings make clients that call by this agent.
 
@@ -124,10 +154,16 @@ class SkillTransport(ClientTransport):  # type: ignore[misc]
 
         Args:
             agent: The open agent that makes the calls.
-            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
+            skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant. The name of an
+                ordinary skill is followed by ``?plain``.
             timeout: The deadline of each request, in seconds. For a stream it applies only to the start.
         """
-        self._client = SkillClient(agent, skill, timeout)
+        is_plain = isinstance(skill, str) and skill.endswith(_PLAIN)
+        self._client: SkillClient | PlainSkillClient = (
+            PlainSkillClient(agent, skill.removesuffix(_PLAIN), timeout)
+            if is_plain
+            else SkillClient(agent, skill, timeout)
+        )
 
     send_message = _unary("send_message")
     send_message_streaming = _streaming("send_message_streaming")

@@ -15,7 +15,7 @@ from .. import _arguments
 from ..agent import Agent
 from ..call import Call, Handler
 from ..errors import CallError
-from ._bridge.client import Link
+from ._bridge.link import Link
 from ._bridge.server import bridge_handler
 from ._bridge.wire import Json as Json
 from ._mcp_bridge import backend as mcp_backend

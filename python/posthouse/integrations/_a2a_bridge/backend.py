@@ -10,18 +10,19 @@ import uuid
 from collections.abc import AsyncGenerator, Awaitable
 
 from a2a import types
-from a2a.auth.user import User
 from a2a.server.context import ServerCallContext
 from a2a.utils import errors
 from a2a.utils.proto_utils import to_stream_response
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from ..._calls.handler_errors import count_as_failed
+from ..._calls.payload import Value
 from ..._calls.worker import current_lease
 from ...call import Retry
 from .._bridge.server import Backend, Kind, Request
-from .._bridge.wire import Json, OutcomeUnknown
-from . import wire
+from .._bridge.wire import Json, OutcomeUnknown, SessionLost, state_name
+from . import owners, wire
+from .plain_caller import PlainTurn
 from .tasks import LocalTasks
 from .wire import Message
 
@@ -39,21 +40,6 @@ _UNSUPPORTED = (
     errors.UnsupportedOperationError,
     NotImplementedError,
 )
-
-
-class _CallingUser(User):  # type: ignore[misc]
-    """Owns its tasks. The relay has authenticated its tenant, and it has proved its key."""
-
-    def __init__(self, owner: str) -> None:
-        self._owner = owner
-
-    @property
-    def is_authenticated(self) -> bool:
-        return True
-
-    @property
-    def user_name(self) -> str:
-        return self._owner
 
 
 @dataclasses.dataclass(frozen=True)
@@ -78,7 +64,7 @@ class _Operation:
             raise errors.InvalidParamsError(str(error)) from None
         context = ServerCallContext(
             state={"caller": request.call.caller, "headers": headers},
-            user=_CallingUser(request.owner),
+            user=owners.user_of(request.call.caller),
             tenant=params.tenant,
             requested_extensions=set(headers.get("a2a-extensions", "").replace(",", " ").split()),
         )
@@ -117,7 +103,16 @@ class A2aBackend(Backend):
     def expects_sequel(self) -> bool:
         return self._tasks.may_be_running()
 
+    def is_plain(self, given: Value) -> bool:
+        if not isinstance(given, dict) or "method" not in given:
+            return True
+        # An ordinary request can have a member of that name too, such as a method of payment.
+        method = given["method"]
+        return isinstance(method, str) and method not in wire.METHODS and "params" not in given
+
     def kind(self, request: Request) -> Kind:
+        if request.is_plain:
+            return Kind.WORK
         try:
             operation = _Operation.parse(request)
         except errors.A2AError:
@@ -127,19 +122,54 @@ class A2aBackend(Backend):
         if operation.method in wire.SENDS:
             is_sequel = operation.task_id and self._tasks.has(operation.task_id, operation.context)
             return Kind.SEQUEL if is_sequel else Kind.WORK
-        return Kind.WORK if operation.method == "list_tasks" else Kind.CONTROL
+        return Kind.WORK if operation.method in wire.WORK else Kind.CONTROL
+
+    async def has_state(self, name: str, carrier: Request) -> bool:
+        if name.startswith("context "):
+            return self._tasks.has_context(name, carrier.owner)
+        return await self._holds(carrier, only_reads=name.startswith("stored "))
 
     async def holds(self, request: Request) -> bool:
+        return await self._holds(request, only_reads=request.body.get("method") == "get_task")
+
+    async def _holds(self, request: Request, only_reads: bool) -> bool:
         try:
             operation = _Operation.parse(request)
         except errors.A2AError:
             return True
         if not operation.task_id or self._tasks.has(operation.task_id, operation.context):
             return True
-        task = await self._tasks.stored(operation.task_id, operation.context)
-        return task is not None and (operation.method == "get_task" or task.status.state in wire.TERMINAL_STATES)
+        task = await owners.find_task(self._tasks, operation.task_id, operation.context)
+        return task is not None and (only_reads or task.status.state in wire.TERMINAL_STATES)
+
+    async def _admit(self, request: Request, operation: _Operation) -> None:
+        """Finds the owner of the request's task. Raises ``SessionLost`` for a conversation of another replica."""
+        context = operation.context
+        is_strict = request.server.keeps_state and operation.method in wire.SENDS
+        context_id = wire.context_id_of(operation.params)
+        if operation.task_id:
+            task = await owners.find_task(self._tasks, operation.task_id, context)
+            context_id = task.context_id if task else ""
+        if is_strict and context_id and not self._tasks.has_context(state_name("context", context_id), request.owner):
+            query = types.ListTasksRequest(context_id=context_id, tenant=context.tenant, page_size=1)
+            with contextlib.suppress(*_UNSUPPORTED):
+                if operation.task_id or (await owners.list_tasks(self._handler, query, context)).tasks:
+                    raise SessionLost(request.call.skill)
+
+    async def _answer_plainly(self, request: Request) -> Value:
+        if request.is_repeat:
+            raise OutcomeUnknown
+        context = _Operation.parse(dataclasses.replace(request, body={"method": "send_message"})).context
+        turn = PlainTurn(request.call, self._handler, context)
+        await turn.restore_task()
+        await self._admit(request, _Operation("send_message", turn.request, context, wire.task_id_of(turn.request)))
+        self._tasks.note_context(turn.request, request.owner)
+        return await turn.run()
 
     async def answer(self, request: Request) -> AsyncGenerator[Json, None]:
+        if request.is_plain:
+            yield await self._answer_plainly(request)
+            return
         try:
             operation = _Operation.parse(request)
             if request.is_repeat and not operation.is_idempotent:
@@ -149,6 +179,7 @@ class A2aBackend(Backend):
             may_pass = request.envelope is None and operation.method in wire.NEEDS_EXECUTOR - wire.SENDS
             if may_pass and request.call.attempt <= PASSES and not await self.holds(request):
                 raise Retry(PASS_SECONDS, counts=False)
+            await self._admit(request, operation)
             async with (
                 contextlib.aclosing(self._parts(request, operation)) as parts,
                 contextlib.AsyncExitStack() as stack,
@@ -157,6 +188,8 @@ class A2aBackend(Backend):
                     stack.enter_context(self._tasks.following(operation.task_id, operation.context))
                 async for part in parts:
                     yield part
+        except SessionLost as error:
+            yield {"error": {"code": wire.SESSION_LOST, "message": str(error)}}
         except errors.A2AError as error:
             if isinstance(error, errors.InternalError | errors.InvalidAgentResponseError):
                 count_as_failed(request.call)
@@ -193,11 +226,14 @@ class A2aBackend(Backend):
         is_local = is_send or (operation.method == "subscribe" and request.envelope is not None)
         with contextlib.ExitStack() as stack:
             if is_send and not operation.task_id:
+                self._tasks.note_context(operation.params, request.owner)
                 stack.enter_context(self._tasks.creating(operation.params, operation.context))
             async with contextlib.aclosing(self._responses(operation, request.is_repeat)) as responses:
                 async for response in responses:
                     event = wire.event_of(response)
                     self._tasks.note(event, operation.context, is_local=is_local)
+                    if is_send:
+                        self._tasks.note_context(event, request.owner)
                     if is_send and wire.state_of(event) == types.TaskState.TASK_STATE_FAILED:
                         count_as_failed(request.call)
                     stack.close()
@@ -217,6 +253,8 @@ class A2aBackend(Backend):
     async def _response(self, operation: _Operation, is_repeat: bool) -> Message:
         if operation.method == "get_agent_card":
             return await self._public_card(operation.context)
+        if operation.method == "list_tasks":
+            return await owners.list_tasks(self._handler, operation.params, operation.context)
         if operation.method == "cancel_task" and is_repeat:
             task = await self._tasks.stored(operation.task_id, operation.context)
             if wire.state_of(task) == types.TaskState.TASK_STATE_CANCELED:

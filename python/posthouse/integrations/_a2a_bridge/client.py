@@ -1,25 +1,32 @@
-"""Sends A2A requests to a skill, and each request about a task to that task's replica."""
+"""Sends A2A requests to a skill, and each request about a task or a context to the replica that has it."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import dataclasses
+import weakref
 from collections.abc import AsyncGenerator
 
 from a2a import types
-from a2a.client.errors import A2AClientError, A2AClientTimeoutError
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from ...agent import Agent
 from ...errors import CallError, PosthouseError
-from .._bridge.client import Errand, Link, Recent, Replica
-from .._bridge.wire import Json, OutcomeUnknown, ReplicaLost
+from .._bridge.client import Errand
+from .._bridge.link import Link, Lookup, Replica
+from .._bridge.tables import Recent
+from .._bridge.wire import Json, OutcomeUnknown, ReplicaLost, SessionLost
 from . import wire
 from .wire import Message
 
 # A message's stream may be silent for so many heartbeats, even if its timeout is shorter.
 MISSED_HEARTBEATS = 3
+# An agent remembers the replicas of so many states. A conversation with one task has three.
+KNOWN_STATES = 30_000
+
+# All clients of an agent share its table, by skill and state, so a client for each request costs no lookup.
+_homes: weakref.WeakKeyDictionary[Agent, Recent[Replica | None]] = weakref.WeakKeyDictionary()
 
 
 @dataclasses.dataclass
@@ -30,8 +37,8 @@ class _Exchange:
     timeout: float | None
     # The task, once it is known.
     task_id: str
-    # The request belongs to no conversation, so any replica with a free slot will do.
-    may_move: bool
+    # The request needs the state of this name, or else any replica will do.
+    state: str
     has_response: bool = False
 
 
@@ -40,10 +47,7 @@ class SkillClient:
         self._agent = agent
         self._skill = skill
         self._timeout = timeout
-        # By the id of a task or a context: the affinity key to try first.
-        self._keys: Recent[str] = Recent()
-        # By the id of an open task: the replica with its executor.
-        self._homes: Recent[Replica | None] = Recent()
+        self._homes = _homes.setdefault(agent, Recent(KNOWN_STATES))
 
     async def ask(self, method: str, request: Message, context: Message) -> Message:
         return [response async for response in self.stream(method, request, context)][0]
@@ -60,15 +64,7 @@ class SkillClient:
             if not exchange.has_response and method not in wire.STREAMS:
                 raise self._invalid_result()
         except PosthouseError as error:
-            error._of_call(exchange.errand.call_id)
-            data = {"code": error.code}
-            if isinstance(error, OutcomeUnknown):
-                data["outcome"] = "unknown"
-            if error.call_id:
-                data["callId"] = error.call_id
-            if exchange.task_id:
-                data["taskId"] = exchange.task_id
-            raise (A2AClientTimeoutError if error.code == "timeout" else A2AClientError)(str(error), data) from error
+            raise wire.client_error(error._of_call(exchange.errand.call_id), exchange.task_id) from error
 
     def _prepare(self, method: str, request: Message, context: Message) -> _Exchange:
         timeout = getattr(context, "timeout", None) or self._timeout
@@ -82,28 +78,34 @@ class SkillClient:
             "extensions": parameters.get("a2a-extensions", ""),
         }
         task_id = wire.task_id_of(request)
-        context_id = getattr(request.message if method in wire.SENDS else request, "context_id", "")
-        # With a link for each request, new conversations spread over the replicas.
-        link = Link(self._agent, self._skill)
-        link.key = self._keys.get(task_id) or self._keys.get(context_id) or link.key
+        link = Link(self._agent, self._skill, is_sticky=False)
         errand = Errand(link, None if method == "send_message_streaming" else timeout)
-        return _Exchange(method, body, errand, timeout, task_id, may_move=not task_id and not context_id)
+        state = wire.needed_state(method, task_id, wire.context_id_of(request))
+        return _Exchange(method, body, errand, timeout, task_id, state)
 
     async def _parts(self, exchange: _Exchange) -> AsyncGenerator[Json, None]:
-        home = self._homes.get(exchange.task_id) if exchange.method in wire.NEEDS_EXECUTOR else None
+        params = {"id": exchange.task_id, "tenant": exchange.body["params"].get("tenant", "")}
+        carrier = {**exchange.body, "method": "get_task", "params": params}
+        lookup = Lookup(exchange.state, carrier) if exchange.state else None
+        home = self._homes.get(f"{self._skill} {exchange.state}") or lookup
+        if isinstance(home, Replica) and not (exchange.task_id and exchange.method in wire.NEEDS_EXECUTOR):
+            home.trail.skip_wait()
         while True:
             try:
                 async with contextlib.aclosing(_send(exchange, home)) as parts:
                     async for part in parts:
                         yield part
-            except ReplicaLost as error:
-                self._homes.put(exchange.task_id, None)
+            except (ReplicaLost, SessionLost) as error:
+                if isinstance(error, ReplicaLost):
+                    self._homes.put(f"{self._skill} {exchange.state}", None)
+                elif exchange.method in wire.SENDS:
+                    raise
                 if exchange.errand.is_answered:
                     return
                 if exchange.has_response or home is None:
                     raise OutcomeUnknown(str(error)) from error
                 # Another replica can go on from a shared task store.
-                home = None
+                home = lookup
             else:
                 return
 
@@ -112,8 +114,8 @@ class SkillClient:
         try:
             if "error" not in part:
                 return ParseDict(part["result"], response(), ignore_unknown_fields=True) if response else None
-            is_unknown = part["error"]["code"] == wire.OUTCOME_UNKNOWN
-            error = OutcomeUnknown() if is_unknown else wire.read_error(part["error"])
+            own = {wire.OUTCOME_UNKNOWN: OutcomeUnknown(), wire.SESSION_LOST: SessionLost(self._skill)}
+            error = own.get(part["error"]["code"]) or wire.read_error(part["error"])
         except (AttributeError, KeyError, ParseError, TypeError):
             error = self._invalid_result()
         raise error
@@ -130,18 +132,19 @@ class SkillClient:
         has_failed = wire.state_of(event) == types.TaskState.TASK_STATE_FAILED
         is_last = (has_ended and not has_failed) or isinstance(event, types.Message)
         errand.is_answered = is_last or exchange.method not in wire.STREAMS
-        if errand.replica is None:
-            return
-        for name in filter(None, (exchange.task_id, getattr(event, "context_id", ""))):
-            self._keys.put(name, errand.replica.key)
-        if exchange.task_id and (has_ended or exchange.method in wire.NEEDS_EXECUTOR):
-            self._homes.put(exchange.task_id, None if has_ended else errand.replica)
+        states = [wire.needed_state("get_task", exchange.task_id, "")]
+        if exchange.method in wire.NEEDS_EXECUTOR:
+            states.append(wire.needed_state(exchange.method, exchange.task_id, ""))
+        if exchange.method in wire.SENDS:
+            states += [exchange.state, wire.needed_state(exchange.method, "", wire.context_id_of(event))]
+        for state in filter(None, states):
+            self._homes.put(f"{self._skill} {state}", errand.replica)
 
 
-def _send(exchange: _Exchange, home: Replica | None) -> AsyncGenerator[Json, None]:
+def _send(exchange: _Exchange, home: Replica | Lookup | None) -> AsyncGenerator[Json, None]:
     if exchange.method == "subscribe":
         return exchange.errand.subscribe(exchange.body, home)
-    parts = exchange.errand.ask(exchange.body, home, may_move=exchange.may_move)
+    parts = exchange.errand.ask(exchange.body, home, is_control=exchange.method not in wire.WORK, may_move=True)
     return _until_silent(parts, exchange) if exchange.method in wire.STREAMS else parts
 
 

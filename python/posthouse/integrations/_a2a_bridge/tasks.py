@@ -1,4 +1,4 @@
-"""The A2A tasks whose executors are at this replica."""
+"""The A2A tasks and contexts whose executors are at this replica."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ from collections.abc import Iterator
 from a2a import types
 from a2a.utils.errors import A2AError
 
-from .wire import RUNNING_STATES, TERMINAL_STATES, Message, state_of, task_id_of
+from .._bridge.tables import Recent
+from .._bridge.wire import state_name
+from .wire import RUNNING_STATES, TERMINAL_STATES, Message, context_id_of, state_of, task_id_of
 
 logger = logging.getLogger("posthouse")
 
 # The tasks that a replica remembers without having seen their end. The one that was used longest ago is forgotten.
 OPEN_TASKS = 10_000
+CONTEXTS = 100_000
 # Seconds between a draining replica's looks at a running task.
 DRAIN_POLL_SECONDS = 0.2
 
@@ -30,7 +33,7 @@ class _OpenTask:
 
 
 def _key(task_id: str, context: Message) -> tuple[str, str]:
-    return context.user.user_name, task_id
+    return context.state["caller"].id, task_id
 
 
 class LocalTasks:
@@ -42,6 +45,14 @@ class LocalTasks:
         # An entry for each subscription to a task of this replica.
         self._followed: list[tuple[str, str]] = []
         self._watcher: asyncio.Task[None] | None = None
+        self._contexts: Recent[bool] = Recent(CONTEXTS)
+
+    def has_context(self, name: str, owner: str) -> bool:
+        return bool(self._contexts.get(name + owner))
+
+    def note_context(self, message: Message, owner: str) -> None:
+        if context_id := context_id_of(message):
+            self._contexts.put(state_name("context", context_id) + owner, True)
 
     def has(self, task_id: str, context: Message) -> bool:
         key = _key(task_id, context)

@@ -6,10 +6,11 @@ import json
 from typing import Any, NamedTuple
 
 from a2a import types
-from a2a.client.errors import A2AClientError
+from a2a.client.errors import A2AClientError, A2AClientTimeoutError
 from a2a.utils.errors import A2A_ERROR_REASONS, JSON_RPC_ERROR_CODE_MAP, InternalError
 
-from .._bridge.wire import Json
+from ...errors import PosthouseError
+from .._bridge.wire import Json, OutcomeUnknown, state_name
 
 # A message of Protocol Buffers, or another object of a2a-sdk.
 Message = Any
@@ -17,6 +18,8 @@ Message = Any
 VERSION = "1.0"
 # The code of an unknown outcome. A2A has none, and does not use this one of JSON-RPC's server errors.
 OUTCOME_UNKNOWN = -32000
+# The code of a conversation whose worker is gone, at a skill with the tag `session`.
+SESSION_LOST = -32099
 # Seconds of silence after which a worker shows that a message's stream is alive.
 HEARTBEAT_SECONDS = 30.0
 HEARTBEAT = {"heartbeat": True}
@@ -66,6 +69,8 @@ METHODS = {
     ),
 }
 SENDS = frozenset({"send_message", "send_message_streaming"})
+# Only these methods need a slot.
+WORK = SENDS | {"list_tasks"}
 STREAMS = frozenset({"send_message_streaming", "subscribe"})
 # These need the task's executor, which is in the memory of one replica.
 NEEDS_EXECUTOR = SENDS | {"subscribe", "cancel_task"}
@@ -76,6 +81,17 @@ def task_id_of(message: Message) -> str:
     if isinstance(message, types.SendMessageRequest):
         message = message.message
     return str(getattr(message, "task_id", getattr(message, "id", "")))
+
+
+def context_id_of(message: Message) -> str:
+    return str(getattr(message.message if isinstance(message, types.SendMessageRequest) else message, "context_id", ""))
+
+
+def needed_state(method: str, task_id: str, context_id: str) -> str:
+    """Names the state that a request's replica must have, or is empty. Reading a task requires only its store."""
+    if task_id:
+        return state_name("stored" if method == "get_task" else "task", task_id)
+    return state_name("context", context_id) if context_id else ""
 
 
 def event_of(response: Message) -> Message:
@@ -99,6 +115,14 @@ def write_error(error: Message) -> Json:
         "metadata": json.loads(json.dumps(error.data or {}, default=str, skipkeys=True), parse_constant=str),
     }
     return {"error": {"code": JSON_RPC_ERROR_CODE_MAP[kind], "message": str(error), "data": [info]}}
+
+
+def client_error(error: PosthouseError, task_id: str) -> Message:
+    """The ``A2AError`` for a call that has failed."""
+    outcome = "unknown" if isinstance(error, OutcomeUnknown) else None
+    data = {"code": error.code, "outcome": outcome, "callId": error.call_id, "taskId": task_id}
+    kind = A2AClientTimeoutError if error.code == "timeout" else A2AClientError
+    return kind(str(error), {name: value for name, value in data.items() if value})
 
 
 def read_error(fields: Json) -> Message:

@@ -1,4 +1,4 @@
-"""The worker's end of a bridge, for any protocol: slots, subscriptions, lost attempts and drains."""
+"""The worker's end of a bridge, for any protocol: subscriptions, lost attempts and drains."""
 
 from __future__ import annotations
 
@@ -8,21 +8,25 @@ import contextlib
 import dataclasses
 import enum
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
 from ..._calls import service
+from ..._calls.payload import Value
 from ..._calls.worker import CLEANUP_SECONDS, MOST_SLOTS
 from ...call import Call, Handler, Retry
 from ...errors import PosthouseError
-from .client import Recent
 from .feed import Feed
-from .slots import FairSlots, Quota, owner_of
-from .wire import MEMBER, Envelope, Json, Signal
+from .legacy import Backlog
+from .tables import Quota, Recent
+from .wire import MEMBER, Envelope, Json, Signal, plain_json
 
-# What a replica holds at a time. Together with 512 running requests, these are the worker's 4,096 leases.
+# Subscriptions leave a third of the control slots to cancellations and answers.
+CONTROL_SLOTS = 3_072
 SUBSCRIPTIONS = 2_048
-CONTROL_REQUESTS = 512
+# So many requests may wait in a replica's memory, for a person's answer or in the backlog.
 WAITING_REQUESTS = 1_024
+# The relay cannot bound the control requests that come as ordinary calls.
+OLDER_CONTROL_REQUESTS = 512
 # A waiting request counts once more for each so many bytes.
 WAITING_UNIT_BYTES = 256 << 10
 # The calls that a replica recognises when a restored relay delivers them again.
@@ -42,18 +46,25 @@ class Kind(enum.Enum):
     SUBSCRIPTION = enum.auto()
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(eq=False)
 class Request:
     call: Call
     body: Json
     # None if the client speaks as 0.2.0 did, and so does not return to a replica.
     envelope: Envelope | None
+    server: BridgeServer
+    # The caller is no client of the protocol, so the body is empty, and the one part is the call's result.
+    is_plain: bool = False
     # This replica has had the call before. After a restore, the number of its attempt does not show that.
     was_seen: bool = False
 
     @property
     def owner(self) -> str:
-        return owner_of(self.call.caller)
+        return self.call.caller.id
+
+    @property
+    def weight(self) -> int:
+        return 1 + self.call._reader.held // WAITING_UNIT_BYTES
 
     @property
     def is_repeat(self) -> bool:
@@ -70,12 +81,20 @@ class Backend(abc.ABC):
     async def stop(self) -> None:  # noqa: B027 - optional
         """Runs after the last request, in another task than ``start``."""
 
+    def is_plain(self, given: Value) -> bool:
+        """Whether this input is that of an ordinary caller, and the backend serves such callers."""
+        return False
+
     @abc.abstractmethod
     def kind(self, request: Request) -> Kind:
         """Sees each request first. An exception fails the call."""
 
+    async def has_state(self, name: str, carrier: Request) -> bool:
+        """Answers a ``Lookup``. If no replica has the state, any of them must answer the request."""
+        return False
+
     async def holds(self, request: Request) -> bool:
-        """False makes the client search the other replicas. If none holds the state, any of them must answer."""
+        """The same for a request that names no replica. False makes the client search by affinity keys."""
         return True
 
     @abc.abstractmethod
@@ -90,20 +109,25 @@ class Backend(abc.ABC):
 class BridgeServer:
     """The ``Service`` of one worker."""
 
-    def __init__(self, backend: Backend, concurrency: int, origin: object) -> None:
+    control_slots = CONTROL_SLOTS
+
+    def __init__(self, backend: Backend, concurrency: int, tags: Mapping[str, str], origin: object) -> None:
         self.origin = origin
+        self.keeps_state = "session" in tags
         self._backend = backend
-        self._id = secrets.token_hex(8)
-        self._slots = FairSlots(concurrency)
+        self._concurrency = concurrency
+        self._worker: service.Host | None = None
+        self._backlog = Backlog(concurrency, self._offer_slots)
+        # The requests with a slot, and those that have lent theirs.
+        self._running: set[Request] = set()
+        self._paused: set[Request] = set()
         self._waiting = Quota(WAITING_REQUESTS)
-        self._controls = Quota(CONTROL_REQUESTS)
+        self._controls = Quota(OLDER_CONTROL_REQUESTS)
         self._subscriptions = Quota(SUBSCRIPTIONS)
         self._seen: Recent[bool] = Recent(REMEMBERED_CALLS)
         # By owner and name.
         self._feeds: dict[tuple[str, str], Feed] = {}
         self._feed_tasks: set[asyncio.Task[None]] = set()
-        # The running work whose clients can return with an answer or a cancellation.
-        self._working = 0
         self._start_lock = asyncio.Lock()
         self._has_started = False
         self.loop = asyncio.get_running_loop()
@@ -115,11 +139,47 @@ class BridgeServer:
                 await self._backend.start()
                 self._has_started = True
 
+    def bind(self, worker: service.Host) -> None:
+        self._worker = worker
+        if self._backlog.is_in_use:
+            self._offer_slots()
+
+    def has_one_result(self, given: Value) -> bool:
+        return self._backend.is_plain(given)
+
+    def _offer_slots(self) -> None:
+        # A draining replica takes the work that waits for its address, so that the clients can move at once.
+        accepts_all = self._backlog.is_in_use or self._draining.done()
+        if self._worker:
+            self._worker.resize(MOST_SLOTS if accepts_all else min(self._concurrency + len(self._paused), MOST_SLOTS))
+
+    def pause(self, request: Request) -> None:
+        """Lends the slot of a request that waits for a person, unless too many do."""
+        if request in self._running and request not in self._paused and self._waiting.admits(request.call.caller):
+            self._paused.add(request)
+            self._lend(request, 1)
+
+    def resume(self, request: Request) -> None:
+        """Takes the slot back at once. A wait could deadlock, as the borrower may need a lock of this request."""
+        if request in self._paused:
+            self._paused.remove(request)
+            self._lend(request, -1)
+
+    def _lend(self, request: Request, slots: int) -> None:
+        self._waiting.add(request.call.caller, slots * request.weight)
+        self._backlog.add_slots(slots)
+        self._offer_slots()
+
     async def wind_down(self) -> None:
         if not self._draining.done():
             self._draining.set_result(None)
+            # An older client could not reach a retiring worker.
+            if self._worker and not self._backlog.is_in_use:
+                self._worker.retire()
+                self._offer_slots()
         try:
-            while self._working or self._backend.expects_sequel():
+            # Only a client with an envelope can return with an answer or a cancellation.
+            while any(one.envelope for one in self._running) or self._backend.expects_sequel():
                 await asyncio.sleep(_DRAIN_POLL_SECONDS)
         finally:
             self._close_feeds()
@@ -135,13 +195,32 @@ class BridgeServer:
             feed.close()
 
     async def serve(self, request: Request) -> AsyncGenerator[Json, None]:
+        # A relay that stores no states has no addresses either.
+        is_current = request.is_plain or (
+            request.envelope and request.envelope.uses_addresses and request.call.can_save
+        )
+        with contextlib.nullcontext() if is_current else self._backlog.serving_older_client():
+            async with contextlib.aclosing(self._serve(request)) as parts:
+                async for part in parts:
+                    yield part
+
+    async def _serve(self, request: Request) -> AsyncGenerator[Json, None]:
+        call = request.call
         kind = self._backend.kind(request)
+        if call.is_control and kind in (Kind.WORK, Kind.SEQUEL):
+            raise ValueError(f"this request for {call.skill} is work, so it cannot be a control call")
+        if request.envelope and request.envelope.seeks:
+            miss = Signal.GONE if self._draining.done() else Signal.ELSEWHERE
+            is_here = await self._backend.has_state(request.envelope.seeks, request)
+            yield self._signal(Signal.ACCEPTED if is_here else miss, call)
+            return
         if kind is not Kind.SUBSCRIPTION:
-            name = f"{request.owner} {request.call.id}"
-            request = dataclasses.replace(request, was_seen=bool(self._seen.get(name)))
+            # A call that has asked a question is meant to come again, with another state.
+            name = f"{request.owner} {call.id} {hash(repr(call.state))}"
+            request.was_seen = bool(self._seen.get(name))
             self._seen.put(name, True)
         if refusal := await self._check_place(request):
-            yield self._signal(refusal)
+            yield self._signal(refusal, call)
             return
         if kind is Kind.SUBSCRIPTION:
             parts = self._subscribe(request)
@@ -152,14 +231,15 @@ class BridgeServer:
                 if not isinstance(part, Signal):
                     yield part
                 elif request.envelope:
-                    yield self._signal(part)
+                    yield self._signal(part, call)
                 elif part is Signal.GONE:
                     raise Retry(counts=False)
                 elif part is Signal.BUSY:
                     raise PosthouseError("the worker has too many open requests", "quota_exceeded")
 
-    def _signal(self, signal: Signal) -> Json:
-        return {MEMBER: {"signal": signal.value, "replica": self._id}}
+    def _signal(self, signal: Signal, call: Call) -> Json:
+        traits = {"has_address": call.can_save, "keeps_state": self.keeps_state, "concurrency": self._concurrency}
+        return {MEMBER: {"signal": signal.value, "replica": call.worker, **traits}}
 
     async def _check_place(self, request: Request) -> Signal | None:
         envelope = request.envelope
@@ -169,14 +249,15 @@ class BridgeServer:
         if request.call.attempt > 1 or request.was_seen:
             return Signal.LOST
         if envelope.replica:
-            return None if envelope.replica == self._id else Signal.ELSEWHERE
+            return None if envelope.replica == request.call.worker else Signal.ELSEWHERE
         return None if envelope.is_final or await self._backend.holds(request) else Signal.ELSEWHERE
 
     async def _control(self, request: Request) -> AsyncGenerator[Json | Signal, None]:
-        if not self._controls.admits(request.call.caller):
+        call = request.call
+        if not call.is_control and not self._controls.admits(call.caller):
             yield Signal.BUSY
             return
-        with self._controls.holding(request.call.caller):
+        with self._controls.holding(call.caller, 0 if call.is_control else 1):
             yield Signal.ACCEPTED
             async with contextlib.aclosing(self._backend.answer(request)) as parts:
                 async for part in parts:
@@ -186,26 +267,28 @@ class BridgeServer:
         if refusal := await self._take_slot(request, kind):
             yield refusal
             return
-        self._working += bool(request.envelope)
+        self._running.add(request)
         try:
             yield Signal.ACCEPTED
             async with contextlib.aclosing(self._backend.answer(request)) as parts:
                 async for part in parts:
                     yield part
         finally:
-            self._working -= bool(request.envelope)
-            self._slots.release()
+            self.resume(request)
+            self._running.remove(request)
+            self._backlog.add_slots(1)
 
     async def _take_slot(self, request: Request, kind: Kind) -> Signal | None:
         caller = request.call.caller
-        draining = self._draining if request.envelope and kind is Kind.WORK else None
-        if draining and draining.done():
+        envelope = request.envelope
+        can_leave = envelope and kind is Kind.WORK and not (self.keeps_state and envelope.replica)
+        if can_leave and self._draining.done():
             return Signal.GONE
-        may_move = request.envelope and request.envelope.may_move
-        if not self._slots.free and (may_move or not self._waiting.admits(caller)):
+        may_move = self._backlog.is_in_use and envelope and envelope.may_move and not self.keeps_state
+        if self._backlog.free <= 0 and (may_move or not self._waiting.admits(caller)):
             return Signal.BUSY
-        with self._waiting.holding(caller, 1 + request.call._reader.held // WAITING_UNIT_BYTES):
-            return None if await self._slots.acquire(caller, unless=draining) else Signal.GONE
+        with self._waiting.holding(caller, request.weight):
+            return None if await self._backlog.take_slot(self._draining if can_leave else None) else Signal.GONE
 
     async def _subscribe(self, request: Request) -> AsyncGenerator[Json | Signal, None]:
         envelope = request.envelope or Envelope()
@@ -266,20 +349,22 @@ def bridge_handler(make_backend: Callable[[], Backend]) -> Handler:
 
     async def answer(call: Call) -> AsyncIterator[Json]:
         nonlocal hidden
-        if not isinstance(call.input, dict):
-            raise ValueError(f"a request for {call.skill} must be a JSON object from its protocol's transport")
         server = call._service
-        if isinstance(server, BridgeServer) and server.origin is answer:
-            envelope = Envelope.parse(call.input[MEMBER]) if MEMBER in call.input else None
-        else:
+        if not (isinstance(server, BridgeServer) and server.origin is answer):
             if hidden is None or hidden.loop is not asyncio.get_running_loop():
-                hidden = BridgeServer(make_backend(), MOST_SLOTS, answer)
+                hidden = BridgeServer(make_backend(), MOST_SLOTS, {}, answer)
             server = hidden
-            envelope = None
             await server.start()
-        async with contextlib.aclosing(server.serve(Request(call, call.input, envelope))) as parts:
+        if server.has_one_result(call.input):
+            request = Request(call, {}, None, server, is_plain=True)
+        elif isinstance(call.input, dict):
+            envelope = Envelope.parse(call.input[MEMBER]) if MEMBER in call.input and server is not hidden else None
+            request = Request(call, plain_json(call.input), envelope, server)
+        else:
+            raise ValueError(f"a request for {call.skill} must be a JSON object from its protocol's transport")
+        async with contextlib.aclosing(server.serve(request)) as parts:
             async for part in parts:
                 yield part
 
-    service.attach(answer, lambda concurrency: BridgeServer(make_backend(), concurrency, answer))
+    service.attach(answer, lambda concurrency, tags: BridgeServer(make_backend(), concurrency, tags, answer))
     return answer

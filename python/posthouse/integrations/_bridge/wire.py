@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import hashlib
 from typing import Any
 
 from ...errors import CallError
+from ...file import File
 
 Json = dict[str, Any]
 
@@ -34,6 +36,10 @@ class Signal(enum.StrEnum):
 
 @dataclasses.dataclass(kw_only=True)
 class Envelope:
+    # The client makes addressed calls and control calls, which one of 0.3.0 does not.
+    uses_addresses: bool = False
+    # The request does not run. Its only part says whether the replica has the state of this name.
+    seeks: str = ""
     # The only replica that may answer, or empty.
     replica: str = ""
     # The request may have run before.
@@ -63,6 +69,24 @@ class Envelope:
         return envelope
 
 
+def state_name(kind: str, text: str) -> str:
+    """A short name for a task, a question or a conversation, whose own text can be long and secret."""
+    return f"{kind} {hashlib.sha256(text.encode(errors='replace')).hexdigest()[:32]}"
+
+
+def plain_json(message: Json) -> Json:
+    """Turns each decoded ``File`` back into its JSON, in place, because a bridge passes messages on unchanged."""
+    pending: list[Any] = [message]
+    while pending:
+        holder = pending.pop()
+        for key, value in holder.items() if isinstance(holder, dict) else enumerate(holder):
+            if isinstance(value, File):
+                holder[key] = value.to_json()
+            elif isinstance(value, (dict, list)):
+                pending.append(value)
+    return message
+
+
 class OutcomeUnknown(CallError):
     """The request may or may not have run. ``code`` is that of the cause."""
 
@@ -78,3 +102,13 @@ class ReplicaLost(CallError):
 
     def __init__(self, skill: str) -> None:
         super().__init__(f"the worker of {skill} that served this client has stopped or is unreachable", "call_lost")
+
+
+class SessionLost(CallError):
+    """The same for a skill with the tag ``session``, where no other replica may go on."""
+
+    def __init__(self, skill: str) -> None:
+        remedy = "begin a new session or conversation"
+        super().__init__(
+            f"the worker of {skill} that had this session's state is gone: {remedy}", "worker_gone", remedy
+        )

@@ -11,8 +11,8 @@ from collections.abc import AsyncGenerator
 from ..._calls.handler_errors import count_as_failed
 from ..._calls.worker import current_lease
 from ...call import Call
-from .._bridge.client import Recent
 from .._bridge.server import Backend, Kind, Request
+from .._bridge.tables import Recent
 from .._bridge.wire import Json, OutcomeUnknown
 from . import messages
 from .connection import Connection, Lifespan, Server
@@ -27,15 +27,11 @@ SEQUEL_SECONDS = 60.0
 _TOOL_PAGES = 1_000
 _SESSION_NAME_LENGTH = 64
 
-_CONTROL = frozenset(
-    "initialize ping server/discover logging/setLevel resources/subscribe resources/unsubscribe "
-    "tasks/cancel tasks/get tasks/list tasks/result tasks/update".split()
-)
 _READS = frozenset(
     "completion/complete prompts/get prompts/list resources/list resources/read resources/templates/list "
     "subscriptions/listen tools/list".split()
 )
-_REPEATABLE = _READS | (_CONTROL - {"tasks/update"})
+_REPEATABLE = _READS | (messages.CONTROL - {"tasks/update"})
 
 
 class _States:
@@ -94,6 +90,8 @@ class McpBackend(Backend):
         # It takes the notifications of clients without a session, whose handlers outlive their calls.
         self._mailbox: Connection | None = None
         self._states = _States()
+        # The requests that wait for a person, by their session and the id of their elicitation.
+        self._eliciting: dict[tuple[Connection, str], Request] = {}
 
     async def start(self) -> None:
         await self._open_lifespan()
@@ -119,10 +117,13 @@ class McpBackend(Backend):
         asked = request.body["request"]
         if asked["method"] == messages.LISTEN or (asked["method"] == "initialize" and _session_of(request)):
             return Kind.SUBSCRIPTION
-        if asked["method"] in _CONTROL:
+        if asked["method"] in messages.CONTROL:
             return Kind.CONTROL
         needed = messages.needed_states(asked)
         return Kind.SEQUEL if needed and self._states.are_here(needed) else Kind.WORK
+
+    async def has_state(self, name: str, carrier: Request) -> bool:
+        return self._states.are_here([name])
 
     async def holds(self, request: Request) -> bool:
         return self._states.are_here(messages.needed_states(request.body["request"])[:1])
@@ -186,6 +187,8 @@ class McpBackend(Backend):
     async def _answer_on(self, connection: Connection, request: Request) -> AsyncGenerator[Json, None]:
         asked = request.body["request"]
         if "message" in request.body:
+            if messages.is_response(message := messages.member(request.body, "message")):
+                self._end_elicitation(connection, message.get("id"))
             _pass_message(connection, request)
         elif self._states.are_foreign(messages.needed_states(asked), request.owner):
             yield messages.error(asked, messages.INVALID_PARAMS, "this caller has no such task or request state")
@@ -193,15 +196,25 @@ class McpBackend(Backend):
             count_as_failed(request.call)
             yield messages.failure(asked, OutcomeUnknown())
         else:
-            async with contextlib.aclosing(connection.ask(asked)) as parts:
+            async with contextlib.aclosing(connection.ask(asked)) as parts, contextlib.AsyncExitStack() as stack:
                 async for part in parts:
-                    if messages.is_response(part):
+                    if part.get("method") == "elicitation/create" and messages.is_request(part):
+                        self._eliciting[connection, str(part["id"])] = request
+                        stack.callback(self._end_elicitation, connection, part["id"])
+                        request.server.pause(request)
+                    elif part.get("method") == messages.CANCELLED:
+                        self._end_elicitation(connection, messages.member(part, "params").get("requestId"))
+                    elif messages.is_response(part):
                         self._states.note(request, part)
                         if messages.is_server_failure(part) and asked["method"] != messages.LISTEN:
                             count_as_failed(request.call)
                         if asked["method"] == "tasks/list":
                             self._hide_foreign_tasks(messages.member(part, "result"), request.owner)
                     yield part
+
+    def _end_elicitation(self, connection: Connection, number: object) -> None:
+        if request := self._eliciting.pop((connection, str(number)), None):
+            request.server.resume(request)
 
     def _hide_foreign_tasks(self, result: Json, owner: str) -> None:
         if tasks := result.get("tasks"):

@@ -9,7 +9,9 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine
 
 from ...errors import CallError, PosthouseError
-from .._bridge.client import Errand, Link, Recent
+from .._bridge.client import Errand
+from .._bridge.link import Link, Lookup, Replica
+from .._bridge.tables import Recent
 from .._bridge.wire import Json, OutcomeUnknown, ReplicaLost
 from . import messages
 from .sessions import RESTORE_PAUSE_SECONDS, Place, Sessions
@@ -77,7 +79,7 @@ class Forwarder:
             await asyncio.wait([after])
         body = {"initialize": None, **place.members, "request": self._carrier, "message": message}
         try:
-            async for _ in Errand(self._link, self._timeout).ask(body, place.replica):
+            async for _ in Errand(self._link, self._timeout).ask(body, place.replica, is_control=True):
                 pass
         except (PosthouseError, ValueError) as error:
             what = message.get("method", "a response")
@@ -140,6 +142,10 @@ class Forwarder:
         # A subscription hears only of the changes that are made at its own replica.
         return next((place for place in self._listening if place.replica and not place.is_lost), None)
 
+    def _lookup(self, request: Json) -> Lookup | None:
+        needed = messages.needed_states(request)
+        return Lookup(needed[0], {"initialize": None, "request": self._carrier}) if needed else None
+
     async def _ask(self, request: Json, errand: Errand) -> None:
         home = self._home_of(request)
         progress = _Progress()
@@ -155,8 +161,10 @@ class Forwarder:
 
     async def _ask_at(self, place: Place, request: Json, errand: Errand, progress: _Progress) -> None:
         body = {"initialize": None, **place.members, "request": request}
-        may_move = not self._listening and not messages.needed_states(request)
-        async with contextlib.aclosing(errand.ask(body, place.replica, may_move=may_move)) as parts:
+        is_control = request["method"] in messages.CONTROL
+        home = place.replica or self._lookup(request)
+        parts = errand.ask(body, home, is_control=is_control, may_move=not self._listening and not is_control)
+        async with contextlib.aclosing(parts):
             async for part in parts:
                 if part == messages.UNKNOWN_SESSION and place.replica:
                     raise ReplicaLost(self._link.skill)
@@ -179,7 +187,7 @@ class Forwarder:
 
     async def _listen(self, request: Json, errand: Errand) -> None:
         """Subscribes again at another replica, if the client can be told what it may have missed."""
-        home = (self._home_of(request) or Place()).replica
+        home: Replica | Lookup | None = (self._home_of(request) or Place()).replica or self._lookup(request)
         agreed: Json | None = None
         while True:
             place = Place()

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
-
 from mcp import types
 from mcp.shared.message import SessionMessage
 
 from ...errors import PosthouseError
-from .._bridge.wire import Json, OutcomeUnknown
+from .._bridge.wire import Json, OutcomeUnknown, state_name
 
 INVALID_REQUEST = -32600
 METHOD_NOT_FOUND = -32601
@@ -20,6 +18,11 @@ CANCELLED = "notifications/cancelled"
 INITIALIZED = "notifications/initialized"
 PROGRESS = "notifications/progress"
 RESERVED = "io.modelcontextprotocol/"
+# These methods need no slot.
+CONTROL = frozenset(
+    "initialize ping server/discover logging/setLevel resources/subscribe resources/unsubscribe "
+    "tasks/cancel tasks/get tasks/list tasks/result tasks/update".split()
+)
 # The lists whose changes a server can announce.
 LISTS = ("tools", "prompts", "resources")
 # The only part of the answer if the replica has no such session for this caller. The request has not run.
@@ -119,9 +122,7 @@ def change_notifications(lists: list[str], uris: list[str], **params: object) ->
 
 
 def state_names(kind: str, *values: object) -> list[str]:
-    """Short names for tasks or questions, whose own texts can be long and secret."""
-    texts = [value.encode(errors="replace") for value in values if isinstance(value, str)]
-    return [f"{kind} {hashlib.sha256(text).hexdigest()[:32]}" for text in texts]
+    return [state_name(kind, value) for value in values if isinstance(value, str)]
 
 
 def needed_states(request: Json) -> list[str]:

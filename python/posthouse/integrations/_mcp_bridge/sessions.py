@@ -10,8 +10,9 @@ import secrets
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 
 from ...errors import CallError, PosthouseError, TransportError
-from .._bridge.client import Errand, Link, Replica
-from .._bridge.wire import Json, ReplicaLost
+from .._bridge.client import Errand
+from .._bridge.link import Link, Replica
+from .._bridge.wire import Json, ReplicaLost, SessionLost
 from . import messages
 
 logger = logging.getLogger("posthouse")
@@ -82,6 +83,8 @@ class Sessions:
         return self.current
 
     async def _open(self) -> None:
+        if self.current.replica and self.current.replica.keeps_state:
+            raise SessionLost(self._link.skill)
         place = Place(members={"initialize": messages.sessionless_greeting(self._greeting)})
         welcomed: asyncio.Future[Json] = asyncio.get_running_loop().create_future()
         reader = self._spawn(self._read(place, welcomed))
@@ -104,7 +107,8 @@ class Sessions:
             text = f"the MCP server {self._link.skill} refuses a new session: {welcome['error'].get('message')}"
             raise CallError(text, "call_failed")
         for request in filter(None, [self._log_level, *self._subscribed.values()]):
-            async for part in Errand(self._link, None).ask({**place.members, "request": request}, place.replica):
+            body = {**place.members, "request": request}
+            async for part in Errand(self._link, None).ask(body, place.replica, is_control=True):
                 if "error" in part:
                     logger.warning("the MCP server %s refuses a repeated %s", self._link.skill, request["method"])
         logger.warning("the MCP session with %s has lost its worker, and was initialized again", self._link.skill)
@@ -135,7 +139,7 @@ class Sessions:
             try:
                 await self.place(None)
             except (PosthouseError, ValueError) as error:
-                logger.warning("the MCP session with %s is closed until the next request: %s", self._link.skill, error)
+                logger.warning("the MCP session with %s cannot be restored: %s", self._link.skill, error)
 
     async def _messages(self, place: Place) -> AsyncGenerator[Json, None]:
         name = secrets.token_hex(16)

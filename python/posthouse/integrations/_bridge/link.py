@@ -1,0 +1,131 @@
+"""A client's view of a skill's replicas, and the lookup of the one that has a task or a conversation."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from typing import NamedTuple
+
+from ..._calls.calls import CallOptions
+from ...agent import Agent
+from ...errors import CallError, PosthouseError, TransportError
+from . import legacy
+from .tables import Recent
+from .wire import MEMBER, Envelope, Json, Signal, state_name
+
+# Seconds after which a lookup goes on without a stalled replica.
+LOOKUP_SECONDS = 10.0
+# Seconds that the relay has after a timeout to say whether it knows the skill.
+_PROBE_SECONDS = 1.0
+
+
+@dataclasses.dataclass(eq=False)
+class Replica:
+    id: str
+    # The id is the worker's address, and the relay delivers calls by it.
+    has_address: bool = False
+    # The skill has the tag `session`, so no other replica may stand in for this one.
+    keeps_state: bool = False
+    # The number is 0 for a worker of 0.3.0.
+    concurrency: int = 0
+    trail: legacy.Trail = dataclasses.field(default_factory=legacy.Trail)
+
+
+class Lookup(NamedTuple):
+    # The name comes from `state_name`.
+    state: str
+    # This request carries the lookup. A handler that ignores the envelope runs it, so it must be harmless.
+    carrier: Json
+
+
+class Link:
+    """One client's way to a skill. The requests of a sticky link go to one replica while that takes calls."""
+
+    def __init__(self, agent: Agent, skill: str, *, is_sticky: bool = True) -> None:
+        self.agent = agent
+        self.skill = skill
+        self.key = legacy.new_key() if is_sticky else None
+        # The key has last led to this replica, where so many of the link's requests need a slot.
+        self.usual: Replica | None = None
+        self.open_work = 0
+        # A node of 0.2.0 has no affinity keys. A search still finds a replica there, for each request anew.
+        self.has_affinity = True
+        # Whether a worker may have seen any of its calls.
+        self.was_served = False
+        self._replicas: Recent[Replica] = Recent(1_024)
+
+    @property
+    def pinned(self) -> Replica | None:
+        return self.usual if self.usual and self.usual.keeps_state else None
+
+    @property
+    def fills_its_replica(self) -> bool:
+        return self.usual is not None and 0 < self.usual.concurrency <= self.open_work
+
+    def invalid_result(self) -> CallError:
+        return CallError(f"the skill {self.skill} does not speak this protocol", "invalid_result")
+
+    def read_signal(self, part: Json) -> tuple[Signal, Replica]:
+        try:
+            fields = part[MEMBER]
+            signal = Signal(fields["signal"])
+            name = str(fields["replica"])
+            concurrency = int(fields.get("concurrency", 0))
+        except (KeyError, OverflowError, TypeError, ValueError):
+            raise self.invalid_result() from None
+        replica = self._replicas.get(name) or Replica(name)
+        replica.has_address = fields.get("has_address") is True
+        replica.keeps_state = fields.get("keeps_state") is True
+        replica.concurrency = concurrency
+        self._replicas.put(name, replica)
+        return signal, replica
+
+    async def look_up(self, lookup: Lookup, lost: set[str], seconds: float) -> Replica | None:
+        """Asks each replica once. If none has the state, all clients choose the same one by rendezvous hashing.
+
+        Returns None if the skill has no replica, or one that cannot be asked and may have the state."""
+        queue = await self.agent._calls.probe(self.skill, seconds)
+        addresses = set(queue.addresses.split()) - lost
+        asked = [asyncio.create_task(self._ask(address, lookup, seconds)) for address in addresses]
+        others: list[Replica] = []
+        is_complete = not queue.unaddressed
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(LOOKUP_SECONDS, seconds / 2)) as limit:
+                    for reply in asyncio.as_completed(asked):
+                        try:
+                            signal, replica = await reply
+                        except PosthouseError as error:
+                            if error.code in ("timeout", "overloaded"):
+                                raise
+                            is_complete &= error.code == "worker_gone"
+                            continue
+                        if signal is Signal.ACCEPTED:
+                            return replica
+                        if signal is Signal.ELSEWHERE:
+                            others.append(replica)
+                        if replica.keeps_state:
+                            limit.reschedule(None)
+        finally:
+            for task in asked:
+                task.cancel()
+            await asyncio.gather(*asked, return_exceptions=True)
+        return max(others, key=lambda one: state_name("", lookup.state + one.id)) if others and is_complete else None
+
+    async def _ask(self, address: str, lookup: Lookup, seconds: float) -> tuple[Signal, Replica]:
+        request = {**lookup.carrier, MEMBER: Envelope(uses_addresses=True, seeks=lookup.state).to_json()}
+        parts = await self.agent._calls.call(self.skill, request, CallOptions(seconds, worker=address, is_control=True))
+        return self.read_signal(parts[0] if isinstance(parts, list) and parts else {})
+
+    async def check_served(self) -> None:
+        """Explains a timeout: raises ``TransportError`` if the relay says that the skill has never had a worker."""
+        try:
+            if self.was_served or (await self.agent._calls.probe(self.skill, _PROBE_SECONDS)).exists:
+                return
+        except PosthouseError:
+            return
+        remedy = "check the skill's name, and that its worker has started"
+        # The clients of MCP and A2A show only the text.
+        text = f"the request has not run, because no worker has ever served {self.skill}: {remedy}"
+        raise TransportError(text, "timeout", remedy) from None
