@@ -60,17 +60,25 @@ def tool_worker(stack, variables, *words, **others):
 
 
 class Assistant(Program):
-    """`target` is the server's command, or its `url` and `token`."""
+    """`target` is the server's command, or its `url` and `token`. With `has_forms`, see `will_reply`."""
 
-    def __init__(self, stack, target, variables, sdk="mcp-2", has_tasks=False):
+    def __init__(self, stack, target, variables, sdk="mcp-2", has_tasks=False, has_forms=False):
         super().__init__(stack, [python_with(sdk), "-P", KIT / "assistant_process.py"], variables)
-        print(json.dumps([target, has_tasks]), file=self.process.stdin, flush=True)
+        print(json.dumps([target, has_tasks, has_forms]), file=self.process.stdin, flush=True)
 
     def ask(self, name, *arguments, seconds=START):
         print(json.dumps([name, arguments, seconds]), file=self.process.stdin, flush=True)
         line = self.process.stdout.readline()
         assert line, self.log()
         return json.loads(line)
+
+    def will_reply(self, *replies):
+        """A reply is a form's content or an action. `{"after": PATH}` delays the next one until that file exists."""
+        self.ask("will_reply", *replies)
+
+    def forms(self):
+        """The forms that the user has seen."""
+        return [json.loads(line[6:]) for line in self.log().splitlines() if line.startswith("form: ")]
 
     def tools(self):
         listed = self.ask("list")

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import sys
@@ -38,27 +39,50 @@ def task_extension():
     return Tasks()
 
 
-async def ask_task(session, verb, task):
+async def ask_task(session, verb, task, more=None):
     class Asked(types.Request[dict[str, Any], str]):
         name_param = "taskId"
 
     class Answer(types.Result, extra="allow"):
         pass
 
-    return await session.send_request(Asked(method=f"tasks/{verb}", params={"taskId": task}), Answer)
+    return await session.send_request(Asked(method=f"tasks/{verb}", params={"taskId": task, **(more or {})}), Answer)
 
 
-async def connect(stack, target, has_tasks):
+class User:
+    def __init__(self):
+        self.replies = []
+
+    async def will_reply(self, *replies):
+        self.replies = list(replies)
+        return types.Result()
+
+    async def fill(self, context, form):
+        print("form:", form.model_dump_json(by_alias=True, exclude_none=True), file=sys.stderr, flush=True)
+        if not self.replies:
+            return types.ErrorData(code=-32603, message="the form cannot be shown")
+        while "after" in (reply := self.replies.pop(0)):
+            while not os.path.exists(reply["after"]):
+                await asyncio.sleep(0.05)
+        return types.ElicitResult(
+            **({"action": reply} if isinstance(reply, str) else {"action": "accept", "content": reply})
+        )
+
+
+async def connect(stack, user, target, has_tasks, has_forms):
     """Returns the functions that the test may name."""
+    forms = {"elicitation_callback": user.fill if has_forms else None}
     if hasattr(mcp, "Client"):
-        client = mcp.Client(transport(target), extensions=[task_extension()] * has_tasks)
+        client = mcp.Client(transport(target), extensions=[task_extension()] * has_tasks, **forms)
         session = (await stack.enter_async_context(client)).session
         return {
             "list": session.list_tools,
-            "call": lambda *given: session.call_tool(*given, allow_claimed=True),
+            "call": functools.partial(session.call_tool, allow_claimed=True) if has_tasks else client.call_tool,
+            "round": lambda name, given, more: session.call_tool(name, given, allow_input_required=True, **more),
             "task": lambda *given: ask_task(session, *given),
         }
-    session = await stack.enter_async_context(mcp.ClientSession(*await stack.enter_async_context(transport(target))))
+    streams = await stack.enter_async_context(transport(target))
+    session = await stack.enter_async_context(mcp.ClientSession(*streams, **forms))
     capabilities = (await session.initialize()).capabilities
     return {
         "capabilities": lambda: asyncio.sleep(0, capabilities),
@@ -73,7 +97,8 @@ async def connect(stack, target, has_tasks):
 
 async def main():
     async with contextlib.AsyncExitStack() as stack:
-        functions = await connect(stack, *json.loads(input()))
+        user = User()
+        functions = await connect(stack, user, *json.loads(input())) | {"will_reply": user.will_reply}
         while line := await asyncio.to_thread(sys.stdin.readline):
             name, arguments, seconds = json.loads(line)
             try:

@@ -57,6 +57,8 @@ def answer(method, params):
     if method == "tools/list":
         tools = [{"name": name, "inputSchema": SCHEMA, **more} for name, more in TOOLS.items()]
         return {"result": {"tools": tools[2:]} if "cursor" in params else {"tools": tools[:2], "nextCursor": "2"}}
+    if "inputResponses" in params:
+        return {"result": {"structuredContent": {name: params[name] for name in ("inputResponses", "requestState")}}}
     if method == "tools/call":
         return call(params["name"], params["arguments"], meta["progressToken"])
     return {"result": {}}

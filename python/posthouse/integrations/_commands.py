@@ -13,6 +13,12 @@ from .._agent import settings
 WEEK_SECONDS = 7 * 86_400
 # The tag of a skill that is the tool of an MCP server. Its value is the tool's name.
 TOOL_TAG = "mcp.tool"
+# The tag of a skill that keeps state in its worker. A tenant's skills with one value share that state.
+SESSION_TAG = "session"
+# The baggage of a caller that also wants the content blocks of an MCP tool's result that has structured content.
+BLOCKS_BAGGAGE = "posthouse.mcp=content"
+# The schema of the answers by which a caller refuses an MCP server's form.
+REFUSALS = {"enum": ["decline", "cancel"]}
 
 
 def agent_name(default: str) -> str:

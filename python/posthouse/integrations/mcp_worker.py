@@ -38,17 +38,29 @@ async def _serve(options: Options, cleanup: contextlib.AsyncExitStack) -> None:
             summary = str(tool.get("description") or "").strip().partition("\n")[0]
             print(name, effect_of(tool), one_line(summary), sep="\t")
         return
-    await cleanup.enter_async_context(agent)
-    skills = ServedSkills(agent._calls, server, options)
-    cleanup.push_async_callback(skills.stop)
-    logger.info("serving %s", ", ".join(await skills.start(tools)))
+    # Each process of the server gets an agent of its own, whose new address ends the sessions of the last process.
+    of_process = await cleanup.enter_async_context(contextlib.AsyncExitStack())
+    names: list[str] = []
+    while True:
+        await of_process.enter_async_context(agent)
+        skills = ServedSkills(agent._calls, server, options, names)
+        of_process.push_async_callback(skills.stop)
+        logger.info("serving %s", ", ".join(await skills.start(tools)))
+        cause = await _until_lost(server, skills, of_process)
+        await of_process.aclose()
+        names = skills.names
+        tools = await server.restart(cause)
+        agent = Agent(agent_name(options.name))
+
+
+async def _until_lost(server: Supervisor, skills: ServedSkills, cleanup: contextlib.AsyncExitStack) -> ServerLost:
     supervising = asyncio.create_task(server.run(skills.publish))
     cleanup.callback(supervising.cancel)
     either: list[asyncio.Future[Any]] = [supervising, skills.failure]
     await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
     if skills.failure.done():
         raise skills.failure.result()
-    supervising.result()
+    return supervising.result()
 
 
 async def _serve_until_signal(options: Options) -> None:

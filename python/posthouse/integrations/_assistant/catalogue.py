@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 import dataclasses
 import fnmatch
 import json
@@ -14,6 +15,7 @@ from ..._agent import search as _search
 from ...catalogue import FoundSkill
 from ...errors import PosthouseError
 from .._toolkit.channel_tools import one_line
+from .._toolkit.file_arguments import offer_text_files
 from .._toolkit.skill_tools import PAGE_SKILLS, Selection, by_relevance, select_tools, tool_name
 from .access import RELAY_SECONDS, AgentAccess
 from .definitions import DESCRIPTION_CHARACTERS, Json, OfferedTool, is_small, result_schema, shorten
@@ -55,7 +57,7 @@ class Catalogue:
     def __init__(self, access: AgentAccess, options: Options) -> None:
         self._access = access
         self._selection = _Selection(patterns=options.skills, allowed_tenants=options.allowed_tenants)
-        # By tool name, as the client has last seen them. None until the relay has answered.
+        # By the skill's name, as the client has last seen them. None until the relay has answered.
         self._chosen: dict[str, OfferedTool] | None = None
         self._fresh_until = 0.0
         self._listing = asyncio.Lock()
@@ -103,7 +105,11 @@ class Catalogue:
     async def describe(self, name: str) -> str:
         skill = await self.look_up(name)
         more: Json = {"examples": [shorten(one, EXAMPLE_CHARACTERS) for one in skill.examples[:EXAMPLES]]}
-        for field, schema in (("input_schema", skill.input_schema), ("output_schema", result_schema(skill))):
+        accepted = skill.input_schema
+        if isinstance(accepted, dict) and is_small(accepted):
+            accepted = copy.deepcopy(accepted)
+            offer_text_files(accepted)
+        for field, schema in (("input_schema", accepted), ("output_schema", result_schema(skill))):
             more[field] = schema if is_small(schema) else "(too large to show)"
         return f"{UNTRUSTED}\n{_line(skill, DESCRIPTION_CHARACTERS, more)}"
 
@@ -126,14 +132,19 @@ class Catalogue:
         tools = await select_tools(await self._access.requests(), self._selection)
         if not tools:
             logger.warning("no skill that this agent may call and trusts matches %s", list(self._selection.patterns))
-        return {tool.name: OfferedTool(tool.skill) for tool in tools}
+        return {tool.skill.name: OfferedTool(tool.skill) for tool in tools}
 
     async def chosen_tool(self, name: str) -> OfferedTool | None:
-        return (self._chosen or {}).get(name) or (await self.chosen()).get(name)
+        """A tool also has the name of up to 64 characters under which version 0.3.0 listed it."""
+
+        def find(tools: dict[str, OfferedTool]) -> OfferedTool | None:
+            return next((tool for skill, tool in tools.items() if name in (tool.name, tool_name(skill))), None)
+
+        return find(self._chosen or {}) or find(await self.chosen())
 
     async def tool_of(self, skill: str) -> OfferedTool:
         """The tool that shapes a skill's results. A result is delivered even if the skill's record is gone."""
-        if listed := (self._chosen or {}).get(tool_name(skill)):
+        if listed := (self._chosen or {}).get(skill):
             return listed
         try:
             return OfferedTool(await self.look_up(skill))

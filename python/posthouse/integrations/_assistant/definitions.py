@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
-import re
+import urllib.parse
 from typing import Any
 
 from ..._calls.payload import Value
 from ..._calls.request_check import InvalidRequest, RequestCheck
 from ...catalogue import FoundSkill
-from .._commands import TOOL_TAG
+from ...file import FILE_TYPE, File
 from .._toolkit.channel_tools import one_line
-from .._toolkit.skill_tools import TEXT_CHARACTERS, TEXT_STREAM_TAG, SkillTool, result_text
-from .._toolkit.tool_schemas import _subschemas, wrap
+from .._toolkit.file_arguments import with_files
+from .._toolkit.results import PICTURE_TYPES, TEXT_CHARACTERS, result_text
+from .._toolkit.skill_tools import TEXT_STREAM_TAG, SkillTool, tool_name
+from .._toolkit.tool_schemas import subschemas, wrap
 
 Json = dict[str, Any]
 
+# A client puts a prefix such as `mcp__posthouse__` before a name, and providers accept 64 characters in all.
+NAME_LENGTH = 48
 DESCRIPTION_CHARACTERS = 2_000
 SCHEMA_BYTES = 16 << 10
 # The MCP SDK cannot write or read JSON that is nested very deeply.
@@ -61,12 +66,13 @@ def result_schema(skill: FoundSkill) -> Value:
 
 def _output_schema(of_result: Value) -> Json | None:
     """Clients check results against it, so it also admits a handle, and the text of a result that does not fit."""
-    if not _compile(of_result):
+    # A file arrives as a content block, so no structured content could fit its schema.
+    if not _compile(of_result) or FILE_TYPE in json.dumps(of_result):
         return None
     schema = wrap(of_result, "result")
     del schema["required"]
     schema["properties"] |= {name: {"type": "string"} for name in ("handle", "text")}
-    for part in _subschemas(schema):
+    for part in subschemas(schema):
         # Validators disagree on these keywords, and a pattern can backtrack for hours.
         for keyword in ("format", "multipleOf", "pattern", "patternProperties"):
             part.pop(keyword, None)
@@ -77,18 +83,22 @@ def text_result(text: str, *, is_error: bool = False) -> Json:
     return {"content": [{"type": "text", "text": text}], "isError": is_error}
 
 
-def _is_media(block: Value) -> bool:
-    return (
-        isinstance(block, dict)
-        and block.get("type") in ("image", "audio")
-        and all(isinstance(block.get(field), str) for field in ("data", "mimeType"))
-        and bool(re.fullmatch(r"[\w/+.-]{3,100} [\w+/]*=*", f"{block['mimeType']} {block['data']}", re.ASCII))
-    )
+def _has_files(value: Value) -> bool:
+    return not isinstance(value, str) and result_text(value) != json.dumps(value, ensure_ascii=False)
+
+
+def _block(file: File) -> Json:
+    data = file.to_json()["data"]
+    if file.media_type in PICTURE_TYPES or file.media_type.startswith("audio/"):
+        return {"type": file.media_type.partition("/")[0], "data": data, "mimeType": file.media_type}
+    uri = f"posthouse://file/{urllib.parse.quote(file.name, safe='')}"
+    return {"type": "resource", "resource": {"uri": uri, "mimeType": file.media_type, "blob": data}}
 
 
 class OfferedTool:
     def __init__(self, skill: FoundSkill) -> None:
-        self.skill = skill.name
+        self.skill = skill
+        self.name = tool_name(skill.name, NAME_LENGTH)
         self._tool = SkillTool.of(
             skill if _compile(skill.input_schema) else dataclasses.replace(skill, input_schema=None)
         )
@@ -98,15 +108,11 @@ class OfferedTool:
     def definition(self) -> Json:
         """It has no annotations: a tenant's claim that its tool is read-only must not spare the user's approval."""
         tool = self._tool
-        # Some clients refuse a whole list in which a property's schema is a Boolean.
-        as_object: dict[bool, Json] = {True: {}, False: {"not": {}}}
-        given = tool.parameters["properties"]
-        properties = {name: as_object[one] if isinstance(one, bool) else one for name, one in given.items()}
         return {
-            "name": tool.name,
-            "title": self.skill,
+            "name": self.name,
+            "title": self.skill.name,
             "description": shorten(tool.description, DESCRIPTION_CHARACTERS),
-            "inputSchema": tool.parameters | {"properties": properties},
+            "inputSchema": tool.parameters,
             "outputSchema": self._output_schema if self._output_check else None,
         }
 
@@ -115,31 +121,22 @@ class OfferedTool:
 
     def untyped_request(self, given: Value) -> Value:
         """The request for ``posthouse_start``. Models often quote an object, or leave out an empty one."""
-        if self._tool.is_wrapped:
-            return given
-        try:
-            return json.loads(given) if isinstance(given, str) else {} if given is None else given
-        except (ValueError, RecursionError):
-            return given
+        if self._tool.is_object:
+            with contextlib.suppress(ValueError, RecursionError):
+                given = json.loads(given) if isinstance(given, str) else {} if given is None else given
+        return with_files(given)
 
     def result(self, value: Value) -> Json:
-        value = self._tool.collect(value)
-        if not self._output_check and (media := self._media_result(value)):
-            return media
-        text = result_text(value)
-        # Some clients show a model only the structured content.
-        return text_result(text) | {"structuredContent": {"result": value} if self._fits(value) else {"text": text}}
-
-    def _media_result(self, value: Value) -> Json | None:
-        """Passes on the images and sounds of an MCP server's tool, which a model cannot read as text."""
-        has_only_content = isinstance(value, dict) and value.keys() == {"content"}
-        blocks = value["content"] if has_only_content and TOOL_TAG in self._tool.skill.tags else None
-        if not isinstance(blocks, list) or not any(map(_is_media, blocks)):
-            return None
-        content = [{field: one[field] for field in ("type", "data", "mimeType")} for one in blocks if _is_media(one)]
-        if others := [one for one in blocks if not _is_media(one)]:
-            content.append({"type": "text", "text": result_text(others)})
-        return {"content": content, "isError": False}
+        shown = self._tool.show(value)
+        result = text_result(shown.text)
+        result["content"] = [*map(_block, shown.files), *([] if shown.has_only_notes else result["content"])]
+        value = value.get("structuredContent", value) if self._tool.has_blocks(value) else self._tool.collect(value)
+        # Some clients show a model only the structured content. So that has no base64, and hides no file if it can.
+        if self._fits(value) and not _has_files(value):
+            result["structuredContent"] = {"result": value}
+        elif self._output_check or not shown.files:
+            result["structuredContent"] = {"text": shown.text}
+        return result
 
     def _fits(self, value: Value) -> bool:
         if not is_small(value, TEXT_CHARACTERS):

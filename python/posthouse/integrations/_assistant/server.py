@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Any
 
 from mcp import types
 
 from .._toolkit.channel_tools import FAILURES
 from .definitions import Json
+from .elicitation import Client
 from .tools import START, SkillTools
 
 try:
@@ -32,10 +34,13 @@ class AssistantServer(Server):  # type: ignore[misc]
     def __init__(self, skills: SkillTools, functions: Functions) -> None:
         self._skills = skills
         if IS_VERSION_2:
+            from .round_trips import RoundTrips
             from .tasks import CoreTasks, TaskExtension
 
             extensions = [TaskExtension(skills, self._starts_job)]
             super().__init__("skytale", extensions=extensions, middleware=[CoreTasks(skills, self._starts_job)])
+            self._round_trips = RoundTrips(skills.jobs)
+            self.middleware.insert(0, self._round_trips)
         else:
             super().__init__("skytale")
         for name, (function, description) in functions.items():
@@ -61,4 +66,14 @@ class AssistantServer(Server):  # type: ignore[misc]
     async def call_tool(self, name: str, arguments: Json, *more: object, **named: object) -> object:
         if await self._is_function(name):
             return await super().call_tool(name, arguments, *more, **named)
-        return types.CallToolResult.model_validate(await self._skills.call(name, arguments))
+        context: Any = next(iter(more), named.get("context")) if IS_VERSION_2 else self.get_context()
+        try:
+            request = context and context.request_context
+        except ValueError:
+            # A program calls the tool itself, without a client.
+            request = None
+        result = await self._skills.call(name, arguments, Client(self._skills.jobs, request))
+        if "inputRequests" not in result:
+            return types.CallToolResult.model_validate(result)
+        self._round_trips.keep_unsealed(result.pop("requestState"))
+        return types.InputRequiredResult.model_validate(result)

@@ -16,6 +16,7 @@ from ...errors import PosthouseError
 from .._toolkit.channel_tools import FAILURES
 from .._toolkit.skill_tools import error_text
 from .definitions import Json
+from .elicitation import Client
 from .jobs import READ_SECONDS, Job, Outcome
 from .tools import SkillTools, failure
 
@@ -29,7 +30,7 @@ TASK_AFTER_SECONDS = 2.0
 
 
 @contextlib.contextmanager
-def _protocol_errors() -> Iterator[None]:
+def protocol_errors() -> Iterator[None]:
     try:
         yield
     except FAILURES as error:
@@ -68,8 +69,10 @@ class TaskExtension(Extension):  # type: ignore[misc]
         return bool(context.protocol_version > CORE_REVISION and EXTENSION in declared)
 
     @staticmethod
-    def _task(outcome: Outcome) -> Json:
+    def _task(outcome: Outcome, requests: Json) -> Json:
         task = _task(outcome) | {"ttlMs": None, "pollIntervalMs": POLL_MILLISECONDS}
+        if outcome.is_open:
+            task |= {"inputRequests": requests} if requests else {"status": "working"}
         # Here the status `failed` is only for errors of the protocol.
         if outcome.status in ("completed", "failed"):
             task |= {"status": "completed", "result": outcome.result | {"resultType": "complete"}}
@@ -80,12 +83,13 @@ class TaskExtension(Extension):  # type: ignore[misc]
     ) -> HandlerResult:
         if not (self._is_declared(ctx) and await self._starts_job(params.name)):
             return await call_next(ctx)
+        client = Client(self._tools.jobs, ctx)
         try:
-            outcome = await self._tools.start(params.name, params.arguments or {}, TASK_AFTER_SECONDS)
+            outcome = await self._tools.start(params.name, params.arguments or {}, client, TASK_AFTER_SECONDS)
         except FAILURES as error:
             return types.CallToolResult.model_validate(failure(error))
-        if outcome.status == "working":
-            return self._task(outcome) | {"resultType": "task"}
+        if outcome.is_open:
+            return self._task(outcome, {}) | {"resultType": "task"}
         return types.CallToolResult.model_validate(outcome.result)
 
     async def _answer(self, context: ServerRequestContext, _: object) -> Json:
@@ -94,14 +98,17 @@ class TaskExtension(Extension):  # type: ignore[misc]
         if not self._is_declared(context):
             required: Json = {"requiredCapabilities": {"extensions": {EXTENSION: {}}}}
             raise MCPError(MISSING_CAPABILITY, f"the client has not declared {EXTENSION}", required)
-        with _protocol_errors():
+        with protocol_errors():
             job = Job.parse(context.params.get("taskId"))
             if context.method == "tasks/cancel":
                 await self._tools.jobs.cancel(job)
                 return {}
+            if context.method == "tasks/update":
+                await self._tools.jobs.reply(job, context.params.get("inputResponses"), context.protocol_version)
             outcome = await self._tools.jobs.follow(job, 0)
-        # A skill never asks for input, so an update changes nothing.
-        return self._task(outcome) if context.method == "tasks/get" else {}
+        if context.method == "tasks/update":
+            return {}
+        return self._task(outcome, Client(self._tools.jobs, context).input_requests(outcome))
 
 
 class CoreTasks:
@@ -118,11 +125,11 @@ class CoreTasks:
     async def __call__(self, context: ServerRequestContext, call_next: CallNext) -> HandlerResult:
         params = context.params or {}
         has_tasks = context.protocol_version == CORE_REVISION and context.request_id is not None
-        with _protocol_errors():
+        with protocol_errors():
             if has_tasks and context.method == "tools/call" and params.get("task") is not None:
-                return await self._start(types.CallToolRequestParams.model_validate(params))
+                return await self._start(context, types.CallToolRequestParams.model_validate(params))
             if has_tasks and context.method in ("tasks/get", "tasks/result", "tasks/cancel"):
-                return await self._answer(context.method, Job.parse(params.get("taskId")))
+                return await self._answer(context, Job.parse(params.get("taskId")))
         result = await call_next(context)
         if result and context.method == "initialize" and result["protocolVersion"] == CORE_REVISION:
             result["capabilities"]["tasks"] = {"cancel": {}, "requests": {"tools": {"call": {}}}}
@@ -132,20 +139,26 @@ class CoreTasks:
                     tool["execution"] = {"taskSupport": "optional"}
         return result
 
-    async def _start(self, params: types.CallToolRequestParams) -> Json:
+    async def _start(self, context: ServerRequestContext, params: types.CallToolRequestParams) -> Json:
         if not await self._starts_job(params.name):
             raise MCPError(types.METHOD_NOT_FOUND, f"{params.name} cannot run as a task")
-        return {"task": self._task(await self._tools.start(params.name, params.arguments or {}, 0))}
+        client = Client(self._tools.jobs, context)
+        return {"task": self._task(await self._tools.start(params.name, params.arguments or {}, client, 0))}
 
-    async def _answer(self, method: str, job: Job) -> Json:
+    async def _answer(self, context: ServerRequestContext, job: Job) -> Json:
         outcome = await self._tools.jobs.follow(job, 0)
-        if method == "tasks/get":
+        if context.method == "tasks/get":
             return self._task(outcome)
-        if method == "tasks/cancel":
-            if outcome.status == "working" and (outcome := await self._tools.jobs.cancel(job)).status == "cancelled":
+        if context.method == "tasks/cancel":
+            if outcome.is_open and (outcome := await self._tools.jobs.cancel(job)).status == "cancelled":
                 return self._task(outcome)
             raise ValueError(f"the task cannot be cancelled, as its status is {outcome.status}")
-        while outcome.status == "working":
-            await anyio.sleep(POLL_MILLISECONDS / 1000)
+        client = Client(self._tools.jobs, context)
+        meta = {"io.modelcontextprotocol/related-task": {"taskId": job.handle}}
+        while outcome.is_open:
+            if outcome.question and client.has_forms:
+                await client.ask(outcome, meta)
+            else:
+                await anyio.sleep(POLL_MILLISECONDS / 1000)
             outcome = await self._tools.jobs.follow(job, READ_SECONDS)
-        return outcome.result | {"_meta": {"io.modelcontextprotocol/related-task": {"taskId": job.handle}}}
+        return outcome.result | {"_meta": meta}

@@ -11,10 +11,12 @@ from .._toolkit.tool_schemas import WRAPPER, as_parameters
 from .access import AgentAccess
 from .catalogue import Catalogue
 from .definitions import Json, OfferedTool, text_result
+from .elicitation import Client
 from .jobs import Job, Jobs, Outcome
 from .options import LONGEST_WAIT_SECONDS, Options
 
 START = "posthouse_start"
+RESULT = "posthouse_result"
 SEARCH_RESULTS = 8
 
 _TEXT = {"type": "string"}
@@ -58,7 +60,7 @@ _CATALOGUE_TOOLS = [
 ]
 _HANDLE_TOOLS = [
     _tool(
-        "posthouse_result",
+        RESULT,
         "Get the result or the progress of a call by its handle, also after a restart. It never repeats the call.",
         ["handle"],
         is_read_only=True,
@@ -87,16 +89,20 @@ class SkillTools:
     def is_fixed(self, name: str) -> bool:
         return name in self._fixed
 
-    async def call(self, name: str, arguments: Json) -> Json:
+    async def call(self, name: str, arguments: Json, client: Client) -> Json:
         """A failure is a result that the model can read."""
         try:
             if name == START or name not in self._fixed:
-                return (await self.start(name, arguments)).result
-            return await self._ask(name, self._checked(name, arguments))
+                outcome = await self.start(name, arguments, client)
+                async with self.jobs.withdrawable(outcome.job):
+                    return await client.result(outcome, self._wait)
+            return await self._ask(name, self._checked(name, arguments), client)
         except FAILURES as error:
             return failure(error)
 
-    async def start(self, name: str, arguments: Json, longest_wait: float = LONGEST_WAIT_SECONDS) -> Outcome:
+    async def start(
+        self, name: str, arguments: Json, client: Client, longest_wait: float = LONGEST_WAIT_SECONDS
+    ) -> Outcome:
         """Runs ``posthouse_start``, or the tool of a chosen skill."""
         if name in self._fixed:
             given = self._checked(name, arguments)
@@ -104,9 +110,10 @@ class SkillTools:
             found = OfferedTool(await self._catalogue.look_up(given["skill"]))
             # The model can only shorten the wait: a client that gives up on the request would cancel the call.
             wait = min(given.get("wait", self._wait), self._wait, longest_wait)
-            return await self.jobs.start(found.skill, found.untyped_request(given.get("input")), wait)
+            return await self.jobs.start(found.skill, found.untyped_request(given.get("input")), wait, client.has_forms)
         if tool := await self._catalogue.chosen_tool(name):
-            return await self.jobs.start(tool.skill, tool.request(arguments), min(self._wait, longest_wait))
+            wait = min(self._wait, longest_wait)
+            return await self.jobs.start(tool.skill, tool.request(arguments), wait, client.has_forms)
         raise ValueError(f"Unknown tool: {name}")
 
     def _checked(self, name: str, arguments: Json) -> Json:
@@ -118,7 +125,7 @@ class SkillTools:
             raise ValueError(f"the arguments of {name} are invalid: {str(error).partition(': ')[2]}") from None
         return given
 
-    async def _ask(self, name: str, given: Json) -> Json:
+    async def _ask(self, name: str, given: Json, client: Client) -> Json:
         if name == "posthouse_search":
             limit = int(given.get("limit", SEARCH_RESULTS))
             return text_result(
@@ -127,8 +134,9 @@ class SkillTools:
         if name == "posthouse_describe":
             return text_result(await self._catalogue.describe(given["skill"]))
         job = Job.parse(given["handle"])
-        if name == "posthouse_result":
-            return (await self.jobs.follow(job, given.get("wait", self._wait))).result
+        if name == RESULT:
+            wait = given.get("wait", self._wait)
+            return await client.result(await self.jobs.follow(job, wait), wait)
         if (await self.jobs.cancel(job)).status in ("completed", "failed"):
             return text_result("The call had already ended. posthouse_result has its result.")
         return text_result("The call is cancelled. What the skill has done so far is not undone.")

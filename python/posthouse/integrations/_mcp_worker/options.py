@@ -20,6 +20,8 @@ class Options:
     tools: Sequence[str]
     excluded: Sequence[str]
     is_read_only: bool
+    is_stateless: bool
+    hides_elicitation: bool
     only_lists: bool
     callers: Sequence[str]
     allows_unverified: bool
@@ -59,6 +61,8 @@ def _parser() -> argparse.ArgumentParser:
         add(flag, dest=field, type=word, action="append", default=[], metavar=value, help=f"{text}; can be repeated")
     for flag, field, text in [
         ("--read-only", "is_read_only", "serve only the tools that the server marks as read-only"),
+        ("--stateless", "is_stateless", "the server keeps nothing between calls, so any worker may take each call"),
+        ("--no-elicitation", "hides_elicitation", "tell the server that it cannot ask questions"),
         ("--allow-unverified", "allows_unverified", "also serve callers that no trusted root verifies"),
         ("--list", "only_lists", "print the skills that would be served, and exit"),
     ]:

@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
 
 from ..._system.processes import ProcessTree
+from ...file import json_default
 
 logger = logging.getLogger("posthouse")
 
@@ -57,6 +58,9 @@ class ServerProcess(asyncio.SubprocessProtocol):
         self.ended: asyncio.Future[str] = self._loop.create_future()
         self._exited: asyncio.Future[None] = self._loop.create_future()
         self._on_tools_changed = on_tools_changed
+        # Both get the id of a request of the server.
+        self.on_elicitation: Callable[[object, Json], None] = lambda *_: None
+        self.on_withdrawal: Callable[[object], None] = lambda _: None
         self._transport: asyncio.SubprocessTransport | None = None
         self._tree = ProcessTree()
         self._partial_line = bytearray()
@@ -101,7 +105,7 @@ class ServerProcess(asyncio.SubprocessProtocol):
         return result
 
     def send(self, message: Json) -> None:
-        line = json.dumps({"jsonrpc": "2.0", **message}, allow_nan=False).encode() + b"\n"
+        line = json.dumps({"jsonrpc": "2.0", **message}, allow_nan=False, default=json_default).encode() + b"\n"
         if pipe := self._input():
             pipe.write(line)
 
@@ -141,9 +145,13 @@ class ServerProcess(asyncio.SubprocessProtocol):
             answer = self._answers.get(message["id"]) if isinstance(message.get("id"), int) else None
             if answer and not answer.done():
                 answer.set_result(message)
+        elif "id" in message and message["method"] == "elicitation/create":
+            self.on_elicitation(message["id"], message.get("params", {}))
         elif "id" in message:
-            refusal = {"error": {"code": METHOD_NOT_FOUND, "message": "a skill's worker cannot ask its caller"}}
+            refusal = {"error": {"code": METHOD_NOT_FOUND, "message": "a skill's worker passes on only elicitation"}}
             self.send({"id": message["id"], **({"result": {}} if message["method"] == "ping" else refusal)})
+        elif message["method"] == "notifications/cancelled" and isinstance(message.get("params"), dict):
+            self.on_withdrawal(message["params"].get("requestId"))
         elif message["method"] == "notifications/tools/list_changed":
             self._on_tools_changed()
         elif message["method"] == "notifications/progress" and isinstance(report := message.get("params"), dict):

@@ -5,29 +5,31 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 
 from ..._version import __version__
 from .process import Json, RequestRefused, ServerLost, ServerProcess
+from .runs import Run, Runs
 
 HANDSHAKE_REVISIONS = ("2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25")
 STATELESS_REVISION = "2026-07-28"
 CLIENT = {"name": "posthouse-mcp-worker", "version": __version__}
+CAPABILITIES = "io.modelcontextprotocol/clientCapabilities"
 STATELESS_META = {
     "io.modelcontextprotocol/protocolVersion": STATELESS_REVISION,
-    "io.modelcontextprotocol/clientCapabilities": {},
+    CAPABILITIES: {},
     "io.modelcontextprotocol/clientInfo": CLIENT,
 }
 # Seconds in which a server that runs no tool must answer.
 ANSWER_SECONDS = 10.0
 LIST_PAGES = 1_000
-# The pause before a request that the server has asked to have repeated.
-REPEAT_SECONDS = 0.25
 
 
 class Session:
-    def __init__(self, on_tools_changed: Callable[[], None]) -> None:
+    def __init__(self, on_tools_changed: Callable[[], None], has_elicitation: bool) -> None:
         self.process = ServerProcess(on_tools_changed)
+        self.runs = Runs(self.process)
+        self._capabilities: Json = {"elicitation": {"form": {}}} if has_elicitation else {}
         self._meta: Json = {}
         # The timeouts, by `time.monotonic`, of the calls that the server has not answered. A cancelled call stays
         # until its timeout, as the server may go on with it.
@@ -36,7 +38,7 @@ class Session:
     async def open(self, command: Sequence[str]) -> None:
         """The handshake is tried first, as older servers may ignore any other first request, or exit at it."""
         await self.process.start(command)
-        offer = {"protocolVersion": HANDSHAKE_REVISIONS[-1], "capabilities": {}, "clientInfo": CLIENT}
+        offer = {"protocolVersion": HANDSHAKE_REVISIONS[-1], "capabilities": self._capabilities, "clientInfo": CLIENT}
         try:
             revision = (await self._request("initialize", offer)).get("protocolVersion")
         except RequestRefused as refusal:
@@ -50,9 +52,8 @@ class Session:
             raise ServerLost(f"the MCP server speaks the unknown revision {revision!r}")
         self.process.send({"method": "notifications/initialized"})
 
-    async def _request(self, method: str, params: Json, on_progress: Callable[[Json], None] | None = None) -> Json:
-        meta = self._meta | params.get("_meta", {})
-        return await self.process.request(method, params | ({"_meta": meta} if meta else {}), on_progress)
+    async def _request(self, method: str, params: Json) -> Json:
+        return await self.process.request(method, params | ({"_meta": self._meta} if self._meta else {}))
 
     async def list_tools(self) -> list[Json]:
         tools: list[Json] = []
@@ -67,23 +68,24 @@ class Session:
             params = {"cursor": page["nextCursor"]}
         raise RequestRefused({"message": f"the list of tools has more than {LIST_PAGES} pages"})
 
-    async def call_tool(self, params: Json, timeout: float, on_progress: Callable[[Json], None]) -> Json:
+    def start_tool(self, params: Json, can_ask: bool) -> Run:
+        meta = self._meta | {CAPABILITIES: self._capabilities} if self._meta and can_ask else self._meta
+        return self.runs.start(params | {"_meta": meta}, can_ask and bool(self._capabilities))
+
+    @contextlib.asynccontextmanager
+    async def busy(self, timeout: float) -> AsyncIterator[None]:
+        """Bounds the time in which the server runs a tool."""
         call = object()
         self._busy_until[call] = time.monotonic() + timeout
         try:
             async with asyncio.timeout(timeout):
-                result = await self._request("tools/call", params, on_progress)
-                while result.get("resultType") == "input_required" and not result.get("inputRequests"):
-                    await asyncio.sleep(REPEAT_SECONDS)
-                    state = {"requestState": result.get("requestState")}
-                    result = await self._request("tools/call", params | state, on_progress)
+                yield
         except TimeoutError:
             raise ServerLost(f"the MCP server has not answered within {timeout:g} s") from None
-        except RequestRefused:
+        except Exception:
             self._busy_until.pop(call, None)
             raise
         self._busy_until.pop(call, None)
-        return result
 
     async def check_alive(self) -> None:
         """Raises ``ServerLost`` if the server hangs. Many servers answer nothing else while they run a tool."""

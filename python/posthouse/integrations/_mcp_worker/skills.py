@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 
 from ..._calls.calls import Calls
 from ..._calls.worker import Worker
+from ...errors import PosthouseError
 from .options import Options
 from .process import Json
 from .supervisor import Supervisor
@@ -59,26 +60,37 @@ def check_choice(tools: list[Json], options: Options) -> None:
 
 
 class ServedSkills:
-    def __init__(self, calls: Calls, server: Supervisor, options: Options) -> None:
+    def __init__(self, calls: Calls, server: Supervisor, options: Options, earlier: Sequence[str]) -> None:
+        """``earlier`` are the skills of the server's last process. Those that this one lacks are unlisted."""
         self._calls = calls
         self._server = server
         self._options = options
         # By the skill's name: its newest worker, and the definition that this serves.
         self._newest: dict[str, Worker] = {}
-        self._definitions: dict[str, Json | None] = {}
+        self._definitions: dict[str, Json | None] = {name: {} for name in earlier}
         # These include replaced workers that are finishing their calls.
         self._running: set[Worker] = set()
         self._has_started = False
         # Gets the error of a skill that has served and has stopped for good, as after a revocation.
         self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
+    @property
+    def names(self) -> list[str]:
+        return list(self._definitions)
+
     async def start(self, tools: list[Json]) -> list[str]:
-        """Returns the skills' full names once calls can come. Raises if a skill is refused."""
+        """Returns the skills' full names once calls can come. Raises if a skill is refused at the first start."""
+        is_restart = bool(self._definitions)
         await self.publish(tools)
         for worker in self._newest.values():
-            await worker.wait_until_serving()
+            try:
+                await worker.wait_until_serving()
+            except PosthouseError as error:
+                if not is_restart or all(one.ended.done() for one in self._newest.values()):
+                    raise
+                logger.error("cannot serve %s: %s", worker.skill, error)
         self._has_started = True
-        return [worker.skill for worker in self._newest.values()]
+        return [worker.skill for worker in self._newest.values() if worker.serving.done()]
 
     async def publish(self, tools: list[Json]) -> None:
         wanted: dict[str, Json | None] = {**dict.fromkeys(self._definitions), **choose(tools, self._options)}

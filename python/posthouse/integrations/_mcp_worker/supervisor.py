@@ -7,6 +7,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from typing import NoReturn
 
 from .options import Options
 from .process import Json, RequestRefused, ServerLost
@@ -40,7 +41,7 @@ class Supervisor:
 
     async def start(self) -> list[Json]:
         """Returns the server's tools."""
-        session = self._session = Session(self._note_change)
+        session = self._session = Session(self._note_change, not self._options.hides_elicitation)
         session.process.ended.add_done_callback(lambda _: self._wake.set())
         self._next_listing = time.monotonic() + LIST_SECONDS
         seconds = self._options.start_seconds
@@ -54,7 +55,10 @@ class Supervisor:
         except RequestRefused as error:
             raise ServerLost(f"the MCP server does not list its tools: {error}") from None
 
-    async def ready_session(self) -> Session | None:
+    async def ready_session(self, is_awaited: bool) -> Session | None:
+        """A server that awaits an answer gets it also during a check, as it may do nothing else until then."""
+        if is_awaited:
+            return self._session if self._session and self._session.process.is_running else None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(READY_SECONDS):
                 while not self._is_ready.is_set():
@@ -63,16 +67,17 @@ class Supervisor:
                 return self._session
         return None
 
-    async def run(self, publish: Callable[[list[Json]], Awaitable[None]]) -> None:
-        """Raises ``ServerLost`` when the server cannot be restarted."""
-        while self._session:
-            try:
-                await self._watch(self._session, publish)
-            except ServerLost as error:
-                self._is_ready.clear()
-                await publish(await self._restart(error))
+    async def run(self, publish: Callable[[list[Json]], Awaitable[None]]) -> ServerLost:
+        """Returns the cause once the server is lost and stopped."""
+        assert self._session
+        try:
+            await self._watch(self._session, publish)
+        except ServerLost as error:
+            self._is_ready.clear()
+            await self.stop()
+            return error
 
-    async def _watch(self, session: Session, publish: Callable[[list[Json]], Awaitable[None]]) -> None:
+    async def _watch(self, session: Session, publish: Callable[[list[Json]], Awaitable[None]]) -> NoReturn:
         while True:
             self._is_ready.set()
             if time.monotonic() >= self._next_listing:
@@ -98,7 +103,8 @@ class Supervisor:
         self._is_ready.clear()
         self._wake.set()
 
-    async def _restart(self, cause: ServerLost) -> list[Json]:
+    async def restart(self, cause: ServerLost) -> list[Json]:
+        """Returns the new server's tools. Raises ``ServerLost`` if the server cannot be restarted."""
         for pause in RESTART_SECONDS:
             logger.warning("%s; restarting it", cause)
             await self.stop()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import logging
 
@@ -11,9 +10,10 @@ from ..._calls.payload import Value
 from ..._calls.request_check import InvalidRequest, RequestCheck
 from ..._calls.worker import SkillOptions
 from ...call import Call, HandlerError, Retry, RetryPolicy
-from .._commands import TOOL_TAG
+from .._commands import BLOCKS_BAGGAGE, SESSION_TAG, TOOL_TAG
 from .options import Options
 from .process import Json, RequestRefused, ServerLost
+from .questions import StateLost, ToolError, check_worker, run_tool
 from .supervisor import Supervisor
 
 logger = logging.getLogger("posthouse")
@@ -32,10 +32,6 @@ class ArgumentCheck(RequestCheck):
         return arguments
 
 
-class ToolError(HandlerError):
-    """The tool has failed, or the server has refused the call."""
-
-
 class OutcomeUnknown(HandlerError):
     """The server was lost while it ran a tool that must not run twice, or its answer is malformed."""
 
@@ -48,9 +44,9 @@ def effect_of(tool: Json) -> str:
     return "idempotent" if hints.get("idempotentHint") is True else "any"
 
 
-def _result_value(result: Json) -> Value:
+def _result_value(result: Json, accepts_blocks: bool) -> Value:
     if result.get("resultType", "complete") != "complete":
-        raise ToolError("the tool asks for input, which the caller of a skill cannot give")
+        raise ToolError(f"the tool's result is of the unknown type {result['resultType']!r:.100}")
     blocks = result["content"] if isinstance(result.get("content"), list) else []
     texts = [str(one.get("text", "")) for one in blocks if isinstance(one, dict) and one.get("type") == "text"]
     text = "\n".join(texts).encode(errors="replace").decode()
@@ -58,7 +54,8 @@ def _result_value(result: Json) -> Value:
     if result.get("isError"):
         raise ToolError(text or "the tool has failed", structured)
     if structured is not None:
-        return structured
+        has_more = accepts_blocks and len(texts) < len(blocks)
+        return {"content": blocks, "structuredContent": structured} if has_more else structured
     if not isinstance(result.get("content"), list):
         raise OutcomeUnknown("the server's answer is not a tool's result, so the outcome is unknown", result)
     return text if len(texts) == len(blocks) else {"content": blocks}
@@ -90,10 +87,11 @@ class ToolSkill:
         return text
 
     def _list_fields(self, tool: Json) -> bytes:
+        tags = {"mcp.server": self._options.name, TOOL_TAG: tool["name"], "mcp.effect": effect_of(tool)}
         listing = Listing(
             name=self._name,
             description=str(tool.get("description") or tool.get("title") or ""),
-            tags={"mcp.server": self._options.name, TOOL_TAG: tool["name"], "mcp.effect": effect_of(tool)},
+            tags=tags if self._options.is_stateless else tags | {SESSION_TAG: self._options.name},
             version="",
             examples=[],
             input_schema=self._input_schema,
@@ -122,20 +120,17 @@ class ToolSkill:
     async def handle(self, call: Call[Value]) -> Value:
         if self.definition is None:
             raise ToolError("the MCP server no longer offers this tool")
-        if (session := await self._server.ready_session()) is None:
-            raise Retry(REQUEUE_SECONDS, counts=False)
-
-        def report(progress: Json) -> None:
-            with contextlib.suppress(ValueError, TypeError):
-                call.report_progress(progress)
-
-        params = {"name": self.definition["name"], "arguments": call.input}
+        check_worker(call, self._options.is_stateless)
+        is_awaited = "run" in (call.state or {})
+        if (session := await self._server.ready_session(is_awaited)) is None:
+            raise StateLost if is_awaited else Retry(REQUEUE_SECONDS, counts=False)
         try:
-            return _result_value(await session.call_tool(params, self._options.attempt_seconds, report))
+            result = await run_tool(session, call, self.definition["name"], self._options.attempt_seconds)
+            return _result_value(result, BLOCKS_BAGGAGE in map(str.strip, call.baggage.split(",")))
         except RequestRefused as refusal:
             raise ToolError(str(refusal), refusal.error) from None
         except ServerLost as error:
             self._server.suspect()
-            if self._is_repeatable:
+            if self._is_repeatable and not is_awaited:
                 raise
             raise OutcomeUnknown(f"{error}. The outcome is unknown: the tool may have done its work") from None

@@ -13,8 +13,10 @@ from ..._calls.payload import Value
 from ..._calls.worker import SkillOptions, Worker
 from ...call import Call
 from ...errors import PosthouseError
+from ...file import File
 from .._assistant.access import AgentAccess
 from .channel_tools import LONGEST_RECEIVE, MESSAGE_BYTES, WAIT_SECONDS, ChannelTools, one_line
+from .results import result_text
 
 CALL = (
     "Call another agent's skill (`skill`, or `tenant/skill`) with a text, end-to-end encrypted, and wait up to "
@@ -29,8 +31,12 @@ ANSWER = "Answer a call that posthouse_wait has shown, by its number. With `fail
 LOOK_SECONDS = 0.2
 
 
+def _binary_text(value: bytes | File) -> str:
+    return result_text(value) if isinstance(value, File) else value.decode(errors="backslashreplace")
+
+
 def _shown(value: Value) -> str:
-    text = json.dumps(value, ensure_ascii=False, default=lambda data: data.decode(errors="backslashreplace"))
+    text = json.dumps(value, ensure_ascii=False, default=_binary_text)
     cut = f" (cut: it has {len(text)} characters)" if len(text) > MESSAGE_BYTES else ""
     return one_line(text[:MESSAGE_BYTES]) + cut
 

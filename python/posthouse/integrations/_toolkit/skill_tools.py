@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import json
 import logging
 import re
 from collections.abc import Mapping, Sequence
@@ -17,14 +16,17 @@ from ..._agent.requests import AgentRequests
 from ..._calls.payload import Value
 from ...catalogue import FoundSkill
 from ...errors import PosthouseError
-from .tool_schemas import WRAPPER, as_parameters
+from .._commands import TOOL_TAG
+from .file_arguments import FILE_HELP, offer_text_files, with_files
+from .provider_rules import conform, has_legal_names
+from .results import Shown, split, split_blocks
+from .results import result_text as result_text
+from .tool_schemas import WRAPPER, as_parameters, wrap
 
 logger = logging.getLogger("posthouse")
 
 # The longest tool name that all major model providers accept.
 NAME_LENGTH = 64
-# What a model is shown of one result or error.
-TEXT_CHARACTERS = 64 << 10
 # The default limits: OpenAI accepts 128 tools, and a search by words also finds poor matches.
 MOST_TOOLS = 128
 BEST_MATCHES = 10
@@ -38,22 +40,24 @@ RESULT = "result"
 _WORD = r"[A-Za-z0-9]+(?:[_-][A-Za-z0-9]+)*"
 _PLAIN_NAME = re.compile(rf"(?=[A-Za-z]){_WORD}/{_WORD}(?:@{_WORD})?")
 # After these errors, a handler may have run in part or in whole.
-_UNKNOWN_OUTCOMES = frozenset({"timeout", "call_lost", "dead_letter", "stream_diverged", "cancelled", "closed"})
+_UNKNOWN_OUTCOMES = frozenset(
+    {"timeout", "call_lost", "dead_letter", "stream_diverged", "cancelled", "closed", "worker_gone"}
+)
 
 
-def tool_name(skill: str) -> str:
+def tool_name(skill: str, length: int = NAME_LENGTH) -> str:
     """``acme__translate`` for ``acme/translate``. It depends on that full name alone, and no other skill has it."""
     name = re.sub("[/@]", "__", skill)
-    return name if _PLAIN_NAME.fullmatch(skill) and len(name) <= NAME_LENGTH else hashed_name(skill)
+    return name if _PLAIN_NAME.fullmatch(skill) and len(name) <= length else hashed_name(skill, length)
 
 
-def hashed_name(skill: str) -> str:
+def hashed_name(skill: str, length: int = NAME_LENGTH) -> str:
     """A name in lower case. It has no double underscore, so it is never the plain name of another skill."""
     digest = hashlib.sha256(skill.encode()).hexdigest()[:12]
     stem = "_".join(re.findall("[a-z0-9]+", skill.lower()))
     if not stem[:1].isalpha():
         stem = f"skill_{stem}"
-    return f"{stem[: NAME_LENGTH - len(digest) - 1].rstrip('_')}_{digest}"
+    return f"{stem[: length - len(digest) - 1].rstrip('_')}_{digest}"
 
 
 @dataclass(frozen=True)
@@ -66,6 +70,7 @@ class SkillTool:
         description: The tool's description, which is never empty.
         parameters: The JSON Schema of the arguments, which is always that of an object.
         is_wrapped: Whether the request is the argument ``input``. Otherwise it is the object of all arguments.
+        is_object: Whether the request is an object. It is wrapped only if providers refuse its fields' names.
     """
 
     skill: FoundSkill
@@ -73,26 +78,36 @@ class SkillTool:
     description: str
     parameters: dict[str, Any]
     is_wrapped: bool
+    is_object: bool
 
     @classmethod
     def of(cls, skill: FoundSkill) -> SkillTool:
         """The tool for a result of ``describe``."""
         parameters, is_wrapped = as_parameters(skill.input_schema)
+        is_object = not is_wrapped
+        offer_text_files(parameters)
+        conform(parameters)
+        if not has_legal_names(parameters):
+            parameters = wrap(parameters, WRAPPER)
+            is_wrapped = True
         description = skill.description.strip() or f"Calls the skill {skill.name}."
         if skill.examples and skill.input_schema is None:
             description += f"\nAn example of `{WRAPPER}`: {skill.examples[0]}"
-        return cls(skill, tool_name(skill.name), description, parameters, is_wrapped)
+        if FILE_HELP in str(parameters.get("description")):
+            # Frameworks drop the description of the parameters as a whole.
+            description += f"\nThe arguments: {FILE_HELP}"
+        return cls(skill, tool_name(skill.name), description, parameters, is_wrapped, is_object)
 
     def request(self, arguments: object) -> Value:
         """The request for a model's arguments. Raises ``ValueError`` if they have none. The worker checks the rest."""
         arguments = {} if arguments is None else arguments
         if not isinstance(arguments, Mapping):
             raise ValueError("the arguments must be a JSON object")
-        if not self.is_wrapped:
-            return dict(arguments)
+        if not self.is_wrapped or (self.is_object and arguments.keys() != {WRAPPER}):
+            return with_files(dict(arguments))
         if arguments.keys() - {WRAPPER} or (WRAPPER not in arguments and self.parameters.get("required")):
             raise ValueError(f"this tool has one argument, `{WRAPPER}`, which holds the whole request")
-        return arguments.get(WRAPPER)
+        return with_files(arguments.get(WRAPPER))
 
     def collect(self, result: Value) -> Value:
         """Makes one value of the parts of a text stream. Any other result is unchanged, so its parts stay apart."""
@@ -103,22 +118,19 @@ class SkillTool:
         last = result[-1]
         return last[RESULT] if isinstance(last, dict) and last.keys() == {RESULT} else result
 
+    def has_blocks(self, result: Value) -> bool:
+        """Whether the result is an MCP tool's content blocks, with or without its structured content."""
+        match result:
+            case {"content": list(blocks), **rest} if TOOL_TAG in self.skill.tags and blocks:
+                are_blocks = all(isinstance(one, dict) and "type" in one for one in blocks)
+                return are_blocks and rest.keys() <= {"structuredContent"}
+        return False
 
-def result_text(result: Value) -> str:
-    """A result for a model: text as it is, and other values as JSON."""
-    if isinstance(result, bytes):
-        result = _bytes_text(result)
-    text = result if isinstance(result, str) else json.dumps(result, ensure_ascii=False, default=_bytes_text)
-    cut = f"\n(cut: the whole text has {len(text)} characters)" if len(text) > TEXT_CHARACTERS else ""
-    # JSON can carry half a surrogate pair, which a provider's client cannot encode.
-    return text[:TEXT_CHARACTERS].encode(errors="replace").decode() + cut
-
-
-def _bytes_text(data: bytes) -> str:
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        return f"({len(data)} bytes of binary data)"
+    def show(self, result: Value) -> Shown:
+        """A call's result for a model."""
+        if self.has_blocks(result):
+            return split_blocks(result["content"], result.get("structuredContent"))
+        return split(self.collect(result))
 
 
 def error_text(error: Exception) -> str:
@@ -129,7 +141,9 @@ def error_text(error: Exception) -> str:
         # A remedy is for operators, and names commands that the model should not try.
         cause = cause.removesuffix(f" ({remedy})")
     text = f"Error{f' ({code})' if code else ''}: {cause.rstrip('.')}."
-    if code in _UNKNOWN_OUTCOMES:
+    if code == "worker_gone":
+        text += " The state of this tool's session is lost. The next call begins a new session."
+    if code in _UNKNOWN_OUTCOMES and getattr(error, "reason", "") != "call_unstarted":
         text += " The outcome is unknown: the skill may have done its work."
     if (call_id := getattr(error, "call_id", None)) and code != "invalid_request":
         text += f" Call id, for the operator: {call_id}."

@@ -10,6 +10,8 @@ Schema = dict[str, Any]
 
 # The one argument of a tool whose request is not an object.
 WRAPPER = "input"
+# A served agent's input schema has this title. A model is offered only its first choice, the prompt.
+CHAT_TITLE = "A prompt or a list of messages"
 # The values and the levels of a tool's parameters, once each reference is replaced by its target.
 EXPANDED_VALUES = 50_000
 EXPANDED_DEPTH = 96
@@ -33,6 +35,9 @@ _ANY_REQUEST = {
 
 def as_parameters(schema: object) -> tuple[Schema, bool]:
     """The parameters for a skill's input schema or None, and whether they wrap the request in one argument."""
+    match schema:
+        case {"title": title, "anyOf": [prompt, *_]} if title == CHAT_TITLE:
+            schema = prompt
     if not isinstance(schema, dict) or not schema:
         return {"type": "object", "properties": {WRAPPER: copy.deepcopy(_ANY_REQUEST)}}, True
     own = _inline_root(copy.deepcopy(schema))
@@ -93,7 +98,7 @@ def text_stream(result: Schema, field: str) -> Schema:
 def _move(schema: Schema, place: str) -> tuple[Schema, Schema]:
     """The schema for this place in another, and its keywords that stay at the top. References keep their targets."""
     inner = copy.deepcopy(schema)
-    for one in _subschemas(inner):
+    for one in subschemas(inner):
         steps = str(one.get("$ref")).split("/")
         if steps[0] == "#" and not (steps[1:] and steps[1] in _DEFINITIONS):
             one["$ref"] = "/".join([place, *steps[1:]])
@@ -110,7 +115,7 @@ def _inline_root(schema: Schema) -> Schema:
     return schema
 
 
-def _subschemas(schema: Schema) -> Iterator[Schema]:
+def subschemas(schema: Schema) -> Iterator[Schema]:
     """The schema and those inside it, except for those whose ``$id`` gives their references another base."""
     yield schema
     for key, value in schema.items():
@@ -120,4 +125,4 @@ def _subschemas(schema: Schema) -> Iterator[Schema]:
             children = value if isinstance(value, list) else [value]
         for child in children:
             if key not in _DATA and isinstance(child, dict) and str(child.get("$id", "#")).startswith("#"):
-                yield from _subschemas(child)
+                yield from subschemas(child)
