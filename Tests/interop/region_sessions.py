@@ -101,7 +101,7 @@ async def check_all(r, lab):
     lab.wan.heal("ap")
 
     lab.node["eu1"].kill()
-    job = asyncio.ensure_future(us.run(ask, skill, to["ap"] | {"idempotency_key": "job"}))
+    job = asyncio.ensure_future(us.run(ask, skill, to["ap"] | {"key": "job"}))
     await lab.node["eu1"].start()
     await expect("a job finds its worker after its queue's node was killed", "ap", job)
 
