@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import logging
 import os
 import sys
 
@@ -71,4 +72,5 @@ async def person(prompt):
 
 
 if __name__ == "__main__":
+    logging.basicConfig(level=logging.INFO)
     asyncio.run({"desk": desk, "planner": planner, "person": person}[sys.argv[1]](*sys.argv[2:]))

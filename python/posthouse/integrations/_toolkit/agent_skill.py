@@ -30,8 +30,8 @@ Run = Callable[[ToolJobs, Emit | None], Coroutine[Any, Any, Value]]
 # Makes further keyword arguments of one run.
 RunOptions = Callable[[Call[Any]], Mapping[str, Any]]
 
-# A lease that ends with one of these codes has no successor.
-_CALL_ENDINGS = frozenset({"cancelled", "forbidden", "key_revoked"})
+# The library ends a lease with the code `cancelled` and this reason too, although the call goes on.
+_WORKER_STOPS = "the worker is stopping"
 # The providers' words for a response that has stopped before its end.
 _UNFINISHED = frozenset(
     "length max_tokens max_output_tokens model_length model_context_window_exceeded "
@@ -102,7 +102,7 @@ async def _attempt(run: Run, jobs: ToolJobs, policy: RetryPolicy | None, emit: E
         return await _result_or_question(run, jobs, emit)
     except BaseException as error:
         if lost := call._reader.exchange.error:
-            is_final = lost.code in _CALL_ENDINGS
+            is_final = lost.code == "cancelled" and _WORKER_STOPS not in str(lost)
         else:
             is_final = not (jobs.is_leaving or is_question(error) or will_retry(call, error, policy))
         raise
