@@ -12,8 +12,9 @@ import tempfile
 
 from kit.assistant import KIT, START, Assistant, Program, python_with, server_command, tool_worker
 from kit.credentials import Root
-from kit.node import Node, poll
+from kit.node import poll
 from kit.package import SOON, raised, run_cases, use_package
+from kit.relay import RelayNode
 
 ARGUMENTS = use_package(__doc__)
 
@@ -96,10 +97,9 @@ def forms(case):
 
 def restarts(case):
     stage = Stage(case)
-    node = case.enter_context(Node(ARGUMENTS.bin))
-    node.extra = ["--grpc", node.grpc, "--http", node.http]
+    node = case.enter_context(RelayNode(ARGUMENTS.bin, [], 0))
     subprocess.check_output([f"{ARGUMENTS.bin}/posthouse", "tenant", "create", "acme", "--admin-socket", node.admin])
-    root = Root(ARGUMENTS.bin, node.home, node.admin, f"http://{node.http}")
+    root = Root(ARGUMENTS.bin, node.home, node.admin, node.url)
     stage.credential = root.create("worker", "--serve", "restarts-*")
     stage.user = {"CREDENTIAL": root.create("user")}
     worker = stage.asker()
