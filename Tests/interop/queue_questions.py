@@ -78,7 +78,7 @@ async def parked(report, deployment, count):
         shown = deployment.ask("queue", "show", QUEUE)
         counts = [shown[name] for name in ("asking", "waiting", "running", "retries", "oldest_waiting_ms")]
         report.check("the calls are asking, and no backlog", counts == [count, 0, 0, 0, 0], counts)
-        listed = deployment.ask("queue", "calls", QUEUE, "--state", "asking")
+        listed = deployment.ask("queue", "calls", QUEUE, "--outcome", "asking")
         report.check("an operator can list them", "waits for an answer" in json.dumps(listed))
         busy_ms = await median_call_ms(agent)
         report.check("the only slot answers", busy_ms < 5 * idle_ms + 50, f"{busy_ms:.1f} ms, before {idle_ms:.1f} ms")
@@ -133,7 +133,7 @@ async def versions(report, deployment, old):
         await until(caller.has_ended)
         seen = (caller.events("seen") or [{"state": caller, "error": ""}])[0]
         report.check("an old caller sees a parked job as delayed", seen["state"] == "delayed", seen["state"])
-        report.check("its own call fails at the question", "Unanswerable" in seen["error"], seen["error"])
+        report.check("its own call fails at the question", "does not answer" in seen["error"], seen["error"])
 
         await stop(worker)
         older = await deployment.serve(old, skills=[SKILL])
