@@ -394,9 +394,7 @@ class AgentBase:
             return
         for other, earlier in _notebook_agents.copy().items():
             if earlier.run < own.run and other._identity == self._identity and is_replaced(other, earlier, own):
-                logger.warning(
-                    "%s: the agent from cell [%d] is closed, as a new one replaces it", self.name, earlier.run
-                )
+                logger.warning("%s: the agent of an earlier cell is closed, as a new one replaces it", self.name)
                 await other._close_replaced()
 
     @property

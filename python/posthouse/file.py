@@ -170,8 +170,12 @@ def _revive(entries: dict[str, Any]) -> object:
     return entries
 
 
+_PLAIN = json.JSONDecoder()
+_WITH_FILES = json.JSONDecoder(object_hook=_revive)
+
+
 def loads(text: str | bytes) -> Any:  # noqa: ANN401 - any value of JSON
     """Decodes JSON with its files. Only JSON that has a file pays for the hook."""
     if isinstance(text, bytes):
-        text = text.decode(json.detect_encoding(text), "surrogatepass")
-    return json.loads(text, object_hook=_revive) if FILE_TYPE in text else json.loads(text)
+        text = text.decode("utf-8", "surrogatepass").removeprefix("\ufeff")
+    return (_WITH_FILES if FILE_TYPE in text else _PLAIN).decode(text)

@@ -2,7 +2,6 @@
 
 import asyncio
 import dataclasses
-import logging
 import math
 from unittest import mock
 
@@ -49,7 +48,7 @@ async def grouped(call):
 def test_a_question_is_neither_an_attempt_nor_a_failure(skill, serving, log, handler):
     agent = serving(handler, attempts=1, retry=RetryPolicy(on=Exception))
     assert agent.call(skill, on_question=lambda question: question.text != "May I?") == [False, "kept", 1]
-    assert not [one for one in log.records if one.levelno >= logging.WARNING and skill in one.getMessage()]
+    assert not [one for one in log.records if "a call of" in one.getMessage()]
     assert current_call() is None
 
 

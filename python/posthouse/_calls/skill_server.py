@@ -97,11 +97,6 @@ async def _release(skill: OfferedSkill) -> None:
                 logger.exception("the stop hook of %s has failed or timed out", skill.listing.name)
 
 
-def _log_failed_restart(restart: asyncio.Task[None]) -> None:
-    if not restart.cancelled() and (error := restart.exception()):
-        logger.error("a skill's new definition cannot start, so all skills have stopped", exc_info=error)
-
-
 class SkillServer:
     """A start and a stop each run in a task of their own. A stop cancels the start, and a start waits for the stop."""
 
@@ -120,6 +115,8 @@ class SkillServer:
         # The latest start for a new definition, and the event that tells `serve` of it.
         self._restart: asyncio.Task[None] | None = None
         self._redefined = asyncio.Event()
+        # The error has stopped all skills since the last start, so `serve` raises it.
+        self._restart_error: Exception | None = None
 
     def renewed(self) -> SkillServer:
         """A server with the same skills, which has started none and is bound to no event loop."""
@@ -162,9 +159,15 @@ class SkillServer:
         for skill in self._replaced:
             if skill.worker:
                 skill.worker.drain(REPLACE_SECONDS)
-        self._restart = asyncio.create_task(self.start(core, calls, is_restart=True), context=context.copy())
-        self._restart.add_done_callback(_log_failed_restart)
+        self._restart = asyncio.create_task(self._start_again(core, calls), context=context.copy())
         self._redefined.set()
+
+    async def _start_again(self, core: AgentCore, calls: Calls) -> None:
+        try:
+            await self.start(core, calls, is_restart=True)
+        except Exception as error:
+            self._restart_error = error
+            logger.exception("a skill's new definition cannot start, so all skills have stopped")
 
     def _all(self) -> list[OfferedSkill]:
         return [*self._replaced, *self._skills.values()]
@@ -182,6 +185,7 @@ class SkillServer:
             if self._is_closed or (is_restart and not self._served):
                 return
             self._served = (core, calls, contextvars.copy_context())
+            self._restart_error = None
             starting = self._starting = asyncio.create_task(self._start_all(core, calls))
             try:
                 await asyncio.wait([starting])
@@ -242,6 +246,8 @@ class SkillServer:
                 self._redefined.clear()
                 if self._restart:
                     await asyncio.shield(self._restart)
+            if self._restart_error:
+                raise self._restart_error
         finally:
             watching.cancel()
             await self._abort()

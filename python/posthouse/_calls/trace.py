@@ -21,7 +21,7 @@ _NO_SPAN = contextlib.nullcontext()
 def _library() -> Any:  # noqa: ANN401 - an optional module
     """``opentelemetry.trace``; None if the program has not imported it."""
     trace = imported("opentelemetry.trace")
-    return trace if hasattr(trace, "get_current_span") else None
+    return trace if trace and hasattr(trace, "get_current_span") else None
 
 
 def _propagator() -> Any:  # noqa: ANN401

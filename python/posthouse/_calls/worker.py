@@ -11,6 +11,7 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
+from types import CoroutineType
 from typing import Any
 
 from .. import _arguments
@@ -273,7 +274,7 @@ class Attempt:
             result = handler(self._call)
         else:
             result = await self._in_thread(lambda: handler(self._call))
-        if inspect.isawaitable(result):
+        if type(result) is CoroutineType or inspect.isawaitable(result):
             result = await result
         service = self._call._service
         if service and isinstance(result, AsyncIterator) and service.has_one_result(self._call.input):
