@@ -44,7 +44,7 @@ def effect_of(tool: Json) -> str:
     return "idempotent" if hints.get("idempotentHint") is True else "any"
 
 
-def _result_value(result: Json, accepts_blocks: bool) -> Value:
+def _result_value(result: Json, accepts_blocks: bool = False) -> Value:
     if result.get("resultType", "complete") != "complete":
         raise ToolError(f"the tool's result is of the unknown type {result['resultType']!r:.100}")
     blocks = result["content"] if isinstance(result.get("content"), list) else []
