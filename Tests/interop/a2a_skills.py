@@ -320,16 +320,17 @@ async def failure(work):
 async def conversations(case, stage):
     for _ in range(2):
         await stage.replica()
-    contexts = [(await send(stage.client(), "go"))[0].task.context_id for _ in range(4)] + list("abcd")
-    tasks = collections.defaultdict(set)
+    firsts = [(await send(stage.client(), "go"))[0].task for _ in range(12)]
+    tasks = collections.defaultdict(set, {task.context_id: {task.id} for task in firsts})
+    contexts = [*tasks, *"abcd"]
     for _ in range(2):
         for events in await asyncio.gather(*(send(stage.client(), "go", context_id=one) for one in contexts * 2)):
             tasks[events[0].task.context_id].add(events[0].task.id)
         await stage.replica()
         stage.caller = await stage.enter_async_context(Agent(credential=case.relay.credential("caller")))
     places = [sum(bool(ids & set(one.begun)) for one in stage.executors) for ids in tasks.values()]
-    case.same("each stays at one worker while workers join and the caller is redeployed", places, [1] * 8)
-    case.same("the caller keeps its tasks", (await stage.client().list_tasks(types.ListTasksRequest())).total_size, 36)
+    case.same("each stays at one worker while workers join and the caller is redeployed", places, [1] * 16)
+    case.same("the caller keeps its tasks", (await stage.client().list_tasks(types.ListTasksRequest())).total_size, 76)
     stage.caller = await stage.enter_async_context(Agent(credential=case.relay.credential("other")))
     case.same(
         "another has none", type(await send(stage.client(), "go", task_id=tasks["a"].pop())), errors.TaskNotFoundError
