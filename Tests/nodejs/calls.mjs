@@ -111,7 +111,7 @@ test("a skill is found, knows its caller, and refuses one that is not verified",
   // A worker keeps its verdict on a running caller for a second.
   await caller.close();
   const seen = await (await open("caller")).call(skill, 0, { traceparent });
-  assert.deepEqual(seen, [{ name, tenant: "acme", fingerprint, isVerified: true }, traceparent]);
+  assert.deepEqual(seen, [{ id: `acme/${name}`, name, tenant: "acme", fingerprint, isVerified: true }, traceparent]);
 });
 
 test("a close lets a running handler finish, ends serve, and fails the agent's own calls", async () => {

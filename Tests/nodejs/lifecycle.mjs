@@ -206,6 +206,9 @@ test("a skill can be defined again while it is served, and its agent opened agai
   const next = agent.call(skill);
   finish.open();
   assert.deepEqual([await running, await next, steps], ["old", "new", ["old stops", "new starts"]]);
+  // By the end of a later start, `serve` is waiting for its workers to end.
+  await agent.start();
+  assert.equal(await agent.skill(skill, () => "newer").call(skill, 1, { timeoutMs: 10_000 }), "newer");
   await Promise.all([agent.close(), serving]);
   const again = await open("worker");
   await again.skill(skill, () => "again").start();

@@ -9,6 +9,7 @@ start_worker() {
 }
 start_worker
 trap 'kill "$worker" && wait "$worker"' EXIT
+for _ in $(seq 50); do posthouse skill show refund >/dev/null 2>&1 && break; sleep 0.2; done
 
 key=$(posthouse skill submit refund "broken teapot" -o name)
 question=$(posthouse skill question refund "$key" --timeout 1m -o name)
