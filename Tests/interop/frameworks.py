@@ -24,8 +24,6 @@ import unittest.mock
 
 from kit.backend import native_only
 from kit.framework_agents import FRAMEWORKS, Forecast
-from kit.framework_conversations import SCENES, Stage
-from kit.framework_outcomes import INNER, SAMPLES
 from kit.node import ROOT, Report, poll
 from kit.package import SOON, raised, run_cases, use_package
 from kit.scripted_model import ScriptedModel
@@ -46,6 +44,8 @@ NO_TELEMETRY = {
     "OTEL_SDK_DISABLED": "true",
 }
 
+from kit.framework_conversations import SCENES, Stage  # noqa: E402
+from kit.framework_outcomes import INNER, SAMPLES  # noqa: E402
 from posthouse import Agent, BlockingAgent, Call, CallError, HandlerError  # noqa: E402
 
 

@@ -6,7 +6,7 @@ import json
 import threading
 import unittest.mock
 
-from kit.lazy_package import posthouse
+import posthouse
 from kit.package import SOON
 
 PNG = b"\x89PNG\r\n\x1a\n" + bytes(range(256)) * 400

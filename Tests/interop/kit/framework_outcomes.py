@@ -3,7 +3,7 @@
 import dataclasses
 import typing
 
-from kit.lazy_package import posthouse
+import posthouse
 
 INNER = "We could go down to 40"
 ANSWER = "It costs 90"
