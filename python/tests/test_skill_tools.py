@@ -69,7 +69,7 @@ def test_patterns_and_searches_select_skills(relay, sandbox, log):
     poll(SOON, lambda: len(own.search()) == 3)
 
     def select(*patterns, **options):
-        return [caller.call_blocking({}) for caller in make_tools(own, patterns, options, lambda one: one)]
+        return [caller.call_blocking({}).text for caller in make_tools(own, patterns, options, lambda one: one)]
 
     theirs = [f"{tenant}/rain"]
     assert select("rain", "*/rain") == ["acme/rain"], "a stranger's skill is left out"
@@ -89,7 +89,7 @@ def test_patterns_and_searches_select_skills(relay, sandbox, log):
     assert code_of(select, tag={}) == "TypeError", "a misspelled option"
     assert select("hail") == [] and log.has("no tools"), "no match is logged"
     (caller,) = make_tools(own, ["snow"], {}, lambda one: one)
-    assert asyncio.run(caller.call({})) == "acme/snow", "a tool works in another event loop"
+    assert asyncio.run(caller.call({})).text == "acme/snow", "a tool works in another event loop"
     own.close()
     assert code_of(caller.call_blocking, {}) == "RuntimeError", "but not after its agent"
 
