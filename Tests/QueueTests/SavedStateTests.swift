@@ -17,13 +17,17 @@ struct SavedStateTests {
     rig.attach(3, "acme", QueueRequest(kind: .open, revision: 5))
   }
 
-  private mutating func addWorker(_ id: UInt64, maxWaiting: UInt32 = 0) {
+  private mutating func addWorker(_ id: UInt64) {
     rig.pass(milliseconds: 100)
     rig.renewing[id] = 1
     rig.attach(
       id, "acme",
       QueueRequest(
         kind: .open, milliseconds: 1_000, worker: id, stamp: rig.stamp, slots: 1, revision: 5))
+    configure(by: id)
+  }
+
+  private mutating func configure(by id: UInt64, maxWaiting: UInt32 = 0) {
     let key: QueueKey = QueueKey(id: 7, number: 1, publicKey: [1], signature: [1], wrapped: [1])
     let config: QueueConfig = QueueConfig(
       identity: [1], keys: [key], maxAttempts: 3, keepSeconds: 60, maxWaiting: maxWaiting)
@@ -121,7 +125,7 @@ struct SavedStateTests {
 
   @Test("Parked calls are no backlog, and their time is no wait")
   mutating func noBacklog() {
-    addWorker(2, maxWaiting: 1)
+    configure(by: 2, maxWaiting: 1)
     for number: UInt8 in 1...5 { park(number) }
     rig.pass(milliseconds: 5_000)
     rig.submit(6, from: 3)

@@ -76,9 +76,11 @@ struct QueueRuns {
     )
   }
 
-  /// A backlog has no options of the SDK, and few calls of `lanes` can be paged.
+  /// A backlog has no options of the SDK, and few calls of `lanes` can be paged. The loads of `questions` are short.
   private func checkCoverage(_ options: Set<String>, _ marks: Set<PagingMark>) -> String? {
-    let wanted = world == "lanes" || world == "rights" ? [.pageOut] : PagingMark.allCases
+    var wanted: [PagingMark] =
+      world == "lanes" || world == "rights" ? [.pageOut] : PagingMark.allCases
+    if world == "questions" { wanted.removeAll { $0 == .crashDuringLoad } }
     if seeds >= Self.seedsForMarks, let mark = wanted.first(where: { !marks.contains($0) }) {
       return "no seed reaches the mark \(mark.rawValue)"
     }
