@@ -192,6 +192,24 @@ struct QuestionTests {
     #expect(error?.code == "worker_gone")
   }
 
+  @Test(
+    "Half a payload of an earlier attempt outlasts a question, unless a restart follows",
+    arguments: [false, true])
+  func halfPayload(restarts: Bool) async throws {
+    try await SkillScene.run { scene in
+      let line = try await scene.caller.begin("work", CallOrder(CallOptions(), .collect))
+      let router = await scene.caller.router
+      let form = Payload.Kind.bytes.rawValue
+      router.receive(
+        .piece(Piece(form: form | Piece.continued, data: [1], isLast: false)), for: line.handle)
+      router.receive(
+        .question(Question(id: "", callID: "", json: "1", schema: nil)), for: line.handle)
+      if restarts { router.receive(.restart, for: line.handle) }
+      router.receive(.piece(Piece(form: form, data: [2], isLast: true)), for: line.handle)
+      #expect(try await line.collect().data == (restarts ? [2] : [1, 2]))
+    }
+  }
+
   @Test("A file has the form of the other SDKs, and is found without a type")
   func files() throws {
     let file = CallFile([0xff, 0xd8, 0xff], name: "a.txt")

@@ -25,7 +25,7 @@ final class CallRouter: Sendable {
     made.withLock { $0 = SkillHub(context) { [weak self] in self?.receive($1, for: $0) } }
   }
 
-  private func receive(_ event: SkillEvent, for handle: Int64) {
+  func receive(_ event: SkillEvent, for handle: Int64) {
     if case .heartbeat = event {
       // The task runs only if handlers have left a thread of the pool unblocked.
       Task.detached { [hub] in hub.noteProgramRuns() }
@@ -118,6 +118,8 @@ final class CallLine: @unchecked Sendable {
   private var isStreamed = false
   /// `receive` has dropped a partial result: the parts before it are void too.
   private var hasRestarted = false
+  /// The start of a payload whose attempt has ended, while a later attempt asks a question.
+  private var partial: [UInt8] = []
   /// The error that has ended the handle. No event follows it, so every later wait throws it again.
   private var failure: AgentError?
   /// Without an answerer, the reader sees questions or skips them.
@@ -249,16 +251,13 @@ final class CallLine: @unchecked Sendable {
   func receiveEvent(splitAbove: Int, most: Int = .max, held: Int = 0) async throws(AgentError)
     -> CallEvent?
   {
-    var data: [UInt8] = []
+    var data: [UInt8] = exchange(&partial, with: [])
     while !hasAll {
       let event = try await next()
       answering.take()?.cancel()
       if case .restart = event { return .restart }
       if case .question(let question) = event {
-        // A worker asks only between payloads. Returning here would cut the start off this one.
-        guard data.isEmpty else {
-          throw AgentError(.mls, "damaged", "a question has come in the middle of a part")
-        }
+        partial = data
         return .question(question)
       }
       guard case .piece(let piece, let id, let cursor) = event else { continue }
