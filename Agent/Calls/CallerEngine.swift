@@ -222,7 +222,10 @@ package struct CallerEngine {
     if !inquiries.isEmpty { inquiries[tag] = nil }
     guard let call = remove(tag) else { return }
     if call.plan.isKeyed {
-      channel.send(QueueRequest(kind: .leave, id: call.plan.id, tag: tag))
+      let leave: QueueRequest = QueueRequest(kind: .leave, id: call.plan.id, tag: tag)
+      // LEAVE cancels an incomplete request, which would hold up its group if a broken stream lost that message.
+      if !call.isStored, call.added > 0, !call.isOnePiece { cancels.append((leave, stamp + 1)) }
+      channel.send(leave)
     } else {
       cancel(call.plan.id, tag: tag)
     }
