@@ -23,7 +23,7 @@ extension QueueEngine {
     // An agent with a new credential must not join the call of its revoked one.
     if let known { cancelIfWithdrawn(known, at: now) }
     if request.isStrict, piece.last, let row = known?.row, row.submission != request.tag,
-      row.digest != 0, row.digest != request.digest, row.outcome != .refusal
+      row.digest != 0, row.digest != request.digest, !row.isRefusedUnseen
     {
       let reason = "the idempotency key belongs to a call with another request"
       return sendEnded(request.tag, "key_reused", reason, to: id, frees: piece.cost)
@@ -39,7 +39,7 @@ extension QueueEngine {
         }
       }
     } else if let known, [.waiting, .leased, .done].contains(known.row.state),
-      known.row.outcome != .refusal
+      !known.row.isRefusedUnseen
     {
       // The idempotency key names an earlier submission. One that has failed, was refused or is incomplete is replaced instead.
       call = known

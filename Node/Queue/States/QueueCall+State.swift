@@ -7,6 +7,8 @@ extension QueueCall {
   static let askedReason: String = "the handler has asked a question"
 
   var hasState: Bool { statePieces > 0 }
+  /// A worker has refused the call, and no state shows that a handler has run before. Its idempotency key is free again.
+  var isRefusedUnseen: Bool { outcome == .refusal && !hasState }
   /// The call is parked. Its row looks like that of a call that is delayed until its deadline.
   var isAsking: Bool { unanswered && askingStart != 0 && state == .waiting }
   /// The saved state ends with a question, and the answer is stored.
