@@ -234,7 +234,8 @@ enum posthouse_command {
   ///   16 worker             text     The address of the only worker that may run the call, or empty. If that worker is gone,
   ///                                  the call fails with worker_gone. Since version 8.
   ///   17 is_control         flag     The call takes one of the worker's control slots, if it has any. Since version 8.
-  ///   18 reports_worker     flag     WORKER precedes each attempt's pieces, also for readers by FOLLOW. Since version 8.
+  ///   18 reports_worker     flag     WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it
+  ///                                  is addressed to that worker. Since version 8.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.

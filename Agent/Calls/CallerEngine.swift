@@ -36,7 +36,7 @@ package struct CallerEngine {
     case accepted(UInt64)
     /// The next piece of the result. With index 0 after others, another attempt has begun.
     case piece(UInt64, QueuePiece)
-    /// The relay's name of a followed call's result, before its first piece.
+    /// The relay's name of a new result: before a followed call's first piece, or before a question that no piece precedes.
     case result(UInt64, lease: UInt64)
     /// The call waits for the answer to this sealed question. A new stream repeats the question.
     case question(UInt64, [UInt8])
@@ -85,6 +85,13 @@ package struct CallerEngine {
       self.number = number
       self.plan = plan
       waitsSince = now
+    }
+
+    /// Returns false if the call is reading that result already.
+    func beginResult(named name: UInt64) -> Bool {
+      guard exchange(&lease, with: name) != name else { return false }
+      download.restart()
+      return true
     }
 
     /// A result that is being read outlasts the deadline, at which the relay gets a moment to fail the call itself.
@@ -362,7 +369,9 @@ package struct CallerEngine {
       receive(piece, of: response.lease, for: response.tag, at: now)
     case .question:
       guard let piece = response.piece, let call = calls[response.tag] else { return }
-      noteResult(named: response.lease, of: call, response.tag)
+      if call.beginResult(named: response.lease) {
+        events.append(.result(response.tag, lease: response.lease))
+      }
       events.append(.question(response.tag, piece.data))
     case .status: receiveStatus(response, at: now)
     case .ended: receiveEnded(response)
@@ -411,7 +420,7 @@ package struct CallerEngine {
     _ piece: QueuePiece, of lease: UInt64, for tag: UInt64, at now: Instant
   ) {
     guard let call = calls[tag] else { return }
-    noteResult(named: lease, of: call, tag)
+    if call.beginResult(named: lease), call.isFollowed { events.append(.result(tag, lease: lease)) }
     guard piece.index == call.download.next else { return }
     call.download.receive(piece)
     if isLane, piece.data.count > Limits.queuePieceBytes / 8 {
@@ -425,12 +434,6 @@ package struct CallerEngine {
     guard piece.last else { return }
     // Until FINISH the relay keeps the result, which matters only for a large one.
     finish(tag, mayWait: piece.index == 0 && piece.data.count <= Limits.queueSlackBytes)
-  }
-
-  private mutating func noteResult(named lease: UInt64, of call: Call, _ tag: UInt64) {
-    guard exchange(&call.lease, with: lease) != lease else { return }
-    call.download.restart()
-    if call.isFollowed { events.append(.result(tag, lease: lease)) }
   }
 
   private mutating func receiveEnded(_ response: QueueResponse) {

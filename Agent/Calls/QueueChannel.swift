@@ -74,6 +74,11 @@ package struct QueueChannel {
     uploads[tag]?.head.reason = code
   }
 
+  /// Has the question that ends an upload keep its call at the worker with this address.
+  package mutating func setAddress(_ address: UInt64, of tag: UInt64) {
+    uploads[tag]?.head.address = address
+  }
+
   mutating func setLastProgress(_ report: [UInt8], of tag: UInt64) {
     if !report.isEmpty { uploads[tag]?.lastProgress = report }
   }

@@ -152,8 +152,8 @@ package enum LeaseAction {
 package enum StatePart: Equatable {
   case inner
   case last
-  /// The piece follows the state's last one, and ends the lease.
-  case question(name: UInt64)
+  /// The piece follows the state's last one, and ends the lease. `staysWithWorker`: no other worker may go on with the call.
+  case question(name: UInt64, staysWithWorker: Bool)
 }
 
 package enum LaneMessage {

@@ -177,9 +177,7 @@ extension Declaration {
 
 extension LeaseAction {
   /// The codes besides `call_failed` that a worker's sealed error can have.
-  private static let workerCodes = [
-    "invalid_request", "too_large", "unverified_caller",
-  ]
+  private static let workerCodes = ["invalid_request", "too_large", "unverified_caller"]
 
   fileprivate init(_ request: borrowing QueueRequest, from worker: QueueFeatures) throws(Fault) {
     switch request.kind {
@@ -188,7 +186,7 @@ extension LeaseAction {
         throw Fault(.badRequest, "OUTPUT requires a piece")
       }
       guard piece.role == .unspecified else {
-        self = .save(piece, try StatePart(of: piece))
+        self = .save(piece, try StatePart(of: piece, isAddressed: request.address != 0))
         return
       }
       let code = request.reason
@@ -212,11 +210,12 @@ extension LeaseAction {
 }
 
 extension StatePart {
-  fileprivate init(of piece: QueuePiece) throws(Fault) {
+  fileprivate init(of piece: QueuePiece, isAddressed: Bool) throws(Fault) {
     switch piece.role {
     case .state: self = .inner
     case .stateEnd: self = .last
-    case .question: self = .question(name: try questionName(in: piece))
+    case .question:
+      self = .question(name: try questionName(in: piece), staysWithWorker: isAddressed)
     default: throw Fault(.badRequest, "a worker cannot send pieces of role \(piece.role.rawValue)")
     }
   }

@@ -111,6 +111,30 @@ struct SealedStateTests {
     #expect(spliced?.restarts != false)
   }
 
+  @Test(
+    "A stream's reader gets no question about other parts than it has shown",
+    arguments: [[], [9], [1], [1, 2]] as [[UInt8]])
+  func otherDraft(parts: [UInt8]) throws {
+    var reader = ResultReader(keys, mayRestart: false)
+    for (name, numbers) in [[1, 2], parts].enumerated() {
+      var writer = writer()
+      _ = reader.noteResult(named: UInt64(name))
+      for (index, number) in numbers.enumerated() {
+        _ = try reader.open(QueuePiece(index: UInt32(index), data: try writer.seal(part(number))))
+      }
+    }
+    let sealed = try writer().seal(CallQuestion(value: "1"), state: nil).last!.data
+    #expect(((try? reader.open(question: sealed)) != nil) == (parts == [1, 2]))
+  }
+
+  @Test("A relay cannot hide replays among the starts that questions explain")
+  func replays() {
+    var replays = ReplayGuard()
+    let head = CallHead(submission: 8, deadlineUnix: 100, replayLimitUnix: 100)
+    let verdicts = [1, 2].map { replays.begin(head, lease: $0, attempt: 1, answers: 3, at: 50) }
+    #expect(verdicts == [.starts(attempt: 4), .starts(attempt: 5)])
+  }
+
   @Test("A state waits for the end of a payload, and is confirmed only with its last piece")
   func saves() {
     var saves = LeaseSaves(canSave: true, isAnswered: false)

@@ -89,7 +89,8 @@ package struct CallChoices {
     drawConversation(from: mix)
     hasTokens = streams && isKeyed && mix.random.oneIn(3)
     isAddressed = mix.draws(.worker, oneIn: 5)
-    reportsWorker = mix.draws(.reportsWorker, oneIn: 3)
+    // A question would address the call, and the audits know only the addresses that calls are submitted with.
+    reportsWorker = mix.draws(.reportsWorker, oneIn: 3) && questions == 0
     isControl = mix.draws(.isControl, oneIn: 4)
   }
 

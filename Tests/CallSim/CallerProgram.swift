@@ -241,11 +241,7 @@ package final class CallerProgram: @unchecked Sendable {
     let call: SimCall = request.call
     let settled: [[UInt8]] = answers.receive(question, of: call, reader: request.handle)
     if ledger.excuses.explain("damaged", of: call, at: now) { return }
-    // A submitter shows no parts that it may have to drop, so it restarts only with the next piece.
-    if request.submits, settled.isEmpty { return }
-    // A reader of a stream may have further parts of an earlier attempt.
-    let parts: [[UInt8]] = request.reading.parts
-    if call.isReadAsStream ? !parts.starts(with: settled) : parts != settled {
+    if request.reading.parts != settled {
       ledger.violate(
         "a question of \(call) follows other parts than its \(settled.count) settled ones")
     }

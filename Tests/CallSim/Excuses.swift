@@ -34,7 +34,9 @@ package struct Excuses {
     case "forbidden": mayBeForbidden(call)
     case "too_large": configs.contains(where: call.exceedsLimit)
     case "worker_gone": call.addressee.map { $0.isGone || workersMayLapse } ?? false
-    case "stream_diverged": call.choices.usesCursors && call.mayBeRolledBack
+    case "stream_diverged":
+      call.choices.usesCursors && call.mayBeRolledBack
+        || call.isReadAsStream && call.choices.questions > 0
     // A result keeps its name in a restore, so a reader may have pieces that the new ones do not continue.
     case "damaged": call.mayBeRolledBack && (call.choices.saves || call.choices.questions > 0)
     case "disk_full": disksMayFill

@@ -189,7 +189,10 @@ export interface CallCommand {
   worker?: string;
   /** The call takes one of the worker's control slots, if it has any. */
   isControl?: boolean;
-  /** WORKER precedes each attempt's pieces, also for readers by FOLLOW. */
+  /**
+   * WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it is addressed to that
+   * worker.
+   */
   reportsWorker?: boolean;
 }
 

@@ -128,7 +128,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .leaseLost: "The worker's lease on the call ended, so its result is not accepted."
     case .streamDiverged: "Another attempt of the call yielded other parts than the caller has read."
     case .keyReused: "The idempotency key belongs to a call with another request."
-    case .questionClosed: "The question has another answer, or its call has ended."
+    case .questionClosed: "The question has an answer already, which may be your own, or its call has ended."
     case .workerGone: "The call is addressed to a worker that has stopped, or does not serve the skill."
     case .laneClosed: "The queue of the skill in one region has returned the call, and no worker holds it."
     case .overloaded: "The skill's max_waiting, the caller's rate or the tenant's memory is used up. The call was not stored."

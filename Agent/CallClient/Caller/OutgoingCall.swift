@@ -141,7 +141,7 @@ final class OutgoingCall {
     head.address = options.address?.number ?? 0
     head.lane = head.laneField(for: request?.lane)
     head.control = options.isControl
-    head.wantsAddress = order.reportsWorker || options.worker != nil
+    head.requiresAddress = order.reportsWorker || options.worker != nil
     head.submission = submission
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1

@@ -58,7 +58,7 @@ final class QueueLeases {
       add(
         piece, outcome: piece.isFailure || isError && piece.isLast ? .error : .unspecified,
         to: lease)
-      if !piece.isLast { return sendStates(of: lease) }
+      if !piece.isLast { return sendWaitingStates(of: lease) }
     case .save(let state): return save(state, of: lease)
     case .ask(let value, let schema, let state):
       ask(CallQuestion(value: value, schema: schema ?? ""), with: state, lease)
@@ -184,12 +184,12 @@ final class QueueLeases {
         lease.tag, .reject(reason: reason), code: "bad_request", reason: reason, at: now)
     }
     lease.saves.add(state)
-    sendStates(of: lease)
+    sendWaitingStates(of: lease)
   }
 
-  private func sendStates(of lease: WorkerLease) {
+  private func sendWaitingStates(of lease: WorkerLease) {
     while let state = lease.saves.next() {
-      settleResult(of: lease) { try? $0.seal(state: state) }
+      sendState(of: lease) { try? $0.seal(state: state) }
     }
   }
 
@@ -198,11 +198,12 @@ final class QueueLeases {
       return add(Piece(failure: error), outcome: .error, to: lease)
     }
     admission.replays?.allowLaterAttempt(of: lease.tag, in: lane)
-    settleResult(of: lease) { try? $0.seal(question, state: state) }
+    if lease.isInSession { queue.engine.channel.setAddress(hub.address.number, of: lease.tag) }
+    sendState(of: lease) { try? $0.seal(question, state: state) }
   }
 
   /// Sends the result so far, and then the state that `seal` makes of it.
-  private func settleResult(of lease: WorkerLease, seal: (ResultWriter) -> [QueuePiece]?) {
+  private func sendState(of lease: WorkerLease, seal: (ResultWriter) -> [QueuePiece]?) {
     sendAddress(for: lease)
     releaseBundle(of: lease)
     guard let pieces = seal(lease.result) else { return abortSealing(of: lease) }
@@ -369,7 +370,8 @@ final class QueueLeases {
     }
     var attempt = grant.attempt
     let verdict = admission.replays?.begin(
-      head, lease: grant.tag, in: lane, attempt: attempt, at: hub.now.wallSeconds)
+      head, lease: grant.tag, in: lane, attempt: attempt, answers: result.questions,
+      at: hub.now.wallSeconds)
     switch verdict {
     case .refused(let reason):
       hub.log.warn(.refusedCall, "a call of \(skill) is refused: \(reason)", at: now)

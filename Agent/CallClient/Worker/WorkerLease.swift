@@ -16,7 +16,9 @@ final class WorkerLease {
   var result: ResultWriter
   var bundler: ResultBundler
   var saves: LeaseSaves
-  /// The caller wants the worker's address, which has not left yet.
+  /// The caller relies on the memory of this worker.
+  let isInSession: Bool
+  /// The caller requires the worker's address, which has not left yet.
   var owesAddress: Bool
   /// The hub's timer for bundles has this lease.
   var awaitsBundleTimer = false
@@ -43,6 +45,7 @@ final class WorkerLease {
     saves = LeaseSaves(
       canSave: grant.storesState,
       isAnswered: opened.head.answersQuestions && claim.queue.lane == nil)
-    owesAddress = opened.head.wantsAddress
+    isInSession = opened.head.requiresAddress
+    owesAddress = opened.head.requiresAddress
   }
 }

@@ -53,9 +53,10 @@ package struct ReplayGuard {
     (number & ~7)...(number | 7)
   }
 
-  /// `attempt`: by the relay's word.
+  /// `attempt`: by the relay's word. `answers`: the saved state proves so many earlier starts.
   package mutating func begin(
-    _ head: CallHead, lease: UInt64, in lane: String? = nil, attempt: UInt32, at now: Int64
+    _ head: CallHead, lease: UInt64, in lane: String? = nil, attempt: UInt32, answers: UInt32 = 0,
+    at now: Int64
   ) -> Verdict {
     // A caller of 0.2.0 seals neither a number nor a time.
     guard head.submission != 0 else { return .starts(attempt: attempt) }
@@ -76,7 +77,8 @@ package struct ReplayGuard {
       max(highest, last(of: number).attempt)
     }
     // Only an operator's retry starts a call after its deadline.
-    let counted = min(max(attempt, known + 1, head.deadlineUnix < earliest ? 2 : 1), UInt32.max - 1)
+    let least: UInt32 = answers + (head.deadlineUnix < earliest ? 2 : 1)
+    let counted = min(max(attempt, known + 1, least), UInt32.max - 1)
     leases[LeaseName(lane: lane, tag: lease)] = Lease(
       submission: head.submission, attempt: counted, statedAttempt: stated, before: before)
     remember(Memory(attempt: counted, endedThrough: before.endedThrough), of: head.submission)

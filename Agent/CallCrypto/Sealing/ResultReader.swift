@@ -47,6 +47,8 @@ package struct ResultReader {
   }
 
   package func open(question: [UInt8]) throws(AgentError) -> Question {
+    // A person would take the question to be about the parts of an earlier attempt.
+    if present.count < earlier.count { throw .diverged }
     for candidate in candidates {
       if let opened = candidate.open(question: question) { return opened }
     }
@@ -83,9 +85,15 @@ package struct ResultReader {
   /// begin with a question.
   package mutating func noteResult(named name: UInt64) -> Bool {
     lease = name
+    beginTranscript()
     guard mayRestart, start.take() != nil || chain.count > 0 else { return false }
     chain.restart()
     return true
+  }
+
+  private mutating func beginTranscript() {
+    if present.count > earlier.count { earlier = present }
+    present = Transcript()
   }
 
   private mutating func decrypt(_ sealed: QueuePiece) throws(AgentError) -> Piece {
@@ -114,10 +122,7 @@ package struct ResultReader {
       if restarts, sealed.index > 0 { throw .diverged }
       if !restarts { known = Int(cursor.taken) }
     }
-    if restarts {
-      if present.count > earlier.count { earlier = present }
-      present = Transcript()
-    }
+    if restarts { beginTranscript() }
     let previous: [UInt8] = sealed.index == 0 ? [] : chain.previous
     let carrier: Piece = try decrypt(sealed)
     var opened: Opened = Opened(restarts: restarts && mayRestart)

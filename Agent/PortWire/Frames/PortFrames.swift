@@ -148,7 +148,8 @@ struct CallCommand {
   let worker: String
   /// The call takes one of the worker's control slots, if it has any.
   let isControl: Bool
-  /// WORKER precedes each attempt's pieces, also for readers by FOLLOW.
+  /// WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it is addressed to that
+  /// worker.
   let reportsWorker: Bool
 
   init(_ fields: PortFields) throws(MalformedFrame) {

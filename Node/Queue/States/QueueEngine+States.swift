@@ -18,11 +18,12 @@ extension QueueEngine {
     row.progress = []
     row.rolePieces &+= 1
     meter.noteResult(stored, for: row.tenant)
-    if case .question(let question) = part {
+    if case .question(let question, let staysWithWorker) = part {
       guard row.draftPieces > 0, !isLane else {
         throw Fault(.badRequest, "a question requires a state before it, and the main queue")
       }
       row.commitDraft(outputCost: call.output.cost, question: question)
+      if staysWithWorker { row.address = worker.address }
       return ask(stored, of: call, as: row, worker, at: now)
     }
     guard row.draftPieces < Limits.queueStatePieces else {

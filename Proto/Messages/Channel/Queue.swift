@@ -813,8 +813,9 @@ public struct CallHead: ProtoMessage {
   public var address: UInt64 = 0
   /// `control`, field 21.
   public var control: Bool = false
-  /// `wants_address`, field 22. Each lease begins its part of the result with its worker's address.
-  public var wantsAddress: Bool = false
+  /// `requires_address`, field 22. Each lease begins its part of the result with its worker's
+  /// address.
+  public var requiresAddress: Bool = false
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -841,7 +842,7 @@ public struct CallHead: ProtoMessage {
     baggage: String = "",
     address: UInt64 = 0,
     control: Bool = false,
-    wantsAddress: Bool = false
+    requiresAddress: Bool = false
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -864,7 +865,7 @@ public struct CallHead: ProtoMessage {
     self.baggage = baggage
     self.address = address
     self.control = control
-    self.wantsAddress = wantsAddress
+    self.requiresAddress = requiresAddress
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -891,7 +892,7 @@ public struct CallHead: ProtoMessage {
       case 154: baggage = try r.string()
       case 161: address = try r.fixed64()
       case 168: control = try r.bool()
-      case 176: wantsAddress = try r.bool()
+      case 176: requiresAddress = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -920,7 +921,7 @@ public struct CallHead: ProtoMessage {
     if !baggage.isEmpty { n &+= 2 &+ WireSize.string(baggage) }
     if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
     if control { n &+= 2 &+ WireSize.bool(control) }
-    if wantsAddress { n &+= 2 &+ WireSize.bool(wantsAddress) }
+    if requiresAddress { n &+= 2 &+ WireSize.bool(requiresAddress) }
     return n
   }
 
@@ -1009,9 +1010,9 @@ public struct CallHead: ProtoMessage {
       w.tag(168)
       w.bool(control)
     }
-    if wantsAddress {
+    if requiresAddress {
       w.tag(176)
-      w.bool(wantsAddress)
+      w.bool(requiresAddress)
     }
   }
 }
@@ -1207,8 +1208,9 @@ public struct QueueRequest: ProtoMessage {
   /// `idle`, field 46. In a session. a worker's RENEW: it asks that the session's heartbeats stand
   /// in for its further renewals.
   public var idle: Bool = false
-  /// `address`, field 51. Revision 5. a worker's OPEN: random, and equal for all its skills.
-  /// SUBMIT: the only worker for the call.
+  /// `address`, field 51. Revision 5. A worker's OPEN: random, and equal for all its skills.
+  /// SUBMIT: the only worker for the call. OUTPUT with a question: if not 0, the call is addressed
+  /// to its present worker from then on.
   public var address: UInt64 = 0
   /// `control`, field 52. SUBMIT: the call takes a control slot, if its worker has such slots.
   public var control: Bool = false

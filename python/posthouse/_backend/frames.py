@@ -158,7 +158,8 @@ def encode_call(
     worker: str = "",
     # The call takes one of the worker's control slots, if it has any.
     is_control: bool = False,
-    # WORKER precedes each attempt's pieces, also for readers by FOLLOW.
+    # WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it is addressed to that
+    # worker.
     reports_worker: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
