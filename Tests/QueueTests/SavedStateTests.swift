@@ -173,6 +173,18 @@ struct SavedStateTests {
     #expect(rig.holders == [2, 2, 4] && download == [20, 50, 1])
   }
 
+  @Test("The key of a job that is refused after its question does not start the job again")
+  mutating func refusedKey() {
+    park()
+    #expect(reply() == "")
+    rig.answer { $0.outcome = .refusal }
+    rig.submit(1, from: 3) {
+      $0.keyed = true
+      $0.tag = 77
+    }
+    #expect(rig.order == [1, 1])
+  }
+
   @Test("A status with a question waits for the disk and for the stream's credit")
   mutating func statusCredit() throws {
     park(bytes: 1 << 20)
