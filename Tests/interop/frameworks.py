@@ -46,6 +46,7 @@ NO_TELEMETRY = {
 
 from kit.framework_conversations import SCENES, Stage  # noqa: E402
 from kit.framework_outcomes import INNER, SAMPLES  # noqa: E402
+from kit.framework_resumptions import RESUMPTIONS  # noqa: E402
 from posthouse import Agent, BlockingAgent, Call, CallError, HandlerError  # noqa: E402
 
 
@@ -410,7 +411,7 @@ def main():
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
         shared = [manual, results, outcomes, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
-        return run_cases(title, ARGUMENTS, [*shared, *own, *map(staged, SCENES[NAME])])
+        return run_cases(title, ARGUMENTS, [*shared, *own, *map(staged, SCENES[NAME] + RESUMPTIONS.get(NAME, []))])
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from .._toolkit.tool_jobs import ToolJobs
 from .call_saver import CallSaver
 from .interrupts import breakpoint_question, breakpoints, read_interrupt, resume_value
 from .results import GraphPass, run_graph, unbound
+from .task_watch import TaskWatch
 from .tools import CHECKPOINTER, JOB_INTERRUPT, RUN_ID
 
 # Earlier versions of LangGraph give all interrupts of one task the same id.
@@ -35,6 +36,7 @@ class ThreadRun:
     - ``interrupts``: by id, the ``form``, the ``questions`` and the ``digest`` of those at the last pause.
     - ``breakpoints``: the ids of the questions about breakpoints.
     - ``delivered``: by id, the ``value`` and the ``digest`` of the interrupts that the graph may have resumed.
+    - ``lost``: the reason why no attempt may continue the run.
     """
 
     def __init__(
@@ -55,6 +57,8 @@ class ThreadRun:
 
     async def finish(self, request: Value, is_chat: bool) -> GraphPass:
         """Raises ``RunPaused`` if the run has questions."""
+        if "lost" in self._saved:
+            raise RunLost(self._saved["lost"])
         state = await self._state()
         is_own_thread = self._saved["thread"] == self._run.record.id
         if state.created_at and (is_own_thread or state.metadata.get(RUN_ID) == self._run.record.id):
@@ -78,7 +82,15 @@ class ThreadRun:
     async def _pass(self, request: Value, checkpoint: str | None = None) -> GraphPass:
         self._jobs.repetitions.clear()
         settings = self._settings | ({"checkpoint_id": checkpoint} if checkpoint else {})
-        return await run_graph(self._graph, request, {**self._config, "configurable": settings}, self._arguments)
+        watch = TaskWatch()
+        with watch.watching():
+            outcome = await run_graph(self._graph, request, {**self._config, "configurable": settings}, self._arguments)
+        if problem := watch.problem():
+            # A retry would go on from the checkpoint, as if all were well.
+            self._saved["lost"] = problem
+            await self._run.save()
+            raise RunLost(problem)
+        return outcome
 
     async def _begin(self, state: StateSnapshot, request: Value, is_chat: bool) -> GraphPass:
         self._saved["base"] = self._fork or state.config["configurable"].get("checkpoint_id")

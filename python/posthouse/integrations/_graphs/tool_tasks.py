@@ -10,7 +10,7 @@ import copy
 import dataclasses
 from typing import Any
 
-from langchain_core.runnables import Runnable, RunnableConfig
+from langchain_core.runnables import Runnable, RunnableBinding, RunnableConfig
 from langgraph.config import get_config
 from langgraph.errors import GraphInterrupt
 from langgraph.func import task
@@ -25,6 +25,9 @@ def with_tool_tasks(served: Runnable[Any, Any]) -> Runnable[Any, Any]:
     # The method is private, and has had this form since ToolNode has wrappers.
     if isinstance(served, ToolNode) and hasattr(served, "_arun_one") and hasattr(served, "_awrap_tool_call"):
         return _split(served)
+    if isinstance(served, RunnableBinding):
+        bound = with_tool_tasks(served.bound)
+        return served if bound is served.bound else served.model_copy(update={"bound": bound})
     if not isinstance(served, Pregel):
         return served
     changed = {

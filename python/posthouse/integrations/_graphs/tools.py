@@ -20,6 +20,8 @@ CHECKPOINTER = "__pregel_checkpointer"
 RUN_ID = "posthouse_run"
 # The id of the interrupt by which a tool waits for its skill's question. The run has that question and its answer.
 JOB_INTERRUPT = "posthouse"
+# A skill's tool has this key in its metadata.
+SKILL_MARK = "posthouse_skill"
 
 
 def as_tool(caller: ToolCaller) -> BaseTool:
@@ -34,7 +36,13 @@ def as_tool(caller: ToolCaller) -> BaseTool:
                 return _content(await caller.call(arguments, _place()))
 
     tool = caller.tool
-    return Skill(name=tool.name, description=tool.description, args_schema=tool.parameters, handle_tool_error=True)
+    return Skill(
+        name=tool.name,
+        description=tool.description,
+        args_schema=tool.parameters,
+        handle_tool_error=True,
+        metadata={SKILL_MARK: tool.skill.name},
+    )
 
 
 def _place() -> Place | None:

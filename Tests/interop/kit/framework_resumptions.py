@@ -1,0 +1,197 @@
+"""The cases of frameworks.py about what a resumed run may repeat, and what an answer may settle."""
+
+import itertools
+import uuid
+
+import posthouse
+import pydantic
+
+
+def _graph(*nodes, saver=None):
+    from langgraph.graph import MessagesState, StateGraph
+
+    named = [(f"n{index}", node) for index, node in enumerate(nodes)]
+    return StateGraph(MessagesState).add_sequence(named).set_entry_point("n0").compile(saver)
+
+
+def _serve_booking(s):
+    @s.tool_skill
+    async def book(call):
+        if call.answer is None:
+            raise posthouse.Ask("Book?")
+        return "booked"
+
+
+async def _pay_and_book(s, make_node, **options):
+    from langchain_core.messages import AIMessage
+
+    def make(skills):
+        tools = [s.function("pay"), *skills]
+        calls = [{"name": one.name, "args": {}, "id": one.name} for one in tools]
+        return _graph(lambda _: {"messages": [AIMessage("", tool_calls=calls)]}, make_node(tools))
+
+    await s.deploy(make, **options)
+    return [await s.talk("Hi"), s.effects, len(s.asked)]
+
+
+async def tool_nodes(s):
+    from langgraph.func import task
+    from langgraph.prebuilt import ToolNode
+
+    def inside(graph):
+        async def node(state):
+            return await graph.ainvoke(state)
+
+        return node
+
+    def loop(tools, run):
+        async def node(_):
+            return {"messages": [("ai", await run(one)) for one in tools]}
+
+        return node
+
+    async def invoke(tool):
+        return await tool.ainvoke({})
+
+    async def plain(tool):
+        return await (tool.coroutine() if tool.name == "pay" else invoke(tool))
+
+    def half(tool):
+        return invoke(tool) if tool.name == "pay" else task(invoke)(tool)
+
+    _serve_booking(s)
+    for title, climbs, make in (
+        ("a bound ToolNode", True, lambda tools: ToolNode(tools).with_config(tags=["a"])),
+        ("a loop of tasks", True, lambda tools: loop(tools, task(invoke))),
+        ("a subgraph in a function", False, lambda tools: inside(_graph(ToolNode(tools)))),
+        ("a loop", False, lambda tools: loop(tools, invoke)),
+        ("a loop with a plain function", False, lambda tools: loop(tools, plain)),
+        ("a loop with one task", False, lambda tools: loop(tools, half)),
+    ):
+        wanted = ["booked", ["pay"], 1] if climbs else ["RunLost", ["pay"], 0]
+        s.case.same(f"{title}: no tool runs twice", await _pay_and_book(s, make), wanted)
+    await s.deploy(lambda tools: _graph(inside(s.framework.agent([s.function("pay"), *tools]))))
+    found = [await s.talk(s.model.script(calls=[[("pay", {}), ("book", {})]], answer="Done").prompt), s.effects]
+    s.case.same("an agent in a function asks", found, ["Done", ["pay"]])
+    await s.deploy(lambda tools: _graph(loop(tools, invoke)))
+    s.case.same("a node with only a skill asks", await s.talk("Hi"), "booked")
+
+
+async def caught_interrupts(s):
+    from langchain_core.runnables import RunnableLambda
+    from langgraph.prebuilt import ToolNode
+
+    failed = RunnableLambda(lambda _: {"messages": [("ai", "tool failed")]})
+
+    def catching(tools):
+        async def node(_):
+            return await tools[1].with_fallbacks([failed]).ainvoke({})
+
+        return node
+
+    _serve_booking(s)
+    for title, make in {
+        "fallbacks": lambda tools: ToolNode(tools).with_fallbacks([failed], exception_key="error"),
+        "retries": lambda tools: ToolNode(tools).with_retry(wait_exponential_jitter=False),
+    }.items():
+        s.case.same(f"a question passes {title}", await _pay_and_book(s, make), ["booked", ["pay"], 1])
+    await s.deploy(lambda tools: _graph(ToolNode(tools).with_fallbacks([failed])))
+    s.case.same("an error still has its fallback", await s.talk("Hi"), "tool failed")
+    found = await _pay_and_book(s, catching, retry=posthouse.RetryPolicy(on=Exception))
+    s.case.same("a caught question fails every attempt", found, ["RunLost", [], 0])
+
+
+async def approved_arguments(s):
+    numbers = itertools.count(10, 10)
+
+    class Order(pydantic.BaseModel):
+        pin: pydantic.SecretStr
+        amount: int = pydantic.Field(default_factory=lambda: next(numbers))
+        key: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+
+    class Hidden(Order):
+        @pydantic.field_serializer("amount")
+        def in_words(self, amount):
+            return f"{amount} euros"
+
+    def pay(order: Order):
+        s.effects.append([order.amount, order.key, order.pin.get_secret_value()])
+
+    def send(order: Hidden):
+        s.effects.append("send")
+
+    tools = [s.framework.sdk.Tool(one, requires_approval=True) for one in (pay, send)]
+    await s.deploy(lambda _: s.framework.agent(tools))
+    await s.talk(s.model.script(calls=[[("pay", {"pin": "7"})] * 2], answer="Done").prompt)
+    shown = [one.value["arguments"]["order"] for one in s.asked]
+    wanted = [[one["amount"], uuid.UUID(one["key"]), "7"] for one in shown]
+    s.case.same("a tool gets the approved arguments", [sorted(s.effects), len(shown)], [sorted(wanted), 2])
+    result = await s.talk(s.model.script(calls=[("send", {"pin": "7"})]).prompt)
+    s.case.check("or does not run", "send" not in s.effects and "approved" in result, result)
+
+
+async def own_questions(s):
+    from langgraph.types import interrupt
+
+    async def first(_):
+        interrupt("First?")
+
+    for crashes in (0, 1):
+
+        async def second(_, crashes=crashes):
+            call = posthouse.current_call()
+            if call.attempt <= crashes:
+                raise posthouse.Retry
+            if call.answer is None:
+                raise posthouse.Ask("Second?")
+            return {"messages": [("ai", call.answer)]}
+
+        await s.deploy(lambda _, second=second: _graph(first, second))
+        s.case.same("a tool sees only the answer to its own question", await s.talk("Hi", str.upper), "SECOND?")
+
+
+async def saved_sessions(s):
+    from langgraph.checkpoint.memory import InMemorySaver
+    from posthouse.integrations._toolkit.sessions import ToolSessions
+
+    @s.caller.skill(f"{s.case.name}-tool-visit", tags={"session": "browser"})
+    async def visit(call):
+        return call.worker
+
+    async def crash(state):
+        call = posthouse.current_call()
+        if call.attempt == 1:
+            # The next worker has a session of its own with another server.
+            sessions = ToolSessions.of(s.worker._calls)
+            sessions.addresses = {name: one[::-1] for name, one in sessions.addresses.items()}
+            raise posthouse.Retry
+
+    def make(tools):
+        async def use(_):
+            s.effects.append(await tools[0].ainvoke({}))
+            return {"messages": [("ai", "Done")]}
+
+        return _graph(use, crash, use, saver=InMemorySaver())
+
+    s.tool_count += 1
+    await s.deploy(make)
+    s.case.same("a session outlives a crash", [await s.talk("Hi"), s.effects[1:]], ["Done", s.effects[:1]])
+
+
+async def incomplete_runs(s):
+    from langgraph.checkpoint.memory import InMemorySaver
+
+    async def reply(state):
+        return {"messages": [("ai", str(len(state["messages"])) if posthouse.current_call().attempt > 1 else "")]}
+
+    for saver, history in ((None, False), (InMemorySaver(), False), (InMemorySaver(), True)):
+        policy = posthouse.RetryPolicy(on=Exception)
+        await s.deploy(lambda _, saver=saver: _graph(reply, saver=saver), retry=policy, history=history)
+        found = [await s.talk("Hi", group="a") for _ in range(2)]
+        s.case.same("a retry starts an incomplete run again", found, ["1", "3" if history else "1"])
+
+
+RESUMPTIONS = {
+    "langchain": [tool_nodes, caught_interrupts, own_questions, saved_sessions, incomplete_runs],
+    "pydantic_ai": [approved_arguments],
+}
