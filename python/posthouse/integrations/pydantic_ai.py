@@ -14,6 +14,7 @@ from .._calls.payload import Value
 from ..agent import Agent
 from ..agent_base import AgentBase
 from ..blocking import BlockingAgent
+from ._pydantic.approved import ApprovedArguments
 from ._pydantic.contents import StoredHistory, as_content, as_message, as_prompt, dump_messages, with_files
 from ._pydantic.resumption import Progress, Resumption, place_of
 from ._toolkit.agent_skill import (
@@ -111,7 +112,7 @@ def _run_arguments(jobs: ToolJobs, request: list[Message], own: dict[str, Any]) 
         capabilities.append(ReinjectSystemPrompt(id=None))
     if jobs.run.can_save:
         progress = Progress(jobs)
-        capabilities.append(Resumption(progress))
+        capabilities += [ApprovedArguments(progress), Resumption(progress)]
         if progress.messages:
             arguments |= dict.fromkeys(("user_prompt", "conversation", "deferred_tool_results", "run_id"))
             arguments |= {"message_history": progress.messages, "usage": own.get("usage") or progress.usage}

@@ -55,12 +55,15 @@ class Progress:
         self.usage = _USAGE.validate_json(saved.get("usage", "{}"))
         # By the id of the tool call: `returned`, `failed` or `retried`, and the value or the error's text.
         self.outcomes = _OUTCOMES.validate_json(saved.get("outcomes", "{}"))
+        # By the question's id: the arguments that the caller has been shown in this step.
+        self.shown: dict[str, Value] = saved.get("shown", {})
         self.call_ids: list[str] = []
         self.run.before_saving.append(self._export)
 
     def _export(self) -> None:
         self.run.record.checkpoint = {
             "step": self.step,
+            "shown": dict(self.shown),
             "messages": dump_messages(self.messages),
             "usage": _USAGE.dump_json(self.usage).decode(),
             "outcomes": _OUTCOMES.dump_json(self.outcomes).decode(),
@@ -77,6 +80,7 @@ class Progress:
         self.call_ids = []
         self.messages = [*context.messages, results]
         self.outcomes.clear()
+        self.shown.clear()
         self.run.record.outcomes.clear()
         self.run.record.answers.clear()
         await self.run.save()
@@ -144,6 +148,9 @@ class Resumption(AbstractCapability[Any]):  # type: ignore[misc]
         if not run.can_ask or any(requests.kind(one.tool_call_id) != "question" for one in requests.calls):
             return None
         questions = {one.tool_call_id: _question(requests, one) for one in [*requests.approvals, *requests.calls]}
+        for one in questions.values():
+            shown = one["value"]
+            shown["arguments"] = self.progress.shown.setdefault(one["id"], shown["arguments"])
         run.add_questions(questions.values())
         run.check_no_questions()
         answers = {name: run.record.answers[one["id"]] for name, one in questions.items()}
@@ -153,9 +160,13 @@ class Resumption(AbstractCapability[Any]):  # type: ignore[misc]
         )
 
 
+def question_id(kind: str, call: messages.ToolCallPart) -> str:
+    return digest(kind, call.tool_call_id, call.tool_name)
+
+
 def _question(requests: DeferredToolRequests, call: messages.ToolCallPart) -> OpenQuestion:
     kind = requests.kind(call.tool_call_id)
-    name = digest(kind, call.tool_call_id, call.tool_name)
+    name = question_id(kind, call)
     arguments = requests.validated_args.get(call.tool_call_id, call.args_as_dict())
     if kind == "approval":
         return approval(name, call.tool_name, arguments)
