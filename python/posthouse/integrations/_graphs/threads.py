@@ -21,6 +21,10 @@ from .tools import CHECKPOINTER, JOB_INTERRUPT, RUN_ID
 
 # Earlier versions of LangGraph give all interrupts of one task the same id.
 _HAS_UNIQUE_IDS = hasattr(langgraph.types, "_interrupt_id")
+_CAUGHT = (
+    "the graph has caught the interrupt for a skill's question, so no answer could reach that skill. "
+    "Let GraphInterrupt pass each except clause and fallback, or pass on_question to tools()"
+)
 _ABANDONED = "The turn ended before this tool call had a result. The tool may not have run."
 
 
@@ -85,7 +89,8 @@ class ThreadRun:
         watch = TaskWatch()
         with watch.watching():
             outcome = await run_graph(self._graph, request, {**self._config, "configurable": settings}, self._arguments)
-        if problem := watch.problem():
+        is_caught = self._run.record.questions and not (outcome.is_paused and watch.interrupted)
+        if problem := _CAUGHT if is_caught else watch.problem():
             # A retry would go on from the checkpoint, as if all were well.
             self._saved["lost"] = problem
             await self._run.save()

@@ -10,7 +10,8 @@ import copy
 import dataclasses
 from typing import Any
 
-from langchain_core.runnables import Runnable, RunnableBinding, RunnableConfig
+from langchain_core.runnables import Runnable, RunnableBinding, RunnableConfig, RunnableLambda, RunnableWithFallbacks
+from langchain_core.runnables.retry import RunnableRetry
 from langgraph.config import get_config
 from langgraph.errors import GraphInterrupt
 from langgraph.func import task
@@ -28,6 +29,11 @@ def with_tool_tasks(served: Runnable[Any, Any]) -> Runnable[Any, Any]:
     if isinstance(served, RunnableBinding):
         bound = with_tool_tasks(served.bound)
         return served if bound is served.bound else served.model_copy(update={"bound": bound})
+    if isinstance(served, RunnableRetry) and (bound := with_tool_tasks(served.bound)) is not served.bound:
+        return served.model_copy(update={"bound": _returning_interrupt(bound)}) | _raise_interrupt
+    if isinstance(served, RunnableWithFallbacks) and any(with_tool_tasks(one) is not one for one in served.runnables):
+        first, *others = (_returning_interrupt(with_tool_tasks(one)) for one in served.runnables)
+        return served.model_copy(update={"runnable": first, "fallbacks": others}) | _raise_interrupt
     if not isinstance(served, Pregel):
         return served
     changed = {
@@ -36,6 +42,24 @@ def with_tool_tasks(served: Runnable[Any, Any]) -> Runnable[Any, Any]:
         if (bound := with_tool_tasks(node.bound)) is not node.bound
     }
     return served.copy({"nodes": served.nodes | changed}) if changed else served
+
+
+def _returning_interrupt(inner: Runnable[Any, Any]) -> Runnable[Any, Any]:
+    """Fallbacks and retries take an interrupt for a failure, so it passes them as a result."""
+
+    async def attempt(request: Value, config: RunnableConfig, **arguments: Value) -> Value:
+        try:
+            return await inner.ainvoke(request, config, **arguments)
+        except GraphInterrupt as interrupt:
+            return interrupt
+
+    return RunnableLambda(attempt)
+
+
+async def _raise_interrupt(result: Value) -> Value:
+    if isinstance(result, GraphInterrupt):
+        raise result
+    return result
 
 
 def _split(node: ToolNode) -> ToolNode:
