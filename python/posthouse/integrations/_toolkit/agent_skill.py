@@ -101,6 +101,8 @@ async def _attempt(run: Run, jobs: ToolJobs, policy: RetryPolicy | None, emit: E
     try:
         return await _result_or_question(run, jobs, emit)
     except BaseException as error:
+        if is_question(error):
+            jobs.run.leave_answer_to_tool()
         if lost := call._reader.exchange.error:
             is_final = lost.code == "cancelled" and _WORKER_STOPS not in str(lost)
         else:

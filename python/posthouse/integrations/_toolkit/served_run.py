@@ -77,6 +77,8 @@ class RunRecord:
     # In a stored record, the call's answer belongs to the first of these.
     questions: list[OpenQuestion] = dataclasses.field(default_factory=list)
     answers: dict[str, Value] = dataclasses.field(default_factory=dict)
+    # Whether the call's last question was one of `questions`, and not a tool's own `Ask`.
+    owns_answer: bool = False
     # By key: the skill of each tool's job that has asked and not ended.
     asking_jobs: dict[str, str] = dataclasses.field(default_factory=dict)
     # By key: the outcomes of the jobs of `step`, which the framework asks for again if it repeats that step.
@@ -110,6 +112,14 @@ class ServedRun:
             # A tool's own `Ask` stores `call.state` again, and its answer must not settle one of these questions.
             call.state["questions"] = []
             self.record.answers[self.record.questions.pop(0)["id"]] = call.answer
+            self.record.owns_answer = True
+        if self.record.owns_answer:
+            call.answer = None
+
+    def leave_answer_to_tool(self) -> None:
+        """Prepares ``call.state`` for a tool's own ``Ask``."""
+        if self.record.owns_answer and isinstance(self.call.state, dict):
+            self.call.state["owns_answer"] = False
 
     def _load(self, framework: str, is_resumable: bool) -> RunRecord:
         state = self.call.state
