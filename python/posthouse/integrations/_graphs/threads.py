@@ -56,6 +56,8 @@ class ThreadRun:
         self._settings = {**config["configurable"], "thread_id": thread, RUN_ID: self._run.record.id}
         if not unbound(graph).checkpointer or "spaces" in self._saved:
             self._settings[CHECKPOINTER] = CallSaver(self._run)
+        else:
+            jobs.must_save_sessions = True
         self._fork = self._settings.pop("checkpoint_id", None)
         self._config = config
 

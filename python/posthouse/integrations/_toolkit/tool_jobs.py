@@ -73,6 +73,9 @@ class ToolJobs:
         # By key: the jobs that this attempt has begun or followed, and that have not ended.
         self._open: dict[str, ToolCaller] = {}
         self._sessions: ToolSessions | None = None
+        # Whether the framework stores its steps elsewhere, so that no save of the run follows a tool.
+        self.must_save_sessions = False
+        self._saved_sessions = run.record.sessions
 
     @property
     def is_leaving(self) -> bool:
@@ -93,6 +96,7 @@ class ToolJobs:
             try:
                 with self._activity:
                     outcome = record.outcomes[key] = await self._outcome(caller, arguments, key)
+                    await self._save_sessions()
             except RunPaused:
                 place.is_paused = True
                 await self._activity.idle.wait()
@@ -126,6 +130,11 @@ class ToolJobs:
             record.sessions = dict(sessions.addresses)
         self._forget(key)
         return {"text": shown.text, "files": shown.files}
+
+    async def _save_sessions(self) -> None:
+        sessions = self.run.record.sessions
+        if self.must_save_sessions and sessions != self._saved_sessions and await self.run.save():
+            self._saved_sessions = sessions
 
     def _sessions_for(self, caller: ToolCaller) -> ToolSessions:
         """A resumed run goes on with the workers that have its tools' state."""
