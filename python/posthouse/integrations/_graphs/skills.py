@@ -8,17 +8,18 @@ import langchain_core
 from langchain_core.runnables import Runnable, RunnableConfig, RunnableLambda
 from pydantic import PydanticUserError
 
+from ..._calls.handler_errors import _is_retried
 from ..._calls.payload import Value
 from ..._typing.scopes import Scopes
 from ..._typing.shape_builder import ShapeBuilder
 from ...agent_base import AgentBase
-from .._toolkit.agent_skill import Emit, RunOptions, add_runs, checked, derive_schema
+from .._toolkit.agent_skill import Emit, RunIncomplete, RunOptions, add_runs, checked, derive_schema
 from .._toolkit.chat import CHAT_SCHEMA, messages_of
 from .._toolkit.tool_jobs import ToolJobs
 from .._toolkit.tool_schemas import Schema
 from .._toolkit.versions import require_for_skills
 from .contents import as_message
-from .results import GraphPass, is_graph, result_of, run_chain, run_graph, unbound
+from .results import is_graph, result_of, run_chain, run_graph, unbound
 from .streams import TextFilter
 
 
@@ -78,12 +79,21 @@ def add_skill(
 
         graph = with_tool_tasks(served)
 
-    async def invoke(jobs: ToolJobs, request: Value, config: RunnableConfig, arguments: dict[str, Any]) -> GraphPass:
+    async def invoke(jobs: ToolJobs, request: Value, config: RunnableConfig, arguments: dict[str, Any]) -> Value:
+        prompt = request["messages"][-1] if is_chat else None
         if not is_graph(served) or "stream_mode" in arguments:
-            return await run_chain(served, request, config, arguments)
-        if has_thread and (jobs.run.can_save or unbound(served).checkpointer):
-            return await ThreadRun(jobs, graph, config, arguments).finish(request, is_chat)
-        return await run_graph(served, request, config, arguments)
+            return result_of(await run_chain(served, request, config, arguments), prompt)
+        if not (has_thread and (jobs.run.can_save or unbound(served).checkpointer)):
+            return result_of(await run_graph(served, request, config, arguments), prompt)
+        thread = ThreadRun(jobs, graph, config, arguments)
+        try:
+            return result_of(await thread.finish(request, is_chat), prompt)
+        except RunIncomplete as error:
+            # A crash alone repeats no finished tool. Only the program's retry policy asks for that.
+            if not (thread.was_finished and _is_retried(error, options.get("retry"))):
+                raise
+        await thread.discard()
+        return result_of(await ThreadRun(jobs, graph, config, arguments).finish(request, is_chat), prompt)
 
     async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
         run_id = jobs.run.record.id
@@ -99,7 +109,7 @@ def add_skill(
         # A graph's own stream of events ends with another value than `ainvoke` returns, and hides interrupts.
         async def skill(given: Value, config: RunnableConfig) -> None:
             nonlocal result
-            result = result_of(await invoke(jobs, given, config, arguments), messages[-1] if is_chat else None)
+            result = await invoke(jobs, given, config, arguments)
 
         if emit is None:
             await skill(request, config)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import uuid
 from typing import Any
 
@@ -40,6 +41,7 @@ class ThreadRun:
     - ``interrupts``: by id, the ``form``, the ``questions`` and the ``digest`` of those at the last pause.
     - ``breakpoints``: the ids of the questions about breakpoints.
     - ``delivered``: by id, the ``value`` and the ``digest`` of the interrupts that the graph may have resumed.
+    - ``fork``: the checkpoint from which a run starts again.
     - ``lost``: the reason why no attempt may continue the run.
     """
 
@@ -58,7 +60,9 @@ class ThreadRun:
             self._settings[CHECKPOINTER] = CallSaver(self._run)
         else:
             jobs.must_save_sessions = True
-        self._fork = self._settings.pop("checkpoint_id", None)
+        self._fork = self._saved.get("fork", self._settings.pop("checkpoint_id", None))
+        # Whether an earlier attempt has brought the graph to its end.
+        self.was_finished = False
         self._config = config
 
     async def finish(self, request: Value, is_chat: bool) -> GraphPass:
@@ -68,6 +72,7 @@ class ThreadRun:
         state = await self._state()
         is_own_thread = self._saved["thread"] == self._run.record.id
         if state.created_at and (is_own_thread or state.metadata.get(RUN_ID) == self._run.record.id):
+            self.was_finished = not state.tasks and self._run.call.attempt > 1
             outcome = await self._resume(state)
         elif "interrupts" in self._saved:
             raise RunLost(
@@ -80,6 +85,22 @@ class ThreadRun:
         if outcome.is_paused:
             await self._pause(outcome)
         return outcome
+
+    async def discard(self) -> None:
+        """Makes the call's next ``ThreadRun`` start again, on the thread as it was before this run."""
+        thread = self._saved["thread"]
+        is_shared = thread != self._run.record.id and CHECKPOINTER not in self._settings
+        fork = self._saved.get("base")
+        if is_shared and not fork and "base" in self._saved:
+            # The first checkpoint of a thread has no values yet.
+            async for state in unbound(self._graph).aget_state_history({"configurable": self._settings}):
+                fork = state.config["configurable"]["checkpoint_id"]
+        name = uuid.uuid4().hex
+        checkpoint = {"thread": thread, "fork": fork} if is_shared else {"thread": name}
+        self._run.before_saving.clear()
+        self._run.record = dataclasses.replace(
+            self._run.record, id=name, checkpoint=checkpoint, answers={}, outcomes={}, has_text=False
+        )
 
     async def _state(self, checkpoint: str | None = None) -> StateSnapshot:
         settings = self._settings | ({"checkpoint_id": checkpoint} if checkpoint else {})
