@@ -6,6 +6,7 @@ import contextlib
 import json
 
 from ..._calls.payload import Value
+from ...file import File
 from ...question import Question
 from .._commands import REFUSALS
 from .._toolkit.file_arguments import with_files
@@ -19,6 +20,12 @@ LISTS_REVISION = "2025-11-25"
 FORMATS = ("date", "date-time", "email", "uri")
 REFERENCE_DEPTH = 8
 
+_PROBLEM_CHARACTERS = 1 << 10
+# The rest of a form's message is for the problem and the skill's name.
+_QUESTION_CHARACTERS = TEXT_CHARACTERS - 2 * _PROBLEM_CHARACTERS
+# In a question that is too long, each text is cut to the first of these lengths with which the whole fits.
+_VALUE_CHARACTERS = (32 << 10, 8 << 10, 1 << 10)
+_TOO_LONG = "this form cannot show all arguments, so the approval can only be declined"
 _NUMBER = (int, float)
 # The keywords that a field of each type may have, with the types of their values.
 _KEYWORDS: dict[str, dict[str, tuple[type, ...]]] = {
@@ -47,14 +54,10 @@ class Form:
 
     def request(self, skill: str, problem: str) -> Json:
         """The parameters of ``elicitation/create``. The problem is that of the user's last answer, or empty."""
-        value = self._question.value
-        if isinstance(value, dict) and isinstance(value.get("message"), str):
-            # The user must see what is approved, whatever the message says.
-            rest = {name: one for name, one in value.items() if name not in ("kind", "message")}
-            text = value["message"] + (f"\n{result_text(rest)}" if rest else "")
-        else:
-            text = result_text(value)
-        preface = f"Your answer was not accepted: {problem}\n" if problem else ""
+        text = _text(self._question.value)
+        if self._hides_arguments():
+            text = f"({_TOO_LONG})\n{text}"
+        preface = f"Your answer was not accepted: {shorten(problem, _PROBLEM_CHARACTERS)}\n" if problem else ""
         wrapped = {"type": "object", "properties": {FIELD: self._single or self._json_field()}, "required": [FIELD]}
         message = shorten(f"{preface}{skill} asks: {text}", TEXT_CHARACTERS)
         return {"message": message, "requestedSchema": self._flat or wrapped}
@@ -69,6 +72,8 @@ class Form:
         content = reply.get("content") or {}
         if action != "accept" or not isinstance(content, dict):
             raise ValueError("the client's reply is not the result of an elicitation")
+        if self._hides_arguments() and content.get(FIELD) is not False:
+            raise ValueError(_TOO_LONG)
         if self._flat:
             required = self._own.get("required")
             nullable = [name for name in self._flat["properties"] if name not in self._flat["required"]]
@@ -82,6 +87,10 @@ class Form:
                 if isinstance(parsed, dict | list | bool) or (self._root and parsed is not None):
                     given = parsed
         return with_files(given)
+
+    def _hides_arguments(self) -> bool:
+        value = self._question.value
+        return isinstance(value, dict) and value.get("kind") == "approval" and not _fits(_text(value))
 
     def _json_field(self) -> Json:
         if not self._root:
@@ -135,6 +144,39 @@ class Form:
                 field[name] = shorten(schema[name], DESCRIPTION_CHARACTERS)
         keywords = _KEYWORDS[field["type"]]
         return field | {name: schema[name] for name, kinds in keywords.items() if type(schema.get(name)) in kinds}
+
+
+def _text(question: Value) -> str:
+    text = _whole_text(question)
+    with contextlib.suppress(RecursionError):
+        for characters in _VALUE_CHARACTERS:
+            if isinstance(question, dict) and not _fits(text):
+                text = _whole_text(_cut_values(question, characters))
+    return text
+
+
+def _whole_text(question: Value) -> str:
+    if not (isinstance(question, dict) and isinstance(message := question.get("message"), str)):
+        return result_text(question)
+    # The user must see what is approved, whatever the message says.
+    rest = {name: one for name, one in question.items() if name not in ("kind", "message")}
+    return message + (f"\n{result_text(rest)}" if rest else "")
+
+
+def _fits(text: str) -> bool:
+    return len(text) <= _QUESTION_CHARACTERS and len(shorten(text, TEXT_CHARACTERS)) <= _QUESTION_CHARACTERS
+
+
+def _cut_values(value: Value, characters: int) -> Value:
+    if isinstance(value, dict):
+        return {name: _cut_values(one, characters) for name, one in value.items()}
+    if isinstance(value, list):
+        return [_cut_values(one, characters) for one in value]
+    if isinstance(value, File):
+        return shorten(result_text(value), characters)
+    if isinstance(value, str) and len(value) > characters:
+        return f"{value[:characters]} (cut: the whole text has {len(value)} characters)"
+    return value
 
 
 def _choices(schema: Json) -> Json | None:
