@@ -86,7 +86,7 @@ class RunRecord:
     outcomes: dict[str, Value] = dataclasses.field(default_factory=dict)
     sessions: dict[str, str] = dataclasses.field(default_factory=dict)
     has_text: bool = False
-    # The result, the turn for the history, and the history's revision before that turn.
+    # The result, the turn for the history, and the history's revision before that turn. Empty: too large to save.
     ending: dict[str, Value] | None = None
 
 
@@ -195,8 +195,18 @@ class ServedRun:
             self.before_saving.clear()
             self.record.checkpoint = {}
             self.record.ending = {"result": result, "turn": turn, "revision": await history.revision()}
-            await self.save()
+            if not await self.save() and self.can_save:
+                await self._save_ending_alone()
             await history.store(turn)
-        elif self.record.ending["revision"] == await history.revision():
+            return result
+        if not self.record.ending:
+            raise RunLost("its turn has ended, but the result could not be saved")
+        if self.record.ending["revision"] == await history.revision():
             await history.store(self.record.ending["turn"])
         return self.record.ending["result"]
+
+    async def _save_ending_alone(self) -> None:
+        """A turn may be stored only once no later attempt can run it again."""
+        self.record = RunRecord(self.record.framework, self.record.id, asking_jobs=self.record.asking_jobs, ending={})
+        if not await self.save():
+            raise RunLost("its attempt has ended before the turn was stored")
