@@ -1,6 +1,7 @@
 // Calls that are addressed to one worker.
 
 import assert from "node:assert/strict";
+import { Ask } from "posthouse";
 import { gate, open, own, served, test } from "./kit.mjs";
 
 test("a session stays at one worker for all its skills, and fails when that is gone", async () => {
@@ -43,4 +44,26 @@ test("a control call reaches a worker whose slots are full", async () => {
   }, { concurrency: 1, controlSlots: 1 });
   const session = caller.session();
   for await (const _ of session.stream(skill)) assert.deepEqual(await session.call(skill, 1, { control: true }), [true]);
+});
+
+test("only the first job's own end lets the next call choose", async () => {
+  const { caller, skill } = await served((call) => {
+    if (call.input === "hold") throw new Ask("Sure?");
+    return call.input ? assert.fail("refused") : call.worker;
+  });
+  for (const fails of [true, false]) {
+    const session = caller.session();
+    const job = await session.submit(skill, fails);
+    await caller.handle(skill, job.key).question();
+    Object.assign(job, { follow: () => Promise.reject(new Error("unreadable")) });
+    await assert.rejects(session.call(skill), /unreadable/);
+    Reflect.deleteProperty(job, "follow");
+    assert.equal(await session.call(skill), job.worker);
+  }
+  const [cancelled, expired, erased] = [caller.session(), caller.session(), caller.session()];
+  await (await cancelled.submit(skill, 0, { delayMs: 60_000 })).cancel();
+  await expired.submit(skill, "hold", { timeoutMs: 1_000 });
+  for (const session of [cancelled, expired]) assert.equal(await session.call(skill), session.worker);
+  await (await erased.submit(skill)).erase();
+  await assert.rejects(erased.call(skill), { code: "worker_gone" });
 });

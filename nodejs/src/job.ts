@@ -28,6 +28,8 @@ const EVENTS: Rules<EventOptions> = { ...HANDLE, after: "text" };
 /** The default wait for a status, an answer or a cancellation. */
 const QUERY_MS = 30_000;
 const ENDED = new Set(["succeeded", "failed", "cancelled", "dead_letter"]);
+/** A worker ends a call with these errors. They are sealed, so the call's status does not tell them apart. */
+const WORKER_ERRORS = new Set<unknown>(["call_failed", "invalid_request", "too_large", "unverified_caller"]);
 
 /** Returns a function that gives the options for each further step of one wait. */
 function steps(options: HandleOptions, defaultMs: number): () => HandleOptions & { waitMs: number } {
@@ -129,10 +131,12 @@ export class Handle<Result> implements CallHandle<Result> {
       const frame = await (await this.follow(Mode.Collect, rest())).skipTo(code);
       return frame.code === code ? frame.fields : undefined;
     } catch (error) {
-      if (codeOf(error) === "call_failed") return undefined;
+      if (WORKER_ERRORS.has(codeOf(error))) return undefined;
       // Only the status tells the call's own error from that of this wait.
       const status = rest().waitMs > 0 ? await this.status(rest()).catch(() => undefined) : undefined;
-      if (status && ENDED.has(status.state)) return undefined;
+      // No event follows a call's end. But a wait for the end itself must have read it, to know the worker.
+      const isOwn = codeOf(error) === status?.code || codeOf(error) === status?.state;
+      if (status && ENDED.has(status.state) && (isOwn || code !== undefined)) return undefined;
       throw error;
     }
   }

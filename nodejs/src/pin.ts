@@ -10,6 +10,7 @@ import { Condition, Limits } from "./waiting";
 export class WorkerPin {
   /** This first call has a key, so it goes on without its caller. */
   private job?: Handle<unknown>;
+  private isJobStored = false;
   /** A call is addressed to the worker, so the session can no longer follow its first call to another one. */
   private isFixed = false;
   private isChoosing = false;
@@ -65,7 +66,8 @@ export class WorkerPin {
       this.address = worker;
       this.endTurn();
     };
-    reply.onEnd.push(() => {
+    reply.onEnd.push((error) => {
+      this.isJobStored ||= job !== undefined && error === undefined;
       this.hasResultWithoutAddress = line.hasResult && !this.address;
       this.endTurn();
     });
@@ -78,9 +80,12 @@ export class WorkerPin {
       this.hasResultWithoutAddress = !job.worker && (await job.status(rest())).state === "succeeded";
     } catch (error) {
       if (codeOf(error) !== "not_found") throw error;
+      const text = "runtime error: the session's first job was removed before it named its worker (begin a new session)";
+      if (this.isJobStored) throw new PosthouseError(text, "worker_gone", "begin a new session");
     }
     this.address = job.worker;
     this.job = undefined;
+    this.isJobStored = false;
   }
 
   private endTurn(): void {

@@ -1,10 +1,12 @@
 """A session's calls reach one worker, or fail."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 from kit.package import SOON, code_of, raised
-from posthouse import Agent, Ask, Caller
+from posthouse import Agent, Ask, Caller, PosthouseError
+from posthouse._calls.calls import Calls
 
 
 @pytest.fixture
@@ -44,19 +46,76 @@ def test_a_session_never_reaches_another_worker(skill, workers, new_agent):
     assert code_of(session.call, skill) == "worker_gone"
 
 
-def test_a_first_call_that_leaves_its_session_fails(skill, serving, new_agent):
-    def handler(call):
-        if call.input and not call.answer:
-            raise Ask("?")
+def ask_until_yes(call):
+    if not call.answer:
+        raise Ask(call.worker)
+    return call.worker
 
-    def redeploy(question):
-        session.call(skill)
-        first.close()
-        return bool(serving(handler))
 
-    first = serving(handler)
+def test_a_first_call_resumes_where_it_has_asked(skill, serving, new_agent):
+    def answer(question):
+        askers.append(question.value)
+        return len(askers) == 12
+
+    askers = []
+    for _ in range(2):
+        serving(ask_until_yes)
     session = new_agent("caller").session()
-    assert "first call has finished at another worker" in str(raised(session.call, skill, True, on_question=redeploy))
+    assert {session.call(skill, on_question=answer), *askers} == {session.worker}
+
+
+def test_a_first_call_that_has_asked_ends_with_its_worker(skill, serving, new_agent):
+    def redeploy(question):
+        serving(ask_until_yes)
+        first.close()
+        return True
+
+    first = serving(ask_until_yes)
+    assert code_of(new_agent("caller").session().call, skill, on_question=redeploy) == "worker_gone"
+
+
+def test_a_first_call_that_leaves_its_session_fails(skill, serving, new_agent):
+    async def handler(call):
+        yield "begun"
+        if call.input:
+            await asyncio.Event().wait()
+
+    session = new_agent("caller").session()
+    first = serving(handler)
+    parts = session.stream(skill, True)
+    next(parts)
+    session.call(skill)
+    first.close(0)
+    serving(lambda call: iter(["begun"]))
+    assert "first call has finished at another worker" in str(raised(list, parts))
+
+
+@pytest.mark.parametrize("given", [None, "fail"])
+def test_a_failed_read_of_the_first_job_chooses_no_worker(skill, workers, new_agent, given):
+    async def refuse(calls, *arguments):
+        exchange = await follow(calls, *arguments)
+        exchange.end()
+        exchange.fail(PosthouseError("refused", "rate_limited"))
+        return exchange
+
+    follow = Calls.follow
+    agent = new_agent("caller")
+    session = agent.session()
+    agent.handle(skill, session.submit(skill, given).key).question(SOON)
+    with mock.patch.object(Calls, "follow", refuse):
+        assert code_of(session.call, skill) == "rate_limited"
+    assert session.call(skill)[1] == session.worker
+
+
+def test_only_a_first_job_with_a_known_end_lets_the_next_call_choose(skill, workers, new_agent):
+    agent = new_agent("caller")
+    cancelled, expired, erased = agent.session(), agent.session(), agent.session()
+    cancelled.submit(skill, delay=60).cancel()
+    agent.submit(skill, group="blocked", delay=60)
+    expired.submit(skill, group="blocked", timeout=1)
+    assert cancelled.call(skill) and expired.call(skill)
+    erased.submit(skill).erase()
+    assert code_of(erased.call, skill) == "worker_gone"
 
 
 def test_a_control_call_passes_a_full_worker(skill, serving, gate):

@@ -33,6 +33,8 @@ from .worker import SkillOptions, Worker, current_lease
 
 # A request's form and data, or else its parts.
 _Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
+# A worker ends a call with these errors. They are sealed, so the call's status does not tell them apart.
+_WORKER_ERRORS = ("call_failed", "invalid_request", "too_large", "unverified_caller")
 
 
 @dataclass(slots=True)
@@ -217,15 +219,19 @@ class Calls:
         return replace(options.after(time.monotonic() - began), worker=worker, reports_worker=True)
 
     async def _read_to_end(self, name: str, key: str) -> Exchange:
-        """Waits for the end of a call, and drops its result or its error."""
+        """Waits for the end of a call, and drops its result or its own error. Raises an error of the read."""
         with await self.follow(frames.MODE_COLLECT, name, key, None) as exchange:
             try:
                 while not (await exchange.next()).is_last:
                     continue
             except PosthouseError as error:
-                if error.code == "closed":
+                if error.code not in _WORKER_ERRORS and not await self._has_ended_with(name, key, error.code):
                     raise
         return exchange
+
+    async def _has_ended_with(self, name: str, key: str, code: str) -> bool:
+        status = frames.StatusEvent((await self.status(name, key, None)).fields)
+        return code in (status.code, status.state)
 
     async def _answer_by(self, on_question: QuestionHandler, name: str, call: Exchange, question: Question) -> None:
         answer = write_answer(question, await run_callback(on_question, question))

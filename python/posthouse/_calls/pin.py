@@ -23,6 +23,7 @@ class WorkerPin:
         self._choice: asyncio.Event | None = None
         # The skill and key of a first call that goes on without its caller.
         self._job: tuple[str, str] | None = None
+        self._is_job_stored = False
 
     async def address(
         self, skill: str, key: str | None, limit: float | None, wait_for_job: Callable[[str, str], Awaitable[Exchange]]
@@ -35,7 +36,7 @@ class WorkerPin:
                         await self._choice.wait()
                     elif self._job and self._job != (skill, key):
                         with self._turn():
-                            self.end_job(self._job, await wait_for_job(*self._job))
+                            await self._learn_from(self._job, wait_for_job)
                     else:
                         break
         except TimeoutError:
@@ -48,6 +49,18 @@ class WorkerPin:
             raise PosthouseError(text, "unimplemented", remedy)
         self._is_fixed = self.worker is not None
         return self.worker
+
+    async def _learn_from(self, job: tuple[str, str], wait_for_job: Callable[[str, str], Awaitable[Exchange]]) -> None:
+        try:
+            self.end_job(job, await wait_for_job(*job))
+        except PosthouseError as error:
+            if error.code != "not_found":
+                raise
+            if self._is_job_stored:
+                remedy = "begin a new session"
+                text = f"runtime error: the session's first job was removed before it named its worker ({remedy})"
+                raise CallError(text, "worker_gone", remedy) from error
+            self._job = None
 
     @contextlib.contextmanager
     def _turn(self) -> Iterator[asyncio.Event]:
@@ -72,6 +85,7 @@ class WorkerPin:
             exchange.on_worker = adopt
             try:
                 yield
+                self._is_job_stored = key is not None
             finally:
                 exchange.on_worker = None
                 self._has_result_without_address = exchange.has_result and not exchange.worker
@@ -84,5 +98,6 @@ class WorkerPin:
         """Learns the worker from an exchange that has read a call to its end."""
         if job == self._job and self.worker is None:
             self._job = None
+            self._is_job_stored = False
             self.worker = exchange.worker or None
             self._has_result_without_address = exchange.has_result and not exchange.worker
