@@ -140,3 +140,17 @@ test("a timeout beyond the maximum is shortened with a warning, unless it is Inf
   await until(() => warned().includes(caller.name));
   assert.deepEqual(warned(), [caller.name]);
 });
+
+test("a question may follow half a payload", async () => {
+  const Event = { Piece: 1, Restart: 3, Question: 14 };
+  const Form = { Text: 2, Continued: 0x80 };
+  const half = { code: Event.Piece, form: Form.Text | Form.Continued, fields: "", data: Buffer.from("half ") };
+  const rest = { ...half, form: Form.Text, isLast: true, data: Buffer.from("rest") };
+  for (const between of [[Event.Question], [Event.Question, Event.Restart]]) {
+    const frames = [half, ...between.map((code) => ({ code })), rest];
+    const reader = new (internal("payload").PayloadReader)({ next: async () => frames.shift() });
+    const seen = [];
+    for await (const event of reader.events()) seen.push(event.code ?? event.value);
+    assert.deepEqual(seen, [...between, between.length > 1 ? "rest" : "half rest"]);
+  }
+});

@@ -79,6 +79,9 @@ export class PayloadReader {
   private heldBytes = 0;
   /** The fields of the last piece. */
   private fields = "";
+  /** The beginning of the next part, and its bytes. A question may come before the rest. */
+  private pieces: Buffer[] = [];
+  private size = 0;
 
   constructor(
     private readonly line: Line,
@@ -142,19 +145,17 @@ export class PayloadReader {
   private next(use: "parts" | "whole"): Promise<[Form, Buffer] | undefined>;
   private next(use: "events"): Promise<[Form, Buffer] | Frame | undefined>;
   private async next(use: "parts" | "whole" | "events"): Promise<[Form, Buffer] | Frame | undefined> {
-    let pieces: Buffer[] = [];
-    let size = 0;
     while (!this.hasAll) {
       const frame = await this.line.next();
       const { code, form, isLast, data } = frame;
       if (code === Event.Restart) {
-        pieces = [];
-        size = 0;
+        this.pieces = [];
+        this.size = 0;
         this.gathered = [];
         this.heldBytes = 0;
         this.lastForm = undefined;
       }
-      if (code !== Event.Piece && use === "events" && pieces.length === 0) return frame;
+      if (code !== Event.Piece && use === "events") return frame;
       if (code !== Event.Piece) continue;
       this.fields = frame.fields;
       this.checkPiece(form, isLast, data);
@@ -162,14 +163,15 @@ export class PayloadReader {
       this.isStreamed = (form & Form.Streamed) !== 0;
       const kind = form & Form.Kind;
       if (kind === 0) continue;
-      pieces.push(data);
-      size += data.length;
-      if (this.heldBytes + size > this.mostBytes) {
+      this.pieces.push(data);
+      this.size += data.length;
+      if (this.heldBytes + this.size > this.mostBytes) {
         throw new PosthouseError(`the request has more than ${this.mostBytes} bytes`, "too_large");
       }
-      if (!(form & Form.Continued) || (use === "parts" && kind === Form.Bytes && size >= WINDOW_BYTES)) {
-        if (use === "whole") this.heldBytes += size + PART_COST;
-        return [kind, Buffer.concat(pieces)];
+      if (!(form & Form.Continued) || (use === "parts" && kind === Form.Bytes && this.size >= WINDOW_BYTES)) {
+        if (use === "whole") this.heldBytes += this.size + PART_COST;
+        this.size = 0;
+        return [kind, Buffer.concat(this.pieces.splice(0))];
       }
     }
     return undefined;

@@ -1,9 +1,15 @@
 """A job's events resume from a cursor, which knows its attempt."""
 
+import asyncio
 import threading
+from unittest import mock
 
+import pytest
 from kit.package import SOON, code_of
 from posthouse import Ask, Question, Restart, Retry
+from posthouse._backend import frames
+from posthouse._calls.payload import Reader
+from posthouse._calls.port import Event, Exchange
 
 
 def test_each_cursor_resumes_after_its_part(skill, serving):
@@ -42,3 +48,24 @@ def test_another_attempt_restarts_and_a_question_does_not(skill, serving):
     [last] = live
     assert list(job.events(second.cursor, SOON)) == [last]
     assert list(job.events(outdated.cursor, SOON)) == [Restart(), second, last]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("has_events", [False, True])
+async def test_a_question_may_follow_half_a_payload(has_events, restarts):
+    async def answer(exchange, question):
+        if restarts:
+            exchange.receive(Event(1, frames.EVENT_RESTART, 0, False, b"", b""))
+        exchange.receive(Event(1, frames.EVENT_PIECE, frames.FORM_TEXT, True, b"\0", b"rest"))
+
+    exchange = Exchange(mock.Mock(loop=asyncio.get_running_loop()), 1)
+    exchange.on_question = answer
+    exchange.receive(Event(1, frames.EVENT_PIECE, frames.FORM_TEXT | frames.FORM_CONTINUED, False, b"\0", b"half "))
+    exchange.receive(Event(1, frames.EVENT_QUESTION, 0, False, b'id\0"Sure?"\0\0', b""))
+    reader = Reader(exchange, has_events=has_events)
+    async with asyncio.timeout(SOON):
+        if has_events:
+            assert (await reader.next()).value == "Sure?"
+            assert not restarts or await reader.next() == Restart()
+        value = (await reader.next()).value if has_events else await reader.whole()
+    assert value == ("rest" if restarts else "half rest")
