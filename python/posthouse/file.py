@@ -177,5 +177,5 @@ _WITH_FILES = json.JSONDecoder(object_hook=_revive)
 def loads(text: str | bytes) -> Any:  # noqa: ANN401 - any value of JSON
     """Decodes JSON with its files. Only JSON that has a file pays for the hook."""
     if isinstance(text, bytes):
-        text = text.decode("utf-8", "surrogatepass").removeprefix("\ufeff")
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
     return (_WITH_FILES if FILE_TYPE in text else _PLAIN).decode(text)

@@ -51,6 +51,23 @@ def test_a_file_arrives_unchanged(annotation, value):
     assert loader(annotation)(decode(*encode(value, REQUEST))) == value == loader(annotation)(decode(*encode(value)))
 
 
+class Attachment(TypedDict):
+    name: str
+
+
+def test_a_type_of_an_object_gets_the_json_form():
+    for annotation in (dict, dict[str, str], dict | None):
+        assert loader(annotation)(decode(*encode(PICTURE))) == PICTURE.to_json()
+    assert loader(list[Attachment])([PICTURE]) == [{"name": PICTURE.name}]
+    assert loader(Attachment | File)(PICTURE) == PICTURE
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+def test_json_may_have_any_unicode_encoding(encoding):
+    form, data = encode([PICTURE])
+    assert decode(form, data.decode().encode(encoding)) == [PICTURE]
+
+
 def test_a_model_writes_a_file_in_an_untyped_field():
     assert decode(*encode(Post(cover="", extra=[PICTURE]), REQUEST))["extra"] == [PICTURE]
 

@@ -22,6 +22,8 @@ Memo = dict[tuple[int, int], Value]
 
 # The characters of a key that an error shows.
 _SHOWN_KEY_LENGTH = 64
+# A file fits an object's type by its JSON form. With this distance, a union prefers a member that keeps the file.
+_FILE_AS_OBJECT = 2
 _KINDS = {
     type(None): "null",
     bool: "a boolean",
@@ -303,10 +305,12 @@ class Dictionary(Shape):
         self._item = item
 
     def distance(self, value: Value) -> int | None:
-        return 0 if isinstance(value, dict) else None
+        return 0 if isinstance(value, dict) else _FILE_AS_OBJECT if isinstance(value, File) else None
 
     def load(self, value: Value, memo: Memo) -> Value:
         self._check_kind(value)
+        if isinstance(value, File):
+            value = value.to_json()
         loaded = {self._key.load_at(key, key, memo): self._item.load_at(key, item, memo) for key, item in value.items()}
         if len(loaded) < len(value):
             raise Mismatch("two keys stand for the same value")
@@ -343,12 +347,17 @@ class Record(Shape):
 
     def distance(self, value: Value) -> int | None:
         if not isinstance(value, dict):
-            return None
+            return _FILE_AS_OBJECT + self._distance_of(value.to_json()) if isinstance(value, File) else None
+        return self._distance_of(value)
+
+    def _distance_of(self, value: dict[str, Value]) -> int:
         has_wrong_tag = any(tag.name in value and tag.shape.distance(value[tag.name]) is None for tag in self._tags)
         return len(value.keys() - self._names) + (len(value) if has_wrong_tag else 0)
 
     def load(self, value: Value, memo: Memo) -> Value:
-        if not isinstance(value, dict):
+        if isinstance(value, File):
+            value = value.to_json()
+        elif not isinstance(value, dict):
             self._check_kind(value)
         loaded = {}
         for field in self._fields:
