@@ -30,6 +30,8 @@ from posthouse.integrations import a2a_skill  # noqa: E402
 from posthouse.integrations._a2a_bridge import client as a2a_client  # noqa: E402
 from posthouse.integrations._a2a_bridge import owners  # noqa: E402
 from posthouse.integrations._a2a_bridge import wire as a2a_wire  # noqa: E402
+from posthouse.integrations._a2a_bridge.backend import A2aBackend  # noqa: E402
+from posthouse.integrations._a2a_bridge.parts import to_parts  # noqa: E402
 from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
 
 RELEASE = "d2d7aae"
@@ -424,6 +426,81 @@ async def plain_skill(case, stage):
     case.same("an unknown task", type(await send(client, "1", task_id=task.id + "x")), errors.TaskNotFoundError)
 
 
+@staged
+async def outdated_answer(case, stage):
+    await stage.replica()
+    begun = stage.executors[0].begun
+    for wish in ("ask", "hold"):
+        begun.clear()
+        handle = await stage.caller.submit(case.name, "ask")
+        question = await handle.question()
+        sending = asyncio.create_task(send(stage.client(streaming=False), wish, task_id=begun[0]))
+        await (sending if wish == "ask" else until(lambda: len(begun) == 2))
+        await handle.answer(question, "yes")
+        error = await failure(handle.result(5))
+        case.same(f"it is refused after {wish}", ("outcome is unknown" in str(error), len(begun)), (True, 2))
+    stage.released.set()
+    await sending
+
+
+@staged
+async def stalled_lookup(case, stage):
+    async def stall_at_home(backend, name, carrier):
+        if is_home := await has_state(backend, name, carrier):
+            await stage.released.wait()
+        return is_home
+
+    for _ in range(2):
+        await stage.replica()
+    await send(stage.client(), "go", context_id="talk")
+    has_state = A2aBackend.has_state
+    with unittest.mock.patch.object(A2aBackend, "has_state", stall_at_home):
+        error = await send(stage.client(timeout=2, streaming=False), "go", context_id="talk")
+    stage.released.set()
+    case.same("a message fails", getattr(error, "data", {}).get("code"), "timeout")
+    case.same("and reaches no other worker", sorted(len(one.begun) for one in stage.executors), [0, 1])
+
+
+@staged
+async def plain_skill_times(case, stage):
+    worker = await stage.enter_async_context(Agent(credential=case.relay.credential("worker", "inner")))
+
+    @worker.skill("inner")
+    async def inner(call):
+        await failure(asyncio.wait_for(stage.released.wait(), 3))
+        raise Ask("Sure?")
+
+    await worker.start()
+    stage.card = await a2a_skill.skill_card(stage.caller, "inner")
+    client = stage.client(timeout=2)
+    with unittest.mock.patch.object(stage.caller._calls, "store", wraps=stage.caller._calls.store) as store:
+        task = (await send(client, "go"))[0].task.id
+    case.same("a task has the longest deadline", store.call_args.args[2].timeout, None)
+    await worker.close(0)
+    for ids in ({}, {"task_id": task}):
+        data = getattr(await failure(asyncio.wait_for(send(client, "go", **ids), 8)), "data", {})
+        case.same("a stream without a worker fails", data.get("code"), "timeout")
+        if data:
+            await stage.client().cancel_task(types.CancelTaskRequest(id=data["taskId"]))
+
+
+@staged
+async def plain_callers_tasks(case, stage):
+    await stage.replica(store=InMemoryTaskStore())
+    executor = stage.executors[0]
+    for _ in range(4):
+        await (await stage.caller.submit(case.name, "ask")).question()
+        await stage.caller.submit(case.name, "hold")
+    await until(lambda: len(executor.begun) == 8)
+    for _ in range(2):
+        await stage.replica(store=InMemoryTaskStore())
+    for task in executor.begun:
+        await failure(stage.client().cancel_task(types.CancelTaskRequest(id=task)))
+    case.check("an A2A client finds their worker", executor.cancelled == executor.begun)
+    case.same("bytes in a list are files", [part.raw for part in to_parts([b"a", b"b"])], [b"a", b"b"])
+    case.same("also beside JSON", to_parts([1, b"a"])[1].raw, b"a")
+
+
 @functools.cache
 def released():
     """The adapter of version 0.2.0, on this version's agent. skill_versions.py tests the agents."""
@@ -482,6 +559,10 @@ if __name__ == "__main__":
         tasks_of_a_key,
         plain_caller,
         plain_skill,
+        outdated_answer,
+        stalled_lookup,
+        plain_skill_times,
+        plain_callers_tasks,
         lost_attempts,
         drain,
         slots_and_time,

@@ -160,7 +160,7 @@ class A2aBackend(Backend):
         if request.is_repeat:
             raise OutcomeUnknown
         context = _Operation.parse(dataclasses.replace(request, body={"method": "send_message"})).context
-        turn = PlainTurn(request.call, self._handler, context)
+        turn = PlainTurn(request.call, self._handler, self._tasks, context)
         await turn.restore_task()
         await self._admit(request, _Operation("send_message", turn.request, context, wire.task_id_of(turn.request)))
         self._tasks.note_context(turn.request, request.owner)
@@ -227,7 +227,8 @@ class A2aBackend(Backend):
         with contextlib.ExitStack() as stack:
             if is_send and not operation.task_id:
                 self._tasks.note_context(operation.params, request.owner)
-                stack.enter_context(self._tasks.creating(operation.params, operation.context))
+            if is_send:
+                stack.enter_context(self._tasks.receiving(operation.params, operation.context))
             async with contextlib.aclosing(self._responses(operation, request.is_repeat)) as responses:
                 async for response in responses:
                     event = wire.event_of(response)

@@ -86,7 +86,7 @@ class SkillClient:
     async def _parts(self, exchange: _Exchange) -> AsyncGenerator[Json, None]:
         params = {"id": exchange.task_id, "tenant": exchange.body["params"].get("tenant", "")}
         carrier = {**exchange.body, "method": "get_task", "params": params}
-        lookup = Lookup(exchange.state, carrier) if exchange.state else None
+        lookup = Lookup(exchange.state, carrier, exchange.method in wire.SENDS) if exchange.state else None
         home = self._homes.get(f"{self._skill} {exchange.state}") or lookup
         if isinstance(home, Replica) and not (exchange.task_id and exchange.method in wire.NEEDS_EXECUTOR):
             home.trail.skip_wait()

@@ -28,11 +28,12 @@ def to_parts(value: Value) -> list[Message]:
         value = File(value)
     if isinstance(value, File):
         return [types.Part(raw=value.data, filename=value.name, media_type=value.media_type)]
-    if isinstance(value, list) and {type(one) for one in value} in ({File}, {File, str}):
+    if isinstance(value, list) and {type(one) for one in value} - {str} in ({File}, {bytes}, {File, bytes}):
         return [part for one in value for part in to_parts(one)]
     files: list[Message] = []
 
-    def extract(file: File) -> Value:
+    def extract(given: File | bytes) -> Value:
+        file = given if isinstance(given, File) else File(given)
         files.extend(to_parts(file))
         return {"name": file.name, "media_type": file.media_type}
 

@@ -15,7 +15,9 @@ from ..._calls.payload import Value
 from ..._calls.worker import CLEANUP_SECONDS, current_lease
 from ...call import Call, HandlerError
 from ...question import Ask
+from .._bridge.wire import OutcomeUnknown
 from . import parts, wire
+from .tasks import LocalTasks
 from .wire import Message
 
 # A task up to this size fits into a call's state.
@@ -31,9 +33,10 @@ class TaskFailed(HandlerError):
 class PlainTurn:
     """One message of the call's task: the request, or the answer to the last question."""
 
-    def __init__(self, call: Call, handler: Message, context: Message) -> None:
+    def __init__(self, call: Call, handler: Message, tasks: LocalTasks, context: Message) -> None:
         self._call = call
         self._handler = handler
+        self._tasks = tasks
         self._context = context
         # Other workers cannot read a store in memory, so its task travels with the call.
         store = getattr(handler, "task_store", None)
@@ -61,11 +64,15 @@ class PlainTurn:
 
     async def run(self) -> Value:
         """Returns the call's result, or raises its question."""
+        if self._call.state:
+            await self._check_question()
         try:
-            reply = await asyncio.create_task(self._send())
+            with self._tasks.receiving(self.request, self._context):
+                reply = await asyncio.create_task(self._send())
         except asyncio.CancelledError:
             await self._cancel(wire.task_id_of(self.request))
             raise
+        self._tasks.note(reply, self._context, is_local=True)
         if isinstance(reply, types.Message):
             return parts.one_value(parts.values_of(reply.parts))
         said = parts.one_value(parts.values_of(reply.status.message.parts))
@@ -80,6 +87,13 @@ class PlainTurn:
         state = types.TaskState.Name(reply.status.state)
         raise TaskFailed(f"{state}: {said}" if said else state, {"state": state, "taskId": reply.id})
 
+    async def _check_question(self) -> None:
+        """After a restore, or a message from an A2A client, the task can be past the question that was answered."""
+        task = await self._handler.on_get_task(types.GetTaskRequest(id=self._call.state["task"]), self._context)
+        is_same = task is not None and _status_identity(task) == self._call.state.get("status")
+        if not is_same or self._tasks.is_receiving(task.id, self._context):
+            raise OutcomeUnknown("the task no longer waits for this answer")
+
     async def _send(self) -> Message:
         # The executor's later turns inherit this context, and their calls must not end with this lease.
         current_lease.set(0)
@@ -91,6 +105,7 @@ class PlainTurn:
 
     def _question(self, task: Message, said: Value) -> Ask:
         state = {"task": task.id, "context": task.context_id, "turn": self.request.message.message_id}
+        state["status"] = _status_identity(task)
         if self._own_store is not None and task.ByteSize() <= CARRIED_BYTES:
             state["copy"] = base64.b64encode(task.SerializeToString()).decode()
         schema = parts.json_of(task.status.message.metadata).get(parts.SCHEMA)
@@ -99,4 +114,12 @@ class PlainTurn:
     async def _cancel(self, task_id: str) -> None:
         with contextlib.suppress(A2AError, NotImplementedError, TimeoutError):
             async with asyncio.timeout(CLEANUP_SECONDS):
-                await self._handler.on_cancel_task(types.CancelTaskRequest(id=task_id), self._context)
+                task = await self._handler.on_cancel_task(types.CancelTaskRequest(id=task_id), self._context)
+                self._tasks.note(task, self._context, is_local=False)
+
+
+def _status_identity(task: Message) -> Value:
+    """A status need not have a message or a time, so the user's last message counts too."""
+    status = task.status
+    last = next((one.message_id for one in reversed(task.history) if one.role == types.Role.ROLE_USER), "")
+    return [status.state, status.message.message_id, status.timestamp.ToMilliseconds(), last]

@@ -60,7 +60,7 @@ class PlainSkillClient:
                 return
             yield types.StreamResponse(task=job.task)
             async with contextlib.aclosing(job.follow()) as updates:
-                async for update in updates:
+                while (update := await job.next_update(updates, timeout if method in wire.SENDS else None)) is not None:
                     yield update
         except TimeoutError:
             late = TransportError(f"the skill {self._skill} has not answered within {timeout:g} s", "timeout")
@@ -90,7 +90,8 @@ class PlainSkillClient:
     async def _send(self, message: Message, job: _Job) -> None:
         value = parts.one_value(parts.values_of(message.parts))
         if not message.task_id:
-            await self._agent.submit(self._skill, value, key=job.task.id, group=job.task.context_id, wait=None)
+            task = job.task
+            await self._agent.submit(self._skill, value, key=task.id, group=task.context_id, timeout=None, wait=None)
             return
         if message.context_id not in ("", job.task.context_id):
             raise errors.InvalidParamsError("the message's context is not that of its task")
@@ -160,6 +161,19 @@ class _Job:
                 raise
             self._say(str(error), {"code": error.code, "callId": error.call_id})
         yield types.StreamResponse(status_update={**self._ids, "status": self.task.status})
+
+    async def next_update(self, updates: AsyncGenerator[Message, None], seconds: float | None) -> Message:
+        """Returns None at the end. Raises ``TimeoutError`` if the job waits for a worker after so long a silence."""
+        reading = asyncio.ensure_future(anext(updates, None))
+        try:
+            while not reading.done():
+                await asyncio.wait([reading], timeout=seconds)
+                if not reading.done() and (await self.handle.status(seconds)).state == "waiting":
+                    raise TimeoutError
+            return reading.result()
+        finally:
+            if reading.cancel():
+                await asyncio.gather(reading, return_exceptions=True)
 
     def _add(self, value: Value) -> Message:
         """The first part does not append, so it replaces those of an earlier attempt or stream at the client."""

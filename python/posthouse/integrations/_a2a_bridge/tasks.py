@@ -40,8 +40,8 @@ class LocalTasks:
     def __init__(self, request_handler: Message) -> None:
         self._handler = request_handler
         self._open: OrderedDict[tuple[str, str], _OpenTask] = OrderedDict()
-        # The running requests that make a task, with their contexts. a2a-sdk writes the task's id into the request.
-        self._creating: dict[int, tuple[Message, Message]] = {}
+        # The messages without a response yet, with their contexts. a2a-sdk writes a new task's id into the request.
+        self._receiving: dict[int, tuple[Message, Message]] = {}
         # An entry for each subscription to a task of this replica.
         self._followed: list[tuple[str, str]] = []
         self._watcher: asyncio.Task[None] | None = None
@@ -55,13 +55,17 @@ class LocalTasks:
             self._contexts.put(state_name("context", context_id) + owner, True)
 
     def has(self, task_id: str, context: Message) -> bool:
+        return _key(task_id, context) in self._open or self.is_receiving(task_id, context)
+
+    def is_receiving(self, task_id: str, context: Message) -> bool:
+        """Whether a message for the task runs here, which the store may not show yet."""
         key = _key(task_id, context)
-        return key in self._open or any(key == _key(task_id_of(one), its) for one, its in self._creating.values())
+        return any(key == _key(task_id_of(one), its) for one, its in self._receiving.values())
 
     @contextlib.contextmanager
-    def creating(self, request: Message, context: Message) -> Iterator[None]:
-        """Covers the time before a new task's first response, which for a blocking request is its whole run."""
-        self._creating[id(request)] = (request, context)
+    def receiving(self, request: Message, context: Message) -> Iterator[None]:
+        """Covers the time before a message's first response, which for a blocking request is its whole run."""
+        self._receiving[id(request)] = (request, context)
         try:
             yield
         except asyncio.CancelledError:
@@ -70,7 +74,7 @@ class LocalTasks:
                 self._add(task_id, context)
             raise
         finally:
-            del self._creating[id(request)]
+            del self._receiving[id(request)]
 
     @contextlib.contextmanager
     def following(self, task_id: str, context: Message) -> Iterator[None]:

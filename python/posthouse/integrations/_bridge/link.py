@@ -37,6 +37,8 @@ class Lookup(NamedTuple):
     state: str
     # This request carries the lookup. A handler that ignores the envelope runs it, so it must be harmless.
     carrier: Json
+    # The request would begin the state anew at another replica, so the lookup skips no stalled one.
+    waits_for_all: bool = False
 
 
 class Link:
@@ -90,9 +92,10 @@ class Link:
         asked = [asyncio.create_task(self._ask(address, lookup, seconds)) for address in addresses]
         others: list[Replica] = []
         is_complete = not queue.unaddressed
+        patience = None if lookup.waits_for_all else min(LOOKUP_SECONDS, seconds / 2)
         try:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(min(LOOKUP_SECONDS, seconds / 2)) as limit:
+                async with asyncio.timeout(patience) as limit:
                     for reply in asyncio.as_completed(asked):
                         try:
                             signal, replica = await reply
