@@ -1,4 +1,4 @@
-// What follows from a value that a handler throws: a question, another attempt, or an error for the caller.
+// A value that a handler throws becomes a question, another attempt, or an error for the caller.
 
 import { codeOf, describe, InvalidRequest, isAsk, isHandlerError, isRetry, Retry } from "./errors";
 import { FailCommand } from "./frames";

@@ -32,7 +32,7 @@ class Recent(Generic[Item]):
 
 
 class Quota:
-    """Of what the others leave, a caller can take three quarters and a tenant seven eighths."""
+    """A caller can take three quarters of what the others leave, and a tenant seven eighths."""
 
     def __init__(self, total: int) -> None:
         self._free = total
