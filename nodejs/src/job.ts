@@ -105,7 +105,8 @@ export class Handle<Result> implements CallHandle<Result> {
     // A question that has passed through a browser may have lost its schema, so the relay's copy counts.
     const status = await this.status(rest());
     if (status.question?.id !== questionId) {
-      const code = status.state === "unknown" ? "not_found" : "question_closed";
+      const isUnknown = status.state === "unknown";
+      const code = isUnknown ? "not_found" : "question_closed";
       const text = `runtime error: the call of ${this.skill} does not wait for this answer: its state is ${status.state}`;
       throw Object.assign(new PosthouseError(text, code, "ask for the call's status"), { callId: status.id });
     }

@@ -155,7 +155,7 @@ export class PayloadReader {
         this.heldBytes = 0;
         this.lastForm = undefined;
       }
-      if (code !== Event.Piece && use === "events") return frame;
+      if (use === "events" && code !== Event.Piece) return frame;
       if (code !== Event.Piece) continue;
       this.fields = frame.fields;
       this.checkPiece(form, isLast, data);

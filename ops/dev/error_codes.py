@@ -17,7 +17,7 @@ CODE = re.compile(r'"([a-z]+(?:_[a-z]+)*)"')
 # A call that makes an error, or ends a call in a queue, up to its opening parenthesis.
 MAKER = re.compile(
     r"\b(?!(?:Type|Value|Key|Assertion|Socket|Grpc)Error)(?:\w+Error|make_error|sendEnded|revoke)\("
-    r"|(?<![.\w])failure\(|\bfail\((?=\s*\w+,)|\.init\((?=\s*\.(?:mls|transport|auth|runtime),)"
+    r"|(?<![.\w])failure\(|\bfail\((?=\s*\w+,(?!\s*lacking:))|\.init\((?=\s*\.(?:mls|transport|auth|runtime),)"
 )
 # The rest of an expression that is assigned to a `code`, passed as one, or compared with one.
 NAMED = re.compile(r"\bcode(?:: (?:String|str))? ?(?::|[=!]?==?) ?([^,()\[{\n]*)")
