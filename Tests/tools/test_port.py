@@ -54,6 +54,8 @@ class PortTable(unittest.TestCase):
         source = (ROOT / "Agent/AgentBase/Values/Payload.swift").read_text()
         found = re.findall(r"(?:case|static let) (\w+?)(?:Bits)?(?:: UInt8)? = (\d\w*)", source)
         (forms,) = (enum for enum in TABLE.others if enum.name == "form")
+        # A worker's address never passes the port as a piece.
+        found.remove(("address", "6"))
         self.assertEqual({name: int(code, 0) for name, code in found}, {form.name: form.code for form in forms.members})
 
     def test_a_field_that_would_shift_others_is_refused(self):
@@ -69,5 +71,5 @@ class PortTable(unittest.TestCase):
         self.assertEqual(encoded.split(b"\0"), b"a/b 2 0 9 0 0 1 c d".split())
         with self.assertRaises(ValueError):
             frames["encode_call"](key="a\0b")
-        event = frames["QueueEvent"](b"\0".join([b"1", b"3", b"a field of a later version"]))
+        event = frames["QueueEvent"](b"\0".join([b"1", b"3", b"", b"3", b"a field of a later version"]))
         self.assertEqual((event.exists, event.workers), (True, 3))
