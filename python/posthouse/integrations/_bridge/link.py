@@ -92,10 +92,10 @@ class Link:
         asked = [asyncio.create_task(self._ask(address, lookup, seconds)) for address in addresses]
         others: list[Replica] = []
         is_complete = not queue.unaddressed
-        patience = None if lookup.waits_for_all else min(LOOKUP_SECONDS, seconds / 2)
+        lookup_timeout = None if lookup.waits_for_all else min(LOOKUP_SECONDS, seconds / 2)
         try:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(patience) as limit:
+                async with asyncio.timeout(lookup_timeout) as limit:
                     for reply in asyncio.as_completed(asked):
                         try:
                             signal, replica = await reply
