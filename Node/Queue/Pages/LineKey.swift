@@ -29,9 +29,8 @@ struct LineKey: Hashable {
       let past = UInt64(call.row.attemptNumber) << 32 | UInt64(call.row.losses) << 1
       let worker: UInt64 =
         call.row.address != 0 ? splitMix(call.row.address) : call.ticket?.track.worker ?? 0
-      track = worker ^ splitMix(past | min(call.row.parent, 1))
-      if call.row.control { track = splitMix(track) }
-      if call.row.hasState { track = splitMix(~track) }
+      let needs: UInt64 = (call.row.control ? 1 << 31 : 0) | (call.row.hasState ? 1 << 30 : 0)
+      track = worker ^ splitMix(past | needs | min(call.row.parent, 1))
       for release in call.refusedBy { track = splitMix(track ^ release) }
     }
   }
