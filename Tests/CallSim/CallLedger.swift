@@ -103,6 +103,7 @@ package final class CallLedger {
 
   /// The queue may return to any state since `time`. A call that it had stored before may run again, but must not be lost.
   package func allowRollback(to time: Instant) {
+    excuses.keysMayBeLost = true
     for call in calls {
       call.mayBeRolledBack = true
       call.journal.durableBefore = min(call.journal.durableBefore, time)

@@ -10,6 +10,8 @@ package struct Excuses {
   /// A running worker may be cut off from a queue until its address counts as gone.
   package var workersMayLapse: Bool = true
   package var disksMayFill = false
+  /// A restore may have dropped the queue key to which a caller still seals its calls.
+  var keysMayBeLost: Bool = false
   /// Whether faults may have used up the attempts of a call, if it has few.
   package var mayLoseAttempts: (SimCall) -> Bool = { _ in true }
   /// From the lower limit of the releases to the higher.
@@ -42,7 +44,8 @@ package struct Excuses {
     case "disk_full": disksMayFill
     case "not_found": mayBeForgotten(call, at: now)
     case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
-    case "conflict": mayBeReplacedInUpload(call)
+    case "conflict":
+      mayBeReplacedInUpload(call) || keysMayBeLost && (call.acceptedAt == nil || call.mayBeLost)
     case "call_lost":
       mayBeForgotten(call, at: now) || mayBeReplacedInUpload(call) || mayLapse(call)
         || call.hasEnteredLane && mayBeDead(call)
