@@ -44,7 +44,7 @@ package struct CallChoices {
   private(set) var hasRivalAnswers: Bool = false
   /// A further reader takes the stored call's events, and each start of the handler yields other parts.
   private(set) var hasEvents: Bool = false
-  /// That reader often stops, and later goes on from its cursor.
+  /// The reader of the events often stops, and later goes on from its cursor.
   private(set) var usesCursors: Bool = false
   /// The call names one of the latest workers, which may be gone.
   private(set) var isAddressed: Bool = false
