@@ -236,6 +236,8 @@ enum posthouse_command {
   ///   17 is_control         flag     The call takes one of the worker's control slots, if it has any. Since version 8.
   ///   18 reports_worker     flag     WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it
   ///                                  is addressed to that worker. Since version 8.
+  ///   19 user               text     The user for whom the agent calls, or empty. At most 512 bytes, without control
+  ///                                  characters or U+FFFD. Since version 8.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.
@@ -424,6 +426,7 @@ enum posthouse_event {
   ///                                  empty. Since version 8.
   ///   18 worker             text     The address of this worker, which all skills of the port share. Since version 8.
   ///   19 is_control         flag     The call takes a control slot. Since version 8.
+  ///   20 user               text     The user for whom the caller says that it acts, or empty. Since version 8.
   POSTHOUSE_EVENT_LEASE = 8,
   /// The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows.
   POSTHOUSE_EVENT_STOPPED = 9,

@@ -76,6 +76,7 @@ struct CommandHandler: Sendable {
     variables["POSTHOUSE_CALLER"] = Printable.text(call.caller.name)
     variables["POSTHOUSE_CALLER_TENANT"] = Printable.text(call.caller.tenant)
     variables["POSTHOUSE_CALLER_VERIFIED"] = "\(call.caller.isVerified)"
+    variables["POSTHOUSE_CALLER_USER"] = call.caller.user
     variables["TRACEPARENT"] = call.trace.traceparent.isEmpty ? nil : call.trace.traceparent
     variables["TRACESTATE"] = call.trace.tracestate.isEmpty ? nil : call.trace.tracestate
     variables["BAGGAGE"] = call.trace.baggage.isEmpty ? nil : call.trace.baggage

@@ -34,6 +34,7 @@ package enum SimOption: String, CaseIterable, Sendable {
   /// The options that no seed varies, each with its reason.
   package static let exemptions = [
     "trace": "every call carries its number in it",
+    "user": "the core only carries it, in the same head as the trace",
     "erase": "the core treats it as a cancellation, and ErasedCallTests has the queue's side",
     "wantsSecret": "all simulated workers have the skill's secret",
     "requiresVerified": "it leads to a refusal, which inputSchema draws",

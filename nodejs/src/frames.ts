@@ -194,6 +194,8 @@ export interface CallCommand {
    * worker.
    */
   reportsWorker?: boolean;
+  /** The user for whom the agent calls, or empty. At most 512 bytes, without control characters or U+FFFD. */
+  user?: string;
 }
 
 export function encodeCall(command: CallCommand): string {
@@ -217,6 +219,7 @@ export function encodeCall(command: CallCommand): string {
     checked(command.worker),
     command.isControl ? 1 : 0,
     command.reportsWorker ? 1 : 0,
+    checked(command.user),
   ].join("\0");
 }
 
@@ -699,6 +702,8 @@ export interface LeaseEvent {
   worker: string;
   /** The call takes a control slot. */
   isControl: boolean;
+  /** The user for whom the caller says that it acts, or empty. */
+  user: string;
 }
 
 export function parseLease(encoded: string): LeaseEvent {
@@ -724,6 +729,7 @@ export function parseLease(encoded: string): LeaseEvent {
     answerSchema: fields[17],
     worker: fields[18],
     isControl: fields[19] === "1",
+    user: fields[20],
   };
 }
 

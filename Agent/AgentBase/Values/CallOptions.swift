@@ -24,12 +24,15 @@ public struct CallOptions: Sendable {
   public var worker: String?
   /// The call takes one of its worker's control slots, if the worker has any.
   public var isControl: Bool
+  /// The user for whom this agent calls, which the handler reads as `Caller.user`. Idempotency keys, groups and affinity keys
+  /// remain the agent's, so the program must keep those of its users apart.
+  public var user: String?
 
   public init(
     timeout: Duration = .seconds(60), idempotencyKey: String? = nil,
     trace: TraceContext = TraceContext(), wait: Duration? = nil, delay: Duration = .zero,
     affinity: String? = nil, group: String? = nil, strictKey: Bool = false, attempts: Int? = nil,
-    worker: String? = nil, isControl: Bool = false
+    worker: String? = nil, isControl: Bool = false, user: String? = nil
   ) {
     self.timeout = timeout
     self.idempotencyKey = idempotencyKey
@@ -42,6 +45,7 @@ public struct CallOptions: Sendable {
     self.attempts = attempts
     self.worker = worker
     self.isControl = isControl
+    self.user = user
   }
 
   package func check() throws(AgentError) {
@@ -54,6 +58,7 @@ public struct CallOptions: Sendable {
       delay < .seconds(Limits.queueKeepSeconds), "a call's delay must be less than 7 days")
     if let attempts { try require(attempts: attempts) }
     try require(worker == nil || address != nil, "a worker's address has 16 hexadecimal digits")
+    if let user { try require(UserName.isValid(user), UserName.rule) }
   }
 
   package var address: WorkerAddress? { worker.flatMap { WorkerAddress(text: $0) } }

@@ -53,12 +53,24 @@ public struct Caller: Sendable, Equatable {
   public var fingerprint: String
   /// A credential of a trusted root proves the name and the tenant, or `Agent.trust` was given this name, tenant and fingerprint.
   public var isVerified: Bool
+  /// The user for whom the caller says that it acts; nil: it acts for itself.
+  public var user: String?
 
-  package init(name: String, tenant: String, fingerprint: String, isVerified: Bool) {
+  package init(
+    name: String, tenant: String, fingerprint: String, isVerified: Bool, user: String? = nil
+  ) {
     self.name = name
     self.tenant = tenant
     self.fingerprint = fingerprint
     self.isVerified = isVerified
+    self.user = user
+  }
+
+  /// Users are compared as bytes, because `String` equates different spellings of an accent.
+  public static func == (left: Caller, right: Caller) -> Bool {
+    left.name == right.name && left.tenant == right.tenant && left.fingerprint == right.fingerprint
+      && left.isVerified == right.isVerified
+      && (left.user ?? "").utf8.elementsEqual((right.user ?? "").utf8)
   }
 }
 

@@ -96,7 +96,11 @@ public struct SkillCall: Sendable {
 
 extension Caller {
   /// A key for the caller's data: `tenant/name` if it is verified, which outlasts a redeployment, and else `tenant#fingerprint`.
-  public var id: String { isVerified ? "\(tenant)/\(name)" : "\(tenant)#\(fingerprint)" }
+  /// With a user, `:` and the user's percent-encoded name follow the tenant.
+  public var id: String {
+    let scope: String = user.map { "\(tenant):\(UserName.percentEncoded($0))" } ?? tenant
+    return isVerified ? "\(scope)/\(name)" : "\(scope)#\(fingerprint)"
+  }
 }
 
 /// The parts of a result, as they come. Dropping it gives the call up.

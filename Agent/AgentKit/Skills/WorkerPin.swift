@@ -4,10 +4,18 @@ internal import class Report.Lock
 
 /// The worker of one `WorkerSession`. One call at a time may choose it, and the others wait for that choice.
 final class WorkerPin: Sendable {
+  /// A call with an idempotency key, which goes on without its caller.
+  struct Job: Equatable, Sendable {
+    let skill: String
+    let key: String
+  }
+
   enum Turn {
     case addressed(String)
     /// The call goes to any worker, and its events go to the watcher.
     case choosing(CallRouter.Watcher)
+    /// An earlier call may have been stored although it has thrown. The session follows that job, and takes another turn.
+    case following(Job, CallRouter.Watcher)
   }
 
   private struct State {
@@ -19,6 +27,8 @@ final class WorkerPin: Sendable {
     /// The number of the newest call that was allowed to choose.
     var chooser: Int = 0
     var isChoosing: Bool = false
+    /// The newest call that was allowed to choose, if it has a key.
+    var job: Job?
   }
 
   private static let unaddressable: AgentError = AgentError(
@@ -37,17 +47,17 @@ final class WorkerPin: Sendable {
 
   var worker: String? { state.withLock { $0.worker } }
 
-  func nextTurn(within timeout: Duration) async throws(AgentError) -> Turn {
+  func nextTurn(for job: Job? = nil, within timeout: Duration) async throws(AgentError) -> Turn {
     let end: ContinuousClock.Instant = .now + .nanoseconds(timeout.boundedInterval.nanoseconds)
     while true {
-      if let turn = try state.withLock({ takeTurn(&$0) })?.get() { return turn }
+      if let turn = try state.withLock({ takeTurn(for: job, &$0) })?.get() { return turn }
       guard await choice.wait(within: end - .now) else {
         throw Task.isCancelled ? .cancelled : .timeout("waiting for the session's first call")
       }
     }
   }
 
-  private func takeTurn(_ state: inout State) -> Result<Turn, AgentError>? {
+  private func takeTurn(for job: Job?, _ state: inout State) -> Result<Turn, AgentError>? {
     if let failure = state.failure { return .failure(failure) }
     if let worker = state.worker {
       state.isFixed = true
@@ -59,8 +69,14 @@ final class WorkerPin: Sendable {
     let chooser: Int = state.chooser
     // A call that its program gives up has no last event.
     let end: WhenDropped = WhenDropped { self.receive(.failed(.cancelled), of: chooser) }
-    return .success(
-      .choosing { event in withExtendedLifetime(end) { self.receive(event, of: chooser) } })
+    let watcher: CallRouter.Watcher = { event in
+      withExtendedLifetime(end) { self.receive(event, of: chooser) }
+    }
+    if let earlier = state.job.take(), earlier != job {
+      return .success(.following(earlier, watcher))
+    }
+    state.job = job
+    return .success(.choosing(watcher))
   }
 
   private func receive(_ event: SkillEvent, of chooser: Int) {

@@ -50,37 +50,51 @@ public struct WorkerSession: Sendable {
       isControl: isControl)
     var order: CallOrder = CallOrder(options, .submit)
     order.answersQuestions = questions
-    let watcher: CallRouter.Watcher? = try await address(&order)
+    let watcher: CallRouter.Watcher? = try await address(&order, to: skill)
     try await handle.submit(request, order)
-    guard let watcher else { return handle }
-    // The address is in the job's result, which the program may never read.
-    let line: CallLine = try await agent.begin(
-      skill, CallOrder(.follow, key: handle.key, wait: nil), watcher: watcher)
-    Task.detached { while (try? await line.skipToQuestion()) != nil {} }
+    if let watcher { follow(WorkerPin.Job(skill: skill, key: handle.key), watcher) }
     return handle
+  }
+
+  /// The address is in the job's result, which the program may never read.
+  private func follow(_ job: WorkerPin.Job, _ watcher: @escaping CallRouter.Watcher) {
+    Task.detached { [agent] in
+      let order: CallOrder = CallOrder(.follow, key: job.key, wait: nil)
+      guard let line = try? await agent.begin(job.skill, order, watcher: watcher) else { return }
+      while (try? await line.skipToQuestion()) != nil {}
+    }
   }
 
   private func begin(
     _ skill: String, _ request: Payload, _ order: CallOrder, _ onQuestion: QuestionHandler?
   ) async throws(AgentError) -> CallLine {
     var order: CallOrder = order
-    let watcher: CallRouter.Watcher? = try await address(&order)
+    let watcher: CallRouter.Watcher? = try await address(&order, to: skill)
     return try await agent.begin(skill, request, order, onQuestion: onQuestion, watcher: watcher)
   }
 
   /// Returns a watcher if this call chooses the worker.
-  private func address(_ order: inout CallOrder) async throws(AgentError) -> CallRouter.Watcher? {
+  private func address(_ order: inout CallOrder, to skill: String) async throws(AgentError)
+    -> CallRouter.Watcher?
+  {
     try AgentBase.require(
       order.options.worker == nil,
       "a session's call has no worker of its own: pass it to session(worker:)")
     order.reportsWorker = true
+    let job: WorkerPin.Job? = order.options.idempotencyKey.map {
+      WorkerPin.Job(skill: skill, key: $0)
+    }
     let began: ContinuousClock.Instant = .now
     defer { order.options.deduct(seconds: began.duration(to: .now).components.seconds) }
-    switch try await pin.nextTurn(within: order.options.wait ?? order.options.timeout) {
-    case .choosing(let watcher): return watcher
-    case .addressed(let worker):
-      order.options.worker = worker
-      return nil
+    let limit: Duration = order.options.wait ?? order.options.timeout
+    while true {
+      switch try await pin.nextTurn(for: job, within: limit - began.duration(to: .now)) {
+      case .choosing(let watcher): return watcher
+      case .following(let earlier, let watcher): follow(earlier, watcher)
+      case .addressed(let worker):
+        order.options.worker = worker
+        return nil
+      }
     }
   }
 }

@@ -134,6 +134,7 @@ final class OutgoingCall {
     head.traceparent = options.trace.traceparent
     head.tracestate = options.trace.tracestate
     head.baggage = options.trace.baggage
+    head.user = options.user ?? ""
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.readsBundles = true

@@ -68,6 +68,7 @@ package struct RequestOpener {
     let head = try first.takeHead()
     // Otherwise a relay could run one request in several queues at once.
     guard head.lane == head.laneField(for: queue.lane) else { throw .notAuthentic }
+    guard head.user.isEmpty || UserName.isValid(head.user) else { throw .notAuthentic }
     guard lease.agent.isEmpty || lease.agent.utf8.elementsEqual(head.agent.utf8) else {
       throw .notAuthentic
     }
@@ -92,7 +93,7 @@ package struct RequestOpener {
       verdict.doubt ?? doubt(about: head, in: known.session, at: now)
     let caller = Caller(
       name: head.agent, tenant: lease.tenant, fingerprint: verdict.fingerprint,
-      isVerified: doubt == nil)
+      isVerified: doubt == nil, user: head.user.isEmpty ? nil : head.user)
     return Request(
       head: head, caller: caller, doubt: doubt, access: access(of: caller, known), first: first,
       chain: chain,

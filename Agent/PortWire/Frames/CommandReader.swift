@@ -110,7 +110,7 @@ package enum CommandReader {
         traceparent: call.traceparent, tracestate: call.tracestate, baggage: call.baggage),
       wait: given(call.wait), delay: call.delay, affinity: given(call.affinity),
       group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts),
-      worker: given(call.worker), isControl: call.isControl)
+      worker: given(call.worker), isControl: call.isControl, user: given(call.user))
     var order = CallOrder(options, mode(call.mode))
     order.parent = call.parent
     order.reportsLoss = call.reportsLoss

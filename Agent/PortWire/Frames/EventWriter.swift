@@ -60,7 +60,7 @@ package struct EventWriter {
         isLastAttempt: call.isLastAttempt, affinity: call.affinity ?? "", group: call.group ?? "",
         baggage: call.trace.baggage, canAsk: call.canAsk, canSave: call.canSave,
         answer: call.resumption.answer ?? "", answerSchema: call.resumption.answerSchema ?? "",
-        worker: call.worker, isControl: call.isControl)
+        worker: call.worker, isControl: call.isControl, user: call.caller.user ?? "")
       write(fields, handle, call.resumption.state.map(Self.piece))
     case .stopped: frame(.stopped, handle)
     case .status(let status):

@@ -151,6 +151,8 @@ struct CallCommand {
   /// WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it is addressed to that
   /// worker.
   let reportsWorker: Bool
+  /// The user for whom the agent calls, or empty. At most 512 bytes, without control characters or U+FFFD.
+  let user: String
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -172,6 +174,7 @@ struct CallCommand {
     worker = fields.text(at: 16)
     isControl = fields.flag(at: 17)
     reportsWorker = fields.flag(at: 18)
+    user = fields.text(at: 19)
   }
 }
 
@@ -606,6 +609,8 @@ struct LeaseEvent: EventFields {
   let worker: String
   /// The call takes a control slot.
   let isControl: Bool
+  /// The user for whom the caller says that it acts, or empty.
+  let user: String
 
   static let event = PortEvent.lease
 
@@ -630,6 +635,7 @@ struct LeaseEvent: EventFields {
     if fields.version >= 8 { fields.append(answerSchema) }
     if fields.version >= 8 { fields.append(worker) }
     if fields.version >= 8 { fields.append(isControl) }
+    if fields.version >= 8 { fields.append(user) }
   }
 }
 

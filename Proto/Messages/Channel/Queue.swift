@@ -816,6 +816,8 @@ public struct CallHead: ProtoMessage {
   /// `requires_address`, field 22. Each lease begins its part of the result with its worker's
   /// address.
   public var requiresAddress: Bool = false
+  /// `user`, field 23. The user for whom the caller acts, by the caller's word; empty: none.
+  public var user: String = ""
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -842,7 +844,8 @@ public struct CallHead: ProtoMessage {
     baggage: String = "",
     address: UInt64 = 0,
     control: Bool = false,
-    requiresAddress: Bool = false
+    requiresAddress: Bool = false,
+    user: String = ""
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -866,6 +869,7 @@ public struct CallHead: ProtoMessage {
     self.address = address
     self.control = control
     self.requiresAddress = requiresAddress
+    self.user = user
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -893,6 +897,7 @@ public struct CallHead: ProtoMessage {
       case 161: address = try r.fixed64()
       case 168: control = try r.bool()
       case 176: requiresAddress = try r.bool()
+      case 186: user = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -922,6 +927,7 @@ public struct CallHead: ProtoMessage {
     if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
     if control { n &+= 2 &+ WireSize.bool(control) }
     if requiresAddress { n &+= 2 &+ WireSize.bool(requiresAddress) }
+    if !user.isEmpty { n &+= 2 &+ WireSize.string(user) }
     return n
   }
 
@@ -1013,6 +1019,10 @@ public struct CallHead: ProtoMessage {
     if requiresAddress {
       w.tag(176)
       w.bool(requiresAddress)
+    }
+    if !user.isEmpty {
+      w.tag(186)
+      w.string(user)
     }
   }
 }

@@ -161,6 +161,8 @@ def encode_call(
     # WORKER precedes each attempt's pieces, also for readers by FOLLOW. Once the call asks, it is addressed to that
     # worker.
     reports_worker: bool = False,
+    # The user for whom the agent calls, or empty. At most 512 bytes, without control characters or U+FFFD.
+    user: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
     encoded = (
@@ -183,8 +185,9 @@ def encode_call(
         f"\0{worker}"
         f"\0{'1' if is_control else '0'}"
         f"\0{'1' if reports_worker else '0'}"
+        f"\0{user}"
     ).encode()
-    if encoded.count(0) != 18:
+    if encoded.count(0) != 19:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -691,11 +694,12 @@ class LeaseEvent:
         "answer_schema",
         "worker",
         "is_control",
+        "user",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 10
+        fields += ("",) * 11
         # The lease's handle.
         self.handle = int(fields[0])
         # The call's id, in hex.
@@ -736,6 +740,8 @@ class LeaseEvent:
         self.worker = fields[18]
         # The call takes a control slot.
         self.is_control = fields[19] == "1"
+        # The user for whom the caller says that it acts, or empty.
+        self.user = fields[20]
 
 
 class StatusEvent:

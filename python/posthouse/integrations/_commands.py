@@ -15,6 +15,8 @@ WEEK_SECONDS = 7 * 86_400
 TOOL_TAG = "mcp.tool"
 # The tag of a skill that keeps state in its worker. A tenant's skills with one value share that state.
 SESSION_TAG = "session"
+# The tag of a skill that bridges a whole server. Its value is `mcp` or `a2a`.
+PROTOCOL_TAG = "protocol"
 # The baggage of a caller that also wants the content blocks of an MCP tool's result that has structured content.
 BLOCKS_BAGGAGE = "posthouse.mcp=content"
 # The schema of the answers by which a caller refuses an MCP server's form.
