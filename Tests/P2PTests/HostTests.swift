@@ -2,6 +2,7 @@ import Base
 import Loop
 import P2P
 import P2PHost
+import TestPorts
 import Testing
 
 private let tcp = "/ip4/127.0.0.1/tcp/0"
@@ -70,8 +71,12 @@ struct HostTests {
     "A name is reached at its second address",
     arguments: ["tcp/0", "udp/0/quic-v1", "udp/0/quic-v1/webtransport"])
   func byName(way: String) throws {
+    // A dial over TCP stays with the first address that accepts. A dial over QUIC passes a wrong peer.
+    let port: RefusingPort = RefusingPort()
+    defer { withExtendedLifetime(port) {} }
+    let second: String = way == "tcp/0" ? "tcp/\(port.number)" : way
     // A machine without IPv6 has one address for the name.
-    let peers = try (try? Peers("/ip6/::1/\(way)")) ?? Peers("/ip4/127.0.0.1/\(way)")
+    let peers = try (try? Peers("/ip6/::1/\(second)")) ?? Peers("/ip4/127.0.0.1/\(way)")
     let rest = try Multiaddr(Array(peers.address.parts.dropFirst()))
     let answer = peers.ask(try Multiaddr("/dns/localhost\(rest)")) { _, tell in tell("connected") }
     #expect(answer == "connected")

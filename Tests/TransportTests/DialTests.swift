@@ -5,6 +5,7 @@ internal import Http
 internal import Http3
 internal import Quic
 internal import Report
+internal import TestPorts
 import Testing
 internal import Tls
 
@@ -56,7 +57,10 @@ internal import Tls
   @Test("a call reaches a name at its second address", arguments: ["localhost", "LocalHost."])
   func secondAddress(name: String) throws {
     let rig = try Rig()
-    let port = UInt16(try rig.server.listen(.tcp(host: Self.lastLoopback, port: 0)).port)
+    let first: RefusingPort = RefusingPort()
+    defer { withExtendedLifetime(first) {} }
+    let wanted: UInt16 = Self.lastLoopback == "::1" ? first.number : 0
+    let port = UInt16(try rig.server.listen(.tcp(host: Self.lastLoopback, port: wanted)).port)
     #expect(try GrpcBlockingClient(.tcp(host: name, port: port)).outcome() == "ok")
     withExtendedLifetime(rig) {}
   }
@@ -75,7 +79,9 @@ internal import Tls
 
   @Test("a refusal names the addresses", arguments: ["localhost", "127.0.0.1"])
   func refused(host: String) throws {
-    let port = try ListenSocket(.tcp(host: "127.0.0.1", port: 0)).endpoint.description.dropFirst(10)
+    let refusing: RefusingPort = RefusingPort()
+    defer { withExtendedLifetime(refusing) {} }
+    let port: UInt16 = refusing.number
     let reason = try GrpcBlockingClient(#require(Endpoint("\(host):\(port)"))).outcome()
     #expect(reason.hasPrefix("connecting to \(host):\(port): Connection refused"))
     #expect(reason.contains("127.0.0.1"))

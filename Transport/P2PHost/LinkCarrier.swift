@@ -75,6 +75,7 @@ final class SocketCarrier: ConnectionDriver, LinkCarrier {
     if socket.output.isEmpty { scratch = [] }
   }
 
+  override func receiveEnd() { close(Connection.closedByPeer) }
   override func receiveClosed(_ reason: String) { link.receiveClosed(reason) }
 }
 
