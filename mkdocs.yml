@@ -85,6 +85,7 @@ nav:
           - agents/assistants.md
           - agents/mcp-servers.md
           - agents/mcp.md
+          - agents/gateway.md
           - agents/a2a.md
       - Languages:
           - agents/libraries.md
@@ -166,6 +167,7 @@ nav:
       - Nodes and commands:
           - reference/commands.md
           - reference/api.md
+          - reference/gateway.md
           - reference/settings.md
           - reference/metrics.md
       - General:
@@ -248,6 +250,7 @@ nav:
               - internals/members.md
               - internals/credentials.md
               - internals/bridges.md
+              - internals/gateway.md
               - internals/mcp.md
           - Node:
               - internals/channel-service.md

@@ -24,7 +24,7 @@ from ..catalogue import FoundSkill
 from ..errors import PosthouseError
 from ..question import Question, QuestionHandler
 from . import trace as _trace
-from .payload import END, PENDING, PLAIN_TYPES, Reader, Value, encode, send_parts
+from .payload import END, PENDING, PLAIN_TYPES, Encoded, Reader, Value, encode, send_parts
 from .pin import WorkerPin
 from .port import PIECE_BYTES, Event, Exchange, Port
 from .questions import write_answer
@@ -62,6 +62,10 @@ class CallOptions:
     pin: WorkerPin | None = None
     # These members of W3C Baggage are sent before those of the trace.
     baggage: str = ""
+    # These W3C headers are sent if the program has no span of its own.
+    trace: dict[str, str] | None = None
+    # The caller claims to act for this user.
+    user: str = ""
 
     def route(self, worker: str | None, is_control: bool, pin: WorkerPin | None) -> None:
         self.worker = worker
@@ -81,12 +85,12 @@ class CallOptions:
     def fields(self, skill: str, mode: int, carrier: dict[str, str] | None) -> bytes:
         is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
         is_plain = is_plain and self.attempts is None and self.worker is None and self.on_question is None
-        has_extras = self.delay or self.strict_key or self.reports_loss or self.baggage or carrier
-        has_extras = has_extras or self.answers_questions or self.is_control or self.reports_worker
+        has_extras = self.delay or self.strict_key or self.reports_loss or self.baggage or carrier or self.trace
+        has_extras = has_extras or self.answers_questions or self.is_control or self.reports_worker or self.user
         if is_plain and not has_extras and type(self.timeout) in (int, float):
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
         _check_callback(self.on_question)
-        carrier = carrier or {}
+        carrier = carrier or self.trace or {}
         return frames.encode_call(
             queue=skill,
             mode=mode,
@@ -107,6 +111,7 @@ class CallOptions:
             worker=_arguments.optional_word(self.worker, "worker") or "",
             is_control=self.is_control,
             reports_worker=self.reports_worker,
+            user=self.user,
         )
 
 
@@ -364,6 +369,8 @@ class Calls:
 
 
 def _prepare(request: Value) -> _Payload:
+    if type(request) is Encoded:
+        return request.kind, request.data, None
     parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
     form, data = encode(request, REQUEST) if parts is None else (0, b"")
     return form, data, parts

@@ -8,7 +8,7 @@ import inspect
 import json
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from .._backend.frames import (
     EVENT_PIECE,
@@ -45,6 +45,13 @@ PLAIN_TYPES = frozenset({bytes, str, dict, list, int, float, bool, type(None)})
 _BURST_PARTS = 8
 _TURN_SECONDS = 0.0002
 _MALFORMED_REMEDY = "report this to the owner of the skill"
+
+
+class Encoded(NamedTuple):
+    """A payload as it travels, for a program that passes it on. Decoding would round the numbers of its JSON."""
+
+    kind: int
+    data: bytes
 
 
 def encode(value: Value, encoder: json.JSONEncoder = RESULT) -> tuple[int, bytes]:

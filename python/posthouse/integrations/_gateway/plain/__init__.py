@@ -1,0 +1,1 @@
+"""Calls and jobs over plain HTTP, and their OpenAPI document."""
