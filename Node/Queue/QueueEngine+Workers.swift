@@ -246,6 +246,7 @@ extension QueueEngine {
 
   /// Starts a call, or removes one obstacle. Returns false if no call can start before the next input or read.
   private mutating func dispatchOne(at now: Now) -> Bool {
+    if reviewHeldCall(at: now) { return true }
     var precedence = pageInLeader(for: .leader, at: now)
     guard precedence == .none else { return precedence == .pagedIn }
     let next = scheduler.next(in: table, at: now) { [clients] in clients[$0]!.credit > 0 }

@@ -107,6 +107,25 @@ import Testing
     #expect(queue.run() == Array(0..<50))
   }
 
+  @Test("gives a readmitted tenant its turns before the background has reached its calls")
+  mutating func readmittedGuest() {
+    var sizes = PagingSizes.unpaged
+    sizes.sliceCalls = 4
+    queue = BacklogRig(sizes)
+    queue.config.callers = ["globex"]
+    queue.configure()
+    queue.rig.attach(4, "globex")
+    queue.submit(100)
+    queue.submit(50, from: 4)
+    queue.config.callers = []
+    queue.configure()
+    queue.config.callers = ["globex"]
+    let now = queue.rig.now
+    let readmission = QueueRequest(kind: .configure, config: queue.config)
+    queue.rig.engine.receive(readmission, from: 10, at: now)
+    #expect(queue.take(4).map(\.job).sorted() == [0, 1, 100, 101])
+  }
+
   @Test("still recognises its idempotency keys") mutating func keys() {
     queue.submit(100)
     queue.run(50)

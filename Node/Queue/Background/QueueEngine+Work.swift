@@ -18,6 +18,8 @@ struct BackgroundWork {
   }
 
   var chores = Fifo<(call: Call, chore: Chore)>()
+  /// The calls that were forbidden before a change of rights. No call starts until they are judged again, as they may be next.
+  var heldCalls: Fifo<Call> = Fifo()
   /// Operators' changes that name a call. They do not wait for the walk that is under way.
   var singleChanges = Fifo<CallWalk>()
   var erasures: Fifo<(id: [UInt8], token: UInt64)> = Fifo()
@@ -143,6 +145,13 @@ extension QueueEngine {
     case .address: applyAddress(to: call, at: now)
     case .closedLane: returnIfClosed(call, at: now)
     }
+  }
+
+  /// Returns false if no call is left in `heldCalls`.
+  mutating func reviewHeldCall(at now: Now) -> Bool {
+    guard let call = background.heldCalls.pop() else { return false }
+    check(call, for: .changedRights, at: now)
+    return true
   }
 
   /// Does the pending work on a call that is about to start. Returns whether there was any.

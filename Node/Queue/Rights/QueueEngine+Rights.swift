@@ -95,7 +95,11 @@ extension QueueEngine {
   mutating func reviewResidentCalls(at now: Now) {
     let running: [Call] = table.leases.values.flatMap(\.values).sorted()
     let others: [Call] = table.calls.all.filter { $0.row.state.isOpen && $0.row.state != .leased }
-    check(running + others.sorted(), for: .changedRights, at: now)
+      .sorted()
+    check(running + others, for: .changedRights, at: now)
+    // A review that is under way does not begin again, or a stream of changes could stop all starts.
+    guard background.heldCalls.isEmpty else { return }
+    background.heldCalls = Fifo(others.filter { $0.dormancy == .forbidden })
   }
 
   mutating func applyRights(to call: Call, at now: Now) {
