@@ -87,7 +87,7 @@ final class CallParty {
   /// Opens the first piece of a request in the session. `isForged`: its maker has only the session's key.
   func open(
     _ session: CallSession, tenant: String = "acme", isForged: Bool = false, submitted: Int64 = now,
-    sealedFor sealedLane: String = "", in lane: String = "", at time: Int64 = now
+    sealedFor sealedLane: String = "", in lane: String = "", at time: Int64 = now, user: String = ""
   )
     throws -> RequestOpener.Request
   {
@@ -96,6 +96,7 @@ final class CallParty {
     head.resultKey = Random.bytes(16)
     head.submittedUnix = submitted
     head.lane = sealedLane
+    head.user = user
     var chain = PieceChain(
       key: session.key, id: id, authentication: isForged ? nil : session.authentication)
     let sealed = try chain.seal(Piece(form: 1, data: [42], isLast: true), head: head)

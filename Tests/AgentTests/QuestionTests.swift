@@ -177,6 +177,27 @@ struct QuestionTests {
     }
   }
 
+  @Test("A session waits for a first job that has timed out, unless that job was never stored")
+  func timedOutFirstJob() async throws {
+    try await SkillScene.run { scene in
+      try await scene.serve { _ in Payload(text: "later") }
+      let session = scene.caller.session()
+      let refused = await scene.failure {
+        try await session.submit("work", Payload([]), attempts: 0)
+      }
+      #expect(refused?.code == "bad_request")
+      let job = try await scene.caller.submit("work", Payload([]), delay: .seconds(600))
+      for key in [job.key, nil] {
+        let options = CallOptions(idempotencyKey: key, wait: .seconds(3))
+        #expect(
+          await scene.failure { try await session.call("work", Payload([]), options) }?.code
+            == "timeout")
+      }
+      #expect(try await job.cancel())
+      #expect(try await session.call("work", Payload([])).text == "later")
+    }
+  }
+
   @Test("A session follows its first call to another worker only until it has made a second call")
   func movedFirstCall() async throws {
     let pin = WorkerPin(nil)

@@ -30,7 +30,7 @@ struct SealedTarget: FuzzTarget {
     opener = RequestOpener(skill.address.queue, agent.trust, requiresAuthentication: true)
     let head = CallHead(
       resultKey: keys.resultKeys[0], submission: 8, deadlineUnix: skill.now,
-      replayLimitUnix: skill.now)
+      replayLimitUnix: skill.now, user: "ann")
     let failure = Piece(failure: HandlerError("declined", json: "[1]"))
     corpus = [
       head.encoded(), [failure.form] + failure.data,
@@ -42,7 +42,7 @@ struct SealedTarget: FuzzTarget {
     throws(Finding) -> Bool
   {
     if origin == 0 {
-      return try openRequest(Array(input) + random.boundaryFields(upTo: 22), &random)
+      return try openRequest(Array(input) + random.boundaryFields(upTo: 23), &random)
     }
     let piece = Piece(
       form: input.first ?? 0, data: Array(input.dropFirst()), isLast: random.oneIn(2))
@@ -78,6 +78,8 @@ struct SealedTarget: FuzzTarget {
       return false
     }
     try check(request.caller.name == "shop", "a caller has a name that it has not signed")
+    let user: String = request.caller.user ?? ""
+    try check(user == request.head.user && !user.utf8.contains(0), "a user is lost or has a NUL")
     _ = replays.begin(request.head, lease: 1, attempt: odd, at: skill.now)
     replays.endLease(1, random.pick([.answered, .returned]))
     return true
