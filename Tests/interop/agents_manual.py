@@ -10,8 +10,10 @@ import sys
 import tempfile
 from collections.abc import Iterator
 
+from kit.gateway import gateway_python
 from kit.node import ROOT, Report, _die_with_parent, poll
 from kit.package import SOON, use_package
+from kit.proxy import reserved_address
 
 # On these pages, the first block of Python is a program, and the first block of text is its output.
 PROGRAM_PAGES = [
@@ -100,6 +102,21 @@ def deployment(report: Report) -> None:
         report.check("the worker of workers.md answers", done.stdout == "3\n", done.stderr)
 
 
+def gateway(report: Report) -> None:
+    with reserved_address() as address:
+        page = (ROOT / "docs/agents/gateway.md").read_text().replace("127.0.0.1:8080", address)
+        call, starts, job, stream = re.findall(r"^```sh\n(.*?)^```$", page, re.M | re.S)[:4]
+        program = f"{gateway_python()} -m posthouse.integrations.gateway --listen {address}"
+        _, worker, front = starts.replace("posthouse-gateway", program).splitlines()
+        with background(worker), background(front):
+            answers = poll(3 * SOON, lambda: shell(call).stdout == block("gateway", "text"), 0.5)
+            report.check("curl calls through the gateway", answers, shell(call).stdout)
+            output = shell(job).stdout
+            report.check("curl follows a job", output.startswith('"LATER"') and output.count("succeeded") == 2, output)
+            events = re.findall("^event: (.*)", shell(stream).stdout, re.M)
+            report.check("curl streams a job", events == ["job", "part", "done"], events)
+
+
 def tests(report: Report) -> None:
     pathlib.Path("test_shop.py").write_text(block("testing", "python"))
     done = shell("PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 python -m pytest -q test_shop.py")
@@ -121,6 +138,7 @@ def main() -> int:
             programs(report)
             walkthrough(report)
             deployment(report)
+            gateway(report)
         tests(report)
     return report.finish()
 

@@ -227,6 +227,9 @@ TESTS = [
     ("doors", ["doors.py"], (60, 60), "credentials with any blanks; what is too large hears code and limit on every wire"),
     ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
+    ("gateway-http", ["gateway_http.py"], (300, 300), "the gateway's plain HTTP: keys, jobs, questions, resumed events"),
+    ("gateway-peers", ["gateway_peers.py"], (600, 600), "curl resumes a peer's HTTP service at another replica"),
+    ("gateway-openapi", ["gateway_openapi.py"], (900, 900), "schemathesis over the gateway's generated API"),
     ("websocket-wire", ["websocket_wire.py"], (120, 120), "the websockets library at four listeners: frames, tokens, a drain"),
     ("websocket-nginx", ["websocket_nginx.py"], (600, 600), "Agent behind a plain proxy_pass: TLS, a path prefix, reloads"),
     ("wrong-address", ["wrong_address.py"], (120, 120), "a wrong scheme or port is reported in seconds"),
@@ -311,7 +314,7 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
         "python-websocket", "python-wasm", "agent-directory", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
-        "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail",
+        "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail", "gateway-http",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 

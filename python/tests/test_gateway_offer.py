@@ -1,0 +1,64 @@
+"""The gateway's offer, and the view of the relay that one user has."""
+
+import argparse
+import hashlib
+import inspect
+
+import pytest
+from posthouse import PosthouseError, TransportError
+from posthouse._calls.calls import Calls
+from posthouse.integrations._gateway import offer
+from posthouse.integrations._gateway.patterns import SkillPattern
+from posthouse.integrations._gateway.plain.components import PREFIX, as_components
+from posthouse.integrations._gateway.user_agent import UserCalls, key_of_user
+
+NAMES = ["acme/pdf", "acme/pdf@peer", "globex/pdf", "globex/pdf@peer", "pdf", "acme/*", "acme/pdf\n", "acme/pdf/x"]
+
+
+@pytest.mark.parametrize("text, name", [("*", NAMES[0]), ("globex/p*", NAMES[2]), ("globex/*@peer", NAMES[3])])
+def test_a_pattern_stays_within_one_tenant(text, name):
+    assert [one for one in NAMES if SkillPattern.parse(text).matches(one, "acme")] == [name]
+
+
+@pytest.mark.parametrize("text", ["", "*/pdf", "acme/pdf@*", "pdf@peer", "a,b"])
+def test_a_pattern_names_its_tenant(text):
+    with pytest.raises(argparse.ArgumentTypeError):
+        SkillPattern.parse(text)
+
+
+def test_stored_jobs_keep_their_keys():
+    assert key_of_user("ann", "k") == hashlib.sha256(b"ann\0k").hexdigest()
+
+
+def test_each_method_with_a_key_is_tied_to_the_user():
+    methods = inspect.getmembers(Calls, inspect.isfunction)
+    keyed = {name for name, one in methods if "key" in inspect.signature(one).parameters and name[0] != "_"}
+    assert keyed and keyed <= vars(UserCalls).keys()
+
+
+async def test_a_record_outlasts_an_outage_and_not_its_deletion(monkeypatch):
+    monkeypatch.setattr(offer, "FRESH_SECONDS", 0)
+    monkeypatch.setattr(offer, "REFRESH_SECONDS", 60)
+    answers = iter(["record", TransportError("", "timeout"), offer.not_offered(), offer.not_offered()])
+
+    async def fetch():
+        if isinstance(answer := next(answers), Exception):
+            raise answer
+        return answer
+
+    cached = offer.Cached(fetch)
+    assert [await cached.get() for _ in range(3)] == ["record"] * 3
+    monkeypatch.setattr(offer, "MISSING_SECONDS", 0)
+    with pytest.raises(PosthouseError, match="no such skill"):
+        await cached.get()
+
+
+def test_references_follow_their_targets():
+    schema = {"items": {"$ref": "#/$defs/Leaf"}, "$defs": {"Leaf": {"not": {"$ref": "#"}}}}
+    wanted = {"s": {"items": {"$ref": f"{PREFIX}s.Leaf"}}, "s.Leaf": {"not": {"$ref": f"{PREFIX}s"}}}
+    assert as_components(schema, "s") == wanted
+
+
+@pytest.mark.parametrize("reference", ["other.json", "#/$defs/missing", "#/$defs", "#anchor", 7])
+def test_a_bad_reference_stays_out_of_the_document(reference):
+    assert as_components({"$ref": reference, "$defs": {}}, "s") == {"s": {}}
