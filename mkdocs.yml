@@ -309,3 +309,4 @@ nav:
               - decisions/0024-private-slots.md
               - decisions/0025-signed-policy.md
               - decisions/0026-saved-states.md
+              - decisions/0027-gateway.md
