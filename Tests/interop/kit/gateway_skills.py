@@ -8,10 +8,9 @@ import json
 import threading
 from collections.abc import AsyncIterator
 
-from posthouse import Ask, BlockingAgent, Call, HandlerError, Retry
-
 from kit.node import poll
 from kit.package import SOON
+from posthouse import Ask, BlockingAgent, Call, HandlerError, Retry
 
 Event = collections.namedtuple("Event", "name data id")
 
