@@ -86,6 +86,7 @@ nav:
           - agents/mcp-servers.md
           - agents/mcp.md
           - agents/gateway.md
+          - agents/http-services.md
           - agents/a2a.md
       - Languages:
           - agents/libraries.md

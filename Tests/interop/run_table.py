@@ -180,6 +180,8 @@ TESTS = [
     ("tool-conversations", ["tool_conversations.py"], (900, 900), "elicitation, sessions and files in both MCP commands"),
     ("assistant-peer", ["assistant_peer.py"], (1500, 1500), "an assistant searches a peer's 2,000 skills; a long call"),
     ("assistant-nodes", ["assistant_peer.py", "--nodes", "3", "--skills", "100"], (900, 900), "the same on three nodes"),
+    ("http-worker", ["http_worker.py"], (400, 400), "a plain HTTP service as a skill: cut responses, outages, TLS"),
+    ("http-worker-bridges", ["http_worker_bridges.py"], (600, 600), "MCP and A2A servers behind two HTTP workers"),
     ("mcp-worker", ["mcp_worker.py"], (400, 400), "mcp-server-git as skills; a server that exits, hangs or changes"),
     ("mcp-anp", ["mcp_anp.py"], (90, 90), "MCP and ANP clients at agentanycastd; an MCP server's tools as skills"),
     ("a2a-access", ["a2a_access.py"], (120, 120), "TLS and tokens on the A2A and MCP ports; callers stay apart"),

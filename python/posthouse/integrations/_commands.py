@@ -23,11 +23,11 @@ BLOCKS_BAGGAGE = "posthouse.mcp=content"
 REFUSALS = {"enum": ["decline", "cancel"]}
 
 
-def agent_name(default: str) -> str:
+def agent_name(default: str, given_credential: _arguments.Path | None = None) -> str:
     """The name in the variables, else the credential's, in which the default replaces a ``*`` unless it fits."""
     if name := _arguments.setting(None, *settings.IDENTITY_VARIABLES):
         return name
-    if (source := _credential.find(None)) is None:
+    if (source := _credential.find(given_credential)) is None:
         return default
     credential = source.read()
     prefix = credential.info.agent.removesuffix("*")

@@ -12,10 +12,7 @@ import logging
 import sys
 from typing import Any
 
-from .._system import signals
 from ..agent import Agent
-from ..call import HandlerError
-from ..errors import PosthouseError
 from ._commands import agent_name
 from ._mcp_worker.options import Options, parse
 from ._mcp_worker.process import ServerLost
@@ -23,6 +20,7 @@ from ._mcp_worker.skills import ServedSkills, check_choice, choose
 from ._mcp_worker.supervisor import Supervisor
 from ._mcp_worker.tool import effect_of
 from ._toolkit.channel_tools import one_line
+from ._worker_command import run
 
 logger = logging.getLogger("posthouse")
 
@@ -63,38 +61,13 @@ async def _until_lost(server: Supervisor, skills: ServedSkills, cleanup: context
     return supervising.result()
 
 
-async def _serve_until_signal(options: Options) -> None:
-    """A signal cancels the serving and not the cleanup, which drains the skills before it stops the server."""
-    async with contextlib.AsyncExitStack() as cleanup:
-        serving = asyncio.create_task(_serve(options, cleanup))
-        signals.on_stop(serving.cancel)
-        await asyncio.wait([serving])
-        if serving.cancelled():
-            logger.info("stopping: running calls get %d s to finish", options.grace_seconds)
-        else:
-            serving.result()
-
-
-def _without_traceback(record: logging.LogRecord) -> bool:
-    """A tool's error is no fault of this program, and its text may quote the request."""
-    if record.exc_info and isinstance(error := record.exc_info[1], HandlerError | ServerLost):
-        record.msg = f"{record.msg}: {type(error).__name__}"
-        record.exc_info = None
-    return True
-
-
 def main() -> None:
     """Runs the program."""
     options = parse(sys.argv[1:])
     if isinstance(sys.stdout, io.TextIOWrapper):
         # On Windows a pipe has a legacy encoding, which lacks most characters that a description may have.
         sys.stdout.reconfigure(errors="backslashreplace")
-    logging.basicConfig(level=logging.INFO, format="posthouse-mcp-worker: %(message)s")
-    logger.addFilter(_without_traceback)
-    try:
-        asyncio.run(_serve_until_signal(options))
-    except (PosthouseError, ServerLost, ValueError, OSError) as error:
-        sys.exit(f"posthouse-mcp-worker: {error}")
+    run("posthouse-mcp-worker", lambda cleanup: _serve(options, cleanup), options, ServerLost)
 
 
 if __name__ == "__main__":

@@ -7,12 +7,12 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ... import _arguments
-from .._commands import WEEK_SECONDS, between, word
+from .._commands import word
+from .._worker_command import WorkerOptions, add_arguments, seconds
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
+class Options(WorkerOptions):
     """``parse`` explains the fields."""
 
     name: str
@@ -23,23 +23,8 @@ class Options:
     is_stateless: bool
     hides_elicitation: bool
     only_lists: bool
-    callers: Sequence[str]
-    allows_unverified: bool
-    concurrency: int
-    rate: float | None
-    max_running: int | None
-    max_waiting: int | None
-    idle_life: int | None
     attempt_seconds: int
     start_seconds: int
-    grace_seconds: int
-
-
-def _rate(text: str) -> float:
-    try:
-        return float(_arguments.rate(float(text)))
-    except ValueError:
-        raise argparse.ArgumentTypeError("must be a number from 0.00001 to 100000") from None
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -56,29 +41,21 @@ def _parser() -> argparse.ArgumentParser:
     for flag, field, value, text in [
         ("--tool", "tools", "PATTERN", "serve only the matching tools, such as 'git_diff*'"),
         ("--exclude", "excluded", "PATTERN", "do not serve the matching tools"),
-        ("--caller", "callers", "TENANT", "another tenant that may call, or '*' for all"),
     ]:
         add(flag, dest=field, type=word, action="append", default=[], metavar=value, help=f"{text}; can be repeated")
     for flag, field, text in [
         ("--read-only", "is_read_only", "serve only the tools that the server marks as read-only"),
         ("--stateless", "is_stateless", "the server keeps nothing between calls, so any worker may take each call"),
         ("--no-elicitation", "hides_elicitation", "tell the server that it cannot ask questions"),
-        ("--allow-unverified", "allows_unverified", "also serve callers that no trusted root verifies"),
         ("--list", "only_lists", "print the skills that would be served, and exit"),
     ]:
         add(flag, dest=field, action="store_true", help=text)
-    add("--concurrency", type=between(1, 128), default=4, metavar="N", help="calls of each tool at a time (default: 4)")
-    add("--rate", type=_rate, metavar="N", help="starts of each tool per second, over all workers")
-    add("--max-running", type=between(1, 1_000_000), metavar="N", help="calls of each tool at a time, over all workers")
-    add("--max-waiting", type=between(1, 1_000_000), metavar="N", help="refuse a tool's new calls while so many wait")
-    add("--idle-life", type=between(1, 2**31 - 1), metavar="SECONDS", help="delete a skill that is unused for so long")
-    for flag, field, least, default, text in [
-        ("--attempt-timeout", "attempt_seconds", 1, 300, "the time for one run of a tool"),
-        ("--start-timeout", "start_seconds", 1, 60, "the time for the server to start and list its tools"),
-        ("--grace", "grace_seconds", 0, 10, "the time for running calls after SIGTERM"),
+    add_arguments(parser, "each tool", concurrency=4, most_concurrency=128)
+    for flag, field, default, text in [
+        ("--attempt-timeout", "attempt_seconds", 300, "the time for one run of a tool"),
+        ("--start-timeout", "start_seconds", 60, "the time for the server to start and list its tools"),
     ]:
-        kind = between(least, WEEK_SECONDS)
-        add(flag, dest=field, type=kind, default=default, metavar="SECONDS", help=f"{text} (default: {default})")
+        add(flag, dest=field, type=seconds(), default=default, metavar="SECONDS", help=f"{text} (default: {default})")
     return parser
 
 

@@ -102,13 +102,7 @@ class ToolSkill:
 
     def skill_options(self) -> SkillOptions:
         return SkillOptions(
-            concurrency=self._options.concurrency,
-            rate=self._options.rate,
-            max_running=self._options.max_running,
-            max_waiting=self._options.max_waiting,
-            idle_life=self._options.idle_life,
-            callers=self._options.callers,
-            requires_verified=False if self._options.allows_unverified else None,
+            **self._options.skill_arguments(),
             # With one attempt, the relay never gives a call that may have begun to a worker again.
             attempts=REPEATABLE_ATTEMPTS if self._is_repeatable else 1,
             retry=RetryPolicy(on=ServerLost),
