@@ -30,7 +30,7 @@ import tempfile
 from kit.backend import backend_variables, is_module, use_backend
 from kit.issuer import AUDIENCE, Issuer
 from kit.node import ROOT, Report, arguments
-from kit.package import SOON, raised
+from kit.package import SOON, call_for, raised
 from kit.proxy import reserved_address
 from kit.secure_node import SecureNode
 
@@ -146,6 +146,10 @@ def test_python(p: Project) -> None:
             photo, note = posthouse.File(os.urandom(300_000), "café.png"), posthouse.File(b"a", "note.txt")
             result = agent.call("forward-question", photo, on_question=lambda question: note)
             p.report.check("they ask each other, and exchange files", result == [photo, "café.png", note])
+            user = "Zoë (a/b#1)%~"
+            found = [call_for(name, agent, "whose") for name in ("", user)]
+            expected = [[None, "acme"], [user, "acme:Zo%C3%AB%20%28a%2Fb%231%29%25~"]]
+            p.report.check("a user has the same id in Node.js", found == expected, found)
             call_from_c(p)
             channel.send(b"goodbye")
             said = peer.communicate(timeout=SOON)[0]

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from dev_node import Dev
 from kit.backend import backend_variables
 from kit.node import ROOT, Report, _die_with_parent, poll
-from kit.package import SOON, use_package
+from kit.package import SOON, call_for, use_package
 
 # A command and its background process, which both ignore SIGTERM and never end.
 HANG = "trap '' TERM; sleep 600 & echo $$ $! >new; mv new pids; wait"
@@ -153,6 +153,14 @@ def payloads(report: Report) -> None:
         expect(report, "other output fails", skill("call values oops"), code=1, error="not JSON")
 
 
+def users(report: Report) -> None:
+    from posthouse import BlockingAgent
+
+    with served("whose -- sh", POSTHOUSE_CALLER_USER="inherited"), BlockingAgent("web") as agent:
+        found = [call_for(user, agent, "whose", 'printf %s "${POSTHOUSE_CALLER_USER-unset}"') for user in ("Zoë", "")]
+        report.check("a command has its caller's user, and inherits none", found == ["Zoë", "unset"], found)
+
+
 def failures(report: Report) -> None:
     # With `sh` as the command, each request says how the command behaves.
     with served("script --attempts 2 --max-size 1MiB -- sh"):
@@ -275,7 +283,7 @@ def dev_home(programs: str) -> Iterator[Dev]:
 def main() -> int:
     a = use_package(__doc__)
     report = Report("posthouse skill")
-    steps = (manual, catalogue, payloads, failures, cancellation, draining, credentials, exiting)
+    steps = (manual, catalogue, payloads, users, failures, cancellation, draining, credentials, exiting)
     parts = {one.__name__: one for one in steps}
     with dev_home(a.bin) as dev:
         for name in a.only.split(",") if a.only else parts:

@@ -8,6 +8,7 @@ setLogger(() => {});
 const [name, token, secret] = process.argv.slice(2);
 const agent = await Agent.open("javascript");
 agent.skill("forward", (call) => agent.call("python-echo", call.input));
+agent.skill("whose", ({ caller }) => [caller.user ?? null, caller.id.split(/[/#]/)[0]]);
 agent.skill("forward-parts", (call) => agent.stream("python-words", call.input));
 agent.skill("forward-error", (call) => agent.call("python-error", call.input).catch((error) => {
   throw new Forwarded(error.message, { data: [error.type, error.data] });

@@ -60,11 +60,12 @@ function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadR
     id: event.id,
     attempt: event.attempt,
     caller: {
-      id: event.callerTenant + (event.isVerified ? `/${event.callerName}` : `#${event.callerFingerprint}`),
+      id: callerId(event),
       name: event.callerName,
       tenant: event.callerTenant,
       fingerprint: event.callerFingerprint,
       isVerified: event.isVerified,
+      ...(event.user ? { user: event.user } : undefined),
     },
     affinity: event.affinity || undefined,
     group: event.group || undefined,
@@ -85,6 +86,13 @@ function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadR
     },
   };
   return call;
+}
+
+/** All SDKs make the same id, so the user's name keeps only the unreserved characters of RFC 3986. */
+function callerId(event: LeaseEvent): string {
+  const escaped = (mark: string): string => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`;
+  const user = event.user ? `:${encodeURIComponent(event.user).replace(/[!'()*]/g, escaped)}` : "";
+  return event.callerTenant + user + (event.isVerified ? `/${event.callerName}` : `#${event.callerFingerprint}`);
 }
 
 /** Gives the call what its earlier starts have left. A caller can send any answer, so the worker checks it too. */

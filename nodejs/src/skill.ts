@@ -2,7 +2,10 @@
 
 /** The agent that has made a call. */
 export interface Caller {
-  /** A key for the caller's data: `tenant/name` if it is verified, which outlasts a redeployment; else `tenant#fingerprint`. */
+  /**
+   * A key for the caller's data: `tenant/name` if it is verified, which outlasts a redeployment; else `tenant#fingerprint`.
+   * With a user, `:` and the user's percent-encoded name follow the tenant.
+   */
   id: string;
   /** The name that the caller has signed with its key. */
   name: string;
@@ -12,6 +15,8 @@ export interface Caller {
   fingerprint: string;
   /** A trusted root verifies the caller, or `Agent.trust` was given all three. */
   isVerified: boolean;
+  /** The user for whom the caller, such as a gateway, says that it acts. */
+  user?: string;
 }
 
 /** A call at its handler. Only the skill's `inputSchema` checks that the request is an `Input`. */

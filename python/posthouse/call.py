@@ -9,6 +9,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Any, Generic, NamedTuple
+from urllib.parse import quote
 
 from . import _arguments
 from ._backend.frames import LeaseEvent
@@ -46,11 +47,64 @@ class Caller(NamedTuple):
     is_verified: bool
 
     @property
+    def user(self) -> str | None:
+        """The user for whom the caller, such as a gateway, says that it acts, or None.
+
+        The user is not one of the tuple's four items, but callers with different users are not equal."""
+        return None
+
+    @property
     def id(self) -> str:
         """A key for the caller's data: ``tenant/name`` if it is verified, otherwise ``tenant#fingerprint``.
 
-        A verified caller keeps its id when it is redeployed. The name of an unverified one is only its own claim."""
-        return f"{self.tenant}/{self.name}" if self.is_verified else f"{self.tenant}#{self.fingerprint}"
+        A verified caller keeps its id when it is redeployed. The name of an unverified one is only its own claim.
+        With a user, ``:`` and the user's percent-encoded name follow the tenant."""
+        scope = self.tenant if self.user is None else f"{self.tenant}:{quote(self.user, safe='')}"
+        return f"{scope}/{self.name}" if self.is_verified else f"{scope}#{self.fingerprint}"
+
+    def with_user(self, user: str | None) -> Caller:
+        """The same agent with another user. ``with_user(None).id`` is one key for the agent and all of its users.
+
+        Args:
+            user: The user's name, or None for the agent itself.
+
+        Returns:
+            A new caller.
+        """
+        if user is None:
+            return Caller(*self)
+        caller = _UserCaller(*self)
+        caller._user = user
+        return caller
+
+
+class _UserCaller(Caller):
+    """Programs unpack a ``Caller`` into four names, so the user is stored beside the tuple. Pickles name this class."""
+
+    _user: str
+
+    @property
+    def user(self) -> str:
+        return self._user
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, tuple):
+            return NotImplemented
+        return isinstance(other, Caller) and (*self, self.user) == (*other, other.user)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash((*self, self.user))
+
+    def __repr__(self) -> str:
+        return f"{Caller(*self)!r}.with_user({self.user!r})"
+
+    def _replace(self, **changes: Any) -> Any:  # noqa: ANN401
+        return Caller(*self)._replace(**changes).with_user(self.user)
+
+    __replace__ = _replace
 
 
 class Call(Generic[Input]):
@@ -82,6 +136,8 @@ class Call(Generic[Input]):
         self.skill = skill
         self.id = fields.id
         self.caller = Caller(fields.caller_name, fields.caller_tenant, fields.caller_fingerprint, fields.is_verified)
+        if fields.user:
+            self.caller = self.caller.with_user(fields.user)
         self.attempt = fields.attempt
         self.is_last_attempt = fields.is_last_attempt
         self.deadline = time.monotonic() + fields.timeout_ms / 1000

@@ -184,6 +184,14 @@ def raised(call: Callable[..., object], *arguments: object, **named: object) -> 
     return None
 
 
+def call_for(user: str, agent, skill: str, request=None):
+    """Calls for a user through a `BlockingAgent`, as a gateway does."""
+    from posthouse._calls.calls import CallOptions
+    from posthouse._calls.methods import run_blocking
+
+    return run_blocking(agent._calls.call(skill, request, CallOptions(SOON, user=user)))
+
+
 def code_of(call: Callable[..., object], *arguments: object, **named: object) -> str:
     """The code of the error that the call raises, else its class; empty if it raises none."""
     error = raised(call, *arguments, **named)

@@ -24,6 +24,9 @@ class Recent(Generic[Item]):
             self._items.move_to_end(name)
         return self._items.get(name)
 
+    def pop(self, name: str) -> Item | None:
+        return self._items.pop(name, None)
+
     def put(self, name: str, item: Item) -> None:
         self._items[name] = item
         self._items.move_to_end(name)
@@ -32,18 +35,26 @@ class Recent(Generic[Item]):
 
 
 class Quota:
-    """A caller can take three quarters of what the others leave, and a tenant seven eighths."""
+    """A tenant can take seven eighths of what the others leave, an agent three quarters, and one of its users half.
+
+    An agent can claim any number of users, so their use counts as the agent's too."""
 
     def __init__(self, total: int) -> None:
         self._free = total
         self._used: Counter[str] = Counter()
 
+    @staticmethod
+    def _ratios(caller: Caller) -> dict[str, int]:
+        """The accounts that a caller uses, each with the ratio of its limit to the free amount."""
+        ratios = {caller.tenant: 7, caller.with_user(None).id: 3}
+        return ratios if caller.user is None else {**ratios, caller.id: 1}
+
     def admits(self, caller: Caller) -> bool:
-        return self._used[caller.id] < 3 * self._free and self._used[caller.tenant] < 7 * self._free
+        return all(self._used[name] < ratio * self._free for name, ratio in self._ratios(caller).items())
 
     def add(self, caller: Caller, amount: int) -> None:
         self._free -= amount
-        for name in (caller.id, caller.tenant):
+        for name in self._ratios(caller):
             self._used[name] += amount
             if not self._used[name]:
                 del self._used[name]

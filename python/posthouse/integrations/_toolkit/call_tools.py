@@ -103,6 +103,8 @@ class CallTools:
                 await asyncio.wait_for(self._arrival.wait(), min(left, LOOK_SECONDS) if channels else left)
         call = self._unseen.pop(number := min(self._unseen))
         caller = f"{_shown(call.caller.name)} of {call.caller.tenant}"
+        if call.caller.user:
+            caller += f" for its user {_shown(call.caller.user)}"
         return f"Call {number} of {call.skill} from {caller}: {_shown(call.input)}"
 
     async def answer(self, call: int, text: str, failed: bool = False) -> str:
