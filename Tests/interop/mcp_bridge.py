@@ -17,7 +17,7 @@ from unittest import mock
 
 from kit.mcp_sdk import use_sdk
 from kit.node import ROOT
-from kit.package import run_cases, use_package
+from kit.package import SOON, run_cases, use_package
 
 ARGUMENTS = use_package(__doc__, sdk="mcp-2")
 use_sdk(ARGUMENTS.sdk, "mcp-bridge")
@@ -29,7 +29,7 @@ from posthouse import Agent, PosthouseError  # noqa: E402
 from posthouse.integrations import mcp_skill  # noqa: E402
 from posthouse.integrations._bridge import feed as bridge_feed  # noqa: E402
 from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
-from posthouse.integrations._mcp_bridge import messages  # noqa: E402
+from posthouse.integrations._mcp_bridge import messages, profile  # noqa: E402
 
 RELEASE = "d2d7aae"
 META = {messages.RESERVED + "protocolVersion": "2026-07-28", messages.RESERVED + "clientCapabilities": {}}
@@ -534,6 +534,22 @@ async def outcomes(s):
     s.same(
         "the relay counts it", await soon(lambda: cli(s.case, "queue", "show", f"acme/{s.skill}").get("errored") == 1)
     )
+
+
+@staged()
+async def record(s):
+    if IS_SDK_2 and s.mode != "legacy":
+        # The server refuses this greeting, as one without the older revisions would.
+        s.enter_context(mock.patch.dict(profile._GREETING, params={}))
+    server = (mcp.server.MCPServer if IS_SDK_2 else mcp.server.FastMCP)("bank", instructions="Holds money.")
+    server.tool(name="convert", description="Converts\n  currencies.")(lambda: 1)
+    await s.serve("a", lambda _: mcp_skill.handler(server))
+    agent = await s.agent("reader")
+    async with asyncio.timeout(SOON):
+        while not (found := [one for one in await agent.search("currencies") if one.skill == s.skill]):
+            await asyncio.sleep(0.05)
+    s.same("the catalogue has its words", found[0].description, "bank: Holds money.\n- convert: Converts currencies.")
+    s.same("and its protocol", found[0].tags, {"protocol": "mcp"})
 
 
 @staged()

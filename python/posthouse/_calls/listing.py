@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 from .._backend import frames
@@ -22,6 +22,12 @@ DESCRIPTION_BYTES = 8 << 10
 TAGS = 32
 TAG_BYTES = 256
 SCHEMA_BYTES = 128 << 10
+EXAMPLES = 32
+EXAMPLE_BYTES = 2 << 10
+# A record has 32 KiB. The rest is for its name, its version, its schemas' digests and its encoding.
+TEXT_BYTES = 30 << 10
+# With more entries, a description would have no space for their names.
+PROFILE_ENTRIES = 256
 
 UNLISTED = frames.encode_list(is_unlisted=True)
 
@@ -51,6 +57,31 @@ def _utf8(text: object) -> bytes:
     return (text if isinstance(text, str) else str(text)).replace("\0", " ").encode(errors="replace")
 
 
+def join_words(name: object, *details: object) -> str:
+    """``name: details`` on one line. A value that is no text is left out."""
+    texts = [" ".join(one.split()) for one in (name, *details) if isinstance(one, str) and one.strip()]
+    return f"{texts[0]}: {' '.join(texts[1:])}" if len(texts) > 1 else "".join(texts)
+
+
+@dataclass(frozen=True)
+class Profile:
+    """The words in which a handler's server describes itself. Each entry is about one of its tools or skills."""
+
+    summary: str = ""
+    entries: Sequence[str] = ()
+    examples: Sequence[str] = ()
+
+    def description(self, space: int) -> str:
+        """Cuts the longest entries first, so that each keeps its beginning. The summary has at least a quarter."""
+        entries = [_utf8(f"\n- {one}") for one in self.entries[:PROFILE_ENTRIES]]
+        summary = _utf8(self.summary)[: max(space // 4, space - sum(map(len, entries)))]
+        space -= len(summary)
+        for done, index in enumerate(sorted(range(len(entries)), key=lambda index: len(entries[index]))):
+            entries[index] = entries[index][: space // (len(entries) - done)]
+            space -= len(entries[index])
+        return b"".join([summary, *entries]).decode(errors="ignore").strip()
+
+
 @dataclass(frozen=True, kw_only=True)
 class Listing:
     """``Agent.skill`` explains the fields. The schemas are those that the program has written."""
@@ -63,6 +94,28 @@ class Listing:
     input_schema: str
     output_schema: str
     is_listed: bool
+
+    def with_tags(self, defaults: Mapping[str, str]) -> Listing:
+        """Adds the tags that the program has not set. They never displace one of its own."""
+        tags = self._fit_tags()
+        for key, value in defaults.items():
+            if len(tags) < TAGS:
+                tags.setdefault(key, value)
+            elif key not in tags:
+                logger.warning("the catalogue omits the tag %s of the skill %s: it has %d tags", key, self.name, TAGS)
+        return replace(self, tags=tags)
+
+    def with_profile(self, profile: Profile) -> Listing:
+        """Fills the space that the program's own tags and examples leave in the record."""
+        space = max(TEXT_BYTES - sum(len(_utf8(one)) for one in (*self.tags, *self.tags.values(), *self.examples)), 0)
+        description = profile.description(min(space, DESCRIPTION_BYTES))
+        space -= len(description.encode())
+        examples: list[str] = []
+        for example in map(_utf8, profile.examples):
+            if len(examples) < EXAMPLES and 0 < len(example) <= min(space, EXAMPLE_BYTES):
+                examples.append(example.decode())
+                space -= len(example)
+        return replace(self, description=description, examples=self.examples or examples)
 
     def fields(self, docstring: str, request: Shape | None, result: Shape | None) -> bytes:
         """The fields of the command LIST."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from .listing import Profile
+
 # `functools.wraps` copies a function's attributes, so a decorated handler keeps its service.
 _ATTRIBUTE = "_posthouse_service"
 
@@ -22,15 +24,23 @@ class Host(Protocol):
 class Service(Protocol):
     # The worker has so many control slots, unless the skill names a number.
     control_slots: int
+    # The skill's record has these tags, unless the skill sets them.
+    tags: Mapping[str, str]
 
     def bind(self, worker: Host) -> None:
         """Runs before the worker's first call."""
+
+    def unwrap(self, given: object) -> object:
+        """Turns a request into ``Call.input``, before the handler or any function around it runs."""
 
     def has_one_result(self, given: object) -> bool:
         """Whether the handler yields one part for this input, which the caller gets as a result and not as a stream."""
 
     async def start(self) -> None:
         """Runs after the skill's start hook."""
+
+    async def describe(self) -> Profile:
+        """Runs after ``start``, if the skill is listed and has no description."""
 
     async def wind_down(self) -> None:
         """Runs first in a drain, within its grace period, while calls still come. It can run several times."""

@@ -34,6 +34,8 @@ REGISTRY_SKILLS = 256
 QUEUE_TAG = "posthouse.queue"
 # Seconds for the running handlers of a skill that is defined again.
 REPLACE_SECONDS = 10.0
+# A skill works without a description, so a silent service delays the start no longer than this.
+DESCRIBE_SECONDS = 5.0
 
 Hook = Callable[[], object]
 
@@ -68,6 +70,21 @@ class OfferedSkill:
             control_slots = self.options.control_slots or service.control_slots
             self.options = dataclasses.replace(self.options, service=service, control_slots=control_slots)
             await service.start()
+            if self.listing.is_listed:
+                await self._complete_record(service)
+
+    async def _complete_record(self, service: _service.Service) -> None:
+        """``listing`` stays as the program has written it, for the registry and for the next start."""
+        listing = self.listing.with_tags(service.tags)
+        text = docstring(self.handler)
+        if listing.description is None and not text:
+            try:
+                async with asyncio.timeout(DESCRIBE_SECONDS):
+                    listing = listing.with_profile(await service.describe())
+            except Exception as error:
+                logger.warning("the catalogue omits the description of the skill %s: %r", listing.name, error)
+        fields = listing.fields(text, *self.signature.resolve(listing.name))
+        self.options = dataclasses.replace(self.options, list_fields=fields)
 
     async def stop_service(self) -> None:
         if self.options.service:
