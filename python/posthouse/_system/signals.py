@@ -21,11 +21,16 @@ else:
 
 def on_stop(callback: Callable[[], object]) -> None:
     """Runs the callback in the running event loop at each signal to stop, except those that the process ignores."""
+    on_stop_signal(lambda _: callback())
+
+
+def on_stop_signal(callback: Callable[[int], object]) -> None:
+    """Does the same as ``on_stop``, and passes the signal's number."""
     loop = asyncio.get_running_loop()
     for number in _STOPS:
         if signal.getsignal(number) is signal.SIG_IGN:
             continue
         if sys.platform == "win32":
-            signal.signal(number, lambda *_: loop.is_closed() or loop.call_soon_threadsafe(callback))
+            signal.signal(number, lambda received, _: loop.is_closed() or loop.call_soon_threadsafe(callback, received))
         else:
-            loop.add_signal_handler(number, callback)
+            loop.add_signal_handler(number, callback, number)
