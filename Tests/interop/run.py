@@ -57,6 +57,19 @@ def not_run(line: str) -> str | None:
     return match and match[1]
 
 
+def stalled_at(lines: list[str]) -> str:
+    """Shortens faulthandler's stacks for the summary, which survives when a long log is cut.
+
+    Each thread that runs a test's code shows its innermost frame, and then its frames in the tests."""
+    threads: list[str] = []
+    for stack in "\n".join(lines).split("(most recent call first):")[1:]:
+        frames = re.findall(r'File "(.*)", line (\d+) in ', stack)
+        if own := [frame for frame in frames if frame[0].startswith((str(HERE), str(ROOT / PYTEST)))]:
+            shown = dict.fromkeys(frames[:1] + own[:3])
+            threads.append(" < ".join(f"{os.path.basename(file)}:{line}" for file, line in shown))
+    return "".join(f"; {thread}" for thread in dict.fromkeys(threads))
+
+
 def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[str, float, str]:
     """(result, seconds, last line)."""
     if words[0] != PYTEST and not (HERE / words[0]).exists():
@@ -91,7 +104,7 @@ def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[st
     if words[0] == PYTEST and lines:
         last = lines[-1].strip("= ")
     if late.is_set():
-        return "FAIL", seconds, f"not done after {limit:.0f} s"
+        return "FAIL", seconds, f"not done after {limit:.0f} s{stalled_at(lines)}"
     if status == SKIPPED:
         return "SKIP", seconds, last
     if status == 0 and any(line.startswith("FAIL") for line in lines):

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
 """A node's WebSocket against the `websockets` library: handshakes, framing, services, tokens, and draining."""
 
+import collections
 import contextlib
 import http.client
+import socket
 import ssl
 import struct
 import sys
@@ -13,8 +15,11 @@ from kit.node import Node, Stubs
 from kit.package import SOON, Case, run_cases, use_package
 from kit.proxy import EDGE, reserved_address
 from kit.slim_wire import data
-from websockets.exceptions import ConnectionClosed, InvalidStatus
-from websockets.sync.client import connect
+from websockets.client import ClientProtocol
+from websockets.exceptions import InvalidStatus
+from websockets.extensions.permessage_deflate import enable_client_permessage_deflate
+from websockets.frames import Opcode
+from websockets.uri import parse_uri
 
 ARGUMENTS = use_package(__doc__)
 HEADERS, DATA, END, RESET, WINDOW, GOAWAY = range(1, 7)
@@ -27,12 +32,43 @@ def framed(message):
 
 
 class Client:
-    """Makes one call at a time."""
+    """Makes one call at a time, on one thread.
 
-    def __init__(self, case, address, **options):
-        url = f"{'wss' if options.get('ssl') else 'ws'}://{address}/v1/websocket"
-        self.socket = case.enter_context(connect(url, proxy=None, **{"subprotocols": ["posthouse.v1"], **options}))
+    The library's threaded client reads and writes one TLS socket at once, which OpenSSL does not allow. That client
+    sometimes loses its request while it reads the session tickets, and then waits until the node closes."""
+
+    def __init__(self, case, address, tls=None, origin=None, subprotocols=("posthouse.v1",)):
+        uri = parse_uri(f"{'wss' if tls else 'ws'}://{address}/v1/websocket")
+        self.socket = case.enter_context(socket.create_connection((uri.host, uri.port), SOON))
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = case.enter_context(tls.wrap_socket(self.socket, server_hostname=uri.host))
+        offered = enable_client_permessage_deflate(None)
+        self.protocol = ClientProtocol(uri, origin=origin, subprotocols=subprotocols, extensions=offered)
+        self.events = collections.deque()
         self.id = 0
+        self.protocol.send_request(self.protocol.connect())
+        self.next_event()
+        if self.protocol.handshake_exc:
+            raise self.protocol.handshake_exc
+
+    def next_event(self):
+        """Sends the queued frames, and returns the handshake's response or a frame."""
+        while not self.events:
+            if queued := b"".join(self.protocol.data_to_send()):
+                # A node that has cut the connection has sent its close frame before.
+                with contextlib.suppress(ConnectionError):
+                    self.socket.sendall(queued)
+            if not (received := self.socket.recv(1 << 16)):
+                raise EOFError("the node has closed the connection")
+            self.protocol.receive_data(received)
+            self.events += self.protocol.events_received()
+        return self.events.popleft()
+
+    def next_frame(self, opcode):
+        while (frame := self.next_event()).opcode != opcode:
+            pass
+        return bytes(frame.data)
 
     def envelope(self, kind, body=b""):
         return struct.pack(">BI", kind, self.id) + body
@@ -40,10 +76,10 @@ class Client:
     def open(self, method, token=""):
         self.id += 1
         fields = f":path: {method}\n" + (f"authorization: Bearer {token}\n" if token else "")
-        self.socket.send(self.envelope(HEADERS, fields.encode()))
+        self.protocol.send_binary(self.envelope(HEADERS, fields.encode()))
 
     def receive(self, kind):
-        while (message := self.socket.recv(SOON))[0] != kind:
+        while (message := self.next_frame(Opcode.BINARY))[0] != kind:
             pass
         return message[5:]
 
@@ -54,21 +90,19 @@ class Client:
         self.open(method, token)
         body = framed(message)
         for start in range(0, len(body), piece):
-            self.socket.send(self.envelope(DATA, body[start : start + piece]))
-        self.socket.send(self.envelope(END))
+            self.protocol.send_binary(self.envelope(DATA, body[start : start + piece]))
+        self.protocol.send_binary(self.envelope(END))
         return self.status()
 
     def start_session(self, token):
         self.open(SESSION, token)
         ping = Stubs.queue().SessionFrame(kind="KIND_PING", stamp=1)
-        self.socket.send(self.envelope(DATA, framed(ping.SerializeToString())))
+        self.protocol.send_binary(self.envelope(DATA, framed(ping.SerializeToString())))
         self.receive(DATA)
 
     def close_code(self):
-        try:
-            self.receive(None)
-        except ConnectionClosed as closed:
-            return closed.rcvd and closed.rcvd.code
+        self.next_frame(Opcode.CLOSE)
+        return self.protocol.close_rcvd.code
 
 
 def upgrade_status(case, address, **options):
@@ -99,7 +133,7 @@ def listeners(case: Case) -> None:
     }
     clients = {}
     for name, address in {"http": node.http, "http_tls": https, "edge": node.edge, "edge_tls": node.edge_tls}.items():
-        client = Client(case, address, ssl=tls if "tls" in name else None, origin="https://app.example")
+        client = Client(case, address, tls=tls if "tls" in name else None, origin="https://app.example")
         case.same(f"{name}: a stranger gets only health checks", {one: client.call(one) for one in wanted}, wanted)
         case.same(f"{name}: a wrong token is refused", client.call(SESSION, token="eyJx.y.z"), 16)
         made = node.call("POST", "/v1/keys", {"label": name}, api_key)[1]
@@ -146,26 +180,31 @@ def framing(case: Case) -> None:
     for size in (6, 125, 126, 127, 65535, 65536):
         case.same(f"messages of {size} bytes", client.call(CHECK, data(15, bytes(3 * size)), piece=size - 5), 0)
     client.open(CHECK)
-    client.socket.send(client.envelope(99, b"of a later version"))
-    client.socket.send([bytes([byte]) for byte in client.envelope(DATA, framed(b""))])
-    client.socket.send(client.envelope(END))
+    client.protocol.send_binary(client.envelope(99, b"of a later version"))
+    first, *others = client.envelope(DATA, framed(b""))
+    client.protocol.send_binary(bytes([first]), fin=False)
+    for byte in others:
+        client.protocol.send_continuation(bytes([byte]), fin=False)
+    client.protocol.send_continuation(b"", fin=True)
+    client.protocol.send_binary(client.envelope(END))
     case.same("fragments, and an unknown kind", (client.receive(DATA), client.status()), (framed(b"\x08\x01"), 0))
     client.open(CHECK)
-    client.socket.send(client.envelope(DATA, struct.pack(">BI", 0, (4 << 20) + 1)))
+    client.protocol.send_binary(client.envelope(DATA, struct.pack(">BI", 0, (4 << 20) + 1)))
     case.same("a gRPC message over the limit ends its call", client.status(), 8)
-    case.check("a ping is answered", client.socket.ping(bytes(range(125))).wait(SOON))
-    client.socket.close()
+    client.protocol.send_ping(bytes(range(125)))
+    case.same("a ping is answered", client.next_frame(Opcode.PONG), bytes(range(125)))
+    client.protocol.send_close(1000)
     case.same("so is a close frame", client.close_code(), 1000)
-    for message, code in (("text", 1003), (bytes(65537), 1009), (b"\x01", 1002), (b"", 1002)):
+    for message, code in ((b"text", 1003), (bytes(65537), 1009), (b"\x01", 1002), (b"", 1002)):
         client = Client(case, node.http)
-        client.socket.send(message)
+        send = client.protocol.send_text if message == b"text" else client.protocol.send_binary
+        send(message)
         case.same(f"a bad message of {len(message)} bytes", client.close_code(), code)
-    for what, send in (("pongs", "pong"), ("unknown envelopes", "send")):
+    for what, send in (("pongs", ClientProtocol.send_pong), ("unknown envelopes", ClientProtocol.send_binary)):
         client = Client(case, node.http)
         client.call(CHECK)
-        with contextlib.suppress(ConnectionClosed):
-            for _ in range(20_000):
-                getattr(client.socket, send)(client.envelope(99))
+        for _ in range(20_000):
+            send(client.protocol, client.envelope(99))
         case.same(f"a flood of {what} is cut", client.close_code(), 1008)
 
 
