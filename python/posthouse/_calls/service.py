@@ -31,7 +31,7 @@ class Service(Protocol):
         """Runs before the worker's first call."""
 
     def unwrap(self, given: object) -> object:
-        """Turns a request into ``Call.input``, before the handler or any function around it runs."""
+        """Turns a request for a user into ``Call.input``, before the handler or any function around it runs."""
 
     def has_one_result(self, given: object) -> bool:
         """Whether the handler yields one part for this input, which the caller gets as a result and not as a stream."""

@@ -239,6 +239,8 @@ class Attempt:
             claimed_at = time.monotonic()
             if not options.stream_input:
                 call.input = call._reader.value(joins=True)
+                if options.service and call.caller.user:
+                    call.input = options.service.unwrap(call.input)
                 if options.check:
                     call.input = options.check.load(call.input)
             is_loaded = True

@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator
 
 from ... import _arguments
 from ..._calls.calls import CallOptions
-from ..._calls.payload import END, Reader
+from ..._calls.payload import END
 from ...errors import PosthouseError, TransportError
 from . import legacy
 from .link import Link, Lookup, Replica
@@ -164,7 +164,7 @@ class Errand:
         self._has_part = False
         self._was_dropped = False
         silence = self.seconds_left if envelope.feed else None
-        parts = self._stream({**body, MEMBER: envelope.to_json()}, options)
+        parts = self._stream(link.request(body, envelope), options)
         try:
             while (part := await self._next_part(parts, silence)) is not None:
                 self._has_part = True
@@ -184,9 +184,9 @@ class Errand:
                 self.replica.trail.open_calls -= 1
             await parts.aclose()
 
-    async def _stream(self, request: Json, options: CallOptions) -> AsyncGenerator[object, None]:
+    async def _stream(self, request: object, options: CallOptions) -> AsyncGenerator[object, None]:
         async with self.link.agent._calls.streaming(self.link.skill, request, options) as exchange:
-            reader = Reader(exchange)
+            reader = self.link.make_reader(exchange)
             while (part := await reader.next()) is not END:
                 self.call_id = exchange.call_id
                 yield part
@@ -218,6 +218,8 @@ class Errand:
         """Returns the signal that a failed call stands for, or raises the errand's error."""
         if self._signal and self._signal is not Signal.ACCEPTED:
             return self._signal
+        if self.replica is None and not self.losses:
+            self.link.check_accepts_users(error)
         if error.code == "worker_gone":
             self.losses += not envelope.feed and error.reason != "call_unstarted"
             return Signal.GONE

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from typing import NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple, Protocol
 
-from ..._calls.calls import CallOptions
-from ...agent import Agent
+from ..._calls.calls import CallOptions, Calls
+from ..._calls.payload import Reader
+from ..._calls.port import Exchange
 from ...errors import CallError, PosthouseError, TransportError
 from . import legacy
 from .tables import Recent
-from .wire import MEMBER, Envelope, Json, Signal, state_name
+from .wire import FOR_USER, MEMBER, NO_OBJECT, Envelope, Json, Signal, state_name
 
 # Seconds after which a lookup goes on without a stalled replica.
 LOOKUP_SECONDS = 10.0
@@ -41,12 +43,22 @@ class Lookup(NamedTuple):
     waits_for_all: bool = False
 
 
+class Sender(Protocol):
+    """An ``Agent``, or a gateway's ``UserAgent``, which also has the attribute ``user``."""
+
+    @property
+    def _calls(self) -> Calls: ...
+
+
 class Link:
     """One client's way to a skill. The requests of a sticky link go to one replica while that takes calls."""
 
-    def __init__(self, agent: Agent, skill: str, *, is_sticky: bool = True) -> None:
+    def __init__(self, agent: Sender, skill: str, *, is_sticky: bool = True) -> None:
         self.agent = agent
         self.skill = skill
+        # A gateway sets a reader that limits the size of each part.
+        self.make_reader: Callable[[Exchange], Reader] = Reader
+        self._is_for_user = hasattr(agent, "user")
         self.key = legacy.new_key() if is_sticky else None
         # The key has last led to this replica, where so many of the link's requests need a slot.
         self.usual: Replica | None = None
@@ -64,6 +76,17 @@ class Link:
     @property
     def fills_its_replica(self) -> bool:
         return self.usual is not None and 0 < self.usual.concurrency <= self.open_work
+
+    def request(self, body: Json, envelope: Envelope) -> object:
+        request = {**body, MEMBER: envelope.to_json()}
+        return [FOR_USER, request] if self._is_for_user else request
+
+    def check_accepts_users(self, error: PosthouseError) -> None:
+        """Explains a failed call: raises ``CallError`` if the worker has refused a request for a user."""
+        if self._is_for_user and error.code == "call_failed" and NO_OBJECT in str(error):
+            remedy = "upgrade the worker to 0.4.0, and use functools.wraps in a function that wraps its handler"
+            text = f"the request has not run, because the worker of {self.skill} cannot keep users apart: {remedy}"
+            raise CallError(text, "unimplemented", remedy) from None
 
     def invalid_result(self) -> CallError:
         return CallError(f"the skill {self.skill} does not speak this protocol", "invalid_result")
@@ -117,7 +140,7 @@ class Link:
         return max(others, key=lambda one: state_name("", lookup.state + one.id)) if others and is_complete else None
 
     async def _ask(self, address: str, lookup: Lookup, seconds: float) -> tuple[Signal, Replica]:
-        request = {**lookup.carrier, MEMBER: Envelope(uses_addresses=True, seeks=lookup.state).to_json()}
+        request = self.request(lookup.carrier, Envelope(uses_addresses=True, seeks=lookup.state))
         parts = await self.agent._calls.call(self.skill, request, CallOptions(seconds, worker=address, is_control=True))
         return self.read_signal(parts[0] if isinstance(parts, list) and parts else {})
 

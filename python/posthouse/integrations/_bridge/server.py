@@ -11,6 +11,7 @@ import secrets
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 
 from ..._calls import service
+from ..._calls.listing import Profile
 from ..._calls.payload import Value
 from ..._calls.worker import CLEANUP_SECONDS, MOST_SLOTS
 from ...call import Call, Handler, Retry
@@ -18,7 +19,7 @@ from ...errors import PosthouseError
 from .feed import Feed
 from .legacy import Backlog
 from .tables import Quota, Recent
-from .wire import MEMBER, Envelope, Json, Signal, plain_json
+from .wire import MEMBER, NO_OBJECT, Envelope, Json, Signal, plain_json, unwrap
 
 # Subscriptions leave a third of the control slots to cancellations and answers.
 CONTROL_SLOTS = 3_072
@@ -75,11 +76,18 @@ class Request:
 class Backend(abc.ABC):
     """A protocol's server at one worker."""
 
+    # The tags of the skill's record.
+    tags: Mapping[str, str] = {}
+
     async def start(self) -> None:  # noqa: B027 - optional
         """Runs before the first request."""
 
     async def stop(self) -> None:  # noqa: B027 - optional
         """Runs after the last request, in another task than ``start``."""
+
+    async def describe(self) -> Profile:
+        """Gives the words of the skill's record, after ``start``."""
+        return Profile()
 
     def is_plain(self, given: Value) -> bool:
         """Whether this input is that of an ordinary caller, and the backend serves such callers."""
@@ -113,6 +121,7 @@ class BridgeServer:
 
     def __init__(self, backend: Backend, concurrency: int, tags: Mapping[str, str], origin: object) -> None:
         self.origin = origin
+        self.tags = backend.tags
         self.keeps_state = "session" in tags
         self._backend = backend
         self._concurrency = concurrency
@@ -139,10 +148,16 @@ class BridgeServer:
                 await self._backend.start()
                 self._has_started = True
 
+    async def describe(self) -> Profile:
+        return await self._backend.describe()
+
     def bind(self, worker: service.Host) -> None:
         self._worker = worker
         if self._backlog.is_in_use:
             self._offer_slots()
+
+    def unwrap(self, given: object) -> object:
+        return unwrap(given)
 
     def has_one_result(self, given: Value) -> bool:
         return self._backend.is_plain(given)
@@ -355,13 +370,14 @@ def bridge_handler(make_backend: Callable[[], Backend]) -> Handler:
                 hidden = BridgeServer(make_backend(), MOST_SLOTS, {}, answer)
             server = hidden
             await server.start()
-        if server.has_one_result(call.input):
+        # A request that is still wrapped names no user, or has passed a function that could not read its body.
+        if server.has_one_result(call.input) and unwrap(call.input) is call.input:
             request = Request(call, {}, None, server, is_plain=True)
         elif isinstance(call.input, dict):
             envelope = Envelope.parse(call.input[MEMBER]) if MEMBER in call.input and server is not hidden else None
             request = Request(call, plain_json(call.input), envelope, server)
         else:
-            raise ValueError(f"a request for {call.skill} must be a JSON object from its protocol's transport")
+            raise ValueError(f"a request for {call.skill} {NO_OBJECT}")
         async with contextlib.aclosing(server.serve(request)) as parts:
             async for part in parts:
                 yield part

@@ -14,6 +14,10 @@ Json = dict[str, Any]
 
 # The member of a request that has the envelope, and of a part that is a signal. Version 0.2.0 sends neither.
 MEMBER = "bridge"
+# A request for a user is the list of this word and the body. A worker of 0.3.0 would take all users for one caller,
+# but it refuses a list, with the words below.
+FOR_USER = "posthouse.bridge.for_user"
+NO_OBJECT = "must be a JSON object from its protocol's transport"
 # Seconds after which a subscription goes on in another call, so that the relay can delete what it has delivered.
 LEG_SECONDS = 300.0
 _NAME_LENGTH = 64
@@ -67,6 +71,11 @@ class Envelope:
                 raise ValueError(f"the request's member {MEMBER}.{name} is invalid")
             setattr(envelope, name, value)
         return envelope
+
+
+def unwrap(given: object) -> object:
+    """The body of a request for a user. Any other input is returned as it is."""
+    return given[1] if isinstance(given, list) and len(given) == 2 and given[0] == FOR_USER else given
 
 
 def state_name(kind: str, text: str) -> str:

@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import contextvars
+import secrets
 import time
 from collections import OrderedDict
 from collections.abc import AsyncGenerator
 
 from ..._calls.handler_errors import count_as_failed
+from ..._calls.listing import Profile
 from ..._calls.worker import current_lease
 from ...call import Call
 from .._bridge.server import Backend, Kind, Request
 from .._bridge.tables import Recent
-from .._bridge.wire import Json, OutcomeUnknown
+from .._bridge.wire import Json, OutcomeUnknown, state_name
+from .._commands import PROTOCOL_TAG
 from . import messages
 from .connection import Connection, Lifespan, Server
+from .detached import DetachedSessions
+from .messages import Detached
+from .profile import read_profile
 
 current_call: contextvars.ContextVar[Call] = contextvars.ContextVar("posthouse MCP call")
 
@@ -23,7 +29,7 @@ current_call: contextvars.ContextVar[Call] = contextvars.ContextVar("posthouse M
 STATES = 50_000
 # Seconds after the last word on a task or a question in which a draining replica expects its client back.
 SEQUEL_SECONDS = 60.0
-# Pages of `tools/list` in which a tool's annotations are looked for.
+# Pages of `tools/list` in which a tool is looked for.
 _TOOL_PAGES = 1_000
 _SESSION_NAME_LENGTH = 64
 
@@ -37,7 +43,9 @@ _REPEATABLE = _READS | (messages.CONTROL - {"tasks/update"})
 class _States:
     """The tasks and questions that this replica has begun."""
 
-    def __init__(self) -> None:
+    def __init__(self, server_checks_owners: bool) -> None:
+        # Such a server refuses another caller's task, so it may be asked for one whose owner is unknown here.
+        self._server_checks_owners = server_checks_owners
         self._known: Recent[bool] = Recent(STATES)
         # A server that does not seal a question's state can give the same one to several callers.
         self._owned: Recent[bool] = Recent(STATES)
@@ -48,7 +56,31 @@ class _States:
         return all(self._known.get(name) for name in names)
 
     def are_foreign(self, names: list[str], owner: str) -> bool:
-        return any(self._known.get(name) and not self._owned.get(name + owner) for name in names)
+        return any(self._known.get(name) and not self._owned.get(state_name(name, owner)) for name in names)
+
+    def hides_task(self, task_id: object, request: Request) -> bool:
+        """A user also gets no task whose owner is unknown here, which a server could find in a shared store."""
+        names = messages.state_names("task", task_id)
+        if request.call.caller.user and not self._server_checks_owners:
+            return not (names and self._owned.get(state_name(names[0], request.owner)))
+        return self.are_foreign(names, request.owner)
+
+    def without_hidden_tasks(self, request: Request) -> Json:
+        """A user's request gets random ids for hidden tasks, so that the server answers as for any unknown task."""
+        asked: Json = request.body["request"]
+        if not request.call.caller.user:
+            return asked
+
+        def visible(task_id: object) -> object:
+            return secrets.token_hex(16) if self.hides_task(task_id, request) else task_id
+
+        params = messages.member(asked, "params")
+        wanted = messages.member(params, "notifications")
+        if asked["method"].startswith("tasks/") and "taskId" in params:
+            params["taskId"] = visible(params["taskId"])
+        elif asked["method"] == messages.LISTEN and isinstance(wanted.get("taskIds"), list):
+            wanted["taskIds"] = [visible(task_id) for task_id in wanted["taskIds"]]
+        return asked
 
     def is_any_expected(self) -> bool:
         return next(reversed(self._expected.values()), 0) > time.monotonic()
@@ -60,7 +92,7 @@ class _States:
                 self._expect(name)
         for name in messages.created_states(response):
             self._known.put(name, True)
-            self._owned.put(name + request.owner, True)
+            self._owned.put(state_name(name, request.owner), True)
             if request.envelope:
                 self._expect(name)
 
@@ -80,21 +112,28 @@ def _is_last_word(request: Json, response: Json) -> bool:
 
 
 class McpBackend(Backend):
-    """A body has a ``request``, and can have the client's ``initialize``, a ``session`` and a further ``message``."""
+    """A body has a ``request``, and can have the client's ``initialize``, a ``session`` and a further ``message``.
 
-    def __init__(self, server: Server) -> None:
+    A gateway adds ``detached`` to a session, and the client's ``Mcp-Param-*`` ``headers`` to a request without one."""
+
+    def __init__(self, server: Server, *, server_checks_owners: bool = False) -> None:
         self._server = server
+        self.tags = {PROTOCOL_TAG: "mcp"}
         self._lifespan: Lifespan | None = None
         # By owner and name. Each lives as long as its subscription, whose quota bounds them.
         self._sessions: dict[tuple[str, str], Connection] = {}
+        self._detached = DetachedSessions()
         # It takes the notifications of clients without a session, whose handlers outlive their calls.
         self._mailbox: Connection | None = None
-        self._states = _States()
+        self._states = _States(server_checks_owners)
         # The requests that wait for a person, by their session and the id of their elicitation.
         self._eliciting: dict[tuple[Connection, str], Request] = {}
 
     async def start(self) -> None:
         await self._open_lifespan()
+
+    async def describe(self) -> Profile:
+        return await read_profile(await self._open_lifespan())
 
     async def stop(self) -> None:
         if self._mailbox:
@@ -115,7 +154,9 @@ class McpBackend(Backend):
     def kind(self, request: Request) -> Kind:
         _check(request.body)
         asked = request.body["request"]
-        if asked["method"] == messages.LISTEN or (asked["method"] == "initialize" and _session_of(request)):
+        step = request.body.get("detached")
+        holds_session = asked["method"] == "initialize" and _session_of(request) and not step
+        if asked["method"] == messages.LISTEN or holds_session or step == Detached.READ:
             return Kind.SUBSCRIPTION
         if asked["method"] in messages.CONTROL:
             return Kind.CONTROL
@@ -137,6 +178,8 @@ class McpBackend(Backend):
         name = _session_of(request)
         if name is None:
             parts = self._answer_alone(request, lifespan)
+        elif "detached" in request.body:
+            parts = self._detached.answer(name, request, lifespan, self._answer_on)
         elif request.body["request"]["method"] == "initialize":
             parts = self._run_session(name, request.body["request"], lifespan)
         elif name in self._sessions:
@@ -180,12 +223,15 @@ class McpBackend(Backend):
                 return
             if greeting := request.body.get("initialize"):
                 await connection.greet(messages.sessionless_greeting(greeting))
+            if mismatch := await _check_headers(self._server, connection, request.body):
+                yield mismatch
+                return
             async with contextlib.aclosing(self._answer_on(connection, request)) as parts:
                 async for part in parts:
                     yield part
 
     async def _answer_on(self, connection: Connection, request: Request) -> AsyncGenerator[Json, None]:
-        asked = request.body["request"]
+        asked = self._states.without_hidden_tasks(request)
         if "message" in request.body:
             if messages.is_response(message := messages.member(request.body, "message")):
                 self._end_elicitation(connection, message.get("id"))
@@ -209,20 +255,16 @@ class McpBackend(Backend):
                         if messages.is_server_failure(part) and asked["method"] != messages.LISTEN:
                             count_as_failed(request.call)
                         if asked["method"] == "tasks/list":
-                            self._hide_foreign_tasks(messages.member(part, "result"), request.owner)
+                            self._hide_foreign_tasks(messages.member(part, "result"), request)
                     yield part
 
     def _end_elicitation(self, connection: Connection, number: object) -> None:
         if request := self._eliciting.pop((connection, str(number)), None):
             request.server.resume(request)
 
-    def _hide_foreign_tasks(self, result: Json, owner: str) -> None:
+    def _hide_foreign_tasks(self, result: Json, request: Request) -> None:
         if tasks := result.get("tasks"):
-            result["tasks"] = [
-                task
-                for task in tasks
-                if not self._states.are_foreign(messages.state_names("task", task["taskId"]), owner)
-            ]
+            result["tasks"] = [task for task in tasks if not self._states.hides_task(task["taskId"], request)]
 
 
 def _pass_message(connection: Connection, request: Request) -> None:
@@ -249,6 +291,9 @@ def _check(body: Json) -> None:
         raise ValueError("the call's member 'initialize' must be an initialize request")
     if messages.is_request(messages.member(body, "message")):
         raise ValueError("the call's member 'message' must be a notification or a response")
+    step = body.get("detached", Detached.USE)
+    if step not in list(Detached) or (step == Detached.OPEN and method_of("request") != "initialize"):
+        raise ValueError("the call's member 'detached' does not fit its request")
     session = body.get("session", "")
     if not isinstance(session, str) or len(session) > _SESSION_NAME_LENGTH:
         raise ValueError(f"the call's member 'session' must be a text of at most {_SESSION_NAME_LENGTH} characters")
@@ -257,15 +302,41 @@ def _check(body: Json) -> None:
 async def _is_repeatable(connection: Connection, request: Json) -> bool:
     if request["method"] != "tools/call":
         return request["method"] in _REPEATABLE
+    hints = messages.member(await _find_tool(connection, request), "annotations")
+    return hints.get("readOnlyHint") is True or hints.get("idempotentHint") is True
+
+
+async def _check_headers(server: Server, connection: Connection, body: Json) -> Json | None:
+    """The error for ``Mcp-Param-*`` headers that differ from a tool's arguments. A gateway lacks the tool's schema."""
+    asked = body["request"]
+    params = messages.member(asked, "params")
+    arguments = messages.member(params, "arguments")
+    headers = {name: str(value) for name, value in messages.member(body, "headers").items()}
+    if "headers" not in body or asked["method"] != "tools/call" or not (arguments or headers):
+        return None
+    try:
+        from mcp.shared.inbound import validate_mcp_param_headers
+    except ImportError:
+        # Version 1 serves no revision with these headers.
+        return None
+    if look_up := getattr(server, "get_tool_input_schema", None):
+        schema = look_up(str(params.get("name")))
+    else:
+        schema = (await _find_tool(connection, asked)).get("inputSchema")
+    rejection = validate_mcp_param_headers(schema, arguments, headers)
+    return messages.error(asked, rejection.code, rejection.message) if rejection else None
+
+
+async def _find_tool(connection: Connection, request: Json) -> Json:
+    """The definition of the tool that a request calls, or an empty one."""
     page: Json = {}
     for _ in range(_TOOL_PAGES):
         response = await connection.response_to(messages.own_request("tools/list", request, **page))
         result = messages.member(response, "result")
         for tool in result.get("tools", ()):
             if tool["name"] == messages.member(request, "params").get("name"):
-                hints = messages.member(tool, "annotations")
-                return hints.get("readOnlyHint") is True or hints.get("idempotentHint") is True
+                return messages.member(tool)
         if result.get("nextCursor") is None:
             break
         page = {"cursor": result["nextCursor"]}
-    return False
+    return {}

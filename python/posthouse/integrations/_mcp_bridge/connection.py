@@ -16,7 +16,8 @@ import anyio
 from anyio.abc import ObjectReceiveStream, ObjectSendStream
 from mcp.shared.message import SessionMessage
 
-from .._bridge.wire import Json, OutcomeUnknown
+from .._bridge.tables import Recent
+from .._bridge.wire import Json, OutcomeUnknown, state_name
 from . import messages
 
 logger = logging.getLogger("posthouse")
@@ -25,6 +26,8 @@ logger = logging.getLogger("posthouse")
 Server = Any
 # Messages by which a server may be ahead of one reader. Then it waits.
 _BUFFERED_MESSAGES = 16
+# Cancellations that a session remembers.
+_CANCELLATIONS = 256
 
 
 class Lifespan:
@@ -135,6 +138,8 @@ class Connection:
         # By the text of the id that the server sees.
         self._running: dict[str, _Running] = {}
         self._numbers = itertools.count(1)
+        # The client's ids of cancelled requests. A cancellation can overtake a request that waits for a slot.
+        self._cancelled: Recent[bool] = Recent(_CANCELLATIONS)
         # A session's messages that belong to no running request.
         self._outlet, self.unrelated = anyio.create_memory_object_stream[Json](_BUFFERED_MESSAGES)
         self.task = asyncio.create_task(self._run(), context=self._context())
@@ -157,8 +162,23 @@ class Connection:
     def tell(self, message: Json) -> None:
         self._input.queue.put_nowait((messages.load(message), self._context()))
 
+    def cancel(self, request_id: object) -> None:
+        """Cancels a request by the client's id, for a client that cannot cancel the request's call."""
+        self._cancelled.put(state_name("request", repr(request_id)), True)
+        for running in self._running.values():
+            if running.request["id"] == request_id:
+                running.outlet.close()
+
+    def _take_cancellation(self, request: Json) -> Json | None:
+        if self._cancelled.pop(state_name("request", repr(request["id"]))):
+            return messages.error(request, messages.REQUEST_CANCELLED, "the client has cancelled the request")
+        return None
+
     async def ask(self, request: Json) -> AsyncGenerator[Json, None]:
         """Yields the request's messages, of which the last is its response. Closing it early cancels the request."""
+        if cancellation := self._take_cancellation(request):
+            yield cancellation
+            return
         # A late response to a cancelled request must not be taken for that of its repetition.
         number = next(self._numbers) if self._is_session else request["id"]
         self.tell({**request, "id": number})
@@ -172,7 +192,8 @@ class Connection:
                     yield {**message, "id": request["id"]}
                     return
                 yield message
-            yield messages.failure(request, OutcomeUnknown("the MCP server has stopped without an answer"))
+            stopped = OutcomeUnknown("the MCP server has stopped without an answer")
+            yield self._take_cancellation(request) or messages.failure(request, stopped)
         finally:
             outlet.close()
             inlet.close()

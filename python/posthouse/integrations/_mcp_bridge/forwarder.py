@@ -25,7 +25,17 @@ _RESTORABLE = {"resourceSubscriptions", *(f"{name}ListChanged" for name in messa
 class Forwarder:
     """One client's connection. Every request gets one response, unless the client cancels it."""
 
-    def __init__(self, link: Link, timeout: float | None, to_client: Callable[[Json], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        link: Link,
+        timeout: float | None,
+        to_client: Callable[[Json], Awaitable[None]],
+        members: Json | None = None,
+        failure: Callable[[Json, Exception], Json] = messages.failure,
+    ) -> None:
+        self._failure = failure
+        # The body of each request also has these members.
+        self._members = members or {}
         self._link = link
         self._timeout = timeout
         self._to_client = to_client
@@ -60,7 +70,7 @@ class Forwarder:
 
     def receive(self, message: Json) -> None:
         if messages.is_request(message):
-            self._requests[message["id"]] = self.spawn(self._answer(message, self._notifying))
+            self._requests[message["id"]] = self.spawn(self.answer(message, self._notifying))
         elif messages.is_response(message):
             if asked := self._asked.get(str(message.get("id"))):
                 place, server_id = asked
@@ -99,7 +109,8 @@ class Forwarder:
             message = {**message, "params": {**params, "requestId": known}}
         await self._to_client(message)
 
-    async def _answer(self, request: Json, after: asyncio.Task[None] | None) -> None:
+    async def answer(self, request: Json, after: asyncio.Task[None] | None = None) -> None:
+        """Sends the client a request's messages, and returns when the request's last call has ended."""
         errand = Errand(self._link, self._timeout)
         try:
             if after and not after.done():
@@ -115,7 +126,7 @@ class Forwarder:
         except Exception as error:
             if errand.losses and request["method"] != messages.LISTEN and not isinstance(error, OutcomeUnknown):
                 error = OutcomeUnknown(f"an attempt was lost, and then: {error}")._of_call(errand.call_id)
-            await self._to_client(messages.failure(request, error))
+            await self._to_client(self._failure(request, error))
         finally:
             if self._requests.get(request["id"]) is asyncio.current_task():
                 del self._requests[request["id"]]
@@ -160,7 +171,7 @@ class Forwarder:
                 home = None
 
     async def _ask_at(self, place: Place, request: Json, errand: Errand, progress: _Progress) -> None:
-        body = {"initialize": None, **place.members, "request": request}
+        body = {"initialize": None, **self._members, **place.members, "request": request}
         is_control = request["method"] in messages.CONTROL
         home = place.replica or self._lookup(request)
         parts = errand.ask(body, home, is_control=is_control, may_move=not self._listening and not is_control)

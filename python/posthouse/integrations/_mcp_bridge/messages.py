@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import enum
+
 from mcp import types
 from mcp.shared.message import SessionMessage
 
@@ -12,6 +14,8 @@ INVALID_REQUEST = -32600
 METHOD_NOT_FOUND = -32601
 INVALID_PARAMS = -32602
 INTERNAL_ERROR = -32603
+# The SDK ends the HTTP response to a cancelled request with this code.
+REQUEST_CANCELLED = -32800
 
 LISTEN = "subscriptions/listen"
 CANCELLED = "notifications/cancelled"
@@ -27,6 +31,19 @@ CONTROL = frozenset(
 LISTS = ("tools", "prompts", "resources")
 # The only part of the answer if the replica has no such session for this caller. The request has not run.
 UNKNOWN_SESSION = {"unknownSession": True}
+# The only part of the answer if the replica's quota admits no further detached session.
+TOO_MANY_SESSIONS = {"tooManySessions": True}
+
+
+class Detached(enum.StrEnum):
+    """A body's member ``detached`` says what to do with a session that no subscription holds open."""
+
+    OPEN = "open"
+    # The request or the message goes to the server.
+    USE = "use"
+    # The call subscribes to the messages that belong to no request, from the number in the member `after` on.
+    READ = "read"
+    CLOSE = "close"
 
 
 def load(message: Json) -> SessionMessage:
