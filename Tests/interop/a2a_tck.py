@@ -1,13 +1,18 @@
 #!/usr/bin/env python3
-"""Each test of the official A2A TCK that an a2a-sdk server passes also passes through a skill with two replicas.
+"""Each test of the official A2A TCK that an a2a-sdk server passes also passes through Posthouse.
+
+The way leads through nginx with TLS, two replicas of posthouse-gateway and two workers. In the case `bridged` the
+workers run the agent. In `behind_http_workers` they are posthouse-http-worker, in front of the server.
 
 --tck DIR  a checkout of the TCK for A2A 1.0, with its dependencies in DIR/.venv; default: A2A_TCK"""
 
 import asyncio
 import collections
+import contextlib
 import logging
 import os
 import pathlib
+import shutil
 import socket
 import subprocess
 import sys
@@ -17,13 +22,14 @@ import xml.etree.ElementTree
 import httpx
 import uvicorn
 from a2a import types
-from a2a.client import ClientCallContext
 from a2a.helpers import new_task_from_user_message
 from a2a.server import routes, tasks
 from a2a.server.request_handlers import DefaultRequestHandler
 from google.protobuf.json_format import ParseDict
+from kit.assistant import Program
+from kit.gateway import Replicas, gateway_python
 from kit.network import enter_own_network
-from kit.node import Report
+from kit.node import Report, poll
 from kit.package import run_cases, use_package
 from starlette.applications import Starlette
 
@@ -31,7 +37,6 @@ ARGUMENTS = use_package(__doc__, tck=os.environ.get("A2A_TCK", ""))
 
 from posthouse import Agent  # noqa: E402
 from posthouse.integrations import a2a_skill  # noqa: E402
-from posthouse.integrations._a2a_bridge import wire as a2a_wire  # noqa: E402
 
 FILE = {"filename": "output.txt", "mediaType": "text/plain"}
 # The TCK says in a message's id what it expects. The first entry that matches gives the artifact.
@@ -44,6 +49,10 @@ ARTIFACTS = {
 }
 # The TCK subscribes to a task that must work for so long.
 WORKING_SECONDS = 4
+# The TCK only stores configurations with the second origin. The agent's sender delivers to loopback alone.
+PUSH_ORIGINS = ["http://127.0.0.1:*", "https://example.com"]
+# The outcomes without Posthouse, which both cases compare theirs with.
+DIRECT = {}
 
 
 class Executor:
@@ -75,28 +84,6 @@ class Executor:
         await tasks.TaskUpdater(queue, context.task_id, context.context_id).cancel()
 
 
-class Gateway:
-    """A request handler that passes each request on. Each has a new transport, which must find the task's replica."""
-
-    def __init__(self, agent):
-        for name, method in a2a_wire.METHODS.items():
-            setattr(self, method.handler, self._forwarder(agent, name))
-
-    def _forwarder(self, agent, name):
-        def send(params, context):
-            passed = ClientCallContext(service_parameters=context.state["headers"])
-            return getattr(a2a_skill.SkillTransport(agent, "tck"), name)(params, context=passed)
-
-        async def unary(params, context):
-            return a2a_wire.event_of(await send(params, context))
-
-        async def stream(params, context):
-            async for response in send(params, context):
-                yield a2a_wire.event_of(response)
-
-        return stream if name in a2a_wire.STREAMS else unary
-
-
 def make_card(url):
     return types.AgentCard(
         name="Tested",
@@ -126,59 +113,103 @@ def make_handlers(executors, card):
     return [DefaultRequestHandler(one, store, card, **options) for one in executors]
 
 
-async def run_tck(handler, report):
-    """The outcome of each test, by its name."""
+@contextlib.asynccontextmanager
+async def http_agent():
+    """The URL of the agent as an ordinary server of a2a-sdk."""
     listener = socket.create_server(("127.0.0.1", 0))
     url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+    (handler,) = make_handlers([Executor()], make_card(url))
     served = routes.create_agent_card_routes(make_card(url)) + routes.create_jsonrpc_routes(handler, "/")
     app = Starlette(routes=served + routes.create_rest_routes(handler, path_prefix="/rest"))
-    server = uvicorn.Server(uvicorn.Config(app, log_level="critical"))
-    serving = asyncio.create_task(server.serve([listener]))
+    serving = asyncio.create_task(uvicorn.Server(uvicorn.Config(app, log_level="critical")).serve([listener]))
+    try:
+        yield url
+    finally:
+        # An orderly exit would make sse-starlette end the streams of the next server, too.
+        serving.cancel()
+
+
+async def run_tck(case, title, url, **variables):
+    """The outcome of each test, by its name."""
+    report = pathlib.Path(case.relay.directory, f"{title}.xml")
     line = [".venv/bin/python", "-m", "pytest", "tests/compatibility", f"--junitxml={report}", "--tb=line"]
     line += [f"--sut-host={url}", "--transport=jsonrpc,http_json", "--webhook-host=127.0.0.1"]
-    await asyncio.to_thread(subprocess.run, line, cwd=ARGUMENTS.tck, stdout=subprocess.DEVNULL, timeout=400)
-    # An orderly exit would make sse-starlette end the streams of the next server, too.
-    serving.cancel()
-    return {
+    options = {"cwd": ARGUMENTS.tck, "env": os.environ | variables, "stdout": subprocess.DEVNULL, "timeout": 400}
+    await asyncio.to_thread(subprocess.run, line, **options)
+    outcomes = {
         f"{one.get('classname')}.{one.get('name')}": f"{one[0].tag}: {one[0].get('message')}" if len(one) else "passed"
         for one in xml.etree.ElementTree.parse(report).iter("testcase")
     }
-
-
-async def compare(case):
-    home = pathlib.Path(case.relay.directory)
-    card = make_card("http://127.0.0.1")
-    direct = await run_tck(*make_handlers([Executor()], card), home / "direct.xml")
-    executors = [Executor(), Executor()]
-    worker = case.relay.settings("worker")
-    async with Agent(**worker) as first, Agent(**worker) as second, Agent(**case.relay.settings("caller")) as caller:
-        for agent, handler in zip((first, second), make_handlers(executors, card), strict=True):
-            agent.skill("tck")(a2a_skill.handler(handler))
-            await agent.start()
-        bridged = await run_tck(Gateway(caller), home / "bridged.xml")
-    for title, outcomes in (("directly", direct), ("through two replicas", bridged)):
-        print(f"     {title}: {dict(collections.Counter(one.partition(':')[0] for one in outcomes.values()))}")
-    for name, outcome in direct.items():
+    print(f"     {title}: {dict(collections.Counter(one.partition(':')[0] for one in outcomes.values()))}")
+    for name, outcome in outcomes.items():
         if has_failed(outcome):
-            print(f"     fails directly: {name.rpartition('.')[2]}: {outcome:.150}")
-        elif outcome == "passed" != bridged[name] or has_failed(bridged[name]):
-            case.check(name, False, bridged[name])
-    case.check("over 100 tests pass", list(bridged.values()).count("passed") > 100)
-    case.check("both replicas have run tasks", all(one.runs for one in executors))
+            print(f"       {name.rpartition('.')[2]}: {outcome!r:.150}")
+    return outcomes
+
+
+def start_gateways(case):
+    # The TCK sends no token, so nginx adds one.
+    options = ("--skill", case.name, "--protocols", "a2a", "--access-log")
+    return case.enter_context(Replicas(case.relay.credential("gateway"), *options, as_user="alice"))
+
+
+async def compare(case, replicas):
+    if not DIRECT:
+        async with http_agent() as url:
+            DIRECT.update(await run_tck(case, "direct", url))
+    url = f"{replicas.url}/a2a/acme/{case.name}"
+    client = replicas.client()
+    await asyncio.to_thread(poll, 30, lambda: client.get(url + "/.well-known/agent-card.json").is_success)
+    through = await run_tck(case, case.name, url, SSL_CERT_FILE=replicas.authority)
+    for name, outcome in DIRECT.items():
+        if outcome == "passed" != through[name] or (has_failed(through[name]) and not has_failed(outcome)):
+            case.check(name, False, through[name])
+    case.check("over 100 tests pass", all(list(one.values()).count("passed") > 100 for one in (DIRECT, through)))
+    case.check("both gateways have had requests", all(one.log().count("/a2a/") > 50 for one in replicas.gateways))
+    case.check("their logs have no traceback", "Traceback" not in replicas.log())
 
 
 def has_failed(outcome):
     return not outcome.startswith(("passed", "skipped"))
 
 
-def conformance(case):
-    asyncio.run(compare(case))
+def bridged(case):
+    async def run(replicas):
+        executors = [Executor(), Executor()]
+        credential = case.relay.credential("worker", case.name)
+        async with contextlib.AsyncExitStack() as stack:
+            for handler in make_handlers(executors, make_card("http://127.0.0.1")):
+                agent = await stack.enter_async_context(Agent(credential=credential))
+                agent.skill(case.name)(a2a_skill.handler(handler, push_origins=PUSH_ORIGINS))
+                await agent.start()
+            await compare(case, replicas)
+        case.check("both workers have run tasks", all(one.runs for one in executors))
+
+    asyncio.run(run(start_gateways(case)))
+
+
+def behind_http_workers(case):
+    async def run(replicas):
+        variables = {"CREDENTIAL": case.relay.credential("worker", case.name)}
+        async with http_agent() as url:
+            line = [gateway_python(), "-m", "posthouse.integrations.http_worker", case.name, "--a2a", url]
+            line += [f"--push-origin={one}" for one in PUSH_ORIGINS]
+            for worker in [Program(case, line, variables) for _ in range(2)]:
+                await asyncio.to_thread(worker.serving)
+            await compare(case, replicas)
+
+    asyncio.run(run(start_gateways(case)))
 
 
 if __name__ == "__main__":
+    if ARGUMENTS.tck:
+        # The gateway's environment cannot be installed without a network.
+        gateway_python()
     # The TCK's receiver of webhooks listens on every address.
     if why := enter_own_network() if ARGUMENTS.tck else "needs a checkout of the A2A TCK: --tck DIR or A2A_TCK":
         sys.exit(Report("a2a-tck").skip(why))
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    if not shutil.which("nginx"):
+        sys.exit(Report("a2a-tck").absent("nginx"))
     logging.getLogger().addHandler(logging.NullHandler())
-    sys.exit(run_cases("a2a-tck", ARGUMENTS, [conformance]))
+    sys.exit(run_cases("a2a-tck", ARGUMENTS, [bridged, behind_http_workers]))

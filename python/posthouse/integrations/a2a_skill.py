@@ -4,7 +4,7 @@ docs/agents/a2a.md describes the binding."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from typing import Any
 
 from a2a import types
@@ -16,7 +16,9 @@ from ..agent import Agent
 from ..call import Handler
 from ._a2a_bridge.backend import A2aBackend
 from ._a2a_bridge.client import SkillClient
-from ._a2a_bridge.plain_skill import PlainSkillClient
+from ._a2a_bridge.isolation import IsolatingHandler
+from ._a2a_bridge.plain_skill import PlainSkillClient, card_of
+from ._a2a_bridge.push_origins import PushOrigins
 from ._a2a_bridge.wire import METHODS, VERSION, Message
 from ._bridge.server import bridge_handler
 
@@ -56,6 +58,11 @@ def interface(skill: str, binding: str = BINDING) -> Message:
     return types.AgentInterface(url=SCHEME + skill, protocol_binding=binding, protocol_version=VERSION)
 
 
+def _tenant_of(card: Message) -> str:
+    listed = getattr(card, "supported_interfaces", ())
+    return next((one.tenant for one in listed if one.protocol_binding in BINDINGS), "")
+
+
 async def fetch_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> Message:
     """Fetches an agent's card through its skill.
 
@@ -80,7 +87,7 @@ async def fetch_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
         listed = list(card.supported_interfaces)
         own = interfaces(await agent._calls.full_name(skill, timeout))
         for entry in own:
-            entry.tenant = next((one.tenant for one in listed if one.protocol_binding in BINDINGS), "")
+            entry.tenant = _tenant_of(card)
         del card.supported_interfaces[:]
         card.supported_interfaces.extend(own + [one for one in listed if one.protocol_binding not in BINDINGS])
     return card
@@ -101,16 +108,9 @@ async def skill_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
         PosthouseError: The catalogue does not show the skill to this agent (``not_found``).
     """
     found = await agent.describe(skill, timeout=timeout)
-    about = {"name": found.skill, "description": found.description or found.name}
-    return types.AgentCard(
-        **about,
-        version=found.version or "0",
-        supported_interfaces=interfaces(found.name + _PLAIN),
-        capabilities=types.AgentCapabilities(streaming=True),
-        default_input_modes=["*/*"],
-        default_output_modes=["*/*"],
-        skills=[types.AgentSkill(**about, id=found.skill, tags=list(found.tags) or ["skill"], examples=found.examples)],
-    )
+    card = card_of(found)
+    card.supported_interfaces.extend(interfaces(found.name + _PLAIN))
+    return card
 
 
 def register(factory: Any, agent: Agent, timeout: float | None = 300.0) -> None:  # noqa: ANN401 - a ClientFactory
@@ -181,21 +181,33 @@ class SkillTransport(ClientTransport):  # type: ignore[misc]
         """The agent stays open."""
 
 
-def handler(request_handler: Any, card: Message = None) -> Handler:  # noqa: ANN401 - a RequestHandler
+def handler(
+    request_handler: Any,  # noqa: ANN401 - a RequestHandler
+    card: Message = None,
+    *,
+    push_origins: Iterable[str] = (),
+    isolates_callers: bool = False,
+) -> Handler:
     """``agent.skill("planner")(handler(request_handler))``. The context's ``state["caller"]`` is the ``Caller``.
 
     Args:
         request_handler: A ``RequestHandler`` of ``a2a-sdk``.
         card: The card for ``fetch_card``. Default: the request handler's ``agent_card``.
+        push_origins: The origins to which a gateway's users may have push notifications sent, such as
+            ``https://hooks.example.com``. The port can be ``*``. Default: none.
+        isolates_callers: Whether every caller is treated as a gateway's user, for a task store without owners.
 
     Returns:
         The handler for ``Agent.skill``.
 
     Raises:
         TypeError: An argument has the wrong type.
+        ValueError: An origin is malformed.
     """
     if not any(hasattr(request_handler, method.handler) for method in METHODS.values()):
         raise TypeError(f"expected a RequestHandler, such as a DefaultRequestHandler, not {type(request_handler)}")
     if card is not None and not isinstance(card, types.AgentCard):
         raise TypeError(f"card must be an AgentCard, not {type(card)}")
-    return bridge_handler(lambda: A2aBackend(request_handler, card))
+    tenant = _tenant_of(card or getattr(request_handler, "agent_card", None))
+    isolating = IsolatingHandler(request_handler, tenant, PushOrigins(push_origins), isolates_callers)
+    return bridge_handler(lambda: A2aBackend(isolating, card))

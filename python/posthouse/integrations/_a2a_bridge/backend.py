@@ -16,13 +16,17 @@ from a2a.utils.proto_utils import to_stream_response
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
 from ..._calls.handler_errors import count_as_failed
+from ..._calls.listing import Profile
 from ..._calls.payload import Value
 from ..._calls.worker import current_lease
 from ...call import Retry
 from .._bridge.server import Backend, Kind, Request
 from .._bridge.wire import Json, OutcomeUnknown, SessionLost, state_name
+from .._commands import PROTOCOL_TAG
 from . import owners, wire
+from .isolation import IsolatingHandler
 from .plain_caller import PlainTurn
+from .profile import card_profile
 from .tasks import LocalTasks
 from .wire import Message
 
@@ -56,6 +60,8 @@ class _Operation:
         if method not in wire.METHODS:
             raise errors.MethodNotFoundError
         headers = _read_parameters(request.body)
+        if request.call.caller.user:
+            headers = {name: value for name, value in headers.items() if name in wire.USER_PARAMETERS}
         if not isinstance(fields := request.body.get("params", {}), dict):
             raise errors.InvalidParamsError("params must be an object")
         try:
@@ -92,10 +98,14 @@ def _read_parameters(body: Json) -> dict[str, str]:
 
 
 class A2aBackend(Backend):
-    def __init__(self, request_handler: Message, card: Message) -> None:
+    def __init__(self, request_handler: IsolatingHandler, card: Message) -> None:
         self._handler = request_handler
         self._card = card
+        self.tags = {PROTOCOL_TAG: "a2a"}
         self._tasks = LocalTasks(request_handler)
+
+    async def describe(self) -> Profile:
+        return card_profile(self._card or getattr(self._handler, "agent_card", None))
 
     async def stop(self) -> None:
         self._tasks.close()
@@ -188,6 +198,9 @@ class A2aBackend(Backend):
                     stack.enter_context(self._tasks.following(operation.task_id, operation.context))
                 async for part in parts:
                     yield part
+        except OutcomeUnknown as error:
+            count_as_failed(request.call)
+            yield {"error": {"code": wire.OUTCOME_UNKNOWN, "message": str(error)}}
         except SessionLost as error:
             yield {"error": {"code": wire.SESSION_LOST, "message": str(error)}}
         except errors.A2AError as error:
@@ -270,7 +283,7 @@ class A2aBackend(Backend):
 
     async def _public_card(self, context: Message) -> Message:
         """The card without the capabilities that the request handler refuses. A change would break a signature."""
-        card = copy.deepcopy(self._card or getattr(self._handler, "agent_card", None))
+        card = copy.deepcopy(self._card or self._handler.agent_card)
         if card is None:
             raise errors.UnsupportedOperationError("the worker has no card: pass one to a2a_skill.handler")
         able = card.capabilities
@@ -280,7 +293,7 @@ class A2aBackend(Backend):
         if able.extended_agent_card and not card.signatures:
             probe = types.GetExtendedAgentCardRequest()
             able.extended_agent_card = await _works(self._handler.on_get_extended_agent_card(probe, context))
-        return card
+        return self._handler.limit_card(card, context)
 
 
 async def _works(probe: Awaitable[object]) -> bool:

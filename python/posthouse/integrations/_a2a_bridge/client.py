@@ -11,10 +11,9 @@ from collections.abc import AsyncGenerator
 from a2a import types
 from google.protobuf.json_format import MessageToDict, ParseDict, ParseError
 
-from ...agent import Agent
 from ...errors import CallError, PosthouseError
 from .._bridge.client import Errand
-from .._bridge.link import Link, Lookup, Replica
+from .._bridge.link import Link, Lookup, Replica, Sender
 from .._bridge.tables import Recent
 from .._bridge.wire import Json, OutcomeUnknown, ReplicaLost, SessionLost
 from . import wire
@@ -26,7 +25,7 @@ MISSED_HEARTBEATS = 3
 KNOWN_STATES = 30_000
 
 # All clients of an agent share its table, by skill and state, so a client for each request costs no lookup.
-_homes: weakref.WeakKeyDictionary[Agent, Recent[Replica | None]] = weakref.WeakKeyDictionary()
+_homes: weakref.WeakKeyDictionary[Sender, Recent[Replica | None]] = weakref.WeakKeyDictionary()
 
 
 @dataclasses.dataclass
@@ -43,11 +42,16 @@ class _Exchange:
 
 
 class SkillClient:
-    def __init__(self, agent: Agent, skill: str, timeout: float | None) -> None:
+    def __init__(self, agent: Sender, skill: str, timeout: float | None) -> None:
         self._agent = agent
         self._skill = skill
         self._timeout = timeout
         self._homes = _homes.setdefault(agent, Recent(KNOWN_STATES))
+        # This text begins the client's names in the table.
+        self._scope = skill
+
+    def _link(self) -> Link:
+        return Link(self._agent, self._skill, is_sticky=False)
 
     async def ask(self, method: str, request: Message, context: Message) -> Message:
         return [response async for response in self.stream(method, request, context)][0]
@@ -78,8 +82,7 @@ class SkillClient:
             "extensions": parameters.get("a2a-extensions", ""),
         }
         task_id = wire.task_id_of(request)
-        link = Link(self._agent, self._skill, is_sticky=False)
-        errand = Errand(link, None if method == "send_message_streaming" else timeout)
+        errand = Errand(self._link(), None if method == "send_message_streaming" else timeout)
         state = wire.needed_state(method, task_id, wire.context_id_of(request))
         return _Exchange(method, body, errand, timeout, task_id, state)
 
@@ -87,7 +90,7 @@ class SkillClient:
         params = {"id": exchange.task_id, "tenant": exchange.body["params"].get("tenant", "")}
         carrier = {**exchange.body, "method": "get_task", "params": params}
         lookup = Lookup(exchange.state, carrier, exchange.method in wire.SENDS) if exchange.state else None
-        home = self._homes.get(f"{self._skill} {exchange.state}") or lookup
+        home = self._homes.get(f"{self._scope} {exchange.state}") or lookup
         if isinstance(home, Replica) and not (exchange.task_id and exchange.method in wire.NEEDS_EXECUTOR):
             home.trail.skip_wait()
         while True:
@@ -97,7 +100,7 @@ class SkillClient:
                         yield part
             except (ReplicaLost, SessionLost) as error:
                 if isinstance(error, ReplicaLost):
-                    self._homes.put(f"{self._skill} {exchange.state}", None)
+                    self._homes.put(f"{self._scope} {exchange.state}", None)
                 elif exchange.method in wire.SENDS:
                     raise
                 if exchange.errand.is_answered:
@@ -138,7 +141,7 @@ class SkillClient:
         if exchange.method in wire.SENDS:
             states += [exchange.state, wire.needed_state(exchange.method, "", wire.context_id_of(event))]
         for state in filter(None, states):
-            self._homes.put(f"{self._skill} {state}", errand.replica)
+            self._homes.put(f"{self._scope} {state}", errand.replica)
 
 
 def _send(exchange: _Exchange, home: Replica | Lookup | None) -> AsyncGenerator[Json, None]:

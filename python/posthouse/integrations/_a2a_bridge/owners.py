@@ -1,4 +1,6 @@
-"""A verified caller's tasks belong to its id. Those that a worker of 0.3.0 has stored belong to its key."""
+"""A verified caller's tasks belong to its id. Those that a worker of 0.3.0 has stored belong to its key.
+
+All users of a gateway share its key, so a user's tasks always belong to the id."""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ class CallingUser(User):  # type: ignore[misc]
 
 
 def user_of(caller: Caller) -> CallingUser:
-    return CallingUser(caller.id) if caller.is_verified else _user_of_key(caller)
+    return CallingUser(caller.id) if caller.is_verified or caller.user else _user_of_key(caller)
 
 
 def _user_of_key(caller: Caller) -> CallingUser:
@@ -39,9 +41,11 @@ def _user_of_key(caller: Caller) -> CallingUser:
 
 
 def _as_key(context: Message) -> Message:
-    """The context with the caller's key as its user, or None if that is its user already."""
+    """The context with the caller's key as its user, or None if the caller has no other tasks under its key."""
     caller = context.state["caller"]
-    return context.model_copy(update={"user": _user_of_key(caller)}) if caller.is_verified else None
+    if caller.user or not caller.is_verified:
+        return None
+    return context.model_copy(update={"user": _user_of_key(caller)})
 
 
 async def find_task(tasks: LocalTasks, task_id: str, context: Message) -> Message:

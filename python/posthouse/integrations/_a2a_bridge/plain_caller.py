@@ -16,7 +16,7 @@ from ..._calls.worker import CLEANUP_SECONDS, current_lease
 from ...call import Call, HandlerError
 from ...question import Ask
 from .._bridge.wire import OutcomeUnknown
-from . import parts, wire
+from . import context_ids, parts, wire
 from .tasks import LocalTasks
 from .wire import Message
 
@@ -48,7 +48,7 @@ class PlainTurn:
         else:
             # An executor may store conversations by this id alone, so equal groups of two callers must differ.
             group = call.group and uuid.uuid5(uuid.NAMESPACE_URL, ascii((call.caller.id, call.group)))
-            message.context_id = str(group or uuid.uuid4())
+            message.context_id = context_ids.generate(call.caller.id, group or uuid.uuid4())
         message.parts.extend(parts.to_parts(call.answer if call.state else call.input))
         self.request = types.SendMessageRequest(message=message)
 

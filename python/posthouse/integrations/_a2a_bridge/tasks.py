@@ -48,11 +48,11 @@ class LocalTasks:
         self._contexts: Recent[bool] = Recent(CONTEXTS)
 
     def has_context(self, name: str, owner: str) -> bool:
-        return bool(self._contexts.get(name + owner))
+        return bool(self._contexts.get(state_name(name, owner)))
 
     def note_context(self, message: Message, owner: str) -> None:
         if context_id := context_id_of(message):
-            self._contexts.put(state_name("context", context_id) + owner, True)
+            self._contexts.put(state_name(state_name("context", context_id), owner), True)
 
     def has(self, task_id: str, context: Message) -> bool:
         return _key(task_id, context) in self._open or self.is_receiving(task_id, context)

@@ -16,6 +16,8 @@ from .._bridge.wire import Json, OutcomeUnknown, state_name
 Message = Any
 
 VERSION = "1.0"
+# Only these service parameters of a gateway's user reach an agent.
+USER_PARAMETERS = ("a2a-version", "a2a-extensions")
 # The code of an unknown outcome. A2A has none, and does not use this one of JSON-RPC's server errors.
 OUTCOME_UNKNOWN = -32000
 # The code of a conversation whose worker is gone, at a skill with the tag `session`.
@@ -72,6 +74,7 @@ SENDS = frozenset({"send_message", "send_message_streaming"})
 # Only these methods need a slot.
 WORK = SENDS | {"list_tasks"}
 STREAMS = frozenset({"send_message_streaming", "subscribe"})
+PUSH_METHODS = frozenset(name for name in METHODS if "push_notification" in name)
 # These need the task's executor, which is in the memory of one replica.
 NEEDS_EXECUTOR = SENDS | {"subscribe", "cancel_task"}
 

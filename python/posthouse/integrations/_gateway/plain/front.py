@@ -19,6 +19,7 @@ from .. import events
 from ..context import Gateway
 from ..offer import RELAY_SECONDS
 from ..problems import Problem
+from ..raw_requests import refuse_raw_request
 from . import call_request, openapi
 from .call_request import JSON, Preferences, Query
 from .job_events import JobEvents, Position
@@ -104,7 +105,9 @@ async def _call(visit: Visit) -> None:
 async def _payload(visit: Visit) -> Encoded:
     """``Request.body`` would hold the body in memory for as long as a stream lasts."""
     body = b"".join([chunk async for chunk in visit.request.stream()])
-    return call_request.read_payload(visit.request.headers.get("content-type", ""), body)
+    payload = call_request.read_payload(visit.request.headers.get("content-type", ""), body)
+    await refuse_raw_request(visit.agent, await visit.gateway.offer.find(visit.skill), payload)
+    return payload
 
 
 async def _run_job(job: Job, options: CallOptions, preferences: Preferences, is_streamed: bool) -> None:
