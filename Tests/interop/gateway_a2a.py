@@ -23,13 +23,13 @@ from a2a.server import tasks
 from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.utils import errors, signing
 from kit.assistant import Program
-from kit.deployment import Version
 from kit.gateway import Gateway, Replicas, bearer
 from kit.history import build_release, source_of
 from kit.node import ROOT, Report, poll
 from kit.package import run_cases, use_package
 
 ARGUMENTS = use_package(__doc__, old="")
+
 
 from posthouse import Agent, Ask, BlockingAgent, Caller  # noqa: E402
 from posthouse.integrations import a2a_skill  # noqa: E402
@@ -340,11 +340,11 @@ def older_bridges(case):
         case.check(title, all("form of a bridge's request" in one for one in found), found)
 
     programs = ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
     relay = case.enter_context(Relay())
     credential = relay.credential("worker", "*")
     line = [sys.executable, "-P", ROOT / "Tests/interop/kit/bridge_peer.py", "a"]
-    package = {name: old.variables[name] for name in ("PYTHONPATH", "POSTHOUSE_AGENT_LIBRARY")}
+    library = pathlib.Path(programs, "libposthouse_agent.so").resolve()
+    package = {"PYTHONPATH": str(source_of(RELEASE) / "python"), "POSTHOUSE_AGENT_LIBRARY": str(library)}
     bridges = Program(case, line, {"CREDENTIAL": credential}, **package)
     worker = case.enter_context(BlockingAgent(credential=credential))
     worker.skill("mail")(lambda call: "delivered")
