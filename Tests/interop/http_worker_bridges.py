@@ -213,7 +213,11 @@ async def users(case, stage, *_):
 
     def ask(user, method, **params):
         request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": {**params, "_meta": META}}
-        headers = {"Accept": "application/json", "MCP-Protocol-Version": "2026-07-28", "Mcp-Method": method}
+        headers = {
+            "Accept": "application/json, text/event-stream",
+            "MCP-Protocol-Version": "2026-07-28",
+            "Mcp-Method": method,
+        }
         headers |= {"Mcp-Name": params["taskId"]} if params else {}
         return gateway.client(user).post(url, json=request, headers=headers).json()
 

@@ -70,9 +70,8 @@ app.routes.extend(routes.create_jsonrpc_routes(handler, "/old", enable_v0_3_comp
 async def recording(scope, receive, send):
     if scope["type"] == "http":
         headers = {name.decode(): value.decode() for name, value in scope["headers"]}
-        record(
-            f"{scope['method']} {scope['path']} {headers.get('posthouse-caller-user') or headers.get('posthouse-caller')}"
-        )
+        caller = headers.get("posthouse-caller-user") or headers.get("posthouse-caller")
+        record(f"{scope['method']} {scope['path']} {caller}")
     await app(scope, receive, send)
 
 

@@ -33,7 +33,7 @@ _SESSION = "mcp-session-id"
 _VERSION = "mcp-protocol-version"
 
 
-class SessionGone(Exception):
+class SessionGone(ServiceError):
     """The server no longer has the session, as after its restart. The request has not run."""
 
 
@@ -109,7 +109,7 @@ class HttpSession:
             probe = await self._post(messages.own_request("ping") | {"id": secrets.token_hex(16)}, headers)
             await probe.aclose()
             if probe.status == reply.status:
-                raise SessionGone
+                raise SessionGone("the server no longer has it")
 
     async def tell(self, message: Json, headers: Headers) -> None:
         async with asyncio.timeout(ACCEPT_SECONDS), contextlib.aclosing(await self._post(message, headers)) as reply:

@@ -37,9 +37,11 @@ def _places(value: object, path: tuple[str, ...]) -> Iterator[tuple[Any, Any]]:
         wanted = _spelling(path[0])
         keys = [name for name in value if _spelling(name) == wanted]
     for key in keys:
-        if path[1:] and isinstance(container[key], dict | list):
+        # A lenient server could read ids from a value that should be a list, so such a value counts as one id.
+        is_end = not path[1:] or (path[1] == "*" and not isinstance(container[key], list))
+        if not is_end:
             yield from _places(container[key], path[1:])
-        elif path[1:] in ((), ("*",)) and container[key] is not None:
+        elif container[key] is not None:
             yield container, key
 
 

@@ -173,6 +173,10 @@ class _Client:
     async def _answer(self, request: Json, headers: Headers, earlier: list[asyncio.Task[None]]) -> None:
         if earlier:
             await asyncio.wait(earlier)
+        # The error for a removed method comes before that for a foreign id.
+        if request["method"] == "tasks/result" and messages.is_modern(request):
+            removed = messages.error(request, messages.METHOD_NOT_FOUND, "this revision has no method tasks/result")
+            return await self._deliver(removed, request)
         try:
             self._ids.to_server(request, self._owner)
             await self._deliver(await self._response(request, headers), request)
