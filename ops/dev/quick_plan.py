@@ -56,6 +56,7 @@ PYTHON_TOPICS = {
     "test_delivery.py": "closing consumers inbox inbox_state long_poll outbox read_marks",
     "test_dispatch.py": "handler_errors listing worker",
     "test_files.py": "file",
+    "test_gateway_access.py": "access _bearer",
     "test_input.py": "_arguments connection settings",
     "test_interruptions.py": "_backend",
     "test_job_agreement.py": "handle",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import hmac
 import os
 import re
@@ -15,6 +14,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ..._system import files
+from .. import _bearer
 
 # Seconds for open requests after SIGTERM.
 GRACE_SECONDS = 2
@@ -27,9 +27,7 @@ def _read_token(path: str) -> bytes:
     with files.open_secret(path) as file:
         if not files.is_private(file):
             raise ValueError(f"other users have access to the token file {path}: {files.PRIVATE_FILE_RULE}")
-        saved = file.read(TOKEN_FILE_BYTES)
-    encoding = "utf-16" if saved.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
-    token = saved.decode(encoding, "replace").strip()
+        token = _bearer.text_of(file.read(TOKEN_FILE_BYTES)).strip()
     if not re.fullmatch("[!-~]{32,256}", token):
         raise ValueError(f"the token file {path} must hold one word of 32 to 256 ASCII characters")
     return token.encode()
@@ -46,8 +44,7 @@ class _Guard:
             return PlainTextResponse("The Host header must name 127.0.0.1 or localhost.\n", 421)
         if headers.get(b"origin") not in (None, b"http://" + host):
             return PlainTextResponse("Requests from web pages are refused.\n", 403)
-        scheme, _, token = headers.get(b"authorization", b"").partition(b" ")
-        if scheme.lower() != b"bearer" or not hmac.compare_digest(token.strip(), self._token):
+        if not hmac.compare_digest(_bearer.token_of(headers.get(b"authorization", b"")), self._token):
             text = "Send the text of the server's --token-file as `Authorization: Bearer TOKEN`.\n"
             return PlainTextResponse(text, 401, {"WWW-Authenticate": "Bearer"})
         return None
