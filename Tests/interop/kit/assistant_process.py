@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import importlib
 import json
 import os
 import sys
@@ -12,13 +13,34 @@ import mcp
 from mcp import types
 from mcp.client.streamable_http import streamable_http_client
 
+httpx = importlib.import_module("httpx2" if hasattr(mcp, "Client") else "httpx")
+
+
+class Balancer(httpx.AsyncHTTPTransport):
+    """Sends requests to two replicas in turn. A reply, a notification or a GET avoids the last request's replica."""
+
+    ports = ()
+
+    async def use(self, *ports):
+        self.ports = ports
+        return types.Result()
+
+    async def handle_async_request(self, request):
+        if self.ports:
+            request.url = request.url.copy_with(port=self.ports[0])
+            if {"id", "method"} <= json.loads(request.content or "{}").keys():
+                self.ports = self.ports[::-1]
+        return await super().handle_async_request(request)
+
+
+BALANCER = Balancer()
+
 
 def transport(target):
     if isinstance(target, list):
         return mcp.stdio_client(mcp.StdioServerParameters(command=target[0], args=target[1:], env=dict(os.environ)))
-    import httpx2
-
-    client = httpx2.AsyncClient(headers={"Authorization": f"Bearer {target['token']}"}, timeout=60, trust_env=False)
+    headers = {"Authorization": f"Bearer {target['token']}"}
+    client = httpx.AsyncClient(headers=headers, timeout=60, trust_env=False, transport=BALANCER)
     return streamable_http_client(target["url"], http_client=client)
 
 
@@ -72,8 +94,10 @@ class User:
 async def connect(stack, user, target, has_tasks, has_forms):
     """Returns the functions that the test may name."""
     forms = {"elicitation_callback": user.fill if has_forms else None}
+    revision = isinstance(target, dict) and target.get("revision")
     if hasattr(mcp, "Client"):
-        client = mcp.Client(transport(target), extensions=[task_extension()] * has_tasks, **forms)
+        mode = revision or "auto"
+        client = mcp.Client(transport(target), mode=mode, extensions=[task_extension()] * has_tasks, **forms)
         session = (await stack.enter_async_context(client)).session
         return {
             "list": session.list_tools,
@@ -81,8 +105,9 @@ async def connect(stack, user, target, has_tasks, has_forms):
             "round": lambda name, given, more: session.call_tool(name, given, allow_input_required=True, **more),
             "task": lambda *given: ask_task(session, *given),
         }
+    types.LATEST_PROTOCOL_VERSION = revision or types.LATEST_PROTOCOL_VERSION
     streams = await stack.enter_async_context(transport(target))
-    session = await stack.enter_async_context(mcp.ClientSession(*streams, **forms))
+    session = await stack.enter_async_context(mcp.ClientSession(*streams[:2], **forms))
     capabilities = (await session.initialize()).capabilities
     return {
         "capabilities": lambda: asyncio.sleep(0, capabilities),
@@ -98,7 +123,10 @@ async def connect(stack, user, target, has_tasks, has_forms):
 async def main():
     async with contextlib.AsyncExitStack() as stack:
         user = User()
-        functions = await connect(stack, user, *json.loads(input())) | {"will_reply": user.will_reply}
+        functions = await connect(stack, user, *json.loads(input())) | {
+            "will_reply": user.will_reply,
+            "use": BALANCER.use,
+        }
         while line := await asyncio.to_thread(sys.stdin.readline):
             name, arguments, seconds = json.loads(line)
             try:

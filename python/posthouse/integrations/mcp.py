@@ -85,7 +85,7 @@ def _assemble(manager: SkytaleChannelManager | None, access: AgentAccess, option
             "posthouse_wait": (_explaining(calls.wait), WAIT),
             "posthouse_answer": (_explaining(calls.answer), ANSWER),
         }
-    return AssistantServer(SkillTools(access, options), functions)
+    return AssistantServer(SkillTools.of(access, options), functions)
 
 
 def _channel_functions(manager: SkytaleChannelManager, own: ChannelTools) -> Functions:

@@ -40,6 +40,14 @@ def _line(skill: FoundSkill, characters: int, more: Json) -> str:
     return one_line(json.dumps({**facts, "description": description, **more}, ensure_ascii=False))
 
 
+def search_lines(found: Sequence[FoundSkill], limit: int, has_more_pages: bool) -> list[str]:
+    lines = [UNTRUSTED if found else "No skill was found. The search knows no synonyms, so try other words."]
+    lines += [_line(one, SUMMARY_CHARACTERS, {}) for one in found[:limit]]
+    if has_more_pages or len(found) > limit:
+        lines.append("More skills match: use other words or a pattern, or raise the limit.")
+    return lines
+
+
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class _Selection(Selection):
     allowed_tenants: Sequence[str]
@@ -86,11 +94,7 @@ class Catalogue:
             token = page.next_page_token
             if not token or self._selection.count_final(found, own) > limit:
                 break
-        found = by_relevance(found, own)
-        lines = [UNTRUSTED if found else "No skill was found. The search knows no synonyms, so try other words."]
-        lines += [_line(one, SUMMARY_CHARACTERS, {}) for one in found[:limit]]
-        if token or len(found) > limit:
-            lines.append("More skills match: use other words or a pattern, or raise the limit.")
+        lines = search_lines(by_relevance(found, own), limit, bool(token))
         if seen > len(found):
             lines.append("Unverified skills of other tenants are hidden. The user can admit them with --allow-tenant.")
         return "\n".join(lines)

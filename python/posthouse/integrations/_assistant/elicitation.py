@@ -19,6 +19,12 @@ STATE_PREFIX = "posthouse:"
 _ProtocolError: type[Exception] = getattr(mcp, "MCPError", None) or mcp.McpError
 
 
+def declares_forms(capabilities: object) -> bool:
+    modes = getattr(capabilities, "elicitation", None)
+    # A capability that names no mode means forms.
+    return modes is not None and (modes.form is not None or modes.url is None)
+
+
 class Client:
     """The client of one request.
 
@@ -40,9 +46,7 @@ class Client:
         elif context and (hello := context.session.client_params):
             self.revision = min(str(hello.protocolVersion), types.LATEST_PROTOCOL_VERSION)
             declared = hello.capabilities
-        modes = getattr(declared, "elicitation", None)
-        # A capability that names no mode means forms.
-        self.has_forms = can_ask and modes is not None and (modes.form is not None or modes.url is None)
+        self.has_forms = can_ask and declares_forms(declared)
 
     @property
     def has_round_trips(self) -> bool:

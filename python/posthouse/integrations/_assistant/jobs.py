@@ -9,7 +9,7 @@ import re
 import secrets
 import time
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, Literal
 
 import anyio
@@ -17,6 +17,7 @@ import anyio
 from ..._backend import frames
 from ..._calls.calls import CallOptions
 from ..._calls.payload import Reader, Value
+from ..._calls.port import Exchange
 from ...catalogue import FoundSkill
 from ...errors import PosthouseError, TransportError
 from ...handle import CallHandle
@@ -90,18 +91,22 @@ class Outcome:
         return cls(job, "working", result, message)
 
     @classmethod
-    def failure(cls, job: Job, error: PosthouseError) -> Outcome:
+    def failure(cls, job: Job, error: Exception) -> Outcome:
         text = error_text(error)
         result = text_result(text, is_error=True)
-        is_cancelled = error.code == "cancelled"
+        is_cancelled = getattr(error, "code", "") == "cancelled"
         return cls(job, "cancelled" if is_cancelled else "failed", result, text[:PROGRESS_CHARACTERS])
 
 
 @dataclass
 class _Record:
+    replies: Replies
     # The address that the call was sent to.
     worker: str | None = None
-    replies: Replies = field(default_factory=Replies)
+
+
+class Unconfirmed(TransportError):
+    """The relay may have stored the call. The text has the handle."""
 
 
 class _Asked(Exception):
@@ -116,6 +121,9 @@ async def _stop_at(question: Question) -> Value:
 
 
 class Jobs:
+    _result_bytes = RESULT_BYTES
+    _undelivered_reply = "The relay does not answer. It gets the user's answer when it is back."
+
     def __init__(self, access: AgentAccess, catalogue: Catalogue, timeout: float) -> None:
         self._access = access
         self._catalogue = catalogue
@@ -124,10 +132,14 @@ class Jobs:
         self._records: dict[Job, _Record] = {}
         self._submissions: set[asyncio.Task[None]] = set()
 
+    def for_user(self, error: Exception) -> Exception:
+        """The error as the client may see it. The user of a local server is also its operator."""
+        return error
+
     def _record(self, job: Job) -> _Record:
         if job not in self._records and len(self._records) >= MOST_RECORDS:
             self._records.pop(next(iter(self._records))).replies.close()
-        return self._records.setdefault(job, _Record())
+        return self._records.setdefault(job, _Record(Replies(self.for_user)))
 
     def replies(self, job: Job) -> Replies:
         return self._record(job).replies
@@ -149,10 +161,12 @@ class Jobs:
 
     async def start(self, skill: FoundSkill, request: Value, wait: float, answers_questions: bool) -> Outcome:
         """Every answer but a final one has the handle."""
-        job = Job.new(skill.name)
-        options = CallOptions(self._timeout, job.key, RELAY_SECONDS, answers_questions=answers_questions)
+        options = CallOptions(self._timeout, wait=RELAY_SECONDS, answers_questions=answers_questions)
+        return await self._start(Job.new(skill.name), skill, request, wait, options)
+
+    async def _start(self, job: Job, skill: FoundSkill, request: Value, wait: float, options: CallOptions) -> Outcome:
         async with self.withdrawable(job):
-            await self._submit_in_session(job, skill, request, options)
+            await self._submit_in_session(job, skill, request, replace(options, key=job.key))
             with contextlib.suppress(PosthouseError, ValueError):
                 if wait:
                     return await self._poll(job, wait)
@@ -196,12 +210,12 @@ class Jobs:
             if error.code == "unimplemented":
                 raise
             text = f"the relay has not confirmed the call. Before you repeat it, ask posthouse_result for {job.handle} "
-            raise TransportError(text + "as the handle", error.code)._of_call(error.call_id) from error
+            raise Unconfirmed(text + "as the handle", error.code)._of_call(error.call_id) from error
 
     async def follow(self, job: Job, wait: float) -> Outcome:
         """An outage of the relay is no error here: a client would stop polling, and a model would repeat the call."""
         if not await self.replies(job).flush(max(wait, RELAY_SECONDS)):
-            return Outcome.working(job, "The relay does not answer. It gets the user's answer when it is back.")
+            return Outcome.working(job, self._undelivered_reply)
         try:
             return await self._poll(job, wait)
         except TransportError:
@@ -236,13 +250,13 @@ class Jobs:
             if error.code == "cancelled" and (ending := self.replies(job).ending):
                 text = f"{ending} The call is cancelled. What the skill has done so far is not undone."
                 return Outcome(job, "cancelled", text_result(text, is_error=True), text)
-            return Outcome.failure(job, error)
+            return Outcome.failure(job, self.for_user(error))
 
     async def _read(self, job: Job, wait: float) -> Outcome:
         calls = await self._access.calls()
         exchange = await calls.follow(frames.MODE_COLLECT, job.skill, job.key, wait, on_question=_stop_at)
         try:
-            value = await Reader(exchange, RESULT_BYTES).whole()
+            value = await self._collect(exchange)
         except _Asked as asked:
             return Outcome.asking(job, asked.question)
         except PosthouseError as error:
@@ -250,11 +264,14 @@ class Jobs:
                 return Outcome.failure(job, error)
             if error.code != "too_large" or exchange.error:
                 raise
-            text = f"the skill has run, but its result has more than {RESULT_BYTES >> 20} MiB"
+            text = f"the skill has run, but its result has more than {self._result_bytes >> 20} MiB"
             return Outcome.failure(job, PosthouseError(text, "too_large"))
         finally:
             exchange.end()
         return Outcome(job, "completed", (await self._catalogue.tool_of(job.skill)).result(value))
+
+    async def _collect(self, exchange: Exchange) -> Value:
+        return await Reader(exchange, self._result_bytes).whole()
 
     async def cancel(self, job: Job) -> Outcome:
         """A job that has ended stays as it is."""

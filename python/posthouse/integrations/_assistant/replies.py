@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 
 from ...errors import PosthouseError, TransportError
 from ...handle import CallHandle
@@ -26,12 +27,17 @@ class Replies:
         ending: Why a reply has cancelled the call, or empty.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, for_user: Callable[[Exception], Exception]) -> None:
         self.ending = ""
+        self._for_user = for_user
         self._delivery: asyncio.Task[None] | None = None
         # The question that was last replied to, and why each reply to it was refused.
         self._question_id = ""
         self._problems: list[str] = []
+
+    @property
+    def is_pending(self) -> bool:
+        return self._delivery is not None and not self._delivery.done()
 
     def problems(self, question: Question) -> list[str]:
         return self._problems if question.id == self._question_id else []
@@ -42,14 +48,14 @@ class Replies:
 
     def send(self, handle: CallHandle, replies: Json, revision: str) -> None:
         """Takes replies by their keys. Only the one to the call's present question counts."""
-        if not self._delivery or self._delivery.done():
+        if not self.is_pending:
             self._delivery = asyncio.create_task(self._deliver(handle, replies, revision))
 
     async def flush(self, seconds: float) -> bool:
         """Returns whether the relay has all replies."""
         if self._delivery:
             await asyncio.wait([self._delivery], timeout=seconds)
-        return not self._delivery or self._delivery.done()
+        return not self.is_pending
 
     def close(self) -> None:
         if self._delivery:
@@ -61,6 +67,7 @@ class Replies:
             try:
                 question = (await handle.status(RELAY_SECONDS)).question
                 if question and question.id in by_question:
+                    self._recall_misfits(question, replies)
                     await self._answer(handle, question, by_question[question.id], revision)
                 return
             except TransportError:
@@ -68,6 +75,13 @@ class Replies:
             except PosthouseError as error:
                 logger.warning("cannot answer a question of %s: %s", handle.skill, error)
                 return
+
+    def _recall_misfits(self, question: Question, replies: Json) -> None:
+        """A reply's key counts the answers that other processes have refused."""
+        for count in range(len(self.problems(question)) + 1, MOST_MISFITS):
+            if f"{question.id}/{count}" in replies:
+                self._question_id = question.id
+                self._problems = [""] * count
 
     async def _answer(self, handle: CallHandle, question: Question, reply: Json, revision: str) -> None:
         try:
@@ -80,7 +94,7 @@ class Replies:
         except (PosthouseError, ValueError) as error:
             if getattr(error, "code", "") == "question_closed":
                 return
-            self._problems = [*self.problems(question), str(error).removeprefix("runtime error: ")]
+            self._problems = [*self.problems(question), str(self._for_user(error)).removeprefix("runtime error: ")]
             self._question_id = question.id
             if len(self._problems) < MOST_MISFITS:
                 return

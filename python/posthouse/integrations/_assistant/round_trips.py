@@ -29,7 +29,7 @@ class RoundTrips:
     async def __call__(self, context: ServerRequestContext, call_next: CallNext) -> HandlerResult:
         params = dict(context.params or {})
         if context.method == "tools/call" and str(params.get("requestState")).startswith(STATE_PREFIX):
-            with protocol_errors():
+            with protocol_errors(self._jobs):
                 job = Job.parse(params.pop("requestState").removeprefix(STATE_PREFIX))
                 await self._jobs.reply(job, params.pop("inputResponses", None), context.protocol_version)
             # The repeated request must not start a second call.

@@ -9,7 +9,6 @@ from mcp import types
 
 from .._toolkit.channel_tools import FAILURES
 from .definitions import Json
-from .elicitation import Client
 from .tools import START, SkillTools
 
 try:
@@ -72,7 +71,7 @@ class AssistantServer(Server):  # type: ignore[misc]
         except ValueError:
             # A program calls the tool itself, without a client.
             request = None
-        result = await self._skills.call(name, arguments, Client(self._skills.jobs, request))
+        result = await self._skills.call(name, arguments, self._skills.client(request))
         if "inputRequests" not in result:
             return types.CallToolResult.model_validate(result)
         self._round_trips.keep_unsealed(result.pop("requestState"))

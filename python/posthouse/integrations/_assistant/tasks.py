@@ -16,9 +16,8 @@ from ...errors import PosthouseError
 from .._toolkit.channel_tools import FAILURES
 from .._toolkit.skill_tools import error_text
 from .definitions import Json
-from .elicitation import Client
-from .jobs import READ_SECONDS, Job, Outcome
-from .tools import SkillTools, failure
+from .jobs import READ_SECONDS, Job, Jobs, Outcome
+from .tools import SkillTools
 
 EXTENSION = "io.modelcontextprotocol/tasks"
 # The one revision that has tasks in its core. Later ones have the extension.
@@ -30,12 +29,12 @@ TASK_AFTER_SECONDS = 2.0
 
 
 @contextlib.contextmanager
-def protocol_errors() -> Iterator[None]:
+def protocol_errors(jobs: Jobs) -> Iterator[None]:
     try:
         yield
     except FAILURES as error:
         code = types.INTERNAL_ERROR if isinstance(error, PosthouseError) else types.INVALID_PARAMS
-        raise MCPError(code, error_text(error)) from None
+        raise MCPError(code, error_text(jobs.for_user(error))) from None
 
 
 def _task(outcome: Outcome) -> Json:
@@ -83,11 +82,11 @@ class TaskExtension(Extension):  # type: ignore[misc]
     ) -> HandlerResult:
         if not (self._is_declared(ctx) and await self._starts_job(params.name)):
             return await call_next(ctx)
-        client = Client(self._tools.jobs, ctx)
+        client = self._tools.client(ctx)
         try:
             outcome = await self._tools.start(params.name, params.arguments or {}, client, TASK_AFTER_SECONDS)
         except FAILURES as error:
-            return types.CallToolResult.model_validate(failure(error))
+            return types.CallToolResult.model_validate(self._tools.failure(error))
         if outcome.is_open:
             return self._task(outcome, {}) | {"resultType": "task"}
         return types.CallToolResult.model_validate(outcome.result)
@@ -98,7 +97,7 @@ class TaskExtension(Extension):  # type: ignore[misc]
         if not self._is_declared(context):
             required: Json = {"requiredCapabilities": {"extensions": {EXTENSION: {}}}}
             raise MCPError(MISSING_CAPABILITY, f"the client has not declared {EXTENSION}", required)
-        with protocol_errors():
+        with protocol_errors(self._tools.jobs):
             job = Job.parse(context.params.get("taskId"))
             if context.method == "tasks/cancel":
                 await self._tools.jobs.cancel(job)
@@ -107,8 +106,12 @@ class TaskExtension(Extension):  # type: ignore[misc]
                 await self._tools.jobs.reply(job, context.params.get("inputResponses"), context.protocol_version)
             outcome = await self._tools.jobs.follow(job, 0)
         if context.method == "tasks/update":
-            return {}
-        return self._task(outcome, Client(self._tools.jobs, context).input_requests(outcome))
+            return self._acknowledge(outcome)
+        return self._task(outcome, self._tools.client(context).input_requests(outcome))
+
+    def _acknowledge(self, outcome: Outcome) -> Json:
+        """The result of ``tasks/update``. After a refused answer, ``tasks/get`` has the form again."""
+        return {}
 
 
 class CoreTasks:
@@ -125,7 +128,7 @@ class CoreTasks:
     async def __call__(self, context: ServerRequestContext, call_next: CallNext) -> HandlerResult:
         params = context.params or {}
         has_tasks = context.protocol_version == CORE_REVISION and context.request_id is not None
-        with protocol_errors():
+        with protocol_errors(self._tools.jobs):
             if has_tasks and context.method == "tools/call" and params.get("task") is not None:
                 return await self._start(context, types.CallToolRequestParams.model_validate(params))
             if has_tasks and context.method in ("tasks/get", "tasks/result", "tasks/cancel"):
@@ -142,7 +145,7 @@ class CoreTasks:
     async def _start(self, context: ServerRequestContext, params: types.CallToolRequestParams) -> Json:
         if not await self._starts_job(params.name):
             raise MCPError(types.METHOD_NOT_FOUND, f"{params.name} cannot run as a task")
-        client = Client(self._tools.jobs, context)
+        client = self._tools.client(context)
         return {"task": self._task(await self._tools.start(params.name, params.arguments or {}, client, 0))}
 
     async def _answer(self, context: ServerRequestContext, job: Job) -> Json:
@@ -153,7 +156,7 @@ class CoreTasks:
             if outcome.is_open and (outcome := await self._tools.jobs.cancel(job)).status == "cancelled":
                 return self._task(outcome)
             raise ValueError(f"the task cannot be cancelled, as its status is {outcome.status}")
-        client = Client(self._tools.jobs, context)
+        client = self._tools.client(context)
         meta = {"io.modelcontextprotocol/related-task": {"taskId": job.handle}}
         while outcome.is_open:
             if outcome.question and client.has_forms:

@@ -29,7 +29,7 @@ def _tool(name: str, description: str, required: list[str], *, is_read_only: boo
     return {"name": name, "description": description, "inputSchema": schema, "annotations": hints}
 
 
-_CATALOGUE_TOOLS = [
+CATALOGUE_TOOLS = [
     _tool(
         "posthouse_search",
         "Find other agents' skills by words of their names and descriptions, best match first. "
@@ -58,7 +58,7 @@ _CATALOGUE_TOOLS = [
         wait=_WAIT,
     ),
 ]
-_HANDLE_TOOLS = [
+HANDLE_TOOLS = [
     _tool(
         RESULT,
         "Get the result or the progress of a call by its handle, also after a restart. It never repeats the call.",
@@ -71,17 +71,24 @@ _HANDLE_TOOLS = [
 ]
 
 
-def failure(error: Exception) -> Json:
-    return text_result(error_text(error), is_error=True)
-
-
 class SkillTools:
-    def __init__(self, access: AgentAccess, options: Options) -> None:
-        self._catalogue = Catalogue(access, options)
-        self.jobs = Jobs(access, self._catalogue, options.timeout_seconds)
+    def __init__(self, catalogue: Catalogue, jobs: Jobs, options: Options) -> None:
+        self._catalogue = catalogue
+        self.jobs = jobs
         self._wait = options.wait_seconds
-        fixed = _CATALOGUE_TOOLS if "catalogue" in options.groups else []
-        self._fixed = {tool["name"]: tool for tool in fixed + (_HANDLE_TOOLS if fixed or options.skills else [])}
+        fixed = CATALOGUE_TOOLS if "catalogue" in options.groups else []
+        self._fixed = {tool["name"]: tool for tool in fixed + (HANDLE_TOOLS if fixed or options.skills else [])}
+
+    @staticmethod
+    def of(access: AgentAccess, options: Options) -> SkillTools:
+        catalogue = Catalogue(access, options)
+        return SkillTools(catalogue, Jobs(access, catalogue, options.timeout_seconds), options)
+
+    def client(self, context: object) -> Client:
+        return Client(self.jobs, context)
+
+    def failure(self, error: Exception) -> Json:
+        return text_result(error_text(self.jobs.for_user(error)), is_error=True)
 
     async def definitions(self) -> list[Json]:
         return [*self._fixed.values(), *(tool.definition() for tool in (await self._catalogue.chosen()).values())]
@@ -98,7 +105,7 @@ class SkillTools:
                     return await client.result(outcome, self._wait)
             return await self._ask(name, self._checked(name, arguments), client)
         except FAILURES as error:
-            return failure(error)
+            return self.failure(error)
 
     async def start(
         self, name: str, arguments: Json, client: Client, longest_wait: float = LONGEST_WAIT_SECONDS
