@@ -19,8 +19,8 @@ from .call_request import BYTES, JSON, TEXT, check_json
 LARGE_BYTES = 256 << 10
 
 
-class ResultReader(Reader):
-    """Gives each part as ``Encoded``. Its ``with`` block lasts until the client has been sent the result."""
+class TurnReader(Reader):
+    """A reader that waits for a turn. Its ``with`` block lasts until the client has been sent the result."""
 
     def __init__(self, exchange: Exchange, most: int, turns: asyncio.Semaphore, has_events: bool = False) -> None:
         super().__init__(exchange, most, has_events)
@@ -46,6 +46,10 @@ class ResultReader(Reader):
     async def _wait_for_turn(self) -> None:
         await self._turns.acquire()
         self._has_turn = True
+
+
+class ResultReader(TurnReader):
+    """Gives each part as ``Encoded``."""
 
     def poll(self, gathers: bool = False) -> Value:
         try:
