@@ -266,7 +266,7 @@ def drain(case):
     case.same("a proxy may use the stream's connection once more", stream.getresponse().status, 200)
     worker.gates["short"].set()
     case.same("a running call finishes", short.result().json(), ["short"])
-    case.same("a call beyond the grace is told so", endless.result().json()["code"], "draining")
+    case.same("a call beyond the grace is not invited to retry", endless.result().status_code, 504)
     case.same("the exit status is 0", gateway.process.wait(60), 0)
     case.check("the log has no traceback", "Traceback" not in gateway.log(), gateway.log())
 

@@ -23,7 +23,7 @@ class Gateway:
 
     Attributes:
         agent: The open agent. A front uses ``agent_for`` instead.
-        draining: The event is set at SIGTERM. Streams that a client can resume at another replica then end.
+        draining: The event is set once SIGTERM has closed the listener. Streams that a client can resume then end.
     """
 
     def __init__(self, agent: Agent, options: Options) -> None:

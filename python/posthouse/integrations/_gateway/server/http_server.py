@@ -117,7 +117,9 @@ class HttpServer:
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(lambda: connection, accepted, ssl=context)
-        except OSError:
+        except OSError as error:
+            # The traceback is in a reference cycle with the handshake's buffer of 256 KiB, which is collected late.
+            error.__traceback__ = None
             connection.abort()
 
     async def stop_listening(self, delay_seconds: float) -> None:

@@ -27,7 +27,7 @@ _log = logging.getLogger("posthouse.gateway")
 
 
 class _Admission:
-    """Answers 503 to the requests beyond the limit, and to those that the end of a drain cancels."""
+    """Answers 503 to the requests beyond the limit, and 504 to those that the end of a drain cancels."""
 
     def __init__(self, app: ASGIApp, limit: int) -> None:
         self._app = app
@@ -51,7 +51,7 @@ class _Admission:
         except asyncio.CancelledError:
             if not has_responded:
                 detail = "the gateway stopped before the request had finished; the skill may have run"
-                await Problem(503, "draining", detail, headers={"Retry-After": "1"})(scope, receive, send)
+                await Problem(504, "draining", detail)(scope, receive, send)
         finally:
             self._free += 1
 
