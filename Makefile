@@ -25,7 +25,7 @@ deb: $(if $(BIN),,build) ## Debian package: build/deb/posthouse_VERSION_ARCH.deb
 	@$(if $(BIN),,ops/dev/setup --quiet deb)
 	@package=$$(ops/package/deb "$(programs)" build/deb) && echo "$$package" \
 	  && find build/deb -name 'posthouse_*.deb' ! -path "$$package" -delete
-release: ## Tarball, wheels, packages, image, chart and checksums: build/release/
+release: ## Tarball, wheels, packages, images, chart and checksums: build/release/
 	@ops/dev/setup release
 	@$(if $(BIN),,ops/dev/build && ops/dev/build posthouse_agent)
 	@ops/package/release "$(programs)" build/release

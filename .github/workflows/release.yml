@@ -146,13 +146,15 @@ jobs:
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
-      - name: Push the image and the chart
+      - name: Push the images and the chart
         run: |
           registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
-          buildah manifest create images
-          for archive in files/posthouse-image-*; do
-            gunzip "$archive"
-            buildah manifest add images "docker-archive:${archive%.gz}"
+          for name in posthouse posthouse-gateway; do
+            buildah manifest create "$name-images"
+            for archive in "files/$name"-image-*; do
+              gunzip "$archive"
+              buildah manifest add "$name-images" "docker-archive:${archive%.gz}"
+            done
+            buildah manifest push --all --format v2s2 "$name-images" "docker://$registry/$name:${GITHUB_REF_NAME#v}"
           done
-          buildah manifest push --all --format v2s2 images "docker://$registry/posthouse:${GITHUB_REF_NAME#v}"
           helm push files/posthouse-chart-* "oci://$registry/charts"

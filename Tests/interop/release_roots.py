@@ -98,7 +98,7 @@ def test_files(report: Report, programs: str, home: pathlib.Path) -> None:
     sums = run("env", "-C", release_folder(programs), "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS").stdout
     report.check("every file has its checksum", all(f"{file.name}: OK" in sums for file in files.values()))
     listed = files["components"].read_text()
-    for name in ("rocksdb", "openssl", "etcd", "swift", "golang-google-grpc"):
+    for name in ("rocksdb", "openssl", "etcd", "swift", "golang-google-grpc", "a2a-sdk"):
         report.check(
             f"{name} is listed with version and licence", re.search(rf"^  {name} +\d\S+ +Apache-2", listed, re.M)
         )

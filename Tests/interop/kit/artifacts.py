@@ -16,6 +16,7 @@ PATTERNS = {
     "node": "posthouse-node-*.tgz",
     "deb": "posthouse_*.deb",
     "image": "posthouse-image-*.tar.gz",
+    "gateway-image": "posthouse-gateway-image-*.tar.gz",
     "chart": "posthouse-chart-*.tgz",
     "components": "COMPONENTS-*.txt",
 }
