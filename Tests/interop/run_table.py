@@ -323,7 +323,7 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
         "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
         "python-websocket", "python-wasm", "agent-directory", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
-        "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail", "gateway-http",
+        "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail", "gateway-http", "gateway-access",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
