@@ -25,6 +25,7 @@ from mcp.client.streamable_http import streamable_http_client  # noqa: E402
 from posthouse import Agent  # noqa: E402
 from posthouse.integrations import a2a_skill, mcp_skill  # noqa: E402
 from posthouse.integrations._http_worker.mcp_ids import SignedIds  # noqa: E402
+from posthouse.integrations._http_worker.service import hide  # noqa: E402
 
 META = {"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}
 
@@ -145,6 +146,13 @@ def announced_tasks(case):
     case.same("and so has a stream", [ids.to_client(one, "ann", None) for one in news], [False, True])
 
 
+def quoted_urls(case):
+    url = "http://shop.test/hooks/6f1c9e0b7a2d4c58?format=json&code=c2VjcmV0IGtleSBvZg%3D%3D"
+    said = ["Route POST:/hooks/6f1c9e0b7a2d4c58 not found", "c2VjcmV0IGtleSBvZg== may not read json"]
+    wanted = ["Route POST:[hidden] not found", "[hidden] may not read json"]
+    case.same("a secret in the path or the query is hidden", hide(said, [url]), wanted)
+
+
 def message(text, **fields):
     said = types.Message(message_id=str(uuid.uuid4()), role="ROLE_USER", parts=[types.Part(text=text)], **fields)
     return types.SendMessageRequest(message=said, tenant="other")
@@ -240,4 +248,4 @@ async def users(case, stage, *_):
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("http-worker-bridges", ARGUMENTS, [announced_tasks, mcp_server, a2a_agent, users]))
+    sys.exit(run_cases("http-worker-bridges", ARGUMENTS, [announced_tasks, quoted_urls, mcp_server, a2a_agent, users]))

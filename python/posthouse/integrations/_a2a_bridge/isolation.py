@@ -119,7 +119,8 @@ class IsolatingHandler(UniformHandler):
             raise errors.InvalidParamsError(f"a message refers to at most {MOST_REFERENCES} tasks")
         for task_id in list(message.reference_task_ids):
             task = await self._stored(self._query(task_id), context)
-            if task is not None and not _is_own(task, context):
+            # A store with owners hides another user's task, but an executor can have its own data under that id.
+            if task is None or not _is_own(task, context):
                 message.reference_task_ids.remove(task_id)
         context_id = message.context_id and context_ids.for_agent(owner, message.context_id)
         if message.task_id:

@@ -28,6 +28,8 @@ SUBSCRIPTIONS = 2_048
 WAITING_REQUESTS = 1_024
 # The relay cannot bound the control requests that come as ordinary calls.
 OLDER_CONTROL_REQUESTS = 512
+# The relay cannot tell a gateway's users apart either, and a control request such as `tasks/result` can wait for long.
+USER_CONTROL_REQUESTS = 2_048
 # A waiting request counts once more for each so many bytes.
 WAITING_UNIT_BYTES = 256 << 10
 # The calls that a replica recognises when a restored relay delivers them again.
@@ -132,6 +134,7 @@ class BridgeServer:
         self._paused: set[Request] = set()
         self._waiting = Quota(WAITING_REQUESTS)
         self._controls = Quota(OLDER_CONTROL_REQUESTS)
+        self._user_controls = Quota(USER_CONTROL_REQUESTS)
         self._subscriptions = Quota(SUBSCRIPTIONS)
         self._seen: Recent[bool] = Recent(REMEMBERED_CALLS)
         # By owner and name.
@@ -269,10 +272,12 @@ class BridgeServer:
 
     async def _control(self, request: Request) -> AsyncGenerator[Json | Signal, None]:
         call = request.call
-        if not call.is_control and not self._controls.admits(call.caller):
+        quota = self._user_controls if call.is_control else self._controls
+        is_counted = bool(call.caller.user) or not call.is_control
+        if is_counted and not quota.admits(call.caller):
             yield Signal.BUSY
             return
-        with self._controls.holding(call.caller, 0 if call.is_control else 1):
+        with quota.holding(call.caller, int(is_counted)):
             yield Signal.ACCEPTED
             async with contextlib.aclosing(self._backend.answer(request)) as parts:
                 async for part in parts:

@@ -34,6 +34,39 @@ class Recent(Generic[Item]):
             self._items.popitem(last=False)
 
 
+class RecentNames:
+    """A set that forgets the name that was used longest ago. A user with a tenth of its size loses their own."""
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+        # Each name has the id of the user who has added it. That is empty for all callers without a user.
+        self._users: OrderedDict[str, str] = OrderedDict()
+        self._by_user: dict[str, OrderedDict[str, None]] = {}
+
+    def has(self, name: str) -> bool:
+        if name in self._users:
+            self._users.move_to_end(name)
+            self._by_user[self._users[name]].move_to_end(name)
+        return name in self._users
+
+    def add(self, name: str, caller: Caller) -> None:
+        if self.has(name):
+            return
+        user = self._users[name] = caller.id if caller.user else ""
+        own = self._by_user.setdefault(user, OrderedDict())
+        own[name] = None
+        if user and len(own) > self._size // 10:
+            self._remove(next(iter(own)))
+        elif len(self._users) > self._size:
+            self._remove(next(iter(self._users)))
+
+    def _remove(self, name: str) -> None:
+        user = self._users.pop(name)
+        del self._by_user[user][name]
+        if not self._by_user[user]:
+            del self._by_user[user]
+
+
 class Quota:
     """A tenant can take seven eighths of what the others leave, an agent three quarters, and one of its users half.
 

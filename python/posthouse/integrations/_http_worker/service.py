@@ -39,6 +39,8 @@ ERROR_BYTES = 32 << 10
 BUSY_STATUSES = (429, 503)
 # A shorter text is no secret, and could occur anywhere.
 SECRET_CHARACTERS = 6
+# A URL's path, or a value of its query, can be a secret from this length on.
+URL_SECRET_CHARACTERS = 16
 HIDDEN = "[hidden]"
 
 # These probes notice within a minute that the host of a silent request is gone.
@@ -69,6 +71,8 @@ def hide(value: Value, urls: Iterable[str], secrets: Iterable[str] = ()) -> Valu
     for url in map(urllib.parse.urlsplit, urls):
         paths.add(url.path or "/")
         texts += [url.geturl(), f"{url.scheme}://{url.netloc}", url.query]
+        parts = [url.path, *(pair.partition("=")[2] for pair in url.query.split("&"))]
+        texts += [one for one in (*parts, *map(urllib.parse.unquote, parts)) if len(one) >= URL_SECRET_CHARACTERS]
         # A host's name without a dot or a port is often an ordinary word.
         texts += [one for one in (url.netloc, url.hostname or "") if "." in one or ":" in one]
     texts = sorted((one for one in texts if len(one) >= SECRET_CHARACTERS), key=len, reverse=True)

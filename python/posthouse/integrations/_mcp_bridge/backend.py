@@ -14,7 +14,7 @@ from ..._calls.listing import Profile
 from ..._calls.worker import current_lease
 from ...call import Call
 from .._bridge.server import Backend, Kind, Request
-from .._bridge.tables import Recent
+from .._bridge.tables import RecentNames
 from .._bridge.wire import Json, OutcomeUnknown, state_name
 from .._commands import PROTOCOL_TAG
 from . import messages
@@ -46,23 +46,23 @@ class _States:
     def __init__(self, server_checks_owners: bool) -> None:
         # Such a server refuses another caller's task, so it may be asked for one whose owner is unknown here.
         self._server_checks_owners = server_checks_owners
-        self._known: Recent[bool] = Recent(STATES)
+        self._known = RecentNames(STATES)
         # A server that does not seal a question's state can give the same one to several callers.
-        self._owned: Recent[bool] = Recent(STATES)
+        self._owned = RecentNames(STATES)
         # Until when each unfinished one is expected, the earliest first.
         self._expected: OrderedDict[str, float] = OrderedDict()
 
     def are_here(self, names: list[str]) -> bool:
-        return all(self._known.get(name) for name in names)
+        return all(self._known.has(name) for name in names)
 
     def are_foreign(self, names: list[str], owner: str) -> bool:
-        return any(self._known.get(name) and not self._owned.get(state_name(name, owner)) for name in names)
+        return any(self._known.has(name) and not self._owned.has(state_name(name, owner)) for name in names)
 
     def hides_task(self, task_id: object, request: Request) -> bool:
         """A user also gets no task whose owner is unknown here, which a server could find in a shared store."""
         names = messages.state_names("task", task_id)
         if request.call.caller.user and not self._server_checks_owners:
-            return not (names and self._owned.get(state_name(names[0], request.owner)))
+            return not (names and self._owned.has(state_name(names[0], request.owner)))
         return self.are_foreign(names, request.owner)
 
     def without_hidden_tasks(self, request: Request) -> Json:
@@ -91,8 +91,8 @@ class _States:
             if self._expected.pop(name, None) and not _is_last_word(asked, response):
                 self._expect(name)
         for name in messages.created_states(response):
-            self._known.put(name, True)
-            self._owned.put(state_name(name, request.owner), True)
+            self._known.add(name, request.call.caller)
+            self._owned.add(state_name(name, request.owner), request.call.caller)
             if request.envelope:
                 self._expect(name)
 
@@ -268,9 +268,12 @@ class McpBackend(Backend):
 
 
 def _pass_message(connection: Connection, request: Request) -> None:
-    # A server ignores a second response, but it would handle a notification twice.
-    if not request.is_repeat or messages.is_response(request.body["message"]):
-        connection.tell(request.body["message"])
+    message = request.body["message"]
+    if messages.is_response(message):
+        connection.respond(message)
+    # A server would handle a repeated notification twice.
+    elif not request.is_repeat:
+        connection.tell(message)
 
 
 def _session_of(request: Request) -> tuple[str, str] | None:

@@ -140,6 +140,8 @@ class Connection:
         self._numbers = itertools.count(1)
         # The client's ids of cancelled requests. A cancellation can overtake a request that waits for a slot.
         self._cancelled: Recent[bool] = Recent(_CANCELLATIONS)
+        # The ids of the server's requests that wait for this client's response.
+        self._asked: Recent[bool] = Recent()
         # A session's messages that belong to no running request.
         self._outlet, self.unrelated = anyio.create_memory_object_stream[Json](_BUFFERED_MESSAGES)
         self.task = asyncio.create_task(self._run(), context=self._context())
@@ -161,6 +163,12 @@ class Connection:
 
     def tell(self, message: Json) -> None:
         self._input.queue.put_nowait((messages.load(message), self._context()))
+
+    def respond(self, response: Json) -> None:
+        """Drops a response that this client was not asked for. In version 1, any session could answer any task."""
+        if self._asked.get(name := str(response.get("id"))):
+            self.tell(response)
+            self._asked.pop(name)
 
     def cancel(self, request_id: object) -> None:
         """Cancels a request by the client's id, for a client that cannot cancel the request's call."""
@@ -245,6 +253,8 @@ class Connection:
         if messages.is_request(message) and not self._is_session:
             text = "this client has no session, so the server cannot send it requests"
             return self.tell(messages.error(message, messages.METHOD_NOT_FOUND, text))
+        if messages.is_request(message):
+            self._asked.put(str(message["id"]), True)
         with contextlib.suppress(anyio.BrokenResourceError, anyio.ClosedResourceError):
             if messages.is_response(message):
                 if running := self._running.pop(str(message.get("id")), None):
