@@ -57,6 +57,7 @@ PYTHON_TOPICS = {
     "test_dispatch.py": "handler_errors listing worker",
     "test_files.py": "file",
     "test_gateway_access.py": "access _bearer",
+    "test_gateway_results.py": "unread results user_agent",
     "test_input.py": "_arguments connection settings",
     "test_interruptions.py": "_backend",
     "test_job_agreement.py": "handle",

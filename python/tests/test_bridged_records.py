@@ -6,8 +6,9 @@ import types
 
 import pytest
 from kit.package import SOON
-from posthouse import Agent
+from posthouse import Agent, CallError
 from posthouse._calls import skill_server
+from posthouse.integrations._bridge.wire import FOR_USER, NO_OBJECT
 
 
 @pytest.fixture
@@ -60,3 +61,11 @@ async def test_a_silent_server_starts_without_words(record, log, monkeypatch):
     server = types.SimpleNamespace(create_initialization_options=dict, run=lambda *_: asyncio.Event().wait())
     found = await record(mcp_skill.handler(server))
     assert (found.description, found.tags) == ("", {"protocol": "mcp"}) and log.has("omits the description")
+
+
+async def test_a_request_for_a_user_is_refused_without_the_claim(skill, settings):
+    async with Agent(**settings("worker")) as agent:
+        agent.skill(skill)(desk())
+        await agent.start()
+        with pytest.raises(CallError, match=NO_OBJECT):
+            await agent.call(skill, [FOR_USER, {"method": "get_agent_card"}], timeout=SOON)

@@ -206,7 +206,7 @@ async def test_a_token_that_leaves_a_mounted_secret_loses_its_requests(file, tmp
         (tmp_path / "link").symlink_to("new")
         (tmp_path / "link").replace(tmp_path / "..data")
         assert (await asyncio.wait_for(stream, 30)).text == "data: 1\n\n"
-        assert (await call).status_code == await client.status(ALICE) == 401
+        assert ((await call).status_code, await client.status(ALICE)) == (504, 401)
         assert other.cancel()
     assert "line 1" in caplog.text and BOB not in caplog.text
 
@@ -278,6 +278,17 @@ async def test_keys_rotate_and_a_withdrawn_key_ends_its_streams(issuer):
             assert issuer.requests.count("/keys") == 1
         await asyncio.wait_for(stream, 30)
         assert await client.status(old) == 401
+
+
+async def test_few_unverified_tokens_wait_for_keys(issuer):
+    keys = issuer_keys.IssuerKeys(issuer.url, None)
+    requests = [asyncio.create_task(keys.refresh()) for _ in range(200)]
+    await asyncio.sleep(0)
+    assert sum(one.cancel() for one in requests) == 64
+    await asyncio.wait(requests)
+    later = asyncio.create_task(keys.refresh())
+    await asyncio.sleep(0)
+    assert later.cancel()
 
 
 async def test_a_stream_ends_when_its_token_expires(issuer, monkeypatch):

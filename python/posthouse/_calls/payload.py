@@ -102,6 +102,8 @@ class Reader:
         # The next wait answers this question.
         self._question: Question | None = None
         self._most = most
+        # `poll` leaves a piece unread with which the reader would hold more bytes. 0 is no limit.
+        self._pause_bytes = 0
         self._has_all = False
         # Bytes that `gather` has read, and the kind and data of each part.
         self.held = 0
@@ -118,6 +120,8 @@ class Reader:
         With ``gathers``, parts are kept for ``value`` instead, whole and not yet decoded.
         """
         while not self._has_all:
+            if self._pause_bytes and self._is_paused():
+                return PENDING
             if not (event := self.exchange.poll()):
                 return PENDING
             if event.code != EVENT_PIECE:
@@ -154,6 +158,9 @@ class Reader:
             self.held += size + 64
             self._parts.append((kind, data))
         return END
+
+    def _is_paused(self) -> bool:
+        return 0 < self._pause_bytes < self.held + self._size + self.exchange.next_bytes
 
     def _interpret(self, event: Event) -> Restart | Question | None:
         if event.code == EVENT_RESTART:

@@ -99,6 +99,7 @@ class Exchange:
     """One call, lease or worker. One task at a time waits on it."""
 
     __slots__ = (
+        "__weakref__",
         "_call_id",
         "_costs",
         "_events",
@@ -173,6 +174,20 @@ class Exchange:
     def has_news(self) -> bool:
         """Whether an event waits, or the exchange is over."""
         return self.is_over or bool(self._events)
+
+    @property
+    def next_bytes(self) -> int:
+        return len(self._events[0].data) if self._events else 0
+
+    @property
+    def unread_bytes(self) -> int:
+        return sum(len(event.data) + PIECE_COST for event in self._events)
+
+    def discard(self, error: PosthouseError) -> None:
+        """Ends the exchange. Its reader gets the error in place of the events that wait."""
+        self.end()
+        self._events.clear()
+        self.fail(error)
 
     def receive(self, event: Event) -> None:
         if event.code == _frames.EVENT_PIECE:

@@ -35,6 +35,7 @@ _OF_THE_CALL = {
     "dead_letter": 424,
     "worker_gone": 424,
     "invalid_result": 502,
+    "result_unread": 502,
     "overloaded": 503,
 }
 # The texts of all other errors can name the relay's address or the gateway's credential, so only the log has them.

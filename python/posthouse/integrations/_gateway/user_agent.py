@@ -20,6 +20,7 @@ from ...catalogue import FoundSkill
 from ...handle import CallHandle
 from ...question import Question, QuestionHandler
 from .offer import Offer, not_offered
+from .unread import UnreadResults
 
 # One user may have so many large results in the gateway's memory.
 LARGE_RESULTS = 4
@@ -35,6 +36,7 @@ class UserCalls(Calls):
         super().__init__(requests, port)
         self._offer = offer
         self._user = user
+        self._unread = UnreadResults()
 
     def _own(self, key: str) -> str:
         return key_of_user(self._user, key)
@@ -55,7 +57,7 @@ class UserCalls(Calls):
             group=options.group and self._own(options.group),
             affinity=options.affinity and self._own(options.affinity),
         )
-        return super()._open_call(mode, name, own, span)
+        return self._unread.watch(super()._open_call(mode, name, own, span))
 
     async def follow(
         self,
@@ -66,7 +68,7 @@ class UserCalls(Calls):
         after: str = "",
         on_question: QuestionHandler | None = None,
     ) -> Exchange:
-        return await super().follow(mode, skill, self._own(key), wait, after, on_question)
+        return self._unread.watch(await super().follow(mode, skill, self._own(key), wait, after, on_question))
 
     async def status(self, skill: str, key: str, wait: float | None) -> Event:
         return await super().status(skill, self._own(key), wait)

@@ -86,7 +86,11 @@ class _Guard:
             self._open.pop(exchange, None)
             self._budgets.close(usage, exchange.reserved_bytes)
         if exchange.is_revoked:
-            raise self._tokens.refusal("the token expired or was revoked during the request", exchange.scope["path"])
+            detail = "the token expired or was revoked during the request"
+            # After a 401, an OAuth client renews its token and repeats the request.
+            if exchange.scope["method"] == "POST":
+                raise Problem(504, "unauthorized", f"{detail}, and the skill may have run")
+            raise self._tokens.refusal(detail, exchange.scope["path"])
 
     async def _sweep(self) -> None:
         while True:

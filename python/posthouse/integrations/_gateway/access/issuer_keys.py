@@ -26,6 +26,8 @@ FETCH_SECONDS = 10.0
 STALE_SECONDS = 86_400.0
 DOCUMENT_BYTES = 1 << 20
 MOST_KEYS = 100
+# Anyone can make a request wait for a fetch, and each one counts toward --max-connections.
+MOST_WAITING = 64
 SMALLEST_RSA_BITS = 2_048
 # The algorithms by a key's curve, or else its type. Symmetric ones are absent, as a published secret proves nothing.
 ALGORITHMS = {
@@ -85,6 +87,7 @@ class IssuerKeys:
         self._fetched_at = 0.0
         self._failure: str | None = None
         self._wanted = asyncio.Event()
+        self._waiting = asyncio.Semaphore(MOST_WAITING)
         # This event is set at the end of the next fetch that begins.
         self._next_fetch = asyncio.Event()
 
@@ -92,10 +95,13 @@ class IssuerKeys:
         return key.numbers in self._numbers
 
     async def refresh(self) -> bool:
-        """Waits for keys that are newer than this call. Returns False if the issuer is down."""
+        """Waits for keys that are newer than this call. Returns False if the issuer is down, or too many wait."""
+        if self._waiting.locked():
+            return False
         if self._failure is None:
             self._wanted.set()
-            await self._next_fetch.wait()
+            async with self._waiting:
+                await self._next_fetch.wait()
         return self._failure is None
 
     async def watch(self) -> None:

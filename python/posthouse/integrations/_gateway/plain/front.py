@@ -127,8 +127,8 @@ async def _run_job(job: Job, options: CallOptions, preferences: Preferences, is_
             await job.accept(await job.status())
     except PosthouseError as error:
         problem = Problem.of(error)
-        if error.code == ("unavailable" if is_stored else "timeout"):
-            # Clients repeat a request after 503, and without a key that would start a second job.
+        if problem.status in (429, 503) if is_stored else error.code == "timeout":
+            # Clients repeat a request after these statuses, and without a key that would start a second job.
             detail = "the relay does not answer, and may have stored the job: check its URL, or repeat it with its key"
             problem = Problem(504, "unconfirmed", detail, call_id=error.call_id)
         if is_stored or error.code == "timeout":

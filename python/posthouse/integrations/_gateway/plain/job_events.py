@@ -15,6 +15,7 @@ from ...._calls.port import Exchange
 from ....errors import PosthouseError
 from ....handle import CallStatus
 from ....question import Part, Question
+from .. import unread
 from ..events import EventStream, event
 from ..problems import Problem
 from .call_request import bad_request
@@ -109,6 +110,8 @@ class JobEvents:
 
     async def _ending(self, error: PosthouseError) -> bytes | None:
         """The last event after an error, or None if only this read has failed."""
+        if error.code == unread.CODE:
+            return None
         if error.code in ("stream_diverged", "bad_request") and self._position.cursor:
             # The relay no longer has the parts before the cursor, as after a restore.
             return self._event("restart", b"{}")

@@ -25,7 +25,8 @@ class TurnReader(Reader):
     def __init__(self, exchange: Exchange, most: int, turns: asyncio.Semaphore, has_events: bool = False) -> None:
         super().__init__(exchange, most, has_events)
         self._turns = turns
-        self._has_turn = False
+        # The value is 0 while the reader has a turn.
+        self._pause_bytes = LARGE_BYTES
 
     def __enter__(self) -> Self:
         return self
@@ -34,18 +35,16 @@ class TurnReader(Reader):
         self.release()
 
     def release(self) -> None:
-        if self._has_turn:
-            self._has_turn = False
+        if not self._pause_bytes:
+            self._pause_bytes = LARGE_BYTES
             self._turns.release()
 
     def change(self) -> Awaitable[None]:
-        if self._has_turn or self.held + self._size <= LARGE_BYTES:
-            return super().change()
-        return self._wait_for_turn()
+        return self._wait_for_turn() if self._is_paused() else super().change()
 
     async def _wait_for_turn(self) -> None:
         await self._turns.acquire()
-        self._has_turn = True
+        self._pause_bytes = 0
 
 
 class ResultReader(TurnReader):
