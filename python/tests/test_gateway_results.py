@@ -35,6 +35,17 @@ async def test_a_large_result_that_arrives_at_once_waits_for_its_turn():
     assert len(await reader.whole()) == 3 << 20 and turns.locked()
 
 
+async def test_an_idle_stream_has_no_turn():
+    turns = asyncio.Semaphore(1)
+    exchange = Exchange(mock.Mock(), 1)
+    form = frames.FORM_BYTES | frames.FORM_STREAMED
+    exchange.receive(mock.Mock(code=frames.EVENT_PIECE, fields=b"", data=MEBIBYTE, form=form, is_last=False))
+    reader = TurnReader(exchange, 4 << 20, turns)
+    assert await reader.next() == MEBIBYTE and turns.locked()
+    reader.change()
+    assert not turns.locked()
+
+
 async def test_a_user_loses_the_largest_of_too_many_unread_results():
     exchanges = [arrived(size) for size in (1, 70, 60, 100)]
     port = mock.Mock(begin=mock.Mock(side_effect=exchanges))

@@ -135,6 +135,8 @@ class Exchange(abc.ABC):
         message = await self._read_message()
         self._check_headers(message)
         if messages.is_request(message):
+            if message["method"] == "initialize":
+                self.session_id = None
             return await self._stream(self.ask(message), stack)
         await self.tell(message)
         return Response(status_code=202)

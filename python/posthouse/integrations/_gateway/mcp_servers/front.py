@@ -85,7 +85,7 @@ class _ServerExchange(Exchange):
             _current.reset(token)
 
     def make_reader(self, call: port.Exchange) -> TurnReader:
-        """A large message has one of the user's turns until the request's next call, or its end."""
+        """A large message has one of the user's turns until the request waits for the next one, or ends."""
         self._reading.close()
         reader = _MessageReader(call, self._gateway.options.max_result_bytes, self._agent.large_results)
         return self._reading.enter_context(reader)
@@ -179,7 +179,6 @@ class _ServerExchange(Exchange):
     async def _open(self, greeting: Json) -> AsyncGenerator[Json, None]:
         errand = self._errand
         name = secrets.token_hex(16)
-        self.session_id = None
         body = {"request": greeting, "session": name, "detached": Detached.OPEN.value}
         async with contextlib.aclosing(errand.ask(body, is_control=True)) as parts:
             async for part in parts:

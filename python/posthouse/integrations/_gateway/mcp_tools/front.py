@@ -67,8 +67,6 @@ class _ToolExchange(Exchange):
         return SessionId.parse(self.session_id) if self.session_id else None
 
     def ask(self, request: Json) -> Events:
-        if request["method"] == "initialize":
-            self.session_id = None
         if session := self._session():
             self._jobs.key = session.key_of(request["id"])
         return self._answer(request, None)

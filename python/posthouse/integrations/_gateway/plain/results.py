@@ -40,6 +40,9 @@ class TurnReader(Reader):
             self._turns.release()
 
     def change(self) -> Awaitable[None]:
+        # A stream that waits for its next part has passed the last one on.
+        if not self.held + self._size:
+            self.release()
         return self._wait_for_turn() if self._is_paused() else super().change()
 
     async def _wait_for_turn(self) -> None:
