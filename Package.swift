@@ -213,6 +213,9 @@ let package = Package(
         "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
         "CallRules", "Rights",
       ]),
+    adapter(
+      "ManagedTls", "Node/ManagedTls", ["Base", "Digest", "BaseCrypto", "DiskFiles", "Report"],
+      cold: true),
     room("Budget", "Node/Budget", ["Base"]),
     room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
@@ -272,6 +275,7 @@ let package = Package(
     room(
       "ControlPlane", "Node/ControlPlane",
       [
+        "ManagedTls",
         "Digest", "BaseCrypto", "DiskFiles", "AdminMessages", "ClusterMessages", "Tls", "Http",
         "Grpc", "Pipes", "Replication", "Metadata", "Etcd", "Membership", "Engine", "Token",
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
@@ -333,7 +337,7 @@ let package = Package(
       [
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes", "Trust", "Digest", "Credentials", "Activity", "WebSocket",
+        "Pipes", "Trust", "Digest", "Credentials", "Activity", "WebSocket", "ManagedTls",
       ], cold: true),
     .systemLibrary(name: "CProcess", path: "Clib/CProcess"),
     adapter("ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], cold: true),
@@ -443,6 +447,7 @@ let package = Package(
       "StoreTests", ["TestKit"],
       linking: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=pread"])]),
     suite("EngineTests", ["TestKit"]),
+    suite("ManagedTlsTests", ["ManagedTls", "Seeded"]),
     suite("BudgetTests", ["Budget"]),
     suite("MonitoringTests", ["Monitoring"]),
     suite("SlimTests", ["Slim", "Seeded"]),

@@ -108,7 +108,7 @@ final class X509Handle {
   }
 
   /// nil for other bytes. Trust settings that OpenSSL may have put behind a certificate are left out.
-  private convenience init?(_ der: Secret) {
+  convenience init?(_ der: Secret) {
     let x509 = der.withUnsafeBytes { bytes in
       var at = bytes.baseAddress?.assumingMemoryBound(to: UInt8.self)
       return d2i_X509(nil, &at, bytes.count)

@@ -20,14 +20,14 @@ public struct CertifiedKey: Sendable {
   public let keyPem: Secret
 }
 
-/// The certificate authority of one cluster: it signs certificates of nodes, and nothing may sign below it.
+/// The certificate authority of one cluster: it signs the certificates of nodes.
 /// EC P-256 and SHA-256 throughout. Knows no clock: the time is given.
 public struct ClusterCA: Sendable {
   public let own: CertifiedKey
   /// `[a-z0-9-]{1,63}`.
   public let cluster: String
 
-  private static let scheme = "posthouse://"
+  static let scheme = "posthouse://"
   /// The cluster's name in the URI of an authority's own certificate; nil for any other URI.
   static func cluster(uri: String) -> String? {
     guard uri.hasPrefix(scheme) else { return nil }
@@ -39,9 +39,7 @@ public struct ClusterCA: Sendable {
   public static func make(
     cluster: String, days: Int = Limits.caDays, at wall: Instant
   ) throws(Fault) -> ClusterCA {
-    guard isOrgName(cluster) else {
-      throw Fault(.usage, "\"\(cluster)\" is no cluster name: 1 to 63 of a-z, 0-9 and -")
-    }
+    try check(cluster: cluster)
     let key = try KeyHandle.make()
     let draft = try CertificateDraft(
       key, commonName: cluster, organisation: "Posthouse cluster CA",
@@ -54,7 +52,7 @@ public struct ClusterCA: Sendable {
     return ClusterCA(own: try draft.signed(by: key, keeping: key), cluster: cluster)
   }
 
-  private init(own: CertifiedKey, cluster: String) {
+  init(own: CertifiedKey, cluster: String) {
     self.own = own
     self.cluster = cluster
   }
@@ -84,13 +82,25 @@ public struct ClusterCA: Sendable {
     node: NodeID, name: String, hosts: [String] = [], days: Int = Limits.certificateDays,
     at wall: Instant
   ) throws(Fault) -> CertifiedKey {
+    try Self.check(name: name, hosts: hosts)
+    guard let identity = NodeIdentity(cluster: cluster, node: node) else {
+      throw Fault(.usage, "a node id is never 0")
+    }
+    return try sign(name: name, uri: identity.uri, hosts: hosts, days: days, at: wall)
+  }
+
+  static func check(cluster: String) throws(Fault) {
+    guard isOrgName(cluster) else {
+      throw Fault(.usage, "\"\(cluster)\" is no cluster name: 1 to 63 of a-z, 0-9 and -")
+    }
+  }
+
+  /// Throws `usage` unless a node's certificate can have this name and these hosts.
+  public static func check(name: String, hosts: [String]) throws(Fault) {
     guard isNodeName(name) else {
       throw Fault(
         .usage, "a node's name is 1 to \(Limits.nodeLabelBytes) printable characters without spaces"
       )
-    }
-    guard let identity = NodeIdentity(cluster: cluster, node: node) else {
-      throw Fault(.usage, "a node id is never 0")
     }
     guard hosts.count <= Limits.certificateHosts else {
       throw Fault(.usage, "\(hosts.count) hosts; a certificate holds \(Limits.certificateHosts)")
@@ -98,37 +108,46 @@ public struct ClusterCA: Sendable {
     for host in hosts where HostAddress.bytes(host) == nil && !HostAddress.isName(host) {
       throw Fault(.usage, "\"\(host)\" is neither a host name nor an IP address")
     }
-    return try sign(name: name, uri: identity.uri, hosts: hosts, days: days, at: wall)
   }
 
   /// Signs a certificate with any URI: tests make certificates that no node would get.
   func sign(
     name: String, uri: String?, hosts: [String], days: Int, at wall: Instant
   ) throws(Fault) -> CertifiedKey {
-    let ca = try X509Handle.read(pem: own.certificatePem)[0]
-    let caKey = try KeyHandle(pem: own.keyPem)
-    let end = min(try Self.end(wall, days), own.certificate.notAfter)
-    guard end > wall else {
+    let end: Instant = try Self.end(wall, days)
+    guard own.certificate.notAfter > wall else {
       throw Fault(.badCertificate, "the CA of \(cluster) has expired: make a new one")
     }
-    let key = try KeyHandle.make()
+    return try sign(
+      KeyHandle.make(), name: name, uri: uri, hosts: hosts, usages: "serverAuth,clientAuth",
+      from: wall + .seconds(-Limits.certificateBackdateSeconds), until: end)
+  }
+
+  func asIssuer() throws(Fault) -> CertificateDraft {
+    CertificateDraft(try X509Handle.read(pem: own.certificatePem)[0])
+  }
+
+  /// Signs a key for the part of a period in which the CA is valid.
+  func sign(
+    _ key: KeyHandle, name: String, uri: String?, hosts: [String], usages: StaticString,
+    from start: Instant, until end: Instant
+  ) throws(Fault) -> CertifiedKey {
+    let caKey = try KeyHandle(pem: own.keyPem)
     let draft = try CertificateDraft(
-      key, commonName: name, organisation: nil,
-      from: max(
-        wall + .seconds(-Limits.certificateBackdateSeconds), own.certificate.notBefore),
-      until: end)
-    let issuer = CertificateDraft(ca)
+      key, commonName: name, organisation: nil, from: max(start, own.certificate.notBefore),
+      until: min(end, own.certificate.notAfter))
+    let issuer = try asIssuer()
     try draft.setIssuer(issuer)
     try draft.add(NID_basic_constraints, "critical,CA:FALSE", issuer: issuer)
     try draft.add(NID_key_usage, "critical,digitalSignature", issuer: issuer)
-    try draft.add(NID_ext_key_usage, "serverAuth,clientAuth", issuer: issuer)
+    try draft.add(NID_ext_key_usage, usages, issuer: issuer)
     try draft.add(NID_subject_key_identifier, "hash", issuer: issuer)
     try draft.add(NID_authority_key_identifier, "keyid:always", issuer: issuer)
     try draft.addNames(uri: uri, hosts: hosts)
     return try draft.signed(by: caKey, keeping: key)
   }
 
-  private static func end(_ wall: Instant, _ days: Int) throws(Fault) -> Instant {
+  static func end(_ wall: Instant, _ days: Int) throws(Fault) -> Instant {
     guard (1...Limits.certificateMaximumDays).contains(days) else {
       throw Fault(.usage, "a certificate is made for 1 to \(Limits.certificateMaximumDays) days")
     }

@@ -39,6 +39,11 @@ extension NodeSettings {
     private var host: String?
     private var addresses: [Listener: HostPort] = [:]
 
+    /// The hosts are all that the `public.*` settings name.
+    public var hosts: [String] {
+      Set((edges + addresses.values).map(\.host) + [host].compactMap(\.self)).sorted()
+    }
+
     init(_ s: Settings) throws(Fault) {
       let text = s.text("public.host")
       if !text.isEmpty { host = try s.dialable(HostPort(host: text, port: 1), "public.host").host }

@@ -24,7 +24,7 @@ package struct AdminRoutes {
       AdminService.getQueueActivity, AdminService.findCall, AdminService.listIssuerRules,
       AdminService.testIssuerToken, AdminService.getCard, AdminService.listPeers,
       AdminService.listExports, AdminService.listGuests, AdminService.listCertificates,
-      AdminService.getPolicy, AdminService.explainCall,
+      AdminService.getPolicy, AdminService.explainCall, AdminService.getKeyRoster,
     ].map(\.path))
 
   package func register(on server: GrpcServer) {
@@ -173,6 +173,10 @@ package struct AdminRoutes {
         }
       }
     }
+    let roster: RosterAdmin = RosterAdmin(node: node)
+    unary(server, AdminService.getKeyRoster, AdminGetKeyRosterRequest.self) { roster.get($2) }
+    audited(server, AdminService.replaceCa) { roster.replaceCA($1, by: $0.actor, $3) }
+    audited(server, AdminService.evictNode) { roster.evict($1, by: $0.actor, $3) }
     unary(server, AdminService.getRing) {
       RingAdmin.ring(node.cluster?.admin, $0, $1, $2)
     }

@@ -80,6 +80,7 @@ extension NodeHost {
 
   /// Reloads the certificates if their files have changed. For the thread that opened the node, about once a second.
   public func reloadChangedCertificates() {
+    if let cluster { renewal.run(in: cluster, at: Timestamp.monotonic()) { reloadCertificates() } }
     if certificateWatch.isDue(at: Timestamp.monotonic()) { reloadCertificates() }
   }
 

@@ -48,6 +48,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// On the thread that opened the node.
   private var memoryWatch: MemoryWatch?
   var certificateWatch: CertificateWatch
+  var renewal: CertificateRenewal = CertificateRenewal()
   let health = HealthServer()
   var listeners = Listeners()
   /// Sockets that another process bound and passed on.
@@ -86,6 +87,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     self.seams = seams
     self.inheritance = inheritance
     self.askForDrain = askForDrain
+    if serving == .all { CertificateRenewal.prepare(settings, log) }
     certificateWatch = CertificateWatch(settings)
     prepareProcessForSockets()
     context = try NodeContext(settings: settings, log: log, slotBits: seams.slotBits)

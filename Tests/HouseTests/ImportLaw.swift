@@ -78,7 +78,7 @@ struct ImportLaw {
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",
-    "Admin/ShellProcess", "Agent/Module", "Transport/WebSocket",
+    "Admin/ShellProcess", "Agent/Module", "Transport/WebSocket", "Node/ManagedTls",
   ]
 
   /// Cold edges that may use FoundationEssentials (JSON, dates, files); the whole of Foundation, never.

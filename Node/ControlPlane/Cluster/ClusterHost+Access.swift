@@ -1,5 +1,6 @@
 package import ClusterMessages
 package import DataPlane
+package import ManagedTls
 package import NodeCore
 package import PeerRpc
 package import Tls
@@ -14,6 +15,7 @@ extension ClusterHost {
   package var clusterName: String { local.clusterName }
   package var incarnation: UInt64 { local.incarnation }
   package var tls: ClusterTlsContext { local.tls }
+  package var keyRoster: RosterStore? { local.keyRoster }
   package var loop: EventLoop { local.loop }
   package var calls: ClusterCalls { local.calls }
   package var news: NewsBoard { local.news }

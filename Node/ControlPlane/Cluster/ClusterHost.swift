@@ -1,6 +1,7 @@
 import BaseCrypto
 import ClusterMessages
 package import DataPlane
+import ManagedTls
 package import NodeCore
 package import PeerRpc
 import SlotStore
@@ -27,6 +28,8 @@ package final class ClusterHost: @unchecked Sendable {
   private let poll: BootstrapPoll
   package let startup: StartupWatch
   package let admin: RingAdmin
+  /// The exchange is nil in a cluster that is not managed.
+  package let rosterExchange: RosterExchange?
 
   /// Checks the certificate and the directory, and counts the start. The store is open.
   package init(
@@ -63,6 +66,7 @@ package final class ClusterHost: @unchecked Sendable {
     admin = RingAdmin(
       local: local, metadata: metadata, roster: roster, members: members, inquiry: inquiry,
       admission: admission, witness: witness, etcd: etcd)
+    rosterExchange = try RosterExchange(local)
     try witness.recall()
     if let state = try local.rows.state() { roster.recall(state) }
     connectEvents()
@@ -117,6 +121,7 @@ package final class ClusterHost: @unchecked Sendable {
     let last = roster.relays[own].flatMap { HostPort($0.address) }
     roster.refreshOwn()
     roster.updatePeers()
+    rosterExchange?.start()
     gate.suspend()
     // Requests for other nodes' slots need not wait for the proof.
     if maps.newest.version > 0 {
@@ -226,6 +231,7 @@ package final class ClusterHost: @unchecked Sendable {
     guard !isSealed else { return }
     witness.persistProgress(atOnce: true)
     status.seal()
+    keyRoster?.close()
     slots?.stop()
     members.leave()
     etcd.stop()
@@ -239,6 +245,7 @@ package final class ClusterHost: @unchecked Sendable {
       loop.stop()
     }
     loop.join()
+    rosterExchange?.stop()
     etcd.tunnelLoop.stop()
     etcd.tunnelLoop.join()
   }

@@ -1,6 +1,7 @@
 import BaseCrypto
 import ClusterMessages
 import DataPlane
+import ManagedTls
 import NodeCore
 import PeerRpc
 import SlotStore
@@ -16,6 +17,8 @@ final class LocalNode: @unchecked Sendable {
   let clusterName: String
   /// Counts the lives of this node: larger than that of the last start.
   let incarnation: UInt64
+  /// The roster is nil in a cluster that is not managed.
+  let keyRoster: RosterStore?
   let tls: ClusterTlsContext
   let loop: EventLoop
   let calls: ClusterCalls
@@ -45,6 +48,7 @@ final class LocalNode: @unchecked Sendable {
     self.plane = plane
     node = plane.node
     self.settings = settings
+    keyRoster = try RosterStore(CertificateDirectory(path: settings.certDir))
     let refusals = RefusalLog(node.log)
     do {
       tls = try ClusterTlsContext(

@@ -10728,6 +10728,266 @@ public struct AdminChangeQueueResponse: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.KeyRoster`. The keys and the newest CA of a managed cluster, as the asked node
+/// knows them.
+public struct AdminKeyRoster: ProtoMessage {
+  /// `generation`, field 1. Counts the cluster's CAs from 1.
+  public var generation: UInt32 = 0
+  /// `fingerprint`, field 2. The SHA-256 of the CA's certificate.
+  public var fingerprint: [UInt8] = []
+  /// `phase`, field 3. Trusted, signing or sole.
+  public var phase: String = ""
+  /// `replacing`, field 4. A node still trusts an earlier CA.
+  public var replacing: Bool = false
+  /// `exposed`, field 5. An evicted node may have the CA's key.
+  public var exposed: Bool = false
+  /// `keys`, field 6.
+  public var keys: [AdminRosterKey] = []
+
+  public static var fullName: String { "posthouse.v1.KeyRoster" }
+
+  public init() {}
+  public init(
+    generation: UInt32 = 0,
+    fingerprint: [UInt8] = [],
+    phase: String = "",
+    replacing: Bool = false,
+    exposed: Bool = false,
+    keys: [AdminRosterKey] = []
+  ) {
+    self.generation = generation
+    self.fingerprint = fingerprint
+    self.phase = phase
+    self.replacing = replacing
+    self.exposed = exposed
+    self.keys = keys
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: generation = try r.uint32()
+      case 18: fingerprint = try r.bytes()
+      case 26: phase = try r.string()
+      case 32: replacing = try r.bool()
+      case 40: exposed = try r.bool()
+      case 50:
+        var value = AdminRosterKey()
+        try r.merge(into: &value)
+        keys.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if generation != 0 { n &+= 1 &+ WireSize.uint32(generation) }
+    if !fingerprint.isEmpty { n &+= 1 &+ WireSize.bytes(fingerprint) }
+    if !phase.isEmpty { n &+= 1 &+ WireSize.string(phase) }
+    if replacing { n &+= 1 &+ WireSize.bool(replacing) }
+    if exposed { n &+= 1 &+ WireSize.bool(exposed) }
+    for value in keys { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if generation != 0 {
+      w.tag(8)
+      w.uint32(generation)
+    }
+    if !fingerprint.isEmpty {
+      w.tag(18)
+      w.bytes(fingerprint)
+    }
+    if !phase.isEmpty {
+      w.tag(26)
+      w.string(phase)
+    }
+    if replacing {
+      w.tag(32)
+      w.bool(replacing)
+    }
+    if exposed {
+      w.tag(40)
+      w.bool(exposed)
+    }
+    for value in keys {
+      w.tag(50)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.RosterKey`.
+public struct AdminRosterKey: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `node_id`, field 2.
+  public var nodeID: String = ""
+  /// `status`, field 3. Admitted, replaced or evicted.
+  public var status: String = ""
+  /// `awaited`, field 4. The node has yet to load the phase.
+  public var awaited: Bool = false
+  /// `lacks_evictions`, field 5. The node has yet to confirm an eviction.
+  public var lacksEvictions: Bool = false
+
+  public static var fullName: String { "posthouse.v1.RosterKey" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    nodeID: String = "",
+    status: String = "",
+    awaited: Bool = false,
+    lacksEvictions: Bool = false
+  ) {
+    self.name = name
+    self.nodeID = nodeID
+    self.status = status
+    self.awaited = awaited
+    self.lacksEvictions = lacksEvictions
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: nodeID = try r.string()
+      case 26: status = try r.string()
+      case 32: awaited = try r.bool()
+      case 40: lacksEvictions = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !nodeID.isEmpty { n &+= 1 &+ WireSize.string(nodeID) }
+    if !status.isEmpty { n &+= 1 &+ WireSize.string(status) }
+    if awaited { n &+= 1 &+ WireSize.bool(awaited) }
+    if lacksEvictions { n &+= 1 &+ WireSize.bool(lacksEvictions) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if !nodeID.isEmpty {
+      w.tag(18)
+      w.string(nodeID)
+    }
+    if !status.isEmpty {
+      w.tag(26)
+      w.string(status)
+    }
+    if awaited {
+      w.tag(32)
+      w.bool(awaited)
+    }
+    if lacksEvictions {
+      w.tag(40)
+      w.bool(lacksEvictions)
+    }
+  }
+}
+
+/// `posthouse.v1.GetKeyRosterRequest`.
+public struct AdminGetKeyRosterRequest: ProtoMessage {
+
+  public static var fullName: String { "posthouse.v1.GetKeyRosterRequest" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
+/// `posthouse.v1.ReplaceCaRequest`.
+public struct AdminReplaceCaRequest: ProtoMessage {
+  /// `generation`, field 1. Of the CA to replace; with any other, the call changes nothing.
+  public var generation: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.ReplaceCaRequest" }
+
+  public init() {}
+  public init(
+    generation: UInt32 = 0
+  ) {
+    self.generation = generation
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: generation = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if generation != 0 { n &+= 1 &+ WireSize.uint32(generation) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if generation != 0 {
+      w.tag(8)
+      w.uint32(generation)
+    }
+  }
+}
+
+/// `posthouse.v1.EvictNodeRequest`.
+public struct AdminEvictNodeRequest: ProtoMessage {
+  /// `node`, field 1. A name or an id.
+  public var node: String = ""
+
+  public static var fullName: String { "posthouse.v1.EvictNodeRequest" }
+
+  public init() {}
+  public init(
+    node: String = ""
+  ) {
+    self.node = node
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: node = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !node.isEmpty {
+      w.tag(10)
+      w.string(node)
+    }
+  }
+}
+
 /// `posthouse.v1.AdminService`.
 public enum AdminService {
   public static let serviceName = "posthouse.v1.AdminService"
@@ -10897,6 +11157,20 @@ public enum AdminService {
   public static let forgetNode = MethodDescriptor(
     path: "/posthouse.v1.AdminService/ForgetNode",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminGetKeyRosterRequest -> AdminKeyRoster`.
+  public static let getKeyRoster = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/GetKeyRoster",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminReplaceCaRequest -> AdminKeyRoster`. Begins a replacement, which the nodes finish by
+  /// themselves.
+  public static let replaceCa = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ReplaceCa",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminEvictNodeRequest -> AdminKeyRoster`. Bars a node's keys from all links. `ForgetNode`
+  /// removes the node from the ring.
+  public static let evictNode = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/EvictNode",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminInitClusterRequest -> AdminInitClusterResponse`.
   public static let initCluster = MethodDescriptor(
     path: "/posthouse.v1.AdminService/InitCluster",
@@ -11064,6 +11338,9 @@ public enum AdminService {
     getRingHistory,
     listNodes,
     forgetNode,
+    getKeyRoster,
+    replaceCa,
+    evictNode,
     initCluster,
     getReports,
     replaceNode,

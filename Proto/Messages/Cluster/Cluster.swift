@@ -5146,6 +5146,43 @@ public struct ClusterCallUsageRows: ProtoMessage {
   }
 }
 
+/// `posthouse.cluster.v1.KeyRoster`.
+public struct ClusterKeyRoster: ProtoMessage {
+  /// `content`, field 1. As in the file certificates/roster, with the CAs' keys.
+  public var content: [UInt8] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.KeyRoster" }
+
+  public init() {}
+  public init(
+    content: [UInt8] = []
+  ) {
+    self.content = content
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: content = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !content.isEmpty { n &+= 1 &+ WireSize.bytes(content) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !content.isEmpty {
+      w.tag(10)
+      w.bytes(content)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.Cluster`. The calls whose messages are protobuf. Those with a binary
 /// encoding of their own share this path, and are listed in Node/PeerRpc/BinaryCall.swift. With
 /// etcd, every node or the coordinator takes the part of the metadata's host.
@@ -5167,6 +5204,9 @@ public enum ClusterService {
   /// `ClusterEmpty -> ClusterLagResponse`. A node that has started to every node: how far its
   /// replicas of that node's slots are.
   public static let lag = Method<ClusterEmpty, ClusterLagResponse>("Lag")
+  /// `ClusterKeyRoster -> ClusterKeyRoster`. A node of a managed cluster to every node that may
+  /// have another roster. The answer is the merged roster.
+  public static let mergeRoster = Method<ClusterKeyRoster, ClusterKeyRoster>("MergeRoster")
   /// `ClusterEmpty -> ClusterState`. A restored node to every node: the newest map and nodes.
   public static let known = Method<ClusterEmpty, ClusterState>("Known")
   /// `ClusterProveRequest -> ClusterProveResponse`. Every node to its witnesses: the data directory

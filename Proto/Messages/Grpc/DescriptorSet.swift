@@ -1026,11 +1026,13 @@ public enum DescriptorSet {
         "posthouse.cluster.v1.SkillCountEntry",
         "posthouse.cluster.v1.StoredEntry",
         "posthouse.cluster.v1.CallUsageRows",
+        "posthouse.cluster.v1.KeyRoster",
         "posthouse.cluster.v1.Cluster",
         "posthouse.cluster.v1.Cluster.Sync",
         "posthouse.cluster.v1.Cluster.Push",
         "posthouse.cluster.v1.Cluster.Elect",
         "posthouse.cluster.v1.Cluster.Lag",
+        "posthouse.cluster.v1.Cluster.MergeRoster",
         "posthouse.cluster.v1.Cluster.Known",
         "posthouse.cluster.v1.Cluster.Prove",
         "posthouse.cluster.v1.Cluster.Vacant",
@@ -1235,59 +1237,61 @@ public enum DescriptorSet {
         b3JnSGFzaBIaCghyZXZpc2lvbhgCIAEoBFIIcmV2aXNpb24SFgoGc2tpbGxzGAMgASgEUgZza2lsbHMiWgoLU3Rvcm\
         VkRW50cnkSGQoIb3JnX2hhc2gYASABKAZSB29yZ0hhc2gSGgoIcmV2aXNpb24YAiABKARSCHJldmlzaW9uEhQKBWJ5\
         dGVzGAMgASgEUgVieXRlcyI7Cg1DYWxsVXNhZ2VSb3dzEhIKBGtleXMYASADKAxSBGtleXMSFgoGdmFsdWVzGAIgAy\
-        gMUgZ2YWx1ZXMytRsKB0NsdXN0ZXISTQoEU3luYxIhLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN5bmNSZXF1ZXN0GiIu\
-        cG9zdGhvdXNlLmNsdXN0ZXIudjEuU3luY1Jlc3BvbnNlEk0KBFB1c2gSIS5wb3N0aG91c2UuY2x1c3Rlci52MS5QdX\
-        NoUmVxdWVzdBoiLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlB1c2hSZXNwb25zZRJCCgVFbGVjdBIbLnBvc3Rob3VzZS5j\
-        bHVzdGVyLnYxLkVtcHR5GhwucG9zdGhvdXNlLmNsdXN0ZXIudjEuQmFsbG90EkUKA0xhZxIbLnBvc3Rob3VzZS5jbH\
-        VzdGVyLnYxLkVtcHR5GiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuTGFnUmVzcG9uc2USQQoFS25vd24SGy5wb3N0aG91\
-        c2UuY2x1c3Rlci52MS5FbXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN0YXRlElAKBVByb3ZlEiIucG9zdGhvdX\
-        NlLmNsdXN0ZXIudjEuUHJvdmVSZXF1ZXN0GiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuUHJvdmVSZXNwb25zZRJTCgZW\
-        YWNhbnQSIy5wb3N0aG91c2UuY2x1c3Rlci52MS5WYWNhbnRSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdXN0ZXIudjEuVm\
-        FjYW50UmVzcG9uc2USUAoFTmFtZXMSIi5wb3N0aG91c2UuY2x1c3Rlci52MS5OYW1lc1JlcXVlc3QaIy5wb3N0aG91\
-        c2UuY2x1c3Rlci52MS5OYW1lc1Jlc3BvbnNlEk0KBE1vdmUSIS5wb3N0aG91c2UuY2x1c3Rlci52MS5Nb3ZlUmVxdW\
-        VzdBoiLnBvc3Rob3VzZS5jbHVzdGVyLnYxLk1vdmVSZXNwb25zZRJNCgRDb3B5EiEucG9zdGhvdXNlLmNsdXN0ZXIu\
-        djEuQ29weVJlcXVlc3QaIi5wb3N0aG91c2UuY2x1c3Rlci52MS5Db3B5UmVzcG9uc2USVwoKQ29weVN0cmVhbRIhLn\
-        Bvc3Rob3VzZS5jbHVzdGVyLnYxLkNvcHlSZXF1ZXN0GiIucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weVJlc3BvbnNl\
-        KAEwARJTCgZDb3BpZXMSIy5wb3N0aG91c2UuY2x1c3Rlci52MS5Db3BpZXNSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdX\
-        N0ZXIudjEuQ29waWVzUmVzcG9uc2USUwoGQ29waWVkEiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29waWVkUmVxdWVz\
-        dBokLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkNvcGllZFJlc3BvbnNlEk0KBFZvdGUSIS5wb3N0aG91c2UuY2x1c3Rlci\
-        52MS5Wb3RlUmVxdWVzdBoiLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlZvdGVSZXNwb25zZRJKCgZSZW9wZW4SIy5wb3N0\
-        aG91c2UuY2x1c3Rlci52MS5SZW9wZW5SZXF1ZXN0GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSXwoKU3dpdG\
-        Nob3ZlchInLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN3aXRjaG92ZXJSZXF1ZXN0GigucG9zdGhvdXNlLmNsdXN0ZXIu\
-        djEuU3dpdGNob3ZlclJlc3BvbnNlEk4KCFNldEFzaWRlEiUucG9zdGhvdXNlLmNsdXN0ZXIudjEuU2V0QXNpZGVSZX\
-        F1ZXN0GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSSwoIUmV2aWV3ZWQSIi5wb3N0aG91c2UuY2x1c3Rlci52\
-        MS5ZaWVsZFJlcXVlc3QaGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRJICgVZaWVsZBIiLnBvc3Rob3VzZS5jbH\
-        VzdGVyLnYxLllpZWxkUmVxdWVzdBobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5ElMKBlJlcGFpchIjLnBvc3Ro\
-        b3VzZS5jbHVzdGVyLnYxLlJlcGFpclJlcXVlc3QaJC5wb3N0aG91c2UuY2x1c3Rlci52MS5SZXBhaXJSZXNwb25zZR\
-        JTCgZDaGFpbnMSIy5wb3N0aG91c2UuY2x1c3Rlci52MS5DaGFpbnNSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdXN0ZXIu\
-        djEuQ2hhaW5zUmVzcG9uc2USUwoGU3VydmV5EiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuU3VydmV5UmVxdWVzdBokLn\
-        Bvc3Rob3VzZS5jbHVzdGVyLnYxLlN1cnZleVJlc3BvbnNlElkKCE9wZXJhdG9yEiUucG9zdGhvdXNlLmNsdXN0ZXIu\
-        djEuT3BlcmF0b3JSZXF1ZXN0GiYucG9zdGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZXNwb25zZRJWCgVBZG1pbh\
-        IlLnBvc3Rob3VzZS5jbHVzdGVyLnYxLk9wZXJhdG9yUmVxdWVzdBomLnBvc3Rob3VzZS5jbHVzdGVyLnYxLk9wZXJh\
-        dG9yUmVzcG9uc2USUwoGVmVyaWZ5EiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuVmVyaWZ5UmVxdWVzdBokLnBvc3Rob3\
-        VzZS5jbHVzdGVyLnYxLlZlcmlmeVJlc3BvbnNlEksKCFJlYWRCb29rEh8ucG9zdGhvdXNlLmNsdXN0ZXIudjEuQm9v\
-        a1BsYWNlGh4ucG9zdGhvdXNlLmNsdXN0ZXIudjEuQm9va1BhZ2USSwoIVGVsbEJvb2sSHi5wb3N0aG91c2UuY2x1c3\
-        Rlci52MS5Cb29rUGFnZRofLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkJvb2tQbGFjZRJFCglCb3VuZEtleXMSGy5wb3N0\
-        aG91c2UuY2x1c3Rlci52MS5FbXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5EksKD0V4Y2hhbmdlZFRva2\
-        VucxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSRwoLS2V5\
-        c0NoYW5nZWQSGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5Ek\
-        4KEkNvbmZpcm1SZXZvY2F0aW9ucxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0\
-        ZXIudjEuRW1wdHkSUAoFRXJhc2USIi5wb3N0aG91c2UuY2x1c3Rlci52MS5FcmFzZVJlcXVlc3QaIy5wb3N0aG91c2\
-        UuY2x1c3Rlci52MS5FcmFzZVJlc3BvbnNlElMKBkxpbWl0cxIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkxpbWl0c1Jl\
-        cXVlc3QaJC5wb3N0aG91c2UuY2x1c3Rlci52MS5MaW1pdHNSZXNwb25zZRJSCg5TdG9yZUNhbGxVc2FnZRIjLnBvc3\
-        Rob3VzZS5jbHVzdGVyLnYxLkNhbGxVc2FnZVJvd3MaGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRJeCg1SZWFk\
-        Q2FsbFVzYWdlEiUucG9zdGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZXF1ZXN0GiYucG9zdGhvdXNlLmNsdXN0ZX\
-        IudjEuT3BlcmF0b3JSZXNwb25zZRJUCgpMaXN0UmlnaHRzEiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuUmlnaHRzUGxh\
-        Y2UaIy5wb3N0aG91c2UuY2x1c3Rlci52MS5SaWdodHNEaWdlc3RzElQKC0ZldGNoUmlnaHRzEiMucG9zdGhvdXNlLm\
-        NsdXN0ZXIudjEuUmlnaHRzRGlnZXN0cxogLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlJpZ2h0c1BhZ2USSwoKUHVzaFJp\
-        Z2h0cxIgLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlJpZ2h0c1BhZ2UaGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eR\
-        JKCgRFdGNkEiAucG9zdGhvdXNlLmNsdXN0ZXIudjEuRXRjZFJlcG9ydBogLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkV0\
-        Y2RSZXBvcnQSQAoEUGluZxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0ZXIudj\
-        EuRW1wdHkSWQoNU3luY0NhdGFsb2d1ZRIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkdvc3NpcE1lc3NhZ2UaIy5wb3N0\
-        aG91c2UuY2x1c3Rlci52MS5Hb3NzaXBNZXNzYWdlElkKDVB1c2hDYXRhbG9ndWUSIy5wb3N0aG91c2UuY2x1c3Rlci\
-        52MS5Hb3NzaXBNZXNzYWdlGiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuR29zc2lwTWVzc2FnZRJbCgxGZXRjaFNjaGVt\
-        YXMSJC5wb3N0aG91c2UuY2x1c3Rlci52MS5TY2hlbWFzUmVxdWVzdBolLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlNjaG\
-        VtYXNSZXNwb25zZWIGcHJvdG8z
+        gMUgZ2YWx1ZXMiJQoJS2V5Um9zdGVyEhgKB2NvbnRlbnQYASABKAxSB2NvbnRlbnQyhhwKB0NsdXN0ZXISTQoEU3lu\
+        YxIhLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN5bmNSZXF1ZXN0GiIucG9zdGhvdXNlLmNsdXN0ZXIudjEuU3luY1Jlc3\
+        BvbnNlEk0KBFB1c2gSIS5wb3N0aG91c2UuY2x1c3Rlci52MS5QdXNoUmVxdWVzdBoiLnBvc3Rob3VzZS5jbHVzdGVy\
+        LnYxLlB1c2hSZXNwb25zZRJCCgVFbGVjdBIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhwucG9zdGhvdXNlLm\
+        NsdXN0ZXIudjEuQmFsbG90EkUKA0xhZxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GiEucG9zdGhvdXNlLmNs\
+        dXN0ZXIudjEuTGFnUmVzcG9uc2USTwoLTWVyZ2VSb3N0ZXISHy5wb3N0aG91c2UuY2x1c3Rlci52MS5LZXlSb3N0ZX\
+        IaHy5wb3N0aG91c2UuY2x1c3Rlci52MS5LZXlSb3N0ZXISQQoFS25vd24SGy5wb3N0aG91c2UuY2x1c3Rlci52MS5F\
+        bXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlN0YXRlElAKBVByb3ZlEiIucG9zdGhvdXNlLmNsdXN0ZXIudjEuUH\
+        JvdmVSZXF1ZXN0GiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuUHJvdmVSZXNwb25zZRJTCgZWYWNhbnQSIy5wb3N0aG91\
+        c2UuY2x1c3Rlci52MS5WYWNhbnRSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdXN0ZXIudjEuVmFjYW50UmVzcG9uc2USUA\
+        oFTmFtZXMSIi5wb3N0aG91c2UuY2x1c3Rlci52MS5OYW1lc1JlcXVlc3QaIy5wb3N0aG91c2UuY2x1c3Rlci52MS5O\
+        YW1lc1Jlc3BvbnNlEk0KBE1vdmUSIS5wb3N0aG91c2UuY2x1c3Rlci52MS5Nb3ZlUmVxdWVzdBoiLnBvc3Rob3VzZS\
+        5jbHVzdGVyLnYxLk1vdmVSZXNwb25zZRJNCgRDb3B5EiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weVJlcXVlc3Qa\
+        Ii5wb3N0aG91c2UuY2x1c3Rlci52MS5Db3B5UmVzcG9uc2USVwoKQ29weVN0cmVhbRIhLnBvc3Rob3VzZS5jbHVzdG\
+        VyLnYxLkNvcHlSZXF1ZXN0GiIucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29weVJlc3BvbnNlKAEwARJTCgZDb3BpZXMS\
+        Iy5wb3N0aG91c2UuY2x1c3Rlci52MS5Db3BpZXNSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29waWVzUm\
+        VzcG9uc2USUwoGQ29waWVkEiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ29waWVkUmVxdWVzdBokLnBvc3Rob3VzZS5j\
+        bHVzdGVyLnYxLkNvcGllZFJlc3BvbnNlEk0KBFZvdGUSIS5wb3N0aG91c2UuY2x1c3Rlci52MS5Wb3RlUmVxdWVzdB\
+        oiLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlZvdGVSZXNwb25zZRJKCgZSZW9wZW4SIy5wb3N0aG91c2UuY2x1c3Rlci52\
+        MS5SZW9wZW5SZXF1ZXN0GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSXwoKU3dpdGNob3ZlchInLnBvc3Rob3\
+        VzZS5jbHVzdGVyLnYxLlN3aXRjaG92ZXJSZXF1ZXN0GigucG9zdGhvdXNlLmNsdXN0ZXIudjEuU3dpdGNob3ZlclJl\
+        c3BvbnNlEk4KCFNldEFzaWRlEiUucG9zdGhvdXNlLmNsdXN0ZXIudjEuU2V0QXNpZGVSZXF1ZXN0GhsucG9zdGhvdX\
+        NlLmNsdXN0ZXIudjEuRW1wdHkSSwoIUmV2aWV3ZWQSIi5wb3N0aG91c2UuY2x1c3Rlci52MS5ZaWVsZFJlcXVlc3Qa\
+        Gy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRJICgVZaWVsZBIiLnBvc3Rob3VzZS5jbHVzdGVyLnYxLllpZWxkUm\
+        VxdWVzdBobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5ElMKBlJlcGFpchIjLnBvc3Rob3VzZS5jbHVzdGVyLnYx\
+        LlJlcGFpclJlcXVlc3QaJC5wb3N0aG91c2UuY2x1c3Rlci52MS5SZXBhaXJSZXNwb25zZRJTCgZDaGFpbnMSIy5wb3\
+        N0aG91c2UuY2x1c3Rlci52MS5DaGFpbnNSZXF1ZXN0GiQucG9zdGhvdXNlLmNsdXN0ZXIudjEuQ2hhaW5zUmVzcG9u\
+        c2USUwoGU3VydmV5EiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuU3VydmV5UmVxdWVzdBokLnBvc3Rob3VzZS5jbHVzdG\
+        VyLnYxLlN1cnZleVJlc3BvbnNlElkKCE9wZXJhdG9yEiUucG9zdGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZXF1\
+        ZXN0GiYucG9zdGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZXNwb25zZRJWCgVBZG1pbhIlLnBvc3Rob3VzZS5jbH\
+        VzdGVyLnYxLk9wZXJhdG9yUmVxdWVzdBomLnBvc3Rob3VzZS5jbHVzdGVyLnYxLk9wZXJhdG9yUmVzcG9uc2USUwoG\
+        VmVyaWZ5EiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuVmVyaWZ5UmVxdWVzdBokLnBvc3Rob3VzZS5jbHVzdGVyLnYxLl\
+        ZlcmlmeVJlc3BvbnNlEksKCFJlYWRCb29rEh8ucG9zdGhvdXNlLmNsdXN0ZXIudjEuQm9va1BsYWNlGh4ucG9zdGhv\
+        dXNlLmNsdXN0ZXIudjEuQm9va1BhZ2USSwoIVGVsbEJvb2sSHi5wb3N0aG91c2UuY2x1c3Rlci52MS5Cb29rUGFnZR\
+        ofLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkJvb2tQbGFjZRJFCglCb3VuZEtleXMSGy5wb3N0aG91c2UuY2x1c3Rlci52\
+        MS5FbXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5EksKD0V4Y2hhbmdlZFRva2VucxIbLnBvc3Rob3VzZS\
+        5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSRwoLS2V5c0NoYW5nZWQSGy5wb3N0\
+        aG91c2UuY2x1c3Rlci52MS5FbXB0eRobLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5Ek4KEkNvbmZpcm1SZXZvY2\
+        F0aW9ucxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSUAoF\
+        RXJhc2USIi5wb3N0aG91c2UuY2x1c3Rlci52MS5FcmFzZVJlcXVlc3QaIy5wb3N0aG91c2UuY2x1c3Rlci52MS5Fcm\
+        FzZVJlc3BvbnNlElMKBkxpbWl0cxIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkxpbWl0c1JlcXVlc3QaJC5wb3N0aG91\
+        c2UuY2x1c3Rlci52MS5MaW1pdHNSZXNwb25zZRJSCg5TdG9yZUNhbGxVc2FnZRIjLnBvc3Rob3VzZS5jbHVzdGVyLn\
+        YxLkNhbGxVc2FnZVJvd3MaGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRJeCg1SZWFkQ2FsbFVzYWdlEiUucG9z\
+        dGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZXF1ZXN0GiYucG9zdGhvdXNlLmNsdXN0ZXIudjEuT3BlcmF0b3JSZX\
+        Nwb25zZRJUCgpMaXN0UmlnaHRzEiEucG9zdGhvdXNlLmNsdXN0ZXIudjEuUmlnaHRzUGxhY2UaIy5wb3N0aG91c2Uu\
+        Y2x1c3Rlci52MS5SaWdodHNEaWdlc3RzElQKC0ZldGNoUmlnaHRzEiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuUmlnaH\
+        RzRGlnZXN0cxogLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlJpZ2h0c1BhZ2USSwoKUHVzaFJpZ2h0cxIgLnBvc3Rob3Vz\
+        ZS5jbHVzdGVyLnYxLlJpZ2h0c1BhZ2UaGy5wb3N0aG91c2UuY2x1c3Rlci52MS5FbXB0eRJKCgRFdGNkEiAucG9zdG\
+        hvdXNlLmNsdXN0ZXIudjEuRXRjZFJlcG9ydBogLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkV0Y2RSZXBvcnQSQAoEUGlu\
+        ZxIbLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkVtcHR5GhsucG9zdGhvdXNlLmNsdXN0ZXIudjEuRW1wdHkSWQoNU3luY0\
+        NhdGFsb2d1ZRIjLnBvc3Rob3VzZS5jbHVzdGVyLnYxLkdvc3NpcE1lc3NhZ2UaIy5wb3N0aG91c2UuY2x1c3Rlci52\
+        MS5Hb3NzaXBNZXNzYWdlElkKDVB1c2hDYXRhbG9ndWUSIy5wb3N0aG91c2UuY2x1c3Rlci52MS5Hb3NzaXBNZXNzYW\
+        dlGiMucG9zdGhvdXNlLmNsdXN0ZXIudjEuR29zc2lwTWVzc2FnZRJbCgxGZXRjaFNjaGVtYXMSJC5wb3N0aG91c2Uu\
+        Y2x1c3Rlci52MS5TY2hlbWFzUmVxdWVzdBolLnBvc3Rob3VzZS5jbHVzdGVyLnYxLlNjaGVtYXNSZXNwb25zZWIGcH\
+        JvdG8z
         """)),
     FileDescriptor(
       name: "posthouse/cluster/v1/repair.proto",
@@ -2027,6 +2031,11 @@ public enum DescriptorSet {
         "posthouse.v1.JobSelection",
         "posthouse.v1.RunningChange",
         "posthouse.v1.ChangeQueueResponse",
+        "posthouse.v1.KeyRoster",
+        "posthouse.v1.RosterKey",
+        "posthouse.v1.GetKeyRosterRequest",
+        "posthouse.v1.ReplaceCaRequest",
+        "posthouse.v1.EvictNodeRequest",
         "posthouse.v1.AdminService",
         "posthouse.v1.AdminService.GetStatus",
         "posthouse.v1.AdminService.CreateTenant",
@@ -2069,6 +2078,9 @@ public enum DescriptorSet {
         "posthouse.v1.AdminService.GetRingHistory",
         "posthouse.v1.AdminService.ListNodes",
         "posthouse.v1.AdminService.ForgetNode",
+        "posthouse.v1.AdminService.GetKeyRoster",
+        "posthouse.v1.AdminService.ReplaceCa",
+        "posthouse.v1.AdminService.EvictNode",
         "posthouse.v1.AdminService.InitCluster",
         "posthouse.v1.AdminService.GetReports",
         "posthouse.v1.AdminService.ReplaceNode",
@@ -2472,99 +2484,109 @@ public enum DescriptorSet {
         BSABKAhSB3N0YXJ0ZWQSGAoHbWF0Y2hlZBgGIAEoBFIHbWF0Y2hlZBIYCgd2aXNpdGVkGAcgASgEUgd2aXNpdGVkEh\
         QKBXRvdGFsGAggASgEUgV0b3RhbCKXAQoTQ2hhbmdlUXVldWVSZXNwb25zZRIUCgVjYWxscxgBIAEoBFIFY2FsbHMS\
         MwoHbWlzc2luZxgCIAMoCzIZLnBvc3Rob3VzZS52MS5NaXNzaW5nTm9kZVIHbWlzc2luZxI1CgdydW5uaW5nGAMgAy\
-        gLMhsucG9zdGhvdXNlLnYxLlJ1bm5pbmdDaGFuZ2VSB3J1bm5pbmcywywKDEFkbWluU2VydmljZRJFCglHZXRTdGF0\
-        dXMSHi5wb3N0aG91c2UudjEuR2V0U3RhdHVzUmVxdWVzdBoYLnBvc3Rob3VzZS52MS5Ob2RlU3RhdHVzElUKDENyZW\
-        F0ZVRlbmFudBIhLnBvc3Rob3VzZS52MS5DcmVhdGVUZW5hbnRSZXF1ZXN0GiIucG9zdGhvdXNlLnYxLkNyZWF0ZVRl\
-        bmFudFJlc3BvbnNlElIKC0xpc3RUZW5hbnRzEiAucG9zdGhvdXNlLnYxLkxpc3RUZW5hbnRzUmVxdWVzdBohLnBvc3\
-        Rob3VzZS52MS5MaXN0VGVuYW50c1Jlc3BvbnNlEj4KCUdldFRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1\
-        ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJCCg1TdXNwZW5kVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcX\
-        Vlc3QaFC5wb3N0aG91c2UudjEuVGVuYW50EkEKDFJlc3VtZVRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1\
-        ZXN0GhQucG9zdGhvdXNlLnYxLlRlbmFudBJBCgxEZWxldGVUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW50UmVxdW\
-        VzdBoULnBvc3Rob3VzZS52MS5UZW5hbnQSPwoIU2V0UXVvdGESHS5wb3N0aG91c2UudjEuU2V0UXVvdGFSZXF1ZXN0\
-        GhQucG9zdGhvdXNlLnYxLlRlbmFudBJHCglTZXRMaW1pdHMSHi5wb3N0aG91c2UudjEuU2V0TGltaXRzUmVxdWVzdB\
-        oaLnBvc3Rob3VzZS52MS5UZW5hbnRMaW1pdHMSTAoJQ3JlYXRlS2V5Eh4ucG9zdGhvdXNlLnYxLkNyZWF0ZUtleVJl\
-        cXVlc3QaHy5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVzcG9uc2USVgoOQ3JlYXRlQm91bmRLZXkSIy5wb3N0aG91c2\
-        UudjEuQ3JlYXRlQm91bmRLZXlSZXF1ZXN0Gh8ucG9zdGhvdXNlLnYxLkNyZWF0ZUtleVJlc3BvbnNlEkcKCExpc3RL\
-        ZXlzEhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3QaHi5wb3N0aG91c2UudjEuTGlzdEtleXNSZXNwb25zZRI-Cg\
-        lSZXZva2VLZXkSHi5wb3N0aG91c2UudjEuUmV2b2tlS2V5UmVxdWVzdBoRLnBvc3Rob3VzZS52MS5LZXkSRwoMR2V0\
-        S2V5U2tpbGxzEh4ucG9zdGhvdXNlLnYxLktleVNraWxsc1JlcXVlc3QaFy5wb3N0aG91c2UudjEuS2V5U2tpbGxzEk\
-        cKDFNldEtleVNraWxscxIeLnBvc3Rob3VzZS52MS5LZXlTa2lsbHNSZXF1ZXN0GhcucG9zdGhvdXNlLnYxLktleVNr\
-        aWxscxJVCgxMaXN0Q2hhbm5lbHMSIS5wb3N0aG91c2UudjEuTGlzdENoYW5uZWxzUmVxdWVzdBoiLnBvc3Rob3VzZS\
-        52MS5MaXN0Q2hhbm5lbHNSZXNwb25zZRJBCgpHZXRDaGFubmVsEhwucG9zdGhvdXNlLnYxLkNoYW5uZWxSZXF1ZXN0\
-        GhUucG9zdGhvdXNlLnYxLkNoYW5uZWwSVQoMR3JhbnRDaGFubmVsEiEucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbF\
-        JlcXVlc3QaIi5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVzcG9uc2USVAoLUmV2b2tlR3JhbnQSIS5wb3N0aG91\
-        c2UudjEuR3JhbnRDaGFubmVsUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJYCg1EZW\
-        xldGVDaGFubmVsEiIucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW5uZWxSZXF1ZXN0GiMucG9zdGhvdXNlLnYxLkRlbGV0\
-        ZUNoYW5uZWxSZXNwb25zZRJVCg5WZXJpZnlDaGFubmVscxIjLnBvc3Rob3VzZS52MS5WZXJpZnlDaGFubmVsc1JlcX\
-        Vlc3QaHC5wb3N0aG91c2UudjEuVmVyaWZ5UHJvZ3Jlc3MwARJRCgxDcmVhdGVCYWNrdXASIS5wb3N0aG91c2UudjEu\
-        Q3JlYXRlQmFja3VwUmVxdWVzdBocLnBvc3Rob3VzZS52MS5CYWNrdXBQcm9ncmVzczABEmEKEENyZWF0ZUFkbWluVG\
-        9rZW4SJS5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuQ3JlYXRlQWRt\
-        aW5Ub2tlblJlc3BvbnNlEl4KD0xpc3RBZG1pblRva2VucxIkLnBvc3Rob3VzZS52MS5MaXN0QWRtaW5Ub2tlbnNSZX\
-        F1ZXN0GiUucG9zdGhvdXNlLnYxLkxpc3RBZG1pblRva2Vuc1Jlc3BvbnNlEmEKEFJldm9rZUFkbWluVG9rZW4SJS5w\
-        b3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tlbl\
-        Jlc3BvbnNlEmcKEkNvbmZpcm1SZXZvY2F0aW9ucxInLnBvc3Rob3VzZS52MS5Db25maXJtUmV2b2NhdGlvbnNSZXF1\
-        ZXN0GigucG9zdGhvdXNlLnYxLkNvbmZpcm1SZXZvY2F0aW9uc1Jlc3BvbnNlEmEKEFJvdGF0ZVNpZ25pbmdLZXkSJS\
-        5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlcXVlc3QaJi5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tl\
-        eVJlc3BvbnNlEkwKCURyYWluTm9kZRIeLnBvc3Rob3VzZS52MS5EcmFpbk5vZGVSZXF1ZXN0Gh8ucG9zdGhvdXNlLn\
-        YxLkRyYWluTm9kZVJlc3BvbnNlEmQKEUxpc3RSZWdpc3RyYXRpb25zEiYucG9zdGhvdXNlLnYxLkxpc3RSZWdpc3Ry\
-        YXRpb25zUmVxdWVzdBonLnBvc3Rob3VzZS52MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNlElMKD0dldFJlZ2lzdH\
-        JhdGlvbhIkLnBvc3Rob3VzZS52MS5HZXRSZWdpc3RyYXRpb25SZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlJlZ2lzdHJh\
-        dGlvbhJeCg5EaXNjb3ZlckFnZW50cxIjLnBvc3Rob3VzZS52MS5EaXNjb3ZlckFnZW50c1JlcXVlc3QaJy5wb3N0aG\
-        91c2UudjEuTGlzdFJlZ2lzdHJhdGlvbnNSZXNwb25zZRJSCgtQdXJnZU9yaWdpbhIgLnBvc3Rob3VzZS52MS5QdXJn\
-        ZU9yaWdpblJlcXVlc3QaIS5wb3N0aG91c2UudjEuUHVyZ2VPcmlnaW5SZXNwb25zZRJBCglHZXRHb3NzaXASHi5wb3\
-        N0aG91c2UudjEuR2V0R29zc2lwUmVxdWVzdBoULnBvc3Rob3VzZS52MS5Hb3NzaXASTwoKU3luY0dvc3NpcBIfLnBv\
-        c3Rob3VzZS52MS5TeW5jR29zc2lwUmVxdWVzdBogLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVzcG9uc2USOwoHR2\
-        V0UmluZxIcLnBvc3Rob3VzZS52MS5HZXRSaW5nUmVxdWVzdBoSLnBvc3Rob3VzZS52MS5SaW5nEkEKCFBsYW5SaW5n\
-        Eh0ucG9zdGhvdXNlLnYxLlBsYW5SaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglTdGFnZVJpbm\
-        cSHi5wb3N0aG91c2UudjEuU3RhZ2VSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglBcHBseVJp\
-        bmcSHi5wb3N0aG91c2UudjEuQXBwbHlSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJQCg5HZXRSaW\
-        5nSGlzdG9yeRIjLnBvc3Rob3VzZS52MS5HZXRSaW5nSGlzdG9yeVJlcXVlc3QaGS5wb3N0aG91c2UudjEuUmluZ0hp\
-        c3RvcnkSTAoJTGlzdE5vZGVzEh4ucG9zdGhvdXNlLnYxLkxpc3ROb2Rlc1JlcXVlc3QaHy5wb3N0aG91c2UudjEuTG\
-        lzdE5vZGVzUmVzcG9uc2USRQoKRm9yZ2V0Tm9kZRIfLnBvc3Rob3VzZS52MS5Gb3JnZXROb2RlUmVxdWVzdBoWLnBv\
-        c3Rob3VzZS52MS5SaW5nUGxhbhJSCgtJbml0Q2x1c3RlchIgLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3RlclJlcXVlc3\
-        QaIS5wb3N0aG91c2UudjEuSW5pdENsdXN0ZXJSZXNwb25zZRJPCgpHZXRSZXBvcnRzEh8ucG9zdGhvdXNlLnYxLkdl\
-        dFJlcG9ydHNSZXF1ZXN0GiAucG9zdGhvdXNlLnYxLkdldFJlcG9ydHNSZXNwb25zZRJSCgtSZXBsYWNlTm9kZRIgLn\
-        Bvc3Rob3VzZS52MS5SZXBsYWNlTm9kZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuUmVwbGFjZU5vZGVSZXNwb25zZRJb\
-        Cg5SZXNvbHZlUmVzdG9yZRIjLnBvc3Rob3VzZS52MS5SZXNvbHZlUmVzdG9yZVJlcXVlc3QaJC5wb3N0aG91c2Uudj\
-        EuUmVzb2x2ZVJlc3RvcmVSZXNwb25zZRJPCgxNb3ZlTWV0YWRhdGESIS5wb3N0aG91c2UudjEuTW92ZU1ldGFkYXRh\
-        UmVxdWVzdBocLnBvc3Rob3VzZS52MS5NZXRhZGF0YVN0YXR1cxJFCgpCaW5kVGVuYW50Eh8ucG9zdGhvdXNlLnYxLk\
-        JpbmRUZW5hbnRSZXF1ZXN0GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuEk8KCkxpc3RRdWV1ZXMSHy5wb3N0aG91c2Uu\
-        djEuTGlzdFF1ZXVlc1JlcXVlc3QaIC5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1Jlc3BvbnNlEj4KCEdldFF1ZXVlEh\
-        0ucG9zdGhvdXNlLnYxLkdldFF1ZXVlUmVxdWVzdBoTLnBvc3Rob3VzZS52MS5RdWV1ZRJhChBHZXRRdWV1ZUFjdGl2\
-        aXR5EiUucG9zdGhvdXNlLnYxLkdldFF1ZXVlQWN0aXZpdHlSZXF1ZXN0GiYucG9zdGhvdXNlLnYxLkdldFF1ZXVlQW\
-        N0aXZpdHlSZXNwb25zZRJJCghGaW5kQ2FsbBIdLnBvc3Rob3VzZS52MS5GaW5kQ2FsbFJlcXVlc3QaHi5wb3N0aG91\
-        c2UudjEuRmluZENhbGxSZXNwb25zZRJJCgxHZXRDYWxsVXNhZ2USHC5wb3N0aG91c2UudjEuQ2FsbFVzYWdlUXVlcn\
-        kaGy5wb3N0aG91c2UudjEuQ2FsbFVzYWdlUGFnZRJSCgtDaGFuZ2VRdWV1ZRIgLnBvc3Rob3VzZS52MS5DaGFuZ2VR\
-        dWV1ZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuQ2hhbmdlUXVldWVSZXNwb25zZRJHCg1BZGRJc3N1ZXJSdWxlEhsucG\
-        9zdGhvdXNlLnRydXN0LnYxLk5ld1J1bGUaGS5wb3N0aG91c2UudHJ1c3QudjEuUnVsZXMSSwoPTGlzdElzc3VlclJ1\
-        bGVzEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlcxJNChFSZW\
-        1vdmVJc3N1ZXJSdWxlcxIdLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlUXVlcnkaGS5wb3N0aG91c2UudHJ1c3QudjEu\
-        UnVsZXMSSwoPVGVzdElzc3VlclRva2VuEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLnBvc3Rob3VzZS\
-        50cnVzdC52MS5SdWxlcxJOCglHZXRQb2xpY3kSHy5wb3N0aG91c2UudHJ1c3QudjEuUG9saWN5UXVlcnkaIC5wb3N0\
-        aG91c2UudHJ1c3QudjEuU3RvcmVkUG9saWN5Ek8KCVB1dFBvbGljeRIgLnBvc3Rob3VzZS50cnVzdC52MS5Qb2xpY3\
-        lVcGxvYWQaIC5wb3N0aG91c2UudHJ1c3QudjEuU3RvcmVkUG9saWN5ElAKC0V4cGxhaW5DYWxsEiAucG9zdGhvdXNl\
-        LnRydXN0LnYxLkV4cGxhaW5RdWVyeRofLnBvc3Rob3VzZS50cnVzdC52MS5FeHBsYW5hdGlvbhJeChFSZXBvcnRDZX\
-        J0aWZpY2F0ZRIjLnBvc3Rob3VzZS50cnVzdC52MS5TZWVuQ2VydGlmaWNhdGUaJC5wb3N0aG91c2UudHJ1c3QudjEu\
-        U2VlbkNlcnRpZmljYXRlcxJZChBMaXN0Q2VydGlmaWNhdGVzEh8ucG9zdGhvdXNlLnRydXN0LnYxLlBvbGljeVF1ZX\
-        J5GiQucG9zdGhvdXNlLnRydXN0LnYxLlNlZW5DZXJ0aWZpY2F0ZXMSSgoQQXdhaXRSZXZvY2F0aW9ucxIaLnBvc3Ro\
-        b3VzZS50cnVzdC52MS5GaWx0ZXIaGi5wb3N0aG91c2UudHJ1c3QudjEuU3ByZWFkEkMKB0dldENhcmQSGi5wb3N0aG\
-        91c2UudHJ1c3QudjEuRmlsdGVyGhwucG9zdGhvdXNlLnRydXN0LnYxLkNhcmRUZXh0EkUKC05hbWVDbHVzdGVyEhgu\
-        cG9zdGhvdXNlLnRydXN0LnYxLkNhcmQaHC5wb3N0aG91c2UudHJ1c3QudjEuQ2FyZFRleHQSQgoHQWRkUGVlchIcLn\
-        Bvc3Rob3VzZS50cnVzdC52MS5DYXJkVGV4dBoZLnBvc3Rob3VzZS50cnVzdC52MS5QZWVycxJCCglMaXN0UGVlcnMS\
-        Gi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhkucG9zdGhvdXNlLnRydXN0LnYxLlBlZXJzEkYKC0V4cG9ydFNraW\
-        xsEhoucG9zdGhvdXNlLnRydXN0LnYxLkV4cG9ydBobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnRzEkgKDVVuZXhw\
-        b3J0U2tpbGwSGi5wb3N0aG91c2UudHJ1c3QudjEuRXhwb3J0GhsucG9zdGhvdXNlLnRydXN0LnYxLkV4cG9ydHMSRg\
-        oLTGlzdEV4cG9ydHMSGi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhsucG9zdGhvdXNlLnRydXN0LnYxLkV4cG9y\
-        dHMSRAoKTGlzdEd1ZXN0cxIaLnBvc3Rob3VzZS50cnVzdC52MS5GaWx0ZXIaGi5wb3N0aG91c2UudHJ1c3QudjEuR3\
-        Vlc3RzEkEKCFNldEd1ZXN0EhkucG9zdGhvdXNlLnRydXN0LnYxLkd1ZXN0GhoucG9zdGhvdXNlLnRydXN0LnYxLkd1\
-        ZXN0czLxAwoRSW5zcGVjdGlvblNlcnZpY2USTwoKTGlzdFF1ZXVlcxIfLnBvc3Rob3VzZS52MS5MaXN0UXVldWVzUm\
-        VxdWVzdBogLnBvc3Rob3VzZS52MS5MaXN0UXVldWVzUmVzcG9uc2USPgoIR2V0UXVldWUSHS5wb3N0aG91c2UudjEu\
-        R2V0UXVldWVSZXF1ZXN0GhMucG9zdGhvdXNlLnYxLlF1ZXVlEmEKEEdldFF1ZXVlQWN0aXZpdHkSJS5wb3N0aG91c2\
-        UudjEuR2V0UXVldWVBY3Rpdml0eVJlcXVlc3QaJi5wb3N0aG91c2UudjEuR2V0UXVldWVBY3Rpdml0eVJlc3BvbnNl\
-        EkkKCEZpbmRDYWxsEh0ucG9zdGhvdXNlLnYxLkZpbmRDYWxsUmVxdWVzdBoeLnBvc3Rob3VzZS52MS5GaW5kQ2FsbF\
-        Jlc3BvbnNlEkkKDEdldENhbGxVc2FnZRIcLnBvc3Rob3VzZS52MS5DYWxsVXNhZ2VRdWVyeRobLnBvc3Rob3VzZS52\
-        MS5DYWxsVXNhZ2VQYWdlElIKC0NoYW5nZVF1ZXVlEiAucG9zdGhvdXNlLnYxLkNoYW5nZVF1ZXVlUmVxdWVzdBohLn\
-        Bvc3Rob3VzZS52MS5DaGFuZ2VRdWV1ZVJlc3BvbnNlYgZwcm90bzM
+        gLMhsucG9zdGhvdXNlLnYxLlJ1bm5pbmdDaGFuZ2VSB3J1bm5pbmciyAEKCUtleVJvc3RlchIeCgpnZW5lcmF0aW9u\
+        GAEgASgNUgpnZW5lcmF0aW9uEiAKC2ZpbmdlcnByaW50GAIgASgMUgtmaW5nZXJwcmludBIUCgVwaGFzZRgDIAEoCV\
+        IFcGhhc2USHAoJcmVwbGFjaW5nGAQgASgIUglyZXBsYWNpbmcSGAoHZXhwb3NlZBgFIAEoCFIHZXhwb3NlZBIrCgRr\
+        ZXlzGAYgAygLMhcucG9zdGhvdXNlLnYxLlJvc3RlcktleVIEa2V5cyKTAQoJUm9zdGVyS2V5EhIKBG5hbWUYASABKA\
+        lSBG5hbWUSFwoHbm9kZV9pZBgCIAEoCVIGbm9kZUlkEhYKBnN0YXR1cxgDIAEoCVIGc3RhdHVzEhgKB2F3YWl0ZWQY\
+        BCABKAhSB2F3YWl0ZWQSJwoPbGFja3NfZXZpY3Rpb25zGAUgASgIUg5sYWNrc0V2aWN0aW9ucyIVChNHZXRLZXlSb3\
+        N0ZXJSZXF1ZXN0IjIKEFJlcGxhY2VDYVJlcXVlc3QSHgoKZ2VuZXJhdGlvbhgBIAEoDVIKZ2VuZXJhdGlvbiImChBF\
+        dmljdE5vZGVSZXF1ZXN0EhIKBG5vZGUYASABKAlSBG5vZGUymy4KDEFkbWluU2VydmljZRJFCglHZXRTdGF0dXMSHi\
+        5wb3N0aG91c2UudjEuR2V0U3RhdHVzUmVxdWVzdBoYLnBvc3Rob3VzZS52MS5Ob2RlU3RhdHVzElUKDENyZWF0ZVRl\
+        bmFudBIhLnBvc3Rob3VzZS52MS5DcmVhdGVUZW5hbnRSZXF1ZXN0GiIucG9zdGhvdXNlLnYxLkNyZWF0ZVRlbmFudF\
+        Jlc3BvbnNlElIKC0xpc3RUZW5hbnRzEiAucG9zdGhvdXNlLnYxLkxpc3RUZW5hbnRzUmVxdWVzdBohLnBvc3Rob3Vz\
+        ZS52MS5MaXN0VGVuYW50c1Jlc3BvbnNlEj4KCUdldFRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0Gh\
+        QucG9zdGhvdXNlLnYxLlRlbmFudBJCCg1TdXNwZW5kVGVuYW50EhsucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3Qa\
+        FC5wb3N0aG91c2UudjEuVGVuYW50EkEKDFJlc3VtZVRlbmFudBIbLnBvc3Rob3VzZS52MS5UZW5hbnRSZXF1ZXN0Gh\
+        QucG9zdGhvdXNlLnYxLlRlbmFudBJBCgxEZWxldGVUZW5hbnQSGy5wb3N0aG91c2UudjEuVGVuYW50UmVxdWVzdBoU\
+        LnBvc3Rob3VzZS52MS5UZW5hbnQSPwoIU2V0UXVvdGESHS5wb3N0aG91c2UudjEuU2V0UXVvdGFSZXF1ZXN0GhQucG\
+        9zdGhvdXNlLnYxLlRlbmFudBJHCglTZXRMaW1pdHMSHi5wb3N0aG91c2UudjEuU2V0TGltaXRzUmVxdWVzdBoaLnBv\
+        c3Rob3VzZS52MS5UZW5hbnRMaW1pdHMSTAoJQ3JlYXRlS2V5Eh4ucG9zdGhvdXNlLnYxLkNyZWF0ZUtleVJlcXVlc3\
+        QaHy5wb3N0aG91c2UudjEuQ3JlYXRlS2V5UmVzcG9uc2USVgoOQ3JlYXRlQm91bmRLZXkSIy5wb3N0aG91c2UudjEu\
+        Q3JlYXRlQm91bmRLZXlSZXF1ZXN0Gh8ucG9zdGhvdXNlLnYxLkNyZWF0ZUtleVJlc3BvbnNlEkcKCExpc3RLZXlzEh\
+        sucG9zdGhvdXNlLnYxLlRlbmFudFJlcXVlc3QaHi5wb3N0aG91c2UudjEuTGlzdEtleXNSZXNwb25zZRI-CglSZXZv\
+        a2VLZXkSHi5wb3N0aG91c2UudjEuUmV2b2tlS2V5UmVxdWVzdBoRLnBvc3Rob3VzZS52MS5LZXkSRwoMR2V0S2V5U2\
+        tpbGxzEh4ucG9zdGhvdXNlLnYxLktleVNraWxsc1JlcXVlc3QaFy5wb3N0aG91c2UudjEuS2V5U2tpbGxzEkcKDFNl\
+        dEtleVNraWxscxIeLnBvc3Rob3VzZS52MS5LZXlTa2lsbHNSZXF1ZXN0GhcucG9zdGhvdXNlLnYxLktleVNraWxscx\
+        JVCgxMaXN0Q2hhbm5lbHMSIS5wb3N0aG91c2UudjEuTGlzdENoYW5uZWxzUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5M\
+        aXN0Q2hhbm5lbHNSZXNwb25zZRJBCgpHZXRDaGFubmVsEhwucG9zdGhvdXNlLnYxLkNoYW5uZWxSZXF1ZXN0GhUucG\
+        9zdGhvdXNlLnYxLkNoYW5uZWwSVQoMR3JhbnRDaGFubmVsEiEucG9zdGhvdXNlLnYxLkdyYW50Q2hhbm5lbFJlcXVl\
+        c3QaIi5wb3N0aG91c2UudjEuR3JhbnRDaGFubmVsUmVzcG9uc2USVAoLUmV2b2tlR3JhbnQSIS5wb3N0aG91c2Uudj\
+        EuR3JhbnRDaGFubmVsUmVxdWVzdBoiLnBvc3Rob3VzZS52MS5HcmFudENoYW5uZWxSZXNwb25zZRJYCg1EZWxldGVD\
+        aGFubmVsEiIucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW5uZWxSZXF1ZXN0GiMucG9zdGhvdXNlLnYxLkRlbGV0ZUNoYW\
+        5uZWxSZXNwb25zZRJVCg5WZXJpZnlDaGFubmVscxIjLnBvc3Rob3VzZS52MS5WZXJpZnlDaGFubmVsc1JlcXVlc3Qa\
+        HC5wb3N0aG91c2UudjEuVmVyaWZ5UHJvZ3Jlc3MwARJRCgxDcmVhdGVCYWNrdXASIS5wb3N0aG91c2UudjEuQ3JlYX\
+        RlQmFja3VwUmVxdWVzdBocLnBvc3Rob3VzZS52MS5CYWNrdXBQcm9ncmVzczABEmEKEENyZWF0ZUFkbWluVG9rZW4S\
+        JS5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuQ3JlYXRlQWRtaW5Ub2\
+        tlblJlc3BvbnNlEl4KD0xpc3RBZG1pblRva2VucxIkLnBvc3Rob3VzZS52MS5MaXN0QWRtaW5Ub2tlbnNSZXF1ZXN0\
+        GiUucG9zdGhvdXNlLnYxLkxpc3RBZG1pblRva2Vuc1Jlc3BvbnNlEmEKEFJldm9rZUFkbWluVG9rZW4SJS5wb3N0aG\
+        91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlcXVlc3QaJi5wb3N0aG91c2UudjEuUmV2b2tlQWRtaW5Ub2tlblJlc3Bv\
+        bnNlEmcKEkNvbmZpcm1SZXZvY2F0aW9ucxInLnBvc3Rob3VzZS52MS5Db25maXJtUmV2b2NhdGlvbnNSZXF1ZXN0Gi\
+        gucG9zdGhvdXNlLnYxLkNvbmZpcm1SZXZvY2F0aW9uc1Jlc3BvbnNlEmEKEFJvdGF0ZVNpZ25pbmdLZXkSJS5wb3N0\
+        aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlcXVlc3QaJi5wb3N0aG91c2UudjEuUm90YXRlU2lnbmluZ0tleVJlc3\
+        BvbnNlEkwKCURyYWluTm9kZRIeLnBvc3Rob3VzZS52MS5EcmFpbk5vZGVSZXF1ZXN0Gh8ucG9zdGhvdXNlLnYxLkRy\
+        YWluTm9kZVJlc3BvbnNlEmQKEUxpc3RSZWdpc3RyYXRpb25zEiYucG9zdGhvdXNlLnYxLkxpc3RSZWdpc3RyYXRpb2\
+        5zUmVxdWVzdBonLnBvc3Rob3VzZS52MS5MaXN0UmVnaXN0cmF0aW9uc1Jlc3BvbnNlElMKD0dldFJlZ2lzdHJhdGlv\
+        bhIkLnBvc3Rob3VzZS52MS5HZXRSZWdpc3RyYXRpb25SZXF1ZXN0GhoucG9zdGhvdXNlLnYxLlJlZ2lzdHJhdGlvbh\
+        JeCg5EaXNjb3ZlckFnZW50cxIjLnBvc3Rob3VzZS52MS5EaXNjb3ZlckFnZW50c1JlcXVlc3QaJy5wb3N0aG91c2Uu\
+        djEuTGlzdFJlZ2lzdHJhdGlvbnNSZXNwb25zZRJSCgtQdXJnZU9yaWdpbhIgLnBvc3Rob3VzZS52MS5QdXJnZU9yaW\
+        dpblJlcXVlc3QaIS5wb3N0aG91c2UudjEuUHVyZ2VPcmlnaW5SZXNwb25zZRJBCglHZXRHb3NzaXASHi5wb3N0aG91\
+        c2UudjEuR2V0R29zc2lwUmVxdWVzdBoULnBvc3Rob3VzZS52MS5Hb3NzaXASTwoKU3luY0dvc3NpcBIfLnBvc3Rob3\
+        VzZS52MS5TeW5jR29zc2lwUmVxdWVzdBogLnBvc3Rob3VzZS52MS5TeW5jR29zc2lwUmVzcG9uc2USOwoHR2V0Umlu\
+        ZxIcLnBvc3Rob3VzZS52MS5HZXRSaW5nUmVxdWVzdBoSLnBvc3Rob3VzZS52MS5SaW5nEkEKCFBsYW5SaW5nEh0ucG\
+        9zdGhvdXNlLnYxLlBsYW5SaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglTdGFnZVJpbmcSHi5w\
+        b3N0aG91c2UudjEuU3RhZ2VSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJDCglBcHBseVJpbmcSHi\
+        5wb3N0aG91c2UudjEuQXBwbHlSaW5nUmVxdWVzdBoWLnBvc3Rob3VzZS52MS5SaW5nUGxhbhJQCg5HZXRSaW5nSGlz\
+        dG9yeRIjLnBvc3Rob3VzZS52MS5HZXRSaW5nSGlzdG9yeVJlcXVlc3QaGS5wb3N0aG91c2UudjEuUmluZ0hpc3Rvcn\
+        kSTAoJTGlzdE5vZGVzEh4ucG9zdGhvdXNlLnYxLkxpc3ROb2Rlc1JlcXVlc3QaHy5wb3N0aG91c2UudjEuTGlzdE5v\
+        ZGVzUmVzcG9uc2USRQoKRm9yZ2V0Tm9kZRIfLnBvc3Rob3VzZS52MS5Gb3JnZXROb2RlUmVxdWVzdBoWLnBvc3Rob3\
+        VzZS52MS5SaW5nUGxhbhJKCgxHZXRLZXlSb3N0ZXISIS5wb3N0aG91c2UudjEuR2V0S2V5Um9zdGVyUmVxdWVzdBoX\
+        LnBvc3Rob3VzZS52MS5LZXlSb3N0ZXISRAoJUmVwbGFjZUNhEh4ucG9zdGhvdXNlLnYxLlJlcGxhY2VDYVJlcXVlc3\
+        QaFy5wb3N0aG91c2UudjEuS2V5Um9zdGVyEkQKCUV2aWN0Tm9kZRIeLnBvc3Rob3VzZS52MS5FdmljdE5vZGVSZXF1\
+        ZXN0GhcucG9zdGhvdXNlLnYxLktleVJvc3RlchJSCgtJbml0Q2x1c3RlchIgLnBvc3Rob3VzZS52MS5Jbml0Q2x1c3\
+        RlclJlcXVlc3QaIS5wb3N0aG91c2UudjEuSW5pdENsdXN0ZXJSZXNwb25zZRJPCgpHZXRSZXBvcnRzEh8ucG9zdGhv\
+        dXNlLnYxLkdldFJlcG9ydHNSZXF1ZXN0GiAucG9zdGhvdXNlLnYxLkdldFJlcG9ydHNSZXNwb25zZRJSCgtSZXBsYW\
+        NlTm9kZRIgLnBvc3Rob3VzZS52MS5SZXBsYWNlTm9kZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuUmVwbGFjZU5vZGVS\
+        ZXNwb25zZRJbCg5SZXNvbHZlUmVzdG9yZRIjLnBvc3Rob3VzZS52MS5SZXNvbHZlUmVzdG9yZVJlcXVlc3QaJC5wb3\
+        N0aG91c2UudjEuUmVzb2x2ZVJlc3RvcmVSZXNwb25zZRJPCgxNb3ZlTWV0YWRhdGESIS5wb3N0aG91c2UudjEuTW92\
+        ZU1ldGFkYXRhUmVxdWVzdBocLnBvc3Rob3VzZS52MS5NZXRhZGF0YVN0YXR1cxJFCgpCaW5kVGVuYW50Eh8ucG9zdG\
+        hvdXNlLnYxLkJpbmRUZW5hbnRSZXF1ZXN0GhYucG9zdGhvdXNlLnYxLlJpbmdQbGFuEk8KCkxpc3RRdWV1ZXMSHy5w\
+        b3N0aG91c2UudjEuTGlzdFF1ZXVlc1JlcXVlc3QaIC5wb3N0aG91c2UudjEuTGlzdFF1ZXVlc1Jlc3BvbnNlEj4KCE\
+        dldFF1ZXVlEh0ucG9zdGhvdXNlLnYxLkdldFF1ZXVlUmVxdWVzdBoTLnBvc3Rob3VzZS52MS5RdWV1ZRJhChBHZXRR\
+        dWV1ZUFjdGl2aXR5EiUucG9zdGhvdXNlLnYxLkdldFF1ZXVlQWN0aXZpdHlSZXF1ZXN0GiYucG9zdGhvdXNlLnYxLk\
+        dldFF1ZXVlQWN0aXZpdHlSZXNwb25zZRJJCghGaW5kQ2FsbBIdLnBvc3Rob3VzZS52MS5GaW5kQ2FsbFJlcXVlc3Qa\
+        Hi5wb3N0aG91c2UudjEuRmluZENhbGxSZXNwb25zZRJJCgxHZXRDYWxsVXNhZ2USHC5wb3N0aG91c2UudjEuQ2FsbF\
+        VzYWdlUXVlcnkaGy5wb3N0aG91c2UudjEuQ2FsbFVzYWdlUGFnZRJSCgtDaGFuZ2VRdWV1ZRIgLnBvc3Rob3VzZS52\
+        MS5DaGFuZ2VRdWV1ZVJlcXVlc3QaIS5wb3N0aG91c2UudjEuQ2hhbmdlUXVldWVSZXNwb25zZRJHCg1BZGRJc3N1ZX\
+        JSdWxlEhsucG9zdGhvdXNlLnRydXN0LnYxLk5ld1J1bGUaGS5wb3N0aG91c2UudHJ1c3QudjEuUnVsZXMSSwoPTGlz\
+        dElzc3VlclJ1bGVzEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLnBvc3Rob3VzZS50cnVzdC52MS5SdW\
+        xlcxJNChFSZW1vdmVJc3N1ZXJSdWxlcxIdLnBvc3Rob3VzZS50cnVzdC52MS5SdWxlUXVlcnkaGS5wb3N0aG91c2Uu\
+        dHJ1c3QudjEuUnVsZXMSSwoPVGVzdElzc3VlclRva2VuEh0ucG9zdGhvdXNlLnRydXN0LnYxLlJ1bGVRdWVyeRoZLn\
+        Bvc3Rob3VzZS50cnVzdC52MS5SdWxlcxJOCglHZXRQb2xpY3kSHy5wb3N0aG91c2UudHJ1c3QudjEuUG9saWN5UXVl\
+        cnkaIC5wb3N0aG91c2UudHJ1c3QudjEuU3RvcmVkUG9saWN5Ek8KCVB1dFBvbGljeRIgLnBvc3Rob3VzZS50cnVzdC\
+        52MS5Qb2xpY3lVcGxvYWQaIC5wb3N0aG91c2UudHJ1c3QudjEuU3RvcmVkUG9saWN5ElAKC0V4cGxhaW5DYWxsEiAu\
+        cG9zdGhvdXNlLnRydXN0LnYxLkV4cGxhaW5RdWVyeRofLnBvc3Rob3VzZS50cnVzdC52MS5FeHBsYW5hdGlvbhJeCh\
+        FSZXBvcnRDZXJ0aWZpY2F0ZRIjLnBvc3Rob3VzZS50cnVzdC52MS5TZWVuQ2VydGlmaWNhdGUaJC5wb3N0aG91c2Uu\
+        dHJ1c3QudjEuU2VlbkNlcnRpZmljYXRlcxJZChBMaXN0Q2VydGlmaWNhdGVzEh8ucG9zdGhvdXNlLnRydXN0LnYxLl\
+        BvbGljeVF1ZXJ5GiQucG9zdGhvdXNlLnRydXN0LnYxLlNlZW5DZXJ0aWZpY2F0ZXMSSgoQQXdhaXRSZXZvY2F0aW9u\
+        cxIaLnBvc3Rob3VzZS50cnVzdC52MS5GaWx0ZXIaGi5wb3N0aG91c2UudHJ1c3QudjEuU3ByZWFkEkMKB0dldENhcm\
+        QSGi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhwucG9zdGhvdXNlLnRydXN0LnYxLkNhcmRUZXh0EkUKC05hbWVD\
+        bHVzdGVyEhgucG9zdGhvdXNlLnRydXN0LnYxLkNhcmQaHC5wb3N0aG91c2UudHJ1c3QudjEuQ2FyZFRleHQSQgoHQW\
+        RkUGVlchIcLnBvc3Rob3VzZS50cnVzdC52MS5DYXJkVGV4dBoZLnBvc3Rob3VzZS50cnVzdC52MS5QZWVycxJCCglM\
+        aXN0UGVlcnMSGi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhkucG9zdGhvdXNlLnRydXN0LnYxLlBlZXJzEkYKC0\
+        V4cG9ydFNraWxsEhoucG9zdGhvdXNlLnRydXN0LnYxLkV4cG9ydBobLnBvc3Rob3VzZS50cnVzdC52MS5FeHBvcnRz\
+        EkgKDVVuZXhwb3J0U2tpbGwSGi5wb3N0aG91c2UudHJ1c3QudjEuRXhwb3J0GhsucG9zdGhvdXNlLnRydXN0LnYxLk\
+        V4cG9ydHMSRgoLTGlzdEV4cG9ydHMSGi5wb3N0aG91c2UudHJ1c3QudjEuRmlsdGVyGhsucG9zdGhvdXNlLnRydXN0\
+        LnYxLkV4cG9ydHMSRAoKTGlzdEd1ZXN0cxIaLnBvc3Rob3VzZS50cnVzdC52MS5GaWx0ZXIaGi5wb3N0aG91c2UudH\
+        J1c3QudjEuR3Vlc3RzEkEKCFNldEd1ZXN0EhkucG9zdGhvdXNlLnRydXN0LnYxLkd1ZXN0GhoucG9zdGhvdXNlLnRy\
+        dXN0LnYxLkd1ZXN0czLxAwoRSW5zcGVjdGlvblNlcnZpY2USTwoKTGlzdFF1ZXVlcxIfLnBvc3Rob3VzZS52MS5MaX\
+        N0UXVldWVzUmVxdWVzdBogLnBvc3Rob3VzZS52MS5MaXN0UXVldWVzUmVzcG9uc2USPgoIR2V0UXVldWUSHS5wb3N0\
+        aG91c2UudjEuR2V0UXVldWVSZXF1ZXN0GhMucG9zdGhvdXNlLnYxLlF1ZXVlEmEKEEdldFF1ZXVlQWN0aXZpdHkSJS\
+        5wb3N0aG91c2UudjEuR2V0UXVldWVBY3Rpdml0eVJlcXVlc3QaJi5wb3N0aG91c2UudjEuR2V0UXVldWVBY3Rpdml0\
+        eVJlc3BvbnNlEkkKCEZpbmRDYWxsEh0ucG9zdGhvdXNlLnYxLkZpbmRDYWxsUmVxdWVzdBoeLnBvc3Rob3VzZS52MS\
+        5GaW5kQ2FsbFJlc3BvbnNlEkkKDEdldENhbGxVc2FnZRIcLnBvc3Rob3VzZS52MS5DYWxsVXNhZ2VRdWVyeRobLnBv\
+        c3Rob3VzZS52MS5DYWxsVXNhZ2VQYWdlElIKC0NoYW5nZVF1ZXVlEiAucG9zdGhvdXNlLnYxLkNoYW5nZVF1ZXVlUm\
+        VxdWVzdBohLnBvc3Rob3VzZS52MS5DaGFuZ2VRdWV1ZVJlc3BvbnNlYgZwcm90bzM
         """)),
     FileDescriptor(
       name: "posthouse/v1/catalogue.proto",

@@ -1,0 +1,93 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+
+/// The command bars a node's key first, which requires no quorum, and then forgets the node. Both steps can be repeated.
+enum NodeEvict: Command {
+  static let form: CommandForm = CommandForm(
+    "node evict",
+    "Close all links of a stolen or retired node, refuse its key for ever, and forget the node.",
+    arguments: [CommandArgument("NODE")],
+    options: [
+      CommandOption("--allow-loss", "Forget the node even if some of its slots cannot fail over."),
+      CommandOption(
+        "--wait", value: "DURATION",
+        "The longest wait for the failover and the other nodes. Default: 1m."),
+      Call.yes,
+    ], examples: ["posthouse node evict n3 --yes"])
+
+  private static let nextSteps: [Note] = [
+    Note("The node has the CA's key, so run: posthouse tls replace-ca"),
+    Note("If it was stolen, it also has the signing keys, and may have made tokens and keys:"),
+    Note("  posthouse signing-key rotate --yes    (twice)"),
+    Note("  posthouse admin ls                    (then admin revoke for each token)"),
+    Note("  posthouse key ls TENANT               (then key revoke for each unknown key)"),
+    Note("  posthouse node evict NODE             (for each unknown node under Admitted)"),
+  ]
+
+  static func run(_ call: Call) throws(Fault) {
+    let name: String = call.word(0)
+    var watch: RosterWatch = try RosterWatch(call, usual: .minutes(1))
+    let ids: Set<String> = Set(
+      watch.roster.keys.filter { $0.name == name || $0.nodeID == name }.map(\.nodeID))
+    if ids.isEmpty { throw Fault(.notFound, "no node \(name): posthouse node ls lists the nodes") }
+    try call.confirm("Evicting \(name)", name: name)
+    watch.roster = try call.link().call(
+      AdminService.evictNode, AdminEvictNodeRequest(node: name), timeout: try call.timeout())
+    var refusal: Fault? = forget(ids, call)
+    while refusal != nil, refusal?.code != .conflict,
+      try watch.wait("\(name) is evicted; waiting for its slots to fail over")
+    {
+      refusal = forget(ids, call)
+    }
+    var unaware: [String] = watch.names(where: \.lacksEvictions)
+    while !unaware.isEmpty, try watch.wait("waiting for \(unaware.joined(separator: ", "))") {
+      unaware = watch.names(where: \.lacksEvictions)
+    }
+    show(call, admitted: watch.names { $0.status == "admitted" }, unaware: unaware, refusal)
+  }
+
+  /// Returns the fault that keeps the node in the ring.
+  private static func forget(_ ids: Set<String>, _ call: Call) -> Fault? {
+    do throws(Fault) {
+      for node in try NodeView.list(call).nodes where ids.contains(node.nodeID) && !node.forgotten {
+        let plan: AdminRingPlan = try call.link().call(
+          AdminService.forgetNode,
+          AdminForgetNodeRequest(node: node.nodeID, allowLoss: call.parsed.has("--allow-loss")),
+          timeout: try call.timeout())
+        if plan.abandoned > 0 { plan.notes.forEach(call.renderer.note) }
+      }
+      return nil
+    } catch {
+      return error
+    }
+  }
+
+  private static func show(_ call: Call, admitted: [String], unaware: [String], _ refusal: Fault?) {
+    let name: String = call.word(0)
+    var notes: [Note] = []
+    for node in unaware {
+      let text: String =
+        "\(node) has not confirmed the eviction, and accepts \(name) until it reaches another node. "
+        + "Block \(name) in its firewall before you start it."
+      notes.append(Note(text, .bad))
+      call.outcome = .timedOut
+    }
+    if let refusal {
+      notes.append(Note("\(name) is evicted, but still in the ring: \(refusal)", .bad))
+      call.outcome = ExitCode(refusal.code)
+    }
+    if notes.isEmpty {
+      notes.append(Note("All nodes refuse \(name), and all open join tokens.", .good))
+    }
+    call.renderer.show(
+      .record(
+        [Field("Evicted", name), Field("Admitted", admitted.joined(separator: ", "))],
+        .object([
+          JsonMember("evicted", .string(name)), JsonMember("forgotten", .bool(refusal == nil)),
+          JsonMember("problem", refusal.map { .string("\($0)") } ?? .null),
+          JsonMember("admitted", .strings(admitted)), JsonMember("unconfirmed", .strings(unaware)),
+        ]), name: name, notes: notes + nextSteps))
+  }
+}

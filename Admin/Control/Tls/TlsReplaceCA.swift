@@ -1,0 +1,76 @@
+internal import AdminMessages
+internal import Base
+internal import Json
+internal import Settings
+
+/// The command begins a replacement and watches it. The nodes take all further steps by themselves.
+enum TlsReplaceCA: Command {
+  static let form: CommandForm = CommandForm(
+    "tls replace-ca",
+    "Replace the CA of a cluster that `cluster create` has made, or wait for the replacement under way.",
+    options: [
+      CommandOption("--status", "Only show the CA, and the credentials that embed an earlier one."),
+      CommandOption("--wait", value: "DURATION", "The longest wait for the nodes. Default: 5m."),
+    ], examples: ["posthouse tls replace-ca", "posthouse tls replace-ca --status"])
+
+  static func run(_ call: Call) throws(Fault) {
+    var watch: RosterWatch = try RosterWatch(call, usual: .minutes(5))
+    if !call.parsed.has("--status") {
+      // A node that is evicted meanwhile may have the new key, which then is replaced too.
+      repeat { try replace(call, &watch) } while watch.roster.exposed
+    }
+    try show(call, watch)
+  }
+
+  private static func replace(_ call: Call, _ watch: inout RosterWatch) throws(Fault) {
+    if !watch.roster.replacing {
+      watch.roster = try call.link().call(
+        AdminService.replaceCa, AdminReplaceCaRequest(generation: watch.roster.generation),
+        timeout: try call.timeout())
+    }
+    while watch.roster.replacing {
+      guard try watch.wait(state(watch)) else {
+        throw Fault(
+          .deadlineExceeded,
+          "the CA is not replaced yet (\(state(watch))). The replacement continues when each such node runs, "
+            + "or after: posthouse node evict NODE")
+      }
+    }
+  }
+
+  private static func state(_ watch: RosterWatch) -> String {
+    guard watch.roster.replacing else { return "all nodes trust only this CA" }
+    let step: String =
+      switch watch.roster.phase {
+      case "trusted": "step 1 of 3, trust the new CA"
+      case "signing": "step 2 of 3, use the new CA"
+      default: "step 3 of 3, drop the old CA"
+      }
+    let awaited: [String] = watch.names(where: \.awaited)
+    return awaited.isEmpty ? step : "\(step): waiting for \(awaited.joined(separator: ", "))"
+  }
+
+  private static func show(_ call: Call, _ watch: RosterWatch) throws(Fault) {
+    let roster: AdminKeyRoster = watch.roster
+    let fingerprint: String = Text.hex(roster.fingerprint)
+    let nodes: [String] = watch.names { $0.status == "admitted" }
+    var notes: [Note] = []
+    if roster.exposed {
+      notes.append(Note("An evicted node has this CA's key. Run: posthouse tls replace-ca", .bad))
+    }
+    call.renderer.show(
+      .record(
+        [
+          Field("CA", fingerprint), Field("Generation", "\(roster.generation)"),
+          Field("State", state(watch)), Field("Nodes", nodes.joined(separator: ", ")),
+        ],
+        .object([
+          JsonMember("fingerprint", .string(fingerprint)),
+          JsonMember("generation", .unsigned(UInt64(roster.generation))),
+          JsonMember("phase", .string(roster.phase)),
+          JsonMember("replacing", .bool(roster.replacing)),
+          JsonMember("exposed", .bool(roster.exposed)), JsonMember("nodes", .strings(nodes)),
+          JsonMember("awaited", .strings(watch.names(where: \.awaited))),
+        ]), name: fingerprint, notes: notes))
+  }
+}
