@@ -343,6 +343,19 @@ public enum NodeStart: Sendable {
     _ parsed: CommandSyntax.Parsed, environment: [String: String],
     standardConfig: String = standardConfig
   ) throws(Fault) -> Settings {
+    var settings: Settings = try loadOverrides(
+      parsed, environment: environment, standardConfig: standardConfig)
+    if let layer = try ClusterLayer.read(in: settings.text("data"), schema: settings.schema) {
+      try settings.apply(below: layer)
+    }
+    return settings
+  }
+
+  /// The layers above `cluster.toml`, which also name the directory of that file.
+  public static func loadOverrides(
+    _ parsed: CommandSyntax.Parsed, environment: [String: String],
+    standardConfig: String = standardConfig
+  ) throws(Fault) -> Settings {
     let schema = SettingSchema.node(
       data: SettingSchema.standardDataDirectory(environment),
       nodeName: SettingSchema.standardNodeName())

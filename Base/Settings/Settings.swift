@@ -24,7 +24,7 @@ public struct Setting: Sendable, Equatable {
   public var origin: SettingOrigin
 }
 
-/// Every key with its value and origin: file < environment < flags.
+/// Every key with its value and origin: `cluster.toml` < file < environment < flags.
 public struct Settings: Sendable {
   public let schema: SettingSchema
   private var values: [String: Setting]
@@ -89,6 +89,21 @@ public struct Settings: Sendable {
       throw Fault(.badSetting, "configuration \(path): \(String(cString: strerror(errno)))")
     }
     try apply(toml: bytes, path: path)
+  }
+
+  /// Takes the values of a `ClusterLayer` for the keys that no other source has set.
+  public mutating func apply(below layer: Settings) throws(Fault) {
+    guard layer["data"].origin == .standard else {
+      throw Fault(.badSetting, "\(layer["data"].origin): this file cannot set data")
+    }
+    for var setting in layer.all where self[setting.key.name].origin == .standard {
+      let path: String = setting.value.text
+      if ClusterLayer.pathKeys.contains(setting.key.name), !path.isEmpty, !path.hasPrefix("/") {
+        setting.value = .string(text("data") + "/" + path)
+      }
+      values[setting.key.name] = setting
+    }
+    file = file ?? layer.file
   }
 
   /// `others`: variables of the same prefix that other parts read.

@@ -32,6 +32,7 @@ public struct NodeAddresses: Sendable {
     grpcTls = fixed(settings.grpcTls)
     http = fixed(settings.http)
     httpTls = fixed(settings.httpTls)
+    edgeTls = fixed(settings.edgeTls)
     quic = fixed(settings.quic)
     registry = fixed(settings.registryAddress)
   }

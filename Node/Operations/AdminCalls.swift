@@ -377,35 +377,6 @@ final class AdminCalls: @unchecked Sendable {
     }
   }
 
-  func backup(
-    _ request: AdminCreateBackupRequest,
-    _ send: @escaping @Sendable (AdminBackupProgress) -> Bool,
-    _ done: @escaping @Sendable (Fault?) -> Void
-  ) {
-    let node = node
-    let actor = actor
-    node.store.upkeep { _ in
-      do throws(Fault) {
-        guard request.directory.hasPrefix("/") else {
-          throw Fault(.badRequest, "the backup directory must be an absolute path")
-        }
-        try node.store.checkpoint(
-          to: request.directory, alsoCopy: [SigningKeys.fileName, PeerRelay.keyFile])
-        var progress = AdminBackupProgress()
-        progress.done = true
-        progress.directory = request.directory
-        node.audit.record(
-          AuditEntry(
-            actor: actor, action: "backup.create", subject: request.directory, outcome: "done")
-        )
-        _ = send(progress)
-        done(nil)
-      } catch {
-        done(error)
-      }
-    }
-  }
-
   // MARK: the node
 
   func status(
@@ -449,6 +420,8 @@ final class AdminCalls: @unchecked Sendable {
       let secure = node.settings.public.edges.map(\.description) + [listed.httpTls, listed.edgeTls]
       out.apiUrls = secure.filter { !$0.isEmpty }.map { "https://" + $0 }
       out.apiUrls += [listed.http, listed.edge].filter { !$0.isEmpty }.map { "http://" + $0 }
+      out.edgeUrls = node.edgeUrls
+      out.edgeCaList = node.edgeCaList
       out.dataDirectory = node.settings.data
       out.auth = node.settings.auth.rawValue
       out.draining = node.readiness.isDraining

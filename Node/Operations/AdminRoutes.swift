@@ -24,7 +24,8 @@ package struct AdminRoutes {
       AdminService.getQueueActivity, AdminService.findCall, AdminService.listIssuerRules,
       AdminService.testIssuerToken, AdminService.getCard, AdminService.listPeers,
       AdminService.listExports, AdminService.listGuests, AdminService.listCertificates,
-      AdminService.getPolicy, AdminService.explainCall, AdminService.getKeyRoster,
+      AdminService.getPolicy, AdminService.explainCall, AdminService.listJoinTokens,
+      AdminService.describeDirectory, AdminService.getKeyRoster,
     ].map(\.path))
 
   package func register(on server: GrpcServer) {
@@ -88,6 +89,7 @@ package struct AdminRoutes {
     registerTokens(on: server)
     registerRegistry(on: server)
     registerCluster(on: server)
+    registerJoins(on: server)
     guarded(server, AdminService.verifyChannels) { caller in
       ServerStreamCall<AdminVerifyChannelsRequest, AdminVerifyProgress> {
         calls(caller).verify($0, $1, $2)
@@ -95,8 +97,11 @@ package struct AdminRoutes {
     }
     guarded(server, AdminService.createBackup) { caller in
       ServerStreamCall<AdminCreateBackupRequest, AdminBackupProgress> {
-        calls(caller).backup($0, $1, $2)
+        BackupAdmin(node: node, actor: caller.actor).create($0, $1, $2)
       }
+    }
+    guarded(server, AdminService.downloadBackup) { caller in
+      unaryCall { BackupAdmin(node: node, actor: caller.actor).route($1, $0.loop, $2) }
     }
   }
 
@@ -118,6 +123,29 @@ package struct AdminRoutes {
     }
     audited(server, AdminService.confirmRevocations, AdminConfirmRevocationsRequest.self) {
       node.tokenHost.losses.confirm(actor: $0.actor, $2, $3)
+    }
+  }
+
+  private func registerJoins(on server: GrpcServer) {
+    let node: any OperatedNode = node
+    audited(server, AdminService.createJoinToken, AdminCreateJoinTokenRequest.self) {
+      caller, request, _, reply in
+      JoinHost.ask(node, reply) { host throws(Fault) in
+        try host.create(request, actor: caller.actor)
+      }
+    }
+    audited(server, AdminService.revokeJoinToken, AdminRevokeJoinTokenRequest.self) {
+      caller, request, _, reply in
+      JoinHost.ask(node, reply) { host throws(Fault) in
+        try host.revoke(request, actor: caller.actor)
+      }
+    }
+    unary(server, AdminService.listJoinTokens, AdminListJoinTokensRequest.self) { _, _, reply in
+      JoinHost.ask(node, reply) { $0.list() }
+    }
+    unary(server, AdminService.describeDirectory, AdminDescribeDirectoryRequest.self) {
+      _, _, reply in
+      reply(Result { () throws(Fault) in try node.describeDirectory() })
     }
   }
 

@@ -42,8 +42,8 @@ enum ClusterAdmin {
       row.ring = map.node(id).map { "\($0.state)" } ?? ""
       row.owned = UInt32(map.load(of: id).owned)
       row.incarnation = relay.incarnation
-      row.grpc = relay.grpcTls.isEmpty ? relay.grpc : relay.grpcTls
-      row.http = relay.httpTls.isEmpty ? relay.http : relay.httpTls
+      row.grpc = [relay.grpcTls, relay.edgeTls].first { !$0.isEmpty } ?? relay.grpc
+      row.http = [relay.httpTls, relay.edgeTls].first { !$0.isEmpty } ?? relay.http
       row.registry = relay.registry
       row.version = relay.version
       row.commit = relay.commit

@@ -10,8 +10,9 @@ package final class EdgeFront: HttpHandler, @unchecked Sendable {
 
   package init(node: any OperatedNode, skills: any SkillRoutes, hasRegistry: Bool) {
     self.node = node
-    let list = Self.relays(node.settings.public.edges, hasRegistry: hasRegistry)
-    api = HttpFront.makeApi(of: node, skills: skills) { _, done in done(list) }
+    api = HttpFront.makeApi(of: node, skills: skills) { [unowned node] _, done in
+      done(Self.relays(node.entryPoints, hasRegistry: hasRegistry))
+    }
   }
 
   package func receive(_ request: HttpRequest, _ responder: HttpResponder) {
@@ -23,13 +24,15 @@ package final class EdgeFront: HttpHandler, @unchecked Sendable {
   }
 
   /// The answer to `GET /v1/relays` has entry points in place of nodes, so that no agent tries to go around its proxy.
-  private static func relays(_ edges: [HostPort], hasRegistry: Bool) -> [UInt8] {
+  private static func relays(_ edges: [EntryPoint], hasRegistry: Bool) -> [UInt8] {
     let rows = edges.map { edge -> JsonValue in
-      let address = JsonValue.string(edge.description)
-      return .object([
-        ("name", address), ("grpc_tls", address), ("http_tls", address), ("available", .bool(true)),
-        ("slots", .integer(0)), ("version", .string(PosthouseVersion.text)),
-      ])
+      let address = JsonValue.string(edge.address)
+      return .object(
+        [
+          ("name", address), ("grpc_tls", address), ("http_tls", address),
+          ("available", .bool(edge.isAvailable)),
+          ("slots", .integer(0)), ("version", .string(PosthouseVersion.text)),
+        ] + (edge.region.isEmpty ? [] : [("region", .string(edge.region))]))
     }
     let edge = JsonValue.object([("registry", .bool(hasRegistry))])
     return JsonValue.object([("relays", .array(rows)), ("edge", edge)]).bytes

@@ -15,10 +15,13 @@ package protocol OperatedNode: AnyObject, Sendable {
   var plane: DataPlaneHost { get }
   var tokenHost: TokenHost! { get }
   var cluster: ClusterHost? { get }
+  var joins: JoinHost? { get }
   var registryHost: RegistryHost? { get }
   var catalogue: CatalogueHost? { get }
   var console: ConsoleHost? { get }
   var workMetrics: WorkMetrics { get }
+  var selfTest: SelfTest { get }
+  var backupSnapshots: BackupSnapshots { get }
   var runningChanges: RunningChanges { get }
   var addresses: NodeAddresses { get }
   var certificates: [CertificateInUse] { get }

@@ -70,7 +70,13 @@ struct TrustAdmin: Sendable {
   private func name(_ card: TrustCard) {
     calls.ask(.trust(.getCard(TrustFilter())), home) { earlier in
       guard earlier.fault?.code == .notFound else { return answer(.nameCluster(card)) }
-      nameByNodes(card, until: home.now.monotonic + Self.addressWait)
+      var first: TrustCard = card
+      first.urls = Array(calls.node.edgeUrls.prefix(TrustLimits.items))
+      if first.urls.isEmpty {
+        return nameByNodes(card, until: home.now.monotonic + Self.addressWait)
+      }
+      if first.authorities.isEmpty { first.authorities = calls.node.edgeCaList }
+      answer(.nameCluster(first))
     }
   }
 

@@ -106,7 +106,8 @@ extension NodeHost {
   private var servers: [GrpcServer] {
     [
       listeners.agents, listeners.edge?.grpc, listeners.admin, listeners.registry,
-      listeners.cluster, listeners.replicas, listeners.etcdTunnels, listeners.webSockets,
+      listeners.cluster, listeners.replicas, listeners.etcdTunnels, listeners.joins,
+      listeners.webSockets,
     ]
     .compactMap { $0 }
   }

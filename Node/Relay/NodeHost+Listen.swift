@@ -43,6 +43,7 @@ struct Listeners {
   package var cluster: GrpcServer?
   var replicas: GrpcServer?
   var etcdTunnels: GrpcServer?
+  var joins: GrpcServer?
   var adminListener: Listener?
   /// By the names of their settings, in the order in which a successor gets them.
   var named: [Named] = []
@@ -311,10 +312,17 @@ extension NodeHost {
     EtcdTunnel.register(on: server, offer: host.etcd.offer)
     host.roster.detours?.register(on: server)
     let tls = host.tls
+    var others: [String: GrpcServer] = [
+      ClusterCalls.replicationName: replicas, EtcdTunnel.serverName: tunnels,
+    ]
+    listeners.joins = joins?.makeServer()
+    others[JoinTls.serverName] = listeners.joins
+    let acceptsJoins: Bool = listeners.joins != nil
     addresses.cluster = try listen("cluster.listen", host.settings.listen, share: .nodes) {
       server.listen(
-        $0, tls: { tls.makeServerWire() }, maximumConnections: Limits.ringNodes * 8,
-        passing: [ClusterCalls.replicationName: replicas, EtcdTunnel.serverName: tunnels])
+        $0, tls: { tls.makeServerWire(joins: acceptsJoins) },
+        maximumConnections: Limits.ringNodes * 8,
+        passing: others)
     }
     listeners.cluster = server
     listeners.replicas = replicas

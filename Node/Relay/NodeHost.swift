@@ -35,6 +35,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// nil: a node of its own, or only the admin socket is served.
   package private(set) var cluster: ClusterHost?
   private(set) var slots: SlotHost?
+  /// nil: the node is in no managed cluster.
+  package private(set) var joins: JoinHost?
   /// nil: there is no cluster to repair from.
   private(set) var repair: RepairHost?
   /// nil: `p2p.listen` is off, or only the admin socket is served.
@@ -62,7 +64,9 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   /// Where the node listens, once it does.
   public internal(set) var addresses = Addresses()
   package let workMetrics = WorkMetrics()
+  package let selfTest: SelfTest = SelfTest()
   package let runningChanges: RunningChanges = RunningChanges()
+  package let backupSnapshots: BackupSnapshots = BackupSnapshots()
 
   public typealias Addresses = NodeAddresses
 
@@ -195,12 +199,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       repair = RepairHost(cluster: host)
       context.repair = repair
       AdminForward(node: self).serve(on: host)
+      joins = JoinHost(host)
       cluster = host
-    } else if let known = try ClusterRows(store: store).identity() {
-      throw Fault(
-        .badSetting,
-        "\(settings.data) is of node \(known.node) of cluster \(known.cluster): alone it would take slots of "
-          + "others for its own. Start it with --cluster and --cert-dir")
+    } else {
+      try ClusterRows(store: store).identity()?.check(against: nil, data: settings.data)
     }
   }
 
@@ -242,6 +244,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
 
   private func watchDisk() {
     store.reclaimIfShort()
+    backupSnapshots.everySecond(at: context)
     if loops[0].now.monotonic >= reclaimsAt {
       reclaimsAt = loops[0].now.monotonic + NodeLimits.reclaimPeriod
       store.reclaimDeleted(leastBytes: NodeLimits.reclaimBytes)

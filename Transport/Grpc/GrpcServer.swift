@@ -27,9 +27,23 @@ public final class GrpcServer: @unchecked Sendable {
   /// Connections that are open.
   public let sessionCount = Atomic<Int>(0)
 
+  /// A connection beyond `count` is closed at once, and any other after `life`.
+  public struct SessionBounds: Sendable {
+    public let count: Int
+    let life: Interval
+
+    public init(count: Int, life: Interval) {
+      self.count = count
+      self.life = life
+    }
+  }
+  private let bounds: SessionBounds?
+
   public init(
-    loops: [EventLoop], settings: HttpSettings = HttpSettings(), onRejected: RejectionHandler? = nil
+    loops: [EventLoop], settings: HttpSettings = HttpSettings(), bounds: SessionBounds? = nil,
+    onRejected: RejectionHandler? = nil
   ) {
+    self.bounds = bounds
     self.loops = loops
     self.settings = settings
     let routes = routes
@@ -205,6 +219,12 @@ public final class GrpcServer: @unchecked Sendable {
     let session = make(shard)
     shard.add(session)
     sessionCount.increment()
+    if let bounds {
+      let isExcess: Bool = sessionCount.load(ordering: .relaxed) > bounds.count
+      loop.schedule(after: isExcess ? .seconds(0) : bounds.life) { [weak session] in
+        session?.close(isExcess ? "too many connections" : "the connection's time is over")
+      }
+    }
     // A session accepted just before the listener closed must be drained, too, once it has a connection.
     if shard.isDraining { loop.schedule(after: .milliseconds(0)) { session.drain() } }
     return session

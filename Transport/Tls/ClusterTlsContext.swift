@@ -50,18 +50,23 @@ public final class ClusterTlsContext: Sendable {
   private let counts = RefusalCounts()
   private let traffic = PeerTraffic()
   private let current: Lock<Loaded>
+  private let watch: TrustWatch
 
   /// Throws when a file cannot be read, when they do not belong together, and when the certificate would be refused
   /// by other nodes: expired, say. `verifyingAt`: the wall clock that certificates are judged by, for tests; nil: the
-  /// time of each handshake. `onRefusal` is called on the connection's loop, once for a handshake that failed.
+  /// time of each handshake. `onRefusal` is called on the connection's loop, once for a handshake that failed and for a link
+  /// that has lost its trust. `admits` is the roster of a managed cluster, which every peer must pass too.
   public init(
     _ files: Files, verifyingAt: Instant? = nil,
-    onRefusal: @escaping @Sendable (LinkRefusal) -> Void = { _ in }
+    onRefusal: @escaping @Sendable (LinkRefusal) -> Void = { _ in },
+    admits: (@Sendable (Certificate) -> Bool)? = nil
   ) throws(TlsError) {
     self.files = files
     verificationTime = verifyingAt
     self.onRefusal = onRefusal
-    current = Lock(try ClusterTlsContext.load(files, protocols, verifyingAt))
+    let loaded: Loaded = try ClusterTlsContext.load(files, protocols, verifyingAt)
+    current = Lock(loaded)
+    watch = TrustWatch(loaded.handle, admits: admits)
   }
 
   /// This node's identity by its own certificate.
@@ -88,7 +93,7 @@ public final class ClusterTlsContext: Sendable {
     counts.all.first { $0.reason == reason }?.count ?? 0
   }
 
-  /// Reads the files again, for the next handshakes; open connections go on. On failure, and when the certificate is another
+  /// Reads the files again, and verifies the open links by them. On failure, and when the certificate is another
   /// node's, the files read before stay in use.
   public func reload() throws(TlsError) {
     let fresh = try ClusterTlsContext.load(files, protocols, verificationTime)
@@ -97,11 +102,21 @@ public final class ClusterTlsContext: Sendable {
       throw TlsError(
         description: "certificate \(files.certificate) is of \(fresh.own), this node is \(was)")
     }
-    current.withLock { $0 = fresh }
+    current.withLock {
+      $0 = fresh
+      watch.receive(fresh.handle)
+    }
   }
 
-  /// The side that is called.
-  public func makeServerWire() -> Wire? { makeWire(isServer: true, expecting: nil) }
+  /// Closes the links that `admits` now refuses, each in the next turn of its loop.
+  public func verifyOpenLinks() { watch.connections.review() }
+
+  /// The side that is called. With `joins`, the listener must pass `JoinTls.serverName` to a server for strangers.
+  public func makeServerWire(joins: Bool = false) -> Wire? {
+    let wire: ClusterWire? = makeWire(isServer: true, expecting: nil)
+    if joins { wire?.acceptJoins() }
+    return wire
+  }
 
   /// The side that calls. With `expecting` any other node is refused. `serverName` is sent by SNI, and not verified.
   public func makeClientWire(expecting: NodeID? = nil, serverName: String? = nil) -> Wire? {
@@ -114,13 +129,15 @@ public final class ClusterTlsContext: Sendable {
     let loaded = current.withLock { $0 }
     let counts = counts
     let tell = onRefusal
-    return ClusterWire(
+    let wire: ClusterWire? = ClusterWire(
       loaded.handle, keeping: protocols, isServer: isServer, own: loaded.own, expecting: expecting,
       traffic: traffic
     ) { refusal in
-      counts.add(refusal.reason)
+      if !refusal.wasOpen { counts.add(refusal.reason) }
       tell(refusal)
     }
+    wire?.watch = watch
+    return wire
   }
 
   // MARK: files
@@ -140,7 +157,7 @@ public final class ClusterTlsContext: Sendable {
     if let time {
       X509_VERIFY_PARAM_set_time(SSL_CTX_get0_param(raw), Int(time.nanoseconds / 1_000_000_000))
     }
-    let own = try checkOwn(raw, files, time)
+    let own = try checkOwn(handle, files, time)
     SSL_CTX_set_verify(raw, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
     SSL_CTX_set_cert_verify_callback(raw, judgePeer, nil)
     let list = ApplicationProtocol.wireForm([.h2])
@@ -151,8 +168,9 @@ public final class ClusterTlsContext: Sendable {
 
   /// Our own certificate, looked at as other nodes will.
   private static func checkOwn(
-    _ context: OpaquePointer, _ files: Files, _ time: Instant?
+    _ handle: ContextHandle, _ files: Files, _ time: Instant?
   ) throws(TlsError) -> NodeIdentity {
+    let context: OpaquePointer = handle.context
     let x509 = SSL_CTX_get0_certificate(context)
     guard let certificate = Certificate(of: x509) else {
       throw TlsError(description: "certificate \(files.certificate) cannot be read")
@@ -173,7 +191,12 @@ public final class ClusterTlsContext: Sendable {
       if let time {
         X509_STORE_CTX_set_time(check, 0, Int(time.nanoseconds / 1_000_000_000))
       }
-      if X509_verify_cert(check) == 1 { continue }
+      if X509_verify_cert(check) == 1 {
+        let chain: OpaquePointer? = X509_STORE_CTX_get0_chain(check)
+        handle.ownRoot = Certificate(
+          of: OpaquePointer(OPENSSL_sk_value(chain, OPENSSL_sk_num(chain) - 1)))
+        continue
+      }
       let verdict = Verdict(chain: check, certificate)
       throw TlsError(
         description: "\(files.certificate) (CA \(files.caFile)): \(verdict.text)")

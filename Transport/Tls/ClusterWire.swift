@@ -14,6 +14,8 @@ final class ClusterWire: TlsWire {
   private var node: NodeIdentity?
   private var verdict: Verdict?
   private var hasBegun: Bool = false
+  /// The client has asked to join, so it shows no certificate and is no node. The flag is never cleared.
+  private var isJoining: Bool = false
   private var descriptor: Int32 = -1
   /// Records on their way to the socket; nil during the handshake.
   private var outbox: Outbox?
@@ -40,6 +42,24 @@ final class ClusterWire: TlsWire {
 
   override var peerNode: NodeIdentity? { isDone ? node : nil }
 
+  /// A second ClientHello cannot lead a client without a certificate to another server.
+  override var serverName: String? { isJoining ? JoinTls.serverName : super.serverName }
+
+  /// Asks a client that names `JoinTls.serverName` for no certificate.
+  func acceptJoins() {
+    // A server calls this after the ClientHello, and before it requests a certificate (SSL_CTX_set_cert_cb(3)).
+    SSL_set_cert_cb(
+      ssl,
+      { ssl, owner in
+        guard let owner else { return 0 }
+        let wire: ClusterWire = Unmanaged.fromOpaque(owner).takeUnretainedValue()
+        guard wire.serverName == JoinTls.serverName else { return 1 }
+        wire.isJoining = true
+        SSL_set_verify(ssl, SSL_VERIFY_NONE, nil)
+        return 1
+      }, Unmanaged.passUnretained(self).toOpaque())
+  }
+
   override var isBetweenNodes: Bool {
     isDone || SSL_is_server(ssl) == 0 || BIO_number_written(SSL_get_wbio(ssl)) > 0
   }
@@ -52,6 +72,7 @@ final class ClusterWire: TlsWire {
     if applicationProtocol != ApplicationProtocol.h2.rawValue {
       return .failed(report(.otherProtocol, "the peer does not speak h2 (ALPN)"))
     }
+    if isJoining { return step }
     // Without tickets there is no way round the certificate; if there were one, it would end here.
     guard let node else {
       return .failed(report(.noCertificate, "the peer shows no certificate"))
@@ -98,6 +119,12 @@ final class ClusterWire: TlsWire {
 
   // MARK: refusing
 
+  override func verifyAgain() -> String? {
+    guard node != nil, let found = findObjection() else { return nil }
+    refuse(LinkRefusal(reason: found.reason, peer: peer, description: found.text, wasOpen: true))
+    return found.text
+  }
+
   /// 1 when the cluster's authority signed the chain, and the certificate names a node of this cluster: the expected one, if
   /// one is.
   func judge(_ chain: OpaquePointer) -> Int32 {
@@ -122,6 +149,7 @@ final class ClusterWire: TlsWire {
     if let expected, shown.node != expected {
       return Verdict(.otherNode, "the peer is \(shown), called was node \(expected)")
     }
+    if let objection = watch?.rosterObjection(to: certificate) { return objection }
     node = shown
     return nil
   }

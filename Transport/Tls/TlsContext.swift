@@ -25,6 +25,8 @@ public struct TlsFiles: Sendable {
 /// One `SSL_CTX`, counted.
 final class ContextHandle: @unchecked Sendable {
   let context: OpaquePointer
+  /// The root CA of a node's own certificate is set before the context is shared.
+  var ownRoot: Certificate?
   init(_ context: OpaquePointer) { self.context = context }
   deinit { SSL_CTX_free(context) }
 }
@@ -40,16 +42,20 @@ public enum ApplicationProtocol: String, Sendable {
 }
 
 /// The shared part of a TLS server's connections: certificate, key, protocols. `reload` swaps it
-/// for new connections; open ones keep theirs. Safe from any thread.
+/// for new connections; open ones keep theirs, unless their client's CA is gone. Safe from any thread.
 public final class TlsServerContext: Sendable {
   private let files: TlsFiles
   private let protocols: ProtocolList
   private let current: Lock<LoadedContext>
+  /// The watch is nil unless clients show certificates.
+  private let watch: TrustWatch?
 
   public init(_ files: TlsFiles, protocols: [ApplicationProtocol]) throws(TlsError) {
     self.files = files
     self.protocols = ProtocolList(protocols)
-    current = Lock(try TlsServerContext.load(files, self.protocols))
+    let loaded: LoadedContext = try TlsServerContext.load(files, self.protocols)
+    current = Lock(loaded)
+    watch = files.clientCAFile == nil ? nil : TrustWatch(loaded.handle)
   }
 
   /// Reads the files again. On failure the old certificate stays in use, and so it does when it holds and the new one
@@ -57,7 +63,10 @@ public final class TlsServerContext: Sendable {
   public func reload() throws(TlsError) {
     let fresh = try TlsServerContext.load(files, protocols)
     try fresh.checkSuccession(after: current.withLock { $0 })
-    current.withLock { $0 = fresh }
+    current.withLock {
+      $0 = fresh
+      watch?.receive(fresh.handle)
+    }
   }
 
   /// The certificate that new clients are shown, and the authority whose clients are believed.
@@ -65,7 +74,10 @@ public final class TlsServerContext: Sendable {
 
   /// The TLS side of a new connection.
   public func makeWire() -> Wire? {
-    TlsWire(current.withLock { $0.handle }, keeping: protocols, isServer: true, serverName: nil)
+    let wire: TlsWire? = TlsWire(
+      current.withLock { $0.handle }, keeping: protocols, isServer: true, serverName: nil)
+    wire?.watch = watch
+    return wire
   }
 
   private static func load(
@@ -80,6 +92,11 @@ public final class TlsServerContext: Sendable {
     if let caFile = files.clientCAFile {
       inUse.append(try handle.believe(caFile, namingIt: true))
       SSL_CTX_set_verify(raw, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nil)
+      // A resumed session would lack the chain by which its client is verified again. Swift does not import SSL_OP_NO_TICKET.
+      let noTicket: UInt64 = 1 << 14
+      SSL_CTX_set_options(raw, noTicket)
+      SSL_CTX_set_num_tickets(raw, 0)
+      SSL_CTX_ctrl(raw, SSL_CTRL_SET_SESS_CACHE_MODE, Int(SSL_SESS_CACHE_OFF), nil)
     }
     var name = Array("posthouse".utf8)
     SSL_CTX_set_session_id_context(raw, &name, UInt32(name.count))
@@ -110,18 +127,25 @@ public final class TlsClientContext: Sendable {
   private let trust: TlsTrust
   private let protocols: [ApplicationProtocol]
   private let current: Lock<LoadedContext>
+  /// The watch is nil unless TLS is mutual, as between relays.
+  private let watch: TrustWatch?
 
   public init(_ trust: TlsTrust = TlsTrust(), protocols: [ApplicationProtocol]) throws(TlsError) {
     self.trust = trust
     self.protocols = protocols
-    current = Lock(try TlsClientContext.load(trust, protocols))
+    let loaded: LoadedContext = try TlsClientContext.load(trust, protocols)
+    current = Lock(loaded)
+    watch = trust.verifies && trust.identity != nil ? TrustWatch(loaded.handle) : nil
   }
 
   /// Reads the files again; as `TlsServerContext.reload`.
   public func reload() throws(TlsError) {
     let fresh = try TlsClientContext.load(trust, protocols)
     try fresh.checkSuccession(after: current.withLock { $0 })
-    current.withLock { $0 = fresh }
+    current.withLock {
+      $0 = fresh
+      watch?.receive(fresh.handle)
+    }
   }
 
   private static func load(
@@ -158,9 +182,13 @@ public final class TlsClientContext: Sendable {
   /// The certificate that servers are shown, and the authority whose servers are believed.
   public var certificates: [CertificateInUse] { current.withLock { $0.certificates } }
 
+  var handle: ContextHandle { current.withLock { $0.handle } }
+
   public func makeWire(serverName: String) -> Wire? {
-    TlsWire(
+    let wire: TlsWire? = TlsWire(
       current.withLock { $0.handle }, keeping: nil, isServer: false, serverName: serverName)
+    wire?.watch = watch
+    return wire
   }
 
   /// Makes a wire that only shakes hands, with any certificate, and then calls `report`.

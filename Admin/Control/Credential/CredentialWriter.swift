@@ -1,7 +1,9 @@
+internal import AdminMessages
 internal import Base
 internal import Credentials
 internal import Report
 internal import Settings
+internal import Trust
 internal import TrustMessages
 
 /// Issues a credential for `create`, `renew` and `rotate`. All input is checked before a node makes an API key, and that key is
@@ -36,6 +38,7 @@ struct CredentialWriter {
     if let old, !call.parsed.has("--generation") { terms.startAddedSkills(since: old.terms) }
     let draft = try issue(terms, after: old, under: nil)
     let output = try output(replacing: old)
+    if old != nil { try EmbeddedCAs.update(&terms, of: root.tenant, call) }
     guard options.makesKey else {
       var nodes: RenewalNodes? =
         old == nil ? nil : try RenewalNodes(for: terms, of: root.tenant, call)
@@ -240,14 +243,26 @@ struct CredentialWriter {
     }
   }
 
-  /// Connects to the node, and fills in its URL where the terms have none.
+  /// Connects to the node, and fills in its URL and a managed cluster's CA where the terms have none.
   private func keyService(completing terms: inout CredentialTerms) throws(Fault) -> any KeyService {
     if let path = call.parsed.value("--tenant-key-file") {
       return try TenantKeys(
         keyFile: path, tenant: root.tenant, agent: terms.agent, site: RelaySite(terms), call)
     }
     let keys = OperatorKeys(link: try call.link(), tenant: root.tenant, timeout: try call.timeout())
-    guard terms.url == nil else { return keys }
+    let lacksCA: Bool = terms.authorityPem == nil && !call.parsed.has("--no-ca")
+    guard terms.url == nil || lacksCA else { return keys }
+    let status: AdminNodeStatus =
+      terms.url == nil ? try keys.status() : (try? keys.status()) ?? AdminNodeStatus()
+    if terms.url == nil, !status.edgeUrls.isEmpty {
+      terms.url = status.edgeUrls.prefix(RelayUrl.nodeCount).joined(separator: ",")
+    }
+    if let url = terms.url {
+      if lacksCA, !status.edgeCaList.isEmpty, RelayUrl.isAny(of: url, among: status.edgeUrls) {
+        terms.authorityPem = CACertificates.pem(status.edgeCaList)
+      }
+      return keys
+    }
     var remoteHost: String?
     if case .remote(let node) = try NodeTarget.find(call.parsed, call.environment),
       !node.address.isLoopback
@@ -255,7 +270,7 @@ struct CredentialWriter {
       remoteHost = node.address.host
     }
     terms.url = RelayUrl.choose(
-      from: try keys.urls(), remoteHost: remoteHost, hasCA: terms.authorityPem != nil)
+      from: status.apiUrls, remoteHost: remoteHost, hasCA: terms.authorityPem != nil)
     return keys
   }
 

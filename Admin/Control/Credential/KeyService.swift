@@ -100,12 +100,13 @@ struct OperatorKeys: KeyService {
       AdminService.revokeKey, AdminRevokeKeyRequest(keyID: id), timeout: timeout)
   }
 
-  /// Returns the URLs of the node's token API. A node of 0.2.0 names only the one without TLS.
-  func urls() throws(Fault) -> [String] {
-    let status: AdminNodeStatus = try link.call(
+  /// Returns the node's status for its URLs. A node of 0.2.0 names only the one without TLS.
+  func status() throws(Fault) -> AdminNodeStatus {
+    if link.isOffline { return AdminNodeStatus() }
+    var status: AdminNodeStatus = try link.call(
       AdminService.getStatus, AdminGetStatusRequest(), timeout: timeout)
-    if link.isOffline { return [] }
-    return status.apiUrls.isEmpty ? ["http://" + status.httpAddress] : status.apiUrls
+    if status.apiUrls.isEmpty { status.apiUrls = ["http://" + status.httpAddress] }
+    return status
   }
 }
 

@@ -4,6 +4,15 @@ internal import Settings
 
 /// The addresses of the token API in a credential.
 enum RelayUrl {
+  /// A credential names at most so many nodes of a managed cluster. Agents learn the others from these.
+  static let nodeCount: Int = 5
+
+  /// Whether one of a credential's URLs has the host and the port of a listed one.
+  static func isAny(of text: String, among listed: [String]) -> Bool {
+    let places: [HostPort] = listed.compactMap { WebAddress($0)?.hostPort }
+    return ((try? parse(text)) ?? []).contains { places.contains($0.hostPort) }
+  }
+
   /// Reads one or more URLs with commas between them. Errors do not repeat the text, which may hold a password.
   static func parse(_ text: String) throws(Fault) -> [WebAddress] {
     let parts = text.split { $0 == "," || $0.isWhitespace }

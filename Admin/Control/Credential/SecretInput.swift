@@ -2,6 +2,7 @@ internal import Base
 internal import Credentials
 internal import Glibc
 internal import Json
+internal import ManagedTls
 internal import Settings
 
 /// Reads roots, credentials and keys from files. Errors never repeat a file's content.
@@ -9,7 +10,8 @@ enum SecretInput {
   /// Enough for the longest credential in UTF-16 with line breaks.
   private static let fileBytes = 4 * CredentialLimits.textBytes
 
-  private static let prefixes = SecretText.allCases.map(\.rawValue) + ["sk_live_", "phs_", "eyJ"]
+  private static let prefixes =
+    SecretText.allCases.map(\.rawValue) + ["sk_live_", "phs_", "eyJ", JoinToken.prefix]
 
   /// Removes the command line's secrets from an error that quotes them, as that of a mistyped command does.
   static func hidingSecrets(of arguments: [String], in text: String) -> String {

@@ -52,6 +52,18 @@ final class GrpcLink: AdminLink {
     }
   }
 
+  /// Connects to the cluster port of the node that has the pinned key.
+  static func joining(_ address: HostPort, pin: [UInt8]) throws(Fault) -> GrpcLink {
+    do {
+      let tls: JoinTls = try JoinTls(pin: pin)
+      let endpoint: Endpoint = .tcp(host: address.host, port: address.port)
+      return GrpcLink(
+        try GrpcBlockingClient(endpoint, tls: { _ in tls.makeWire() }), place: address.description)
+    } catch {
+      throw Fault(.unreachable, "\(address): \(error)")
+    }
+  }
+
   func unary(path: String, request: [UInt8], timeout: Interval) throws(Fault) -> [UInt8] {
     do throws(GrpcError) {
       return try client.unary(path, request, timeout: timeout)

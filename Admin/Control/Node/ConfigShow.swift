@@ -6,7 +6,7 @@ internal import Settings
 enum ConfigShow: Command {
   static let form = CommandForm(
     "config show",
-    "Show the settings that posthoused would use. They come from its file, POSTHOUSE_* and flags.",
+    "Show the settings that posthoused would use. They come from cluster.toml, its file, POSTHOUSE_* and flags.",
     options: [CommandOption("--origin", "Show where each value comes from.")]
       // The flags that every command has stand for the same keys here.
       + NodeStart.settingOptions.filter {

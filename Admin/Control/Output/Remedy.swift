@@ -23,6 +23,11 @@ enum Remedy {
       .unauthorized where command.first == "credential":
       return
         "An API key comes from the node: use its admin socket, an admin token, or --url with --tenant-key-file."
+    case .unreachable where command == ["cluster", "join"]:
+      return
+        "Check that the token's node runs, and that its cluster port is open to this machine. Then repeat the command."
+    case .deadlineExceeded where command == ["cluster", "join"]:
+      return "Check that the nodes can reach each other's cluster port. Then repeat the command."
     case .badSetting: return command.first == "config" ? fault.code.advice : nil
     case .unauthorized: return command.first == "federation" ? nil : text(for: .adminAccess)
     case .tenantSuspended: return "Resume the tenant: `posthouse tenant resume TENANT`."
@@ -73,6 +78,7 @@ enum Remedy {
     "key skills": "key ls TENANT",
     "credential": "tenant ls", "issuer": "tenant ls", "issuer rm": "issuer ls TENANT",
     "queue": "queue ls", "registry": "registry ls", "node": "node ls", "ring": "node ls",
-    "cluster": "node ls", "federation rm": "federation ls", "errors": "errors ls",
+    "cluster": "node ls", "cluster revoke": "cluster tokens", "federation rm": "federation ls",
+    "errors": "errors ls",
   ]
 }

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Credentials
 internal import Json
 internal import Settings
 
@@ -8,6 +9,9 @@ enum TenantCreate: Command {
     "tenant create", "Create a tenant and its first API key.", arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--no-key", "Make no key."),
+      CommandOption(
+        "--root", value: "FILE",
+        "Also create the tenant's root key in this file, as `root create` does."),
       CommandOption(
         "--keep-channels", "Give it the channels of a deleted tenant that is not erased."),
       CommandOption(
@@ -25,6 +29,9 @@ enum TenantCreate: Command {
     let region = call.parsed.value("--region")
     if region == "" { throw Fault(.usage, "--region requires the name of a region") }
     let slots = try TenantRegion.slots(call, hasRegion: region != nil)
+    let rootPath: String? = call.parsed.value("--root")
+    let rootFile: SecretOutput? = try rootPath.map { path throws(Fault) in try emptyFile(path, call)
+    }
     if let region {
       try TenantRegion.reserve(
         AdminBindTenantRequest(tenant: name, region: region, slots: slots, isNew: true), call)
@@ -56,6 +63,14 @@ enum TenantCreate: Command {
       fields.append(Field("Region", region))
     }
     var notes: [Note] = []
+    if let rootPath, let rootFile {
+      let root: TenantRoot = try writeRoot(of: name, to: rootFile)
+      members += [
+        ("root_file", .string(rootPath)), ("root_fingerprint", .string(root.fingerprint)),
+      ]
+      fields.append(Field("Root", rootPath))
+      notes.append(Note("Keep \(rootPath) secret and back it up: no node has a copy."))
+    }
     if !tenant.pool.isEmpty {
       members.append(JsonMember("pool", .string(tenant.pool)))
       notes.append(
@@ -79,6 +94,32 @@ enum TenantCreate: Command {
         AdminService.deleteTenant, AdminTenantRequest(tenant: tenant.tenant, confirm: true),
         timeout: try call.timeout())
       return "tenant \(tenant.tenant) was deleted again"
+    }
+  }
+
+  private static func emptyFile(_ path: String, _ call: Call) throws(Fault) -> SecretOutput {
+    try SecretInput.refuseSecrets(in: call.parsed)
+    if path == "-" { throw Fault(.usage, "--root requires the name of a new file") }
+    let output: SecretOutput = try SecretOutput(path)
+    if output.hasContent {
+      throw Fault(.conflict, "\(path) exists, and is not overwritten: omit --root to use that root")
+    }
+    return output
+  }
+
+  private static func writeRoot(of tenant: String, to output: SecretOutput) throws(Fault)
+    -> TenantRoot
+  {
+    do throws(Fault) {
+      let root: TenantRoot = try checked { () throws(CredentialError) in
+        try TenantRoot(tenant: tenant)
+      }
+      try output.write(root.text)
+      return root
+    } catch {
+      throw Fault(
+        error.code,
+        "\(error); the tenant exists, so continue with `posthouse root create \(tenant)`")
     }
   }
 }

@@ -14,7 +14,7 @@ struct CardExchange {
       repeats: true),
     CommandOption(
       "--authority", value: "FILE",
-      "The CA of the certificates there, or `system`. At first: system."),
+      "The CA of the certificates there, or `system`. At first: a managed cluster's, else system."),
   ]
   /// Mail breaks longer lines, and a terminal cuts a pasted one at 4,095 bytes.
   private static let columns = 72
@@ -33,6 +33,16 @@ struct CardExchange {
       card == TrustCard()
       ? try call.ask(AdminService.getCard, TrustFilter())
       : try call.ask(AdminService.nameCluster, card)
+    return call.parsed.has("--authority") ? made.text : try withPresentCAs(made.text)
+  }
+
+  /// Returns the own card, after replacing any former CA of a managed cluster in it.
+  private func withPresentCAs(_ text: String) throws(Fault) -> String {
+    let embedded: [[UInt8]] = (try? PastedCard.all(in: text).first?.card.authorities) ?? []
+    if embedded.isEmpty { return text }
+    let status: AdminNodeStatus = try call.ask(AdminService.getStatus, AdminGetStatusRequest())
+    guard let next = EmbeddedCAs.updated(embedded, to: status.edgeCaList) else { return text }
+    let made: TrustCardText = try call.ask(AdminService.nameCluster, TrustCard(authorities: next))
     return made.text
   }
 

@@ -1,5 +1,6 @@
 import ClusterMessages
 import DataPlane
+import ManagedTls
 package import NodeCore
 import PeerRpc
 import SlotStore
@@ -254,6 +255,12 @@ package final class Bootstrap: ClusterPart, @unchecked Sendable {
 
   /// Becomes the host of the metadata with the first map, of this node alone.
   package func found(_ done: @escaping (Fault?) -> Void) {
+    // Only a cluster that exists can have admitted a second key.
+    if let keys = local.keyRoster?.roster, keys.members.count > 1 {
+      return done(
+        Fault(
+          .conflict, "cluster \(keys.cluster) already exists: \(name) waits for its other nodes"))
+    }
     node.log.info("bootstrapping a cluster", ["cluster": .of(local.clusterName)])
     loop.cancel(timer)
     status.noteBootstrap()

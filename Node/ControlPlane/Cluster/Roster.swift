@@ -193,6 +193,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     out.region = settings.region
     out.weight = UInt32(settings.weight)
     out.address = advertised.description
+    if local.keyRoster != nil { out.edgeTls = node.publicAddresses.value.edgeTls }
     out.incarnation = local.incarnation
     out.commit = PosthouseVersion.commit
     out.load = load

@@ -3,6 +3,654 @@
 public import Codec
 public import TrustMessages
 
+/// `posthouse.v1.JoinRequest`.
+public struct AdminJoinRequest: ProtoMessage {
+  /// `secret`, field 1.
+  public var secret: [UInt8] = []
+  /// `key`, field 2. The SHA-256 of the machine's SubjectPublicKeyInfo.
+  public var key: [UInt8] = []
+  /// `proof`, field 3. 32 bytes that only the holder of that key can send again.
+  public var proof: [UInt8] = []
+  /// `name`, field 4.
+  public var name: String = ""
+  /// `hosts`, field 5.
+  public var hosts: [String] = []
+  /// `directory`, field 6.
+  public var directory: AdminDirectoryFacts?
+  /// `is_trial`, field 7. The token is not consumed, and the answer has no roster.
+  public var isTrial: Bool = false
+
+  public static var fullName: String { "posthouse.v1.JoinRequest" }
+
+  public init() {}
+  public init(
+    secret: [UInt8] = [],
+    key: [UInt8] = [],
+    proof: [UInt8] = [],
+    name: String = "",
+    hosts: [String] = [],
+    directory: AdminDirectoryFacts? = nil,
+    isTrial: Bool = false
+  ) {
+    self.secret = secret
+    self.key = key
+    self.proof = proof
+    self.name = name
+    self.hosts = hosts
+    self.directory = directory
+    self.isTrial = isTrial
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: secret = try r.bytes()
+      case 18: key = try r.bytes()
+      case 26: proof = try r.bytes()
+      case 34: name = try r.string()
+      case 42: hosts.append(try r.string())
+      case 50:
+        var value = directory ?? AdminDirectoryFacts()
+        try r.merge(into: &value)
+        directory = value
+      case 56: isTrial = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !secret.isEmpty { n &+= 1 &+ WireSize.bytes(secret) }
+    if !key.isEmpty { n &+= 1 &+ WireSize.bytes(key) }
+    if !proof.isEmpty { n &+= 1 &+ WireSize.bytes(proof) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    for value in hosts { n &+= 1 &+ WireSize.string(value) }
+    if let value = directory { n &+= 1 &+ WireSize.message(value) }
+    if isTrial { n &+= 1 &+ WireSize.bool(isTrial) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !secret.isEmpty {
+      w.tag(10)
+      w.bytes(secret)
+    }
+    if !key.isEmpty {
+      w.tag(18)
+      w.bytes(key)
+    }
+    if !proof.isEmpty {
+      w.tag(26)
+      w.bytes(proof)
+    }
+    if !name.isEmpty {
+      w.tag(34)
+      w.string(name)
+    }
+    for value in hosts {
+      w.tag(42)
+      w.string(value)
+    }
+    if let value = directory {
+      w.tag(50)
+      w.message(value)
+    }
+    if isTrial {
+      w.tag(56)
+      w.bool(isTrial)
+    }
+  }
+}
+
+/// `posthouse.v1.JoinResponse`.
+public struct AdminJoinResponse: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `seeds`, field 2.
+  public var seeds: [String] = []
+  /// `profile`, field 3.
+  public var profile: String = ""
+  /// `zone`, field 4. Of the node that is replaced.
+  public var zone: String = ""
+  /// `region`, field 5.
+  public var region: String = ""
+  /// `seen_host`, field 6. The address from which the request came.
+  public var seenHost: String = ""
+  /// `roster`, field 7. With the CA's key.
+  public var roster: [UInt8] = []
+
+  public static var fullName: String { "posthouse.v1.JoinResponse" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    seeds: [String] = [],
+    profile: String = "",
+    zone: String = "",
+    region: String = "",
+    seenHost: String = "",
+    roster: [UInt8] = []
+  ) {
+    self.name = name
+    self.seeds = seeds
+    self.profile = profile
+    self.zone = zone
+    self.region = region
+    self.seenHost = seenHost
+    self.roster = roster
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 18: seeds.append(try r.string())
+      case 26: profile = try r.string()
+      case 34: zone = try r.string()
+      case 42: region = try r.string()
+      case 50: seenHost = try r.string()
+      case 58: roster = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    for value in seeds { n &+= 1 &+ WireSize.string(value) }
+    if !profile.isEmpty { n &+= 1 &+ WireSize.string(profile) }
+    if !zone.isEmpty { n &+= 1 &+ WireSize.string(zone) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    if !seenHost.isEmpty { n &+= 1 &+ WireSize.string(seenHost) }
+    if !roster.isEmpty { n &+= 1 &+ WireSize.bytes(roster) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    for value in seeds {
+      w.tag(18)
+      w.string(value)
+    }
+    if !profile.isEmpty {
+      w.tag(26)
+      w.string(profile)
+    }
+    if !zone.isEmpty {
+      w.tag(34)
+      w.string(zone)
+    }
+    if !region.isEmpty {
+      w.tag(42)
+      w.string(region)
+    }
+    if !seenHost.isEmpty {
+      w.tag(50)
+      w.string(seenHost)
+    }
+    if !roster.isEmpty {
+      w.tag(58)
+      w.bytes(roster)
+    }
+  }
+}
+
+/// `posthouse.v1.DescribeDirectoryRequest`.
+public struct AdminDescribeDirectoryRequest: ProtoMessage {
+
+  public static var fullName: String { "posthouse.v1.DescribeDirectoryRequest" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
+/// `posthouse.v1.DirectoryFacts`.
+public struct AdminDirectoryFacts: ProtoMessage {
+  /// `cluster`, field 1.
+  public var cluster: String = ""
+  /// `node_id`, field 2. 0: the data directory has never been in a cluster.
+  public var nodeID: UInt64 = 0
+  /// `is_used`, field 3. The directory is a member's, or has tenants or messages.
+  public var isUsed: Bool = false
+
+  public static var fullName: String { "posthouse.v1.DirectoryFacts" }
+
+  public init() {}
+  public init(
+    cluster: String = "",
+    nodeID: UInt64 = 0,
+    isUsed: Bool = false
+  ) {
+    self.cluster = cluster
+    self.nodeID = nodeID
+    self.isUsed = isUsed
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: cluster = try r.string()
+      case 17: nodeID = try r.fixed64()
+      case 24: isUsed = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !cluster.isEmpty { n &+= 1 &+ WireSize.string(cluster) }
+    if nodeID != 0 { n &+= 1 &+ WireSize.fixed64(nodeID) }
+    if isUsed { n &+= 1 &+ WireSize.bool(isUsed) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !cluster.isEmpty {
+      w.tag(10)
+      w.string(cluster)
+    }
+    if nodeID != 0 {
+      w.tag(17)
+      w.fixed64(nodeID)
+    }
+    if isUsed {
+      w.tag(24)
+      w.bool(isUsed)
+    }
+  }
+}
+
+/// `posthouse.v1.CreateJoinTokenRequest`.
+public struct AdminCreateJoinTokenRequest: ProtoMessage {
+  /// `life_seconds`, field 1.
+  public var lifeSeconds: Int64 = 0
+  /// `replaces`, field 2. The name of the node whose place the machine takes.
+  public var replaces: String = ""
+
+  public static var fullName: String { "posthouse.v1.CreateJoinTokenRequest" }
+
+  public init() {}
+  public init(
+    lifeSeconds: Int64 = 0,
+    replaces: String = ""
+  ) {
+    self.lifeSeconds = lifeSeconds
+    self.replaces = replaces
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: lifeSeconds = try r.int64()
+      case 18: replaces = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if lifeSeconds != 0 { n &+= 1 &+ WireSize.int64(lifeSeconds) }
+    if !replaces.isEmpty { n &+= 1 &+ WireSize.string(replaces) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if lifeSeconds != 0 {
+      w.tag(8)
+      w.int64(lifeSeconds)
+    }
+    if !replaces.isEmpty {
+      w.tag(18)
+      w.string(replaces)
+    }
+  }
+}
+
+/// `posthouse.v1.ListJoinTokensRequest`.
+public struct AdminListJoinTokensRequest: ProtoMessage {
+
+  public static var fullName: String { "posthouse.v1.ListJoinTokensRequest" }
+
+  public init() {}
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      try r.skip(_tag)
+    }
+  }
+
+  public var encodedSize: Int { 0 }
+
+  public func encode(into w: inout WireWriter) {}
+}
+
+/// `posthouse.v1.RevokeJoinTokenRequest`.
+public struct AdminRevokeJoinTokenRequest: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+
+  public static var fullName: String { "posthouse.v1.RevokeJoinTokenRequest" }
+
+  public init() {}
+  public init(
+    id: String = ""
+  ) {
+    self.id = id
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+  }
+}
+
+/// `posthouse.v1.JoinToken`.
+public struct AdminJoinToken: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `state`, field 2. Open, used, expired, revoked or cancelled.
+  public var state: String = ""
+  /// `expires_unix_ns`, field 3.
+  public var expiresUnixNs: Int64 = 0
+  /// `node`, field 4. The node that has used it, or that it replaces.
+  public var node: String = ""
+  /// `token`, field 5. Only in the answer to CreateJoinToken.
+  public var token: String = ""
+
+  public static var fullName: String { "posthouse.v1.JoinToken" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    state: String = "",
+    expiresUnixNs: Int64 = 0,
+    node: String = "",
+    token: String = ""
+  ) {
+    self.id = id
+    self.state = state
+    self.expiresUnixNs = expiresUnixNs
+    self.node = node
+    self.token = token
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: state = try r.string()
+      case 24: expiresUnixNs = try r.int64()
+      case 34: node = try r.string()
+      case 42: token = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
+    if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if !token.isEmpty { n &+= 1 &+ WireSize.string(token) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !state.isEmpty {
+      w.tag(18)
+      w.string(state)
+    }
+    if expiresUnixNs != 0 {
+      w.tag(24)
+      w.int64(expiresUnixNs)
+    }
+    if !node.isEmpty {
+      w.tag(34)
+      w.string(node)
+    }
+    if !token.isEmpty {
+      w.tag(42)
+      w.string(token)
+    }
+  }
+}
+
+/// `posthouse.v1.JoinTokens`.
+public struct AdminJoinTokens: ProtoMessage {
+  /// `tokens`, field 1.
+  public var tokens: [AdminJoinToken] = []
+
+  public static var fullName: String { "posthouse.v1.JoinTokens" }
+
+  public init() {}
+  public init(
+    tokens: [AdminJoinToken] = []
+  ) {
+    self.tokens = tokens
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminJoinToken()
+        try r.merge(into: &value)
+        tokens.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in tokens { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in tokens {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.JoinTokenRecord`. A join token as its node stores it.
+public struct AdminJoinTokenRecord: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `digest`, field 2. The SHA-256 of the secret.
+  public var digest: [UInt8] = []
+  /// `expires_unix_ns`, field 3.
+  public var expiresUnixNs: Int64 = 0
+  /// `ca_fingerprint`, field 4.
+  public var caFingerprint: [UInt8] = []
+  /// `evictions`, field 5. The roster's count when the token was made.
+  public var evictions: UInt64 = 0
+  /// `replaced_key`, field 6.
+  public var replacedKey: [UInt8] = []
+  /// `node`, field 7.
+  public var node: String = ""
+  /// `claim`, field 8. The SHA-256 of the key and the proof that have consumed it.
+  public var claim: [UInt8] = []
+  /// `revoked`, field 9.
+  public var revoked: Bool = false
+
+  public static var fullName: String { "posthouse.v1.JoinTokenRecord" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    digest: [UInt8] = [],
+    expiresUnixNs: Int64 = 0,
+    caFingerprint: [UInt8] = [],
+    evictions: UInt64 = 0,
+    replacedKey: [UInt8] = [],
+    node: String = "",
+    claim: [UInt8] = [],
+    revoked: Bool = false
+  ) {
+    self.id = id
+    self.digest = digest
+    self.expiresUnixNs = expiresUnixNs
+    self.caFingerprint = caFingerprint
+    self.evictions = evictions
+    self.replacedKey = replacedKey
+    self.node = node
+    self.claim = claim
+    self.revoked = revoked
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 18: digest = try r.bytes()
+      case 24: expiresUnixNs = try r.int64()
+      case 34: caFingerprint = try r.bytes()
+      case 40: evictions = try r.uint64()
+      case 50: replacedKey = try r.bytes()
+      case 58: node = try r.string()
+      case 66: claim = try r.bytes()
+      case 72: revoked = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if !digest.isEmpty { n &+= 1 &+ WireSize.bytes(digest) }
+    if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
+    if !caFingerprint.isEmpty { n &+= 1 &+ WireSize.bytes(caFingerprint) }
+    if evictions != 0 { n &+= 1 &+ WireSize.uint64(evictions) }
+    if !replacedKey.isEmpty { n &+= 1 &+ WireSize.bytes(replacedKey) }
+    if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
+    if !claim.isEmpty { n &+= 1 &+ WireSize.bytes(claim) }
+    if revoked { n &+= 1 &+ WireSize.bool(revoked) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if !digest.isEmpty {
+      w.tag(18)
+      w.bytes(digest)
+    }
+    if expiresUnixNs != 0 {
+      w.tag(24)
+      w.int64(expiresUnixNs)
+    }
+    if !caFingerprint.isEmpty {
+      w.tag(34)
+      w.bytes(caFingerprint)
+    }
+    if evictions != 0 {
+      w.tag(40)
+      w.uint64(evictions)
+    }
+    if !replacedKey.isEmpty {
+      w.tag(50)
+      w.bytes(replacedKey)
+    }
+    if !node.isEmpty {
+      w.tag(58)
+      w.string(node)
+    }
+    if !claim.isEmpty {
+      w.tag(66)
+      w.bytes(claim)
+    }
+    if revoked {
+      w.tag(72)
+      w.bool(revoked)
+    }
+  }
+}
+
+/// `posthouse.v1.JoinTokenRecords`.
+public struct AdminJoinTokenRecords: ProtoMessage {
+  /// `records`, field 1.
+  public var records: [AdminJoinTokenRecord] = []
+
+  public static var fullName: String { "posthouse.v1.JoinTokenRecords" }
+
+  public init() {}
+  public init(
+    records: [AdminJoinTokenRecord] = []
+  ) {
+    self.records = records
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = AdminJoinTokenRecord()
+        try r.merge(into: &value)
+        records.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in records { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in records {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
 /// `posthouse.v1.MissingNode`. A node of the cluster whose part of an answer is missing.
 public struct AdminMissingNode: ProtoMessage {
   /// `name`, field 1.
@@ -142,6 +790,10 @@ public struct AdminNodeStatus: ProtoMessage {
   /// `api_urls`, field 24. The token API as /v1/relays lists it, with and without TLS. A node of
   /// 0.2.0 sends none.
   public var apiUrls: [String] = []
+  /// `edge_urls`, field 30. The edge listeners of a managed cluster's nodes; none behind a proxy.
+  public var edgeUrls: [String] = []
+  /// `edge_ca_list`, field 31. Their CAs in DER; none if the operator has set tls.cert.
+  public var edgeCaList: [[UInt8]] = []
   /// `memory_limit_bytes`, field 40. A node of 0.3.0 sends none of the memory's figures.
   public var memoryLimitBytes: UInt64 = 0
   /// `memory_used_bytes`, field 41. The anonymous memory of the process.
@@ -181,6 +833,8 @@ public struct AdminNodeStatus: ProtoMessage {
     commit: String = "",
     notReadyCauses: [String] = [],
     apiUrls: [String] = [],
+    edgeUrls: [String] = [],
+    edgeCaList: [[UInt8]] = [],
     memoryLimitBytes: UInt64 = 0,
     memoryUsedBytes: UInt64 = 0,
     memoryBudgetBytes: UInt64 = 0,
@@ -211,6 +865,8 @@ public struct AdminNodeStatus: ProtoMessage {
     self.commit = commit
     self.notReadyCauses = notReadyCauses
     self.apiUrls = apiUrls
+    self.edgeUrls = edgeUrls
+    self.edgeCaList = edgeCaList
     self.memoryLimitBytes = memoryLimitBytes
     self.memoryUsedBytes = memoryUsedBytes
     self.memoryBudgetBytes = memoryBudgetBytes
@@ -245,6 +901,8 @@ public struct AdminNodeStatus: ProtoMessage {
       case 178: commit = try r.string()
       case 186: notReadyCauses.append(try r.string())
       case 194: apiUrls.append(try r.string())
+      case 242: edgeUrls.append(try r.string())
+      case 250: edgeCaList.append(try r.bytes())
       case 320: memoryLimitBytes = try r.uint64()
       case 328: memoryUsedBytes = try r.uint64()
       case 336: memoryBudgetBytes = try r.uint64()
@@ -281,6 +939,8 @@ public struct AdminNodeStatus: ProtoMessage {
     if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     for value in notReadyCauses { n &+= 2 &+ WireSize.string(value) }
     for value in apiUrls { n &+= 2 &+ WireSize.string(value) }
+    for value in edgeUrls { n &+= 2 &+ WireSize.string(value) }
+    for value in edgeCaList { n &+= 2 &+ WireSize.bytes(value) }
     if memoryLimitBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryLimitBytes) }
     if memoryUsedBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryUsedBytes) }
     if memoryBudgetBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetBytes) }
@@ -385,6 +1045,14 @@ public struct AdminNodeStatus: ProtoMessage {
     for value in apiUrls {
       w.tag(194)
       w.string(value)
+    }
+    for value in edgeUrls {
+      w.tag(242)
+      w.string(value)
+    }
+    for value in edgeCaList {
+      w.tag(250)
+      w.bytes(value)
     }
     if memoryLimitBytes != 0 {
       w.tag(320)
@@ -2675,6 +3343,8 @@ public struct AdminBackupProgress: ProtoMessage {
   public var done: Bool = false
   /// `directory`, field 3.
   public var directory: String = ""
+  /// `lacks_ca`, field 4. The cluster manages its CA, which only a cluster's backup contains.
+  public var lacksCa: Bool = false
 
   public static var fullName: String { "posthouse.v1.BackupProgress" }
 
@@ -2682,11 +3352,13 @@ public struct AdminBackupProgress: ProtoMessage {
   public init(
     bytes: UInt64 = 0,
     done: Bool = false,
-    directory: String = ""
+    directory: String = "",
+    lacksCa: Bool = false
   ) {
     self.bytes = bytes
     self.done = done
     self.directory = directory
+    self.lacksCa = lacksCa
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2695,6 +3367,7 @@ public struct AdminBackupProgress: ProtoMessage {
       case 8: bytes = try r.uint64()
       case 16: done = try r.bool()
       case 26: directory = try r.string()
+      case 32: lacksCa = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -2705,6 +3378,7 @@ public struct AdminBackupProgress: ProtoMessage {
     if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
     if done { n &+= 1 &+ WireSize.bool(done) }
     if !directory.isEmpty { n &+= 1 &+ WireSize.string(directory) }
+    if lacksCa { n &+= 1 &+ WireSize.bool(lacksCa) }
     return n
   }
 
@@ -2720,6 +3394,419 @@ public struct AdminBackupProgress: ProtoMessage {
     if !directory.isEmpty {
       w.tag(26)
       w.string(directory)
+    }
+    if lacksCa {
+      w.tag(32)
+      w.bool(lacksCa)
+    }
+  }
+}
+
+/// `posthouse.v1.BackupStep`.
+public struct AdminBackupStep: ProtoMessage {
+  /// `action`, field 1.
+  public var action: AdminBackupStepAction = AdminBackupStepAction()
+  /// `node`, field 2. 0: the node that is asked.
+  public var node: UInt64 = 0
+  /// `snapshot`, field 3. The caller's random id.
+  public var snapshot: UInt64 = 0
+  /// `lease_seconds`, field 4. BEGIN: an unused snapshot is removed after this time, 5 to 600.
+  public var leaseSeconds: UInt32 = 0
+  /// `file`, field 5. READ: an index into the list.
+  public var file: UInt32 = 0
+  /// `offset`, field 6.
+  public var offset: UInt64 = 0
+  /// `length`, field 7. At most 2 MiB are returned.
+  public var length: UInt32 = 0
+  /// `directory`, field 8. CONFIRM: the node's part on the caller's machine.
+  public var directory: String = ""
+
+  public static var fullName: String { "posthouse.v1.BackupStep" }
+
+  public init() {}
+  public init(
+    action: AdminBackupStepAction = AdminBackupStepAction(),
+    node: UInt64 = 0,
+    snapshot: UInt64 = 0,
+    leaseSeconds: UInt32 = 0,
+    file: UInt32 = 0,
+    offset: UInt64 = 0,
+    length: UInt32 = 0,
+    directory: String = ""
+  ) {
+    self.action = action
+    self.node = node
+    self.snapshot = snapshot
+    self.leaseSeconds = leaseSeconds
+    self.file = file
+    self.offset = offset
+    self.length = length
+    self.directory = directory
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: action = AdminBackupStepAction(rawValue: try r.int32())
+      case 16: node = try r.uint64()
+      case 24: snapshot = try r.uint64()
+      case 32: leaseSeconds = try r.uint32()
+      case 40: file = try r.uint32()
+      case 48: offset = try r.uint64()
+      case 56: length = try r.uint32()
+      case 66: directory = try r.string()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if action.rawValue != 0 { n &+= 1 &+ WireSize.int32(action.rawValue) }
+    if node != 0 { n &+= 1 &+ WireSize.uint64(node) }
+    if snapshot != 0 { n &+= 1 &+ WireSize.uint64(snapshot) }
+    if leaseSeconds != 0 { n &+= 1 &+ WireSize.uint32(leaseSeconds) }
+    if file != 0 { n &+= 1 &+ WireSize.uint32(file) }
+    if offset != 0 { n &+= 1 &+ WireSize.uint64(offset) }
+    if length != 0 { n &+= 1 &+ WireSize.uint32(length) }
+    if !directory.isEmpty { n &+= 1 &+ WireSize.string(directory) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if action.rawValue != 0 {
+      w.tag(8)
+      w.int32(action.rawValue)
+    }
+    if node != 0 {
+      w.tag(16)
+      w.uint64(node)
+    }
+    if snapshot != 0 {
+      w.tag(24)
+      w.uint64(snapshot)
+    }
+    if leaseSeconds != 0 {
+      w.tag(32)
+      w.uint32(leaseSeconds)
+    }
+    if file != 0 {
+      w.tag(40)
+      w.uint32(file)
+    }
+    if offset != 0 {
+      w.tag(48)
+      w.uint64(offset)
+    }
+    if length != 0 {
+      w.tag(56)
+      w.uint32(length)
+    }
+    if !directory.isEmpty {
+      w.tag(66)
+      w.string(directory)
+    }
+  }
+}
+
+/// `posthouse.v1.BackupStep.Action`.
+public struct AdminBackupStepAction: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `ACTION_UNSPECIFIED`.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `ACTION_SURVEY`.
+  @inlinable public static var survey: Self { Self(rawValue: 1) }
+  /// `ACTION_BEGIN`. Starts a snapshot.
+  @inlinable public static var begin: Self { Self(rawValue: 2) }
+  /// `ACTION_LIST`. Returns a survey, and files and roster once the snapshot is complete.
+  @inlinable public static var list: Self { Self(rawValue: 3) }
+  /// `ACTION_READ`.
+  @inlinable public static var read: Self { Self(rawValue: 4) }
+  /// `ACTION_RENEW`. Renews the lease, as LIST and READ also do.
+  @inlinable public static var renew: Self { Self(rawValue: 5) }
+  /// `ACTION_RELEASE`. Removes the snapshot.
+  @inlinable public static var release: Self { Self(rawValue: 6) }
+  /// `ACTION_CONFIRM`. Records that the whole backup is stored.
+  @inlinable public static var confirm: Self { Self(rawValue: 7) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "ACTION_UNSPECIFIED"
+    case 1: "ACTION_SURVEY"
+    case 2: "ACTION_BEGIN"
+    case 3: "ACTION_LIST"
+    case 4: "ACTION_READ"
+    case 5: "ACTION_RENEW"
+    case 6: "ACTION_RELEASE"
+    case 7: "ACTION_CONFIRM"
+    default: nil
+    }
+  }
+}
+
+/// `posthouse.v1.BackupStepResult`.
+public struct AdminBackupStepResult: ProtoMessage {
+  /// `survey`, field 1.
+  public var survey: AdminBackupSurvey?
+  /// `files`, field 2.
+  public var files: [AdminBackupFile] = []
+  /// `roster`, field 3. A managed cluster's, with the CA's key.
+  public var roster: [UInt8] = []
+  /// `piece`, field 4.
+  public var piece: [UInt8] = []
+
+  public static var fullName: String { "posthouse.v1.BackupStepResult" }
+
+  public init() {}
+  public init(
+    survey: AdminBackupSurvey? = nil,
+    files: [AdminBackupFile] = [],
+    roster: [UInt8] = [],
+    piece: [UInt8] = []
+  ) {
+    self.survey = survey
+    self.files = files
+    self.roster = roster
+    self.piece = piece
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = survey ?? AdminBackupSurvey()
+        try r.merge(into: &value)
+        survey = value
+      case 18:
+        var value = AdminBackupFile()
+        try r.merge(into: &value)
+        files.append(value)
+      case 26: roster = try r.bytes()
+      case 34: piece = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = survey { n &+= 1 &+ WireSize.message(value) }
+    for value in files { n &+= 1 &+ WireSize.message(value) }
+    if !roster.isEmpty { n &+= 1 &+ WireSize.bytes(roster) }
+    if !piece.isEmpty { n &+= 1 &+ WireSize.bytes(piece) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = survey {
+      w.tag(10)
+      w.message(value)
+    }
+    for value in files {
+      w.tag(18)
+      w.message(value)
+    }
+    if !roster.isEmpty {
+      w.tag(26)
+      w.bytes(roster)
+    }
+    if !piece.isEmpty {
+      w.tag(34)
+      w.bytes(piece)
+    }
+  }
+}
+
+/// `posthouse.v1.BackupSurvey`.
+public struct AdminBackupSurvey: ProtoMessage {
+  /// `version`, field 1.
+  public var version: String = ""
+  /// `cluster`, field 2. Empty: a single node.
+  public var cluster: String = ""
+  /// `revision`, field 3. Of the node's map.
+  public var revision: UInt64 = 0
+  /// `nodes`, field 4.
+  public var nodes: [AdminBackupNode] = []
+  /// `obstacles`, field 5. Reasons why a snapshot could lack data now.
+  public var obstacles: [String] = []
+
+  public static var fullName: String { "posthouse.v1.BackupSurvey" }
+
+  public init() {}
+  public init(
+    version: String = "",
+    cluster: String = "",
+    revision: UInt64 = 0,
+    nodes: [AdminBackupNode] = [],
+    obstacles: [String] = []
+  ) {
+    self.version = version
+    self.cluster = cluster
+    self.revision = revision
+    self.nodes = nodes
+    self.obstacles = obstacles
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: version = try r.string()
+      case 18: cluster = try r.string()
+      case 24: revision = try r.uint64()
+      case 34:
+        var value = AdminBackupNode()
+        try r.merge(into: &value)
+        nodes.append(value)
+      case 42: obstacles.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !version.isEmpty { n &+= 1 &+ WireSize.string(version) }
+    if !cluster.isEmpty { n &+= 1 &+ WireSize.string(cluster) }
+    if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
+    for value in nodes { n &+= 1 &+ WireSize.message(value) }
+    for value in obstacles { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !version.isEmpty {
+      w.tag(10)
+      w.string(version)
+    }
+    if !cluster.isEmpty {
+      w.tag(18)
+      w.string(cluster)
+    }
+    if revision != 0 {
+      w.tag(24)
+      w.uint64(revision)
+    }
+    for value in nodes {
+      w.tag(34)
+      w.message(value)
+    }
+    for value in obstacles {
+      w.tag(42)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.BackupNode`.
+public struct AdminBackupNode: ProtoMessage {
+  /// `id`, field 1.
+  public var id: UInt64 = 0
+  /// `name`, field 2.
+  public var name: String = ""
+  /// `address`, field 3.
+  public var address: String = ""
+  /// `slots`, field 4. That it owns.
+  public var slots: UInt32 = 0
+
+  public static var fullName: String { "posthouse.v1.BackupNode" }
+
+  public init() {}
+  public init(
+    id: UInt64 = 0,
+    name: String = "",
+    address: String = "",
+    slots: UInt32 = 0
+  ) {
+    self.id = id
+    self.name = name
+    self.address = address
+    self.slots = slots
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: id = try r.uint64()
+      case 18: name = try r.string()
+      case 26: address = try r.string()
+      case 32: slots = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if id != 0 { n &+= 1 &+ WireSize.uint64(id) }
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if !address.isEmpty { n &+= 1 &+ WireSize.string(address) }
+    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if id != 0 {
+      w.tag(8)
+      w.uint64(id)
+    }
+    if !name.isEmpty {
+      w.tag(18)
+      w.string(name)
+    }
+    if !address.isEmpty {
+      w.tag(26)
+      w.string(address)
+    }
+    if slots != 0 {
+      w.tag(32)
+      w.uint32(slots)
+    }
+  }
+}
+
+/// `posthouse.v1.BackupFile`.
+public struct AdminBackupFile: ProtoMessage {
+  /// `path`, field 1.
+  public var path: String = ""
+  /// `bytes`, field 2.
+  public var bytes: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.BackupFile" }
+
+  public init() {}
+  public init(
+    path: String = "",
+    bytes: UInt64 = 0
+  ) {
+    self.path = path
+    self.bytes = bytes
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: path = try r.string()
+      case 16: bytes = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !path.isEmpty { n &+= 1 &+ WireSize.string(path) }
+    if bytes != 0 { n &+= 1 &+ WireSize.uint64(bytes) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !path.isEmpty {
+      w.tag(10)
+      w.string(path)
+    }
+    if bytes != 0 {
+      w.tag(16)
+      w.uint64(bytes)
     }
   }
 }
@@ -6753,6 +7840,11 @@ public struct AdminNodeReport: ProtoMessage {
   public var issuers: [TrustIssuerReport] = []
   /// `pooled`, field 30. In the slots that the node owns.
   public var pooled: AdminPooledNames?
+  /// `tests_start`, field 40. The node tests whether it could start again; a failure is among the
+  /// troubles.
+  public var testsStart: Bool = false
+  /// `settings_against_failover`, field 41. Such as "cluster.majority = false".
+  public var settingsAgainstFailover: [String] = []
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
 
@@ -6772,7 +7864,9 @@ public struct AdminNodeReport: ProtoMessage {
     replication: AdminReplicationReport? = nil,
     federation: TrustPeers? = nil,
     issuers: [TrustIssuerReport] = [],
-    pooled: AdminPooledNames? = nil
+    pooled: AdminPooledNames? = nil,
+    testsStart: Bool = false,
+    settingsAgainstFailover: [String] = []
   ) {
     self.name = name
     self.nodeID = nodeID
@@ -6789,6 +7883,8 @@ public struct AdminNodeReport: ProtoMessage {
     self.federation = federation
     self.issuers = issuers
     self.pooled = pooled
+    self.testsStart = testsStart
+    self.settingsAgainstFailover = settingsAgainstFailover
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6839,6 +7935,8 @@ public struct AdminNodeReport: ProtoMessage {
         var value = pooled ?? AdminPooledNames()
         try r.merge(into: &value)
         pooled = value
+      case 320: testsStart = try r.bool()
+      case 330: settingsAgainstFailover.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -6861,6 +7959,8 @@ public struct AdminNodeReport: ProtoMessage {
     if let value = federation { n &+= 2 &+ WireSize.message(value) }
     for value in issuers { n &+= 2 &+ WireSize.message(value) }
     if let value = pooled { n &+= 2 &+ WireSize.message(value) }
+    if testsStart { n &+= 2 &+ WireSize.bool(testsStart) }
+    for value in settingsAgainstFailover { n &+= 2 &+ WireSize.string(value) }
     return n
   }
 
@@ -6924,6 +8024,14 @@ public struct AdminNodeReport: ProtoMessage {
     if let value = pooled {
       w.tag(242)
       w.message(value)
+    }
+    if testsStart {
+      w.tag(320)
+      w.bool(testsStart)
+    }
+    for value in settingsAgainstFailover {
+      w.tag(330)
+      w.string(value)
     }
   }
 }
@@ -7161,6 +8269,15 @@ public struct AdminActivity: ProtoMessage {
   public var queues: [AdminQueue] = []
   /// `sent`, field 10. To each other node.
   public var sent: [AdminPeerRate] = []
+  /// `calls_per_second`, field 11. Accepted by the node's queues.
+  public var callsPerSecond: Double = 0
+  /// `failed_calls_per_second`, field 12. Ended in any other way than with a result or a
+  /// cancellation.
+  public var failedCallsPerSecond: Double = 0
+  /// `waiting_calls`, field 13.
+  public var waitingCalls: UInt64 = 0
+  /// `running_calls`, field 14.
+  public var runningCalls: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.Activity" }
 
@@ -7175,7 +8292,11 @@ public struct AdminActivity: ProtoMessage {
     tenants: [AdminTenant] = [],
     gossip: AdminGossip? = nil,
     queues: [AdminQueue] = [],
-    sent: [AdminPeerRate] = []
+    sent: [AdminPeerRate] = [],
+    callsPerSecond: Double = 0,
+    failedCallsPerSecond: Double = 0,
+    waitingCalls: UInt64 = 0,
+    runningCalls: UInt64 = 0
   ) {
     self.windowNs = windowNs
     self.messagesPerSecond = messagesPerSecond
@@ -7187,6 +8308,10 @@ public struct AdminActivity: ProtoMessage {
     self.gossip = gossip
     self.queues = queues
     self.sent = sent
+    self.callsPerSecond = callsPerSecond
+    self.failedCallsPerSecond = failedCallsPerSecond
+    self.waitingCalls = waitingCalls
+    self.runningCalls = runningCalls
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7220,6 +8345,10 @@ public struct AdminActivity: ProtoMessage {
         var value = AdminPeerRate()
         try r.merge(into: &value)
         sent.append(value)
+      case 89: callsPerSecond = try r.double()
+      case 97: failedCallsPerSecond = try r.double()
+      case 104: waitingCalls = try r.uint64()
+      case 112: runningCalls = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -7237,6 +8366,12 @@ public struct AdminActivity: ProtoMessage {
     if let value = gossip { n &+= 1 &+ WireSize.message(value) }
     for value in queues { n &+= 1 &+ WireSize.message(value) }
     for value in sent { n &+= 1 &+ WireSize.message(value) }
+    if callsPerSecond.bitPattern != 0 { n &+= 1 &+ WireSize.double(callsPerSecond) }
+    if failedCallsPerSecond.bitPattern != 0 {
+      n &+= 1 &+ WireSize.double(failedCallsPerSecond)
+    }
+    if waitingCalls != 0 { n &+= 1 &+ WireSize.uint64(waitingCalls) }
+    if runningCalls != 0 { n &+= 1 &+ WireSize.uint64(runningCalls) }
     return n
   }
 
@@ -7280,6 +8415,22 @@ public struct AdminActivity: ProtoMessage {
     for value in sent {
       w.tag(82)
       w.message(value)
+    }
+    if callsPerSecond.bitPattern != 0 {
+      w.tag(89)
+      w.double(callsPerSecond)
+    }
+    if failedCallsPerSecond.bitPattern != 0 {
+      w.tag(97)
+      w.double(failedCallsPerSecond)
+    }
+    if waitingCalls != 0 {
+      w.tag(104)
+      w.uint64(waitingCalls)
+    }
+    if runningCalls != 0 {
+      w.tag(112)
+      w.uint64(runningCalls)
     }
   }
 }
@@ -7485,6 +8636,8 @@ public struct AdminTrouble: ProtoMessage {
   public var found: String = ""
   /// `cure`, field 4.
   public var cure: String = ""
+  /// `skills`, field 5. Those that `found` names.
+  public var skills: [String] = []
 
   public static var fullName: String { "posthouse.v1.Trouble" }
 
@@ -7493,12 +8646,14 @@ public struct AdminTrouble: ProtoMessage {
     check: String = "",
     warning: Bool = false,
     found: String = "",
-    cure: String = ""
+    cure: String = "",
+    skills: [String] = []
   ) {
     self.check = check
     self.warning = warning
     self.found = found
     self.cure = cure
+    self.skills = skills
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7508,6 +8663,7 @@ public struct AdminTrouble: ProtoMessage {
       case 16: warning = try r.bool()
       case 26: found = try r.string()
       case 34: cure = try r.string()
+      case 42: skills.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -7519,6 +8675,7 @@ public struct AdminTrouble: ProtoMessage {
     if warning { n &+= 1 &+ WireSize.bool(warning) }
     if !found.isEmpty { n &+= 1 &+ WireSize.string(found) }
     if !cure.isEmpty { n &+= 1 &+ WireSize.string(cure) }
+    for value in skills { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -7538,6 +8695,10 @@ public struct AdminTrouble: ProtoMessage {
     if !cure.isEmpty {
       w.tag(34)
       w.string(cure)
+    }
+    for value in skills {
+      w.tag(42)
+      w.string(value)
     }
   }
 }
@@ -7711,6 +8872,10 @@ public struct AdminCertificateReport: ProtoMessage {
   public var endsUnixNs: Int64 = 0
   /// `begins_unix_ns`, field 4.
   public var beginsUnixNs: Int64 = 0
+  /// `managed`, field 5. The node writes the file itself.
+  public var managed: Bool = false
+  /// `problem`, field 6. Of a managed CA: why it requires `tls replace-ca`.
+  public var problem: String = ""
 
   public static var fullName: String { "posthouse.v1.CertificateReport" }
 
@@ -7719,12 +8884,16 @@ public struct AdminCertificateReport: ProtoMessage {
     use: String = "",
     path: String = "",
     endsUnixNs: Int64 = 0,
-    beginsUnixNs: Int64 = 0
+    beginsUnixNs: Int64 = 0,
+    managed: Bool = false,
+    problem: String = ""
   ) {
     self.use = use
     self.path = path
     self.endsUnixNs = endsUnixNs
     self.beginsUnixNs = beginsUnixNs
+    self.managed = managed
+    self.problem = problem
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7734,6 +8903,8 @@ public struct AdminCertificateReport: ProtoMessage {
       case 18: path = try r.string()
       case 24: endsUnixNs = try r.int64()
       case 32: beginsUnixNs = try r.int64()
+      case 40: managed = try r.bool()
+      case 50: problem = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -7745,6 +8916,8 @@ public struct AdminCertificateReport: ProtoMessage {
     if !path.isEmpty { n &+= 1 &+ WireSize.string(path) }
     if endsUnixNs != 0 { n &+= 1 &+ WireSize.int64(endsUnixNs) }
     if beginsUnixNs != 0 { n &+= 1 &+ WireSize.int64(beginsUnixNs) }
+    if managed { n &+= 1 &+ WireSize.bool(managed) }
+    if !problem.isEmpty { n &+= 1 &+ WireSize.string(problem) }
     return n
   }
 
@@ -7764,6 +8937,14 @@ public struct AdminCertificateReport: ProtoMessage {
     if beginsUnixNs != 0 {
       w.tag(32)
       w.int64(beginsUnixNs)
+    }
+    if managed {
+      w.tag(40)
+      w.bool(managed)
+    }
+    if !problem.isEmpty {
+      w.tag(50)
+      w.string(problem)
     }
   }
 }
@@ -11080,6 +12261,11 @@ public enum AdminService {
   public static let createBackup = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateBackup",
     clientStreaming: false, serverStreaming: true)
+  /// `AdminBackupStep -> AdminBackupStepResult`. Takes one step of `posthouse cluster backup` at
+  /// any node of the cluster. Every step can be repeated.
+  public static let downloadBackup = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/DownloadBackup",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminCreateAdminTokenRequest -> AdminCreateAdminTokenResponse`.
   public static let createAdminToken = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateAdminToken",
@@ -11174,6 +12360,23 @@ public enum AdminService {
   /// `AdminInitClusterRequest -> AdminInitClusterResponse`.
   public static let initCluster = MethodDescriptor(
     path: "/posthouse.v1.AdminService/InitCluster",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminCreateJoinTokenRequest -> AdminJoinToken`. A join token is known only to the node that
+  /// has made it.
+  public static let createJoinToken = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/CreateJoinToken",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminListJoinTokensRequest -> AdminJoinTokens`.
+  public static let listJoinTokens = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/ListJoinTokens",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminRevokeJoinTokenRequest -> AdminJoinToken`.
+  public static let revokeJoinToken = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/RevokeJoinToken",
+    clientStreaming: false, serverStreaming: false)
+  /// `AdminDescribeDirectoryRequest -> AdminDirectoryFacts`.
+  public static let describeDirectory = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/DescribeDirectory",
     clientStreaming: false, serverStreaming: false)
   /// `AdminGetReportsRequest -> AdminGetReportsResponse`.
   public static let getReports = MethodDescriptor(
@@ -11319,6 +12522,7 @@ public enum AdminService {
     deleteChannel,
     verifyChannels,
     createBackup,
+    downloadBackup,
     createAdminToken,
     listAdminTokens,
     revokeAdminToken,
@@ -11342,6 +12546,10 @@ public enum AdminService {
     replaceCa,
     evictNode,
     initCluster,
+    createJoinToken,
+    listJoinTokens,
+    revokeJoinToken,
+    describeDirectory,
     getReports,
     replaceNode,
     resolveRestore,
@@ -11412,5 +12620,18 @@ public enum InspectionService {
     findCall,
     getCallUsage,
     changeQueue,
+  ]
+}
+
+/// `posthouse.v1.JoinService`. A managed node serves this on its cluster port, to clients without a
+/// certificate (docs/internals/joining.md).
+public enum JoinService {
+  public static let serviceName = "posthouse.v1.JoinService"
+  /// `AdminJoinRequest -> AdminJoinResponse`.
+  public static let join = MethodDescriptor(
+    path: "/posthouse.v1.JoinService/Join",
+    clientStreaming: false, serverStreaming: false)
+  public static let methods: [MethodDescriptor] = [
+    join,
   ]
 }

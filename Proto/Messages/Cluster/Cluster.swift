@@ -361,6 +361,8 @@ public struct ClusterRelay: ProtoMessage {
   public var commit: String = ""
   /// `doubt`, field 21. The cause behind `held`; a node of 0.2.0 sends none.
   public var doubt: ClusterProveResponseDoubt = ClusterProveResponseDoubt()
+  /// `edge_tls`, field 30. The edge listener as agents reach it; only in a managed cluster.
+  public var edgeTls: String = ""
 
   public static var fullName: String { "posthouse.cluster.v1.Relay" }
 
@@ -386,7 +388,8 @@ public struct ClusterRelay: ProtoMessage {
     quic: String = "",
     answersAlone: Bool = false,
     commit: String = "",
-    doubt: ClusterProveResponseDoubt = ClusterProveResponseDoubt()
+    doubt: ClusterProveResponseDoubt = ClusterProveResponseDoubt(),
+    edgeTls: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -409,6 +412,7 @@ public struct ClusterRelay: ProtoMessage {
     self.answersAlone = answersAlone
     self.commit = commit
     self.doubt = doubt
+    self.edgeTls = edgeTls
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -438,6 +442,7 @@ public struct ClusterRelay: ProtoMessage {
       case 152: answersAlone = try r.bool()
       case 162: commit = try r.string()
       case 168: doubt = ClusterProveResponseDoubt(rawValue: try r.int32())
+      case 242: edgeTls = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -466,6 +471,7 @@ public struct ClusterRelay: ProtoMessage {
     if answersAlone { n &+= 2 &+ WireSize.bool(answersAlone) }
     if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
     if doubt.rawValue != 0 { n &+= 2 &+ WireSize.int32(doubt.rawValue) }
+    if !edgeTls.isEmpty { n &+= 2 &+ WireSize.string(edgeTls) }
     return n
   }
 
@@ -553,6 +559,10 @@ public struct ClusterRelay: ProtoMessage {
     if doubt.rawValue != 0 {
       w.tag(168)
       w.int32(doubt.rawValue)
+    }
+    if !edgeTls.isEmpty {
+      w.tag(242)
+      w.string(edgeTls)
     }
   }
 }
@@ -5269,6 +5279,9 @@ public enum ClusterService {
   /// `ClusterVerifyRequest -> ClusterVerifyResponse`. Any node to a channel's owner, or to every
   /// node: reads the archive there.
   public static let verify = Method<ClusterVerifyRequest, ClusterVerifyResponse>("Verify")
+  /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to every node: a step of
+  /// AdminService.DownloadBackup, on the connection for bulk data.
+  public static let backup = Method<ClusterOperatorRequest, ClusterOperatorResponse>("Backup")
   /// `ClusterBookPlace -> ClusterBookPage`. Every node, each second, to every node: reads on in its
   /// revocation log.
   public static let readBook = Method<ClusterBookPlace, ClusterBookPage>("ReadBook")

@@ -1944,6 +1944,8 @@ public struct TrustSignInProof: ProtoMessage {
   public var timeUnix: Int64 = 0
   /// `ca_expires_unix`, field 4. Of the CA in the credential; 0: it has none.
   public var caExpiresUnix: Int64 = 0
+  /// `ca_fingerprints`, field 5. As in SeenCertificate.
+  public var caFingerprints: [UInt8]?
 
   public static var fullName: String { "posthouse.trust.v1.SignInProof" }
 
@@ -1952,12 +1954,14 @@ public struct TrustSignInProof: ProtoMessage {
     proof: [UInt8] = [],
     agent: String = "",
     timeUnix: Int64 = 0,
-    caExpiresUnix: Int64 = 0
+    caExpiresUnix: Int64 = 0,
+    caFingerprints: [UInt8]? = nil
   ) {
     self.proof = proof
     self.agent = agent
     self.timeUnix = timeUnix
     self.caExpiresUnix = caExpiresUnix
+    self.caFingerprints = caFingerprints
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1967,6 +1971,7 @@ public struct TrustSignInProof: ProtoMessage {
       case 18: agent = try r.string()
       case 24: timeUnix = try r.int64()
       case 32: caExpiresUnix = try r.int64()
+      case 42: caFingerprints = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -1978,6 +1983,7 @@ public struct TrustSignInProof: ProtoMessage {
     if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
     if timeUnix != 0 { n &+= 1 &+ WireSize.int64(timeUnix) }
     if caExpiresUnix != 0 { n &+= 1 &+ WireSize.int64(caExpiresUnix) }
+    if let value = caFingerprints { n &+= 1 &+ WireSize.bytes(value) }
     return n
   }
 
@@ -1997,6 +2003,10 @@ public struct TrustSignInProof: ProtoMessage {
     if caExpiresUnix != 0 {
       w.tag(32)
       w.int64(caExpiresUnix)
+    }
+    if let value = caFingerprints {
+      w.tag(42)
+      w.bytes(value)
     }
   }
 }
@@ -2658,6 +2668,9 @@ public struct TrustSeenCertificate: ProtoMessage {
   public var state: String = ""
   /// `problem`, field 8. The reason for a warning; empty: there is none.
   public var problem: String = ""
+  /// `ca_fingerprints`, field 9. The SHA-256 of each cluster CA in its credential, concatenated;
+  /// absent: unknown.
+  public var caFingerprints: [UInt8]?
 
   public static var fullName: String { "posthouse.trust.v1.SeenCertificate" }
 
@@ -2670,7 +2683,8 @@ public struct TrustSeenCertificate: ProtoMessage {
     isRevoked: Bool = false,
     isVerified: Bool = false,
     state: String = "",
-    problem: String = ""
+    problem: String = "",
+    caFingerprints: [UInt8]? = nil
   ) {
     self.certificate = certificate
     self.keyID = keyID
@@ -2680,6 +2694,7 @@ public struct TrustSeenCertificate: ProtoMessage {
     self.isVerified = isVerified
     self.state = state
     self.problem = problem
+    self.caFingerprints = caFingerprints
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2693,6 +2708,7 @@ public struct TrustSeenCertificate: ProtoMessage {
       case 48: isVerified = try r.bool()
       case 58: state = try r.string()
       case 66: problem = try r.string()
+      case 74: caFingerprints = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -2708,6 +2724,7 @@ public struct TrustSeenCertificate: ProtoMessage {
     if isVerified { n &+= 1 &+ WireSize.bool(isVerified) }
     if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
     if !problem.isEmpty { n &+= 1 &+ WireSize.string(problem) }
+    if let value = caFingerprints { n &+= 1 &+ WireSize.bytes(value) }
     return n
   }
 
@@ -2743,6 +2760,10 @@ public struct TrustSeenCertificate: ProtoMessage {
     if !problem.isEmpty {
       w.tag(66)
       w.string(problem)
+    }
+    if let value = caFingerprints {
+      w.tag(74)
+      w.bytes(value)
     }
   }
 }
