@@ -16,7 +16,7 @@ package final class Call {
   let commands: CommandSet
   /// Set by commands whose finding is itself a failure: damage found, a node that is not ready.
   var outcome = ExitCode.done
-  private let finder: NodeFinder
+  var finder: NodeFinder
   private var opened: (any AdminLink)?
 
   init(

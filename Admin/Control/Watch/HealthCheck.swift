@@ -7,10 +7,11 @@ internal import Settings
 enum HealthCheck: Command {
   static let form = CommandForm(
     "check", "Check a node and its cluster for problems. Each problem comes with advice.",
-    examples: ["posthouse check", "posthouse check -o json"])
+    options: [CheckWait.option],
+    examples: ["posthouse check", "posthouse check --wait 10m", "posthouse check -o json"])
 
   static func run(_ call: Call) throws(Fault) {
-    let lines = try Health.ask(call).judge()
+    let lines = try CheckWait.lines(call) { () throws(Fault) in try Health.ask(call).judge() }
     let columns: [Column] = [.left("CHECK"), .left("RESULT"), .left("FOUND"), .left("DO")]
     call.renderer.show(
       .list(
