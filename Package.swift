@@ -216,6 +216,7 @@ let package = Package(
     adapter(
       "ManagedTls", "Node/ManagedTls", ["Base", "Digest", "BaseCrypto", "DiskFiles", "Report"],
       cold: true),
+    adapter("Backups", "Node/Backups", ["Base", "Digest", "DiskFiles", "Json", "Store"]),
     room("Budget", "Node/Budget", ["Base"]),
     room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     room("Slim", "Node/Slim", ["Base", "Codec"]),
@@ -315,7 +316,7 @@ let package = Package(
         "ChannelMessages", "Membership", "Engine", "Queue", "Token", "HttpApi", "Checks", "Console",
         "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
         "Activity",
-        "Monitoring",
+        "Monitoring", "Backups",
         "CatalogueHost", "SkillSearch",
       ]),
     room(
@@ -335,6 +336,7 @@ let package = Package(
     room(
       "Control", "Admin/Control",
       [
+        "Backups",
         "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
         "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
         "Pipes", "Trust", "Digest", "Credentials", "Activity", "WebSocket", "ManagedTls",
@@ -500,7 +502,7 @@ let package = Package(
       [
         "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
         "Tasks", "Mcp", "Seeded", "SocketNetwork", "SessionWire", "CallVectors", "PortWire",
-        "QueueSim",
+        "QueueSim", "ManagedTls",
       ]),
   ],
   swiftLanguageModes: [.v6],

@@ -20,21 +20,33 @@ extension Check {
       }
     }
     if !found.isEmpty || next == .max { return found }
-    let days = (next - health.wall.nanoseconds) / day
-    return [
-      Finding(check: "certificates", grade: .ok, text: "the next one expires in \(days) days")
-    ]
+    let left: String = span(next - health.wall.nanoseconds)
+    return [Finding(check: "certificates", grade: .ok, text: "the next one expires in \(left)")]
+  }
+
+  private static func span(_ nanoseconds: Int64) -> String {
+    let seconds: Int64 = nanoseconds / 1_000_000_000
+    if seconds < 120 { return "\(seconds) seconds" }
+    if seconds < 7_200 { return "\(seconds / 60) minutes" }
+    return nanoseconds < 2 * day ? "\(seconds / 3_600) hours" : "\(nanoseconds / day) days"
+  }
+
+  private static func advice(_ one: AdminCertificateReport) -> String {
+    if one.managed {
+      return one.path.hasSuffix("/ca.pem")
+        ? "posthouse tls replace-ca"
+        : "look for \"cannot renew the certificates\" in the node's log"
+    }
+    return one.use == "cluster.cert_dir"
+      ? "posthouse tls issue --node NAME --out DIR --yes, copy its files there, then systemctl reload posthoused"
+      : "renew it, then systemctl reload posthoused"
   }
 
   /// nil: it is well.
   private static func judge(_ one: AdminCertificateReport, at wall: Int64) -> Finding? {
     let name = "the certificate \(one.path)"
-    let renew =
-      one.use == "cluster.cert_dir"
-      ? "posthouse tls issue --node NAME --out DIR --yes, copy its files there, then systemctl reload posthoused"
-      : "renew it, then systemctl reload posthoused"
     func finding(_ grade: Finding.Grade, _ text: String) -> Finding {
-      Finding(check: "certificates", grade: grade, text: "\(name) \(text)", advice: renew)
+      Finding(check: "certificates", grade: grade, text: "\(name) \(text)", advice: advice(one))
     }
     if one.endsUnixNs == 0 { return finding(.bad, "cannot be read") }
     let left = one.endsUnixNs - wall
@@ -45,7 +57,7 @@ extension Check {
         .bad, "is not valid before \(Readable.time(one.beginsUnixNs)): clients refuse it")
     }
     let life = one.beginsUnixNs == 0 ? .max : one.endsUnixNs - one.beginsUnixNs
-    let text = "expires in \(left / day) days, at \(ends)"
+    let text = "expires in \(span(left)), at \(ends)"
     if left < min(7 * day, life / 6) { return finding(.bad, text) }
     if left < min(30 * day, life / 3) { return finding(.warning, text) }
     return nil

@@ -24,7 +24,7 @@ package struct KeyRoster: Sendable, Equatable {
   }
 
   /// A stage names a CA and its phase. Fingerprints order the CAs that two nodes have proposed at once.
-  package struct Stage: Sendable, Comparable {
+  package struct Stage: Sendable, Hashable, Comparable {
     package var generation: UInt32 = 0
     package var fingerprint: [UInt8] = []
     package var phase: Phase = .trusted
@@ -205,8 +205,8 @@ package struct KeyRoster: Sendable, Equatable {
     }
     let keyed: [([UInt8], Member)] = (members + other.members).map { ($0.key, $0) }
     members = Array(Dictionary(keyed, uniquingKeysWith: Self.merged).values)
-    let named: [([UInt8], CA)] = (caList + other.caList).map {
-      ($0.stage.fingerprint, $0)
+    let named: [(Stage, CA)] = (caList + other.caList).map {
+      (Stage(generation: $0.stage.generation, fingerprint: $0.stage.fingerprint), $0)
     }
     caList = Array(Dictionary(named) { $0.stage < $1.stage ? $1 : $0 }.values)
     sort()

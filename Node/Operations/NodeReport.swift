@@ -14,6 +14,8 @@ import Token
 extension AdminCalls {
   /// The wait for another node's report, and so for `check` while a node is cut off.
   private static let reportTimeout = Interval.seconds(3)
+  /// The console asks every second, and has the files tested this often.
+  private static let consoleReuse: Interval = .seconds(5)
 
   /// The asked node's report first, then those of the other nodes that answer.
   func reports(
@@ -50,9 +52,11 @@ extension AdminCalls {
   func report(
     withActivity: Bool, _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void
   ) {
-    guard withActivity, let survey = node.console?.survey else { return report(home, reply) }
+    guard withActivity, let survey = node.console?.survey else {
+      return report(reuse: .seconds(0), home, reply)
+    }
     survey.activity { [self] activity in
-      report(home) { plain in
+      report(reuse: Self.consoleReuse, home) { plain in
         var full = plain
         full.activity = activity
         reply(full)
@@ -60,12 +64,44 @@ extension AdminCalls {
     }
   }
 
-  private func report(_ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void) {
-    node.workMetrics.surveyWork(of: node) { [self] work in report(work, home, reply) }
+  /// The self-test runs beside the survey, so that their times do not add up.
+  private func report(
+    reuse: Interval, _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void
+  ) {
+    let work: Guarded<WorkSurvey> = Guarded(WorkSurvey())
+    let tested: Guarded<[AdminTrouble]?> = Guarded(nil)
+    let parts: CountDown = CountDown(2) { [self] in
+      report(work.value, tested: tested.value, home) { [self] in addPooledNames(to: $0, home, reply)
+      }
+    }
+    node.workMetrics.surveyWork(of: node) {
+      work.value = $0
+      parts.step()
+    }
+    node.loops[0].post { [node] in
+      node.selfTest.run(reuse: reuse) {
+        tested.value = $0
+        parts.step()
+      }
+    }
   }
 
-  private func report(
-    _ work: WorkSurvey, _ home: EventLoop, _ reply: @escaping @Sendable (AdminNodeReport) -> Void
+  private func addPooledNames(
+    to report: AdminNodeReport, _ home: EventLoop,
+    _ reply: @escaping @Sendable (AdminNodeReport) -> Void
+  ) {
+    guard let cluster = node.cluster else { return reply(report) }
+    PoolCensus.count(at: cluster.own, by: cluster.map.value, in: node.store) { pooled in
+      var done: AdminNodeReport = report
+      done.pooled = pooled
+      home.post { [done] in reply(done) }
+    }
+  }
+
+  /// Makes the part of the report that scans no rows. `tested` is the result of the self-test.
+  func report(
+    _ work: WorkSurvey, tested: [AdminTrouble]?, _ home: EventLoop,
+    _ reply: @escaping @Sendable (AdminNodeReport) -> Void
   ) {
     let node = node
     status(node.loops[0]) { status in
@@ -74,7 +110,8 @@ extension AdminCalls {
       out.status = status
       out.federation = node.tokenHost.peers
       out.issuers = node.tokenHost.issuerReports
-      out.troubles = node.problems.all + work.adminProblems
+      out.troubles = node.problems.all + work.adminProblems + (tested ?? [])
+      out.testsStart = tested != nil
       if let (found, cure) = node.tokenHost.certificateSurvey.warning {
         out.troubles.append(
           AdminTrouble(check: "credentials", warning: true, found: found, cure: cure))
@@ -90,12 +127,15 @@ extension AdminCalls {
           path: one.path, endsUnixNs: one.certificate.notAfter.nanoseconds,
           beginsUnixNs: one.certificate.notBefore.nanoseconds)
       }
+      out.certificates.markManaged(in: node.cluster)
       if let registry = node.registryHost { out.relayID = registry.settings.relayID }
       guard let cluster = node.cluster, let links = node.links else {
         let done = out
         return home.post { reply(done) }
       }
       out.nodeID = cluster.own.description
+      out.settingsAgainstFailover = cluster.settingsAgainstFailover
+      if let problem = cluster.caProblem { out.troubles.append(problem) }
       out.replication = node.replicationReport
       let facts = links.facts
       let now = links.now
@@ -125,11 +165,7 @@ extension AdminCalls {
           }
           return peer
         }
-        PoolCensus.count(at: cluster.own, by: cluster.map.value, in: node.store) { [out] pooled in
-          var done = out
-          done.pooled = pooled
-          home.post { [done] in reply(done) }
-        }
+        home.post { [out] in reply(out) }
       }
     }
   }

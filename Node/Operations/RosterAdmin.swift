@@ -68,3 +68,13 @@ struct RosterAdmin: Sendable {
     return out
   }
 }
+
+extension [AdminCertificateReport] {
+  /// Marks the files that a managed node writes itself.
+  mutating func markManaged(in cluster: ClusterHost?) {
+    guard let store = cluster?.keyRoster else { return }
+    for at in indices where self[at].path.hasPrefix(store.directory.path + "/") {
+      self[at].managed = true
+    }
+  }
+}

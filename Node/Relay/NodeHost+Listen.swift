@@ -59,13 +59,15 @@ extension NodeHost {
         readiness.setWaiting("not in the cluster yet")
         tokenHost.cluster?.recovery.withholdUntilAsked()
         try listenCluster(cluster)
-        try cluster.waitForMap {
+        // Each of these waits may outlast a certificate.
+        func goOn() -> Bool {
           reloadChangedCertificates()
           return goOnWaiting()
         }
-        tokenHost.cluster?.recovery.recover(goOnWaiting)
-        tokenHost.adminTokens.catchUp(goOnWaiting)
-        tokenHost.cluster?.signing.waitForKeys(goOnWaiting)
+        try cluster.waitForMap(goOn)
+        tokenHost.cluster?.recovery.recover(goOn)
+        tokenHost.adminTokens.catchUp(goOn)
+        tokenHost.cluster?.signing.waitForKeys(goOn)
         readiness.setWaiting(nil)
       }
       // Before the first connection is taken: one that waited in the backlog is answered at once.

@@ -125,6 +125,8 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     try context.open(options)
     var recovery: RecoveryRow?
     if serving == .all {
+      // Opening the store may have outlasted a short certificate.
+      CertificateRenewal.prepare(settings, log)
       if try BackupMark(in: settings.data) != nil { try LimitKeeper.pauseRetention(in: store) }
       recovery = try DiskStart.begin(on: context, bootID: seams.bootID)
     }

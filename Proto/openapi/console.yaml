@@ -174,13 +174,15 @@ components:
               last_seen_ms: {type: integer, description: "Unix time; 0: never."}
     Check:
       type: object
-      required: [check, result, found, do, nodes]
+      required: [check, result, found, do, nodes, skills, card]
       properties:
         check: {type: string}
         result: {enum: [ok, warning, bad]}
         found: {type: string}
         do: {type: string}
         nodes: {type: array, items: {type: string}}
+        skills: {type: array, items: {type: string}, description: "The skills that `found` names."}
+        card: {type: string, description: "The page's view and card that show the subject, such as `cluster/nodes`."}
     Ring:
       type: object
       required: [version, slots, replicas, moving]
@@ -216,7 +218,7 @@ components:
     Report:
       type: object
       required: [ready, streams, channels, tenants, disk_free_bytes, messages_per_second, bytes_per_second, links,
-        round_trips_us, gossip]
+        round_trips_us, gossip, calls_per_second, failed_calls_per_second, waiting_calls, running_calls]
       properties:
         ready: {type: boolean}
         streams: {type: integer}
@@ -225,6 +227,10 @@ components:
         disk_free_bytes: {type: integer}
         messages_per_second: {type: [number, "null"], description: "Null until the second request within 10 s."}
         bytes_per_second: {type: [number, "null"], description: "Null until the second request within 10 s."}
+        calls_per_second: {type: [number, "null"], description: "Accepted calls. Null like the other rates."}
+        failed_calls_per_second: {type: [number, "null"], description: "Errored, refused, expired, dead or aborted."}
+        waiting_calls: {type: integer}
+        running_calls: {type: integer}
         links: {type: array, items: {enum: ["", up, congested, down]}, description: "In the order of nodes."}
         round_trips_us: {type: array, items: {type: integer}, description: "Medians, in the order of nodes; 0 if unknown."}
         gossip: {oneOf: [{$ref: "#/components/schemas/Gossip"}, {type: "null"}]}

@@ -55,6 +55,18 @@ enum TlsReplaceCA: Command {
     let fingerprint: String = Text.hex(roster.fingerprint)
     let nodes: [String] = watch.names { $0.status == "admitted" }
     var notes: [Note] = []
+    var holders: [JsonMember] = []
+    do throws(Fault) {
+      let found: FormerCAHolders = try FormerCAHolders(call, present: roster.fingerprint)
+      notes = found.notes
+      holders = found.members
+    } catch {
+      // A replacement needs no quorum, but the tenants' records do.
+      notes = [
+        Note("Cannot list the credentials of former CAs: \(error). Try --status later.", .bad)
+      ]
+      holders = [JsonMember("problem", .string("\(error)"))]
+    }
     if roster.exposed {
       notes.append(Note("An evicted node has this CA's key. Run: posthouse tls replace-ca", .bad))
     }
@@ -64,13 +76,14 @@ enum TlsReplaceCA: Command {
           Field("CA", fingerprint), Field("Generation", "\(roster.generation)"),
           Field("State", state(watch)), Field("Nodes", nodes.joined(separator: ", ")),
         ],
-        .object([
-          JsonMember("fingerprint", .string(fingerprint)),
-          JsonMember("generation", .unsigned(UInt64(roster.generation))),
-          JsonMember("phase", .string(roster.phase)),
-          JsonMember("replacing", .bool(roster.replacing)),
-          JsonMember("exposed", .bool(roster.exposed)), JsonMember("nodes", .strings(nodes)),
-          JsonMember("awaited", .strings(watch.names(where: \.awaited))),
-        ]), name: fingerprint, notes: notes))
+        .object(
+          [
+            JsonMember("fingerprint", .string(fingerprint)),
+            JsonMember("generation", .unsigned(UInt64(roster.generation))),
+            JsonMember("phase", .string(roster.phase)),
+            JsonMember("replacing", .bool(roster.replacing)),
+            JsonMember("exposed", .bool(roster.exposed)), JsonMember("nodes", .strings(nodes)),
+            JsonMember("awaited", .strings(watch.names(where: \.awaited))),
+          ] + holders), name: fingerprint, notes: notes))
   }
 }

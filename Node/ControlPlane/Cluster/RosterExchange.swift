@@ -50,11 +50,6 @@ package final class RosterExchange: @unchecked Sendable {
 
   // MARK: changes
 
-  /// Admits a node's key, as `KeyRoster.admit` does.
-  package func admit(_ member: KeyRoster.Member, replacing: Bool = false, done: @escaping Done) {
-    change({ roster throws(Fault) in try roster.admit(member, replacing: replacing) }, done: done)
-  }
-
   /// Persists an edit, and sends the result to the nodes that answer.
   package func change(
     _ edit: @escaping @Sendable (inout KeyRoster) throws(Fault) -> Void, done: @escaping Done

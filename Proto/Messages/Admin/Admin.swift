@@ -8874,8 +8874,6 @@ public struct AdminCertificateReport: ProtoMessage {
   public var beginsUnixNs: Int64 = 0
   /// `managed`, field 5. The node writes the file itself.
   public var managed: Bool = false
-  /// `problem`, field 6. Of a managed CA: why it requires `tls replace-ca`.
-  public var problem: String = ""
 
   public static var fullName: String { "posthouse.v1.CertificateReport" }
 
@@ -8885,15 +8883,13 @@ public struct AdminCertificateReport: ProtoMessage {
     path: String = "",
     endsUnixNs: Int64 = 0,
     beginsUnixNs: Int64 = 0,
-    managed: Bool = false,
-    problem: String = ""
+    managed: Bool = false
   ) {
     self.use = use
     self.path = path
     self.endsUnixNs = endsUnixNs
     self.beginsUnixNs = beginsUnixNs
     self.managed = managed
-    self.problem = problem
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8904,7 +8900,6 @@ public struct AdminCertificateReport: ProtoMessage {
       case 24: endsUnixNs = try r.int64()
       case 32: beginsUnixNs = try r.int64()
       case 40: managed = try r.bool()
-      case 50: problem = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -8917,7 +8912,6 @@ public struct AdminCertificateReport: ProtoMessage {
     if endsUnixNs != 0 { n &+= 1 &+ WireSize.int64(endsUnixNs) }
     if beginsUnixNs != 0 { n &+= 1 &+ WireSize.int64(beginsUnixNs) }
     if managed { n &+= 1 &+ WireSize.bool(managed) }
-    if !problem.isEmpty { n &+= 1 &+ WireSize.string(problem) }
     return n
   }
 
@@ -8941,10 +8935,6 @@ public struct AdminCertificateReport: ProtoMessage {
     if managed {
       w.tag(40)
       w.bool(managed)
-    }
-    if !problem.isEmpty {
-      w.tag(50)
-      w.string(problem)
     }
   }
 }
