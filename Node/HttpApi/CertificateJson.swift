@@ -8,13 +8,14 @@ extension RequestBody {
   func signInProof() throws(Fault) -> TrustSignInProof? {
     guard let text = try optionalObject("certificate") else { return nil }
     let members: RequestBody = try RequestBody(
-      Array(text.utf8), known: ["proof", "agent", "time", "ca_expires"])
+      Array(text.utf8), known: ["proof", "agent", "time", "ca_expires", "ca_fingerprints"])
     guard let time = try members.optionalInteger("time") else {
       throw Fault(.badRequest, "`time` is missing in `certificate`")
     }
     return try TrustSignInProof(
       proof: members.base64("proof"), agent: members.optionalString("agent") ?? "", timeUnix: time,
-      caExpiresUnix: members.optionalInteger("ca_expires") ?? 0)
+      caExpiresUnix: members.optionalInteger("ca_expires") ?? 0,
+      caFingerprints: members.caFingerprints())
   }
 
   /// Reads the body of `POST /v1/credentials`.
@@ -25,7 +26,12 @@ extension RequestBody {
     return try .reportCertificate(
       TrustSeenCertificate(
         certificate: base64("certificate"), keyID: string("key_id"),
-        caExpiresUnix: optionalInteger("ca_expires_unix") ?? 0))
+        caExpiresUnix: optionalInteger("ca_expires_unix") ?? 0, caFingerprints: caFingerprints()))
+  }
+
+  private func caFingerprints() throws(Fault) -> [UInt8]? {
+    guard let text = try optionalString("ca_fingerprints") else { return nil }
+    return text.isEmpty ? [] : try base64("ca_fingerprints")
   }
 }
 

@@ -1788,6 +1788,7 @@ paths:
                     - {$ref: "#/components/schemas/SignInProof"}
                 key_id: {type: string, description: The id of an API key or of an issuer's rule.}
                 ca_expires_unix: {type: integer, description: When the CA in the credential expires.}
+                ca_fingerprints: {type: string, description: The concatenated SHA-256 of each cluster CA in the credential in standard base64.}
       responses:
         "200":
           description: The certificates.
@@ -2094,6 +2095,7 @@ components:
         agent: {type: string, description: The agent's name. A bound name has precedence.}
         time: {type: integer, description: Unix time within 120 s of the node's.}
         ca_expires: {type: integer, description: The Unix time at which the CA in the credential expires.}
+        ca_fingerprints: {type: string, description: The concatenated SHA-256 of each cluster CA in the credential in standard base64.}
     Credentials:
       type: object
       required: [credentials, omitted]

@@ -41,7 +41,7 @@ extension OperatedNode {
 
   /// The CAs of those listeners, in DER. The list is empty if the operator has set `tls.cert`.
   var edgeCaList: [[UInt8]] {
-    guard listsNodeEdges, let store = cluster?.keyRoster,
+    guard let store = cluster?.keyRoster,
       settings.tls?.certificate == store.directory.edgeCertificate
     else { return [] }
     return ((try? store.roster.trustedCAs()) ?? []).map(\.der)

@@ -165,6 +165,40 @@ private func object(_ text: String) throws -> [String: Any] {
     #expect(try object(json.output)["state"] as? String == state)
   }
 
+  @Test("A renewal keeps all that no option changes, and refuses another cluster's CA")
+  func renewal() throws {
+    let place = Place()
+    func issue(_ ca: String, _ options: String = "") throws -> String {
+      let line = "tls issue --dir \(place.path)/\(ca) --out \(place.path)/n1 --yes \(options)"
+      #expect(run(line).code == (ca == "other" ? .conflict : .done))
+      let made = try CertificateFile.certificates(place.path + "/n1/node.pem")[0]
+      #expect(made.node?.node == NodeID(7) && made.node?.cluster == "prod")
+      return
+        "\(made.subject) \(made.hosts.count) \((made.notAfter - made.notBefore).wholeSeconds / 86_400)"
+    }
+    for options in ["ca --name prod", "other", "ending --name prod --days 3"] {
+      #expect(run("tls init --dir \(place.path)/\(options)").code == .done)
+    }
+    #expect(try issue("ca", "--node a --node-id 0000000000000007 --host h,::1 --days 9") == "a 2 9")
+    #expect(try issue("ca") == "a 2 9")
+    #expect(try issue("other", "--days 5") == "a 2 9")
+    #expect(try issue("ca", "--node b --node-id 0000000000000007 --days 20") == "b 2 20")
+    #expect(try issue("ca", "--no-hosts") == "b 0 20")
+    #expect(try issue("ending") == "b 0 3")
+    #expect(try issue("ca") == "b 0 365")
+  }
+
+  @Test("Only the cluster's own CAs are replaced in a credential or a card") func embedded() throws
+  {
+    let cas = try ["prod", "prod", "other"].map {
+      try ClusterCA.make(cluster: $0, at: .zero + .seconds(1 << 30)).own.certificate.der
+    }
+    #expect(EmbeddedCAs.updated(cas, to: [cas[1]]) == [cas[1], cas[2]])
+    #expect(EmbeddedCAs.updated([cas[2], cas[1]], to: [cas[1]]) == nil)
+    #expect(EmbeddedCAs.updated([cas[2]], to: [cas[1]]) == nil)
+    #expect(EmbeddedCAs.updated(cas, to: []) == nil)
+  }
+
   @Test("A key that others can read is not used")
   func openKey() throws {
     let place = Place()
@@ -251,6 +285,24 @@ private func object(_ text: String) throws -> [String: Any] {
     #expect(try certificate("c") != made.certificate && certificate("c").node?.node == NodeID(7))
     #expect(cluster("--nodes a --host {node}.example.org") == .done)
     #expect(try certificate("a").hosts == ["a.example.org"])
+  }
+
+  @Test("A new CA takes over once the nodes trust it, and keeps hosts and lifetimes")
+  func newCA() throws {
+    #expect(cluster("--nodes a --host {node}.example.org --days 9") == .done)
+    let a = try certificate("a")
+    #expect(try cluster("--nodes a") == .done && certificate("a") == a)
+    #expect(run("tls init --dir \(place.path)/new").code == .done)
+    let old = try place.text("ca/ca.pem")
+    let new = try place.text("new/ca.pem")
+    try place.write("new/ca.pem", Array((new + old).utf8))
+    #expect(cluster("--nodes a", ca: "new") == .conflict)
+    try place.write("out/ca.pem", Array((old + new).utf8))
+    #expect(cluster("--nodes a", ca: "new") == .done)
+    let next = try certificate("a")
+    #expect(next != a && next.hosts == a.hosts && next.node?.node == a.node?.node)
+    #expect(next.notAfter - next.notBefore == a.notAfter - a.notBefore)
+    #expect(cluster("--nodes a") == .conflict)
   }
 
   @Test("Wrong names, another cluster's name and a lost CA change nothing")

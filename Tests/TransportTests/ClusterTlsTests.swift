@@ -372,6 +372,131 @@ struct Impostor: Sendable, CustomTestStringConvertible {
     #expect(try call() == [1])
   }
 
+  /// Opens a call that lasts as long as its connection, and waits until the connection works.
+  private func hold(_ rig: Rig, _ listener: Listener, _ wire: @escaping @Sendable () -> Wire?)
+    -> (held: Witness, ask: () -> Witness.Seen)
+  {
+    let client = GrpcClient(loop: rig.loops[0], endpoint: listener.endpoint, tls: { _ in wire() })
+    let held = Witness()
+    client.loop.post { _ = client.call("/t.T/Reverse", held) }
+    func ask() -> Witness.Seen {
+      let witness = Witness()
+      rig.loops[0].post { client.ask("/t.T/Reverse", framed([1]), witness) }
+      #expect(poll { witness.seen.withLock { $0.status } != nil })
+      return witness.seen.withLock { $0 }
+    }
+    #expect(ask().status == .ok)
+    return (held, ask)
+  }
+
+  @Test(
+    "a link survives a reload, and closes when either end drops its CA",
+    arguments: [true, false], [true, false])
+  func droppedCA(atServer: Bool, betweenRelays: Bool) throws {
+    let old = try Certificates()
+    let new = try Certificates()
+    let files = [try new.node(1, "n1"), try old.node(2, "n2")]
+    for one in files {
+      try PrivateFile.write(
+        one.caFile, old.authority.own.certificatePem + new.authority.own.certificatePem)
+    }
+    let (called, calling) = atServer ? (files[0], files[1]) : (files[1], files[0])
+    let server = try context(called)
+    let client = try context(calling)
+    let relay = try TlsServerContext(
+      TlsFiles(certificate: called.certificate, key: called.key, clientCAFile: called.caFile),
+      protocols: [.h2])
+    let dialer = try TlsClientContext(
+      TlsTrust(
+        caFile: calling.caFile,
+        identity: TlsFiles(certificate: calling.certificate, key: calling.key)),
+      protocols: [.h2])
+    func reload() throws {
+      for step in [server.reload, client.reload, relay.reload, dialer.reload] { try step() }
+    }
+    let rig = try Rig()
+    let listener = try rig.server.listen(
+      .tcp(host: "127.0.0.1", port: 0),
+      tls: { betweenRelays ? relay.makeWire() : server.makeServerWire() })
+    let (held, ask) = hold(rig, listener) {
+      betweenRelays ? dialer.makeWire(serverName: server.own.name) : client.makeClientWire()
+    }
+    try reload()
+    #expect(ask().status == .ok && held.seen.withLock { $0.status } == nil)
+    try PrivateFile.write(files[0].caFile, new.authority.own.certificatePem)
+    try reload()
+    #expect(poll { held.seen.withLock { $0.status } == .unavailable })
+    #expect(ask().status == .unavailable)
+  }
+
+  @Test("a handshake that began before its CA was dropped carries no call") func inFlight() throws {
+    let old = try Certificates()
+    let new = try Certificates()
+    let refusals = Refusals()
+    let files = try old.node(1, "n1")
+    let server = try context(files, refusals)
+    let client = try context(try old.node(2, "n2"))
+    _ = try new.node(1, "n1")
+    system("cp \(new.path)/n1/* \(old.path)/n1/")
+    let rig = try Rig()
+    let listener = try rig.server.listen(
+      .tcp(host: "127.0.0.1", port: 0),
+      tls: {
+        defer { try? server.reload() }
+        return server.makeServerWire()
+      })
+    let caller = try GrpcBlockingClient(listener.endpoint, tls: { _ in client.makeClientWire() })
+    #expect(throws: GrpcError.self) { _ = try caller.unary("/t.T/Reverse", [1]) }
+    #expect(refusals.list.withLock { $0.first?.wasOpen == true && $0.first?.reason == .otherCA })
+    withExtendedLifetime((rig, old)) {}
+  }
+
+  @Test(
+    "after a node has changed its CA, new calls use a new connection and old ones go on",
+    arguments: ["n1", "n2"])
+  func outdated(_ name: String) throws {
+    let old = try Certificates()
+    let new = try Certificates()
+    let both = old.authority.own.certificatePem + new.authority.own.certificatePem
+    let files = [try old.node(1, "n1"), try old.node(2, "n2")]
+    for one in files { try PrivateFile.write(one.caFile, both) }
+    let ends = try files.map { try context($0) }
+    let (rig, listener) = try serve(ends[0])
+    let (held, ask) = hold(rig, listener) { ends[1].makeClientWire() }
+    _ = try [new.node(1, "n1"), new.node(2, "n2")]
+    system("cp \(new.path)/\(name)/node.* \(old.path)/\(name)/")
+    for end in ends { try end.reload() }
+    let hasMoved = poll {
+      #expect(ask().status == .ok)
+      return ends[0].handshakes == 2
+    }
+    #expect(hasMoved)
+    #expect(held.seen.withLock { $0.status } == nil)
+    withExtendedLifetime((old, new)) {}
+  }
+
+  @Test("a roster alone decides about an open link, and bars handshakes too", arguments: [0, 1])
+  func roster(_ side: Int) throws {
+    let old = try Certificates()
+    let new = try Certificates()
+    let barring = Lock<Int?>(nil)
+    let ends = try [old.node(1, "n1"), old.node(2, "n2")].enumerated().map { at, files in
+      try ClusterTlsContext(files, verifyingAt: now, admits: { _ in barring.withLock { $0 != at } })
+    }
+    let (rig, listener) = try serve(ends[0])
+    let (held, ask) = hold(rig, listener) { ends[1].makeClientWire() }
+    _ = try [new.node(1, "n1"), new.node(2, "n2")]
+    system("cp -r \(new.path)/* \(old.path)/")
+    for end in ends { try end.reload() }
+    #expect(ask().status == .ok && ends[0].handshakes == 1)
+    barring.withLock { $0 = side }
+    ends[side].verifyOpenLinks()
+    #expect(poll { held.seen.withLock { $0.status } == .unavailable })
+    #expect(ask().status == .unavailable)
+    #expect(poll { ends[side].count(of: .notInRoster) > 0 })
+    withExtendedLifetime((old, new)) {}
+  }
+
   @Test("two authorities in the file: nodes of the old and of the new one meet") func rotation()
     throws
   {

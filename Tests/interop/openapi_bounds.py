@@ -196,6 +196,7 @@ class Walk:
             "certificate": "",
             "key_id": "a" * 26,
             "ca_expires_unix": 0,
+            "ca_fingerprints": "",
             "policy": "",
             "policies": "",
             "replace_root": False,

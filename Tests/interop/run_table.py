@@ -259,6 +259,8 @@ TESTS = [
     ("registry", ["registry.py"], (180, 600), "agentanycast 0.7.3's stubs: registry, federation, faults"),
     ("registry-api", ["relay_api.py"], (60, 60), "the registry over HTTP: pages of agents, skills, figures"),
     ("cluster", ["test_cluster.py"], (300, 300), "three nodes: one map, kill and start of each, joins, refusals"),
+    ("cluster-join", ["cluster_join.py"], (1200, 1200), "ten commands from the tarball to a call; the service (root)"),
+    ("join-tokens", ["join_tokens.py"], (900, 900), "refused tokens, interrupted joins, a lost disk"),
     ("cluster-cut", ["cluster_cut.py"], (180, 180), "check tells of two nodes that only a third reaches (root)"),
     ("etcd", ["etcd.py"], (240, 1200), "the nodes' own etcd: nodes killed, members stopped, and agents see no error"),
     ("etcd-members", ["etcd_members.py"], (1200, 1200), "members over takeover, lost disks, backups, a lost majority"),
@@ -271,6 +273,8 @@ TESTS = [
     ("restored-calls", ["restored_calls.py"], (600, 600), "what a restore does to calls, jobs, dead letters and lanes"),
     ("revocations", ["revocations.py"], (900, 900), "nothing revoked returns without a warning, whatever is lost"),
     ("relay-certificates", ["relay_certificates.py"], (600, 600), "the relay checks certificates, and shows their expiry"),
+    ("cluster-renewal", ["cluster_renewal.py"], (1500, 1500), "managed certificates: renewal, a new CA, an eviction"),
+    ("cluster-trust", ["cluster_trust.py"], (1200, 1200), "a change of trust closes open links, and fails no call"),
     ("policy-storage", ["policy_storage.py"], (900, 900), "policies reach all nodes, and outlast failovers and restores"),
     ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),
     ("recovery", ["recovery.py"], (900, 900), "a crash, a power cut, a snapshot and a restore while a follower is down"),
@@ -359,7 +363,7 @@ ALONE = {"starved-cluster", "starved-crowd", "idle-skills", "lane-drain", "lane-
          "slim-slow", "slim-drain", "slim-kill", "p2p-hostile", "proxy_path", "move-stall", "stop-stall"}
 
 # Several nodes under load: one of these at a time.
-HEAVY = {"gateway-image",
+HEAVY = {"gateway-image", "cluster-join", "join-tokens",
          "silent-region", "nodejs-many", "compose", "release-upgrade", "catalogue-nodes", "skill-lanes",
          "region-restart", "region-restart-221", "region-restart-31",
          "skill-lane-workers", "skill-dispatch", "dispatch-versions", "bridge-versions", "gateway-versions",

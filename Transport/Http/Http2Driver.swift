@@ -12,5 +12,6 @@ final class Http2Driver: ConnectionDriver {
   override func fill() { session.fill() }
   override func receiveFlushed() { session.receiveFlushed() }
   override var isFinished: Bool { session.isFinished }
+  override func receiveOutdated() { session.retire() }
   override func receiveClosed(_ reason: String) { session.receiveClosed(reason) }
 }

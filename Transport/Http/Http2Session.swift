@@ -383,6 +383,13 @@ public final class Http2Session: HttpSession {
     socket.markDirty()
   }
 
+  /// Drains without failing a request. A client delays its GOAWAY, which would overtake the requests that it has just begun.
+  func retire() {
+    if isServer { return drain() }
+    isLeft = true
+    loop.schedule(after: .seconds(1)) { [weak self] in self?.drain() }
+  }
+
   private func terminateAfterStreams() {
     let last = nghttp2_session_get_last_proc_stream_id(handle)
     nghttp2_submit_goaway(handle, 0, last, 0, nil, 0)

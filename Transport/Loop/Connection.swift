@@ -101,7 +101,7 @@ public final class Connection: EventSource, @unchecked Sendable {
       finish("the kernel refused to watch the socket")
       return
     }
-    if state != .open { armTimer() } else { driver.receiveOpened() }
+    if state != .open { armTimer() } else if startWatch() { driver.receiveOpened() }
     // Bytes may be there already; the first event of edge-triggered epoll tells.
   }
 
@@ -173,6 +173,7 @@ public final class Connection: EventSource, @unchecked Sendable {
   func move(to home: EventLoop, _ next: @escaping @Sendable () -> ConnectionDriver) {
     invariant(state == .open && output.isEmpty, "a connection moves before it is used")
     state = .closed
+    wire?.watched?.remove(self)
     loop.forget(descriptor: descriptor)
     loop.unregister(self)
     home.post { [self] in
@@ -189,6 +190,25 @@ public final class Connection: EventSource, @unchecked Sendable {
       // TLS may hold bytes that came with the handshake.
       home.addReader(moved)
     }
+  }
+
+  // MARK: trust
+
+  /// Returns false after closing a connection whose peer has lost its trust during the handshake or a move.
+  private func startWatch() -> Bool {
+    wire?.watched?.insert(self)
+    return verifyPeer()
+  }
+
+  private func verifyPeer() -> Bool {
+    guard let why = wire?.verifyAgain() else { return true }
+    finish("TLS: \(why)")
+    return false
+  }
+
+  /// Acts on a change of trust.
+  func review() {
+    if state == .open, verifyPeer(), wire?.isOutdated == true { driver.receiveOutdated() }
   }
 
   // MARK: events
@@ -245,6 +265,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     switch step {
     case .needsMoreIO: break
     case .done:
+      guard startWatch() else { return }
       lastRead = loop.now.monotonic
       if isProbingPath { stopProbingPath() }
       state = .open
@@ -450,6 +471,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     let wasNotified = state == .lingering
     state = .closed
     loop.cancel(timer)
+    wire?.watched?.remove(self)
     pendingDial.take()?.cancel()
     if descriptor >= 0 { sys_close(descriptor) }
     descriptor = -1

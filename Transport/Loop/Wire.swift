@@ -37,6 +37,12 @@ open class Wire {
   open func shutdown() {}
   /// Takes the latest measurements of a connection to a `peerNode`. `lacksBbr`: the path is long, and the kernel refused BBR.
   open func receiveFlow(_ counts: FlowCounts, lacksBbr: Bool) {}
+  /// The connection belongs to this set after its handshake; nil: its peer is verified only once.
+  open var watched: WatchedConnections? { nil }
+  /// Verifies the peer by the present trust. Returns the reason to close the connection, as clear text for a log.
+  open func verifyAgain() -> String? { nil }
+  /// This end has shown a certificate that the peer will soon distrust.
+  open var isOutdated: Bool { false }
 
   public static let later = -1
   public static let broken = -2
@@ -66,6 +72,8 @@ open class ConnectionDriver {
   open func receiveFlushed() {}
   /// True when everything is said: closed once the output is empty.
   open var isFinished: Bool { false }
+  /// The wire is outdated, so further requests should use a new connection.
+  open func receiveOutdated() {}
   /// Exactly once. `reason` is clear text.
   open func receiveClosed(_ reason: String) {}
 }

@@ -1,7 +1,7 @@
 public import Loop
 internal import Report
 
-/// Why a link's handshake came to nothing.
+/// Why a link's handshake came to nothing, or an open link was closed.
 public struct LinkRefusal: Error, Sendable, CustomStringConvertible {
   public enum Reason: String, Sendable, CaseIterable {
     case noCertificate = "no_certificate"
@@ -14,6 +14,8 @@ public struct LinkRefusal: Error, Sendable, CustomStringConvertible {
     case noNode = "no_node"
     /// A node, but not the one that was called.
     case otherNode = "other_node"
+    /// The key was evicted from a managed cluster, or never admitted.
+    case notInRoster = "not_in_roster"
     /// Damaged, or made for another purpose.
     case badCertificate = "bad_certificate"
     /// Not TLS, not TLS 1.3, or not h2.
@@ -29,6 +31,8 @@ public struct LinkRefusal: Error, Sendable, CustomStringConvertible {
   public let peer: PeerAddress
   /// One line for a log; names in it come from the certificate, made printable.
   public let description: String
+  /// The handshake had succeeded, and trust has changed since.
+  public var wasOpen: Bool = false
 }
 
 /// Refusals since the context was made, by reason. Cold: a lock is enough.

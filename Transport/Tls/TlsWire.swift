@@ -10,6 +10,8 @@ class TlsWire: Wire {
   /// Keeps the context alive, and the objects that its callbacks point at.
   final private let context: ContextHandle
   final private let protocols: ProtocolList?
+  /// The watch is set before the handshake; nil: the peer is verified only once.
+  final var watch: TrustWatch?
   final private(set) var isDone = false
   final private var failed = false
   final private var brokenBy: String?
@@ -47,6 +49,12 @@ class TlsWire: Wire {
   deinit { SSL_free(ssl) }
 
   override func attach(descriptor: Int32, peer: PeerAddress) { SSL_set_fd(ssl, descriptor) }
+
+  override var watched: WatchedConnections? { watch?.connections }
+  override var isOutdated: Bool { watch?.isOutdated(context) == true }
+  override func verifyAgain() -> String? { findObjection()?.text }
+
+  final func findObjection() -> Verdict? { watch?.objection(to: ssl, made: context) }
 
   override var breakage: String? { brokenBy }
   override var failureReason: FaultReason? { cause }

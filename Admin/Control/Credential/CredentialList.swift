@@ -20,9 +20,20 @@ enum CredentialList: Command {
     } + ["VERIFIED", "FINGERPRINT"].map { Column(title: $0, isWide: true) }
 
   static func run(_ call: Call) throws(Fault) {
-    if call.parsed.has("--tenant-key-file") || call.parsed.has("--url") {
+    if call.parsed.has("--tenant-key-file") || call.parsed.has("--url")
+      || !call.parsed.arguments.isEmpty
+    {
       return show(try call.policyService(of: call.parsed.argument(0)).certificates(), call)
     }
+    var missing: MissingNodes = MissingNodes()
+    show(try ofAllTenants(call, missing: &missing), call)
+    missing.tell(call, "credentials")
+  }
+
+  /// Asks as an operator. `missing` gets the nodes whose tenants are left out.
+  static func ofAllTenants(_ call: Call, missing: inout MissingNodes) throws(Fault)
+    -> TrustSeenCertificates
+  {
     let link: any AdminLink = try call.link()
     let timeout: Interval = try call.timeout()
     var all: TrustSeenCertificates = TrustSeenCertificates()
@@ -32,11 +43,6 @@ enum CredentialList: Command {
       all.certificates += found.certificates
       all.omitted &+= found.omitted
     }
-    guard call.parsed.arguments.isEmpty else {
-      try add(call.word(0))
-      return show(all, call)
-    }
-    var missing: MissingNodes = MissingNodes()
     var after: String = ""
     repeat {
       let page: AdminListTenantsResponse = try link.call(
@@ -54,8 +60,7 @@ enum CredentialList: Command {
       }
       after = page.next == after ? "" : page.next
     } while !after.isEmpty
-    show(all, call)
-    missing.tell(call, "credentials")
+    return all
   }
 
   private static func show(_ found: TrustSeenCertificates, _ call: Call) {

@@ -22,6 +22,12 @@ struct RelaySite {
       ?? []
   }
 
+  /// The fingerprints are those of the cluster CAs, concatenated. Other CAs, such as a proxy's, are never replaced by a cluster.
+  var caFingerprints: [UInt8] {
+    Set(caCertificates.filter { $0.cluster != nil }.map(\.fingerprint))
+      .sorted { $0.lexicographicallyPrecedes($1) }.flatMap(\.self)
+  }
+
   /// The time at which the last of the CAs expires; 0: there is none.
   var caExpiresUnix: Int64 {
     caCertificates.map { $0.notAfter.nanoseconds / 1_000_000_000 }.max() ?? 0

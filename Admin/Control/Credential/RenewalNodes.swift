@@ -5,7 +5,7 @@ internal import Settings
 /// The ways in which a renewal can reach the relay: as an operator, and with the credential's own key. Both are optional.
 struct RenewalNodes {
   /// Without `--timeout`, a machine that has no network waits only this long.
-  private static let timeout: Interval = .seconds(3)
+  static let timeout: Interval = .seconds(3)
 
   private var services: [any PolicyService] = []
 

@@ -110,10 +110,11 @@ extension TenantKeys: PolicyService {
 
   func report(_ credential: AgentCredential) throws(Fault) {
     let seen = try TrustSeenCertificate(credential)
+    let cas: JsonValue = .string(StandardBase64.encode(seen.caFingerprints ?? []))
     var body: [JsonMember] = [
       ("certificate", .string(StandardBase64.encode(seen.certificate))),
       ("key_id", .string(seen.keyID)),
-      ("ca_expires_unix", .integer(seen.caExpiresUnix)),
+      ("ca_expires_unix", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas),
     ]
     // Certificates are public, so a credential's own key has to prove that it has this one.
     if credential.terms.apiKey == apiKey {
@@ -122,7 +123,7 @@ extension TenantKeys: PolicyService {
       let fields: [JsonMember] = [
         ("proof", .string(StandardBase64.encode(proof))), ("agent", .string("")),
         ("time", .integer(now)),
-        ("ca_expires", .integer(seen.caExpiresUnix)),
+        ("ca_expires", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas),
       ]
       body = [("certificate", .object(fields))]
     }
@@ -132,10 +133,11 @@ extension TenantKeys: PolicyService {
 
 extension TrustSeenCertificate {
   fileprivate init(_ credential: AgentCredential) throws(Fault) {
+    let site: RelaySite = try RelaySite(credential.terms)
     self.init(
       certificate: credential.certificate.encoded,
       keyID: credential.terms.apiKey.flatMap(Control.keyID) ?? "",
-      caExpiresUnix: try RelaySite(credential.terms).caExpiresUnix)
+      caExpiresUnix: site.caExpiresUnix, caFingerprints: site.caFingerprints)
   }
 }
 

@@ -31,9 +31,7 @@ enum CertificateFiles {
   static let directoryOption = CommandOption(
     "--dir", value: "DIR", "The CA's directory. Default: \(defaultDirectory).")
   static let daysOption = CommandOption(
-    "--days", value: "N",
-    "Days until it expires. Default: \(Limits.caDays) for a CA, \(Limits.certificateDays) "
-      + "for a node.")
+    "--days", value: "N", "Days until the CA expires. Default: \(Limits.caDays).")
   static let defaultDirectory = "cluster-ca"
 
   static func days(_ call: Call, orElse usual: Int) throws(Fault) -> Int {

@@ -15,20 +15,18 @@ enum TlsCluster: Command {
       CommandOption("--name", value: "CLUSTER", "The cluster's name. Default: posthouse."),
       CommandOption("--nodes", value: "NODE_NAME,...", "The nodes' names."),
       CommandOption(
-        "--host", value: "HOST,...", "Names and addresses to add; {node} is each node's name.",
+        "--host", value: "HOST,...",
+        "Names and addresses; {node} is each node's name. Default: those of the old certificate.",
         repeats: true),
       CommandOption(
-        "--days", value: "N", "Life of a certificate. Default: \(Limits.certificateDays)."),
-      CommandOption(
         "--out", value: "CERTDIR", "Gets ca.pem, and NAME.pem and NAME.key for each node."),
-    ],
+    ] + CertificateTerms.options,
     examples: ["posthouse tls cluster --dir cluster-ca --name prod --nodes n1,n2,n3 --out certs"])
 
   static func run(_ call: Call) throws(Fault) {
     let directory = call.parsed.value("--dir") ?? CertificateFiles.defaultDirectory
     let names = try names(call)
     let out = try CertificateFiles.required(call, "--out", "CERTDIR")
-    let days = try CertificateFiles.days(call, orElse: Limits.certificateDays)
     let wall = Timestamp.now()
     let (ca, pem) = try loadCA(call, in: directory, for: out, at: wall)
     var files: [(path: String, content: BaseCrypto.Secret)] = []
@@ -39,12 +37,14 @@ enum TlsCluster: Command {
     for name in names {
       let path = "\(out)/\(name).pem"
       let key = "\(out)/\(name).key"
-      let old = try? CertificateFile.certificates(path).first
-      let hosts = CertificateFiles.hosts(call).map { $0.replacing("{node}", with: name) }
+      let old: Certificate? = try CertificateTerms.old(at: path, for: ca)
+      let terms: CertificateTerms = try CertificateTerms(call, renewing: old, in: out)
+      let hosts = terms.hosts.map { $0.replacing("{node}", with: name) }
       let made = try ca.issue(
-        node: old?.node?.node ?? id(of: name, in: ca.cluster), name: name, hosts: hosts,
-        days: days, at: wall)
+        node: old?.node?.node ?? id(of: name, in: ca.cluster), name: old?.node?.name ?? name,
+        hosts: hosts, days: terms.days, at: wall)
       if let old, old.hosts == made.certificate.hosts, isFresh(old, at: wall),
+        old.isSigned(by: ca.own.certificate),
         (try? KeyedChain(certificate: path, key: key)) != nil
       {
         rows.append(row(old, "unchanged", wall))
@@ -69,7 +69,7 @@ enum TlsCluster: Command {
     return names
   }
 
-  /// Reads the CA, or creates it. Certificates of another CA in `out` are never replaced: running nodes would lose each other.
+  /// Reads the CA, or creates it. Another CA takes over only if it and `out` trust each other, or nodes would lose their links.
   private static func loadCA(
     _ call: Call, in directory: String, for out: String, at wall: Instant
   ) throws(Fault) -> (ClusterCA, pem: [UInt8]) {
@@ -81,10 +81,16 @@ enum TlsCluster: Command {
     let inUse = "\(out)/\(ClusterFiles.ca)"
     let name = call.parsed.value("--name")
     if CertificateFiles.exists(inUse) {
-      let signer = try CertificateFile.certificates(inUse).first
-      guard CertificateFiles.exists(own), try CertificateFile.certificates(own).first == signer
-      else {
+      let trusted: [Certificate] = try CertificateFile.certificates(inUse)
+      let next: [Certificate] =
+        CertificateFiles.exists(own) ? try CertificateFile.certificates(own) : []
+      guard trusted.first.map(next.contains) == true else {
         throw Fault(.conflict, "\(out) has certificates of a CA that is not in \(directory)")
+      }
+      guard next.first.map(trusted.contains) == true else {
+        throw Fault(
+          .conflict,
+          "\(inUse) lacks the CA of \(directory): append it, and copy the file to every node first")
       }
     } else if !CertificateFiles.exists(own) {
       let made = try ClusterCA.make(cluster: name ?? "posthouse", at: wall).own

@@ -10,18 +10,19 @@ enum TlsIssue: Command {
     "tls issue", "Issue a node's certificate and key from the cluster's CA.",
     options: [
       CertificateFiles.directoryOption,
-      CommandOption("--node", value: "NODE_NAME", "The node's name."),
+      CommandOption(
+        "--node", value: "NODE_NAME", "The node's name. Default: that of the old certificate."),
       CommandOption(
         "--node-id", value: "HEX",
         "The node's id, 16 hex digits. Default: that of the certificate it replaces, else a fresh one."
       ),
       CommandOption(
-        "--host", value: "HOST,...", "Names and addresses to add, for programs that look at them.",
+        "--host", value: "HOST,...",
+        "Names and addresses for programs that verify them. Default: those of the old certificate.",
         repeats: true),
-      CertificateFiles.daysOption,
       CommandOption("--out", value: "CERTDIR", "Where to write; made when it is missing."),
       Call.yes,
-    ],
+    ] + CertificateTerms.options,
     examples: [
       "posthouse tls issue --dir cluster-ca --node n1 --out certs-n1",
       "posthouse tls issue --node n1 --host n1.example.org,10.0.0.1 --days 90 --out certs-n1 --yes",
@@ -29,20 +30,25 @@ enum TlsIssue: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let directory = call.parsed.value("--dir") ?? CertificateFiles.defaultDirectory
-    let name = try CertificateFiles.required(call, "--node", "NODE_NAME")
     let out = try CertificateFiles.required(call, "--out", "CERTDIR")
-    let days = try CertificateFiles.days(call, orElse: Limits.certificateDays)
-    let hosts = CertificateFiles.hosts(call)
     let (ca, authorityPem) = try CertificateFiles.loadCA(directory)
     if CertificateFiles.exists("\(out)/\(ClusterFiles.caKey)") {
       throw Fault(
         .usage, "\(out) holds the CA's key, which belongs on no node: give another --out")
     }
-    let before = try? CertificateFile.certificates("\(out)/\(ClusterFiles.node)").first
+    let before: Certificate? = try CertificateTerms.old(at: "\(out)/\(ClusterFiles.node)", for: ca)
+    let name: String =
+      if let known = before?.node, !call.parsed.has("--node") {
+        known.name
+      } else {
+        try CertificateFiles.required(call, "--node", "NODE_NAME")
+      }
+    let id: NodeID = try node(call, name, before)
+    let isRenewal: Bool = before?.subject == name || before?.node?.node == id
+    let terms: CertificateTerms = try CertificateTerms(
+      call, renewing: isRenewal ? before : nil, in: out)
     let wall = Timestamp.now()
-    let made = try ca.issue(
-      node: try node(call, name, ca.cluster, before), name: name, hosts: hosts, days: days,
-      at: wall)
+    let made = try ca.issue(node: id, name: name, hosts: terms.hosts, days: terms.days, at: wall)
     let paths = [ClusterFiles.nodeKey, ClusterFiles.node, ClusterFiles.ca].map {
       "\(out)/\($0)"
     }
@@ -55,11 +61,11 @@ enum TlsIssue: Command {
       (paths[0], made.keyPem), (paths[1], Secret(made.certificatePem)),
       (paths[2], Secret(authorityPem)),
     ])
-    show(call, made.certificate, out, days, wall)
+    show(call, made.certificate, out, terms.days, wall)
   }
 
   private static func node(
-    _ call: Call, _ name: String, _ cluster: String, _ before: Certificate?
+    _ call: Call, _ name: String, _ before: Certificate?
   ) throws(Fault) -> NodeID {
     if let text = call.parsed.value("--node-id") {
       guard let given = NodeID(hex: text) else {
@@ -70,7 +76,7 @@ enum TlsIssue: Command {
       }
       return given
     }
-    if let known = before?.node, known.name == name, known.cluster == cluster { return known.node }
+    if let known = before?.node, known.name == name { return known.node }
     return NodeID(max(1, Random.uint64()))
   }
 

@@ -36,9 +36,14 @@ struct CardExchange {
     return call.parsed.has("--authority") ? made.text : try withPresentCAs(made.text)
   }
 
+  /// Returns the CAs of the own card, in DER.
+  static func cas(in text: String) -> [[UInt8]] {
+    (try? PastedCard.all(in: text).first?.card.authorities) ?? []
+  }
+
   /// Returns the own card, after replacing any former CA of a managed cluster in it.
   private func withPresentCAs(_ text: String) throws(Fault) -> String {
-    let embedded: [[UInt8]] = (try? PastedCard.all(in: text).first?.card.authorities) ?? []
+    let embedded: [[UInt8]] = Self.cas(in: text)
     if embedded.isEmpty { return text }
     let status: AdminNodeStatus = try call.ask(AdminService.getStatus, AdminGetStatusRequest())
     guard let next = EmbeddedCAs.updated(embedded, to: status.edgeCaList) else { return text }

@@ -50,13 +50,16 @@ final class LocalNode: @unchecked Sendable {
     self.settings = settings
     keyRoster = try RosterStore(CertificateDirectory(path: settings.certDir))
     let refusals = RefusalLog(node.log)
+    var admits: (@Sendable (Certificate) -> Bool)?
+    if let keyRoster { admits = { keyRoster.admits($0) } }
     do {
       tls = try ClusterTlsContext(
         ClusterTlsContext.Files(directory: settings.certDir, node: plane.node.settings.nodeName),
-        onRefusal: { refusals.receive($0) })
+        onRefusal: { refusals.receive($0) }, admits: admits)
     } catch {
       throw Fault(.badCertificate, "cluster.cert_dir = \(settings.certDir): \(error)")
     }
+    keyRoster?.observe { [weak tls] in tls?.verifyOpenLinks() }
     let identity = tls.own
     rows = ClusterRows(store: node.store)
     let isNew = try rows.identity() == nil
@@ -133,13 +136,15 @@ private final class RefusalLog: Sendable {
   func receive(_ refusal: LinkRefusal) {
     // Every restart ends connections in the middle: that is no news.
     if refusal.reason == .ended { return }
-    let key = "\(refusal.reason.rawValue) \(refusal.peer.host)"
+    let key = "\(refusal.reason.rawValue) \(refusal.peer.host) \(refusal.wasOpen)"
     let isNews = silence.withLock {
       $0.isNews(key, at: Instant(nanoseconds: Timestamp.now().nanoseconds))
     }
     if isNews {
       log.warn(
-        "a handshake between nodes failed",
+        refusal.wasOpen
+          ? "closed a connection whose certificate is no longer trusted"
+          : "a handshake between nodes failed",
         [
           "reason": .of(refusal.reason.rawValue), "peer": .of(refusal.peer),
           "why": .of(refusal.description),

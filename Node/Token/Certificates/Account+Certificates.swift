@@ -64,8 +64,13 @@ extension Account {
     if let known = own.first(where: { $0.id == seen.id }) {
       seen.added = known.added
       seen.lastSeenUnix = max(seen.lastSeenUnix, known.lastSeenUnix)
+      // A sign-in names only the expiry of its CAs.
+      if seen.caFingerprints == nil, seen.caExpiresUnix == known.caExpiresUnix {
+        seen.caFingerprints = known.caFingerprints
+      }
       let isSame: Bool =
         seen.registration == known.registration && seen.caExpiresUnix == known.caExpiresUnix
+        && seen.caFingerprints == known.caFingerprints
         && seen.lastSeenUnix - known.writtenSeenUnix < CertificateLimits.seenSeconds
       return isSame ? [] : [.putCertificate(record.id, key: key.id, seen)]
     }

@@ -15,6 +15,8 @@ enum CertificateLimits {
   /// The same for the certificates of a whole tenant. The first credential of a key is always recorded.
   static let verifiedOfTenant: Int = 8_000
   static let unverifiedOfTenant: Int = 2_000
+  /// Cluster CAs that are recorded for one certificate. With more, its CAs count as unknown.
+  static let embeddedCAs: Int = 8
   /// Bytes of a list. The answer counts the certificates that it omits.
   static let listBytes: Int = 2 << 20
   /// Seconds after a key's creation in which a report ties it.

@@ -113,7 +113,8 @@ struct CertificateReview {
       keyID: RecordAddress(tenant: account.record.id, record: key.id).description,
       lastSeenUnix: seen.lastSeenUnix, caExpiresUnix: seen.caExpiresUnix,
       isRevoked: state == .revoked, isVerified: seen.isVerified(under: policy),
-      state: state.rawValue, problem: problem(seen, state)?.text ?? "")
+      state: state.rawValue, problem: problem(seen, state)?.text ?? "",
+      caFingerprints: seen.caFingerprints)
   }
 }
 

@@ -27,6 +27,8 @@ struct SeenCertificate {
   var added: Instant
   /// 0: its credential has no CA.
   var caExpiresUnix: Int64 = 0
+  /// The fingerprints are the SHA-256 of each cluster CA in its credential, concatenated; nil: no command has reported them.
+  var caFingerprints: [UInt8]?
   /// The last attempt to sign in with it; 0: there was none.
   var lastSeenUnix: Int64 = 0
   /// The value of `lastSeenUnix` in the row.
@@ -60,6 +62,7 @@ struct SeenCertificate {
       throw Fault(.forbidden, error.description)
     }
     try self.init(certificate, tenant: tenant, caExpiresUnix: proof.caExpiresUnix, at: now)
+    try take(caFingerprints: proof.caFingerprints)
   }
 
   init(_ certificate: AgentCertificate, tenant: String, caExpiresUnix: Int64, at now: Now)
@@ -78,6 +81,13 @@ struct SeenCertificate {
     self.init(certificate, added: now.wall)
     // A CA may last until the year 9999.
     self.caExpiresUnix = min(max(caExpiresUnix, 0), CertificateLimits.times.upperBound - 1)
+  }
+
+  mutating func take(caFingerprints reported: [UInt8]?) throws(Fault) {
+    guard let reported else { return }
+    let (count, rest): (Int, Int) = reported.count.quotientAndRemainder(dividingBy: 32)
+    guard rest == 0 else { throw Fault(.badRequest, "`ca_fingerprints` has 32 bytes for each CA") }
+    if count <= CertificateLimits.embeddedCAs { caFingerprints = reported }
   }
 
   var party: Party {
@@ -112,6 +122,7 @@ struct SeenCertificate {
   var rowValue: [UInt8] {
     wireBytes(
       rowVersion, registration, added, caExpiresUnix, lastSeenUnix, Sized(certificate.encoded))
+      + (caFingerprints.map { wireBytes(Sized($0)) } ?? [])
   }
 
   /// Reads the value behind its version.
@@ -128,6 +139,7 @@ struct SeenCertificate {
     seen.registration = registration
     seen.caExpiresUnix = caExpires
     seen.lastSeenUnix = lastSeen
+    if !v.atEnd { seen.caFingerprints = try v.sized() }
     return seen
   }
 }

@@ -1,0 +1,98 @@
+internal import AdminMessages
+internal import Base
+internal import BaseCrypto
+internal import Credentials
+internal import Json
+internal import Trust
+internal import TrustMessages
+
+/// The holders are the credentials and peers that still trust a former CA of a managed cluster.
+struct FormerCAHolders {
+  /// A note names this many holders, and counts the others.
+  private static let namesInNote: Int = 20
+
+  /// The names are `tenant/agent`, sorted.
+  private(set) var credentials: [String] = []
+  /// The count is of the credentials whose CAs no command has reported.
+  private(set) var unknown: Int = 0
+  private(set) var peers: [String] = []
+  private var missing: MissingNodes = MissingNodes()
+
+  /// `present` is the fingerprint of the cluster's only CA.
+  init(_ call: Call, present: [UInt8]) throws(Fault) {
+    let found: TrustSeenCertificates = try CredentialList.ofAllTenants(call, missing: &missing)
+    (credentials, unknown) = Self.sort(found, present: present, at: unixNow())
+    let all: TrustPeers = try call.ask(AdminService.listPeers, TrustFilter())
+    if all.peers.isEmpty { return }
+    let own: TrustCardText = try call.ask(AdminService.getCard, TrustFilter())
+    let cas: [Certificate] = CardExchange.cas(in: own.text)
+      .compactMap { try? Certificate(der: $0) }
+    if cas.contains(where: { $0.cluster != nil && $0.fingerprint != present }) {
+      peers = all.peers.map(\.name).sorted()
+    }
+  }
+
+  /// Judges each agent's newest certificate on each key, and older ones that have signed in since its issue and its last use.
+  static func sort(_ found: TrustSeenCertificates, present: [UInt8], at now: Int64) -> (
+    former: [String], unknown: Int
+  ) {
+    typealias Entry = (seen: TrustSeenCertificate, issued: Int64)
+    var groups: [[String]: [Entry]] = [:]
+    for seen in found.certificates where !seen.isRevoked {
+      guard let read = try? AgentCertificate(recorded: seen.certificate), read.expiresUnix > now
+      else { continue }
+      groups[["\(read.tenant)/\(read.agent)", seen.keyID], default: []].append(
+        (seen, read.issuedUnix))
+    }
+    func rank(_ entry: Entry) -> (Int64, Int) {
+      (entry.issued, entry.seen.state == "superseded" ? 0 : 1)
+    }
+    var former: Set<String> = []
+    var unknown: Int = Int(found.omitted)
+    for (names, entries) in groups {
+      guard let newest = entries.max(by: { rank($0) < rank($1) }) else { continue }
+      let since: Int64 = max(newest.issued, newest.seen.lastSeenUnix)
+      let inUse: [Entry] = [newest] + entries.filter { $0.seen.lastSeenUnix > since }
+      let cas: [[UInt8]?] = inUse.filter { $0.seen.caExpiresUnix != 0 }.map(\.seen.caFingerprints)
+      if cas.contains(where: { $0?.isEmpty == false && $0 != present }) {
+        former.insert(names[0])
+      } else if cas.contains(nil) {
+        unknown += 1
+      }
+    }
+    return (former.sorted(), unknown)
+  }
+
+  var members: [JsonMember] {
+    [
+      ("old_ca_credentials", .strings(credentials)),
+      ("unknown_ca_credentials", .integer(Int64(unknown))), ("old_ca_peers", .strings(peers)),
+      ("unlisted_nodes", .strings(missing.nodes.map(\.name))),
+    ]
+  }
+
+  var notes: [Note] {
+    var lines: [String] = []
+    if !credentials.isEmpty {
+      lines.append("Credentials that still trust an old CA: \(Self.list(credentials)).")
+    }
+    if unknown > 0 { lines.append("Credentials whose CA is unknown: \(unknown).") }
+    if !lines.isEmpty {
+      lines.append("Renew each on a node: posthouse credential renew FILE --root ROOT --out FILE")
+    }
+    if !peers.isEmpty {
+      lines.append("Peers that still trust an old CA: \(Self.list(peers)).")
+      lines.append("Have each add this cluster's new card: posthouse federation card")
+    }
+    if !missing.nodes.isEmpty {
+      lines.append("The credentials of tenants on \(missing.names) could not be listed.")
+    }
+    return lines.map { Note($0) }
+  }
+
+  private static func list(_ names: [String]) -> String {
+    let more: Int = names.count - namesInNote
+    return names.prefix(namesInNote).joined(separator: ", ")
+      + (more > 0 ? ", and \(more) more (see -o json)" : "")
+  }
+}
