@@ -264,6 +264,7 @@ nav:
           - Cluster:
               - internals/cluster-host.md
               - internals/bootstrap.md
+              - internals/joining.md
               - internals/ring-and-membership.md
               - internals/etcd.md
               - internals/links.md
@@ -311,3 +312,4 @@ nav:
               - decisions/0025-signed-policy.md
               - decisions/0026-saved-states.md
               - decisions/0027-gateway.md
+              - decisions/0028-managed-certificates.md

@@ -4,7 +4,7 @@ var fuzzTargets: [any FuzzTarget.Type] {
     ProtobufTarget.self, SlimTarget.self, SlimATarget.self, SlimBTarget.self, FrameTarget.self,
     DeframerTarget.self, Http1Target.self, WebSocketTarget.self, SessionTarget.self,
     HttpTextTarget.self, JWTTarget.self, SignedJWTTarget.self, FlatJSONTarget.self,
-    TrustTarget.self, CertificateTarget.self, KeyRosterTarget.self,
+    TrustTarget.self, CertificateTarget.self, KeyRosterTarget.self, JoinTokenTarget.self,
     CredentialTarget.self, MLSTarget.self, KeyPackageTarget.self, TomlTarget.self,
     RecordTarget.self, StateRowTarget.self,
     EngineTarget.self, TokenRowTarget.self, HeadMarkTarget.self, TextTarget.self,

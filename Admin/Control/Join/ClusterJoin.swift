@@ -41,7 +41,9 @@ enum ClusterJoin: Command {
         try setup.requireSameChoices()
         run = try setup.finish(
           cluster: roster.cluster,
-          headline: "The node has joined before, so the token was not sent.")
+          headline:
+            "The node has joined before, so the token was not sent. An evicted node requires an empty directory."
+        )
       } else {
         let roster: KeyRoster = try join(&setup, with: token)
         run = try setup.finish(cluster: roster.cluster, headline: "The node has joined.")
