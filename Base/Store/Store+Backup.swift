@@ -7,6 +7,8 @@ internal import Runs
 extension Store {
   /// In table `meta`: when the last good backup was made, as big-endian milliseconds since 1970.
   static let backupKey = Array("backup".utf8)
+  /// The row in table `meta` has the same time, and then the backup's directory.
+  static let backupPathKey: [UInt8] = Array("backup-path".utf8)
 
   /// When the last good backup of this store was made, in milliseconds since 1970; nil: none was. Reads no disk.
   public var lastBackup: Int64? { backedUp.withLock { $0 } }
@@ -17,16 +19,36 @@ extension Store {
     return Int64(clamping: UInt64(bigEndianBytes: row))
   }
 
-  /// Stays in memory when the disk does not take the row: the backup is good all the same.
-  private func noteBackup() {
+  /// The directory of the last backup. The row repeats the time, because version 0.3.0 records a backup without changing it.
+  func readBackupPath() -> String? {
+    guard let row = try? get(.meta, key: Store.backupPathKey), row.count > 8,
+      Int64(clamping: UInt64(bigEndianBytes: Array(row.prefix(8)))) == readBackupTime()
+    else { return nil }
+    return String(decoding: row.dropFirst(8), as: UTF8.self)
+  }
+
+  /// Returns the directory of the last backup if the backup is no longer there. The call blocks, and reads no row.
+  public func vanishedBackup() -> String? {
+    guard let path = backupPath.withLock({ $0 }) else { return nil }
+    // A backup that was given to another user still exists.
+    let isGone: Bool = [BackupMark.fileName, "db/CURRENT"].contains {
+      access(path + "/" + $0, F_OK) != 0 && errno != EACCES
+    }
+    return isGone ? path : nil
+  }
+
+  /// Records a complete backup. `path` is nil for one that has left this machine.
+  /// The record stays in memory when the disk does not take the row: the backup is good all the same.
+  public func noteBackup(path: String?) {
     var now = timespec()
     clock_gettime(CLOCK_REALTIME, &now)
     let time = Int64(now.tv_sec) * 1_000 + Int64(now.tv_nsec) / 1_000_000
     backedUp.withLock { $0 = time }
-    submit(
-      WriteSet(meta: Store.backupKey, value: bigEndianBytes(UInt64(max(time, 0)))), synced: true,
-      reclaims: true
-    ) { _ in }
+    backupPath.withLock { $0 = path }
+    let stamp: [UInt8] = bigEndianBytes(UInt64(max(time, 0)))
+    var set: WriteSet = WriteSet(meta: Store.backupKey, value: stamp)
+    set.put(.meta, key: Store.backupPathKey, value: stamp + (path ?? "").utf8)
+    submit(set, synced: true, reclaims: true) { _ in }
   }
 
   /// A complete copy as of now in the new directory `target`, while serving: hard links where the file
@@ -36,15 +58,19 @@ extension Store {
   /// Until it is whole the copy has a name with `.unfinished` in it, beside `target`. An unfinished copy is removed when making
   /// it fails, or by the next try when the process ended meanwhile.
   public func checkpoint(
-    to target: String, alsoCopy: [String] = Store.filesInBackups, countsAsBackup: Bool = true
+    to target: String, alsoCopy: [String] = Store.filesInBackups, countsAsBackup: Bool = true,
+    finish: (_ unfinished: String) throws(Fault) -> Void = { _ in }
   ) throws(Fault) {
     var target = target
     while target.count > 1, target.hasSuffix("/") { target.removeLast() }
     var facts = stat()
     if lstat(target, &facts) == 0 { throw Fault(.conflict, "\(target) exists already") }
     if let outage = committer.figures.withLock({ $0.problem }) { throw outage }
-    try makeCopy(target) { (unfinished) throws(Fault) in try fillCheckpoint(unfinished, alsoCopy) }
-    if countsAsBackup { noteBackup() }
+    try makeCopy(target) { (unfinished) throws(Fault) in
+      try fillCheckpoint(unfinished, alsoCopy)
+      try finish(unfinished)
+    }
+    if countsAsBackup { noteBackup(path: target) }
   }
 
   private func fillCheckpoint(_ target: String, _ alsoCopy: [String]) throws(Fault) {
@@ -102,7 +128,7 @@ extension DataDirectory {
 
 extension Store {
   /// Small private files of the data directory that go with a copy.
-  public static let filesInBackups = ["signing-keys.json", "peer.key"]
+  public static let filesInBackups = ["signing-keys.json", "peer.key", "cluster.toml"]
 }
 
 extension Database {
@@ -263,7 +289,7 @@ private func removeUnfinished(of target: String) {
 }
 
 /// Removes a copy of a store, whole or not, and nothing else that may be there.
-private func removeCopy(_ path: String) {
+func removeCopy(_ path: String) {
   for directory in ["/db", "/db.tmp", "/runs"].map({ path + $0 }) {
     for name in listDirectory(directory, dotted: true) { unlink(directory + "/" + name) }
     rmdir(directory)

@@ -39,6 +39,7 @@ public final class Store: Sendable {
   private let closed = Lock(false)
   /// When the last good backup was made, milliseconds since 1970.
   let backedUp: Lock<Int64?>
+  let backupPath: Lock<String?> = Lock(nil)
 
   /// Is a store's database in this directory? Says nothing of whether it opens.
   public static func exists(at path: String) -> Bool { access(path + "/db", F_OK) == 0 }
@@ -80,6 +81,8 @@ public final class Store: Sendable {
     upkeepQueue = WorkQueue(named: "upkeep", threads: 1)
     let last = readBackupTime()
     backedUp.withLock { $0 = last }
+    let lastPath: String? = readBackupPath()
+    backupPath.withLock { $0 = lastPath }
     committer.start()
   }
 
@@ -157,6 +160,7 @@ public final class Store: Sendable {
     guard first else { return }
     upkeepQueue.stop()
     readers.stop()
+    directory.removeSnapshots()
     defer {
       database.shut()
       directory.release()

@@ -1,5 +1,5 @@
 /// One thing that `posthouse check` looks at: a decision by what all nodes say of themselves. A new one is a value in a file
-/// of this room and a word in `all`; what only a node can know it says itself, by `Relay.Troubles`.
+/// of this target, an entry in `all` and a `CheckName`. A node reports by `Problems` what only the node can know.
 struct Check: Sendable {
   /// The word in the first column. Findings of the check `reported` have words of their own, by the
   /// node that reports them.
@@ -9,8 +9,9 @@ struct Check: Sendable {
 
   /// In the order in which they are shown.
   static let all: [Check] = [
-    .node, .disk, .memory, .auth, .restore, .tenants, .members, .data, .metadata, .slots, .replicas,
-    .versions, .etcdVersions, .ring, .regions,
+    .node, .restart, .disk, .memory, .auth, .restore, .tenants, .members, .data, .metadata, .slots,
+    .replicas,
+    .failover, .versions, .etcdVersions, .ring, .regions,
     .reports, .links, .clocks, .relays, .federation, .issuers, .certificates, .backups, .limits,
     .reported,
   ]
@@ -20,7 +21,8 @@ struct Check: Sendable {
 public struct Finding: Equatable, Sendable {
   public enum Grade: String, Comparable, Sendable {
     case ok, warning, bad
-    private var weight: Int { self == .ok ? 0 : self == .warning ? 1 : 2 }
+    /// The weight is the value of `posthouse_check_status`.
+    public var weight: Int { self == .ok ? 0 : self == .warning ? 1 : 2 }
     public static func < (a: Grade, b: Grade) -> Bool { a.weight < b.weight }
   }
   var check: String
@@ -31,6 +33,7 @@ public struct Finding: Equatable, Sendable {
   var advice = ""
   /// The node that it is about; empty: the cluster.
   var node = ""
+  var skills: [String] = []
 }
 
 /// All findings of one check as `posthouse check` shows them: one line, so that scripts find a check by its name.
@@ -41,6 +44,8 @@ public struct CheckLine: Equatable {
   public var advice: String
   /// Nodes with a trouble.
   public var nodes: [String]
+  /// The text names these skills.
+  public var skills: [String] = []
 }
 
 extension CheckLine {
@@ -91,5 +96,6 @@ extension CheckLine {
       named.append(problem.node)
     }
     nodes = named
+    skills = Set(problems.flatMap(\.skills)).sorted()
   }
 }

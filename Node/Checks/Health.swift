@@ -30,6 +30,26 @@ public struct Health: Sendable {
 
   public init() {}
 
+  /// The value is nil if the cluster has to be asked for its tenants.
+  public var tenantsWithoutAsking: Tenants? {
+    if status.auth == "open" { return .notAsked }
+    // The list would wait once more for the nodes that have not reported.
+    guard missing.contains(where: { $0.code != "unimplemented" }) else { return nil }
+    let hasSome: Bool = reports.contains { $0.status?.tenants ?? 0 > 0 }
+    return hasSome ? Tenants.some : .unknown(Fault(.unavailable, "none on the nodes that answer"))
+  }
+
+  /// One node gathers all reports for the metrics: the first by name that is up. Each version has its own such node, because
+  /// version 0.3.0 gathers none.
+  public var isComparingNode: Bool {
+    guard let nodes = members?.nodes, let own = nodes.first(where: { $0.member == "self" }) else {
+      return true
+    }
+    return !nodes.contains {
+      $0.member == "alive" && !$0.forgotten && $0.version == own.version && $0.name < own.name
+    }
+  }
+
   /// Runs every check and returns one line for each that applies.
   public func judge() -> [CheckLine] {
     let findings = Check.all.flatMap { $0.look(self) }

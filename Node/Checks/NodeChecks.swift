@@ -82,7 +82,7 @@ extension Check {
       report.troubles.map {
         Finding(
           check: $0.check, grade: $0.warning ? .warning : .bad, text: $0.found, advice: $0.cure,
-          node: report.name)
+          node: report.name, skills: $0.skills)
       }
     }
   }

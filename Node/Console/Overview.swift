@@ -37,6 +37,8 @@ public struct Overview {
       [
         ("check", .string($0.check)), ("result", .string($0.grade.rawValue)),
         ("found", .string($0.text)), ("do", .string($0.advice)), ("nodes", .strings($0.nodes)),
+        ("skills", .strings($0.skills)),
+        ("card", .string((CheckName(rawValue: $0.check) ?? .node).card)),
       ]
     }
   }
@@ -138,6 +140,10 @@ public struct Overview {
       ("disk_free_bytes", .count(status.diskFreeBytes)),
       ("messages_per_second", rate(activity.messagesPerSecond)),
       ("bytes_per_second", rate(activity.bytesPerSecond)), ("links", .strings(links)),
+      ("calls_per_second", rate(activity.callsPerSecond)),
+      ("failed_calls_per_second", rate(activity.failedCallsPerSecond)),
+      ("waiting_calls", .count(activity.waitingCalls)),
+      ("running_calls", .count(activity.runningCalls)),
       ("round_trips_us", .array(trips)),
       ("gossip", activity.gossip.map { gossip($0, convergence) } ?? .null),
     ])

@@ -14,20 +14,24 @@ public struct WorkProblem: Sendable, Equatable {
   public var kind: Kind
   public var text: String
   public var advice: String
+  /// The text names these skills.
+  public var skills: [String]
   /// Orders the problems of a kind: the greatest is named first.
   let weight: UInt64
 
-  public init(_ kind: Kind, text: String, advice: String, weight: UInt64) {
+  public init(_ kind: Kind, text: String, advice: String, weight: UInt64, skills: [String] = []) {
     self.kind = kind
     self.text = text
     self.advice = advice
     self.weight = weight
+    self.skills = skills
   }
 
   public init(deadLetters count: UInt64, of skill: String) {
     self.init(
       .deadLetters, text: "\(skill) has \(count) dead \(count == 1 ? "letter" : "letters")",
-      advice: "retry or purge them; to see them: posthouse queue show \(skill)", weight: count)
+      advice: "retry or purge them; to see them: posthouse queue show \(skill)", weight: count,
+      skills: [skill])
   }
 
   public init(_ channel: StuckChannel) {

@@ -24,6 +24,7 @@ public struct WorkProblems: Sendable {
     WorkProblem.Kind.allCases.compactMap { kind in
       guard let named = greatest[kind], var summary = named.first else { return nil }
       summary.text = named.map(\.text).joined(separator: "; ")
+      summary.skills = named.flatMap(\.skills)
       if count(of: kind) > named.count {
         summary.text += "; and \(count(of: kind) - named.count) more"
       }

@@ -58,6 +58,11 @@ package final class PeerRelay: @unchecked Sendable {
     loop.post { [self] in everySecond() }
   }
 
+  /// Throws if the data directory has a key that a start would refuse.
+  package static func checkKey(in data: String) throws(Fault) {
+    if fileIdentity(data + "/" + keyFile) != nil { _ = try identity(in: data) }
+  }
+
   private static func identity(in data: String) throws(Fault) -> PeerIdentity {
     let path = data + "/" + keyFile
     guard let bytes = try PrivateFile.read(path, limit: Limits.p2pKeyBytes) else {

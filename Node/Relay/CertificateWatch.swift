@@ -42,5 +42,7 @@ struct CertificateWatch {
     retry = nil
   }
 
+  var hasFailed: Bool { retry != nil }
+
   mutating func noteFailure(at now: Instant) { retry = now + NodeLimits.certificateRetryPause }
 }

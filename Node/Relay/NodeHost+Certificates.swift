@@ -1,19 +1,33 @@
 public import Base
 package import BaseCrypto
 import ControlPlane
+import ManagedTls
 import NodeCore
 import RegistryHost
 public import Settings
 import Tls
 
 extension NodeHost {
-  /// Checks, for `posthoused --check`, the certificates and keys that the settings name. Nothing is
-  /// opened that a running node uses. Returns what ends soon; throws for what cannot be used, or
-  /// does not hold now.
-  public static func checkCertificates(_ settings: NodeSettings) throws(Fault) -> [String] {
+  /// Checks the certificates and keys that the settings name, for `posthoused --check` and `posthouse check`. Returns warnings
+  /// about those that expire soon, and the node that the cluster's certificate names. Throws for one that is unusable or invalid.
+  public static func checkCertificates(_ settings: NodeSettings) throws(Fault)
+    -> (warnings: [String], node: NodeIdentity?)
+  {
     var found: [CertificateInUse] = []
+    var node: NodeIdentity?
+    // A start rewrites a managed node's certificates, so only their sources count.
+    let managed: CertificateDirectory? = settings.cluster
+      .map { CertificateDirectory(path: $0.certDir) }.flatMap { $0.isManaged ? $0 : nil }
+    if let managed {
+      node = try NodeIdentity(
+        cluster: managed.roster().cluster, node: managed.verify(at: Timestamp.now()).node)
+    }
     do {
-      found += try listenerCertificates(settings)
+      if settings.tls?.certificate != managed?.edgeCertificate
+        || settings.tls?.key != managed?.edgeKey
+      {
+        found += try listenerCertificates(settings)
+      }
       if let files = settings.registry.tls {
         let context = try TlsServerContext(
           TlsFiles(
@@ -21,10 +35,13 @@ extension NodeHost {
             clientCAFile: settings.registry.caFile), protocols: [.h2])
         found += context.certificates
       }
-      if let cluster = settings.cluster {
+      if let cluster = settings.cluster, managed == nil {
         let context = try ClusterTlsContext(
           ClusterTlsContext.Files(directory: cluster.certDir, node: settings.nodeName))
         found += context.certificates
+        node = context.own
+      }
+      if let cluster = settings.cluster {
         found += try EtcdHost.tls(cluster.metadata)?.certificates ?? []
       }
     } catch {
@@ -34,7 +51,7 @@ extension NodeHost {
     for one in found {
       if let why = one.refusal(at: wall) { throw Fault(.badCertificate, why) }
     }
-    return found.filter { $0.certificate.age(at: wall) == .endsSoon }.map(endsSoon)
+    return (found.filter { $0.certificate.age(at: wall) == .endsSoon }.map(endsSoon), node)
   }
 
   /// Loads `tls.cert` and `tls.key` with each TLS library that the listeners use.
@@ -92,7 +109,7 @@ extension NodeHost {
         try cluster.tls.reload()
         log.info("certificate of the cluster reloaded")
       } catch {
-        certificateWatch.noteFailure(at: Timestamp.monotonic())
+        noteRefusal(error)
         log.error("the certificate of the cluster stays as it was", ["why": .of("\(error)")])
       }
     }
@@ -101,7 +118,15 @@ extension NodeHost {
     for case let context? in [registryHost?.dialer?.tls, cluster?.etcd.tls] {
       reload { try context.reload() }
     }
+    if !certificateWatch.hasFailed { context.problems.end("reload") }
     warnOfCertificates()
+  }
+
+  private func noteRefusal(_ error: any Error) {
+    certificateWatch.noteFailure(at: Timestamp.monotonic())
+    context.problems.say(
+      "reload", isWarning: true, "still uses the previous certificate and CA: \(error)",
+      cure: "correct the files; the node then reloads them")
   }
 
   private func reload(_ act: () throws -> Void) {
@@ -109,7 +134,7 @@ extension NodeHost {
       try act()
       log.info("certificate reloaded")
     } catch {
-      certificateWatch.noteFailure(at: Timestamp.monotonic())
+      noteRefusal(error)
       log.error("the certificate stays as it was", ["why": .of("\(error)")])
     }
   }

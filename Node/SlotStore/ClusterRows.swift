@@ -40,6 +40,24 @@ package struct ClusterRows {
       self.incarnation = incarnation
       self.cluster = cluster
     }
+
+    /// Throws unless a node with this certificate may run on the directory `data`. A node without a cluster has no certificate.
+    package func check(against certificate: NodeIdentity?, data: String) throws(Fault) {
+      let owner: String = "\(data) is of node \(node) of cluster \(cluster)"
+      guard let certificate else {
+        throw Fault(
+          .badSetting,
+          "\(owner): alone it would take slots of others for its own. Start it with --cluster and --cert-dir"
+        )
+      }
+      guard certificate.node == node, certificate.cluster == cluster else {
+        throw Fault(
+          .badSetting,
+          "\(owner), the certificate is of \(certificate): give the node its own directory, or a certificate "
+            + (certificate.cluster == cluster
+              ? "with --node-id \(node)" : "from a CA with --name \(cluster)"))
+      }
+    }
   }
 
   /// nil: the directory is of no cluster.
@@ -60,12 +78,7 @@ package struct ClusterRows {
   package func adopt(_ own: NodeIdentity, at wall: Instant) throws(Fault) -> Identity {
     var identity = Identity(node: own.node, incarnation: 0, cluster: own.cluster)
     if let known = try self.identity() {
-      guard known.node == own.node, known.cluster == own.cluster else {
-        throw Fault(
-          .badSetting,
-          "\(store.path) is of node \(known.node) of cluster \(known.cluster), the certificate is of \(own): "
-            + "give the node its own directory, or a certificate with --node-id \(known.node)")
-      }
+      try known.check(against: own, data: store.path)
       identity = known
     }
     let clock = UInt64(clamping: wall.nanoseconds / 1_000_000)

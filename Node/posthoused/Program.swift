@@ -47,11 +47,17 @@ import Settings
       StandardStream.error.write("posthoused: warning: \(warning)\n")
     }
     do throws(Fault) {
-      for warning in try NodeHost.checkCertificates(node) {
+      for warning in try NodeHost.checkCertificates(node).warnings {
         StandardStream.error.write("posthoused: warning: \(warning)\n")
       }
     } catch {
       fail(error, code: 2)
+    }
+    // The caller may not be the service's user, and systemd changes the owner of root's files before a start.
+    do throws(Fault) {
+      if Store.exists(at: node.data) { try NodeHost.checkFiles(node) }
+    } catch {
+      StandardStream.error.write("posthoused: warning: \(error.detail)\n")
     }
     say("ok: \(settings.file ?? "no file"), data \(node.data), auth \(node.auth.rawValue)")
   }
@@ -78,6 +84,7 @@ import Settings
     if node.auth == .open {
       log.warn("--auth open: streams without a credential may use every channel")
     }
+    let restartTest: RestartTest = RestartTest(settings)
     let host: NodeHost
     do {
       try makeStandardData(node)
@@ -96,6 +103,7 @@ import Settings
       fail(error, code: 1)
     }
     host.watchProcessMemory()
+    restartTest.attach(to: host)
     if !announce(host.addresses) {
       log.warn("the READY line could not be written: whoever waits for it does not hear it")
     }

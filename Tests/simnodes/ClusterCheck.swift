@@ -46,6 +46,7 @@ struct ClusterCheck {
     var ignored: Set = ["auth", "backups", "restore", "clocks"]
     // These are about the workload's skills, which the faults make fail.
     ignored.formUnion(["backlog", "dead-letters", "failing"])
+    if world.isPair { ignored.insert("failover") }
     if world.outcome.newBases > 0 { ignored.insert("set-aside") }
     expect("finds no problem") { lines in
       // Small regions get a warning.

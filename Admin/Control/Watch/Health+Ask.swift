@@ -42,12 +42,7 @@ extension Health {
 
   /// The node's own count says nothing of tenants on other nodes of its cluster.
   private func askForTenants(_ link: any AdminLink, _ timeout: Interval) -> Tenants {
-    if status.auth == "open" { return .notAsked }
-    // The list would wait once more for the nodes that have not reported.
-    if missing.contains(where: { $0.code != "unimplemented" }) {
-      let hasSome = reports.contains { $0.status?.tenants ?? 0 > 0 }
-      return hasSome ? .some : .unknown(Fault(.unavailable, "none on the nodes that answer"))
-    }
+    if let known = tenantsWithoutAsking { return known }
     do throws(Fault) {
       let page: AdminListTenantsResponse = try link.call(
         AdminService.listTenants, AdminListTenantsRequest(limit: 1), timeout: timeout)

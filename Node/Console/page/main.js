@@ -12,6 +12,7 @@ import { VIEWS, total } from "./views.js";
  * @property {string} tab the address of its link in the header
  * @property {import("./views.js").Card[]} cards
  * @property {string} [title]
+ * @property {string} [subject] the id of a card that is still to be scrolled into view
  * @property {() => void} [refresh] requests the data that the overview lacks
  * @property {Record<string, (value: string) => void>} [actions] by the `data-action` of its buttons and fields
  */
@@ -101,7 +102,7 @@ function viewAt(hash) {
   if (tab === "#skills" && mark === "/" && rest) return new SkillView(source, decoded(rest));
   if (tab === "#skills") return new CatalogueView(source, new URLSearchParams(rest));
   if (tab === "#calls") return new CallView(source, decoded(rest));
-  return tab in VIEWS ? { tab, cards: VIEWS[tab] } : viewAt("#cluster");
+  return tab in VIEWS ? { tab, cards: VIEWS[tab], subject: rest.split("/")[0] } : viewAt("#cluster");
 }
 
 /** @param {boolean} isSignedIn */
@@ -124,6 +125,10 @@ async function render() {
     if (view.children[at]) patch(view.children[at], wanted);
     else view.append(wanted);
     view.getBoundingClientRect();
+  }
+  if (current?.subject) {
+    document.getElementById(current.subject)?.scrollIntoView();
+    current.subject = "";
   }
 }
 

@@ -5,10 +5,12 @@ import { advice, badge, card, html, note, table } from "./dom.js";
 import { UNKNOWN, count, plural, size, timestamp } from "./format.js";
 
 /**
- * @typedef {{check: string, result: "ok" | "warning" | "bad", found: string, do: string}} Check
+ * @typedef {{check: string, result: "ok" | "warning" | "bad", found: string, do: string, nodes: string[],
+ *   skills: string[], card: string}} Check
  * @typedef {{agents: number, agrees: boolean, behind: number, failing: string[]}} Gossip
  * @typedef {{ready: boolean, streams: number, channels: number, tenants: number, disk_free_bytes: number,
  *   messages_per_second: number | null, bytes_per_second: number | null, links: string[],
+ *   calls_per_second: number | null, failed_calls_per_second: number | null, waiting_calls: number, running_calls: number,
  *   round_trips_us: number[], gossip: Gossip | null}} Report
  * @typedef {{name: string, zone: string, region: string, version: string, commit: string, member: string, ring: string,
  *   hosts_metadata: boolean, slots: number, follows: number, copies_wanted: number, copies_whole: number,
@@ -69,6 +71,10 @@ const zoneTones = (nodes) => new Map([...new Set(nodes.map(place))].sort().map((
 function figures(overview) {
   const tiles = [
     ["Nodes up", `${overview.nodes.filter(isUp).length} of ${overview.nodes.length}`],
+    ["Calls/s", count(total(overview, (report) => report.calls_per_second))],
+    ["Failed calls/s", count(total(overview, (report) => report.failed_calls_per_second))],
+    ["Calls running", count(total(overview, (report) => report.running_calls))],
+    ["Calls waiting", count(total(overview, (report) => report.waiting_calls))],
     ["Messages/s", count(total(overview, (report) => report.messages_per_second))],
     ["Bytes/s", size(total(overview, (report) => report.bytes_per_second))],
     ["Streams", count(total(overview, (report) => report.streams))],
@@ -79,12 +85,24 @@ function figures(overview) {
     ...tiles.map(([name, value]) => html("div", { class: "card" }, html("dt", {}, name), html("dd", {}, value))));
 }
 
+/** @param {string} name */
+const nodeAddress = (name) => `#cluster/nodes/${encodeURIComponent(name)}`;
+
+/**
+ * Links to the skills that a line names, or to its nodes if it is about nodes.
+ * @param {Check} line
+ */
+function subjects({ skills, nodes, card }) {
+  const links = card === "cluster/nodes" ? nodes.map((name) => html("a", { href: nodeAddress(name) }, name)) : skills.map(skillLink);
+  return links.length ? [html("p", {}, ...links.flatMap((link, at) => [at ? ", " : "Show ", link]))] : [];
+}
+
 /** @type {Card} */
 function health({ checks }) {
   /** @param {string} result */
   const rows = (result) => checks.filter((line) => line.result === result).map((line) =>
-    html("li", {}, badge(result, result), html("strong", {}, line.check),
-      html("div", {}, line.found, html("p", { class: "advice" }, ...advice(line.do)))));
+    html("li", {}, badge(result, result), html("strong", {}, html("a", { href: `#${line.card}` }, line.check)),
+      html("div", {}, line.found, html("p", { class: "advice" }, ...advice(line.do)), ...subjects(line))));
   const [problems, passed] = [[...rows("bad"), ...rows("warning")], rows("ok")];
   return card("health", "Health", problems.length ? "problems and their remedies" : "no problems",
     html("ul", {}, ...problems),
@@ -119,9 +137,12 @@ function nodes({ nodes, ring }) {
   const host = nodes.find((node) => node.hosts_metadata);
   const headings = ["Node", "State", "Zone", ">Owns", ">Follows", ">Copied", ">Streams", ">Msg/s", ">Disk free", ">Version"];
   /** @param {Member} node */
-  const fitness = (node) => Number(isUp(node)) + Number(node.report?.ready ?? false);
+  const isChosen = (node) => location.hash === nodeAddress(node.name);
+  /** @param {Member} node */
+  const fitness = (node) => (isChosen(node) ? -1 : Number(isUp(node)) + Number(node.report?.ready ?? false));
   const list = table(headings, [...nodes].sort((a, b) => fitness(a) - fitness(b)), "", (node) => [
-    html("strong", {}, node.name), condition(node), [charts.swatch(tones.get(place(node)) ?? ""), place(node)],
+    html("strong", {}, isChosen(node) ? html("mark", {}, node.name) : node.name), condition(node),
+    [charts.swatch(tones.get(place(node)) ?? ""), place(node)],
     count(ring && node.slots), count(ring && node.follows),
     node.copies_wanted && isUp(node) ? `${Math.floor((100 * node.copies_whole) / node.copies_wanted)}%` : UNKNOWN,
     count(node.report?.streams), count(node.report?.messages_per_second), size(node.report?.disk_free_bytes),

@@ -1,4 +1,5 @@
 import Accounts
+import Activity
 import AdminMessages
 import Console
 import ControlPlane
@@ -21,6 +22,7 @@ final class ActivitySurvey: @unchecked Sendable {
     var activity = AdminActivity()
     var channels = Ranking<AdminChannelRate>()
     var readers = Ranking<Reader>()
+    var calls: QueueFacts.Totals = .zero
   }
 
   /// The skills in one ranking that delay the next by a second.
@@ -36,6 +38,10 @@ final class ActivitySurvey: @unchecked Sendable {
   private var queuesDue: Instant = .zero
   /// The bytes sent to each node when the last survey began.
   private var sent: [NodeID: Int] = [:]
+  /// The counts are those of the last survey.
+  private let calls: Guarded<QueueFacts.Totals> = Guarded(.zero)
+  /// The gauges are those of all queues at their last ranking.
+  private var backlog: QueueFacts = .empty
   private var home: EventLoop { node.loops[0] }
 
   init(node: any OperatedNode) { self.node = node }
@@ -64,15 +70,27 @@ final class ActivitySurvey: @unchecked Sendable {
     }
   }
 
+  private func measureCalls(_ totals: QueueFacts.Totals, into activity: inout AdminActivity) {
+    let before: QueueFacts.Totals = exchange(&calls.value, with: totals)
+    guard activity.windowNs > 0 else { return }
+    let seconds: Double = Double(activity.windowNs) / 1e9
+    let failures: [CallOutcome] = [.errored, .refused, .expired, .dead, .aborted]
+    let failed: Int = failures.reduce(0) { $0 + totals.outcomes[$1] - before.outcomes[$1] }
+    activity.callsPerSecond = Double(totals.submitted - before.submitted) / seconds
+    activity.failedCallsPerSecond = Double(failed) / seconds
+  }
+
   private func countChannels(shard index: Int, from start: Int, _ tally: Tally) {
     guard index < node.shardCount else {
       var activity = tally.activity
       activity.channels = tally.channels.entries
+      measureCalls(tally.calls, into: &activity)
       return nameReaders(tally.readers.entries[...], activity)
     }
     let shard = node.shards[index]
     shard.loop.post { [self] in
       var tally = tally
+      if start == 0 { tally.calls += shard.queues.totals }
       let seconds = Double(tally.activity.windowNs) / 1e9
       let end = start + ConsoleLimits.channelsPerTurn
       let hasMore = shard.engine.survey(start..<end, at: shard.loop.now) {
@@ -158,13 +176,22 @@ final class ActivitySurvey: @unchecked Sendable {
     guard let began, began >= queuesDue else { return finish(activity) }
     let ranking: Guarded<QueueRanking> = Guarded(QueueRanking())
     let seen: Guarded<Int> = Guarded(0)
+    let sum: Guarded<QueueFacts> = Guarded(.empty)
     let offer: @Sendable (AdminQueue) -> Void = { skill in ranking.change { $0.offer(skill) } }
     let isWanted: @Sendable (QueueView) -> Bool = { view in
       seen.change { $0 += 1 }
       return view.isUnserved || view.facts.mayHaveProblem
         || view.facts.backlog + view.facts.recentCalls > 0
     }
-    SkillWalk(node: node, isWanted: isWanted, visit: offer).run { [self] in
+    let visit: @Sendable (AdminQueue) -> Void = { skill in
+      offer(skill)
+      sum.change {
+        $0.waiting += Int(clamping: skill.waiting)
+        $0.running += Int(clamping: skill.running)
+      }
+    }
+    SkillWalk(node: node, isWanted: isWanted, visit: visit).run { [self] in
+      backlog = sum.value
       // Unused skills rank by name, so the first page has all that can be shown.
       QueueAdmin(node: node).listHere(
         AdminListQueuesRequest(limit: UInt32(ConsoleLimits.queues)), home
@@ -181,6 +208,8 @@ final class ActivitySurvey: @unchecked Sendable {
     latest = activity
     latest.tenants = tenants
     latest.queues = queues
+    latest.waitingCalls = UInt64(backlog.waiting)
+    latest.runningCalls = UInt64(backlog.running)
     for reply in exchange(&waiting, with: []) { reply(latest) }
   }
 }

@@ -99,14 +99,8 @@ package final class ConsoleHost: @unchecked Sendable {
         receiveAnswer(to: question)
       }
     case .tenants:
-      let request = AdminListTenantsRequest(limit: 1).encoded()
-      AdminCalls(node: node).tenantCall(AdminService.listTenants, request, loop) { [self] answer in
-        do throws(Fault) {
-          let page = try AdminListTenantsResponse(request: try answer.get())
-          tenants = page.tenants.isEmpty ? .none : .some
-        } catch {
-          tenants = .unknown(error)
-        }
+      AdminCalls(node: node).findTenants(loop) { [self] found in
+        tenants = found
         receiveAnswer(to: question)
       }
     }
@@ -124,24 +118,13 @@ package final class ConsoleHost: @unchecked Sendable {
     awaited = []
     deadline = nil
     AdminCalls(node: node).report(withActivity: true, loop) { [self] own in
-      ClusterAdmin.nodes(node, loop) { [self] members in
-        RingAdmin.ring(node.cluster?.admin, AdminGetRingRequest(here: true), loop) { [self] ring in
-          answer(own, try? members.get(), try? ring.get())
-        }
-      }
+      AdminCalls(node: node).health(with: own, loop) { [self] in answer($0) }
     }
   }
 
-  private func answer(
-    _ own: AdminNodeReport, _ members: AdminListNodesResponse?, _ ring: AdminRing?
-  ) {
-    var health = Health()
-    health.wall = loop.now.wall
-    health.status = own.status ?? AdminNodeStatus()
+  private func answer(_ local: Health) {
+    var health: Health = local
     health.tenants = tenants
-    health.members = members
-    health.ring = ring ?? AdminRing()
-    health.reports = [own]
     for id in others {
       switch reports[id] {
       case .success(let found): health.reports += found

@@ -14,6 +14,7 @@ package final class WorkMetrics: Sendable {
   private let sharedSurvey: SharedSurvey<WorkSurvey> = SharedSurvey()
   private let survey = Guarded(WorkSurvey())
   private let peers = Guarded<[TrustPeer]>([])
+  private let checks: CheckMetrics = CheckMetrics()
 
   package init() {}
 
@@ -35,12 +36,13 @@ package final class WorkMetrics: Sendable {
         queues.value = scrape
         peers.value = node.tokenHost.peers?.peers ?? []
         skills.change { $0.receive(scrape, at: node.loops[0].now.monotonic) }
-        done()
+        checks.refresh(from: node, work: found, done)
       }
     }
   }
 
   package func register(in metrics: Metrics) {
+    checks.register(in: metrics)
     registerQueues(in: metrics)
     let totals: @Sendable () -> QueueFacts.Totals = { [queues] in queues.value.sum.totals }
     metrics.collect(.counter, "posthouse_call_outcomes_total", "Calls that have ended, by outcome")

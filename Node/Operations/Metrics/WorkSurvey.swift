@@ -33,7 +33,8 @@ struct WorkSurvey: Sendable {
   /// Only warnings, as a tenant can cause each of them on a sound cluster.
   var adminProblems: [AdminTrouble] {
     problems.summaries.map {
-      AdminTrouble(check: $0.kind.rawValue, warning: true, found: $0.text, cure: $0.advice)
+      AdminTrouble(
+        check: $0.kind.rawValue, warning: true, found: $0.text, cure: $0.advice, skills: $0.skills)
     }
   }
 
@@ -52,7 +53,8 @@ struct WorkSurvey: Sendable {
         WorkProblem(
           isFailing ? .failing : .backlog, text: "\(skill.name): \(text)",
           advice: "posthouse queue show \(skill.name)",
-          weight: isFailing ? skill.figures?.recent?.errors ?? 0 : skill.waiting))
+          weight: isFailing ? skill.figures?.recent?.errors ?? 0 : skill.waiting,
+          skills: [skill.name]))
     }
   }
 }

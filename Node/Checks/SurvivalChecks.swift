@@ -1,0 +1,74 @@
+internal import AdminMessages
+
+// These checks say whether the cluster would survive a restart, and the loss of a node.
+extension Check {
+  /// The line names the nodes that have tested their files. A failure is among a node's own problems, and replaces this finding.
+  static let restart: Check = Check(name: "restart") { health in
+    let tested: [String] = health.reports.filter(\.testsStart).map(\.name).sorted()
+    if tested.isEmpty { return [] }
+    let others: [String] =
+      health.reports.filter { !$0.testsStart }.map(\.name) + health.missing.map(\.name)
+    let rest: String = others.isEmpty ? "" : "; not tested: \(Readable.list(others.sorted()))"
+    return [
+      Finding(check: "restart", grade: .ok, text: "\(Readable.list(tested)) can start again\(rest)")
+    ]
+  }
+
+  /// A quorum survives the loss of one member from this size on.
+  private static let leastForFailover: Int = 3
+
+  /// The line only warns, because the cluster still serves. A single node promises no failover, and gets no line.
+  static let failover: Check = Check(name: "failover") { health in
+    guard health.ring.nodes.count(where: { $0.copies > 0 || $0.state == "serving" }) > 1 else {
+      return []
+    }
+    let lasting: [Finding] = obstaclesToFailover(health)
+    if !lasting.isEmpty { return lasting }
+    // Slots that wait to move still fail over.
+    let unwell: [String] = [members, data, metadata, slots, replicas].filter { check in
+      check.look(health).contains { $0.grade >= (check.name == slots.name ? .bad : .warning) }
+    }.map(\.name)
+    if unwell.isEmpty {
+      return [Finding(check: "failover", grade: .ok, text: "any one node can fail")]
+    }
+    return [
+      noFailover("the loss of a node may stop slots now", "see the lines: \(Readable.list(unwell))")
+    ]
+  }
+
+  /// Returns the obstacles that follow from the cluster's size and settings.
+  private static func obstaclesToFailover(_ health: Health) -> [Finding] {
+    var found: [Finding] = []
+    let holders: Int = health.ring.nodes.count { $0.copies > 0 }
+    if health.ring.replicas < leastForFailover {
+      found.append(
+        noFailover(
+          "failover requires three replicas, and the ring has \(health.ring.replicas)",
+          "posthouse ring stage --replicas 3"))
+    } else if holders < leastForFailover {
+      found.append(
+        noFailover(
+          "failover requires three nodes with replicas, and the ring has \(holders)",
+          health.ring.moving > 0 ? "wait until the slots have moved" : "add a node"))
+    } else if let store = health.members?.metadata, store.store == "embedded",
+      store.mode == "embedded"
+    {
+      found.append(
+        noFailover(
+          "no slot fails over while the metadata's host is down",
+          "set cluster.metadata = \"auto\" on all nodes, then: posthouse metadata move"))
+    }
+    for report in health.reports where !report.settingsAgainstFailover.isEmpty {
+      var finding: Finding = noFailover(
+        "failover is off (\(Readable.list(report.settingsAgainstFailover)))",
+        "remove the setting and restart the node")
+      finding.node = report.name
+      found.append(finding)
+    }
+    return found
+  }
+
+  private static func noFailover(_ text: String, _ advice: String) -> Finding {
+    Finding(check: "failover", grade: .warning, text: text, advice: advice)
+  }
+}
