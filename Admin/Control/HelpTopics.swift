@@ -20,7 +20,7 @@ enum HelpTopics {
   static let introductions = [
     "admin": "An admin token lets an operator or a monitor use a node from another machine.",
     "audit": "Each node records the changes that it carries out in its audit log.",
-    "backup": "A backup is a copy of one node's database.",
+    "backup": "A backup is a copy of one node's database, or of every node's.",
     "channel": "A channel is an ordered log of messages, named org/namespace/service.",
     "cluster": "A cluster is a set of nodes that share and replicate the tenants' data.",
     "config": "A node's settings come from a TOML file, the environment and flags.",

@@ -9,6 +9,7 @@ internal import Glibc
 /// nanoseconds since 1970.
 public struct BackupMark: Sendable, Equatable {
   public static let fileName = "BACKUP"
+  public static let manifestName: String = "manifest.json"
   /// Beside the backup: the largest step that a restore of it has had.
   static let countName = "RESTORES"
   private static let title = "posthouse backup 1"
@@ -19,6 +20,8 @@ public struct BackupMark: Sendable, Equatable {
   /// How many multiples of `Limits.lossStride` the channels go on behind the last sequence in the backup: more each time it is
   /// restored. 0: not said.
   public var step: UInt64 = 0
+  /// The line `manifest 1` says that a manifest belongs to the backup.
+  public var hasManifest: Bool = false
 
   public init(taken: Instant, restored: Instant? = nil, step: UInt64 = 0) {
     self.taken = taken
@@ -54,13 +57,24 @@ public struct BackupMark: Sendable, Equatable {
     self.taken = Instant(nanoseconds: taken)
     restored = found["restored"].map { Instant(nanoseconds: $0) }
     step = UInt64(clamping: found["step"] ?? 0)
+    hasManifest = found["manifest"] != nil
   }
 
   /// Writes the mark and syncs it; replaces an earlier one.
   public func write(in directory: String) throws(Fault) {
     var text = "\(Self.title)\ntaken \(taken.nanoseconds)\n"
     if let restored { text += "restored \(restored.nanoseconds)\nstep \(step)\n" }
+    if hasManifest { text += "manifest 1\n" }
     try Self.replace(directory, Self.fileName, text)
+  }
+
+  /// Removes the manifest of a backup that is opened as a store, because its files are about to change.
+  static func dropManifest(in directory: String) throws(Fault) {
+    if var mark = try? BackupMark(in: directory), mark.hasManifest {
+      mark.hasManifest = false
+      try mark.write(in: directory)
+    }
+    unlink(directory + "/" + manifestName)
   }
 
   /// Removes the mark, once its content is kept in the store.
@@ -96,6 +110,7 @@ public struct BackupMark: Sendable, Equatable {
       UInt64(String(decoding: $0, as: UTF8.self).prefix { $0 != "\n" })
     }
     mark.restored = wall
+    mark.hasManifest = false
     mark.step = max(mark.step(at: wall), (last ?? 0) + 1)
     // A backup that cannot be written is restored all the same: its age tells one restore from the next.
     try? replace(backup, countName, "\(mark.step)\n")
@@ -103,7 +118,7 @@ public struct BackupMark: Sendable, Equatable {
   }
 
   /// Names that a restore leaves behind.
-  public static let notCopied: Set<String> = [countName, fileName]
+  public static let notCopied: Set<String> = [countName, manifestName]
 
   /// The oldest date of the files that every checkpoint makes anew; copying can only have made them look younger.
   private static func oldestFile(of backup: String) -> Instant? {

@@ -170,7 +170,8 @@ final class SharedOptions {
     rocksdb_options_set_max_manifest_file_size(database, 64 << 20)
     // One writer: no need for a memtable that many may fill at once.
     rocksdb_options_set_allow_concurrent_memtable_write(database, 0)
-    rocks_notes_write(UnsafeMutableRawPointer(database), path + "/LOG", 4 << 20)
+    let notes: String = options.writesNotes ? path + "/LOG" : ""
+    rocks_notes_write(UnsafeMutableRawPointer(database), notes, 4 << 20)
     rocksdb_options_set_stats_dump_period_sec(database, 0)
     rocksdb_options_set_stats_persist_period_sec(database, 0)
     if options.compactionBytesPerSecond > 0 {

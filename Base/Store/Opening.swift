@@ -49,11 +49,13 @@ struct Opening {
     } else {
       try refuseLostDatabase(head, synced)
     }
+    directory.removeSnapshots()
     if let free = Volume(directory.path)?.free, free < Limits.storeOpenBytes {
       throw Fault(
         .diskFull,
         "\(directory.path): \(free) bytes free, and opening needs \(Limits.storeOpenBytes)")
     }
+    try BackupMark.dropManifest(in: directory.path)
     if case .format1 = finding { try OldFormat(directory, options).keep() }
     supportsDirectWrites = directory.supportsDirectWrites()
     let database: Database
@@ -90,7 +92,7 @@ struct Opening {
     }
   }
 
-  private static func format(_ row: [UInt8]) throws(RocksError) -> UInt32 {
+  static func format(_ row: [UInt8]) throws(RocksError) -> UInt32 {
     guard row.count == 4 else { throw RocksError(text: "Corruption: the format row is malformed") }
     let format = UInt32(bigEndianBytes: row)
     if format > Store.format { throw RocksError(text: newer(format), isNewerFormat: true) }
@@ -157,6 +159,14 @@ struct Opening {
   private mutating func refuseLostDatabase(
     _ head: MarkFinding, _ synced: MarkFinding
   ) throws(Fault) {
+    if directory.exists(directory.path + "/" + Store.restoreFolder) {
+      throw Fault(
+        .conflict, "\(directory.path) has an unfinished restore: run posthouse backup restore again"
+      )
+    }
+    if directory.exists(directory.path + "/" + BackupMark.manifestName) {
+      throw Fault(.conflict, "\(directory.path) is a backup: use posthouse backup restore")
+    }
     var lost = listDirectory(directory.database).contains { $0.hasSuffix(".sst") }
     for finding in [head, synced] {
       if case .found(let mark) = finding, mark.sequence > 0 { lost = true }

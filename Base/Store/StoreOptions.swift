@@ -3,6 +3,8 @@ internal import Glibc
 
 /// How a store is opened.
 public struct StoreOptions: Sendable {
+  /// RocksDB's warnings go to `db/LOG`.
+  var writesNotes: Bool = true
   /// Make the database when the directory holds none.
   public var createIfMissing = true
   /// Open although the log ends before the head mark (`archive.accept_torn_tail`): the missing writes are given up,

@@ -17,6 +17,7 @@ package final class ClusterCalls: @unchecked Sendable {
   /// The methods that copy stored data. They have a connection of their own, so that no buffer holds a vote behind them.
   static let bulk: Set<String> = [
     BinaryCall.slotMove.name, ClusterService.repair.name, ClusterService.chains.name,
+    ClusterService.backup.name,
   ]
   /// The methods that are repeated after a timeout, and so get more time on a starved loop. The deadline of another method may
   /// bound the age of its answer, as that of `Vacant` does.

@@ -34,6 +34,8 @@ enum BackupCreate: Command {
           JsonMember("bytes", .unsigned(last.bytes)),
         ]), name: last.directory,
         notes: [Note("To use it: posthouse backup restore --from \(last.directory) --data NEW_DIR")]
+          + (last.lacksCa
+            ? [Note("Only posthouse cluster backup also saves the cluster's CA.")] : [])
       ))
   }
 

@@ -1,6 +1,7 @@
+internal import Backups
 internal import Base
-internal import BaseCrypto
 internal import Digest
+internal import FoundationEssentials
 internal import Glibc
 internal import Json
 internal import Report
@@ -11,57 +12,121 @@ internal import Store
 /// its own and is moved in place at the end, so that a broken restore never looks like a database.
 enum BackupRestore: Command {
   static let form = CommandForm(
-    "backup restore", "Restore a backup into an empty data directory. Then start posthoused on it.",
-    options: [CommandOption("--from", value: "DIR", "The backup.")],
-    examples: ["posthouse backup restore --from /var/backups/posthouse-1 --data /var/lib/posthouse"]
-  )
+    "backup restore", "Verify a node's backup, and restore it into an empty data directory.",
+    options: [
+      CommandOption("--from", value: "DIR", "The backup of a node or of a cluster."),
+      CommandOption("--node", value: "NAME", "The node to restore from a cluster's backup."),
+      CommandOption(
+        "--host", value: "NODE=HOST", "A node's new address. Give the same list on all nodes.",
+        repeats: true),
+      CommandOption("--start", "Start the node afterwards."),
+      CommandOption(
+        "--rejoin", "Leave out the certificates, so that the node can join its running cluster."),
+      CommandOption("--allow-damage", "Skip the verification, to salvage a damaged backup."),
+    ],
+    examples: [
+      "posthouse backup restore --from /var/backups/posthouse-1 --data /var/lib/posthouse",
+      "posthouse backup restore --from /mnt/backups/2026-01-31 --node n1 --data /var/lib/posthouse --start",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
     guard let source = call.parsed.value("--from"), let target = call.parsed.value("--data") else {
       throw Fault(.usage, "backup restore requires --from DIR and --data DIR")
     }
-    guard unsafe access(source + "/db/CURRENT", F_OK) == 0 else {
-      throw Fault(.notFound, "\(source) is no backup: it holds no database (db/CURRENT)")
+    let found: [NodeBackup] = try NodeBackup.find(
+      in: source, node: call.parsed.value("--node"), allowsDamage: call.parsed.has("--allow-damage")
+    )
+    guard let backup = found.first, found.count == 1 else {
+      let names: String = Shown.list(found.compactMap { $0.manifest?.node })
+      throw Fault(.usage, "\(source) has the nodes \(names): choose one with --node")
     }
-    try prepare(target)
-    let mark = try BackupMark.restoring(source, at: Timestamp.now())
-    let skipped = BackupMark.notCopied.union(["LOCK", "admin.sock"])
-    let copy = DirectoryCopy(skipped: skipped) { bytes in
-      call.renderer.progress("\(Shown.size(bytes)) copied")
+    let identity: RestoredIdentity = try RestoredIdentity(call, of: backup)
+    let mustJoin: Bool = backup.folder.has("cluster.toml") && !identity.hasCertificates
+    let launcher: NodeLauncher? = call.parsed.has("--start") ? try NodeLauncher(call) : nil
+    if launcher != nil, mustJoin {
+      throw Fault(.usage, "the node will have no certificates: omit --start, and run cluster join")
     }
-    let staging = target + "/.restore"
-    let bytes: UInt64
+    try launcher?.requireStartable()
+    let (bytes, taken): (UInt64, Instant) = try restore(backup, identity, to: target, call)
+    let run: NodeLauncher.Run
     do throws(Fault) {
-      bytes = try copy.copy(source, to: staging)
-      try mark.write(in: staging)
-      try audit(from: source, taken: mark.taken, in: staging)
-      try moveAll(from: staging, to: target)
+      run = try launcher?.start(until: .answering) ?? NodeLauncher.Run()
     } catch {
-      DirectoryCopy.remove(staging)
-      throw error
+      throw Fault(error.code, "\(target) is restored, but \(error.detail)")
     }
     call.renderer.clearProgress()
-    let since = Shown.exactTime(mark.taken.nanoseconds)
+    let since: String = Shown.exactTime(taken.nanoseconds)
+    let fields: [Field] = [
+      Field("Restored", target), Field("From", source), Field("Size", Shown.size(bytes)),
+      Field("As of", since),
+    ]
+    let members: [JsonMember] = [
+      JsonMember("data", .string(target)), JsonMember("from", .string(source)),
+      JsonMember("bytes", .unsigned(bytes)), JsonMember("taken", Shown.timeJson(taken.nanoseconds)),
+    ]
+    var notes: [Note] = [
+      Note("Channels go on behind all sequences they had; readers are notified of what is lost."),
+      Note(
+        "What was revoked, suspended, deleted or rotated since \(since) is good again: do it again. In a cluster "
+          + "newer replicas may have it, and posthouse check says when they may not."),
+      Note("Once the node runs, upload each tenant's last policy: posthouse policy push"),
+    ]
+    notes +=
+      backup.manifest?.nodes.filter { !$0.isIncluded }.map(BackupVerify.note(omitting:)) ?? []
+    notes += run.notes + [nextStep(backup, mustJoin: mustJoin, data: Shown.shellWord(target), call)]
     call.renderer.show(
-      .record(
-        [
-          Field("Restored", target), Field("From", source), Field("Size", Shown.size(bytes)),
-          Field("As of", since),
-        ],
-        .object([
-          JsonMember("data", .string(target)), JsonMember("from", .string(source)),
-          JsonMember("bytes", .unsigned(bytes)),
-          JsonMember("taken", Shown.timeJson(mark.taken.nanoseconds)),
-        ]), name: target,
-        notes: [
-          Note(
-            "Channels go on behind all sequences they had; readers are notified of what is lost."),
-          Note(
-            "What was revoked, suspended, deleted or rotated since \(since) is good again: do it again. In a cluster "
-              + "newer replicas may have it, and posthouse check says when they may not."),
-          Note("Once the node runs, upload each tenant's last policy: posthouse policy push"),
-          Note("Next: posthouse channel verify --data \(target)"),
-        ]))
+      .record(fields + run.fields, .object(members + run.members), name: target, notes: notes))
+  }
+
+  private static func nextStep(
+    _ backup: NodeBackup, mustJoin: Bool, data: String, _ call: Call
+  ) -> Note {
+    if mustJoin {
+      return Note(
+        "The node has no certificates. Next: copy certificates/ from its old data directory; or run posthouse cluster "
+          + "token --replace \(backup.manifest?.node ?? "NODE") on another node, and then posthouse cluster join here."
+      )
+    }
+    if call.parsed.has("--allow-damage") {
+      return Note(
+        "The backup was not verified. Next: posthouse channel verify --data \(data)", .bad)
+    }
+    if backup.folder.has(NodeBackup.rosterFile), backup.manifest?.nodes.count ?? 0 > 1 {
+      return Note(
+        "The node links only to nodes of this backup (else use --rejoin). Once all run: posthouse check --wait 10m --data \(data)"
+      )
+    }
+    return Note("Once the node runs: posthouse check --data \(data)")
+  }
+
+  /// Returns the backup's size and time. The copy is verified, not the source, which could change meanwhile.
+  private static func restore(
+    _ backup: NodeBackup, _ identity: RestoredIdentity, to target: String, _ call: Call
+  ) throws(Fault) -> (UInt64, Instant) {
+    let source: String = backup.folder.path
+    let isNew: Bool = try StagingFolder.make(target)
+    // The call removes the directory only if a failure has left it empty.
+    defer { if isNew { unsafe rmdir(target) } }
+    try requireEmpty(target, outside: source)
+    let staging: StagingFolder = try StagingFolder(target + "/" + Store.restoreFolder)
+    defer { staging.discard() }
+    let verifies: Bool = !call.parsed.has("--allow-damage")
+    var bytes: UInt64 = 0
+    if verifies { bytes = try backup.checkFiles(copyingTo: BackupFolder(staging.path), call) }
+    if !verifies || backup.manifest == nil {
+      let skipped: Set<String> = BackupMark.notCopied.union(["LOCK", "admin.sock"])
+      let copy: DirectoryCopy = DirectoryCopy(skipped: skipped) {
+        call.renderer.progress("\(Shown.size($0)) copied")
+      }
+      bytes = try copy.copy(source, into: staging.path)
+    }
+    if verifies { try NodeBackup.inspect(staging.path, as: source, call) }
+    try identity.install(in: staging.path)
+    let mark: BackupMark = try BackupMark.restoring(source, at: Timestamp.now())
+    try mark.write(in: staging.path)
+    try audit(from: source, taken: mark.taken, in: staging.path)
+    try moveAll(from: staging.path, to: target)
+    return (bytes, mark.taken)
   }
 
   private static func audit(from source: String, taken: Instant, in directory: String) throws(Fault)
@@ -74,32 +139,42 @@ enum BackupRestore: Command {
     log.stop()
   }
 
-  /// Makes the directory or finds it empty.
-  private static func prepare(_ target: String) throws(Fault) {
-    if unsafe mkdir(target, 0o700) == 0 { return }
-    guard errno == EEXIST else {
-      let fault = DirectoryCopy.fault("cannot make \(target)")
-      guard let missing = Folder.missing(above: target) else { throw fault }
-      throw Fault(
-        .notFound,
-        "\(target): the directory \(missing) above it does not exist; make it, or mount its disk")
+  private static func requireEmpty(_ target: String, outside source: String) throws(Fault) {
+    let paths: [String] = [source, target].map { URL(filePath: $0).resolvingSymlinksInPath().path }
+    if paths[1].hasPrefix(paths[0] + "/") {
+      throw Fault(.usage, "\(target) is inside the backup: choose another directory")
     }
-    var names = try DirectoryCopy.names(target)
-    if names == [".restore"] {
-      // An interrupted restore left this folder.
-      DirectoryCopy.remove(target + "/.restore")
-      names = []
+    // An interrupted restore leaves its folder, and a node that then refuses to start leaves its lock.
+    var names: [String] = try DirectoryCopy.names(target).filter { $0 != "lost+found" }
+    if names.contains(Store.restoreFolder) {
+      names.removeAll { $0 == Store.restoreFolder || $0 == "LOCK" }
     }
-    names.removeAll { $0 == "lost+found" }
     if let first = names.first {
       throw Fault(
         .conflict, "\(target) is not empty (it holds \(first)); a restore never overwrites")
     }
   }
 
+  /// Gives root's files to the owner of the data directory. A directory changes hands after its content.
+  private static func give(contentOf folder: String, to owner: stat) throws(Fault) {
+    for path in try DirectoryCopy.names(folder).map({ folder + "/" + $0 }) {
+      var facts: stat = stat()
+      if unsafe lstat(path, &facts) == 0, facts.st_mode & S_IFMT == S_IFDIR {
+        try give(contentOf: path, to: owner)
+      }
+      guard unsafe lchown(path, owner.st_uid, owner.st_gid) == 0 else {
+        throw DirectoryCopy.fault("cannot change the owner of \(path)")
+      }
+    }
+  }
+
   /// The database goes last: without `db` there is nothing a node would open.
   private static func moveAll(from staging: String, to target: String) throws(Fault) {
     let names = try DirectoryCopy.names(staging)
+    var owner: stat = stat()
+    if geteuid() == 0, unsafe stat(target, &owner) == 0, owner.st_uid != 0 {
+      try give(contentOf: staging, to: owner)
+    }
     for name in names.filter({ $0 != "db" }) + names.filter({ $0 == "db" }) {
       guard unsafe rename(staging + "/" + name, target + "/" + name) == 0 else {
         throw DirectoryCopy.fault("cannot move \(name) into \(target)")

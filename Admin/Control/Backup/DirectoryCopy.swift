@@ -8,8 +8,8 @@ struct DirectoryCopy {
   var skipped: Set<String>
   var progress: (UInt64) -> Void
 
-  /// Bytes copied. `target` is made.
-  func copy(_ source: String, to target: String) throws(Fault) -> UInt64 {
+  /// Bytes copied. `target` must exist.
+  func copy(_ source: String, into target: String) throws(Fault) -> UInt64 {
     var bytes: UInt64 = 0
     try directory(source, target, top: true, &bytes)
     return bytes
@@ -18,7 +18,7 @@ struct DirectoryCopy {
   private func directory(
     _ source: String, _ target: String, top: Bool, _ bytes: inout UInt64
   ) throws(Fault) {
-    guard unsafe mkdir(target, 0o700) == 0 else {
+    guard unsafe top || mkdir(target, 0o700) == 0 else {
       throw DirectoryCopy.fault("cannot make \(target)")
     }
     for name in try DirectoryCopy.names(source) where !(top && skipped.contains(name)) {

@@ -39,7 +39,9 @@ enum Remedy {
     case .diskFull: return "Free space on that volume, then repeat the command."
     case .damaged where command == ["channel", "tail"] || command.first == "queue":
       return fault.code.advice
-    case .damaged: return command == ["backup", "restore"] ? "Restore another backup." : nil
+    case .damaged:
+      return command == ["backup", "restore"]
+        ? "Restore another backup, or salvage this one with --allow-damage." : nil
     case .forbidden, .conflict, .quotaExceeded, .nameCollision, .unimplemented, .internal,
       .keyRevoked:
       return nil

@@ -334,11 +334,13 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   }
 
   /// Looks for nodes that are down at the seeds' addresses. When all nodes restart at new addresses, a seed name may list
-  /// these only after each node has started.
+  /// these only after each node has started. A restore on new machines makes the new addresses a managed node's seeds.
   func findMovedNodes() {
-    guard seeds.hasNames, maps.newest.version > 0, !status.isAside, status.seconds % 2 == 0,
+    let isManaged: Bool = local.keyRoster != nil
+    guard seeds.hasNames || isManaged, maps.newest.version > 0, !status.isAside,
+      status.seconds % 2 == 0,
       roster.linked.contains(where: {
-        $0.value.isNumeric && members.membership?.member($0.key)?.state != .alive
+        ($0.value.isNumeric || isManaged) && members.membership?.member($0.key)?.state != .alive
       })
     else { return }
     seeds.refresh { [self] in
