@@ -1,5 +1,6 @@
 package import AdminMessages
 import ControlPlane
+import ManagedTls
 package import NodeCore
 
 /// The self-test adds to a node's report what only its files can tell: whether it could start again, and whether its last backup
@@ -49,5 +50,17 @@ extension ClusterHost {
       settings.waitsForQuorum ? nil : "cluster.majority = false",
       settings.failoverAfter.nanoseconds > 0 ? nil : "cluster.failover_after = 0s",
     ].compactMap(\.self)
+  }
+
+  /// A managed cluster has this problem until the replacement of its CA is complete.
+  var caProblem: AdminTrouble? {
+    guard let roster = keyRoster?.roster, roster.isReplacingCA || roster.isCAExposed else {
+      return nil
+    }
+    return AdminTrouble(
+      check: "ca", warning: true,
+      found: roster.isReplacingCA
+        ? "the replacement of the CA has not finished" : "an evicted node has the CA's key",
+      cure: "posthouse tls replace-ca")
   }
 }
