@@ -10,10 +10,6 @@ struct CheckWait {
     "--wait", value: "DURATION",
     "Wait this long at most until no line is bad, no slot moves and all replicas are in sync.")
 
-  /// A warning in one of these lines means that the cluster has not recovered from the last step.
-  private static let recoveryLines: Set<String> = [
-    "members", "metadata", "slots", "copies", "reports",
-  ]
   /// A change needs a moment to reach all reports, so one good answer proves little.
   private static let requiredAnswers: Int = 3
   /// A node that is starting fails with these codes.
@@ -25,9 +21,7 @@ struct CheckWait {
 
   /// Counts an answer, and returns the names of the lines that prolong the wait.
   mutating func receive(_ lines: [CheckLine]) -> [String] {
-    let awaited: [CheckLine] = lines.filter {
-      $0.grade == .bad || ($0.grade == .warning && Self.recoveryLines.contains($0.check))
-    }
+    let awaited: [CheckLine] = lines.filter(\.blocksMaintenance)
     goodAnswers = awaited.isEmpty ? goodAnswers + 1 : 0
     return awaited.map(\.check)
   }
