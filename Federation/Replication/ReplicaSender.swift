@@ -278,6 +278,11 @@ public struct ReplicaSender: Sendable {
         finish(slot)
         continue
       }
+      if case .read(let parts, let log, let anew) = start {
+        slots[slot]!.isFresh = anew
+        join(slot, after: anew ? .log(slot, [], anew: true) : nil, parts, log: log)
+        continue
+      }
       _ = takeHeld(slot)
       if start == .newer {
         slots[slot]!.phase = .newer
@@ -325,12 +330,18 @@ public struct ReplicaSender: Sendable {
     _ parts: [[UInt8]], log: [UInt8], ticket: UInt64, into effects: inout [ReplicaRead]
   ) {
     guard let slot = take(ticket), slots[slot]?.phase == .joining else { return }
-    var steps: [ReplicaStep] = []
-    if let page = lastPages.removeValue(forKey: slot) { steps.append(page) }
+    join(slot, after: lastPages.removeValue(forKey: slot), parts, log: log)
+    readNext(into: &effects)
+  }
+
+  /// Queues the last page of a slot's log, and the rows that were read while its changes were held.
+  private mutating func join(
+    _ slot: UInt16, after page: ReplicaStep?, _ parts: [[UInt8]], log: [UInt8]
+  ) {
+    var steps: [ReplicaStep] = page.map { [$0] } ?? []
     if !log.isEmpty { steps.append(.log(slot, log, anew: false)) }
     for (at, part) in parts.enumerated() { steps.append(.state(slot, part, isFirst: at == 0)) }
     finish(slot, after: steps)
-    readNext(into: &effects)
   }
 
   /// The disk gave no answer.

@@ -146,6 +146,8 @@ public enum ReplicaStart: Sendable, Equatable {
   case behind(UInt64)
   /// The follower's replica does not belong to the slot's log here.
   case anew
+  /// The comparison has also read all that the follower lacks, as `readState` would. `anew`: the replica is replaced.
+  case read(state: [[UInt8]], log: [UInt8], anew: Bool)
   /// The follower has what this node's disk has lost: its replica is left as it is.
   case newer
   /// Another follower's replica is made anew at the moment, or the slot cannot be read here: this one stays until later.

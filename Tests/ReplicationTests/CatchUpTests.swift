@@ -184,6 +184,11 @@ private struct CatchUpWorld {
         } else {
           starts[one.slot] = .anew
         }
+        let anew: Bool = one.last == 0
+        if starts[one.slot] == (anew ? .anew : .behind(one.last)), ticket % 3 == 0 {
+          let (parts, log) = rest(of: one.slot, after: one.last)
+          starts[one.slot] = .read(state: parts, log: log, anew: anew)
+        }
       }
       sender.receiveStarts(starts, ticket: ticket, at: now, into: &effects)
     case .readLog(let slot, let after, let ticket):
@@ -196,22 +201,27 @@ private struct CatchUpWorld {
       sender.receiveLog(
         set.bytes, through: through, isNear: here.count < 6, ticket: ticket, into: &effects)
     case .readState(let slot, let after, _, let ticket):
-      let here = owner[slot] ?? Rows()
-      let prefix = bigEndianBytes(slot)
-      var parts: [[UInt8]] = []
-      var set = WriteSet()
-      set.deleteRange(
-        .slots, from: prefix + bigEndianBytes(UInt64(0)),
-        to: prefix + bigEndianBytes(here.log.keys.min() ?? next[slot] ?? 1))
-      for (index, value) in here.log where index > after {
-        set.put(.slots, key: prefix + bigEndianBytes(index), value: value)
-      }
-      let log = set.bytes
-      set = WriteSet()
-      for (key, value) in here.state { set.put(.state, key: key, value: value) }
-      parts.append(set.bytes)
+      let (parts, log) = rest(of: slot, after: after)
       sender.receiveState(parts, log: log, ticket: ticket, into: &effects)
     }
+  }
+
+  private func rest(of slot: UInt16, after: UInt64) -> (parts: [[UInt8]], log: [UInt8]) {
+    let here = owner[slot] ?? Rows()
+    let prefix = bigEndianBytes(slot)
+    var parts: [[UInt8]] = []
+    var set = WriteSet()
+    set.deleteRange(
+      .slots, from: prefix + bigEndianBytes(UInt64(0)),
+      to: prefix + bigEndianBytes(here.log.keys.min() ?? next[slot] ?? 1))
+    for (index, value) in here.log where index > after {
+      set.put(.slots, key: prefix + bigEndianBytes(index), value: value)
+    }
+    let log = set.bytes
+    set = WriteSet()
+    for (key, value) in here.state { set.put(.state, key: key, value: value) }
+    parts.append(set.bytes)
+    return (parts, log)
   }
 
   /// The slots whose replicas the follower takes for consistent.

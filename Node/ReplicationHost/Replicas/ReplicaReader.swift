@@ -82,18 +82,45 @@ final class ReplicaReader: @unchecked Sendable {
   {
     switch read {
     case .compare(let holdings, _):
-      return .starts(try compare(holdings, of: follower, in: store), of: holdings)
+      var starts: [UInt16: ReplicaStart] = try compare(holdings, of: follower, in: store)
+      readRebased(holdings, into: &starts, in: store)
+      return .starts(starts, of: holdings)
     case .readLog(let slot, let after, _):
       let page = try SlotRows.log(
         slot, after: after, limitBytes: Limits.replicationPageBytes, in: store)
       return .log(page.rows, through: page.through, isNear: page.isNear)
     case .readState(let slot, let after, let isFresh, _):
-      let rest = try SlotRows.log(slot, after: after, limitBytes: .max, in: store)
-      let log = try SlotRows.floor(slot, in: store) + rest.rows
-      return .state(
-        try SlotRows.state(
-          slot, isFresh: isFresh, pieceBytes: Limits.replicationPageBytes, in: store),
-        log: log)
+      return try readState(of: slot, after: after, isFresh: isFresh, in: store)
+    }
+  }
+
+  private func readState(of slot: UInt16, after: UInt64, isFresh: Bool, in store: Store)
+    throws(Fault) -> ReplicaReadResult
+  {
+    let rest = try SlotRows.log(slot, after: after, limitBytes: .max, in: store)
+    let log = try SlotRows.floor(slot, in: store) + rest.rows
+    return .state(
+      try SlotRows.state(
+        slot, isFresh: isFresh, pieceBytes: Limits.replicationPageBytes, in: store),
+      log: log)
+  }
+
+  /// Reads the slots whose replicas have the whole log but lack a new base, as many as fill a request. A restore leaves thousands
+  /// of those, and one at a time each would cost two reads and a synced request.
+  private func readRebased(
+    _ holdings: [ReplicaHolding], into starts: inout [UInt16: ReplicaStart], in store: Store
+  ) {
+    var bytes: Int = 0
+    for one in holdings where bytes < Limits.replicationRequestBytes {
+      let anew: Bool = one.last == 0
+      guard starts[one.slot] == (anew ? .anew : .behind(one.last)),
+        let loss = try? SlotLossRows(store: store).loss(of: one.slot), one.base < loss.base,
+        (try? store.slotHead(one.slot)) == one.last,
+        let rows = try? readState(of: one.slot, after: one.last, isFresh: anew, in: store),
+        case .state(let parts, let log) = rows
+      else { continue }
+      starts[one.slot] = .read(state: parts, log: log, anew: anew)
+      bytes += rows.bytes
     }
   }
 
