@@ -125,6 +125,7 @@ enum BackupRestore: Command {
     let mark: BackupMark = try BackupMark.restoring(source, at: Timestamp.now())
     try mark.write(in: staging.path)
     try audit(from: source, taken: mark.taken, in: staging.path)
+    try staging.giveContent(toOwnerOf: target)
     try moveAll(from: staging.path, to: target)
     return (bytes, mark.taken)
   }
@@ -155,26 +156,9 @@ enum BackupRestore: Command {
     }
   }
 
-  /// Gives root's files to the owner of the data directory. A directory changes hands after its content.
-  private static func give(contentOf folder: String, to owner: stat) throws(Fault) {
-    for path in try DirectoryCopy.names(folder).map({ folder + "/" + $0 }) {
-      var facts: stat = stat()
-      if unsafe lstat(path, &facts) == 0, facts.st_mode & S_IFMT == S_IFDIR {
-        try give(contentOf: path, to: owner)
-      }
-      guard unsafe lchown(path, owner.st_uid, owner.st_gid) == 0 else {
-        throw DirectoryCopy.fault("cannot change the owner of \(path)")
-      }
-    }
-  }
-
   /// The database goes last: without `db` there is nothing a node would open.
   private static func moveAll(from staging: String, to target: String) throws(Fault) {
     let names = try DirectoryCopy.names(staging)
-    var owner: stat = stat()
-    if geteuid() == 0, unsafe stat(target, &owner) == 0, owner.st_uid != 0 {
-      try give(contentOf: staging, to: owner)
-    }
     for name in names.filter({ $0 != "db" }) + names.filter({ $0 == "db" }) {
       guard unsafe rename(staging + "/" + name, target + "/" + name) == 0 else {
         throw DirectoryCopy.fault("cannot move \(name) into \(target)")

@@ -23,7 +23,12 @@ final class StagingFolder {
       throw Fault(.conflict, "another command is writing \(path)")
     }
     lock = descriptor
-    for name in try DirectoryCopy.names(path) { DirectoryCopy.remove(path + "/" + name) }
+    Self.empty(descriptor)
+  }
+
+  private static func empty(_ descriptor: Int32) {
+    let folder: String = "/proc/self/fd/\(descriptor)/"
+    for name in (try? DirectoryCopy.names(folder)) ?? [] { DirectoryCopy.remove(folder + name) }
   }
 
   /// Makes a private directory, and returns false if the path exists.
@@ -38,6 +43,29 @@ final class StagingFolder {
       "\(path): the directory \(missing) above it does not exist; make it, or mount its disk")
   }
 
+  /// Gives root's files to the owner of the parent directory. That user could replace the folder by a link, so the folder is
+  /// reached by its descriptor, and must be closed to others.
+  func giveContent(toOwnerOf parent: String) throws(Fault) {
+    var own: stat = stat()
+    var owner: stat = stat()
+    guard geteuid() == 0, let lock, unsafe fstat(lock, &own) == 0, own.st_uid == 0,
+      own.st_mode & 0o077 == 0, unsafe stat(parent, &owner) == 0, owner.st_uid != 0
+    else { return }
+    try Self.give(contentOf: "/proc/self/fd/\(lock)", to: owner)
+  }
+
+  private static func give(contentOf folder: String, to owner: stat) throws(Fault) {
+    for path in try DirectoryCopy.names(folder).map({ folder + "/" + $0 }) {
+      var facts: stat = stat()
+      if unsafe lstat(path, &facts) == 0, facts.st_mode & S_IFMT == S_IFDIR {
+        try give(contentOf: path, to: owner)
+      }
+      guard unsafe lchown(path, owner.st_uid, owner.st_gid) == 0 else {
+        throw DirectoryCopy.fault("cannot change the owner of \(path)")
+      }
+    }
+  }
+
   func rename(to target: String) throws(Fault) {
     guard unsafe Glibc.rename(path, target) == 0 else {
       throw DirectoryCopy.fault("cannot make \(target)")
@@ -49,7 +77,8 @@ final class StagingFolder {
   /// Removes the folder, unless it was renamed.
   func discard() {
     guard let descriptor = lock.take() else { return }
-    DirectoryCopy.remove(path)
+    Self.empty(descriptor)
+    unsafe rmdir(path)
     close(descriptor)
   }
 }
