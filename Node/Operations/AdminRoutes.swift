@@ -131,7 +131,7 @@ package struct AdminRoutes {
     audited(server, AdminService.createJoinToken, AdminCreateJoinTokenRequest.self) {
       caller, request, _, reply in
       JoinHost.ask(node, reply) { host throws(Fault) in
-        try host.create(request, actor: caller.actor)
+        try host.create(request, by: caller)
       }
     }
     audited(server, AdminService.revokeJoinToken, AdminRevokeJoinTokenRequest.self) {

@@ -1,3 +1,4 @@
+import Accounts
 import AdminMessages
 import BaseCrypto
 import ClusterMessages
@@ -91,8 +92,15 @@ package final class JoinHost: @unchecked Sendable {
     }
   }
 
-  func create(_ request: AdminCreateJoinTokenRequest, actor: String) throws(Fault) -> AdminJoinToken
+  /// Makes a token that expires with the caller's admin token at the latest.
+  func create(_ asked: AdminCreateJoinTokenRequest, by caller: Operator) throws(Fault)
+    -> AdminJoinToken
   {
+    var request: AdminCreateJoinTokenRequest = asked
+    if let end = caller.token?.expires {
+      request.lifeSeconds = min(
+        asked.lifeSeconds, max(1, end - Timestamp.now().nanoseconds / 1_000_000_000))
+    }
     let roster: KeyRoster = store.roster
     let token: JoinToken = JoinToken(
       address: try requireMembership(), nodeKey: store.ownKey, caFingerprint: roster.caFingerprint,
@@ -106,7 +114,7 @@ package final class JoinHost: @unchecked Sendable {
     if !record.node.isEmpty { values.append(.text("replaces", record.node)) }
     cluster.node.audit.record(
       AuditEntry(
-        actor: actor, action: "join_token.create", subject: record.id, outcome: "done",
+        actor: caller.actor, action: "join_token.create", subject: record.id, outcome: "done",
         values: values))
     var answer: AdminJoinToken = shown(record)
     answer.token = token.text
@@ -170,8 +178,7 @@ package final class JoinHost: @unchecked Sendable {
     _ reply: @escaping @Sendable (Result<AdminJoinResponse, Fault>) -> Void
   ) throws(Fault) {
     var next: JoinLedger = ledger
-    let before: KeyRoster = store.roster
-    let grant: JoinLedger.Grant = try next.consume(request, in: before, at: Timestamp.now())
+    let grant: JoinLedger.Grant = try next.consume(request, in: store.roster, at: Timestamp.now())
     let answer: AdminJoinResponse = try terms(of: grant, from: peer)
     if request.isTrial { return reply(.success(answer)) }
     try persist(next)
@@ -179,11 +186,10 @@ package final class JoinHost: @unchecked Sendable {
     let actor: String = actor(of: request)
     // An eviction may come before the admission or the answer. The machine then gets no CA's key.
     exchange.change { roster throws(Fault) in
-      guard roster.evictions == before.evictions else { throw JoinLedger.cancellation }
-      try roster.admit(member, replacing: grant.isReplacing)
+      try grant.apply(to: &roster)
     } done: { [node = cluster.node] changed in
       let result: Result<KeyRoster, Fault> = changed.flatMap {
-        $0.evictions == before.evictions ? changed : .failure(JoinLedger.cancellation)
+        $0.evictions == grant.evictions ? changed : .failure(JoinLedger.cancellation)
       }
       node.audit.record(
         AuditEntry(

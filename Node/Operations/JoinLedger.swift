@@ -18,8 +18,15 @@ struct JoinLedger {
   /// The outcome of a request that may join.
   struct Grant {
     var member: KeyRoster.Member
-    /// The member takes the place of another key.
-    var isReplacing: Bool
+    /// The member may take the place of this key, and of no other.
+    var replacedKey: [UInt8]
+    var evictions: Int
+
+    /// Admits the member to a roster, which may have changed since the grant.
+    func apply(to roster: inout KeyRoster) throws(Fault) {
+      guard roster.evictions == evictions else { throw JoinLedger.cancellation }
+      try roster.admit(member, replacing: roster.admits(key: replacedKey, node: member.node))
+    }
   }
 
   /// The oldest token comes first.
@@ -128,11 +135,14 @@ struct JoinLedger {
     let known: KeyRoster.Member? = roster.admitted.first { $0.key == request.key }
     let name: String = record.node.isEmpty ? known?.name ?? request.name : record.node
     let holder: KeyRoster.Member? = roster.admitted.first { $0.name.utf8.elementsEqual(name.utf8) }
-    if let holder, holder.key != request.key, holder.key != record.replacedKey {
+    // A fingerprint is public, so only the token's claim shows that the request comes from that key's holder.
+    let isRepeat: Bool = holder?.key == request.key && !record.claim.isEmpty
+    if let holder, !isRepeat, holder.key != record.replacedKey {
       throw Fault(
         .conflict,
-        "the cluster already has a node \(name): choose another --node-name, or, if that node has lost its disk, "
-          + "use a token from `posthouse cluster token --replace \(name)`")
+        "the cluster already has a node \(name): choose another --node-name, or, if that node has lost its disk "
+          + "or its join was interrupted, use a token from `posthouse cluster token --replace \(name)`"
+      )
     }
     let id: NodeID = holder?.node ?? NodeID(max(1, UInt64(bigEndianBytes: request.key[..<8])))
     let directory: AdminDirectoryFacts = request.directory ?? AdminDirectoryFacts()
@@ -154,9 +164,9 @@ struct JoinLedger {
     }
     let grant: Grant = Grant(
       member: try KeyRoster.Member(key: request.key, node: id, name: name, hosts: request.hosts),
-      isReplacing: holder?.key == record.replacedKey)
+      replacedKey: record.replacedKey, evictions: roster.evictions)
     var trial: KeyRoster = roster
-    try trial.admit(grant.member, replacing: grant.isReplacing)
+    try grant.apply(to: &trial)
     return grant
   }
 

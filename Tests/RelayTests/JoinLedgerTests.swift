@@ -41,7 +41,7 @@ private struct Desk {
     edit(&request)
     do throws(Fault) {
       let grant = try ledger.consume(request, in: roster, at: wall)
-      if !request.isTrial { try roster.admit(grant.member, replacing: grant.isReplacing) }
+      if !request.isTrial { try grant.apply(to: &roster) }
       return grant.member.name
     } catch {
       return error.detail
@@ -95,6 +95,23 @@ private struct Desk {
     refusals.append(desk.join(second, key: "b"))
     #expect(refusals.allSatisfy { $0.includes("--replace n2") })
     #expect(desk.join(plain, key: "c") == "n3")
+  }
+
+  @Test func aMembersFingerprintRequiresATokenForThatMember() throws {
+    var desk = try Desk()
+    let tokens = [try desk.token(), try desk.token(replacing: "n2")]
+    let answers = tokens.map { desk.join($0, key: "n2") }
+    #expect(answers[0].includes("--replace n2") && answers[1] == "n2")
+  }
+
+  @Test func aGrantDoesNotReplaceAKeyThatCameAfterIt() throws {
+    var desk = try Desk()
+    let key = sha256(utf8: "b")
+    let request = AdminJoinRequest(
+      secret: try desk.token(replacing: "n2").secret, key: key, proof: key)
+    let late = try desk.ledger.consume(request, in: desk.roster, at: desk.wall)
+    _ = desk.join(try desk.token(replacing: "n2"))
+    #expect(throws: Fault.self) { try late.apply(to: &desk.roster) }
   }
 
   @Test func aFullLedgerDropsOnlyInvalidTokens() throws {

@@ -61,6 +61,9 @@ def refusals(c):
     reader = ["--address", c["n1"].grpc, "--admin-token", c["n1"].json("admin", "token", "--read-only")["token"]]
     statuses = [c.run("cluster", "token", *words, check=False).returncode for words in (reader, reader[:2])]
     report.check("neither a read-only token nor loopback makes a join token", statuses == [4, 4], statuses)
+    brief = c["n1"].json("admin", "token", "--ttl", "10m")["token"]
+    made = json.loads(c.run("cluster", "token", "--life=24h", *reader[:3], brief, "-o", "json").stdout)
+    report.check("a token expires with its admin token", made["expires"] < c["n1"].json("cluster", "token")["expires"])
 
 
 def impostor(c):

@@ -15,7 +15,7 @@ package struct AdminCredential: Sendable {
   private static let tagBytes = 32
 
   /// Seconds since 1970.
-  var expires: Int64
+  package var expires: Int64
   var name = ""
   package var isReadOnly = false
   /// The ids of the tokens that this one was made with, the direct one last. Revoking any of them revokes this one.
