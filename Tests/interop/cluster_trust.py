@@ -202,6 +202,7 @@ def managed(case):
         case.check("a renewal embeds the present CA", renew("caller") and renew("worker"))
         case.check("running agents adopt it", poll(60, lambda: adopted(3)))
     case.check("the card gets the new CA", n1.json("federation", "card")["card"] != card)
+    case.same("which the peer may lack", n1.json("tls", "replace-ca", "--status")["unknown_ca_peers"], ["globex.example"])
     cluster.restart_all()
     case.same("after a restart, only the unrenewed credential is named", holders("--status"), (["acme/idle"], 0, []))
     before = connections(cluster, "n3")

@@ -16,10 +16,12 @@ struct FormerCAHolders {
   /// The count is of the credentials whose CAs no command has reported.
   private(set) var unknown: Int = 0
   private(set) var peers: [String] = []
+  /// The own card has the present CA, but no node can tell whether these peers have added that card.
+  private(set) var unknownPeers: [String] = []
   private var missing: MissingNodes = MissingNodes()
 
-  /// `present` is the fingerprint of the cluster's only CA.
-  init(_ call: Call, present: [UInt8]) throws(Fault) {
+  init(_ call: Call, by roster: AdminKeyRoster) throws(Fault) {
+    let present: [UInt8] = roster.fingerprint
     let found: TrustSeenCertificates = try CredentialList.ofAllTenants(call, missing: &missing)
     (credentials, unknown) = Self.sort(found, present: present, at: unixNow())
     let all: TrustPeers = try call.ask(AdminService.listPeers, TrustFilter())
@@ -29,6 +31,8 @@ struct FormerCAHolders {
       .compactMap { try? Certificate(der: $0) }
     if cas.contains(where: { $0.cluster != nil && $0.fingerprint != present }) {
       peers = all.peers.map(\.name).sorted()
+    } else if roster.generation > 1, cas.contains(where: { $0.cluster != nil }) {
+      unknownPeers = all.peers.map(\.name).sorted()
     }
   }
 
@@ -67,6 +71,7 @@ struct FormerCAHolders {
     [
       ("old_ca_credentials", .strings(credentials)),
       ("unknown_ca_credentials", .integer(Int64(unknown))), ("old_ca_peers", .strings(peers)),
+      ("unknown_ca_peers", .strings(unknownPeers)),
       ("unlisted_nodes", .strings(missing.nodes.map(\.name))),
     ]
   }
@@ -83,6 +88,11 @@ struct FormerCAHolders {
     if !peers.isEmpty {
       lines.append("Peers that still trust an old CA: \(Self.list(peers)).")
       lines.append("Have each add this cluster's new card: posthouse federation card")
+    }
+    if !unknownPeers.isEmpty {
+      lines.append(
+        "Peers that trust an old CA unless they have added the new card: \(Self.list(unknownPeers))."
+      )
     }
     if !missing.nodes.isEmpty {
       lines.append("The credentials of tenants on \(missing.names) could not be listed.")

@@ -57,7 +57,7 @@ enum TlsReplaceCA: Command {
     var notes: [Note] = []
     var holders: [JsonMember] = []
     do throws(Fault) {
-      let found: FormerCAHolders = try FormerCAHolders(call, present: roster.fingerprint)
+      let found: FormerCAHolders = try FormerCAHolders(call, by: roster)
       notes = found.notes
       holders = found.members
     } catch {
