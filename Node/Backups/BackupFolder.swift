@@ -24,6 +24,9 @@ package struct BackupFolder: Sendable {
       let isFolder: Bool = name == "db" || name == "runs"
       files += isFolder ? try Self.names(in: path + "/" + name).map { name + "/" + $0 } : [name]
     }
+    guard files.contains("signing-keys.json") else {
+      throw Fault(.damaged, "signing-keys.json is missing from the node's data directory")
+    }
     guard files.count < BackupManifest.maximumFiles else {
       throw Fault(.tooLarge, "the store has \(files.count) files, more than a manifest can list")
     }

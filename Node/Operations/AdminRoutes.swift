@@ -97,7 +97,7 @@ package struct AdminRoutes {
     }
     guarded(server, AdminService.createBackup) { caller in
       ServerStreamCall<AdminCreateBackupRequest, AdminBackupProgress> {
-        BackupAdmin(node: node, actor: caller.actor).create($0, $1, $2)
+        LocalBackup(node: node, actor: caller.actor, request: $0, send: $1, done: $2).begin()
       }
     }
     guarded(server, AdminService.downloadBackup) { caller in

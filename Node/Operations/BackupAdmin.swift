@@ -6,7 +6,7 @@ import ManagedTls
 import NodeCore
 import PeerRpc
 
-/// The node's side of `backup create` and `cluster backup` is here. The second command pulls one piece at a time, so no node
+/// The node's side of `cluster backup` is here. The command pulls one piece at a time, so no node
 /// buffers more than that piece.
 struct BackupAdmin: Sendable {
   typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
@@ -15,67 +15,11 @@ struct BackupAdmin: Sendable {
   private static let maximumPieceBytes: UInt32 = 2 << 20
   /// The time is below the command's default timeout, so that the command learns which node is silent.
   private static let forwardTimeout: Interval = .seconds(20)
-  private static let progressBytes: UInt64 = 16 << 20
 
   unowned let node: any OperatedNode
   let actor: String
 
   private var name: String { node.cluster?.name ?? node.settings.nodeName }
-
-  // MARK: backup create
-
-  func create(
-    _ request: AdminCreateBackupRequest, _ send: @escaping @Sendable (AdminBackupProgress) -> Bool,
-    _ done: @escaping @Sendable (Fault?) -> Void
-  ) {
-    guard request.directory.hasPrefix("/") else {
-      return done(Fault(.badRequest, "the backup directory must be an absolute path"))
-    }
-    node.store.upkeep { store in
-      do throws(Fault) {
-        var last: AdminBackupProgress = AdminBackupProgress(
-          done: true, directory: request.directory)
-        last.lacksCa = node.cluster?.keyRoster != nil
-        try store.checkpoint(to: request.directory) { path throws(Fault) in
-          last.bytes = try writeManifest(in: BackupFolder(path), send)
-        }
-        node.audit.record(
-          AuditEntry(
-            actor: actor, action: "backup.create", subject: request.directory, outcome: "done"))
-        _ = send(last)
-        done(nil)
-      } catch {
-        done(error)
-      }
-    }
-  }
-
-  /// Returns the size of all files.
-  private func writeManifest(
-    in folder: BackupFolder, _ send: (AdminBackupProgress) -> Bool
-  ) throws(Fault) -> UInt64 {
-    let own: BackupManifest.Node = BackupManifest.Node(
-      name: name, id: node.cluster?.own ?? .none, version: PosthouseVersion.text)
-    var manifest: BackupManifest = BackupManifest(
-      taken: try folder.announceManifest(), cluster: node.cluster?.clusterName ?? "", node: name,
-      nodes: [own])
-    var bytes: UInt64 = 0
-    var shown: UInt64 = 0
-    manifest.files = try folder.checkpointFiles().map { file throws(Fault) in
-      try folder.digest(file) { count throws(Fault) in
-        bytes += UInt64(count)
-        guard bytes - shown >= Self.progressBytes else { return }
-        shown = bytes
-        // A node that stops waits for this thread.
-        if node.readiness.isDraining { throw Fault(.draining) }
-        _ = send(AdminBackupProgress(bytes: bytes))
-      }
-    }
-    try folder.write(manifest)
-    return bytes
-  }
-
-  // MARK: cluster backup
 
   /// Answers the steps that other nodes forward. The node must not listen yet.
   static func serve(_ node: any OperatedNode, on cluster: ClusterHost) {
@@ -147,7 +91,7 @@ struct BackupAdmin: Sendable {
     BackupSnapshots.audit(
       step.snapshot, by: actor, "done", at: node.context, directory: step.directory)
     node.store.upkeep { store in
-      let isVisible: Bool = BackupFolder(step.directory).has(BackupMark.fileName)
+      let isVisible: Bool = BackupFolder(step.directory).mayExist
       store.noteBackup(path: isVisible ? step.directory : nil)
       reply(.success(AdminBackupStepResult().encoded()))
     }

@@ -1,5 +1,6 @@
 package import Accounts
 package import AdminMessages
+import Backups
 public import Base
 import BaseCrypto
 import CatalogueApi
@@ -122,6 +123,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       options.whenHeld = prepareEarly()
     }
     if serving == .all { try bindBeforeData() }
+    try BackupFolder(settings.data).refuseClusterPart()
     try context.open(options)
     var recovery: RecoveryRow?
     if serving == .all {

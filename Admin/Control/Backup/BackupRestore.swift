@@ -73,6 +73,12 @@ enum BackupRestore: Command {
     ]
     notes +=
       backup.manifest?.nodes.filter { !$0.isIncluded }.map(BackupVerify.note(omitting:)) ?? []
+    if identity.hasCertificates {
+      notes.append(
+        Note(
+          "The CA and the nodes' keys are the backup's: repeat any later node evict and tls replace-ca."
+        ))
+    }
     notes += run.notes + [nextStep(backup, mustJoin: mustJoin, data: Shown.shellWord(target), call)]
     call.renderer.show(
       .record(fields + run.fields, .object(members + run.members), name: target, notes: notes))
@@ -104,6 +110,9 @@ enum BackupRestore: Command {
     _ backup: NodeBackup, _ identity: RestoredIdentity, to target: String, _ call: Call
   ) throws(Fault) -> (UInt64, Instant) {
     let source: String = backup.folder.path
+    guard backup.folder.has("db/CURRENT") else {
+      throw Fault(.damaged, "\(source)/db/CURRENT is missing")
+    }
     let isNew: Bool = try StagingFolder.make(target)
     // The call removes the directory only if a failure has left it empty.
     defer { if isNew { unsafe rmdir(target) } }
@@ -114,7 +123,8 @@ enum BackupRestore: Command {
     var bytes: UInt64 = 0
     if verifies { bytes = try backup.checkFiles(copyingTo: BackupFolder(staging.path), call) }
     if !verifies || backup.manifest == nil {
-      let skipped: Set<String> = BackupMark.notCopied.union(["LOCK", "admin.sock"])
+      let skipped: Set<String> = BackupMark.notCopied.union(["LOCK"]).union(
+        try DirectoryCopy.names(source).filter { $0.hasPrefix(Store.snapshotPrefix) })
       let copy: DirectoryCopy = DirectoryCopy(skipped: skipped) {
         call.renderer.progress("\(Shown.size($0)) copied")
       }
@@ -122,11 +132,17 @@ enum BackupRestore: Command {
     }
     if verifies { try NodeBackup.inspect(staging.path, as: source, call) }
     try identity.install(in: staging.path)
-    let mark: BackupMark = try BackupMark.restoring(source, at: Timestamp.now())
+    var marked: String = source
+    if !verifies, (try? BackupMark(in: source)) == nil, let manifest = backup.manifest {
+      try BackupMark(taken: manifest.taken).write(in: staging.path)
+      marked = staging.path
+    }
+    let mark: BackupMark = try BackupMark.restoring(marked, at: Timestamp.now())
     try mark.write(in: staging.path)
     try audit(from: source, taken: mark.taken, in: staging.path)
     try staging.giveContent(toOwnerOf: target)
     try moveAll(from: staging.path, to: target)
+    if isNew, unsafe access(target + "/..", R_OK) == 0 { try DirectoryCopy.sync(target + "/..") }
     return (bytes, mark.taken)
   }
 
@@ -152,7 +168,9 @@ enum BackupRestore: Command {
     }
     if let first = names.first {
       throw Fault(
-        .conflict, "\(target) is not empty (it holds \(first)); a restore never overwrites")
+        .conflict,
+        "\(target) is not empty (it holds \(first)); a restore never overwrites, so move its content aside"
+      )
     }
   }
 
@@ -160,6 +178,7 @@ enum BackupRestore: Command {
   private static func moveAll(from staging: String, to target: String) throws(Fault) {
     let names = try DirectoryCopy.names(staging)
     for name in names.filter({ $0 != "db" }) + names.filter({ $0 == "db" }) {
+      if name == "db" { try DirectoryCopy.sync(target) }
       guard unsafe rename(staging + "/" + name, target + "/" + name) == 0 else {
         throw DirectoryCopy.fault("cannot move \(name) into \(target)")
       }

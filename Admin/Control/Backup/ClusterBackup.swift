@@ -53,6 +53,9 @@ enum ClusterBackup: Command {
       own.node = part.node.name
       own.files = try download.fetch(part, into: folder)
       if let trust {
+        guard folder.has("cluster.toml") else {
+          throw Fault(.damaged, "no backup was made: \(part.node.name) has lost its cluster.toml")
+        }
         guard let key = trust.keys[part.node.id] else {
           throw Fault(.conflict, "no backup was made: \(part.node.name) was evicted meanwhile")
         }

@@ -1,7 +1,8 @@
+internal import Backups
 internal import Base
 internal import Glibc
 
-/// Copies plain files and directories, each synced; anything else (links, sockets) is refused, since no
+/// Copies plain files and directories, each synced; sockets are skipped. Anything else is refused, since no
 /// backup of ours holds such.
 struct DirectoryCopy {
   /// Names left out at the top.
@@ -31,6 +32,7 @@ struct DirectoryCopy {
       switch facts.st_mode & S_IFMT {
       case S_IFDIR: try directory(from, to, top: false, &bytes)
       case S_IFREG: try file(from, to, &bytes)
+      case S_IFSOCK: continue
       default: throw Fault(.conflict, "\(from) is neither file nor directory")
       }
     }
@@ -91,16 +93,7 @@ struct DirectoryCopy {
   }
 
   /// Removes what a copy made: files and directories below `path`.
-  static func remove(_ path: String) {
-    var facts = stat()
-    guard unsafe lstat(path, &facts) == 0 else { return }
-    guard facts.st_mode & S_IFMT == S_IFDIR else {
-      unsafe unlink(path)
-      return
-    }
-    for name in (try? names(path)) ?? [] { remove(path + "/" + name) }
-    unsafe rmdir(path)
-  }
+  static func remove(_ path: String) { BackupFolder(path).remove() }
 
   static func fault(_ what: String) -> Fault {
     let code: FaultCode = errno == ENOENT ? .notFound : errno == ENOSPC ? .diskFull : .internal
