@@ -36,11 +36,12 @@ extension KeyRoster {
     var sorted: KeyRoster = self
     sorted.sort()
     guard sorted == self, Self.lives.contains(certificateLife),
-      caList.first?.stage.phase == .sole, Set(members.map(\.key)).count == members.count
+      caList.first?.stage.phase == .sole, Set(members.map(\.key)).count == members.count,
+      members.allSatisfy({ $0.loaded <= stage })
     else { return false }
     return caList.allSatisfy { one in
       (try? one.open())?.cluster == cluster && one.stage.fingerprint == sha256(one.certificate)
-        && one.bridges.count <= Self.maximumBridges
+        && one.evictions <= evictions && one.bridges.count <= Self.maximumBridges
         && one.bridges.allSatisfy { (try? Certificate(der: $0)) != nil }
     }
   }

@@ -58,7 +58,8 @@ extension KeyRoster {
 
   /// Begins to replace the CA of this generation. The call does nothing if that has begun, so it can be repeated.
   package mutating func replaceCA(generation: UInt32, at wall: Instant) throws(Fault) {
-    guard caList.count == 1, generation == stage.generation, generation < .max else { return }
+    guard caList.count == 1, generation == stage.generation else { return }
+    guard generation < .max else { throw Fault(.conflict, "the CA has the last generation") }
     let (ca, bridge) = try ClusterCA.makeManaged(cluster: cluster, after: signer.open(), at: wall)
     var next: CA = CA(
       ca, generation: generation + 1, phase: .trusted, evictions: evictions)

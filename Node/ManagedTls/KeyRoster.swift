@@ -79,6 +79,8 @@ package struct KeyRoster: Sendable, Equatable {
   static let maximumHosts: Int = 16
   /// Older bridges are dropped, so that the edge's chain stays short.
   static let maximumBridges: Int = 6
+  /// A roster that is more generations ahead is refused, so that no node can use up their numbers.
+  static let maximumLead: Int = 16
 
   package let cluster: String
   package let certificateLife: Interval
@@ -137,10 +139,10 @@ package struct KeyRoster: Sendable, Equatable {
       members[$0].name.utf8.elementsEqual(nameOrID.utf8) || members[$0].node.description == nameOrID
     }
     if found.isEmpty { throw Fault(.notFound, "no node \(nameOrID) in cluster \(cluster)") }
-    if found.contains(where: { members[$0].node == own }) {
+    if found.allSatisfy({ members[$0].node == own }) {
       throw Fault(.conflict, "\(nameOrID) cannot evict itself: run the command on another node")
     }
-    for at in found { members[at].status = .evicted }
+    for at in found where members[at].node != own { members[at].status = .evicted }
   }
 
   mutating func add(hosts: [String], to key: [UInt8]) throws(Fault) {
@@ -188,6 +190,14 @@ package struct KeyRoster: Sendable, Equatable {
   package mutating func acknowledge(_ loaded: Stage, by key: [UInt8]) {
     guard let at = members.firstIndex(where: { $0.key == key }) else { return }
     members[at].loaded = max(members[at].loaded, loaded)
+    let own: Member = members[at]
+    // A stolen node may have hidden a key under this node's id, where no operator could tell the two apart.
+    for (other, twin) in members.enumerated()
+    where other != at && own.status == .admitted && twin.status == .admitted
+      && twin.node == own.node
+    {
+      members[other].status = .evicted
+    }
     guard awaited.isEmpty, let next = Phase(rawValue: stage.phase.rawValue + 1) else { return }
     caList[caList.count - 1].stage.phase = next
     sort()
@@ -203,6 +213,9 @@ package struct KeyRoster: Sendable, Equatable {
     guard other.cluster == cluster, other.certificateLife == certificateLife else {
       throw Fault(.conflict, "the roster of node \(sender) belongs to another cluster")
     }
+    guard Int(other.stage.generation) <= Int(stage.generation) + Self.maximumLead else {
+      throw Fault(.conflict, "the CA of node \(sender) skips generations")
+    }
     let keyed: [([UInt8], Member)] = (members + other.members).map { ($0.key, $0) }
     members = Array(Dictionary(keyed, uniquingKeysWith: Self.merged).values)
     let named: [(Stage, CA)] = (caList + other.caList).map {
@@ -213,9 +226,11 @@ package struct KeyRoster: Sendable, Equatable {
   }
 
   private static func merged(_ a: Member, _ b: Member) -> Member {
-    // Two nodes may have admitted the same key.
-    var member: Member = (a.rank, a.node, a.name) < (b.rank, b.node, b.name) ? b : a
-    member.status = a.status.rawValue < b.status.rawValue ? b.status : a.status
+    let status: Status = a.status.rawValue < b.status.rawValue ? b.status : a.status
+    // No other node can change the id or name of a key that is admitted here.
+    var member: Member = status != .admitted && (a.node, a.name) < (b.node, b.name) ? b : a
+    member.status = status
+    member.rank = min(a.rank, b.rank)
     member.loaded = max(a.loaded, b.loaded)
     member.hosts = Array(Set(a.hosts + b.hosts).sorted().prefix(maximumHosts))
     return member

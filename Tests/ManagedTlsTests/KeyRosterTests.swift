@@ -142,6 +142,21 @@ struct KeyRosterTests {
     #expect(roster.edgeHosts(of: World.member(1)) == ["h1", "h0", "h2"])
   }
 
+  @Test("A node cannot rename itself, hide a key under another's id, or use up the generations")
+  func falseRosters() throws {
+    var roster: KeyRoster = World.first
+    try roster.admit(World.member(1))
+    var sent: KeyRoster = roster
+    sent.members[1].name = "other"
+    sent.members.append(.init(unchecked: [9], node: World.id(0), name: "n1", hosts: []))
+    try roster.merge(sent, from: World.id(1))
+    sent.caList[0].stage.generation = .max
+    #expect(throws: Fault.self) { try roster.merge(sent, from: World.id(1)) }
+    try roster.evict("n1", at: World.id(0))
+    roster.acknowledge(roster.stage, by: [0])
+    #expect(roster.admitted.map(\.key) == [[0]])
+  }
+
   @Test("A second key for a node requires a replacement, which bars the first")
   func replacement() throws {
     var roster: KeyRoster = World.first

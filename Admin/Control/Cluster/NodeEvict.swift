@@ -18,12 +18,12 @@ enum NodeEvict: Command {
     ], examples: ["posthouse node evict n3 --yes"])
 
   private static let nextSteps: [Note] = [
-    Note("The node has the CA's key, so run: posthouse tls replace-ca"),
-    Note("If it was stolen, it also has the signing keys, and may have made tokens and keys:"),
-    Note("  posthouse signing-key rotate --yes    (twice)"),
+    Note("If the node was stolen, its thief has been an operator. Run these in order:"),
     Note("  posthouse admin ls                    (then admin revoke for each token)"),
-    Note("  posthouse key ls TENANT               (then key revoke for each unknown key)"),
     Note("  posthouse node evict NODE             (for each unknown node under Admitted)"),
+    Note("  posthouse signing-key rotate --yes    (twice; begin again if a token or node is new)"),
+    Note("  posthouse key ls TENANT               (then key revoke for each unknown key)"),
+    Note("Stolen or not, the node has the CA's key, so finish with: posthouse tls replace-ca"),
   ]
 
   static func run(_ call: Call) throws(Fault) {
@@ -35,11 +35,11 @@ enum NodeEvict: Command {
     try call.confirm("Evicting \(name)", name: name)
     watch.roster = try call.link().call(
       AdminService.evictNode, AdminEvictNodeRequest(node: name), timeout: try call.timeout())
-    var refusal: Fault? = forget(ids, call)
+    var refusal: Fault? = forget(ids, watch.roster, call)
     while refusal != nil, refusal?.code != .conflict,
       try watch.wait("\(name) is evicted; waiting for its slots to fail over")
     {
-      refusal = forget(ids, call)
+      refusal = forget(ids, watch.roster, call)
     }
     var unaware: [String] = watch.names(where: \.lacksEvictions)
     while !unaware.isEmpty, try watch.wait("waiting for \(unaware.joined(separator: ", "))") {
@@ -49,9 +49,13 @@ enum NodeEvict: Command {
   }
 
   /// Returns the fault that keeps the node in the ring.
-  private static func forget(_ ids: Set<String>, _ call: Call) -> Fault? {
+  private static func forget(_ ids: Set<String>, _ roster: AdminKeyRoster, _ call: Call) -> Fault? {
     do throws(Fault) {
       for node in try NodeView.list(call).nodes where ids.contains(node.nodeID) && !node.forgotten {
+        if roster.keys.contains(where: { $0.nodeID == node.nodeID && $0.status == "admitted" }) {
+          guard [node.name, node.nodeID].contains(call.word(0)) else { continue }
+          throw Fault(.conflict, "it has another key: posthouse node evict \(node.nodeID)")
+        }
         let plan: AdminRingPlan = try call.link().call(
           AdminService.forgetNode,
           AdminForgetNodeRequest(node: node.nodeID, allowLoss: call.parsed.has("--allow-loss")),
@@ -67,10 +71,15 @@ enum NodeEvict: Command {
   private static func show(_ call: Call, admitted: [String], unaware: [String], _ refusal: Fault?) {
     let name: String = call.word(0)
     var notes: [Note] = []
+    if Set(admitted).count < admitted.count {
+      notes.append(
+        Note("Two keys have one name: posthouse tls replace-ca --status shows the ids.", .bad))
+      call.outcome = .conflict
+    }
     for node in unaware {
       let text: String =
         "\(node) has not confirmed the eviction, and accepts \(name) until it reaches another node. "
-        + "Block \(name) in its firewall before you start it."
+        + "Block \(name) in its firewall before you start it. If \(node) is forgotten, evict it too."
       notes.append(Note(text, .bad))
       call.outcome = .timedOut
     }

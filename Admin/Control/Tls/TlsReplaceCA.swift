@@ -32,8 +32,8 @@ enum TlsReplaceCA: Command {
       guard try watch.wait(state(watch)) else {
         throw Fault(
           .deadlineExceeded,
-          "the CA is not replaced yet (\(state(watch))). The replacement continues when each such node runs, "
-            + "or after: posthouse node evict NODE")
+          "the CA is not replaced yet (\(state(watch))). The replacement continues when each such node runs. "
+            + "For one that is forgotten or gone: posthouse node evict NODE")
       }
     }
   }
@@ -53,7 +53,7 @@ enum TlsReplaceCA: Command {
   private static func show(_ call: Call, _ watch: RosterWatch) throws(Fault) {
     let roster: AdminKeyRoster = watch.roster
     let fingerprint: String = Text.hex(roster.fingerprint)
-    let nodes: [String] = watch.names { $0.status == "admitted" }
+    let admitted: [AdminRosterKey] = roster.keys.filter { $0.status == "admitted" }
     var notes: [Note] = []
     var holders: [JsonMember] = []
     do throws(Fault) {
@@ -67,6 +67,10 @@ enum TlsReplaceCA: Command {
       ]
       holders = [JsonMember("problem", .string("\(error)"))]
     }
+    if !call.parsed.has("--status") {
+      notes.append(
+        Note("Earlier backups would restore the old CA. Next: posthouse cluster backup DIR"))
+    }
     if roster.exposed {
       notes.append(Note("An evicted node has this CA's key. Run: posthouse tls replace-ca", .bad))
     }
@@ -74,7 +78,8 @@ enum TlsReplaceCA: Command {
       .record(
         [
           Field("CA", fingerprint), Field("Generation", "\(roster.generation)"),
-          Field("State", state(watch)), Field("Nodes", nodes.joined(separator: ", ")),
+          Field("State", state(watch)),
+          Field("Nodes", admitted.map { "\($0.name) (\($0.nodeID))" }.joined(separator: ", ")),
         ],
         .object(
           [
@@ -82,7 +87,8 @@ enum TlsReplaceCA: Command {
             JsonMember("generation", .unsigned(UInt64(roster.generation))),
             JsonMember("phase", .string(roster.phase)),
             JsonMember("replacing", .bool(roster.replacing)),
-            JsonMember("exposed", .bool(roster.exposed)), JsonMember("nodes", .strings(nodes)),
+            JsonMember("exposed", .bool(roster.exposed)),
+            JsonMember("nodes", .strings(admitted.map(\.name))),
             JsonMember("awaited", .strings(watch.names(where: \.awaited))),
           ] + holders), name: fingerprint, notes: notes))
   }
