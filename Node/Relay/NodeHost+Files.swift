@@ -12,7 +12,8 @@ extension NodeHost {
   public static func checkFiles(_ settings: NodeSettings) throws(Fault) {
     let data: String = settings.data
     try require(R_OK | W_OK | X_OK, of: data)
-    try require(R_OK, of: data + "/db/CURRENT")
+    // The running store may be writing these files, so only a second failure counts.
+    if (try? checkMarks(settings)) == nil { try checkMarks(settings) }
     for folder in ["db", "log", "runs"].map({ data + "/" + $0 }) {
       try require(R_OK | W_OK | X_OK, of: folder, mayBeMissing: true)
       for name in listDirectory(folder) {
@@ -29,6 +30,25 @@ extension NodeHost {
       let folder: String = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
       let isNew: Bool = fileIdentity(path) == nil
       try require(W_OK | (isNew ? X_OK : R_OK), of: isNew ? folder : path)
+    }
+  }
+
+  /// Checks the files by which a start knows that the database is complete.
+  private static func checkMarks(_ settings: NodeSettings) throws(Fault) {
+    let current: String = settings.data + "/db/CURRENT"
+    let line: [UInt8] = try readWhole(current, limit: 4_096) ?? []
+    guard line.starts(with: "MANIFEST-".utf8) else {
+      throw Fault(.damaged, "\(current) is missing or damaged")
+    }
+    try require(R_OK, of: settings.data + "/db/" + String(decoding: line.dropLast(), as: UTF8.self))
+    if settings.acceptTornTail { return }
+    for path in ["/HEADMARK", "/SYNCMARK"].map({ settings.data + $0 }) {
+      // A mark is stored at both ends of its file.
+      let size: Int = HeadMark(sequence: 0, boot: BootID(high: 0, low: 0), device: 0).encoded.count
+      let bytes: [UInt8] = try readWhole(path, limit: 1 << 20) ?? []
+      guard HeadMark(Array(bytes.prefix(size))) ?? HeadMark(Array(bytes.suffix(size))) != nil else {
+        throw Fault(.damaged, "\(path) is missing or damaged")
+      }
     }
   }
 

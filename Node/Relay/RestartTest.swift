@@ -1,9 +1,11 @@
 import AdminMessages
+import BaseCrypto
 import ControlPlane
 import FoundationEssentials
 import NodeCore
 import Operations
 import Pipes
+import RegistryHost
 package import Settings
 import SlotStore
 
@@ -16,6 +18,7 @@ package final class RestartTest: Sendable {
   private let configuration: String?
   private let ownTest: ProgramTest = ProgramTest()
   private let etcdTest: ProgramTest = ProgramTest()
+  private let deletedFiles: DeletedFiles = DeletedFiles()
 
   /// Make the test when the process starts.
   package init(_ settings: Settings) {
@@ -51,7 +54,18 @@ package final class RestartTest: Sendable {
           .check(against: identity, data: next.data)
       }
       try NodeHost.checkFiles(next)
-      return try testProgram(isReplaced: isReplaced) + testEtcd(of: host, with: next)
+      let keys: [String] =
+        [SigningKeys.fileName] + (host.peerRelay == nil ? [] : [PeerRelay.keyFile])
+      if let lost = keys.first(where: { fileIdentity(next.data + "/" + $0) == nil }) {
+        throw Fault(.notFound, "\(next.data)/\(lost) is missing, so a start would make a new key")
+      }
+      var found: [AdminTrouble] =
+        try testProgram(isReplaced: isReplaced) + testEtcd(of: host, with: next)
+      if let path = deletedFiles.find(in: next.data) {
+        found.append(
+          Self.warning("\(path) was deleted while in use", "posthouse cluster backup DIR"))
+      }
+      return found
     } catch {
       // A new process would have free descriptors.
       if error.detail.includes("Too many open files") {
