@@ -278,6 +278,9 @@ TESTS = [
     ("policy-storage", ["policy_storage.py"], (900, 900), "policies reach all nodes, and outlast failovers and restores"),
     ("publish-retry", ["publish_retry.py"], (90, 90), "the retry of a refused publish is not overtaken"),
     ("recovery", ["recovery.py"], (900, 900), "a crash, a power cut, a snapshot and a restore while a follower is down"),
+    ("cluster-backup", ["cluster_backup.py"], (1500, 1500), "all disks are lost, and the manual brings every job back"),
+    ("backup-damage", ["backup_damage.py"], (900, 900), "a backup's cut, changed or missing file is refused by name"),
+    ("backup-versions", ["backup_damage.py", "--old", "build"], (3600, 3600), "backups and nodes of 0.3.0"),
     ("cluster-restore", ["cluster_restore.py"], (900, 900), "restores end in sync; newer replicas win, or await a decision"),
     ("directories", ["directories.py"], (180, 180), "nodes on empty, old, copied and other nodes' directories"),
     ("second-bootstrap", ["second_bootstrap.py"], (400, 400), "a node that bootstraps by mistake brings nothing along"),
@@ -295,8 +298,13 @@ TESTS = [
     ("gateway-deploy", ["gateway_deploy.py"], (600, 600), "the gateway: slow clients, TLS, probes, a rolling restart"),
     ("gateway-image", ["gateway_image.py"], (2400, 2400), "the gateway image under podman, and its Kubernetes example (root)"),
     ("image", ["image.py"], (2400, 2400), "the image under podman: dev, one port, TLS, any user, a restore (root)"),
+    ("check-restart", ["check_restart.py"], (900, 900), "check and metrics: broken files, lost backups, no failover"),
+    ("check-list", ["check_list.py"], (60, 60), "the lines of check, their metrics, alerts and runbooks agree"),
     ("check-outages", ["check_outages.py"], (600, 600), "check and its remedies: no quorum, a node down, a restore"),
-    ("manual-cluster", ["manual_cluster.py"], (180, 180), "the manual's commands for lost disks, machines, addresses"),
+    ("procedure-marks", ["procedure_marks.py"], (60, 60), "each block of commands in docs/operating is run, or says why not"),
+    ("procedures", ["procedures.py", "--layouts", "own-ca,embedded"], (3600, 3600), "the operating manual under calls (root)"),
+    ("procedures-managed", ["procedures.py", "--layouts", "managed"], (2400, 2400), "the same in a managed cluster (root)"),
+    ("procedures-upgrade", ["procedures.py", "--layouts", "released"], (3600, 3600), "the manual's upgrade from 0.3.0 (root)"),
     ("successors", ["successors.py"], (600, 600), "forget and replace report a loss only where one is possible"),
     ("cluster-version", ["successors.py", "--old", "build"], (3600, 3600), "it follows upgrades and rollbacks"),
     ("copies", ["copies.py"], (180, 600), "lost disks: nodes go on from copies on others"),
@@ -324,11 +332,11 @@ TESTS = [
 # The tests of `make test`: calls in both SDKs and on three nodes, the main promises about lost data, then what shows the
 # most in the least time. They need only `ops/dev/setup test`.
 CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "skill-lanes", "lying-calls",
-        "issuers", "peers", "trip-planner", "trust", "lying-relay", "dev", "shell-manual", "tutorials",
+        "issuers", "peers", "trip-planner", "trust", "lying-relay", "check-list", "dev", "shell-manual", "tutorials",
         "python-websocket", "python-wasm", "agent-directory", "nodejs-wasm", "silent-region",
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail", "gateway-http", "gateway-access",
-        "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire",
+        "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire", "procedure-marks",
         "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
 
 # With --core, these tests run in a short form.
@@ -377,7 +385,7 @@ HEAVY = {"gateway-image", "cluster-join", "join-tokens",
          "killloop", "mls-race", "mls-steps", "agent-failover", "agents-directory", "slim-windows", "cluster-moves",
          "cluster-agents", "cluster-rolling", "cluster-token", "console", "majority", "agent-nearest", "regions",
          "console-skills", "console-many", "chat-example",
-         "agent-regions",
+         "agent-regions", "procedures", "procedures-managed", "procedures-upgrade",
          "failover", "python-slow", "tenant-flood", "switchover", "peer-clusters",
          "catalogue-storm", "shell-cluster", "region-layout", "region-versions", "pool-migration", "lane-loss", "lane-versions",
          "assistant-peer", "assistant-nodes"}

@@ -31,6 +31,7 @@ TEST_INPUTS = {
     "ops": ("ops/config/", "ops/logrotate/", "ops/prometheus/", "ops/systemd/"),
     "nodejs-suite": ("nodejs/", "Tests/nodejs/"),
     "nodejs": ("include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
+    "procedure-marks": ("docs/operating/",),
     "readme": ("docs/operating/install.md",),
     "tutorials": ("docs/tutorials/first-call.md", "docs/tutorials/worker-crash.md", "Tests/interop/kit/transcript.py"),
 }

@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Iterable
 
 
-def certificates(folder: str, *names: str, addresses: Iterable[str] = ()) -> tuple[str, str, str]:
+def certificates(folder: str, *names: str, addresses: Iterable[str] = (), days: int = 2) -> tuple[str, str, str]:
     """(authority, certificate, key): a new CA signs for 127.0.0.1, localhost, `names` and `addresses`."""
 
     def openssl(*words: str) -> None:
@@ -14,7 +14,7 @@ def certificates(folder: str, *names: str, addresses: Iterable[str] = ()) -> tup
         others = [f",DNS:{name}" for name in names] + [f",IP:{address}" for address in addresses]
         file.write("subjectAltName=IP:127.0.0.1,DNS:localhost" + "".join(others) + "\n")
     curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    openssl("req", "-x509", *curve, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=tests", "-days", "2")
+    openssl("req", "-x509", *curve, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/CN=tests", "-days", str(days))
     openssl("req", *curve, "-keyout", "node.key", "-out", "node.csr", "-subj", "/CN=localhost")
     openssl(
         "x509",
@@ -29,7 +29,7 @@ def certificates(folder: str, *names: str, addresses: Iterable[str] = ()) -> tup
         "-out",
         "node.pem",
         "-days",
-        "2",
+        str(days),
         "-extfile",
         "san",
     )
