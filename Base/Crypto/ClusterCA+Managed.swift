@@ -11,10 +11,10 @@ extension ClusterCA {
     let fresh: CertificateKey = try CertificateKey()
     let key: KeyHandle = try KeyHandle(pem: fresh.pem)
     func certify(by signer: ClusterCA?) throws(Fault) -> CertifiedKey {
-      // Clients build chains by names, so each CA has a name of its own.
+      // All generations have one name, as GnuTLS looks for trusted CAs only under the names of a chain's last certificate.
       let draft: CertificateDraft = try CertificateDraft(
         key, commonName: cluster,
-        organisation: "Posthouse cluster CA " + Text.hex(fresh.fingerprint.prefix(8)),
+        organisation: "Posthouse cluster CA",
         from: wall + .seconds(-Limits.certificateBackdateSeconds),
         until: try end(wall, Limits.caDays))
       let issuer: CertificateDraft = try signer?.asIssuer() ?? draft
