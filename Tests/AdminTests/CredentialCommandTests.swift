@@ -42,7 +42,8 @@ private let secret = "a skill secret with blanks inside it"
     let only = AdminCreateBoundKeyRequest(key: key, binding: AdminKeyBinding(agent: "bob"))
     let skills = AdminKeySkillsRequest(keyID: desk.keys[0].keyID, skills: ["shout"])
     let query = TrustPolicyQuery(tenant: "acme").encoded()
-    let report = TrustSeenCertificate(certificate: made.certificate.encoded, keyID: skills.keyID)
+    let report = TrustSeenCertificate(
+      certificate: made.certificate.encoded, keyID: skills.keyID, caFingerprints: [])
     #expect(desk.requests == [[], query, only.encoded(), skills.encoded(), report.encoded()])
   }
 
