@@ -133,6 +133,7 @@ nav:
           - operating/metrics.md
           - operating/console.md
           - operating/backup.md
+          - operating/after-restore.md
           - operating/upgrades.md
       - Runbooks:
           - By symptom: operating/runbooks/README.md
@@ -142,6 +143,7 @@ nav:
           - operating/many-skills.md
           - operating/runbooks/connections.md
           - operating/runbooks/node-not-ready.md
+          - operating/runbooks/not-safe.md
           - operating/failures.md
           - operating/runbooks/replicas.md
           - operating/disk.md
@@ -257,6 +259,7 @@ nav:
               - internals/channel-service.md
               - internals/tenants.md
               - internals/recovery.md
+              - internals/backups.md
               - internals/storage.md
               - internals/repair.md
               - internals/takeover.md

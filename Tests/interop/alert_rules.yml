@@ -243,3 +243,59 @@ tests:
             exp_annotations:
               summary: "n1 refuses the new calls of a tenant above its share of the memory; posthouse check names it"
       - {alertname: PosthouseTenantOverMemoryShare, eval_time: 30m, exp_alerts: []}
+  - interval: 1m
+    input_series:
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n1",check="restart"}'
+        values: 2x20 0x20
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n2",check="restart"}'
+        values: 0x40
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n1",check="failover"}'
+        values: 1x20 0x20
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n2",check="members"}'
+        values: 0x18 2x2 0x20
+      - series: 'posthouse_health_age_seconds{namespace="ns",service="posthouse-nodes",instance="n1"}'
+        values: 0+60x20 0x20
+      - series: 'posthouse_health_age_seconds{namespace="ns",service="posthouse-nodes",instance="n2"}'
+        values: 60x40
+    alert_rule_test:
+      - alertname: PosthouseCheckBad
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, check: restart, severity: critical}
+            exp_annotations: {summary: "the line restart of posthouse check is bad; run it for the cause and the fix"}
+      - alertname: PosthouseCheckWarning
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, check: restart}
+            exp_annotations: {summary: "the line restart of posthouse check is not ok; run it for the cause and the fix"}
+          - exp_labels: {namespace: ns, service: posthouse-nodes, check: failover}
+            exp_annotations: {summary: "the line failover of posthouse check is not ok; run it for the cause and the fix"}
+      - alertname: PosthouseCheckStale
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1}
+            exp_annotations: {summary: "n1 does not finish its checks, so their metrics are out of date"}
+      - {alertname: PosthouseCheckBad, eval_time: 30m, exp_alerts: []}
+      - {alertname: PosthouseCheckWarning, eval_time: 30m, exp_alerts: []}
+      - {alertname: PosthouseCheckStale, eval_time: 30m, exp_alerts: []}
+  # Node n2 renews a short certificate in time. Node n3 runs version 0.3.0.
+  - interval: 1m
+    input_series:
+      - series: 'posthouse_certificate_end_timestamp_seconds{namespace="ns",service="posthouse-nodes",instance="n1"}'
+        values: 1500000x40
+      - series: 'posthouse_certificate_end_timestamp_seconds{namespace="ns",service="posthouse-nodes",instance="n2"}'
+        values: 1500000x40
+      - series: 'posthouse_certificate_end_timestamp_seconds{namespace="ns",service="posthouse-nodes",instance="n3"}'
+        values: 1500000x40
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n1",check="certificates"}'
+        values: 1x40
+      - series: 'posthouse_check_status{namespace="ns",service="posthouse-nodes",instance="n2",check="certificates"}'
+        values: 0x40
+    alert_rule_test:
+      - alertname: PosthouseCertificateEndsSoon
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n1}
+            exp_annotations: {summary: "a certificate of n1 ends within 30 days, or has ended; posthouse check says which"}
+          - exp_labels: {namespace: ns, service: posthouse-nodes, instance: n3}
+            exp_annotations: {summary: "a certificate of n3 ends within 30 days, or has ended; posthouse check says which"}

@@ -101,7 +101,11 @@ def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
             worker.skill(skill)(lambda call: None)
         worker.start()
     with posthouse.BlockingAgent("worker", **settings) as caller:
+        tab.open("Cluster")
         caller.submit("translate", key="one")
+    report.check("the first page counts calls", tab.shows("#figures", "Calls running 0", "Calls waiting 1"))
+    tab.page.locator("#health").get_by_role("link", name="acme/translate").press("Enter")
+    report.check("a warning links to its skill", tab.shows("#diagnosis", "1 call waiting"))
     tab.open("Queues")
     report.check("a call without a worker", tab.shows("#queues", "2 skills", "acme/translate", "none 0 1"))
     tab.page.get_by_label("Search skills").press_sequentially("REV")
@@ -171,6 +175,11 @@ def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab
         same = tab.until(lambda: all(text in tab.text("#health").replace("Copy", "") for text in texts))
         report.check("every trouble of posthouse check, word for word", len(texts) > 1 and same)
         screenshot(a, tab, "cluster")
+    tab.page.locator("#health").get_by_role("link", name="members").press("Enter")
+    is_in_view = "document.getElementById('nodes')?.getBoundingClientRect().top < innerHeight"
+    report.check(
+        "a finding links to its card", tab.until(lambda: "/nodes" in tab.page.url and tab.page.evaluate(is_in_view))
+    )
     c.run("start", "n3")
     report.check("the node comes back", tab.shows("#nodes", "n3 up") and tab.shows("#figures", "3 of 3"))
     report.check("and the advice goes", tab.until(lambda: "node forget" not in tab.text("#health")))

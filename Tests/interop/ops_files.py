@@ -87,7 +87,7 @@ def one_node(report: Report, programs: str) -> dict:
         node.create_tenant("acme")
         found = json.loads(node.posthouse("check", "-o", "json").stdout)
         report.check("check: a node of its own is well", all(row["result"] != "bad" for row in found)
-                     and {"node", "disk", "memory", "auth", "tenants"} == {row["check"] for row in found}, found)
+                     and {"node", "restart", "disk", "memory", "auth", "tenants"} == {row["check"] for row in found}, found)
         lines = [json.loads(line) for line in
                  node.posthouse("top", "-n", "2", "--interval", "200ms", "-o", "jsonl").stdout.splitlines()]
         report.check("top: as many lines as asked for", len(lines) == 2 and lines[0]["ready"], lines)

@@ -18,12 +18,15 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} finds something wrong with itself; posthouse check says what, and the cure"
+      # A certificate with a short life is always near its end, and is no problem while the line `certificates` is ok.
       - alert: PosthouseCertificateEndsSoon
-        expr: posthouse_certificate_end_timestamp_seconds > 0 and posthouse_certificate_end_timestamp_seconds - time() < 30 * 86400
+        expr: posthouse_certificate_end_timestamp_seconds > 0 and posthouse_certificate_end_timestamp_seconds - time() < 30 * 86400 unless ignoring (check) posthouse_check_status{check="certificates"} == 0
+        for: 2m
         annotations:
           summary: "a certificate of {{ $labels.instance }} ends within 30 days, or has ended; posthouse check says which"
       - alert: PosthouseCertificateEnds
-        expr: posthouse_certificate_end_timestamp_seconds > 0 and posthouse_certificate_end_timestamp_seconds - time() < 7 * 86400
+        expr: posthouse_certificate_end_timestamp_seconds > 0 and posthouse_certificate_end_timestamp_seconds - time() < 7 * 86400 unless ignoring (check) posthouse_check_status{check="certificates"} == 0
+        for: 2m
         labels:
           severity: critical
         annotations:
@@ -256,3 +259,23 @@ groups:
         for: 10m
         annotations:
           summary: "{{ $labels.instance }} does not reach a peer cluster; run posthouse federation ls"
+  # These alerts cover every line of `posthouse check`. Several nodes see the same problem, so a line alerts once for a cluster.
+  - name: posthouse-check
+    rules:
+      - alert: PosthouseCheckBad
+        expr: max by (job, cluster, namespace, service, check) (posthouse_check_status) > 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the line {{ $labels.check }} of posthouse check is bad; run it for the cause and the fix"
+      - alert: PosthouseCheckWarning
+        expr: max by (job, cluster, namespace, service, check) (posthouse_check_status) > 0
+        for: 15m
+        annotations:
+          summary: "the line {{ $labels.check }} of posthouse check is not ok; run it for the cause and the fix"
+      - alert: PosthouseCheckStale
+        expr: posthouse_health_age_seconds > 300
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} does not finish its checks, so their metrics are out of date"

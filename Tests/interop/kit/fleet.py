@@ -147,8 +147,9 @@ class Fleet:
         return poll(30, lambda: next(filter(leads, self.running()), ""))
 
     def member(self, name: str) -> int:
-        """The process id of the node's child; 0: it has none."""
-        found = subprocess.run(["pgrep", "-P", str(self.nodes[name].pid)], capture_output=True, text=True)
+        """The process id of the node's member of etcd; 0: it has none."""
+        words = ["pgrep", "-f", "-P", str(self.nodes[name].pid), "data-dir"]
+        found = subprocess.run(words, capture_output=True, text=True)
         return int(found.stdout or 0)
 
     def stage(self, name: str) -> subprocess.CompletedProcess[str]:
