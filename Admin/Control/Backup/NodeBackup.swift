@@ -97,7 +97,12 @@ struct NodeBackup {
     do throws(Fault) {
       try StoreInspection(path: path).run { call.renderer.progress("verifying \($0)") }
     } catch {
-      throw error.code == .damaged ? Fault(.damaged, "\(shown)/\(error.detail)") : error
+      guard error.code == .damaged else { throw error }
+      // RocksDB also looks for a missing table under LevelDB's name, and reports that one.
+      let words: [Substring] = error.detail.split { $0 == "/" || $0 == ":" }
+      let table: Substring? = words.first { $0.hasSuffix(".ldb") }?.dropLast(4)
+      let reason: String = table.map { "db/\($0).sst is missing" } ?? error.detail
+      throw Fault(.damaged, "\(shown)/\(reason)")
     }
   }
 }
