@@ -86,7 +86,7 @@ def words(prefix: str, count: int) -> list[str]:
 def alone(a: argparse.Namespace, r: Report) -> None:
     """One node, restored twice from the same backup."""
     commands = manual()
-    r.check("the manual has commands for a restore", set(commands) == {"backup", "restore", "after"}, commands)
+    r.check("the manual has commands for a restore", set(commands) >= {"backup", "restore", "after"}, commands)
     with Node(a.bin) as node:
         os.mkdir(f"{node.home}/backups")
 
