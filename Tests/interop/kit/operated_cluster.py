@@ -128,9 +128,9 @@ class OperatedCluster:
             self.start(name)
         elif self.members:
             token = self[self.members[0]].run("posthouse cluster token -o name").strip()
-            host.run(f"posthouse cluster join {token} --host {name}.example.org")
+            host.run(f"posthouse cluster join {token} --public-host {name}.example.org")
         else:
-            host.run(f"posthouse cluster create --host {name}.example.org")
+            host.run(f"posthouse cluster create --host {host.address} --public-host {name}.example.org")
         self.members.append(name)
 
     def lose(self, *names: str) -> None:

@@ -277,7 +277,7 @@ def all_addresses_change(c: OperatedCluster) -> None:
         c[name].address = c[name].address.replace("10.0.", "10.1.")
         c[name].run(f"ip address flush dev eth0; ip address add {c[name].address}/8 dev eth0")
     c.site.publish_names()
-    c.follow("failures/addresses")
+    c.follow("failures/managed-addresses" if c.layout.is_managed else "failures/addresses")
     c.wait()
     listed = json.dumps(c.ask("node ls"))
     require(all(f"{c[name].address}:7000" in listed for name in c.members), "the nodes know the new addresses")
@@ -335,6 +335,7 @@ def rolling_upgrade(c: OperatedCluster) -> None:
     c.follow("metadata/upgrade")
 
 
+scenario(MANAGED, "failures/managed-addresses")(all_addresses_change)
 scenario(MANAGED, "failures/rejoin")(disk_is_lost)
 scenario(MANAGED, "failures/rejoin")(machine_is_replaced)
 scenario(MANAGED, "disk/rebuild")(rebuild_a_node)
@@ -352,9 +353,15 @@ def replace_a_managed_ca(c: OperatedCluster) -> None:
     require(old not in c["n2"].run("cat /var/lib/posthouse/certificates/ca.pem"), "the old CA is gone")
 
 
+@scenario(MANAGED, "cluster/retire", warnings={"credentials"})
+def retire_a_node(c: OperatedCluster) -> None:
+    remove_a_node(c)
+    c.follow("cluster/retire")
+
+
 @scenario(MANAGED, "tls/evict", warnings={"credentials"}, is_last=True)
 def evict_a_node(c: OperatedCluster) -> None:
-    grow(c, "n4")
+    grow(c, "n5")
     c.follow("tls/evict")
     c.members.remove("n3")
 
