@@ -44,7 +44,9 @@ def from_the_tarball(report, site, programs):
 
     def follow(host, block, token=""):
         typed.extend(BLOCKS[block].splitlines())
-        return host.run(BLOCKS[block].replace("TOKEN", token))
+        # Each block's terminal hangs up after it. The nodes must survive that, but the worker's user would stay.
+        staying = "trap '' HUP\n" if block == "call" else ""
+        return host.run(staying + BLOCKS[block].replace("TOKEN", token))
 
     for host in hosts:
         follow(host, "unpack")
@@ -69,7 +71,7 @@ def from_the_tarball(report, site, programs):
     n1.run(f"kill {pid}")
     report.check("the printed command stops the node", poll(120, lambda: not n1.processes()))
     report.check("calls go on without the first node", n3.run(CALL).strip() == "AGAIN")
-    n1.run(re.search(r"@reboot (.*)", created)[1] + " &")
+    n1.run("trap '' HUP; " + re.search(r"@reboot (.*)", created)[1] + " &")
     n2.run("posthouse check --wait 200s")
     members = {node["member"] for node in json.loads(n2.run("posthouse node ls -o json"))}
     report.check("the printed line for the boot starts it", members == {"self", "alive"}, members)

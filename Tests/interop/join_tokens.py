@@ -161,7 +161,9 @@ def settings(c):
     done = c.run("cluster", "create", *node.options(), "--region=eu", check=False)
     report.check("a repeated command with other options is refused", done.returncode == 6, done.stderr)
     context = ssl.create_default_context(cafile=node.ca)
-    with urllib.request.urlopen(f"{node.url}/v1/relays", context=context, timeout=60) as answer:
+    headers = {"Authorization": f"Bearer {node.create_tenant('acme')}"}
+    request = urllib.request.Request(f"{node.url}/v1/relays", headers=headers)
+    with urllib.request.urlopen(request, context=context, timeout=60) as answer:
         listed = [f"https://{relay['grpc_tls']}" for relay in json.load(answer)["relays"]]
     report.check("the edge lists all nodes", listed == [one.url for one in c.running()], listed)
     with ManagedCluster(c.programs, 1) as other:
