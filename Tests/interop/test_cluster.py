@@ -170,8 +170,8 @@ def main() -> int:
         channels = operators(r, c, tenant["api_key"])
         found = poll(20, lambda: all(
             {"links", "clocks", "relays", "certificates"} <= set(rows := checks(c, n))
-            and all(row["result"] == "ok" for row in rows.values()) for n in everyone))
-        r.check("check looks at links, clocks, relay ids and certificates of all, and all is well", found,
+            and [name for name, row in rows.items() if row["result"] != "ok"] == ["failover"] for n in everyone))
+        r.check("check looks at links, clocks, relay ids and certificates of all, and only failover is off", found,
                 [checks(c, n) for n in everyone] if not found else "")
 
         # Each in turn, the founder (n1) too.
