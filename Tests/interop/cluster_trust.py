@@ -89,7 +89,7 @@ def calling(case, cluster):
     done = threading.Event()
 
     def repeat(name):
-        while not done.wait(0.02):
+        while not done.wait(0.02 if name in SKILLS else 0.1):
             began = time.monotonic()
             try:
                 assert caller.call(name, "hello", timeout=60) == "hello" if name in SKILLS else cluster[name].token(key)
