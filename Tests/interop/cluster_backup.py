@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """All three disks are lost, and the lines of docs/operating/backup.md bring back every tenant and job.
 
---only PART  managed or own_ca"""
+--only PART  managed, own_ca or moving"""
 
 import argparse
 import asyncio
@@ -195,12 +195,27 @@ def own_ca(a: argparse.Namespace, r: Report) -> None:
             t.expect(name, "old", "new")
 
 
+def moving(a: argparse.Namespace, r: Report) -> None:
+    with Fleet(a, r) as f:
+        t = Restores(r, f)
+        t.apply("n2", "--state", "draining")
+        r.number(f"{f.json('n1', 'ring', 'show')['moving']} slots are moving")
+        done = f.run("n1", "cluster", "backup", f"{f.home}/backup", "--timeout=4m")
+        r.check("a backup waits for moves", not done.returncode and not f.json("n1", "ring", "show")["moving"], done)
+        for name in f.nodes:
+            os.rename(f"{f.home}/backup/{name}", f"{f.home}/{name}-backup")
+        t.restore(*f.nodes)
+        t.send("new")
+        for name in f.nodes:
+            t.expect(name, "old", "new")
+
+
 def main() -> int:
     a = arguments(__doc__, only="")
     r = Report("a cluster's backup")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    for part in (managed, own_ca):
+    for part in (managed, own_ca, moving):
         if a.only in ("", part.__name__):
             part(a, r)
     return r.finish()
