@@ -7,7 +7,7 @@ internal import Settings
 enum NodeEvict: Command {
   static let form: CommandForm = CommandForm(
     "node evict",
-    "Close all links of a stolen or retired node, refuse its key for ever, and forget the node.",
+    "Shut out a stolen or retired node. Its links close, its key is refused for ever, and it is forgotten.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption("--allow-loss", "Forget the node even if some of its slots cannot fail over."),

@@ -7,7 +7,7 @@ internal import Settings
 enum TlsReplaceCA: Command {
   static let form: CommandForm = CommandForm(
     "tls replace-ca",
-    "Replace the CA of a cluster that `cluster create` has made, or wait for the replacement under way.",
+    "Replace a managed cluster's CA, or wait for the replacement under way.",
     options: [
       CommandOption("--status", "Only show the CA, and the credentials that embed an earlier one."),
       CommandOption("--wait", value: "DURATION", "The longest wait for the nodes. Default: 5m."),
