@@ -1,7 +1,7 @@
 public import Base
 import BaseCrypto
+import ControlPlane
 import DiskFiles
-import Glibc
 import NodeCore
 import RegistryHost
 public import Settings
@@ -11,17 +11,17 @@ extension NodeHost {
   /// content is not read, so another process may be using the directory.
   public static func checkFiles(_ settings: NodeSettings) throws(Fault) {
     let data: String = settings.data
-    try require(R_OK | W_OK | X_OK, of: data)
+    try FileAccess.require([.read, .write, .enter], of: data)
     // The running store may be writing these files, so only a second failure counts.
     if (try? checkMarks(settings)) == nil { try checkMarks(settings) }
     for folder in ["db", "log", "runs"].map({ data + "/" + $0 }) {
-      try require(R_OK | W_OK | X_OK, of: folder, mayBeMissing: true)
+      try FileAccess.require([.read, .write, .enter], of: folder, mayBeMissing: true)
       for name in listDirectory(folder) {
-        try require(R_OK, of: folder + "/" + name, mayBeMissing: true)
+        try FileAccess.require(.read, of: folder + "/" + name, mayBeMissing: true)
       }
     }
     for name in ["LOCK", "HEADMARK", "SYNCMARK", "audit.log", "etcd"] {
-      try require(R_OK | W_OK, of: data + "/" + name, mayBeMissing: true)
+      try FileAccess.require([.read, .write], of: data + "/" + name, mayBeMissing: true)
     }
     _ = try BackupMark(in: data)
     _ = try SigningKeys.load(path: data + "/" + SigningKeys.fileName)
@@ -29,7 +29,7 @@ extension NodeHost {
     if case .file(let path) = settings.accessLog {
       let folder: String = path.lastIndex(of: "/").map { String(path[...$0]) } ?? "."
       let isNew: Bool = fileIdentity(path) == nil
-      try require(W_OK | (isNew ? X_OK : R_OK), of: isNew ? folder : path)
+      try FileAccess.require([.write, isNew ? .enter : .read], of: isNew ? folder : path)
     }
   }
 
@@ -40,7 +40,8 @@ extension NodeHost {
     guard line.starts(with: "MANIFEST-".utf8) else {
       throw Fault(.damaged, "\(current) is missing or damaged")
     }
-    try require(R_OK, of: settings.data + "/db/" + String(decoding: line.dropLast(), as: UTF8.self))
+    try FileAccess.require(
+      .read, of: settings.data + "/db/" + String(decoding: line.dropLast(), as: UTF8.self))
     if settings.acceptTornTail { return }
     for path in ["/HEADMARK", "/SYNCMARK"].map({ settings.data + $0 }) {
       // A mark is stored at both ends of its file.
@@ -50,12 +51,5 @@ extension NodeHost {
         throw Fault(.damaged, "\(path) is missing or damaged")
       }
     }
-  }
-
-  private static func require(_ mode: Int32, of path: String, mayBeMissing: Bool = false)
-    throws(Fault)
-  {
-    if unsafe access(path, mode) == 0 || mayBeMissing && errno == ENOENT { return }
-    throw systemFault(mode & W_OK == 0 ? "read" : "write to", path)
   }
 }
