@@ -82,9 +82,10 @@ run_step() {
 }
 
 # wait_with_progress PID LABEL [SECONDS]: says every 15 s, or SECONDS, that the work goes on.
+# The PID is that of this script or of one of its jobs. Another process may have the PID of a job that has ended long ago.
 wait_with_progress() {
   local pid=$1 label=$2 period=${3:-15} began=$SECONDS said=$SECONDS
-  while kill -0 "$pid" 2>/dev/null; do
+  while kill -0 "$pid" 2>/dev/null && grep -qx "$pid" <<<"$$"$'\n'"$(jobs -pr)"; do
     sleep 0.2
     if [ $((SECONDS - said)) -ge "$period" ]; then
       said=$SECONDS
