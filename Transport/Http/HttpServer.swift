@@ -143,9 +143,13 @@ final class HttpShard: HttpOwner, @unchecked Sendable {
 
   func drain() {
     isDraining = true
-    for session in Array(sessions.values) { session.drain() }
-    for connection in Array(plain.values) { connection.drain() }
-    for sniffer in Array(silent.values) { sniffer.drain() }
+    // The tables' own order follows memory addresses, with which a simulated run would not repeat.
+    func isBefore(_ a: ConnectionDriver, _ b: ConnectionDriver) -> Bool {
+      a.connection.peer.text < b.connection.peer.text
+    }
+    for session in sessions.values.sorted(by: { $0.peer.text < $1.peer.text }) { session.drain() }
+    for connection in plain.values.sorted(by: isBefore) { connection.drain() }
+    for sniffer in silent.values.sorted(by: isBefore) { sniffer.drain() }
   }
 
   /// The answer to a refused request; the operator hears of the request first.
