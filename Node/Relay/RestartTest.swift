@@ -10,7 +10,7 @@ package import Settings
 import SlotStore
 
 /// The test finds out whether the command that has started this process would start the same node from the files as they are now.
-/// It runs in the process, so it has the user, the environment and the mounts of the service.
+/// The test runs in the process, so it has the user, the environment and the mounts of the service.
 package final class RestartTest: Sendable {
   private let arguments: [String] = Array(CommandLine.arguments.dropFirst())
   private let program: String
