@@ -13,6 +13,8 @@ for variable in "${!POSTHOUSE_@}" "${!SKYTALE_@}"; do
   [ "$variable" = POSTHOUSE_AGENT_LIBRARY ] || unset "$variable"
 done
 export XDG_STATE_HOME=$work/state
+# The agents share one output. Without a buffer, Python writes a line and its end apart, so lines could merge.
+unset PYTHONUNBUFFERED
 
 finish() {
   local status=$? pid
