@@ -231,7 +231,7 @@ TESTS = [
     ("slim", ["slim.py"], (240, 400), "slim-bindings 1.4.1 and 3.3.8, all scenarios, beside a Skytale pair"),
     ("slim-auth", ["slim_auth.py"], (180, 300), "SLIM with JWT and TLS; a second tenant gets nothing"),
     ("doors", ["doors.py"], (60, 60), "credentials with any blanks; what is too large hears code and limit on every wire"),
-    ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies mend them"),
+    ("proxy_path", ["proxy_path.py"], (150, 400), "posthouse path names the faults of real proxies, and its remedies fix them"),
     ("edge", ["edge.py"], (300, 500), "Agent with one URL: at the edge listener, and behind the manual's proxies"),
     ("gateway-access", ["gateway_access.py"], (400, 400), "tokens and OAuth; users stay apart across all fronts"),
     ("gateway-http", ["gateway_http.py"], (300, 300), "the gateway's plain HTTP: keys, jobs, questions, resumed events"),
