@@ -103,8 +103,9 @@ class Stage(contextlib.AsyncExitStack):
         self.worker.skill("tools", tags={"protocol": "mcp"})(print)
         await self.worker.start()
         for name in ("refund", "write", "desk", "careless", "signed", "default"):
-            while (await self.http["alice"].get(f"/a2a/acme/{name}{CARD}")).status_code == 404:
-                await asyncio.sleep(0.1)
+            async with asyncio.timeout(120):
+                while (await self.http["alice"].get(f"/a2a/acme/{name}{CARD}")).status_code == 404:
+                    await asyncio.sleep(0.1)
 
     def bridge(self, name, url, stores=None, **options):
         card = types.AgentCard(

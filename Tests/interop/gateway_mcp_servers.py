@@ -122,8 +122,9 @@ class Stage(contextlib.AsyncExitStack):
         return process, file
 
     async def _wait_until_offered(self):
-        while (await self.http.get(self.url)).status_code == 404:
-            await asyncio.sleep(0.1)
+        async with asyncio.timeout(120):
+            while (await self.http.get(self.url)).status_code == 404:
+                await asyncio.sleep(0.1)
 
     def connect(self):
         return streamable_http_client(self.url, http_client=self.http)
