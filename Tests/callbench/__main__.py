@@ -1,4 +1,4 @@
-"""Calls from Python to Python, on one node and on three, beside JetStream. See docs/contributing/benchmarking.md."""
+"""Calls from Python to Python, beside JetStream, Celery and Taskiq. See docs/contributing/benchmarking.md."""
 
 import argparse
 import collections
@@ -15,12 +15,13 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "interop"))
 
 from kit.comparison import OURS, isolate, print_table, programs, summarize, usable_nats
 from kit.node import ROOT
-from rows import ROWS, applies, idle, repeat
-from systems import JetStream, Posthouse
+from rows import ROWS, applies, idle, jobs, repeat
+from systems import JetStream, Posthouse, TaskQueue
 
 # Seconds for new servers to come to rest before the row `idle`.
 REST_SECONDS = 8
 WARM_UP_SECONDS = 0.5
+TASK_QUEUES = {"Celery": "celery_client", "Taskiq": "taskiq_client"}
 
 
 def row_list(text):
@@ -47,6 +48,7 @@ def parse_options():
     add("--baseline-set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the baseline's nodes")
     add("--plain", action="store_true", help="agents use an API key and no TLS")
     add("--nats", default=shutil.which("nats-server"), metavar="PATH", help="nats-server (on the PATH), or `off`")
+    add("--redis", default=shutil.which("redis-server"), metavar="PATH", help="redis-server (on the PATH), or `off`")
     add("--data", type=os.path.abspath, metavar="DIR", help="where data directories are made (the temporary directory)")
     add("-o", "--output", choices=("table", "markdown", "json"), default="table")
     options = parser.parse_args()
@@ -59,6 +61,12 @@ def parse_options():
     options.nats = usable_nats(parser, options.nats)
     if options.nats and options.nodes != 1 and nats_version(options.nats) < (2, 11):
         parser.error("--nats: placing the leaders on three nodes requires nats-server 2.11 or newer")
+    if options.redis == "off" or options.nodes == 3 or jobs not in options.rows:
+        options.redis = None
+    elif not options.redis:
+        print("NOT RUN: Celery and Taskiq require redis-server", file=sys.stderr)
+    elif not shutil.which(options.redis):
+        parser.error(f"--redis: {options.redis} is not a program")
     return options
 
 
@@ -74,6 +82,8 @@ def start_servers(stack, options, nodes):
         systems["baseline"] = Posthouse(stack, options, nodes, options.baseline or options.bin, settings)
     if options.nats:
         systems["JetStream"] = JetStream(stack, options, nodes)
+    if options.redis and nodes == 1:
+        systems |= {name: TaskQueue(stack, options, client) for name, client in TASK_QUEUES.items()}
     return systems
 
 
@@ -84,7 +94,7 @@ def start_agents(systems):
         systems["JetStream, unstored"] = systems["JetStream"].with_unstored_results()
     for name, system in systems.items():
         system.start_caller()
-        repeat(system, "echo", 4, WARM_UP_SECONDS)
+        repeat(system, system.first_request, 4, WARM_UP_SECONDS)
         print(f"{name}: caller {system.caller.pid}, worker {system.worker.pid}, servers {system.pids}", file=sys.stderr)
 
 
@@ -108,6 +118,13 @@ def measure(options, nodes):
     return figures
 
 
+def print_tables(title, results, form):
+    """The task queues get a table of their own, because they share no row with JetStream."""
+    of_task_queues = [result for result in results if result["medians"].keys() & TASK_QUEUES]
+    for table in filter(None, ([result for result in results if result not in of_task_queues], of_task_queues)):
+        print_table(title, table, form)
+
+
 def main():
     options = parse_options()
     isolate()
@@ -116,7 +133,7 @@ def main():
         results = [summarize(figure, rounds) for figure, rounds in measure(options, nodes).items()]
         report += [{"nodes": nodes} | result for result in results]
         if options.output != "json":
-            print_table("one node" if nodes == 1 else "three nodes", results, options.output)
+            print_tables("one node" if nodes == 1 else "three nodes", results, options.output)
     if options.output == "json":
         print(json.dumps({"seconds": options.secs, "calls": report}))
 

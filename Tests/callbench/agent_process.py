@@ -60,7 +60,7 @@ async def run_caller(client, settings):
     began = now()
     async with client.connect(settings) as caller:
         load = Load(caller)
-        await load.call(ECHO)
+        await load.call(REQUESTS[settings["first_request"]])
         reply(now() - began)
         while line := await asyncio.to_thread(sys.stdin.readline):
             method, *arguments = json.loads(line)

@@ -1,9 +1,10 @@
 """The caller and the worker on Posthouse."""
 
 import contextlib
+import uuid
 
 from posthouse import Agent
-from workload import ECHO, PARTS
+from workload import ECHO, JOB, PARTS
 
 
 async def stream(parts):
@@ -33,6 +34,8 @@ class Caller:
         """Returns the parts of the result."""
         if request is ECHO:
             return [await self.agent.call(self.skill, request, timeout=900)]
+        if request is JOB:
+            return [await self.agent.call(self.skill, request, key=uuid.uuid4().hex)]
         return [part async for part in self.agent.stream(self.skill, request)]
 
     async def flush(self):

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 
-from systems import START_SECONDS, Posthouse
+from systems import START_SECONDS, Posthouse, TaskQueue
 from workload import LARGE, PARTS, TOKENS
 
 
@@ -63,6 +63,18 @@ def rate(system, options):
     return figures
 
 
+def jobs(system, options):
+    alone = repeat(system, "job", 1, options.secs / 3)
+    pids = [system.caller.pid, system.worker.pid, *system.pids]
+    before = cpu_us(pids)
+    result = repeat(system, "job", 64, options.secs)
+    return {
+        "1 job in flight: p50, us": alone["p50"] * 1e6,
+        "64 jobs in flight: jobs/s": result["rate"],
+        "64 jobs in flight: all CPU, us/job": (cpu_us(pids) - before) / result["calls"],
+    }
+
+
 def tokens(system, options):
     return {"32 streams: tokens/s": repeat(system, "tokens", 32, options.secs)["rate"] * len(PARTS[TOKENS])}
 
@@ -96,10 +108,12 @@ def backlog(system, options):
 
 
 def applies(row, system):
-    if row is backlog:
+    if isinstance(system, TaskQueue):
+        return row is jobs
+    if row in (jobs, backlog):
         return isinstance(system, Posthouse)
     return system.stores_results or row in (latency, rate)
 
 
 # In the order of a run: those that leave much for the disk to write come last.
-ROWS = {row.__name__: row for row in (idle, start, latency, rate, tokens, large, backlog)}
+ROWS = {row.__name__: row for row in (idle, start, latency, rate, tokens, jobs, large, backlog)}

@@ -56,6 +56,8 @@ class System:
     """A subclass names its `client` module, and fills in the servers' `pids` and each role's `settings`."""
 
     client = ""
+    python = sys.executable
+    first_request = "echo"
     stores_results = True
 
     def __init__(self, stack, options):
@@ -76,9 +78,9 @@ class System:
 
     def start_agent(self, role, settings):
         """Returns the process and its first answer: a caller's seconds from connecting to its first result."""
-        command = [sys.executable, pathlib.Path(__file__).with_name("agent_process.py"), role, self.client]
+        command = [self.python, pathlib.Path(__file__).with_name("agent_process.py"), role, self.client]
         child = Child(self.stack, f"the {role} of {self.client}", command, env=self.environment)
-        return child, child.ask(settings)
+        return child, child.ask(settings | {"first_request": self.first_request})
 
     def start_worker(self):
         self.worker, _ = self.start_agent("worker", self.settings["worker"])
@@ -148,6 +150,24 @@ def free_addresses(count):
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
         return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+
+
+class TaskQueue(System):
+    """Celery or Taskiq on one Redis, which logs each write and does not wait for `fsync`."""
+
+    first_request = "job"
+
+    def __init__(self, stack, options, client):
+        super().__init__(stack, options)
+        self.client = client
+        self.python = subprocess.check_output([ROOT / "ops/dev/mcp_venv", "task-queues"], text=True).strip()
+        [address] = free_addresses(1)
+        host, port = address.split(":")
+        command = [options.redis, "--bind", host, "--port", port, "--dir", self.folder, "--logfile", self.log.name]
+        self.pids = [Child(stack, "redis-server", [*command, "--appendonly", "yes", "--save", ""], stderr=self.log).pid]
+        if not poll(START_SECONDS, lambda: "Ready to accept" in pathlib.Path(self.log.name).read_text()):
+            raise RuntimeError("redis-server has not started")
+        self.settings = {role: {"url": f"redis://{address}"} for role in ("caller", "worker")}
 
 
 class JetStream(System):
