@@ -102,10 +102,19 @@ def state(found: list[str] | None, now: str) -> str:
     return f"passed on {ran_on} in {seconds}"
 
 
+def rows_of(page: pathlib.Path, counts: str) -> dict[str, list[str]]:
+    table = map(cells, around_table(page, counts)[1].splitlines())
+    return {found[0]: found for found in table if len(found) == len(COLUMNS)}
+
+
+def passed(path: str, counts: str) -> set[str]:
+    """The tests whose latest run has passed, on any commit."""
+    return {name for name, found in rows_of(pathlib.Path(path), counts).items() if found[2] == "PASS"}
+
+
 def states(path: str, counts: str, names: list[str]) -> dict[str, str]:
     page = pathlib.Path(path).resolve()
-    table = map(cells, around_table(page, counts)[1].splitlines())
-    rows = {found[0]: found for found in table if len(found) == len(COLUMNS)}
+    rows = rows_of(page, counts)
     now = commit(page)
     return {name: state(rows.get(name), now) for name in names}
 

@@ -5,7 +5,8 @@ First come those that measure time or bind fixed ports, one after another; then 
 time (--lanes).
 Exit status 0: all passed. Each test, part or pytest case that was skipped gets a line that starts with `*** NOT RUN`.
   --only NAME[,NAME]  --list  --record FILE (each result becomes a row of that page's table as soon as it is there;
-other rows stay)  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
+other rows stay)  --resume (leaves out the tests that have passed in that table)
+  --http3 (the tests of OVER_HTTP3, with nodes whose gRPC address leads over HTTP/3)."""
 
 import argparse
 import contextlib
@@ -22,7 +23,7 @@ import time
 from kit import h3_node
 from kit.backend import BACKENDS, use_backend
 from kit.bytecode import cache_bytecode
-from record import record
+from record import passed, record
 from run_table import ALONE, CORE, CORE_OPTIONS, HEAVY, OVER_HTTP3, PROOF, PYTEST, TESTS
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -49,6 +50,10 @@ def command(words: list[str], a: argparse.Namespace) -> list[str]:
     if words[0] == PYTEST:
         return ["-m", "pytest", *words, "-v" if a.verbose else "-q", "-rfEs", "--no-fold-skipped", "--tb=short", "--color=no"]
     return [str(HERE / words[0]), *words[1:], "--counts", a.counts]
+
+
+def row_name(name: str, a: argparse.Namespace) -> str:
+    return name + " over HTTP/3" * a.http3
 
 
 def not_run(line: str) -> str | None:
@@ -146,8 +151,7 @@ class Runs:
             self.not_run += [f"{name}: {what}" for what in skips]
             self.results[name] = (name, result, seconds, detail)
             if self.a.record:
-                row = name + " over HTTP/3" * self.a.http3
-                record(self.a.record, self.a.counts, row, shows, result, seconds, summary(detail))
+                record(self.a.record, self.a.counts, row_name(name, self.a), shows, result, seconds, summary(detail))
 
     def all(self, tests: list[tuple], lanes: int) -> None:
         alone = [test for test in tests if lanes == 1 or test[0] in ALONE
@@ -194,6 +198,7 @@ def main() -> int:
     parser.add_argument("--counts", choices=["ci", "proof"], default="ci")
     parser.add_argument("--only", default="")
     parser.add_argument("--record", default="")
+    parser.add_argument("--resume", action="store_true", help="leave out the tests that have passed in --record's file")
     parser.add_argument("--verbose", action="store_true", help="PASS lines too")
     parser.add_argument("--lanes", type=int, default=0, help="tests at a time; 0: 2 for ci, 1 for proof")
     parser.add_argument("--core", action="store_true", help="only the tests of `make test`")
@@ -201,6 +206,8 @@ def main() -> int:
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--backend", choices=BACKENDS, help="the back end of the Python and Node.js packages")
     a = parser.parse_args()
+    if a.resume and not a.record:
+        parser.error("--resume requires --record FILE")
     a.bin = str(pathlib.Path(a.bin).resolve())
     wanted = [name for name in a.only.split(",") if name]
     unknown = set(wanted) - {name for name, *_ in TESTS}
@@ -209,6 +216,11 @@ def main() -> int:
         return 2
     tests = [test for test in TESTS if (test[0] in wanted if wanted else test[0] in OVER_HTTP3 if a.http3 else
              test[0] in CORE if a.core else test[0] not in PROOF or a.counts == "proof")]
+    if a.resume:
+        done = passed(a.record, a.counts)
+        due = [test for test in tests if row_name(test[0], a) not in done]
+        print(f"{len(tests) - len(due)} tests are left out, because they have passed in {a.record}", flush=True)
+        tests = due
     if a.list:
         for name, words, _, shows in tests:
             print(f"{name:21} {words[0]:24} {shows}")
