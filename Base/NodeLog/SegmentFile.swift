@@ -4,8 +4,8 @@ internal import DiskFiles
 internal import Glibc
 internal import Report
 
-/// The file of a segment. Its bytes are written with zeros once and used again for later segments, so that a sync writes data
-/// and no metadata.
+/// The file of a segment. Its bytes are used again for later segments, so that a sync writes data and no metadata. For the same
+/// reason, a new file is filled with zeros ahead of its entries while it is synced often.
 final class SegmentFile: @unchecked Sendable {
   let path: String
   private let descriptor: Int32
@@ -17,6 +17,8 @@ final class SegmentFile: @unchecked Sendable {
     /// Where the last of them ended, and up to where the kernel was told to begin writing.
     var end = 0
     var begun = 0
+    /// The syncs since a write last made the file grow.
+    var syncs: Int = 0
     var needsWriting: Bool { end - begun >= SegmentFile.stepBytes }
   }
   private let progress: Lock<Progress>
@@ -25,6 +27,9 @@ final class SegmentFile: @unchecked Sendable {
 
   /// Bytes by which a file grows, and after which the kernel is told to begin writing, so that a sync has little left to do.
   private static let stepBytes = 1 << 20
+  /// The syncs in a step from which zeros pay. They double the bytes written, and spare each sync a commit of the file system's
+  /// journal.
+  private static let frequentSyncs: Int = 16
 
   init(_ path: String, makes: Bool) throws(Fault) {
     self.path = path
@@ -65,6 +70,7 @@ final class SegmentFile: @unchecked Sendable {
   }
 
   func write(_ bytes: UnsafeRawPointer, _ count: Int, at: Int) throws(Fault) {
+    if at + count > size { reserveIfSyncsAreRare(to: at + count) }
     try grow(to: at + count)
     // Counted behind the write: a sync that ended before does not count for it.
     defer {
@@ -100,7 +106,15 @@ final class SegmentFile: @unchecked Sendable {
     }
   }
 
-  /// Makes sure of the room up to `end`.
+  /// Grows the file without writing to it. The first step, and any failure, is left to `grow`.
+  private func reserveIfSyncsAreRare(to end: Int) {
+    let syncs: Int = progress.withLock { exchange(&$0.syncs, with: 0) }
+    guard size > 0, syncs < Self.frequentSyncs else { return }
+    let next: Int = (end + Self.stepBytes - 1) / Self.stepBytes * Self.stepBytes
+    if posix_fallocate(descriptor, off_t(size), off_t(next - size)) == 0 { size = next }
+  }
+
+  /// Makes sure of the space up to `end`, by writing zeros.
   func grow(to end: Int) throws(Fault) {
     if size >= end { return }
     while size < end || size % SegmentFile.stepBytes != 0 {
@@ -132,7 +146,10 @@ final class SegmentFile: @unchecked Sendable {
         return false
       }
       synced = now
-      progress.withLock { $0.begun = min(max($0.begun, end), $0.end) }
+      progress.withLock {
+        $0.begun = min(max($0.begun, end), $0.end)
+        $0.syncs += 1
+      }
       return true
     }
   }
