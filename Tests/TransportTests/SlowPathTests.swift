@@ -41,6 +41,21 @@ import Testing
     #expect(path.total.saturatedBytes == 0 && path.total.lostSegments == 10)
   }
 
+  @Test("Only a near connection without a transfer is read rarely") func pace() {
+    let soon: Instant = .zero + .milliseconds(250)
+    #expect(Path(isFar: true).gauge.isDue(at: soon))
+    var path: Path = Path(isFar: false)
+    path.gauge.writtenBytes = 100
+    #expect(!path.gauge.isDue(at: soon) && path.gauge.isDue(at: .zero + .milliseconds(1_500)))
+    path.gauge.writtenBytes = 20_000
+    #expect(path.gauge.isDue(at: soon))
+    path.run(periods: 1, bytes: 20_000, isFull: false)
+    #expect(!path.gauge.isDue(at: soon + .seconds(1)))
+    path.reading.unsentBytes = 20_000
+    path.run(periods: 1, bytes: 20_000, isFull: false)
+    #expect(path.gauge.isDue(at: soon + .seconds(2)))
+  }
+
   @Test("An outage is neither slowness nor loss") func outage() {
     var path = Path(isFar: false)
     path.run(periods: 10, bytes: 0, isFull: true)

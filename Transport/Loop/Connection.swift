@@ -420,6 +420,7 @@ public final class Connection: EventSource, @unchecked Sendable {
     let n = wire?.write(bytes) ?? Wire.send(bytes, to: descriptor)
     if n > 0 || (n == 0 && bytes.isEmpty) {
       output.consume(n)
+      tuner?.noteWritten(n)
       transferredBytes &+= n
       hasAnswered = true
       lastWrite = loop.now.monotonic

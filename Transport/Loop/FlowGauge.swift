@@ -36,6 +36,9 @@ package struct FlowGauge {
 
   /// The time between two readings. A longer period than the upper bound includes a pause or an outage, and is not used.
   private static let periods: ClosedRange<Interval> = .milliseconds(250) ... .seconds(2)
+  /// The time between two readings of a near connection that carries only heartbeats. A far connection begins with the least
+  /// queue, so it cannot wait for its first reading of a transfer.
+  private static let idlePeriod: Interval = .milliseconds(1_500)
   /// A queue holds what the path delivers in this time, within `queueSizes`.
   private static let queueTime: Interval = .milliseconds(50)
   private static let queueSizes: ClosedRange<Int> = (8 << 10)...(4 << 20)
@@ -47,20 +50,28 @@ package struct FlowGauge {
   package private(set) var queueBytes: Int
   /// The socket has refused bytes since the last reading.
   package var wasFull: Bool = false
+  /// The bytes that the socket has taken since the last reading.
+  package var writtenBytes: Int = 0
+  private let isFar: Bool
   private var last: Reading
   private var transferStart: Instant
 
   package init(_ first: Reading, isFar: Bool) {
     queueBytes = isFar ? Self.queueSizes.lowerBound : Limits.connectionQueueBytes
+    self.isFar = isFar
     last = first
     transferStart = first.time
   }
 
-  package func isDue(at now: Instant) -> Bool { now - last.time >= Self.periods.lowerBound }
+  package func isDue(at now: Instant) -> Bool {
+    let isIdle: Bool = !isFar && !wasFull && last.unsentBytes + writtenBytes < Self.leastBytes
+    return now - last.time >= (isIdle ? Self.idlePeriod : Self.periods.lowerBound)
+  }
 
   /// Returns the counts since the last reading.
   package mutating func receive(_ reading: Reading) -> FlowCounts {
     let before: Reading = exchange(&last, with: reading)
+    writtenBytes = 0
     let hasWaited: Bool = exchange(&wasFull, with: false) || reading.unsentBytes >= Self.leastBytes
     let period: Interval = reading.time - before.time
     let bytes: Int = reading.acknowledgedBytes - before.acknowledgedBytes

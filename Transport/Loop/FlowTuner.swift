@@ -23,6 +23,7 @@ final class FlowTuner {
   }
 
   func noteFullSocket() { gauge.wasFull = true }
+  func noteWritten(_ bytes: Int) { gauge.writtenBytes &+= bytes }
 
   /// Measures the connection if that is due, and reports to its wire. Returns the bytes that a queue may hold.
   func update(at now: Instant, for wire: Wire) -> Int {
