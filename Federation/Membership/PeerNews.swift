@@ -51,7 +51,6 @@ public struct PeerNews: Sendable {
 
   public init(topics: Int) { counters = Array(repeating: 0, count: topics) }
 
-  public var hasFarPeers: Bool { !far.isEmpty }
   public func isFar(_ peer: NodeID) -> Bool { far.contains(peer) }
 
   /// Takes the other nodes. `far`: those among them whose heartbeats have the slower pace between regions.

@@ -20,7 +20,6 @@ package final class NewsBoard: Sendable {
 
   package init(isWan: Bool) { self.isWan = isWan }
 
-  package var hasFarPeers: Bool { news.withLock { $0.hasFarPeers } }
   package var counters: [UInt32] { news.withLock { $0.counters } }
 
   package func isFar(_ peer: NodeID) -> Bool { news.withLock { $0.isFar(peer) } }

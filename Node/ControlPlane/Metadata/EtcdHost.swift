@@ -280,8 +280,7 @@ package final class EtcdHost: @unchecked Sendable {
     noteCoordinator()
     // Each linearizable read costs a round of etcd's leader to all members.
     let isLocal = outage == nil && record?.external == false
-    lease?.tick(
-      isCandidate: isFit && outage == nil, readsLocally: isLocal && local.news.hasFarPeers)
+    lease?.tick(isCandidate: isFit && outage == nil, readsLocally: isLocal)
     if isLocal { glance() } else { refresh() }
     let isResting = isLocal && !isMemberDue && !isCompactionDue && nextStep == nil
     if !isResting || local.status.seconds % Self.restingTendSeconds == 0 { tend() }
