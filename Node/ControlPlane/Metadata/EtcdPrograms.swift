@@ -24,6 +24,17 @@ final class EtcdPrograms: @unchecked Sendable {
     /// The identity of the file, which changes when a package replaces the program.
     let file: String?
     var version = ""
+    /// The turn in which the identity was last compared.
+    var checkedAt: Instant
+  }
+
+  /// The absolute paths of the programs that exist.
+  private struct Paths {
+    /// The release's program.
+    var shipped: String?
+    /// The program of `cluster.etcd_program`.
+    var named: String?
+    var foundAt: Instant?
   }
 
   private let name: String
@@ -31,7 +42,7 @@ final class EtcdPrograms: @unchecked Sendable {
   private let bundledPath: String?
   private let loop: EventLoop
   private let log: Log
-  private var lastNamed: String?
+  private var lastPaths: Paths = Paths()
   private var readings: [String: Reading] = [:]
 
   init(name: String, loop: EventLoop, log: Log) {
@@ -43,19 +54,22 @@ final class EtcdPrograms: @unchecked Sendable {
     bundledPath = prefix.map { $0 + "/lib/posthouse/etcd" }
   }
 
-  private var shipped: String? { bundledPath.flatMap { ChildProgram.path(of: $0) } }
+  /// The files are looked up once in a turn of the loop. PATH is searched only if the program is not where it was found last.
+  private var paths: Paths {
+    if lastPaths.foundAt == loop.now.monotonic { return lastPaths }
+    let found: String? =
+      lastPaths.named.flatMap { ChildProgram.path(of: $0) } ?? ChildProgram.path(of: name)
+    lastPaths = Paths(
+      shipped: bundledPath.flatMap { ChildProgram.path(of: $0) },
+      named: found.map {
+        $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
+      }, foundAt: loop.now.monotonic)
+    return lastPaths
+  }
 
   /// The release's program, unless the settings name another.
-  var bundled: String? { name == Self.defaultName ? shipped : nil }
-
-  /// The program of `cluster.etcd_program`. PATH is searched only if the program is not where it was found last.
-  private var named: String? {
-    let found = lastNamed.flatMap { ChildProgram.path(of: $0) } ?? ChildProgram.path(of: name)
-    lastNamed = found.map {
-      $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
-    }
-    return lastNamed
-  }
+  var bundled: String? { name == Self.defaultName ? paths.shipped : nil }
+  private var named: String? { paths.named }
 
   var isInstalled: Bool { bundled != nil || named != nil }
   var hasOnlyBundled: Bool { bundled != nil && named == nil }
@@ -71,7 +85,7 @@ final class EtcdPrograms: @unchecked Sendable {
     var report = ClusterEtcdPrograms(hasBundled: bundled != nil)
     guard let etcd, !etcd.external else { return report }
     report.version = version(of: running ?? path(for: etcd))
-    report.bundledVersion = version(of: shipped)
+    report.bundledVersion = version(of: paths.shipped)
     report.restartDue = etcd.bundled && bundled != nil && running != nil && running != bundled
     return report
   }
@@ -79,9 +93,12 @@ final class EtcdPrograms: @unchecked Sendable {
   /// Returns a version such as `3.5.30`. The result is empty until the program has answered `--version`.
   private func version(of path: String?) -> String {
     guard let path else { return "" }
+    let now: Instant = loop.now.monotonic
+    if let known = readings[path], known.checkedAt == now { return known.version }
+    readings[path]?.checkedAt = now
     let file = fileIdentity(path)
     if let known = readings[path], known.file == file || file == nil { return known.version }
-    readings[path] = Reading(file: file)
+    readings[path] = Reading(file: file, checkedAt: now)
     readVersion(of: path)
     return ""
   }
