@@ -59,11 +59,9 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
   /// Before the node listens for others.
   func serveCalls() {
     calls.serve(.packet) { [unowned self] from, bytes, reply in
-      loop.post { [self] in
-        if isSealed { return reply(.failure(Fault(.draining))) }
-        receivePacket(bytes, from: from)
-        reply(.success(ClusterPacketResponse(unixNs: Timestamp.now().nanoseconds).encoded()))
-      }
+      // The answer has only the clock, so it need not wait for the cluster's loop. A probe is acknowledged by another packet.
+      reply(.success(ClusterPacketResponse(unixNs: Timestamp.now().nanoseconds).encoded()))
+      loop.post { [self] in receivePacket(bytes, from: from) }
     }
   }
 
