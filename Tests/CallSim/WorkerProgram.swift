@@ -45,6 +45,8 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   /// The process has crashed, or has stopped after its drain.
   package private(set) var hasExited = false
   package private(set) var hasCrashed = false
+  /// The worker has asked for addressed calls only.
+  package private(set) var isRetiring: Bool = false
   /// The handlers that have lost their leases, and have yet to end: in ordinary slots, and in control slots.
   package private(set) var lingeringCount = 0
   private var lingeringControlCount: Int = 0
@@ -88,6 +90,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     guard addressee?.hasSessions == true, !hasExited, mix.random.oneIn(2) else {
       return stopServing()
     }
+    isRetiring = true
     agent.send([.retire], to: handle)
     agent.run(after: .milliseconds(Int64(mix.random.below(1_000)))) { [self] in stopServing() }
   }

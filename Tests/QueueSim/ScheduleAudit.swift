@@ -138,6 +138,8 @@ final class ScheduleAudit {
   private func checkTurns(after granted: QueueCall, at worker: SimWorker) {
     // A caller passes its turn at a worker that is held back from it.
     let mayPass = workers.values.contains(where: mayBeHeldBack)
+    // The slots of a retiring worker are of no use to calls without its address.
+    let isContested: Bool = granted.address == 0 || !worker.program.isRetiring
     for call in open.values {
       guard !mayPass, !call.hasTightDeadline, limits.config.admits(call.row.tenant) else {
         call.tenantsAhead = []
@@ -148,7 +150,9 @@ final class ScheduleAudit {
       if isSameTenant { call.tenantsAhead = [] }
       if isSameTenant, call.row.share == granted.share {
         call.callersAhead = []
-      } else if call.fitsAnyWorker, granted.parent == 0, isEligible(worker, for: call.row) {
+      } else if isContested, call.fitsAnyWorker, granted.parent == 0,
+        isEligible(worker, for: call.row)
+      {
         let isFirstTurn =
           isSameTenant
           ? call.callersAhead.insert(granted.share).inserted
