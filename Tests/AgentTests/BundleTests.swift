@@ -19,11 +19,12 @@ struct BundleTests {
   }
 
   /// Reads one attempt whose handler yields these parts at once, and returns those that the program gets.
-  private func read(_ numbers: [Int], bundled: Bool, by reader: inout ResultReader) throws -> [Int]
-  {
+  private func read(
+    _ numbers: [Int], bytes: Int = 100, bundled: Bool, by reader: inout ResultReader
+  ) throws -> [Int] {
     var bundler = ResultBundler(isEnabled: bundled)
     var chain = PieceChain(key: Secret(keys.resultKeys[0]), id: keys.id)
-    var pieces = numbers.flatMap { bundler.add(part($0), at: start) }
+    var pieces = numbers.flatMap { bundler.add(part($0, bytes: bytes), at: start) }
     pieces += bundler.release(at: start)
     return try pieces.enumerated().flatMap { index, piece in
       let sealed = QueuePiece(index: UInt32(index), data: try chain.seal(piece))
@@ -81,6 +82,17 @@ struct BundleTests {
     #expect(try read(Array(0..<70), bundled: !bundled, by: &reader) == Array(50..<70))
     let failure = #expect(throws: AgentError.self) {
       try read([9] + Array(1..<80), bundled: true, by: &reader)
+    }
+    #expect(failure?.code == "stream_diverged")
+  }
+
+  @Test("A second attempt has to repeat large parts too", arguments: [255, 70_000])
+  func largeParts(bytes: Int) throws {
+    var reader: ResultReader = ResultReader(keys, mayRestart: false)
+    #expect(try read([0, 1], bytes: bytes, bundled: false, by: &reader) == [0, 1])
+    #expect(try read([0, 1, 2], bytes: bytes, bundled: false, by: &reader) == [2])
+    let failure: AgentError? = #expect(throws: AgentError.self) {
+      try read([1, 0, 2, 3], bytes: bytes, bundled: false, by: &reader)
     }
     #expect(failure?.code == "stream_diverged")
   }

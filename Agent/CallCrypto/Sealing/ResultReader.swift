@@ -93,7 +93,7 @@ package struct ResultReader {
 
   private mutating func beginTranscript() {
     if present.count > earlier.count { earlier = present }
-    present = Transcript()
+    present.restart()
   }
 
   private mutating func decrypt(_ sealed: QueuePiece) throws(AgentError) -> Piece {
@@ -172,9 +172,9 @@ package struct ResultReader {
     var repeated = 0
     for piece in pieces {
       let isRepeated = present.count < earlier.count
-      if !piece.isLast { present.add(piece) }
+      do { if !piece.isLast { try present.add(piece) } } catch { throw .sealing }
       guard isRepeated else { continue }
-      guard !piece.isLast, present.count < earlier.count || present == earlier else {
+      guard !piece.isLast, present.count < earlier.count || present.matches(earlier) else {
         throw .diverged
       }
       repeated += 1
@@ -188,23 +188,4 @@ extension AgentError {
     .runtime, "stream_diverged",
     "another worker has taken the call over, and its result begins differently",
     remedy: "discard the parts so far, and call again")
-}
-
-/// Stands for a sequence of pieces in a few kilobytes. Small pieces are hashed many at a time.
-private struct Transcript: Equatable {
-  private static let blockBytes = 2 << 10
-  private(set) var count: Int64 = 0
-  private var hash: [UInt8] = []
-  private var unhashed: [UInt8] = []
-
-  mutating func add(_ piece: Piece) {
-    let suite = CipherSuite.calls
-    let length = UInt8(clamping: piece.data.count)
-    count += 1
-    unhashed.append(piece.form)
-    unhashed.append(length)
-    unhashed += length < .max ? piece.data : suite.hash(piece.data)
-    guard unhashed.count >= Self.blockBytes else { return }
-    hash = suite.hash(hash + suite.hash(exchange(&unhashed, with: [])))
-  }
 }
