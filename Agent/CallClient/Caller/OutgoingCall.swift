@@ -1,6 +1,5 @@
 import AgentBase
 import Base
-import BaseCrypto
 import CallCrypto
 import Calls
 import ChannelMessages
@@ -19,7 +18,8 @@ final class OutgoingCall {
   var result: ResultReader!
   /// The latest submission.
   private var request: (chain: PieceChain, session: CallSession, lane: String?)?
-  private var submission = ReplayGuard.submissions(beside: Random.uint64() | 1 << 63).lowerBound
+  private var submission: UInt64
+  private let random: RandomPool
   /// The request so far, while the call waits for a queue or may move to another.
   var unsealed: [Piece] = []
   /// Only a call with an idempotency key has one.
@@ -29,9 +29,12 @@ final class OutgoingCall {
   /// The id of the last question that the program has got.
   var question: String?
 
-  init(_ handle: Int64, _ order: CallOrder, at now: Instant) {
+  init(_ handle: Int64, _ order: CallOrder, _ random: RandomPool, at now: Instant) {
     self.handle = handle
     self.order = order
+    self.random = random
+    let number: UInt64 = UInt64(bigEndianBytes: random.bytes(8))
+    submission = ReplayGuard.submissions(beside: number | 1 << 63).lowerBound
     begunAt = now
     // A handler that is cancelled already passes nothing on, so its cleanup can make calls.
     let claim = order.parent == 0 ? nil : LeaseClaim.find(order.parent)
@@ -66,7 +69,8 @@ final class OutgoingCall {
   /// Returns the call's keys, and prepares to read its result.
   func identify(to skill: SkillAddress, _ context: SkillContext) throws(AgentError) -> CallKeys {
     if let keys { return keys }
-    let made = try context.secrets.keys(ofCallTo: skill, key: order.options.idempotencyKey)
+    let made = try context.secrets.keys(
+      ofCallTo: skill, key: order.options.idempotencyKey, random: random)
     use(made)
     return made
   }
@@ -119,7 +123,8 @@ final class OutgoingCall {
     guard let session = request?.session else { return nil }
     let head = request?.chain.count == 0 ? head(in: session, replayWindow, at: now) : nil
     let prefix = head == nil ? [] : session.encapsulated
-    guard let sealed = try? request?.chain.seal(piece, head: head, after: prefix) else {
+    guard let sealed = try? request?.chain.seal(piece, head: head, after: prefix, random: random)
+    else {
       return nil
     }
     digest?.add(piece)

@@ -54,7 +54,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) {
     let tag = hub.context.loop.random() | 1
-    let call = OutgoingCall(handle, order, at: now)
+    let call = OutgoingCall(handle, order, hub.random, at: now)
     if let answer = order.answer, order.options.idempotencyKey == nil {
       guard let open = openCall(answer.call), call.identify(as: open)
       else { throw failure("question_closed", "the call has ended", of: call) }

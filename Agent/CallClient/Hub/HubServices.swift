@@ -1,5 +1,6 @@
 import AgentBase
 import Base
+import CallCrypto
 
 /// The parts of a hub that its callers and workers use. On the agent's loop.
 final class HubServices {
@@ -7,6 +8,7 @@ final class HubServices {
   let turns: HubTurns
   let handles: HandleTable
   let address: WorkerAddress
+  let random: RandomPool
   var log: SkillLog
   var callerRules = CallerRules()
   /// The handles of the leases that hold pieces for a bundle, by their pause. A timer runs for each entry.
@@ -20,6 +22,7 @@ final class HubServices {
     turns = HubTurns(on: context.loop, endBatch: endBatch)
     handles = HandleTable(turns, sink: sink)
     address = WorkerAddress(random: context.loop.random())
+    random = RandomPool(on: context.loop)
     log = SkillLog(context)
   }
 

@@ -125,7 +125,9 @@ final class QueueLeases {
   }
 
   private func send(_ piece: Piece, outcome: QueueOutcome, of lease: WorkerLease) {
-    guard let sealed = try? lease.result.seal(piece) else { return abortSealing(of: lease) }
+    guard let sealed = try? lease.result.seal(piece, random: hub.random) else {
+      return abortSealing(of: lease)
+    }
     lease.saves.noteSent(.unspecified)
     queue.engine.add(
       sealed, isLast: piece.isLast, outcome: outcome, code: piece.failureCode, to: lease.tag)

@@ -61,7 +61,9 @@ package struct PieceChain {
   }
 
   /// Returns `prefix`, the nonce and the ciphertext, for which the data is copied once. `head`: of a request's first piece.
-  package mutating func seal(_ piece: Piece, head: CallHead? = nil, after prefix: [UInt8] = [])
+  package mutating func seal(
+    _ piece: Piece, head: CallHead? = nil, after prefix: [UInt8] = [], random: RandomPool? = nil
+  )
     throws(CryptoFault) -> [UInt8]
   {
     let head = head?.encoded()
@@ -78,7 +80,7 @@ package struct PieceChain {
     bytes += piece.data
     let nonce =
       authenticator(of: piece.form, bytes[(start + 1)...], isLast: piece.isLast)
-      ?? Random.bytes(suite.nonceBytes)
+      ?? random?.bytes(suite.nonceBytes) ?? Random.bytes(suite.nonceBytes)
     bytes.replaceSubrange(prefix.count..<start, with: nonce)
     try suite.seal(key, nonce: nonce, associated: associated(piece.isLast), &bytes, from: start)
     count += 1
@@ -190,7 +192,7 @@ extension Piece {
     guard end <= data.count, let head = try? CallHead(decoding: Array(data[4..<end])),
       head.resultKey.count == suite.keyBytes
     else { throw .notAuthentic }
-    data.removeFirst(end)
+    data = Array(data[end...])
     return head
   }
 }

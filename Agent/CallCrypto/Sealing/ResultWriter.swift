@@ -55,8 +55,10 @@ package struct ResultWriter {
     return piece
   }
 
-  package mutating func seal(_ piece: Piece) throws(CryptoFault) -> [UInt8] {
-    try chain.seal(piece)
+  package mutating func seal(_ piece: Piece, random: RandomPool? = nil) throws(CryptoFault)
+    -> [UInt8]
+  {
+    try chain.seal(piece, random: random)
   }
 
   package func seal(progress: Piece) throws(CryptoFault) -> [UInt8] {

@@ -163,9 +163,11 @@ package final class SkillSecrets: Sendable {
 
   // MARK: calls
 
-  package func keys(ofCallTo skill: SkillAddress, key: String?) throws(AgentError) -> CallKeys {
+  package func keys(ofCallTo skill: SkillAddress, key: String?, random: RandomPool? = nil)
+    throws(AgentError) -> CallKeys
+  {
     guard let key else {
-      let bytes = Random.bytes(32)
+      let bytes = random?.bytes(32) ?? Random.bytes(32)
       return CallKeys(
         id: Array(bytes[..<16]), resultKeys: [Array(bytes[16...])], digestKey: [],
         hasGenerations: false)
