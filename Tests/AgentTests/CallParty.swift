@@ -76,7 +76,7 @@ final class CallParty {
 
   func session(to config: QueueConfig, as name: String = "shop") throws -> CallSession {
     let key = config.keys.last!
-    var session = try CallSession(to: key, of: Self.skill.queue, by: name, signer)
+    let session = try CallSession(to: key, of: Self.skill.queue, by: name, signer)
     if let credential = settings.credential {
       let endorsement = Endorsement(of: key, identity: config.identity, in: Self.skill.queue)
       try session.certify(by: credential, agreementKey: endorsement?.agreementKey)

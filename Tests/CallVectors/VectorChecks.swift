@@ -89,7 +89,7 @@ package struct VectorChecks {
     let vector = try file.find(worker.settings.workerName, in: "queue_keys")
     let key = try unwrap(try? QueueKey(decoding: vector["key"]))
     let config = QueueConfig(identity: vector["identity"], keys: [key])
-    var keyring = try unwrap(
+    let keyring = try unwrap(
       try? QueueKeyring(skill.queue, worker.settings, worker.secrets, worker.trust.roots))
     try expect(keyring.identity == config.identity)
     _ = keyring.receive(config)

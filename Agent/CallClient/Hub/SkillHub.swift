@@ -19,8 +19,8 @@ package final class SkillHub: @unchecked Sendable {
   /// When the last heartbeat left, and whether the program has run since.
   private let heartbeat = Lock((sentAt: Instant.zero, isTaken: true))
   private var mayBeStalled = false
-  /// The name in the last call. Checking a name for each call would be wasteful.
-  private var lastCalled: (name: String, address: SkillAddress)?
+  /// The name in the last call, and its open caller. Checking a name for each call would be wasteful.
+  private var lastCalled: (name: String, caller: SkillCaller)?
   private var ticker: Cancellation?
   /// The next turn of the workers that have yet to adopt a renewed credential.
   private var renewal: Cancellation?
@@ -101,15 +101,22 @@ package final class SkillHub: @unchecked Sendable {
 
   private func caller(of name: String) throws(AgentError) -> SkillCaller {
     if isClosing { throw .agentClosed }
-    if lastCalled?.name.utf8.elementsEqual(name.utf8) != true {
-      lastCalled = (name, try SkillAddress(checking: name))
+    if let lastCalled, lastCalled.name.utf8.elementsEqual(name.utf8) {
+      lastCalled.caller.wake()
+      return lastCalled.caller
     }
-    let skill = lastCalled!.address
-    if let known = callers[skill] {
-      known.wake()
-      return known
+    let skill: SkillAddress = try SkillAddress(checking: name)
+    let caller: SkillCaller = callers[skill] ?? addCaller(of: skill)
+    lastCalled = (name, caller)
+    caller.wake()
+    return caller
+  }
+
+  private func addCaller(of skill: SkillAddress) -> SkillCaller {
+    let caller = SkillCaller(skill, in: services) { [self] in
+      callers[skill] = nil
+      lastCalled = nil
     }
-    let caller = SkillCaller(skill, in: services) { [self] in callers[skill] = nil }
     callers[skill] = caller
     services.turns.add(caller)
     scheduleTick()

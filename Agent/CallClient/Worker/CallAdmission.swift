@@ -7,7 +7,7 @@ import Credentials
 /// What decides whether a worker runs a call, in all queues of its skill: its keys, its memory of calls, and its rules for
 /// callers. On the agent's loop.
 final class CallAdmission {
-  var keyring: QueueKeyring
+  let keyring: QueueKeyring
   /// Only a worker with a credential has one: a plain API key has never required clocks that agree.
   var replays: ReplayGuard?
   private var release: WorkerRelease

@@ -7,7 +7,7 @@ package import MLSCrypto
 private let suite = CipherSuite.calls
 
 /// One HPKE context of a caller to a queue's key. It seals many calls, so that none of them costs public-key work.
-package struct CallSession {
+package final class CallSession {
   private static let label = "posthouse call"
   private static let agreementLabel = "posthouse call authentication"
   static let encapsulatedBytes = suite.publicKeyBytes
@@ -39,8 +39,7 @@ package struct CallSession {
   }
 
   /// Has the caller's credential sign the session. `agreementKey`: from the endorsement of the queue's key.
-  mutating func certify(by credential: AgentCredential, agreementKey: [UInt8]?) throws(CryptoFault)
-  {
+  func certify(by credential: AgentCredential, agreementKey: [UInt8]?) throws(CryptoFault) {
     if let agreementKey {
       let (encapsulated, secret) = try suite.exportSecret(
         to: agreementKey, label: Self.agreementLabel)
@@ -70,7 +69,7 @@ package struct CallSession {
   }
 
   /// Checks that the caller in `claimed` has made this session. `agreement`: the skill's long-term key.
-  package mutating func admit(_ claimed: CallHead, agreement: KeyPair) throws(CryptoFault) {
+  package func admit(_ claimed: CallHead, agreement: KeyPair) throws(CryptoFault) {
     let signature = SignedContent(
       signed(by: claimed.agent), Self.label, claimed.signature, by: claimed.publicKey)
     guard !claimed.agent.utf8.contains(0), signature.isValid(suite) else { throw .notAuthentic }

@@ -6,7 +6,7 @@ package import Credentials
 package import MLSCrypto
 
 /// A worker's secrets of one skill: unwraps the keys of its queues, decides when a new one is due, and makes it.
-package struct QueueKeyring {
+package final class QueueKeyring {
   package struct UnwrappedKey {
     package let pair: KeyPair
     /// The skill's long-term key in the generation that has wrapped this key.
@@ -90,7 +90,7 @@ package struct QueueKeyring {
 
   /// Takes a renewed credential, and forgets the keys of the generations that it has dropped. `receive` finds those of new ones.
   /// Returns false if the keyring has this credential.
-  package mutating func adopt(_ renewed: AgentCredential) -> Bool {
+  package func adopt(_ renewed: AgentCredential) -> Bool {
     if renewed.certificate == credential?.certificate { return false }
     credential = renewed
     lostRight = renewed.certificate.mayServe(queue.skill) ? nil : renewed.refusal(toServe: queue)
@@ -114,7 +114,7 @@ package struct QueueKeyring {
   }
 
   /// Takes the keys of the main queue. Returns false, and changes nothing, if no secret fits the queue's identity.
-  package mutating func receive(_ config: QueueConfig) -> Bool {
+  package func receive(_ config: QueueConfig) -> Bool {
     guard chooseSecret(of: config.identity.isEmpty ? identity : config.identity) else {
       return false
     }
@@ -126,7 +126,7 @@ package struct QueueKeyring {
   }
 
   /// Takes the keys of a lane. Returns false, and forgets the lane, if it has another identity than the worker.
-  package mutating func receive(_ config: QueueConfig, ofLane lane: String) -> Bool {
+  package func receive(_ config: QueueConfig, ofLane lane: String) -> Bool {
     guard isSecretChosen ? config.identity == identity : chooseSecret(of: config.identity) else {
       forget(lane: lane)
       return false
@@ -136,9 +136,9 @@ package struct QueueKeyring {
     return true
   }
 
-  package mutating func forget(lane: String) { lanes[lane] = nil }
+  package func forget(lane: String) { lanes[lane] = nil }
 
-  private mutating func chooseSecret(of identity: [UInt8]) -> Bool {
+  private func chooseSecret(of identity: [UInt8]) -> Bool {
     let fitting = candidates.firstIndex { $0.secret.identity.publicKey == identity }
     guard let fitting else { return false }
     isSecretChosen = true
@@ -151,7 +151,7 @@ package struct QueueKeyring {
   }
 
   /// Returns the key's endorsement, unless this agent refuses its certificate, and notes a certified generation.
-  private mutating func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
+  private func judgeEndorsement(of key: QueueKey?) -> Endorsement? {
     guard let key, let found = verifiedEndorsement(of: key) else { return nil }
     let verdict = roots.judge(found.certificate, of: queue.tenant, at: nil)
     guard verdict == .verified || verdict == .unknownTenant else { return nil }
@@ -261,7 +261,7 @@ package struct QueueKeyring {
     return secret.readable(0..<secret.count)
   }
 
-  package mutating func adopt(_ secret: Secret, identity: [UInt8]) throws(AgentError) {
+  package func adopt(_ secret: Secret, identity: [UInt8]) throws(AgentError) {
     guard let usable = try? QueueSecret(secret, of: queue), usable.identity.publicKey == identity
     else { throw AgentError(.auth, "key_changed", "its answer does not fit the queue") }
     candidates.append((usable, .handOver))

@@ -43,6 +43,8 @@ package struct ReplayGuard {
   /// By submission. When `recent` is full, it replaces `earlier`.
   private var recent: [UInt64: Memory] = [:]
   private var earlier: [UInt64: Memory] = [:]
+  /// No remembered submission is further from its call's first one. Few calls move, so this saves most lookups.
+  private var mostMoves: UInt64 = 0
   /// The leases whose end the relay has not confirmed.
   private var leases: [LeaseName: Lease] = [:]
 
@@ -73,7 +75,9 @@ package struct ReplayGuard {
       )
     }
     // A relay must not get another first attempt by making the caller move its call.
-    let known = Self.submissions(beside: head.submission).reduce(UInt32(0)) { highest, number in
+    let first: UInt64 = Self.submissions(beside: head.submission).lowerBound
+    mostMoves = max(mostMoves, head.submission - first)
+    let known = (first...first + mostMoves).reduce(UInt32(0)) { highest, number in
       max(highest, last(of: number).attempt)
     }
     // Only an operator's retry starts a call after its deadline.

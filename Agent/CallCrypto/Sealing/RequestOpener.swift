@@ -19,7 +19,7 @@ package struct RequestOpener {
     package let stateKey: StateKey
   }
   private final class Known {
-    var session: CallSession
+    let session: CallSession
     /// The finding on the admitted caller, as one of this tenant. It lasts for one second, as a channel can pin a key too.
     var verdict: (tenant: String, at: Int64, fingerprint: String, doubt: String?)?
     /// The decision on the caller, which lasts as long as `verdict`.

@@ -83,7 +83,7 @@ package struct SessionSource {
     let endorsement = try trust.check(
       key, identity: identity, of: skill, named: named, at: now)
     do {
-      var session = try CallSession(
+      let session = try CallSession(
         to: key, of: skill.queue, by: settings.identity, signer)
       if let credential = settings.credential {
         try session.certify(by: credential, agreementKey: endorsement?.agreementKey)

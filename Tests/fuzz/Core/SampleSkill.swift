@@ -21,11 +21,19 @@ struct SampleSkill {
     settings.credential = credential
     agent = VectorAgent(settings)
     now = credential.certificate.issuedUnix
-    var keyring = valid(
+    let keyring = valid(
       try? QueueKeyring(address.queue, settings, agent.secrets, agent.trust.roots))
     config = QueueConfig(identity: keyring.identity, keys: [valid(try? keyring.makeKey(at: now))])
     _ = keyring.receive(config)
     self.keyring = keyring
+  }
+
+  /// Returns a keyring like `keyring` that an input may change.
+  func makeKeyring() -> QueueKeyring {
+    let made: QueueKeyring = valid(
+      try? QueueKeyring(address.queue, agent.settings, agent.secrets, agent.trust.roots))
+    _ = made.receive(config)
+    return made
   }
 }
 

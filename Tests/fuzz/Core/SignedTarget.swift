@@ -87,7 +87,7 @@ struct SignedTarget: FuzzTarget {
 
   private func readKey(_ content: [UInt8], expiresUnix: Int64) -> Bool {
     guard var key = try? QueueKey(decoding: content) else { return false }
-    var keyring = skill.keyring
+    let keyring: QueueKeyring = skill.makeKeyring()
     let address = skill.address
     key.signature = valid(
       try? keyring.signer.sign("posthouse queue key", key.signed(for: address.queue)))
