@@ -73,7 +73,7 @@ public func posthousePortSend(_ port: Int32, _ frames: UnsafePointer<UInt8>?, _ 
 public func posthousePortTake(
   _ port: Int32, _ out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>
 ) -> Int {
-  copy(SkillPort.find(port)?.take() ?? [], to: out)
+  copy(joining: SkillPort.find(port)?.take() ?? [], to: out)
 }
 
 @_cdecl("posthouse_port_health")
@@ -92,9 +92,20 @@ public func posthousePortBegin(_ port: Int32, _ lease: Int64) -> Int32 {
 func copy(_ frames: [UInt8], to out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>)
   -> Int
 {
-  out.pointee = frames.isEmpty ? nil : .allocate(capacity: frames.count)
-  out.pointee?.initialize(from: frames, count: frames.count)
-  return frames.count
+  copy(joining: [frames], to: out)
+}
+
+private func copy(
+  joining runs: [[UInt8]], to out: UnsafeMutablePointer<UnsafeMutablePointer<UInt8>?>
+) -> Int {
+  let count: Int = runs.reduce(0) { $0 + $1.count }
+  var next: UnsafeMutablePointer<UInt8>? = count == 0 ? nil : .allocate(capacity: count)
+  out.pointee = next
+  for run in runs {
+    next?.initialize(from: run, count: run.count)
+    next? += run.count
+  }
+  return count
 }
 
 @_cdecl("posthouse_port_notify")

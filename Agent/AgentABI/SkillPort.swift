@@ -9,6 +9,8 @@ internal import class Report.Lock
 /// Calls and workers for other languages: batches of frames in both directions, as `include/posthouse.h` lays them out.
 final class SkillPort: Sendable {
   private static let ports = Lock<(last: Int32, open: [Int32: SkillPort])>((0, [:]))
+  private static let keepsBuffers: Lock<Bool> = Lock(false)
+  private static let largeBytes: Int = 256 << 10
 
   let descriptor: Int32
   private let version: Int
@@ -48,9 +50,16 @@ final class SkillPort: Sendable {
   static func find(_ number: Int32) -> SkillPort? { ports.withLock { $0.open[number] } }
   static func close(_ number: Int32) { ports.withLock { $0.open[number] = nil } }
 
+  /// Has the heap keep the buffers of a batch with a whole window. glibc would return them to the kernel after each batch of a
+  /// large transfer, and fault their pages in again.
+  private static func keepBuffers() {
+    if !keepsBuffers.withLock({ exchange(&$0, with: true) }) { sys_expect_blocks(8 << 20) }
+  }
+
   // MARK: commands
 
   func send(_ frames: UnsafeRawBufferPointer) -> Bool {
+    if frames.count >= Self.largeBytes { Self.keepBuffers() }
     guard let commands = try? CommandReader.read(frames) else { return false }
     hub.withLock { $0 }?.send(commands)
     return true
@@ -65,13 +74,14 @@ final class SkillPort: Sendable {
     }
   }
 
-  func take() -> [UInt8] {
+  func take() -> [[UInt8]] {
     var count: UInt64 = 0
     // Before the frames are taken: a later event must find the descriptor empty.
     _ = read(descriptor, &count, 8)
-    let frames = events.withLock { $0.take() }
+    let frames = events.withLock { $0.takeRuns() }
     // After the frames are taken: a heartbeat among them must not stay unanswered.
     hub.withLock { $0 }?.noteProgramRuns()
+    if frames.contains(where: { $0.count >= Self.largeBytes }) { Self.keepBuffers() }
     return frames
   }
 

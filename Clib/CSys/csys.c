@@ -105,6 +105,11 @@ void sys_keep_memory(int block_bytes, int free_bytes) {
   mallopt(M_TOP_PAD, 1 << 20);
 }
 
+void sys_expect_blocks(size_t block_bytes) {
+  void *volatile block = malloc(block_bytes);
+  free(block);
+}
+
 void sys_trim_heaps(void) { malloc_trim(0); }
 
 void sys_trim_own_heap(void) {

@@ -103,6 +103,33 @@ struct PortTests {
     #expect(fields(version: 7) == ["runtime error", "call_failed", "r", "ab", "1", "0f"])
   }
 
+  @Test("Events keep their order and their bytes, whatever their sizes")
+  func runs() {
+    var writer: EventWriter = EventWriter(version: 6)
+    var expected: [UInt8] = []
+    for (index, size) in [0, 40_000, 40_000, 20_000, 20_000, 1, 32_768].enumerated() {
+      let data: [UInt8] = Array(repeating: UInt8(index), count: size)
+      writer.add(.piece(Piece(form: 1, data: data, isLast: true)), for: 7)
+      expected += [7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
+      expected += [UInt8(size % 256), UInt8(size / 256), 0, 0, PortEvent.piece.rawValue, 1, 1]
+      expected += data
+    }
+    let isAnnounced: Bool = writer.announce()
+    let frames: [UInt8] = writer.take()
+    #expect(isAnnounced && frames == expected && writer.isEmpty)
+  }
+
+  @Test("Each call of a batch has its own handle and fields")
+  func repeatedCalls() throws {
+    let names: [String] = ["acme/a", "acme/a", "acme/b", "acme/a"]
+    let frames: [UInt8] = names.indices.flatMap { frame(.call, names[$0], handle: UInt8($0 + 1)) }
+    let batch: CommandReader.Batch = try frames.withUnsafeBytes { try CommandReader.read($0) }
+    let called: [String] = batch.map {
+      if case .call(let name, _) = $0.command { name } else { "" }
+    }
+    #expect(called == names && batch.map { $0.handle } == [1, 2, 3, 4])
+  }
+
   @Test("A C program's JSON may repeat a field, and may end a list with a comma")
   func lenientFields() throws {
     let fields = CallFields(

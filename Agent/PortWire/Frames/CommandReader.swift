@@ -8,7 +8,7 @@ internal import Json
 package enum CommandReader {
   package typealias Batch = [(handle: Int64, command: SkillCommand)]
 
-  private static let headBytes = 19
+  static let headBytes = 19
 
   package static func read(_ frames: UnsafeRawBufferPointer) throws(MalformedFrame) -> Batch {
     func end(from start: Int, lengthAt offset: Int) throws(MalformedFrame) -> Int {
@@ -18,6 +18,8 @@ package enum CommandReader {
     }
     var batch = Batch()
     var at = 0
+    // The calls of a busy program mostly have the same fields, which are then parsed once.
+    var lastCall: (fields: UnsafeRawBufferPointer, command: SkillCommand)?
     while at < frames.count {
       guard frames.count - at >= headBytes else { throw MalformedFrame() }
       let handle = frames.loadUnaligned(fromByteOffset: at, as: Int64.self).littleEndian
@@ -32,9 +34,16 @@ package enum CommandReader {
         form: frames[at + 17], data: Array(frames[data..<end]), isLast: frames[at + 18] != 0)
       let amends = code == .supervise || code == .list || code == .limit
       let amended = amends && batch.last?.handle == handle ? batch.popLast() : nil
-      let fields = PortFields(frames[text..<data])
-      batch.append((handle, try command(code, fields, piece, amending: amended?.command)))
       at = end
+      let fields: UnsafeRawBufferPointer = UnsafeRawBufferPointer(rebasing: frames[text..<data])
+      if code == .call, let lastCall, sameBytes(lastCall.fields, fields) {
+        batch.append((handle, lastCall.command))
+        continue
+      }
+      let parsed: SkillCommand = try command(
+        code, PortFields(fields[...]), piece, amending: amended?.command)
+      if code == .call { lastCall = (fields, parsed) }
+      batch.append((handle, parsed))
     }
     return batch
   }

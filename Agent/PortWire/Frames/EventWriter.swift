@@ -5,19 +5,37 @@ internal import CallCrypto
 
 /// Gathers the events of a hub as frames for its program.
 package struct EventWriter {
+  /// A run ends at this size, and larger data is a run of its own. Large payloads are then copied only once, to the program.
+  private static let runBytes: Int = 32 << 10
+
   private let version: Int
+  /// The bytes of the events are those of `runs`, followed by `frames`.
+  private var runs: [[UInt8]] = []
   private var frames: [UInt8] = []
   private var isAnnounced = false
 
   /// `version`: of the interface that the program knows. Newer fields are left out.
   package init(version: Int) { self.version = version }
 
-  package var isEmpty: Bool { frames.isEmpty }
+  package var isEmpty: Bool { runs.isEmpty && frames.isEmpty }
 
   package mutating func take() -> [UInt8] {
-    isAnnounced = false
-    return exchange(&frames, with: [])
+    let taken: [[UInt8]] = takeRuns()
+    if taken.count == 1 { return taken[0] }
+    var joined: [UInt8] = []
+    joined.reserveCapacity(taken.reduce(0) { $0 + $1.count })
+    for run in taken { joined += run }
+    return joined
   }
+
+  /// Returns the frames as runs of bytes, which the host joins.
+  package mutating func takeRuns() -> [[UInt8]] {
+    isAnnounced = false
+    endRun()
+    return exchange(&runs, with: [])
+  }
+
+  private mutating func endRun() { if !frames.isEmpty { runs.append(exchange(&frames, with: [])) } }
 
   /// Returns whether the program has to be woken: frames wait, and it has not heard of them.
   package mutating func announce() -> Bool { !isEmpty && !exchange(&isAnnounced, with: true) }
@@ -94,27 +112,32 @@ package struct EventWriter {
   private mutating func write<Fields: EventFields>(
     _ fields: Fields, _ handle: Int64, _ piece: Piece? = nil
   ) {
-    var writer = FieldWriter(version: version)
-    fields.write(to: &writer)
-    frame(Fields.event, handle, fields: writer.bytes, piece: piece)
+    frame(Fields.event, handle, piece) { fields.write(to: &$0) }
   }
 
   private mutating func frame(
-    _ event: PortEvent, _ handle: Int64, fields: [UInt8] = [], piece: Piece? = nil
+    _ event: PortEvent, _ handle: Int64, _ piece: Piece? = nil,
+    writeFields: (inout FieldWriter) -> Void = { _ in }
   ) {
     let data = piece?.data ?? []
-    if frames.isEmpty { frames.reserveCapacity(512) }
-    append(handle)
-    append(UInt32(fields.count))
-    append(UInt32(data.count))
-    frames.append(event.rawValue)
-    frames.append(piece?.form ?? 0)
-    frames.append(piece?.isLast == true ? 1 : 0)
-    frames += fields
-    frames += data
-  }
-
-  private mutating func append(_ number: some FixedWidthInteger) {
-    withUnsafeBytes(of: number.littleEndian) { frames.append(contentsOf: $0) }
+    let start: Int = frames.count
+    if start == 0 { frames.reserveCapacity(512) }
+    frames += repeatElement(0, count: CommandReader.headBytes)
+    var writer = FieldWriter(version: version)
+    swap(&writer.bytes, &frames)
+    writeFields(&writer)
+    swap(&writer.bytes, &frames)
+    frames.withUnsafeMutableBytes { bytes in
+      let fieldBytes: UInt32 = UInt32(bytes.count - start - CommandReader.headBytes)
+      bytes.storeBytes(of: handle.littleEndian, toByteOffset: start, as: Int64.self)
+      bytes.storeBytes(of: fieldBytes.littleEndian, toByteOffset: start + 8, as: UInt32.self)
+      bytes.storeBytes(
+        of: UInt32(data.count).littleEndian, toByteOffset: start + 12, as: UInt32.self)
+      bytes[start + 16] = event.rawValue
+      bytes[start + 17] = piece?.form ?? 0
+      bytes[start + 18] = piece?.isLast == true ? 1 : 0
+    }
+    if frames.count + data.count >= Self.runBytes { endRun() }
+    if data.count >= Self.runBytes { runs.append(data) } else { frames += data }
   }
 }

@@ -35,28 +35,34 @@ protocol EventFields {
   func write(to fields: inout FieldWriter)
 }
 
-/// Joins the fields of an event.
+/// Appends the fields of an event to its frame.
 struct FieldWriter {
   /// The version of the interface that the program knows.
   let version: Int
-  private(set) var bytes: [UInt8] = []
+  var bytes: [UInt8] = []
   private var isFirst = true
 
   init(version: Int) { self.version = version }
 
+  private mutating func beginField() { if !exchange(&isFirst, with: false) { bytes.append(0) } }
+
   /// A peer's text may have a NUL, which would shift the later fields: it is left out.
   mutating func append(_ text: String) {
-    if !exchange(&isFirst, with: false) { bytes.append(0) }
+    beginField()
     if text.isEmpty { return }
-    if bytes.isEmpty { bytes.reserveCapacity(256) }
-    let start = bytes.count
-    bytes += text.utf8
-    if bytes[start...].contains(0) { bytes[start...].removeAll { $0 == 0 } }
+    var text: String = text
+    text.withUTF8 { utf8 in
+      if utf8.contains(0) { bytes += utf8.filter { $0 != 0 } } else { bytes += utf8 }
+    }
+  }
+
+  mutating func append(_ flag: Bool) {
+    beginField()
+    bytes.append(UInt8(ascii: flag ? "1" : "0"))
   }
 
   mutating func append(_ number: Int) { append(String(number)) }
   mutating func append(_ number: Int64) { append(String(number)) }
-  mutating func append(_ flag: Bool) { append(flag ? "1" : "0") }
   mutating func append(_ time: Duration) { append(Int64(time / .milliseconds(1))) }
   mutating func append(_ choice: some RawRepresentable<UInt8>) { append(Int(choice.rawValue)) }
 }
