@@ -11,7 +11,7 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "ops/dev"))
 
-from docs_check import check_other_projects, check_proofs  # noqa: E402
+from docs_check import check_other_projects, check_proofs, check_stands_alone  # noqa: E402
 
 
 class Checkout(unittest.TestCase):
@@ -102,6 +102,18 @@ class Proofs(unittest.TestCase):
         )
         with contextlib.chdir(ROOT):
             self.assertEqual([line.split(": ")[1] for line in check_proofs(text)], ["gone.py", "GoneTests", "Bare"])
+
+
+class Guides(unittest.TestCase):
+    def test_they_need_neither_internals_nor_plain_keys(self):
+        for page, text, problems in [
+            ("docs/agents/calls.md", "Lanes, the *terms*, a plain API\nkey, [rules](../internals/queues.md)", 4),
+            ("docs/tutorials/regions.md", "the main queue, `POSTHOUSE_API_KEY`", 2),
+            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/plain-keys.md)", 0),
+            ("docs/operating/regions.md", "a lane", 0),
+        ]:
+            with self.subTest(page=page, text=text):
+                self.assertEqual(len(check_stands_alone(pathlib.Path(page), text)), problems)
 
 
 class OtherProjects(unittest.TestCase):

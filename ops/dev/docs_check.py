@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
-projects to docs/compatibility, the pages of errors and settings are fresh, and the tests in proofs.md exist."""
+projects to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh, and the tests
+in proofs.md exist."""
 
 import json
 import pathlib
@@ -16,6 +17,11 @@ CARDS = ["Base", "Proto", "Transport", "Registry", "Federation", "Node", "Agent"
 OTHER_PROJECTS = re.compile(r"(?i:skytale|agentanycast|slim[-_]bindings)|\bSLIM")
 CONTRIBUTORS_PAGES = ("docs/contributing/", "docs/internals/", "docs/decisions/", "docs/benchmarks.md")
 USERS_READMES = ("README.md", "python/README.md", "nodejs/README.md")
+GUIDES = ("docs/agents/", "docs/tutorials/")
+NOT_FOR_GUIDES = re.compile(
+    r"\b(lanes?|main\s+queues?|terms|plain\s+(API\s+)?keys?|POSTHOUSE_API_KEY|skill\s+secrets?)\b|\.\./internals/",
+    re.I,
+)
 PROOFS = pathlib.Path("docs/contributing/proofs.md")
 TEST_FOLDERS = (".", "Tests", "Tests/interop", "Tests/nodejs", "Tests/released", "python/tests")
 
@@ -120,6 +126,17 @@ def check_other_projects(page: pathlib.Path, text: str) -> list[str]:
     ]
 
 
+def check_stands_alone(page: pathlib.Path, text: str) -> list[str]:
+    """A guide for building agents assumes a credential, and needs neither the internals nor their words."""
+    if not str(page).startswith(GUIDES):
+        return []
+    found = []
+    for match in NOT_FOR_GUIDES.finditer(text):
+        number = text.count("\n", 0, match.start()) + 1
+        found.append(f"{page}:{number}: {match[0]!r} belongs in docs/internals or docs/compatibility")
+    return found
+
+
 def check_guide(guide: pathlib.Path) -> list[str]:
     """The guide for machines (llmstxt.org): a title, a summary, then lists of links."""
     text = guide.read_text()
@@ -138,7 +155,8 @@ def main() -> int:
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
     found += check_proofs(PROOFS.read_text())
     for page in pages:
-        found += check_other_projects(page, page.read_text())
+        text = page.read_text()
+        found += check_other_projects(page, text) + check_stands_alone(page, text)
     for line in found:
         print(line)
     print(f"{len(pages)} pages, {len(found)} problems")

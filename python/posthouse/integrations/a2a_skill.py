@@ -1,6 +1,6 @@
 """A2A over a skill, for ``a2a-sdk`` 1: a transport for its clients, and a handler for its request handlers.
 
-docs/agents/a2a.md describes the binding."""
+docs/reference/a2a-binding.md describes the binding."""
 
 from __future__ import annotations
 
