@@ -23,9 +23,11 @@ final class Call: Hashable, Comparable {
     var shownLease: UInt64 { isRewound ? ~lease : lease }
   }
 
+  private static let emptyRow: QueueCall = QueueCall()
+
   /// Orders the calls of one run of the engine.
   let number: Int
-  var row = QueueCall()
+  var row: QueueCall = Call.emptyRow
   /// Orders the calls of one caller: the time of the submission in nanoseconds, made unique.
   var arrival: Int64 = 0
   /// The newest entry on the call. If that entry has a piece, its bytes count with the piece.

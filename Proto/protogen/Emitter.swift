@@ -24,6 +24,14 @@ struct Source {
     line("}")
   }
 
+  /// Writes `head`, and below it one item on each line, with commas.
+  mutating func list<Item>(_ head: String, _ items: [Item], _ text: (Item) -> String) {
+    line(head)
+    for (index, item) in items.enumerated() {
+      line("  " + text(item) + (index + 1 < items.count ? "," : ""))
+    }
+  }
+
   /// Documentation, folded to the line width.
   mutating func doc(_ s: String) {
     let width = 96 - depth * 2

@@ -14,18 +14,19 @@ extension Emitter {
     out.line()
     out.doc(comment(path, or: "`\(full.dropFirst())`."))
     out.block("public struct \(name): ProtoMessage") { out in
+      let fullName: String = "public static var fullName: String { \"\(full.dropFirst())\" }"
+      if fields.count >= Self.leastSharedFields, oneofs.isEmpty {
+        out.line(fullName)
+        out.line()
+        return sharedMembers(fields, path, &out)
+      }
       properties(fields, oneofs, path, &out)
       out.line()
-      out.line("public static var fullName: String { \"\(full.dropFirst())\" }")
+      out.line(fullName)
       out.line()
       out.line("public init() {}")
       memberwise(fields, oneofs, &out)
-      out.line()
-      merge(fields, oneofs, &out)
-      out.line()
-      size(fields, oneofs, &out)
-      out.line()
-      encode(fields, oneofs, &out)
+      coding(fields, oneofs, mutation: "mutating ", &out)
     }
     for (i, n) in m.messages.enumerated() where !n.isMapEntry {
       try message(n, full + "." + n.name, path + [3, Int32(i)], &out)
@@ -97,19 +98,28 @@ extension Emitter {
       }
     }
     if arguments.isEmpty { return }
-    out.line("public init(")
-    for (i, a) in arguments.enumerated() {
-      out.line("  \(a)" + (i + 1 < arguments.count ? "," : ""))
-    }
+    out.list("public init(", arguments) { $0 }
     out.block(")") { out in
       for p in stored { out.line("self.\(p.filter { $0 != "`" }) = \(p)") }
     }
   }
 
+  /// `mutation`: the modifier of a method that changes the fields.
+  func coding(_ fields: [FieldShape], _ oneofs: [Oneof], mutation: String, _ out: inout Source) {
+    out.line()
+    merge(fields, oneofs, mutation, &out)
+    out.line()
+    size(fields, oneofs, &out)
+    out.line()
+    encode(fields, oneofs, &out)
+  }
+
   // MARK: decoding
 
-  private func merge(_ fields: [FieldShape], _ oneofs: [Oneof], _ out: inout Source) {
-    out.block("public mutating func merge(from r: inout WireReader) throws(WireError)") { out in
+  private func merge(
+    _ fields: [FieldShape], _ oneofs: [Oneof], _ mutation: String, _ out: inout Source
+  ) {
+    out.block("public \(mutation)func merge(from r: inout WireReader) throws(WireError)") { out in
       // No property begins with an underscore.
       out.block("while case let _tag = try r.nextTag(), _tag != 0") { out in
         if fields.isEmpty {

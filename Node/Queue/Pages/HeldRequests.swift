@@ -13,6 +13,8 @@ struct HeldRequests {
 
   /// Bytes of one stream's requests; more: `unavailable`, and the caller repeats them on its next stream.
   private static let streamBytes = 4 * Limits.queueStreamWindow
+  /// The memory of a decoded request without its contents.
+  private static let requestBytes: Int = 640
 
   /// No stream is empty.
   private var streams: [UInt64: Stream] = [:]
@@ -30,7 +32,7 @@ struct HeldRequests {
   mutating func add(_ request: QueueRequest, from id: UInt64) throws(Fault) {
     let stream = streams[id] ?? Stream()
     if streams.updateValue(stream, forKey: id) == nil { runnable.append(id) }
-    let size = MemoryLayout<QueueRequest>.stride + request.encodedSize
+    let size = Self.requestBytes + request.encodedSize
     stream.requests.append((request, size))
     stream.bytes += size
     bytes += size

@@ -1108,137 +1108,462 @@ public struct QueueFence: ProtoMessage {
 
 /// `posthouse.v1.QueueRequest`.
 public struct QueueRequest: ProtoMessage {
+  public static var fullName: String { "posthouse.v1.QueueRequest" }
+
+  @usableFromInline var _storage: Storage
   /// `kind`, field 1.
-  public var kind: QueueRequestKind = QueueRequestKind()
+  @inlinable public var kind: QueueRequestKind {
+    get { _storage.kind }
+    _modify {
+      _unshare()
+      yield &_storage.kind
+    }
+  }
   /// `queue`, field 2. Tenant/skill; from revision 2 also a lane, tenant/skill/region.
-  public var queue: String = ""
+  @inlinable public var queue: String {
+    get { _storage.queue }
+    _modify {
+      _unshare()
+      yield &_storage.queue
+    }
+  }
   /// `id`, field 3. 16 bytes that name a call.
-  public var id: [UInt8] = []
+  @inlinable public var id: [UInt8] {
+    get { _storage.id }
+    _modify {
+      _unshare()
+      yield &_storage.id
+    }
+  }
   /// `tag`, field 4. A caller's random number for one submission, or a worker's lease.
-  public var tag: UInt64 = 0
+  @inlinable public var tag: UInt64 {
+    get { _storage.tag }
+    _modify {
+      _unshare()
+      yield &_storage.tag
+    }
+  }
   /// `piece`, field 5.
-  public var piece: QueuePiece?
+  @inlinable public var piece: QueuePiece? {
+    get { _storage.piece }
+    _modify {
+      _unshare()
+      yield &_storage.piece
+    }
+  }
   /// `key_id`, field 6.
-  public var keyID: UInt64 = 0
+  @inlinable public var keyID: UInt64 {
+    get { _storage.keyID }
+    _modify {
+      _unshare()
+      yield &_storage.keyID
+    }
+  }
   /// `milliseconds`, field 7.
-  public var milliseconds: UInt64 = 0
+  @inlinable public var milliseconds: UInt64 {
+    get { _storage.milliseconds }
+    _modify {
+      _unshare()
+      yield &_storage.milliseconds
+    }
+  }
   /// `keyed`, field 8. The id comes from an idempotency key: the result is stored after it was
   /// read.
-  public var keyed: Bool = false
+  @inlinable public var keyed: Bool {
+    get { _storage.keyed }
+    _modify {
+      _unshare()
+      yield &_storage.keyed
+    }
+  }
   /// `worker`, field 9. Random for each process; 0: a caller.
-  public var worker: UInt64 = 0
+  @inlinable public var worker: UInt64 {
+    get { _storage.worker }
+    _modify {
+      _unshare()
+      yield &_storage.worker
+    }
+  }
   /// `stamp`, field 10. The sender's own clock, which comes back.
-  public var stamp: UInt64 = 0
+  @inlinable public var stamp: UInt64 {
+    get { _storage.stamp }
+    _modify {
+      _unshare()
+      yield &_storage.stamp
+    }
+  }
   /// `leases`, field 11.
-  public var leases: [UInt64] = []
+  @inlinable public var leases: [UInt64] {
+    get { _storage.leases }
+    _modify {
+      _unshare()
+      yield &_storage.leases
+    }
+  }
   /// `slots`, field 12. Leases that the worker takes at a time.
-  public var slots: UInt32 = 0
+  @inlinable public var slots: UInt32 {
+    get { _storage.slots }
+    _modify {
+      _unshare()
+      yield &_storage.slots
+    }
+  }
   /// `config`, field 13.
-  public var config: QueueConfig?
+  @inlinable public var config: QueueConfig? {
+    get { _storage.config }
+    _modify {
+      _unshare()
+      yield &_storage.config
+    }
+  }
   /// `next`, field 14. The index of the next piece.
-  public var next: UInt32 = 0
+  @inlinable public var next: UInt32 {
+    get { _storage.next }
+    _modify {
+      _unshare()
+      yield &_storage.next
+    }
+  }
   /// `lease`, field 15. The lease whose pieces the caller has.
-  public var lease: UInt64 = 0
+  @inlinable public var lease: UInt64 {
+    get { _storage.lease }
+    _modify {
+      _unshare()
+      yield &_storage.lease
+    }
+  }
   /// `bytes`, field 16.
-  public var bytes: UInt64 = 0
+  @inlinable public var bytes: UInt64 {
+    get { _storage.bytes }
+    _modify {
+      _unshare()
+      yield &_storage.bytes
+    }
+  }
   /// `reason`, field 17. The relay reads it. OUTPUT, with an outcome: the code of the sealed error.
-  public var reason: String = ""
+  @inlinable public var reason: String {
+    get { _storage.reason }
+    _modify {
+      _unshare()
+      yield &_storage.reason
+    }
+  }
   /// `revision`, field 18. Revision 1. OPEN.
-  public var revision: UInt32 = 0
+  @inlinable public var revision: UInt32 {
+    get { _storage.revision }
+    _modify {
+      _unshare()
+      yield &_storage.revision
+    }
+  }
   /// `caller`, field 19. OPEN: random; holds the caller's lease. Its OPEN and RENEW have stamp and
   /// milliseconds.
-  public var caller: UInt64 = 0
+  @inlinable public var caller: UInt64 {
+    get { _storage.caller }
+    _modify {
+      _unshare()
+      yield &_storage.caller
+    }
+  }
   /// `share`, field 20. OPEN: a hash of the caller's name. Streams with one share have one turn
   /// together.
-  public var share: UInt64 = 0
+  @inlinable public var share: UInt64 {
+    get { _storage.share }
+    _modify {
+      _unshare()
+      yield &_storage.share
+    }
+  }
   /// `affinity`, field 21. SUBMIT: a keyed hash of the affinity key or the group; 0: none.
-  public var affinity: UInt64 = 0
+  @inlinable public var affinity: UInt64 {
+    get { _storage.affinity }
+    _modify {
+      _unshare()
+      yield &_storage.affinity
+    }
+  }
   /// `grouped`, field 22. SUBMIT: calls with this affinity run one at a time, in order.
-  public var grouped: Bool = false
+  @inlinable public var grouped: Bool {
+    get { _storage.grouped }
+    _modify {
+      _unshare()
+      yield &_storage.grouped
+    }
+  }
   /// `delay_ms`, field 23. SUBMIT.
-  public var delayMs: UInt64 = 0
+  @inlinable public var delayMs: UInt64 {
+    get { _storage.delayMs }
+    _modify {
+      _unshare()
+      yield &_storage.delayMs
+    }
+  }
   /// `digest`, field 24. SUBMIT, with the last piece: a keyed hash of the request.
-  public var digest: UInt64 = 0
+  @inlinable public var digest: UInt64 {
+    get { _storage.digest }
+    _modify {
+      _unshare()
+      yield &_storage.digest
+    }
+  }
   /// `strict`, field 25. SUBMIT: a stored call with this id and another digest is an error.
-  public var strict: Bool = false
+  @inlinable public var strict: Bool {
+    get { _storage.strict }
+    _modify {
+      _unshare()
+      yield &_storage.strict
+    }
+  }
   /// `parent`, field 26. SUBMIT: the lease in this queue whose handler waits for the call.
-  public var parent: UInt64 = 0
+  @inlinable public var parent: UInt64 {
+    get { _storage.parent }
+    _modify {
+      _unshare()
+      yield &_storage.parent
+    }
+  }
   /// `lingering`, field 27. RENEW: slots that are not offered until cancelled handlers have ended.
-  public var lingering: UInt32 = 0
+  @inlinable public var lingering: UInt32 {
+    get { _storage.lingering }
+    _modify {
+      _unshare()
+      yield &_storage.lingering
+    }
+  }
   /// `begun`, field 28. RELEASE: the handler has started.
-  public var begun: Bool = false
+  @inlinable public var begun: Bool {
+    get { _storage.begun }
+    _modify {
+      _unshare()
+      yield &_storage.begun
+    }
+  }
   /// `uncounted`, field 29. RETRY: the attempt does not count against the limit.
-  public var uncounted: Bool = false
+  @inlinable public var uncounted: Bool {
+    get { _storage.uncounted }
+    _modify {
+      _unshare()
+      yield &_storage.uncounted
+    }
+  }
   /// `outcome`, field 30. OUTPUT, with the last piece.
-  public var outcome: QueueOutcome = QueueOutcome()
+  @inlinable public var outcome: QueueOutcome {
+    get { _storage.outcome }
+    _modify {
+      _unshare()
+      yield &_storage.outcome
+    }
+  }
   /// `progress`, field 31. Sealed; at most 8 KiB.
-  public var progress: [UInt8] = []
+  @inlinable public var progress: [UInt8] {
+    get { _storage.progress }
+    _modify {
+      _unshare()
+      yield &_storage.progress
+    }
+  }
   /// `listing`, field 32. CONFIGURE: a SkillListing, as in catalogue.proto; empty: the worker has
   /// no record.
-  public var listing: [UInt8] = []
+  @inlinable public var listing: [UInt8] {
+    get { _storage.listing }
+    _modify {
+      _unshare()
+      yield &_storage.listing
+    }
+  }
   /// `rank`, field 33. CONFIGURE: the last rank that this worker was given; 0: none.
-  public var rank: UInt64 = 0
+  @inlinable public var rank: UInt64 {
+    get { _storage.rank }
+    _modify {
+      _unshare()
+      yield &_storage.rank
+    }
+  }
   /// `paused`, field 34. RENEW: the worker offers no slots, but is not stopping.
-  public var paused: Bool = false
+  @inlinable public var paused: Bool {
+    get { _storage.paused }
+    _modify {
+      _unshare()
+      yield &_storage.paused
+    }
+  }
   /// `fence`, field 35. Revision 2. A caller's SUBMIT or RENEW in a lane: the newest fence that it
   /// has received. Its OPEN, if it has open calls: the last fence that it has repeated.
-  public var fence: QueueFence?
+  @inlinable public var fence: QueueFence? {
+    get { _storage.fence }
+    _modify {
+      _unshare()
+      yield &_storage.fence
+    }
+  }
   /// `earlier_attempts`, field 36. SUBMIT: the attempts that the call may have had in a lane.
-  public var earlierAttempts: UInt32 = 0
+  @inlinable public var earlierAttempts: UInt32 {
+    get { _storage.earlierAttempts }
+    _modify {
+      _unshare()
+      yield &_storage.earlierAttempts
+    }
+  }
   /// `follower`, field 37. OPEN of a main queue, between nodes only: the region of the lane that
   /// follows it.
-  public var follower: String = ""
+  @inlinable public var follower: String {
+    get { _storage.follower }
+    _modify {
+      _unshare()
+      yield &_storage.follower
+    }
+  }
   /// `has_callers`, field 38. A follower's OPEN or RENEW: the lane is in use, so workers should
   /// attach to it.
-  public var hasCallers: Bool = false
+  @inlinable public var hasCallers: Bool {
+    get { _storage.hasCallers }
+    _modify {
+      _unshare()
+      yield &_storage.hasCallers
+    }
+  }
   /// `busy_elsewhere`, field 39. A worker's OPEN or RENEW: slots that are not offered, as the
   /// skill's other queues use them.
-  public var busyElsewhere: UInt32 = 0
+  @inlinable public var busyElsewhere: UInt32 {
+    get { _storage.busyElsewhere }
+    _modify {
+      _unshare()
+      yield &_storage.busyElsewhere
+    }
+  }
   /// `worker_name`, field 40. For operators. The relay shows these fields, and decides nothing by
   /// them. a worker's OPEN; cut to 128 bytes.
-  public var workerName: String = ""
+  @inlinable public var workerName: String {
+    get { _storage.workerName }
+    _modify {
+      _unshare()
+      yield &_storage.workerName
+    }
+  }
   /// `worker_version`, field 41. A worker's OPEN; cut to 64 bytes.
-  public var workerVersion: String = ""
+  @inlinable public var workerVersion: String {
+    get { _storage.workerVersion }
+    _modify {
+      _unshare()
+      yield &_storage.workerVersion
+    }
+  }
   /// `former_lane`, field 42. SUBMIT: the region of the lane that the call has left.
-  public var formerLane: String = ""
+  @inlinable public var formerLane: String {
+    get { _storage.formerLane }
+    _modify {
+      _unshare()
+      yield &_storage.formerLane
+    }
+  }
   /// `unsent`, field 43. A caller's RENEW in a main queue without keys: the ids of all calls that
   /// wait for the skill's first worker, or the oldest 16.
-  public var unsent: [[UInt8]] = []
+  @inlinable public var unsent: [[UInt8]] {
+    get { _storage.unsent }
+    _modify {
+      _unshare()
+      yield &_storage.unsent
+    }
+  }
   /// `budget`, field 44. Revision 3. SUBMIT: the caller's own limit, and the attempts in queues
   /// that the call has left.
-  public var budget: QueueBudget?
+  @inlinable public var budget: QueueBudget? {
+    get { _storage.budget }
+    _modify {
+      _unshare()
+      yield &_storage.budget
+    }
+  }
   /// `release`, field 45. CONFIGURE: equal for workers that refuse the same requests and callers.
-  public var release: UInt64 = 0
+  @inlinable public var release: UInt64 {
+    get { _storage.release }
+    _modify {
+      _unshare()
+      yield &_storage.release
+    }
+  }
   /// `recalls`, field 50. A caller's RENEW in a lane: without a healthy worker, the lane returns
   /// the waiting calls.
-  public var recalls: Bool = false
+  @inlinable public var recalls: Bool {
+    get { _storage.recalls }
+    _modify {
+      _unshare()
+      yield &_storage.recalls
+    }
+  }
   /// `default_lease`, field 47. A worker's OPEN: its program has not chosen `milliseconds`, so
   /// leases may be longer.
-  public var defaultLease: Bool = false
+  @inlinable public var defaultLease: Bool {
+    get { _storage.defaultLease }
+    _modify {
+      _unshare()
+      yield &_storage.defaultLease
+    }
+  }
   /// `idle`, field 46. In a session. a worker's RENEW: it asks that the session's heartbeats stand
   /// in for its further renewals.
-  public var idle: Bool = false
+  @inlinable public var idle: Bool {
+    get { _storage.idle }
+    _modify {
+      _unshare()
+      yield &_storage.idle
+    }
+  }
   /// `address`, field 51. Revision 5. A worker's OPEN: random, and equal for all its skills.
   /// SUBMIT: the only worker for the call. OUTPUT with a question: if not 0, the call is addressed
   /// to its present worker from then on.
-  public var address: UInt64 = 0
+  @inlinable public var address: UInt64 {
+    get { _storage.address }
+    _modify {
+      _unshare()
+      yield &_storage.address
+    }
+  }
   /// `control`, field 52. SUBMIT: the call takes a control slot, if its worker has such slots.
-  public var control: Bool = false
+  @inlinable public var control: Bool {
+    get { _storage.control }
+    _modify {
+      _unshare()
+      yield &_storage.control
+    }
+  }
   /// `control_slots`, field 53. A worker's OPEN or RENEW: control calls that it takes at a time,
   /// beside `slots`.
-  public var controlSlots: UInt32 = 0
+  @inlinable public var controlSlots: UInt32 {
+    get { _storage.controlSlots }
+    _modify {
+      _unshare()
+      yield &_storage.controlSlots
+    }
+  }
   /// `retiring`, field 54. A worker's OPEN or RENEW: it takes only the calls that are addressed to
   /// it.
-  public var retiring: Bool = false
+  @inlinable public var retiring: Bool {
+    get { _storage.retiring }
+    _modify {
+      _unshare()
+      yield &_storage.retiring
+    }
+  }
   /// `control_elsewhere`, field 55. A worker's OPEN or RENEW: the use by other queues and by
   /// cancelled handlers.
-  public var controlElsewhere: QueueControlUse?
+  @inlinable public var controlElsewhere: QueueControlUse? {
+    get { _storage.controlElsewhere }
+    _modify {
+      _unshare()
+      yield &_storage.controlElsewhere
+    }
+  }
   /// `lists_workers`, field 56. A caller's RENEW: it asks for `addresses`.
-  public var listsWorkers: Bool = false
+  @inlinable public var listsWorkers: Bool {
+    get { _storage.listsWorkers }
+    _modify {
+      _unshare()
+      yield &_storage.listsWorkers
+    }
+  }
 
-  public static var fullName: String { "posthouse.v1.QueueRequest" }
-
-  public init() {}
+  public init() { self.init(kind: QueueRequestKind()) }
   public init(
     kind: QueueRequestKind = QueueRequestKind(),
     queue: String = "",
@@ -1295,421 +1620,721 @@ public struct QueueRequest: ProtoMessage {
     controlElsewhere: QueueControlUse? = nil,
     listsWorkers: Bool = false
   ) {
-    self.kind = kind
-    self.queue = queue
-    self.id = id
-    self.tag = tag
-    self.piece = piece
-    self.keyID = keyID
-    self.milliseconds = milliseconds
-    self.keyed = keyed
-    self.worker = worker
-    self.stamp = stamp
-    self.leases = leases
-    self.slots = slots
-    self.config = config
-    self.next = next
-    self.lease = lease
-    self.bytes = bytes
-    self.reason = reason
-    self.revision = revision
-    self.caller = caller
-    self.share = share
-    self.affinity = affinity
-    self.grouped = grouped
-    self.delayMs = delayMs
-    self.digest = digest
-    self.strict = strict
-    self.parent = parent
-    self.lingering = lingering
-    self.begun = begun
-    self.uncounted = uncounted
-    self.outcome = outcome
-    self.progress = progress
-    self.listing = listing
-    self.rank = rank
-    self.paused = paused
-    self.fence = fence
-    self.earlierAttempts = earlierAttempts
-    self.follower = follower
-    self.hasCallers = hasCallers
-    self.busyElsewhere = busyElsewhere
-    self.workerName = workerName
-    self.workerVersion = workerVersion
-    self.formerLane = formerLane
-    self.unsent = unsent
-    self.budget = budget
-    self.release = release
-    self.recalls = recalls
-    self.defaultLease = defaultLease
-    self.idle = idle
-    self.address = address
-    self.control = control
-    self.controlSlots = controlSlots
-    self.retiring = retiring
-    self.controlElsewhere = controlElsewhere
-    self.listsWorkers = listsWorkers
+    _storage = Storage(
+      kind: kind,
+      queue: queue,
+      id: id,
+      tag: tag,
+      piece: piece,
+      keyID: keyID,
+      milliseconds: milliseconds,
+      keyed: keyed,
+      worker: worker,
+      stamp: stamp,
+      leases: leases,
+      slots: slots,
+      config: config,
+      next: next,
+      lease: lease,
+      bytes: bytes,
+      reason: reason,
+      revision: revision,
+      caller: caller,
+      share: share,
+      affinity: affinity,
+      grouped: grouped,
+      delayMs: delayMs,
+      digest: digest,
+      strict: strict,
+      parent: parent,
+      lingering: lingering,
+      begun: begun,
+      uncounted: uncounted,
+      outcome: outcome,
+      progress: progress,
+      listing: listing,
+      rank: rank,
+      paused: paused,
+      fence: fence,
+      earlierAttempts: earlierAttempts,
+      follower: follower,
+      hasCallers: hasCallers,
+      busyElsewhere: busyElsewhere,
+      workerName: workerName,
+      workerVersion: workerVersion,
+      formerLane: formerLane,
+      unsent: unsent,
+      budget: budget,
+      release: release,
+      recalls: recalls,
+      defaultLease: defaultLease,
+      idle: idle,
+      address: address,
+      control: control,
+      controlSlots: controlSlots,
+      retiring: retiring,
+      controlElsewhere: controlElsewhere,
+      listsWorkers: listsWorkers
+    )
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let _tag = try r.nextTag(), _tag != 0 {
-      switch _tag {
-      case 8: kind = QueueRequestKind(rawValue: try r.int32())
-      case 18: queue = try r.string()
-      case 26: id = try r.bytes()
-      case 33: tag = try r.fixed64()
-      case 42:
-        var value = piece ?? QueuePiece()
-        try r.merge(into: &value)
-        piece = value
-      case 49: keyID = try r.fixed64()
-      case 56: milliseconds = try r.uint64()
-      case 64: keyed = try r.bool()
-      case 73: worker = try r.fixed64()
-      case 80: stamp = try r.uint64()
-      case 89: leases.append(try r.fixed64())
-      case 90:
-        var values: [UInt64] = []
-        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
-        leases += values
-      case 96: slots = try r.uint32()
-      case 106:
-        var value = config ?? QueueConfig()
-        try r.merge(into: &value)
-        config = value
-      case 112: next = try r.uint32()
-      case 121: lease = try r.fixed64()
-      case 128: bytes = try r.uint64()
-      case 138: reason = try r.string()
-      case 144: revision = try r.uint32()
-      case 153: caller = try r.fixed64()
-      case 161: share = try r.fixed64()
-      case 169: affinity = try r.fixed64()
-      case 176: grouped = try r.bool()
-      case 184: delayMs = try r.uint64()
-      case 193: digest = try r.fixed64()
-      case 200: strict = try r.bool()
-      case 209: parent = try r.fixed64()
-      case 216: lingering = try r.uint32()
-      case 224: begun = try r.bool()
-      case 232: uncounted = try r.bool()
-      case 240: outcome = QueueOutcome(rawValue: try r.int32())
-      case 250: progress = try r.bytes()
-      case 258: listing = try r.bytes()
-      case 264: rank = try r.uint64()
-      case 272: paused = try r.bool()
-      case 282:
-        var value = fence ?? QueueFence()
-        try r.merge(into: &value)
-        fence = value
-      case 288: earlierAttempts = try r.uint32()
-      case 298: follower = try r.string()
-      case 304: hasCallers = try r.bool()
-      case 312: busyElsewhere = try r.uint32()
-      case 322: workerName = try r.string()
-      case 330: workerVersion = try r.string()
-      case 338: formerLane = try r.string()
-      case 346: unsent.append(try r.bytes())
-      case 354:
-        var value = budget ?? QueueBudget()
-        try r.merge(into: &value)
-        budget = value
-      case 361: release = try r.fixed64()
-      case 400: recalls = try r.bool()
-      case 376: defaultLease = try r.bool()
-      case 368: idle = try r.bool()
-      case 409: address = try r.fixed64()
-      case 416: control = try r.bool()
-      case 424: controlSlots = try r.uint32()
-      case 432: retiring = try r.bool()
-      case 442:
-        var value = controlElsewhere ?? QueueControlUse()
-        try r.merge(into: &value)
-        controlElsewhere = value
-      case 448: listsWorkers = try r.bool()
-      default: try r.skip(_tag)
+    _unshare()
+    try _storage.merge(from: &r)
+  }
+  public var encodedSize: Int { _storage.encodedSize }
+  public func encode(into w: inout WireWriter) { _storage.encode(into: &w) }
+
+  @usableFromInline mutating func _unshare() {
+    if !isKnownUniquelyReferenced(&_storage) { _storage = _storage.copy() }
+  }
+
+  /// The fields change only while a single message refers to them.
+  @usableFromInline final class Storage: Equatable, @unchecked Sendable {
+    @usableFromInline var kind: QueueRequestKind
+    @usableFromInline var queue: String
+    @usableFromInline var id: [UInt8]
+    @usableFromInline var tag: UInt64
+    @usableFromInline var piece: QueuePiece?
+    @usableFromInline var keyID: UInt64
+    @usableFromInline var milliseconds: UInt64
+    @usableFromInline var keyed: Bool
+    @usableFromInline var worker: UInt64
+    @usableFromInline var stamp: UInt64
+    @usableFromInline var leases: [UInt64]
+    @usableFromInline var slots: UInt32
+    @usableFromInline var config: QueueConfig?
+    @usableFromInline var next: UInt32
+    @usableFromInline var lease: UInt64
+    @usableFromInline var bytes: UInt64
+    @usableFromInline var reason: String
+    @usableFromInline var revision: UInt32
+    @usableFromInline var caller: UInt64
+    @usableFromInline var share: UInt64
+    @usableFromInline var affinity: UInt64
+    @usableFromInline var grouped: Bool
+    @usableFromInline var delayMs: UInt64
+    @usableFromInline var digest: UInt64
+    @usableFromInline var strict: Bool
+    @usableFromInline var parent: UInt64
+    @usableFromInline var lingering: UInt32
+    @usableFromInline var begun: Bool
+    @usableFromInline var uncounted: Bool
+    @usableFromInline var outcome: QueueOutcome
+    @usableFromInline var progress: [UInt8]
+    @usableFromInline var listing: [UInt8]
+    @usableFromInline var rank: UInt64
+    @usableFromInline var paused: Bool
+    @usableFromInline var fence: QueueFence?
+    @usableFromInline var earlierAttempts: UInt32
+    @usableFromInline var follower: String
+    @usableFromInline var hasCallers: Bool
+    @usableFromInline var busyElsewhere: UInt32
+    @usableFromInline var workerName: String
+    @usableFromInline var workerVersion: String
+    @usableFromInline var formerLane: String
+    @usableFromInline var unsent: [[UInt8]]
+    @usableFromInline var budget: QueueBudget?
+    @usableFromInline var release: UInt64
+    @usableFromInline var recalls: Bool
+    @usableFromInline var defaultLease: Bool
+    @usableFromInline var idle: Bool
+    @usableFromInline var address: UInt64
+    @usableFromInline var control: Bool
+    @usableFromInline var controlSlots: UInt32
+    @usableFromInline var retiring: Bool
+    @usableFromInline var controlElsewhere: QueueControlUse?
+    @usableFromInline var listsWorkers: Bool
+
+    @inline(__always) init(
+      kind: QueueRequestKind,
+      queue: String,
+      id: [UInt8],
+      tag: UInt64,
+      piece: QueuePiece?,
+      keyID: UInt64,
+      milliseconds: UInt64,
+      keyed: Bool,
+      worker: UInt64,
+      stamp: UInt64,
+      leases: [UInt64],
+      slots: UInt32,
+      config: QueueConfig?,
+      next: UInt32,
+      lease: UInt64,
+      bytes: UInt64,
+      reason: String,
+      revision: UInt32,
+      caller: UInt64,
+      share: UInt64,
+      affinity: UInt64,
+      grouped: Bool,
+      delayMs: UInt64,
+      digest: UInt64,
+      strict: Bool,
+      parent: UInt64,
+      lingering: UInt32,
+      begun: Bool,
+      uncounted: Bool,
+      outcome: QueueOutcome,
+      progress: [UInt8],
+      listing: [UInt8],
+      rank: UInt64,
+      paused: Bool,
+      fence: QueueFence?,
+      earlierAttempts: UInt32,
+      follower: String,
+      hasCallers: Bool,
+      busyElsewhere: UInt32,
+      workerName: String,
+      workerVersion: String,
+      formerLane: String,
+      unsent: [[UInt8]],
+      budget: QueueBudget?,
+      release: UInt64,
+      recalls: Bool,
+      defaultLease: Bool,
+      idle: Bool,
+      address: UInt64,
+      control: Bool,
+      controlSlots: UInt32,
+      retiring: Bool,
+      controlElsewhere: QueueControlUse?,
+      listsWorkers: Bool
+    ) {
+      self.kind = kind
+      self.queue = queue
+      self.id = id
+      self.tag = tag
+      self.piece = piece
+      self.keyID = keyID
+      self.milliseconds = milliseconds
+      self.keyed = keyed
+      self.worker = worker
+      self.stamp = stamp
+      self.leases = leases
+      self.slots = slots
+      self.config = config
+      self.next = next
+      self.lease = lease
+      self.bytes = bytes
+      self.reason = reason
+      self.revision = revision
+      self.caller = caller
+      self.share = share
+      self.affinity = affinity
+      self.grouped = grouped
+      self.delayMs = delayMs
+      self.digest = digest
+      self.strict = strict
+      self.parent = parent
+      self.lingering = lingering
+      self.begun = begun
+      self.uncounted = uncounted
+      self.outcome = outcome
+      self.progress = progress
+      self.listing = listing
+      self.rank = rank
+      self.paused = paused
+      self.fence = fence
+      self.earlierAttempts = earlierAttempts
+      self.follower = follower
+      self.hasCallers = hasCallers
+      self.busyElsewhere = busyElsewhere
+      self.workerName = workerName
+      self.workerVersion = workerVersion
+      self.formerLane = formerLane
+      self.unsent = unsent
+      self.budget = budget
+      self.release = release
+      self.recalls = recalls
+      self.defaultLease = defaultLease
+      self.idle = idle
+      self.address = address
+      self.control = control
+      self.controlSlots = controlSlots
+      self.retiring = retiring
+      self.controlElsewhere = controlElsewhere
+      self.listsWorkers = listsWorkers
+    }
+
+    @inline(never) func copy() -> Storage {
+      Storage(
+        kind: kind,
+        queue: queue,
+        id: id,
+        tag: tag,
+        piece: piece,
+        keyID: keyID,
+        milliseconds: milliseconds,
+        keyed: keyed,
+        worker: worker,
+        stamp: stamp,
+        leases: leases,
+        slots: slots,
+        config: config,
+        next: next,
+        lease: lease,
+        bytes: bytes,
+        reason: reason,
+        revision: revision,
+        caller: caller,
+        share: share,
+        affinity: affinity,
+        grouped: grouped,
+        delayMs: delayMs,
+        digest: digest,
+        strict: strict,
+        parent: parent,
+        lingering: lingering,
+        begun: begun,
+        uncounted: uncounted,
+        outcome: outcome,
+        progress: progress,
+        listing: listing,
+        rank: rank,
+        paused: paused,
+        fence: fence,
+        earlierAttempts: earlierAttempts,
+        follower: follower,
+        hasCallers: hasCallers,
+        busyElsewhere: busyElsewhere,
+        workerName: workerName,
+        workerVersion: workerVersion,
+        formerLane: formerLane,
+        unsent: unsent,
+        budget: budget,
+        release: release,
+        recalls: recalls,
+        defaultLease: defaultLease,
+        idle: idle,
+        address: address,
+        control: control,
+        controlSlots: controlSlots,
+        retiring: retiring,
+        controlElsewhere: controlElsewhere,
+        listsWorkers: listsWorkers
+      )
+    }
+
+    @usableFromInline static func == (a: Storage, b: Storage) -> Bool {
+      if a.kind != b.kind { return false }
+      if a.queue != b.queue { return false }
+      if a.id != b.id { return false }
+      if a.tag != b.tag { return false }
+      if a.piece != b.piece { return false }
+      if a.keyID != b.keyID { return false }
+      if a.milliseconds != b.milliseconds { return false }
+      if a.keyed != b.keyed { return false }
+      if a.worker != b.worker { return false }
+      if a.stamp != b.stamp { return false }
+      if a.leases != b.leases { return false }
+      if a.slots != b.slots { return false }
+      if a.config != b.config { return false }
+      if a.next != b.next { return false }
+      if a.lease != b.lease { return false }
+      if a.bytes != b.bytes { return false }
+      if a.reason != b.reason { return false }
+      if a.revision != b.revision { return false }
+      if a.caller != b.caller { return false }
+      if a.share != b.share { return false }
+      if a.affinity != b.affinity { return false }
+      if a.grouped != b.grouped { return false }
+      if a.delayMs != b.delayMs { return false }
+      if a.digest != b.digest { return false }
+      if a.strict != b.strict { return false }
+      if a.parent != b.parent { return false }
+      if a.lingering != b.lingering { return false }
+      if a.begun != b.begun { return false }
+      if a.uncounted != b.uncounted { return false }
+      if a.outcome != b.outcome { return false }
+      if a.progress != b.progress { return false }
+      if a.listing != b.listing { return false }
+      if a.rank != b.rank { return false }
+      if a.paused != b.paused { return false }
+      if a.fence != b.fence { return false }
+      if a.earlierAttempts != b.earlierAttempts { return false }
+      if a.follower != b.follower { return false }
+      if a.hasCallers != b.hasCallers { return false }
+      if a.busyElsewhere != b.busyElsewhere { return false }
+      if a.workerName != b.workerName { return false }
+      if a.workerVersion != b.workerVersion { return false }
+      if a.formerLane != b.formerLane { return false }
+      if a.unsent != b.unsent { return false }
+      if a.budget != b.budget { return false }
+      if a.release != b.release { return false }
+      if a.recalls != b.recalls { return false }
+      if a.defaultLease != b.defaultLease { return false }
+      if a.idle != b.idle { return false }
+      if a.address != b.address { return false }
+      if a.control != b.control { return false }
+      if a.controlSlots != b.controlSlots { return false }
+      if a.retiring != b.retiring { return false }
+      if a.controlElsewhere != b.controlElsewhere { return false }
+      if a.listsWorkers != b.listsWorkers { return false }
+      return true
+    }
+
+    public func merge(from r: inout WireReader) throws(WireError) {
+      while case let _tag = try r.nextTag(), _tag != 0 {
+        switch _tag {
+        case 8: kind = QueueRequestKind(rawValue: try r.int32())
+        case 18: queue = try r.string()
+        case 26: id = try r.bytes()
+        case 33: tag = try r.fixed64()
+        case 42:
+          var value = piece ?? QueuePiece()
+          try r.merge(into: &value)
+          piece = value
+        case 49: keyID = try r.fixed64()
+        case 56: milliseconds = try r.uint64()
+        case 64: keyed = try r.bool()
+        case 73: worker = try r.fixed64()
+        case 80: stamp = try r.uint64()
+        case 89: leases.append(try r.fixed64())
+        case 90:
+          var values: [UInt64] = []
+          try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+          leases += values
+        case 96: slots = try r.uint32()
+        case 106:
+          var value = config ?? QueueConfig()
+          try r.merge(into: &value)
+          config = value
+        case 112: next = try r.uint32()
+        case 121: lease = try r.fixed64()
+        case 128: bytes = try r.uint64()
+        case 138: reason = try r.string()
+        case 144: revision = try r.uint32()
+        case 153: caller = try r.fixed64()
+        case 161: share = try r.fixed64()
+        case 169: affinity = try r.fixed64()
+        case 176: grouped = try r.bool()
+        case 184: delayMs = try r.uint64()
+        case 193: digest = try r.fixed64()
+        case 200: strict = try r.bool()
+        case 209: parent = try r.fixed64()
+        case 216: lingering = try r.uint32()
+        case 224: begun = try r.bool()
+        case 232: uncounted = try r.bool()
+        case 240: outcome = QueueOutcome(rawValue: try r.int32())
+        case 250: progress = try r.bytes()
+        case 258: listing = try r.bytes()
+        case 264: rank = try r.uint64()
+        case 272: paused = try r.bool()
+        case 282:
+          var value = fence ?? QueueFence()
+          try r.merge(into: &value)
+          fence = value
+        case 288: earlierAttempts = try r.uint32()
+        case 298: follower = try r.string()
+        case 304: hasCallers = try r.bool()
+        case 312: busyElsewhere = try r.uint32()
+        case 322: workerName = try r.string()
+        case 330: workerVersion = try r.string()
+        case 338: formerLane = try r.string()
+        case 346: unsent.append(try r.bytes())
+        case 354:
+          var value = budget ?? QueueBudget()
+          try r.merge(into: &value)
+          budget = value
+        case 361: release = try r.fixed64()
+        case 400: recalls = try r.bool()
+        case 376: defaultLease = try r.bool()
+        case 368: idle = try r.bool()
+        case 409: address = try r.fixed64()
+        case 416: control = try r.bool()
+        case 424: controlSlots = try r.uint32()
+        case 432: retiring = try r.bool()
+        case 442:
+          var value = controlElsewhere ?? QueueControlUse()
+          try r.merge(into: &value)
+          controlElsewhere = value
+        case 448: listsWorkers = try r.bool()
+        default: try r.skip(_tag)
+        }
       }
     }
-  }
 
-  public var encodedSize: Int {
-    var n = 0
-    if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
-    if !queue.isEmpty { n &+= 1 &+ WireSize.string(queue) }
-    if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
-    if tag != 0 { n &+= 1 &+ WireSize.fixed64(tag) }
-    if let value = piece { n &+= 1 &+ WireSize.message(value) }
-    if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
-    if milliseconds != 0 { n &+= 1 &+ WireSize.uint64(milliseconds) }
-    if keyed { n &+= 1 &+ WireSize.bool(keyed) }
-    if worker != 0 { n &+= 1 &+ WireSize.fixed64(worker) }
-    if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
-    if !leases.isEmpty {
-      n &+= 1 &+ WireSize.delimited(WireSize.packed(leases) { WireSize.fixed64($0) })
+    public var encodedSize: Int {
+      var n = 0
+      if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
+      if !queue.isEmpty { n &+= 1 &+ WireSize.string(queue) }
+      if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
+      if tag != 0 { n &+= 1 &+ WireSize.fixed64(tag) }
+      if let value = piece { n &+= 1 &+ WireSize.message(value) }
+      if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
+      if milliseconds != 0 { n &+= 1 &+ WireSize.uint64(milliseconds) }
+      if keyed { n &+= 1 &+ WireSize.bool(keyed) }
+      if worker != 0 { n &+= 1 &+ WireSize.fixed64(worker) }
+      if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
+      if !leases.isEmpty {
+        n &+= 1 &+ WireSize.delimited(WireSize.packed(leases) { WireSize.fixed64($0) })
+      }
+      if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
+      if let value = config { n &+= 1 &+ WireSize.message(value) }
+      if next != 0 { n &+= 1 &+ WireSize.uint32(next) }
+      if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
+      if bytes != 0 { n &+= 2 &+ WireSize.uint64(bytes) }
+      if !reason.isEmpty { n &+= 2 &+ WireSize.string(reason) }
+      if revision != 0 { n &+= 2 &+ WireSize.uint32(revision) }
+      if caller != 0 { n &+= 2 &+ WireSize.fixed64(caller) }
+      if share != 0 { n &+= 2 &+ WireSize.fixed64(share) }
+      if affinity != 0 { n &+= 2 &+ WireSize.fixed64(affinity) }
+      if grouped { n &+= 2 &+ WireSize.bool(grouped) }
+      if delayMs != 0 { n &+= 2 &+ WireSize.uint64(delayMs) }
+      if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
+      if strict { n &+= 2 &+ WireSize.bool(strict) }
+      if parent != 0 { n &+= 2 &+ WireSize.fixed64(parent) }
+      if lingering != 0 { n &+= 2 &+ WireSize.uint32(lingering) }
+      if begun { n &+= 2 &+ WireSize.bool(begun) }
+      if uncounted { n &+= 2 &+ WireSize.bool(uncounted) }
+      if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
+      if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
+      if !listing.isEmpty { n &+= 2 &+ WireSize.bytes(listing) }
+      if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
+      if paused { n &+= 2 &+ WireSize.bool(paused) }
+      if let value = fence { n &+= 2 &+ WireSize.message(value) }
+      if earlierAttempts != 0 { n &+= 2 &+ WireSize.uint32(earlierAttempts) }
+      if !follower.isEmpty { n &+= 2 &+ WireSize.string(follower) }
+      if hasCallers { n &+= 2 &+ WireSize.bool(hasCallers) }
+      if busyElsewhere != 0 { n &+= 2 &+ WireSize.uint32(busyElsewhere) }
+      if !workerName.isEmpty { n &+= 2 &+ WireSize.string(workerName) }
+      if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
+      if !formerLane.isEmpty { n &+= 2 &+ WireSize.string(formerLane) }
+      for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
+      if let value = budget { n &+= 2 &+ WireSize.message(value) }
+      if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
+      if recalls { n &+= 2 &+ WireSize.bool(recalls) }
+      if defaultLease { n &+= 2 &+ WireSize.bool(defaultLease) }
+      if idle { n &+= 2 &+ WireSize.bool(idle) }
+      if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
+      if control { n &+= 2 &+ WireSize.bool(control) }
+      if controlSlots != 0 { n &+= 2 &+ WireSize.uint32(controlSlots) }
+      if retiring { n &+= 2 &+ WireSize.bool(retiring) }
+      if let value = controlElsewhere { n &+= 2 &+ WireSize.message(value) }
+      if listsWorkers { n &+= 2 &+ WireSize.bool(listsWorkers) }
+      return n
     }
-    if slots != 0 { n &+= 1 &+ WireSize.uint32(slots) }
-    if let value = config { n &+= 1 &+ WireSize.message(value) }
-    if next != 0 { n &+= 1 &+ WireSize.uint32(next) }
-    if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
-    if bytes != 0 { n &+= 2 &+ WireSize.uint64(bytes) }
-    if !reason.isEmpty { n &+= 2 &+ WireSize.string(reason) }
-    if revision != 0 { n &+= 2 &+ WireSize.uint32(revision) }
-    if caller != 0 { n &+= 2 &+ WireSize.fixed64(caller) }
-    if share != 0 { n &+= 2 &+ WireSize.fixed64(share) }
-    if affinity != 0 { n &+= 2 &+ WireSize.fixed64(affinity) }
-    if grouped { n &+= 2 &+ WireSize.bool(grouped) }
-    if delayMs != 0 { n &+= 2 &+ WireSize.uint64(delayMs) }
-    if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
-    if strict { n &+= 2 &+ WireSize.bool(strict) }
-    if parent != 0 { n &+= 2 &+ WireSize.fixed64(parent) }
-    if lingering != 0 { n &+= 2 &+ WireSize.uint32(lingering) }
-    if begun { n &+= 2 &+ WireSize.bool(begun) }
-    if uncounted { n &+= 2 &+ WireSize.bool(uncounted) }
-    if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
-    if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
-    if !listing.isEmpty { n &+= 2 &+ WireSize.bytes(listing) }
-    if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
-    if paused { n &+= 2 &+ WireSize.bool(paused) }
-    if let value = fence { n &+= 2 &+ WireSize.message(value) }
-    if earlierAttempts != 0 { n &+= 2 &+ WireSize.uint32(earlierAttempts) }
-    if !follower.isEmpty { n &+= 2 &+ WireSize.string(follower) }
-    if hasCallers { n &+= 2 &+ WireSize.bool(hasCallers) }
-    if busyElsewhere != 0 { n &+= 2 &+ WireSize.uint32(busyElsewhere) }
-    if !workerName.isEmpty { n &+= 2 &+ WireSize.string(workerName) }
-    if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
-    if !formerLane.isEmpty { n &+= 2 &+ WireSize.string(formerLane) }
-    for value in unsent { n &+= 2 &+ WireSize.bytes(value) }
-    if let value = budget { n &+= 2 &+ WireSize.message(value) }
-    if release != 0 { n &+= 2 &+ WireSize.fixed64(release) }
-    if recalls { n &+= 2 &+ WireSize.bool(recalls) }
-    if defaultLease { n &+= 2 &+ WireSize.bool(defaultLease) }
-    if idle { n &+= 2 &+ WireSize.bool(idle) }
-    if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
-    if control { n &+= 2 &+ WireSize.bool(control) }
-    if controlSlots != 0 { n &+= 2 &+ WireSize.uint32(controlSlots) }
-    if retiring { n &+= 2 &+ WireSize.bool(retiring) }
-    if let value = controlElsewhere { n &+= 2 &+ WireSize.message(value) }
-    if listsWorkers { n &+= 2 &+ WireSize.bool(listsWorkers) }
-    return n
-  }
 
-  public func encode(into w: inout WireWriter) {
-    if kind.rawValue != 0 {
-      w.tag(8)
-      w.int32(kind.rawValue)
-    }
-    if !queue.isEmpty {
-      w.tag(18)
-      w.string(queue)
-    }
-    if !id.isEmpty {
-      w.tag(26)
-      w.bytes(id)
-    }
-    if tag != 0 {
-      w.tag(33)
-      w.fixed64(tag)
-    }
-    if let value = piece {
-      w.tag(42)
-      w.message(value)
-    }
-    if keyID != 0 {
-      w.tag(49)
-      w.fixed64(keyID)
-    }
-    if milliseconds != 0 {
-      w.tag(56)
-      w.uint64(milliseconds)
-    }
-    if keyed {
-      w.tag(64)
-      w.bool(keyed)
-    }
-    if worker != 0 {
-      w.tag(73)
-      w.fixed64(worker)
-    }
-    if stamp != 0 {
-      w.tag(80)
-      w.uint64(stamp)
-    }
-    if !leases.isEmpty {
-      w.tag(90)
-      w.length(WireSize.packed(leases) { WireSize.fixed64($0) })
-      for value in leases { w.fixed64(value) }
-    }
-    if slots != 0 {
-      w.tag(96)
-      w.uint32(slots)
-    }
-    if let value = config {
-      w.tag(106)
-      w.message(value)
-    }
-    if next != 0 {
-      w.tag(112)
-      w.uint32(next)
-    }
-    if lease != 0 {
-      w.tag(121)
-      w.fixed64(lease)
-    }
-    if bytes != 0 {
-      w.tag(128)
-      w.uint64(bytes)
-    }
-    if !reason.isEmpty {
-      w.tag(138)
-      w.string(reason)
-    }
-    if revision != 0 {
-      w.tag(144)
-      w.uint32(revision)
-    }
-    if caller != 0 {
-      w.tag(153)
-      w.fixed64(caller)
-    }
-    if share != 0 {
-      w.tag(161)
-      w.fixed64(share)
-    }
-    if affinity != 0 {
-      w.tag(169)
-      w.fixed64(affinity)
-    }
-    if grouped {
-      w.tag(176)
-      w.bool(grouped)
-    }
-    if delayMs != 0 {
-      w.tag(184)
-      w.uint64(delayMs)
-    }
-    if digest != 0 {
-      w.tag(193)
-      w.fixed64(digest)
-    }
-    if strict {
-      w.tag(200)
-      w.bool(strict)
-    }
-    if parent != 0 {
-      w.tag(209)
-      w.fixed64(parent)
-    }
-    if lingering != 0 {
-      w.tag(216)
-      w.uint32(lingering)
-    }
-    if begun {
-      w.tag(224)
-      w.bool(begun)
-    }
-    if uncounted {
-      w.tag(232)
-      w.bool(uncounted)
-    }
-    if outcome.rawValue != 0 {
-      w.tag(240)
-      w.int32(outcome.rawValue)
-    }
-    if !progress.isEmpty {
-      w.tag(250)
-      w.bytes(progress)
-    }
-    if !listing.isEmpty {
-      w.tag(258)
-      w.bytes(listing)
-    }
-    if rank != 0 {
-      w.tag(264)
-      w.uint64(rank)
-    }
-    if paused {
-      w.tag(272)
-      w.bool(paused)
-    }
-    if let value = fence {
-      w.tag(282)
-      w.message(value)
-    }
-    if earlierAttempts != 0 {
-      w.tag(288)
-      w.uint32(earlierAttempts)
-    }
-    if !follower.isEmpty {
-      w.tag(298)
-      w.string(follower)
-    }
-    if hasCallers {
-      w.tag(304)
-      w.bool(hasCallers)
-    }
-    if busyElsewhere != 0 {
-      w.tag(312)
-      w.uint32(busyElsewhere)
-    }
-    if !workerName.isEmpty {
-      w.tag(322)
-      w.string(workerName)
-    }
-    if !workerVersion.isEmpty {
-      w.tag(330)
-      w.string(workerVersion)
-    }
-    if !formerLane.isEmpty {
-      w.tag(338)
-      w.string(formerLane)
-    }
-    for value in unsent {
-      w.tag(346)
-      w.bytes(value)
-    }
-    if let value = budget {
-      w.tag(354)
-      w.message(value)
-    }
-    if release != 0 {
-      w.tag(361)
-      w.fixed64(release)
-    }
-    if recalls {
-      w.tag(400)
-      w.bool(recalls)
-    }
-    if defaultLease {
-      w.tag(376)
-      w.bool(defaultLease)
-    }
-    if idle {
-      w.tag(368)
-      w.bool(idle)
-    }
-    if address != 0 {
-      w.tag(409)
-      w.fixed64(address)
-    }
-    if control {
-      w.tag(416)
-      w.bool(control)
-    }
-    if controlSlots != 0 {
-      w.tag(424)
-      w.uint32(controlSlots)
-    }
-    if retiring {
-      w.tag(432)
-      w.bool(retiring)
-    }
-    if let value = controlElsewhere {
-      w.tag(442)
-      w.message(value)
-    }
-    if listsWorkers {
-      w.tag(448)
-      w.bool(listsWorkers)
+    public func encode(into w: inout WireWriter) {
+      if kind.rawValue != 0 {
+        w.tag(8)
+        w.int32(kind.rawValue)
+      }
+      if !queue.isEmpty {
+        w.tag(18)
+        w.string(queue)
+      }
+      if !id.isEmpty {
+        w.tag(26)
+        w.bytes(id)
+      }
+      if tag != 0 {
+        w.tag(33)
+        w.fixed64(tag)
+      }
+      if let value = piece {
+        w.tag(42)
+        w.message(value)
+      }
+      if keyID != 0 {
+        w.tag(49)
+        w.fixed64(keyID)
+      }
+      if milliseconds != 0 {
+        w.tag(56)
+        w.uint64(milliseconds)
+      }
+      if keyed {
+        w.tag(64)
+        w.bool(keyed)
+      }
+      if worker != 0 {
+        w.tag(73)
+        w.fixed64(worker)
+      }
+      if stamp != 0 {
+        w.tag(80)
+        w.uint64(stamp)
+      }
+      if !leases.isEmpty {
+        w.tag(90)
+        w.length(WireSize.packed(leases) { WireSize.fixed64($0) })
+        for value in leases { w.fixed64(value) }
+      }
+      if slots != 0 {
+        w.tag(96)
+        w.uint32(slots)
+      }
+      if let value = config {
+        w.tag(106)
+        w.message(value)
+      }
+      if next != 0 {
+        w.tag(112)
+        w.uint32(next)
+      }
+      if lease != 0 {
+        w.tag(121)
+        w.fixed64(lease)
+      }
+      if bytes != 0 {
+        w.tag(128)
+        w.uint64(bytes)
+      }
+      if !reason.isEmpty {
+        w.tag(138)
+        w.string(reason)
+      }
+      if revision != 0 {
+        w.tag(144)
+        w.uint32(revision)
+      }
+      if caller != 0 {
+        w.tag(153)
+        w.fixed64(caller)
+      }
+      if share != 0 {
+        w.tag(161)
+        w.fixed64(share)
+      }
+      if affinity != 0 {
+        w.tag(169)
+        w.fixed64(affinity)
+      }
+      if grouped {
+        w.tag(176)
+        w.bool(grouped)
+      }
+      if delayMs != 0 {
+        w.tag(184)
+        w.uint64(delayMs)
+      }
+      if digest != 0 {
+        w.tag(193)
+        w.fixed64(digest)
+      }
+      if strict {
+        w.tag(200)
+        w.bool(strict)
+      }
+      if parent != 0 {
+        w.tag(209)
+        w.fixed64(parent)
+      }
+      if lingering != 0 {
+        w.tag(216)
+        w.uint32(lingering)
+      }
+      if begun {
+        w.tag(224)
+        w.bool(begun)
+      }
+      if uncounted {
+        w.tag(232)
+        w.bool(uncounted)
+      }
+      if outcome.rawValue != 0 {
+        w.tag(240)
+        w.int32(outcome.rawValue)
+      }
+      if !progress.isEmpty {
+        w.tag(250)
+        w.bytes(progress)
+      }
+      if !listing.isEmpty {
+        w.tag(258)
+        w.bytes(listing)
+      }
+      if rank != 0 {
+        w.tag(264)
+        w.uint64(rank)
+      }
+      if paused {
+        w.tag(272)
+        w.bool(paused)
+      }
+      if let value = fence {
+        w.tag(282)
+        w.message(value)
+      }
+      if earlierAttempts != 0 {
+        w.tag(288)
+        w.uint32(earlierAttempts)
+      }
+      if !follower.isEmpty {
+        w.tag(298)
+        w.string(follower)
+      }
+      if hasCallers {
+        w.tag(304)
+        w.bool(hasCallers)
+      }
+      if busyElsewhere != 0 {
+        w.tag(312)
+        w.uint32(busyElsewhere)
+      }
+      if !workerName.isEmpty {
+        w.tag(322)
+        w.string(workerName)
+      }
+      if !workerVersion.isEmpty {
+        w.tag(330)
+        w.string(workerVersion)
+      }
+      if !formerLane.isEmpty {
+        w.tag(338)
+        w.string(formerLane)
+      }
+      for value in unsent {
+        w.tag(346)
+        w.bytes(value)
+      }
+      if let value = budget {
+        w.tag(354)
+        w.message(value)
+      }
+      if release != 0 {
+        w.tag(361)
+        w.fixed64(release)
+      }
+      if recalls {
+        w.tag(400)
+        w.bool(recalls)
+      }
+      if defaultLease {
+        w.tag(376)
+        w.bool(defaultLease)
+      }
+      if idle {
+        w.tag(368)
+        w.bool(idle)
+      }
+      if address != 0 {
+        w.tag(409)
+        w.fixed64(address)
+      }
+      if control {
+        w.tag(416)
+        w.bool(control)
+      }
+      if controlSlots != 0 {
+        w.tag(424)
+        w.uint32(controlSlots)
+      }
+      if retiring {
+        w.tag(432)
+        w.bool(retiring)
+      }
+      if let value = controlElsewhere {
+        w.tag(442)
+        w.message(value)
+      }
+      if listsWorkers {
+        w.tag(448)
+        w.bool(listsWorkers)
+      }
     }
   }
 }
@@ -1793,102 +2418,361 @@ public struct QueueRequestKind: ProtoEnum {
 
 /// `posthouse.v1.QueueResponse`.
 public struct QueueResponse: ProtoMessage {
-  /// `kind`, field 1.
-  public var kind: QueueResponseKind = QueueResponseKind()
-  /// `tag`, field 2.
-  public var tag: UInt64 = 0
-  /// `piece`, field 3.
-  public var piece: QueuePiece?
-  /// `count`, field 4.
-  public var count: UInt32 = 0
-  /// `lease`, field 5.
-  public var lease: UInt64 = 0
-  /// `id`, field 6.
-  public var id: [UInt8] = []
-  /// `key_id`, field 7.
-  public var keyID: UInt64 = 0
-  /// `stamp`, field 8. A lease lasts from this time of the worker's clock.
-  public var stamp: UInt64 = 0
-  /// `attempt`, field 9. 1, 2, 3, ...
-  public var attempt: UInt32 = 0
-  /// `tenant`, field 10. The caller's.
-  public var tenant: String = ""
-  /// `agent`, field 11. The name that the caller's API key is bound to; empty: it is not bound.
-  public var agent: String = ""
-  /// `milliseconds`, field 12.
-  public var milliseconds: UInt64 = 0
-  /// `code`, field 13.
-  public var code: String = ""
-  /// `reason`, field 14.
-  public var reason: String = ""
-  /// `config`, field 15.
-  public var config: QueueConfig?
-  /// `workers`, field 16. Those that are healthy.
-  public var workers: UInt32 = 0
-  /// `revision`, field 17. Revision 1. CONFIG.
-  public var revision: UInt32 = 0
-  /// `stage`, field 18.
-  public var stage: QueueStage = QueueStage()
-  /// `progress`, field 19.
-  public var progress: [UInt8] = []
-  /// `uncounted`, field 20. LEASE: so many of the earlier attempts do not count against the limit.
-  public var uncounted: UInt32 = 0
-  /// `group`, field 21. LEASE: the affinity of a grouped call.
-  public var group: UInt64 = 0
-  /// `asks_first`, field 22. LEASE: the handler starts only after BEGUN.
-  public var asksFirst: Bool = false
-  /// `alone`, field 23. LEASE: the worker first gives its other handlers time to end.
-  public var alone: Bool = false
-  /// `rank`, field 24. CONFIG: of the worker's terms among those of the other replicas; 0:
-  /// unchanged.
-  public var rank: UInt64 = 0
-  /// `lane`, field 25. Revision 2. NEAREST: the region of the client's lane; empty: it has none.
-  public var lane: String = ""
-  /// `lanes`, field 26. CONFIG of a main queue, to a worker: the regions whose lanes are in use.
-  public var lanes: [String] = []
-  /// `lanes_closed`, field 27. CONFIG: calls must use the main queue, as a worker cannot attach to
-  /// lanes.
-  public var lanesClosed: Bool = false
-  /// `fence`, field 28. A lane's CONFIG, STORED or RENEWED, to a caller.
-  public var fence: QueueFence?
-  /// `unrenewed`, field 29. A lane's RENEWED, to a worker: the leases that this answer does not
-  /// extend.
-  public var unrenewed: [UInt64] = []
-  /// `reader_behind`, field 30. STORED, to a worker: the caller has a full window of unread pieces,
-  /// so the handler should wait. Another STORED ends that.
-  public var readerBehind: Bool = false
-  /// `budget`, field 31. Revision 3. LEASE: with this attempt. ENDED, to a caller.
-  public var budget: QueueBudget?
-  /// `cause`, field 32. ENDED.
-  public var cause: QueueCause = QueueCause()
-  /// `retry_after_ms`, field 33. ENDED with `overloaded`.
-  public var retryAfterMs: UInt32 = 0
-  /// `lease_ms`, field 37. LEASE, after `default_lease`: the length of this lease; 0: as in OPEN.
-  public var leaseMs: UInt32 = 0
-  /// `idle`, field 34. In a session. RENEWED: heartbeats stand in for the worker's renewals.
-  public var idle: Bool = false
-  /// `keyed`, field 35. STORED, to a worker, which may then gather more parts in a bundle. the
-  /// result stays stored.
-  public var keyed: Bool = false
-  /// `unread`, field 36. With `keyed`: no caller follows the call. Another STORED ends that.
-  public var unread: Bool = false
-  /// `policy`, field 38. Revision 4. a Policy, as in credential.proto.
-  public var policy: [UInt8] = []
-  /// `policy_serial`, field 39. LEASE: of the policy that has admitted the call; 0: the skill's
-  /// tenant has none.
-  public var policySerial: UInt64 = 0
-  /// `stores_state`, field 40. Revision 5. LEASE: the queue accepts pieces with a role.
-  public var storesState: Bool = false
-  /// `control`, field 41. LEASE: the call takes a control slot.
-  public var control: Bool = false
-  /// `control_users`, field 42. With `control`: a hash of the call's tenant, and one of its caller.
-  public var controlUsers: [UInt64] = []
-  /// `addresses`, field 43. RENEWED: of at most 1,024 workers; 0 for each one that has none.
-  public var addresses: [UInt64] = []
-
   public static var fullName: String { "posthouse.v1.QueueResponse" }
 
-  public init() {}
+  @usableFromInline var _storage: Storage
+  /// `kind`, field 1.
+  @inlinable public var kind: QueueResponseKind {
+    get { _storage.kind }
+    _modify {
+      _unshare()
+      yield &_storage.kind
+    }
+  }
+  /// `tag`, field 2.
+  @inlinable public var tag: UInt64 {
+    get { _storage.tag }
+    _modify {
+      _unshare()
+      yield &_storage.tag
+    }
+  }
+  /// `piece`, field 3.
+  @inlinable public var piece: QueuePiece? {
+    get { _storage.piece }
+    _modify {
+      _unshare()
+      yield &_storage.piece
+    }
+  }
+  /// `count`, field 4.
+  @inlinable public var count: UInt32 {
+    get { _storage.count }
+    _modify {
+      _unshare()
+      yield &_storage.count
+    }
+  }
+  /// `lease`, field 5.
+  @inlinable public var lease: UInt64 {
+    get { _storage.lease }
+    _modify {
+      _unshare()
+      yield &_storage.lease
+    }
+  }
+  /// `id`, field 6.
+  @inlinable public var id: [UInt8] {
+    get { _storage.id }
+    _modify {
+      _unshare()
+      yield &_storage.id
+    }
+  }
+  /// `key_id`, field 7.
+  @inlinable public var keyID: UInt64 {
+    get { _storage.keyID }
+    _modify {
+      _unshare()
+      yield &_storage.keyID
+    }
+  }
+  /// `stamp`, field 8. A lease lasts from this time of the worker's clock.
+  @inlinable public var stamp: UInt64 {
+    get { _storage.stamp }
+    _modify {
+      _unshare()
+      yield &_storage.stamp
+    }
+  }
+  /// `attempt`, field 9. 1, 2, 3, ...
+  @inlinable public var attempt: UInt32 {
+    get { _storage.attempt }
+    _modify {
+      _unshare()
+      yield &_storage.attempt
+    }
+  }
+  /// `tenant`, field 10. The caller's.
+  @inlinable public var tenant: String {
+    get { _storage.tenant }
+    _modify {
+      _unshare()
+      yield &_storage.tenant
+    }
+  }
+  /// `agent`, field 11. The name that the caller's API key is bound to; empty: it is not bound.
+  @inlinable public var agent: String {
+    get { _storage.agent }
+    _modify {
+      _unshare()
+      yield &_storage.agent
+    }
+  }
+  /// `milliseconds`, field 12.
+  @inlinable public var milliseconds: UInt64 {
+    get { _storage.milliseconds }
+    _modify {
+      _unshare()
+      yield &_storage.milliseconds
+    }
+  }
+  /// `code`, field 13.
+  @inlinable public var code: String {
+    get { _storage.code }
+    _modify {
+      _unshare()
+      yield &_storage.code
+    }
+  }
+  /// `reason`, field 14.
+  @inlinable public var reason: String {
+    get { _storage.reason }
+    _modify {
+      _unshare()
+      yield &_storage.reason
+    }
+  }
+  /// `config`, field 15.
+  @inlinable public var config: QueueConfig? {
+    get { _storage.config }
+    _modify {
+      _unshare()
+      yield &_storage.config
+    }
+  }
+  /// `workers`, field 16. Those that are healthy.
+  @inlinable public var workers: UInt32 {
+    get { _storage.workers }
+    _modify {
+      _unshare()
+      yield &_storage.workers
+    }
+  }
+  /// `revision`, field 17. Revision 1. CONFIG.
+  @inlinable public var revision: UInt32 {
+    get { _storage.revision }
+    _modify {
+      _unshare()
+      yield &_storage.revision
+    }
+  }
+  /// `stage`, field 18.
+  @inlinable public var stage: QueueStage {
+    get { _storage.stage }
+    _modify {
+      _unshare()
+      yield &_storage.stage
+    }
+  }
+  /// `progress`, field 19.
+  @inlinable public var progress: [UInt8] {
+    get { _storage.progress }
+    _modify {
+      _unshare()
+      yield &_storage.progress
+    }
+  }
+  /// `uncounted`, field 20. LEASE: so many of the earlier attempts do not count against the limit.
+  @inlinable public var uncounted: UInt32 {
+    get { _storage.uncounted }
+    _modify {
+      _unshare()
+      yield &_storage.uncounted
+    }
+  }
+  /// `group`, field 21. LEASE: the affinity of a grouped call.
+  @inlinable public var group: UInt64 {
+    get { _storage.group }
+    _modify {
+      _unshare()
+      yield &_storage.group
+    }
+  }
+  /// `asks_first`, field 22. LEASE: the handler starts only after BEGUN.
+  @inlinable public var asksFirst: Bool {
+    get { _storage.asksFirst }
+    _modify {
+      _unshare()
+      yield &_storage.asksFirst
+    }
+  }
+  /// `alone`, field 23. LEASE: the worker first gives its other handlers time to end.
+  @inlinable public var alone: Bool {
+    get { _storage.alone }
+    _modify {
+      _unshare()
+      yield &_storage.alone
+    }
+  }
+  /// `rank`, field 24. CONFIG: of the worker's terms among those of the other replicas; 0:
+  /// unchanged.
+  @inlinable public var rank: UInt64 {
+    get { _storage.rank }
+    _modify {
+      _unshare()
+      yield &_storage.rank
+    }
+  }
+  /// `lane`, field 25. Revision 2. NEAREST: the region of the client's lane; empty: it has none.
+  @inlinable public var lane: String {
+    get { _storage.lane }
+    _modify {
+      _unshare()
+      yield &_storage.lane
+    }
+  }
+  /// `lanes`, field 26. CONFIG of a main queue, to a worker: the regions whose lanes are in use.
+  @inlinable public var lanes: [String] {
+    get { _storage.lanes }
+    _modify {
+      _unshare()
+      yield &_storage.lanes
+    }
+  }
+  /// `lanes_closed`, field 27. CONFIG: calls must use the main queue, as a worker cannot attach to
+  /// lanes.
+  @inlinable public var lanesClosed: Bool {
+    get { _storage.lanesClosed }
+    _modify {
+      _unshare()
+      yield &_storage.lanesClosed
+    }
+  }
+  /// `fence`, field 28. A lane's CONFIG, STORED or RENEWED, to a caller.
+  @inlinable public var fence: QueueFence? {
+    get { _storage.fence }
+    _modify {
+      _unshare()
+      yield &_storage.fence
+    }
+  }
+  /// `unrenewed`, field 29. A lane's RENEWED, to a worker: the leases that this answer does not
+  /// extend.
+  @inlinable public var unrenewed: [UInt64] {
+    get { _storage.unrenewed }
+    _modify {
+      _unshare()
+      yield &_storage.unrenewed
+    }
+  }
+  /// `reader_behind`, field 30. STORED, to a worker: the caller has a full window of unread pieces,
+  /// so the handler should wait. Another STORED ends that.
+  @inlinable public var readerBehind: Bool {
+    get { _storage.readerBehind }
+    _modify {
+      _unshare()
+      yield &_storage.readerBehind
+    }
+  }
+  /// `budget`, field 31. Revision 3. LEASE: with this attempt. ENDED, to a caller.
+  @inlinable public var budget: QueueBudget? {
+    get { _storage.budget }
+    _modify {
+      _unshare()
+      yield &_storage.budget
+    }
+  }
+  /// `cause`, field 32. ENDED.
+  @inlinable public var cause: QueueCause {
+    get { _storage.cause }
+    _modify {
+      _unshare()
+      yield &_storage.cause
+    }
+  }
+  /// `retry_after_ms`, field 33. ENDED with `overloaded`.
+  @inlinable public var retryAfterMs: UInt32 {
+    get { _storage.retryAfterMs }
+    _modify {
+      _unshare()
+      yield &_storage.retryAfterMs
+    }
+  }
+  /// `lease_ms`, field 37. LEASE, after `default_lease`: the length of this lease; 0: as in OPEN.
+  @inlinable public var leaseMs: UInt32 {
+    get { _storage.leaseMs }
+    _modify {
+      _unshare()
+      yield &_storage.leaseMs
+    }
+  }
+  /// `idle`, field 34. In a session. RENEWED: heartbeats stand in for the worker's renewals.
+  @inlinable public var idle: Bool {
+    get { _storage.idle }
+    _modify {
+      _unshare()
+      yield &_storage.idle
+    }
+  }
+  /// `keyed`, field 35. STORED, to a worker, which may then gather more parts in a bundle. the
+  /// result stays stored.
+  @inlinable public var keyed: Bool {
+    get { _storage.keyed }
+    _modify {
+      _unshare()
+      yield &_storage.keyed
+    }
+  }
+  /// `unread`, field 36. With `keyed`: no caller follows the call. Another STORED ends that.
+  @inlinable public var unread: Bool {
+    get { _storage.unread }
+    _modify {
+      _unshare()
+      yield &_storage.unread
+    }
+  }
+  /// `policy`, field 38. Revision 4. a Policy, as in credential.proto.
+  @inlinable public var policy: [UInt8] {
+    get { _storage.policy }
+    _modify {
+      _unshare()
+      yield &_storage.policy
+    }
+  }
+  /// `policy_serial`, field 39. LEASE: of the policy that has admitted the call; 0: the skill's
+  /// tenant has none.
+  @inlinable public var policySerial: UInt64 {
+    get { _storage.policySerial }
+    _modify {
+      _unshare()
+      yield &_storage.policySerial
+    }
+  }
+  /// `stores_state`, field 40. Revision 5. LEASE: the queue accepts pieces with a role.
+  @inlinable public var storesState: Bool {
+    get { _storage.storesState }
+    _modify {
+      _unshare()
+      yield &_storage.storesState
+    }
+  }
+  /// `control`, field 41. LEASE: the call takes a control slot.
+  @inlinable public var control: Bool {
+    get { _storage.control }
+    _modify {
+      _unshare()
+      yield &_storage.control
+    }
+  }
+  /// `control_users`, field 42. With `control`: a hash of the call's tenant, and one of its caller.
+  @inlinable public var controlUsers: [UInt64] {
+    get { _storage.controlUsers }
+    _modify {
+      _unshare()
+      yield &_storage.controlUsers
+    }
+  }
+  /// `addresses`, field 43. RENEWED: of at most 1,024 workers; 0 for each one that has none.
+  @inlinable public var addresses: [UInt64] {
+    get { _storage.addresses }
+    _modify {
+      _unshare()
+      yield &_storage.addresses
+    }
+  }
+
+  public init() { self.init(kind: QueueResponseKind()) }
   public init(
     kind: QueueResponseKind = QueueResponseKind(),
     tag: UInt64 = 0,
@@ -1934,355 +2818,600 @@ public struct QueueResponse: ProtoMessage {
     controlUsers: [UInt64] = [],
     addresses: [UInt64] = []
   ) {
-    self.kind = kind
-    self.tag = tag
-    self.piece = piece
-    self.count = count
-    self.lease = lease
-    self.id = id
-    self.keyID = keyID
-    self.stamp = stamp
-    self.attempt = attempt
-    self.tenant = tenant
-    self.agent = agent
-    self.milliseconds = milliseconds
-    self.code = code
-    self.reason = reason
-    self.config = config
-    self.workers = workers
-    self.revision = revision
-    self.stage = stage
-    self.progress = progress
-    self.uncounted = uncounted
-    self.group = group
-    self.asksFirst = asksFirst
-    self.alone = alone
-    self.rank = rank
-    self.lane = lane
-    self.lanes = lanes
-    self.lanesClosed = lanesClosed
-    self.fence = fence
-    self.unrenewed = unrenewed
-    self.readerBehind = readerBehind
-    self.budget = budget
-    self.cause = cause
-    self.retryAfterMs = retryAfterMs
-    self.leaseMs = leaseMs
-    self.idle = idle
-    self.keyed = keyed
-    self.unread = unread
-    self.policy = policy
-    self.policySerial = policySerial
-    self.storesState = storesState
-    self.control = control
-    self.controlUsers = controlUsers
-    self.addresses = addresses
+    _storage = Storage(
+      kind: kind,
+      tag: tag,
+      piece: piece,
+      count: count,
+      lease: lease,
+      id: id,
+      keyID: keyID,
+      stamp: stamp,
+      attempt: attempt,
+      tenant: tenant,
+      agent: agent,
+      milliseconds: milliseconds,
+      code: code,
+      reason: reason,
+      config: config,
+      workers: workers,
+      revision: revision,
+      stage: stage,
+      progress: progress,
+      uncounted: uncounted,
+      group: group,
+      asksFirst: asksFirst,
+      alone: alone,
+      rank: rank,
+      lane: lane,
+      lanes: lanes,
+      lanesClosed: lanesClosed,
+      fence: fence,
+      unrenewed: unrenewed,
+      readerBehind: readerBehind,
+      budget: budget,
+      cause: cause,
+      retryAfterMs: retryAfterMs,
+      leaseMs: leaseMs,
+      idle: idle,
+      keyed: keyed,
+      unread: unread,
+      policy: policy,
+      policySerial: policySerial,
+      storesState: storesState,
+      control: control,
+      controlUsers: controlUsers,
+      addresses: addresses
+    )
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let _tag = try r.nextTag(), _tag != 0 {
-      switch _tag {
-      case 8: kind = QueueResponseKind(rawValue: try r.int32())
-      case 17: tag = try r.fixed64()
-      case 26:
-        var value = piece ?? QueuePiece()
-        try r.merge(into: &value)
-        piece = value
-      case 32: count = try r.uint32()
-      case 41: lease = try r.fixed64()
-      case 50: id = try r.bytes()
-      case 57: keyID = try r.fixed64()
-      case 64: stamp = try r.uint64()
-      case 72: attempt = try r.uint32()
-      case 82: tenant = try r.string()
-      case 90: agent = try r.string()
-      case 96: milliseconds = try r.uint64()
-      case 106: code = try r.string()
-      case 114: reason = try r.string()
-      case 122:
-        var value = config ?? QueueConfig()
-        try r.merge(into: &value)
-        config = value
-      case 128: workers = try r.uint32()
-      case 136: revision = try r.uint32()
-      case 144: stage = QueueStage(rawValue: try r.int32())
-      case 154: progress = try r.bytes()
-      case 160: uncounted = try r.uint32()
-      case 169: group = try r.fixed64()
-      case 176: asksFirst = try r.bool()
-      case 184: alone = try r.bool()
-      case 192: rank = try r.uint64()
-      case 202: lane = try r.string()
-      case 210: lanes.append(try r.string())
-      case 216: lanesClosed = try r.bool()
-      case 226:
-        var value = fence ?? QueueFence()
-        try r.merge(into: &value)
-        fence = value
-      case 233: unrenewed.append(try r.fixed64())
-      case 234:
-        var values: [UInt64] = []
-        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
-        unrenewed += values
-      case 240: readerBehind = try r.bool()
-      case 250:
-        var value = budget ?? QueueBudget()
-        try r.merge(into: &value)
-        budget = value
-      case 256: cause = QueueCause(rawValue: try r.int32())
-      case 264: retryAfterMs = try r.uint32()
-      case 296: leaseMs = try r.uint32()
-      case 272: idle = try r.bool()
-      case 280: keyed = try r.bool()
-      case 288: unread = try r.bool()
-      case 306: policy = try r.bytes()
-      case 312: policySerial = try r.uint64()
-      case 320: storesState = try r.bool()
-      case 328: control = try r.bool()
-      case 337: controlUsers.append(try r.fixed64())
-      case 338:
-        var values: [UInt64] = []
-        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
-        controlUsers += values
-      case 345: addresses.append(try r.fixed64())
-      case 346:
-        var values: [UInt64] = []
-        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
-        addresses += values
-      default: try r.skip(_tag)
+    _unshare()
+    try _storage.merge(from: &r)
+  }
+  public var encodedSize: Int { _storage.encodedSize }
+  public func encode(into w: inout WireWriter) { _storage.encode(into: &w) }
+
+  @usableFromInline mutating func _unshare() {
+    if !isKnownUniquelyReferenced(&_storage) { _storage = _storage.copy() }
+  }
+
+  /// The fields change only while a single message refers to them.
+  @usableFromInline final class Storage: Equatable, @unchecked Sendable {
+    @usableFromInline var kind: QueueResponseKind
+    @usableFromInline var tag: UInt64
+    @usableFromInline var piece: QueuePiece?
+    @usableFromInline var count: UInt32
+    @usableFromInline var lease: UInt64
+    @usableFromInline var id: [UInt8]
+    @usableFromInline var keyID: UInt64
+    @usableFromInline var stamp: UInt64
+    @usableFromInline var attempt: UInt32
+    @usableFromInline var tenant: String
+    @usableFromInline var agent: String
+    @usableFromInline var milliseconds: UInt64
+    @usableFromInline var code: String
+    @usableFromInline var reason: String
+    @usableFromInline var config: QueueConfig?
+    @usableFromInline var workers: UInt32
+    @usableFromInline var revision: UInt32
+    @usableFromInline var stage: QueueStage
+    @usableFromInline var progress: [UInt8]
+    @usableFromInline var uncounted: UInt32
+    @usableFromInline var group: UInt64
+    @usableFromInline var asksFirst: Bool
+    @usableFromInline var alone: Bool
+    @usableFromInline var rank: UInt64
+    @usableFromInline var lane: String
+    @usableFromInline var lanes: [String]
+    @usableFromInline var lanesClosed: Bool
+    @usableFromInline var fence: QueueFence?
+    @usableFromInline var unrenewed: [UInt64]
+    @usableFromInline var readerBehind: Bool
+    @usableFromInline var budget: QueueBudget?
+    @usableFromInline var cause: QueueCause
+    @usableFromInline var retryAfterMs: UInt32
+    @usableFromInline var leaseMs: UInt32
+    @usableFromInline var idle: Bool
+    @usableFromInline var keyed: Bool
+    @usableFromInline var unread: Bool
+    @usableFromInline var policy: [UInt8]
+    @usableFromInline var policySerial: UInt64
+    @usableFromInline var storesState: Bool
+    @usableFromInline var control: Bool
+    @usableFromInline var controlUsers: [UInt64]
+    @usableFromInline var addresses: [UInt64]
+
+    @inline(__always) init(
+      kind: QueueResponseKind,
+      tag: UInt64,
+      piece: QueuePiece?,
+      count: UInt32,
+      lease: UInt64,
+      id: [UInt8],
+      keyID: UInt64,
+      stamp: UInt64,
+      attempt: UInt32,
+      tenant: String,
+      agent: String,
+      milliseconds: UInt64,
+      code: String,
+      reason: String,
+      config: QueueConfig?,
+      workers: UInt32,
+      revision: UInt32,
+      stage: QueueStage,
+      progress: [UInt8],
+      uncounted: UInt32,
+      group: UInt64,
+      asksFirst: Bool,
+      alone: Bool,
+      rank: UInt64,
+      lane: String,
+      lanes: [String],
+      lanesClosed: Bool,
+      fence: QueueFence?,
+      unrenewed: [UInt64],
+      readerBehind: Bool,
+      budget: QueueBudget?,
+      cause: QueueCause,
+      retryAfterMs: UInt32,
+      leaseMs: UInt32,
+      idle: Bool,
+      keyed: Bool,
+      unread: Bool,
+      policy: [UInt8],
+      policySerial: UInt64,
+      storesState: Bool,
+      control: Bool,
+      controlUsers: [UInt64],
+      addresses: [UInt64]
+    ) {
+      self.kind = kind
+      self.tag = tag
+      self.piece = piece
+      self.count = count
+      self.lease = lease
+      self.id = id
+      self.keyID = keyID
+      self.stamp = stamp
+      self.attempt = attempt
+      self.tenant = tenant
+      self.agent = agent
+      self.milliseconds = milliseconds
+      self.code = code
+      self.reason = reason
+      self.config = config
+      self.workers = workers
+      self.revision = revision
+      self.stage = stage
+      self.progress = progress
+      self.uncounted = uncounted
+      self.group = group
+      self.asksFirst = asksFirst
+      self.alone = alone
+      self.rank = rank
+      self.lane = lane
+      self.lanes = lanes
+      self.lanesClosed = lanesClosed
+      self.fence = fence
+      self.unrenewed = unrenewed
+      self.readerBehind = readerBehind
+      self.budget = budget
+      self.cause = cause
+      self.retryAfterMs = retryAfterMs
+      self.leaseMs = leaseMs
+      self.idle = idle
+      self.keyed = keyed
+      self.unread = unread
+      self.policy = policy
+      self.policySerial = policySerial
+      self.storesState = storesState
+      self.control = control
+      self.controlUsers = controlUsers
+      self.addresses = addresses
+    }
+
+    @inline(never) func copy() -> Storage {
+      Storage(
+        kind: kind,
+        tag: tag,
+        piece: piece,
+        count: count,
+        lease: lease,
+        id: id,
+        keyID: keyID,
+        stamp: stamp,
+        attempt: attempt,
+        tenant: tenant,
+        agent: agent,
+        milliseconds: milliseconds,
+        code: code,
+        reason: reason,
+        config: config,
+        workers: workers,
+        revision: revision,
+        stage: stage,
+        progress: progress,
+        uncounted: uncounted,
+        group: group,
+        asksFirst: asksFirst,
+        alone: alone,
+        rank: rank,
+        lane: lane,
+        lanes: lanes,
+        lanesClosed: lanesClosed,
+        fence: fence,
+        unrenewed: unrenewed,
+        readerBehind: readerBehind,
+        budget: budget,
+        cause: cause,
+        retryAfterMs: retryAfterMs,
+        leaseMs: leaseMs,
+        idle: idle,
+        keyed: keyed,
+        unread: unread,
+        policy: policy,
+        policySerial: policySerial,
+        storesState: storesState,
+        control: control,
+        controlUsers: controlUsers,
+        addresses: addresses
+      )
+    }
+
+    @usableFromInline static func == (a: Storage, b: Storage) -> Bool {
+      if a.kind != b.kind { return false }
+      if a.tag != b.tag { return false }
+      if a.piece != b.piece { return false }
+      if a.count != b.count { return false }
+      if a.lease != b.lease { return false }
+      if a.id != b.id { return false }
+      if a.keyID != b.keyID { return false }
+      if a.stamp != b.stamp { return false }
+      if a.attempt != b.attempt { return false }
+      if a.tenant != b.tenant { return false }
+      if a.agent != b.agent { return false }
+      if a.milliseconds != b.milliseconds { return false }
+      if a.code != b.code { return false }
+      if a.reason != b.reason { return false }
+      if a.config != b.config { return false }
+      if a.workers != b.workers { return false }
+      if a.revision != b.revision { return false }
+      if a.stage != b.stage { return false }
+      if a.progress != b.progress { return false }
+      if a.uncounted != b.uncounted { return false }
+      if a.group != b.group { return false }
+      if a.asksFirst != b.asksFirst { return false }
+      if a.alone != b.alone { return false }
+      if a.rank != b.rank { return false }
+      if a.lane != b.lane { return false }
+      if a.lanes != b.lanes { return false }
+      if a.lanesClosed != b.lanesClosed { return false }
+      if a.fence != b.fence { return false }
+      if a.unrenewed != b.unrenewed { return false }
+      if a.readerBehind != b.readerBehind { return false }
+      if a.budget != b.budget { return false }
+      if a.cause != b.cause { return false }
+      if a.retryAfterMs != b.retryAfterMs { return false }
+      if a.leaseMs != b.leaseMs { return false }
+      if a.idle != b.idle { return false }
+      if a.keyed != b.keyed { return false }
+      if a.unread != b.unread { return false }
+      if a.policy != b.policy { return false }
+      if a.policySerial != b.policySerial { return false }
+      if a.storesState != b.storesState { return false }
+      if a.control != b.control { return false }
+      if a.controlUsers != b.controlUsers { return false }
+      if a.addresses != b.addresses { return false }
+      return true
+    }
+
+    public func merge(from r: inout WireReader) throws(WireError) {
+      while case let _tag = try r.nextTag(), _tag != 0 {
+        switch _tag {
+        case 8: kind = QueueResponseKind(rawValue: try r.int32())
+        case 17: tag = try r.fixed64()
+        case 26:
+          var value = piece ?? QueuePiece()
+          try r.merge(into: &value)
+          piece = value
+        case 32: count = try r.uint32()
+        case 41: lease = try r.fixed64()
+        case 50: id = try r.bytes()
+        case 57: keyID = try r.fixed64()
+        case 64: stamp = try r.uint64()
+        case 72: attempt = try r.uint32()
+        case 82: tenant = try r.string()
+        case 90: agent = try r.string()
+        case 96: milliseconds = try r.uint64()
+        case 106: code = try r.string()
+        case 114: reason = try r.string()
+        case 122:
+          var value = config ?? QueueConfig()
+          try r.merge(into: &value)
+          config = value
+        case 128: workers = try r.uint32()
+        case 136: revision = try r.uint32()
+        case 144: stage = QueueStage(rawValue: try r.int32())
+        case 154: progress = try r.bytes()
+        case 160: uncounted = try r.uint32()
+        case 169: group = try r.fixed64()
+        case 176: asksFirst = try r.bool()
+        case 184: alone = try r.bool()
+        case 192: rank = try r.uint64()
+        case 202: lane = try r.string()
+        case 210: lanes.append(try r.string())
+        case 216: lanesClosed = try r.bool()
+        case 226:
+          var value = fence ?? QueueFence()
+          try r.merge(into: &value)
+          fence = value
+        case 233: unrenewed.append(try r.fixed64())
+        case 234:
+          var values: [UInt64] = []
+          try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+          unrenewed += values
+        case 240: readerBehind = try r.bool()
+        case 250:
+          var value = budget ?? QueueBudget()
+          try r.merge(into: &value)
+          budget = value
+        case 256: cause = QueueCause(rawValue: try r.int32())
+        case 264: retryAfterMs = try r.uint32()
+        case 296: leaseMs = try r.uint32()
+        case 272: idle = try r.bool()
+        case 280: keyed = try r.bool()
+        case 288: unread = try r.bool()
+        case 306: policy = try r.bytes()
+        case 312: policySerial = try r.uint64()
+        case 320: storesState = try r.bool()
+        case 328: control = try r.bool()
+        case 337: controlUsers.append(try r.fixed64())
+        case 338:
+          var values: [UInt64] = []
+          try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+          controlUsers += values
+        case 345: addresses.append(try r.fixed64())
+        case 346:
+          var values: [UInt64] = []
+          try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+          addresses += values
+        default: try r.skip(_tag)
+        }
       }
     }
-  }
 
-  public var encodedSize: Int {
-    var n = 0
-    if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
-    if tag != 0 { n &+= 1 &+ WireSize.fixed64(tag) }
-    if let value = piece { n &+= 1 &+ WireSize.message(value) }
-    if count != 0 { n &+= 1 &+ WireSize.uint32(count) }
-    if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
-    if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
-    if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
-    if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
-    if attempt != 0 { n &+= 1 &+ WireSize.uint32(attempt) }
-    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
-    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
-    if milliseconds != 0 { n &+= 1 &+ WireSize.uint64(milliseconds) }
-    if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
-    if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
-    if let value = config { n &+= 1 &+ WireSize.message(value) }
-    if workers != 0 { n &+= 2 &+ WireSize.uint32(workers) }
-    if revision != 0 { n &+= 2 &+ WireSize.uint32(revision) }
-    if stage.rawValue != 0 { n &+= 2 &+ WireSize.int32(stage.rawValue) }
-    if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
-    if uncounted != 0 { n &+= 2 &+ WireSize.uint32(uncounted) }
-    if group != 0 { n &+= 2 &+ WireSize.fixed64(group) }
-    if asksFirst { n &+= 2 &+ WireSize.bool(asksFirst) }
-    if alone { n &+= 2 &+ WireSize.bool(alone) }
-    if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
-    if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
-    for value in lanes { n &+= 2 &+ WireSize.string(value) }
-    if lanesClosed { n &+= 2 &+ WireSize.bool(lanesClosed) }
-    if let value = fence { n &+= 2 &+ WireSize.message(value) }
-    if !unrenewed.isEmpty {
-      n &+= 2 &+ WireSize.delimited(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
+    public var encodedSize: Int {
+      var n = 0
+      if kind.rawValue != 0 { n &+= 1 &+ WireSize.int32(kind.rawValue) }
+      if tag != 0 { n &+= 1 &+ WireSize.fixed64(tag) }
+      if let value = piece { n &+= 1 &+ WireSize.message(value) }
+      if count != 0 { n &+= 1 &+ WireSize.uint32(count) }
+      if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
+      if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
+      if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
+      if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
+      if attempt != 0 { n &+= 1 &+ WireSize.uint32(attempt) }
+      if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+      if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+      if milliseconds != 0 { n &+= 1 &+ WireSize.uint64(milliseconds) }
+      if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
+      if !reason.isEmpty { n &+= 1 &+ WireSize.string(reason) }
+      if let value = config { n &+= 1 &+ WireSize.message(value) }
+      if workers != 0 { n &+= 2 &+ WireSize.uint32(workers) }
+      if revision != 0 { n &+= 2 &+ WireSize.uint32(revision) }
+      if stage.rawValue != 0 { n &+= 2 &+ WireSize.int32(stage.rawValue) }
+      if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
+      if uncounted != 0 { n &+= 2 &+ WireSize.uint32(uncounted) }
+      if group != 0 { n &+= 2 &+ WireSize.fixed64(group) }
+      if asksFirst { n &+= 2 &+ WireSize.bool(asksFirst) }
+      if alone { n &+= 2 &+ WireSize.bool(alone) }
+      if rank != 0 { n &+= 2 &+ WireSize.uint64(rank) }
+      if !lane.isEmpty { n &+= 2 &+ WireSize.string(lane) }
+      for value in lanes { n &+= 2 &+ WireSize.string(value) }
+      if lanesClosed { n &+= 2 &+ WireSize.bool(lanesClosed) }
+      if let value = fence { n &+= 2 &+ WireSize.message(value) }
+      if !unrenewed.isEmpty {
+        n &+= 2 &+ WireSize.delimited(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
+      }
+      if readerBehind { n &+= 2 &+ WireSize.bool(readerBehind) }
+      if let value = budget { n &+= 2 &+ WireSize.message(value) }
+      if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
+      if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
+      if leaseMs != 0 { n &+= 2 &+ WireSize.uint32(leaseMs) }
+      if idle { n &+= 2 &+ WireSize.bool(idle) }
+      if keyed { n &+= 2 &+ WireSize.bool(keyed) }
+      if unread { n &+= 2 &+ WireSize.bool(unread) }
+      if !policy.isEmpty { n &+= 2 &+ WireSize.bytes(policy) }
+      if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
+      if storesState { n &+= 2 &+ WireSize.bool(storesState) }
+      if control { n &+= 2 &+ WireSize.bool(control) }
+      if !controlUsers.isEmpty {
+        n &+= 2 &+ WireSize.delimited(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
+      }
+      if !addresses.isEmpty {
+        n &+= 2 &+ WireSize.delimited(WireSize.packed(addresses) { WireSize.fixed64($0) })
+      }
+      return n
     }
-    if readerBehind { n &+= 2 &+ WireSize.bool(readerBehind) }
-    if let value = budget { n &+= 2 &+ WireSize.message(value) }
-    if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
-    if retryAfterMs != 0 { n &+= 2 &+ WireSize.uint32(retryAfterMs) }
-    if leaseMs != 0 { n &+= 2 &+ WireSize.uint32(leaseMs) }
-    if idle { n &+= 2 &+ WireSize.bool(idle) }
-    if keyed { n &+= 2 &+ WireSize.bool(keyed) }
-    if unread { n &+= 2 &+ WireSize.bool(unread) }
-    if !policy.isEmpty { n &+= 2 &+ WireSize.bytes(policy) }
-    if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
-    if storesState { n &+= 2 &+ WireSize.bool(storesState) }
-    if control { n &+= 2 &+ WireSize.bool(control) }
-    if !controlUsers.isEmpty {
-      n &+= 2 &+ WireSize.delimited(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
-    }
-    if !addresses.isEmpty {
-      n &+= 2 &+ WireSize.delimited(WireSize.packed(addresses) { WireSize.fixed64($0) })
-    }
-    return n
-  }
 
-  public func encode(into w: inout WireWriter) {
-    if kind.rawValue != 0 {
-      w.tag(8)
-      w.int32(kind.rawValue)
-    }
-    if tag != 0 {
-      w.tag(17)
-      w.fixed64(tag)
-    }
-    if let value = piece {
-      w.tag(26)
-      w.message(value)
-    }
-    if count != 0 {
-      w.tag(32)
-      w.uint32(count)
-    }
-    if lease != 0 {
-      w.tag(41)
-      w.fixed64(lease)
-    }
-    if !id.isEmpty {
-      w.tag(50)
-      w.bytes(id)
-    }
-    if keyID != 0 {
-      w.tag(57)
-      w.fixed64(keyID)
-    }
-    if stamp != 0 {
-      w.tag(64)
-      w.uint64(stamp)
-    }
-    if attempt != 0 {
-      w.tag(72)
-      w.uint32(attempt)
-    }
-    if !tenant.isEmpty {
-      w.tag(82)
-      w.string(tenant)
-    }
-    if !agent.isEmpty {
-      w.tag(90)
-      w.string(agent)
-    }
-    if milliseconds != 0 {
-      w.tag(96)
-      w.uint64(milliseconds)
-    }
-    if !code.isEmpty {
-      w.tag(106)
-      w.string(code)
-    }
-    if !reason.isEmpty {
-      w.tag(114)
-      w.string(reason)
-    }
-    if let value = config {
-      w.tag(122)
-      w.message(value)
-    }
-    if workers != 0 {
-      w.tag(128)
-      w.uint32(workers)
-    }
-    if revision != 0 {
-      w.tag(136)
-      w.uint32(revision)
-    }
-    if stage.rawValue != 0 {
-      w.tag(144)
-      w.int32(stage.rawValue)
-    }
-    if !progress.isEmpty {
-      w.tag(154)
-      w.bytes(progress)
-    }
-    if uncounted != 0 {
-      w.tag(160)
-      w.uint32(uncounted)
-    }
-    if group != 0 {
-      w.tag(169)
-      w.fixed64(group)
-    }
-    if asksFirst {
-      w.tag(176)
-      w.bool(asksFirst)
-    }
-    if alone {
-      w.tag(184)
-      w.bool(alone)
-    }
-    if rank != 0 {
-      w.tag(192)
-      w.uint64(rank)
-    }
-    if !lane.isEmpty {
-      w.tag(202)
-      w.string(lane)
-    }
-    for value in lanes {
-      w.tag(210)
-      w.string(value)
-    }
-    if lanesClosed {
-      w.tag(216)
-      w.bool(lanesClosed)
-    }
-    if let value = fence {
-      w.tag(226)
-      w.message(value)
-    }
-    if !unrenewed.isEmpty {
-      w.tag(234)
-      w.length(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
-      for value in unrenewed { w.fixed64(value) }
-    }
-    if readerBehind {
-      w.tag(240)
-      w.bool(readerBehind)
-    }
-    if let value = budget {
-      w.tag(250)
-      w.message(value)
-    }
-    if cause.rawValue != 0 {
-      w.tag(256)
-      w.int32(cause.rawValue)
-    }
-    if retryAfterMs != 0 {
-      w.tag(264)
-      w.uint32(retryAfterMs)
-    }
-    if leaseMs != 0 {
-      w.tag(296)
-      w.uint32(leaseMs)
-    }
-    if idle {
-      w.tag(272)
-      w.bool(idle)
-    }
-    if keyed {
-      w.tag(280)
-      w.bool(keyed)
-    }
-    if unread {
-      w.tag(288)
-      w.bool(unread)
-    }
-    if !policy.isEmpty {
-      w.tag(306)
-      w.bytes(policy)
-    }
-    if policySerial != 0 {
-      w.tag(312)
-      w.uint64(policySerial)
-    }
-    if storesState {
-      w.tag(320)
-      w.bool(storesState)
-    }
-    if control {
-      w.tag(328)
-      w.bool(control)
-    }
-    if !controlUsers.isEmpty {
-      w.tag(338)
-      w.length(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
-      for value in controlUsers { w.fixed64(value) }
-    }
-    if !addresses.isEmpty {
-      w.tag(346)
-      w.length(WireSize.packed(addresses) { WireSize.fixed64($0) })
-      for value in addresses { w.fixed64(value) }
+    public func encode(into w: inout WireWriter) {
+      if kind.rawValue != 0 {
+        w.tag(8)
+        w.int32(kind.rawValue)
+      }
+      if tag != 0 {
+        w.tag(17)
+        w.fixed64(tag)
+      }
+      if let value = piece {
+        w.tag(26)
+        w.message(value)
+      }
+      if count != 0 {
+        w.tag(32)
+        w.uint32(count)
+      }
+      if lease != 0 {
+        w.tag(41)
+        w.fixed64(lease)
+      }
+      if !id.isEmpty {
+        w.tag(50)
+        w.bytes(id)
+      }
+      if keyID != 0 {
+        w.tag(57)
+        w.fixed64(keyID)
+      }
+      if stamp != 0 {
+        w.tag(64)
+        w.uint64(stamp)
+      }
+      if attempt != 0 {
+        w.tag(72)
+        w.uint32(attempt)
+      }
+      if !tenant.isEmpty {
+        w.tag(82)
+        w.string(tenant)
+      }
+      if !agent.isEmpty {
+        w.tag(90)
+        w.string(agent)
+      }
+      if milliseconds != 0 {
+        w.tag(96)
+        w.uint64(milliseconds)
+      }
+      if !code.isEmpty {
+        w.tag(106)
+        w.string(code)
+      }
+      if !reason.isEmpty {
+        w.tag(114)
+        w.string(reason)
+      }
+      if let value = config {
+        w.tag(122)
+        w.message(value)
+      }
+      if workers != 0 {
+        w.tag(128)
+        w.uint32(workers)
+      }
+      if revision != 0 {
+        w.tag(136)
+        w.uint32(revision)
+      }
+      if stage.rawValue != 0 {
+        w.tag(144)
+        w.int32(stage.rawValue)
+      }
+      if !progress.isEmpty {
+        w.tag(154)
+        w.bytes(progress)
+      }
+      if uncounted != 0 {
+        w.tag(160)
+        w.uint32(uncounted)
+      }
+      if group != 0 {
+        w.tag(169)
+        w.fixed64(group)
+      }
+      if asksFirst {
+        w.tag(176)
+        w.bool(asksFirst)
+      }
+      if alone {
+        w.tag(184)
+        w.bool(alone)
+      }
+      if rank != 0 {
+        w.tag(192)
+        w.uint64(rank)
+      }
+      if !lane.isEmpty {
+        w.tag(202)
+        w.string(lane)
+      }
+      for value in lanes {
+        w.tag(210)
+        w.string(value)
+      }
+      if lanesClosed {
+        w.tag(216)
+        w.bool(lanesClosed)
+      }
+      if let value = fence {
+        w.tag(226)
+        w.message(value)
+      }
+      if !unrenewed.isEmpty {
+        w.tag(234)
+        w.length(WireSize.packed(unrenewed) { WireSize.fixed64($0) })
+        for value in unrenewed { w.fixed64(value) }
+      }
+      if readerBehind {
+        w.tag(240)
+        w.bool(readerBehind)
+      }
+      if let value = budget {
+        w.tag(250)
+        w.message(value)
+      }
+      if cause.rawValue != 0 {
+        w.tag(256)
+        w.int32(cause.rawValue)
+      }
+      if retryAfterMs != 0 {
+        w.tag(264)
+        w.uint32(retryAfterMs)
+      }
+      if leaseMs != 0 {
+        w.tag(296)
+        w.uint32(leaseMs)
+      }
+      if idle {
+        w.tag(272)
+        w.bool(idle)
+      }
+      if keyed {
+        w.tag(280)
+        w.bool(keyed)
+      }
+      if unread {
+        w.tag(288)
+        w.bool(unread)
+      }
+      if !policy.isEmpty {
+        w.tag(306)
+        w.bytes(policy)
+      }
+      if policySerial != 0 {
+        w.tag(312)
+        w.uint64(policySerial)
+      }
+      if storesState {
+        w.tag(320)
+        w.bool(storesState)
+      }
+      if control {
+        w.tag(328)
+        w.bool(control)
+      }
+      if !controlUsers.isEmpty {
+        w.tag(338)
+        w.length(WireSize.packed(controlUsers) { WireSize.fixed64($0) })
+        for value in controlUsers { w.fixed64(value) }
+      }
+      if !addresses.isEmpty {
+        w.tag(346)
+        w.length(WireSize.packed(addresses) { WireSize.fixed64($0) })
+        for value in addresses { w.fixed64(value) }
+      }
     }
   }
 }

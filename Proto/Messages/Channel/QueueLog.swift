@@ -442,142 +442,509 @@ public struct QueueSummary: ProtoMessage {
 
 /// `posthouse.queue.v1.Call`.
 public struct QueueCall: ProtoMessage {
+  public static var fullName: String { "posthouse.queue.v1.Call" }
+
+  @usableFromInline var _storage: Storage
   /// `id`, field 1.
-  public var id: [UInt8] = []
+  @inlinable public var id: [UInt8] {
+    get { _storage.id }
+    _modify {
+      _unshare()
+      yield &_storage.id
+    }
+  }
   /// `state`, field 2.
-  public var state: QueueCallState = QueueCallState()
+  @inlinable public var state: QueueCallState {
+    get { _storage.state }
+    _modify {
+      _unshare()
+      yield &_storage.state
+    }
+  }
   /// `tenant`, field 3.
-  public var tenant: String = ""
+  @inlinable public var tenant: String {
+    get { _storage.tenant }
+    _modify {
+      _unshare()
+      yield &_storage.tenant
+    }
+  }
   /// `agent`, field 4.
-  public var agent: String = ""
+  @inlinable public var agent: String {
+    get { _storage.agent }
+    _modify {
+      _unshare()
+      yield &_storage.agent
+    }
+  }
   /// `submission`, field 5. The tag that it was submitted with.
-  public var submission: UInt64 = 0
+  @inlinable public var submission: UInt64 {
+    get { _storage.submission }
+    _modify {
+      _unshare()
+      yield &_storage.submission
+    }
+  }
   /// `key_id`, field 6.
-  public var keyID: UInt64 = 0
+  @inlinable public var keyID: UInt64 {
+    get { _storage.keyID }
+    _modify {
+      _unshare()
+      yield &_storage.keyID
+    }
+  }
   /// `keyed`, field 7.
-  public var keyed: Bool = false
+  @inlinable public var keyed: Bool {
+    get { _storage.keyed }
+    _modify {
+      _unshare()
+      yield &_storage.keyed
+    }
+  }
   /// `created_unix_ms`, field 8.
-  public var createdUnixMs: Int64 = 0
+  @inlinable public var createdUnixMs: Int64 {
+    get { _storage.createdUnixMs }
+    _modify {
+      _unshare()
+      yield &_storage.createdUnixMs
+    }
+  }
   /// `until_unix_ms`, field 9. The deadline of an open call; else the end of its retention.
-  public var untilUnixMs: Int64 = 0
+  @inlinable public var untilUnixMs: Int64 {
+    get { _storage.untilUnixMs }
+    _modify {
+      _unshare()
+      yield &_storage.untilUnixMs
+    }
+  }
   /// `attempts`, field 10. Those that count against the limit.
-  public var attempts: UInt32 = 0
+  @inlinable public var attempts: UInt32 {
+    get { _storage.attempts }
+    _modify {
+      _unshare()
+      yield &_storage.attempts
+    }
+  }
   /// `lease`, field 11. The latest.
-  public var lease: UInt64 = 0
+  @inlinable public var lease: UInt64 {
+    get { _storage.lease }
+    _modify {
+      _unshare()
+      yield &_storage.lease
+    }
+  }
   /// `worker`, field 12.
-  public var worker: UInt64 = 0
+  @inlinable public var worker: UInt64 {
+    get { _storage.worker }
+    _modify {
+      _unshare()
+      yield &_storage.worker
+    }
+  }
   /// `lease_ms`, field 13.
-  public var leaseMs: UInt32 = 0
+  @inlinable public var leaseMs: UInt32 {
+    get { _storage.leaseMs }
+    _modify {
+      _unshare()
+      yield &_storage.leaseMs
+    }
+  }
   /// `stamp`, field 14. The worker's clock when it got the lease.
-  public var stamp: UInt64 = 0
+  @inlinable public var stamp: UInt64 {
+    get { _storage.stamp }
+    _modify {
+      _unshare()
+      yield &_storage.stamp
+    }
+  }
   /// `inputs`, field 15. Pieces; one more if the next lease needs a state, so that version 0.3.0
   /// fails the call.
-  public var inputs: UInt32 = 0
+  @inlinable public var inputs: UInt32 {
+    get { _storage.inputs }
+    _modify {
+      _unshare()
+      yield &_storage.inputs
+    }
+  }
   /// `outputs`, field 16.
-  public var outputs: UInt32 = 0
+  @inlinable public var outputs: UInt32 {
+    get { _storage.outputs }
+    _modify {
+      _unshare()
+      yield &_storage.outputs
+    }
+  }
   /// `code`, field 17.
-  public var code: String = ""
+  @inlinable public var code: String {
+    get { _storage.code }
+    _modify {
+      _unshare()
+      yield &_storage.code
+    }
+  }
   /// `reason`, field 18.
-  public var reason: String = ""
+  @inlinable public var reason: String {
+    get { _storage.reason }
+    _modify {
+      _unshare()
+      yield &_storage.reason
+    }
+  }
   /// `uncounted`, field 19. Further attempts.
-  public var uncounted: UInt32 = 0
+  @inlinable public var uncounted: UInt32 {
+    get { _storage.uncounted }
+    _modify {
+      _unshare()
+      yield &_storage.uncounted
+    }
+  }
   /// `losses`, field 20. Attempts whose worker has vanished.
-  public var losses: UInt32 = 0
+  @inlinable public var losses: UInt32 {
+    get { _storage.losses }
+    _modify {
+      _unshare()
+      yield &_storage.losses
+    }
+  }
   /// `unbegun`, field 21. The lease's worker has to ask before it starts the handler, and has not
   /// asked.
-  public var unbegun: Bool = false
+  @inlinable public var unbegun: Bool {
+    get { _storage.unbegun }
+    _modify {
+      _unshare()
+      yield &_storage.unbegun
+    }
+  }
   /// `caller`, field 22. The call ends with this caller's lease; 0: it does not.
-  public var caller: UInt64 = 0
+  @inlinable public var caller: UInt64 {
+    get { _storage.caller }
+    _modify {
+      _unshare()
+      yield &_storage.caller
+    }
+  }
   /// `share`, field 23.
-  public var share: UInt64 = 0
+  @inlinable public var share: UInt64 {
+    get { _storage.share }
+    _modify {
+      _unshare()
+      yield &_storage.share
+    }
+  }
   /// `affinity`, field 24.
-  public var affinity: UInt64 = 0
+  @inlinable public var affinity: UInt64 {
+    get { _storage.affinity }
+    _modify {
+      _unshare()
+      yield &_storage.affinity
+    }
+  }
   /// `place`, field 25. In its group, rising; 0: the call has no group.
-  public var place: UInt64 = 0
+  @inlinable public var place: UInt64 {
+    get { _storage.place }
+    _modify {
+      _unshare()
+      yield &_storage.place
+    }
+  }
   /// `not_before_unix_ms`, field 26. The end of a delay or a backoff.
-  public var notBeforeUnixMs: Int64 = 0
+  @inlinable public var notBeforeUnixMs: Int64 {
+    get { _storage.notBeforeUnixMs }
+    _modify {
+      _unshare()
+      yield &_storage.notBeforeUnixMs
+    }
+  }
   /// `digest`, field 27.
-  public var digest: UInt64 = 0
+  @inlinable public var digest: UInt64 {
+    get { _storage.digest }
+    _modify {
+      _unshare()
+      yield &_storage.digest
+    }
+  }
   /// `parent`, field 28.
-  public var parent: UInt64 = 0
+  @inlinable public var parent: UInt64 {
+    get { _storage.parent }
+    _modify {
+      _unshare()
+      yield &_storage.parent
+    }
+  }
   /// `outcome`, field 29.
-  public var outcome: QueueOutcome = QueueOutcome()
+  @inlinable public var outcome: QueueOutcome {
+    get { _storage.outcome }
+    _modify {
+      _unshare()
+      yield &_storage.outcome
+    }
+  }
   /// `partial_lease`, field 30. The output of a keyed call's ended attempts. Version 0.3.0 ignores
   /// these fields, and may trim the pieces. the ended lease whose pieces are the call's output; 0:
   /// none.
-  public var partialLease: UInt64 = 0
+  @inlinable public var partialLease: UInt64 {
+    get { _storage.partialLease }
+    _modify {
+      _unshare()
+      yield &_storage.partialLease
+    }
+  }
   /// `partial_outputs`, field 31.
-  public var partialOutputs: UInt32 = 0
+  @inlinable public var partialOutputs: UInt32 {
+    get { _storage.partialOutputs }
+    _modify {
+      _unshare()
+      yield &_storage.partialOutputs
+    }
+  }
   /// `progress`, field 32. The last report of the latest attempt that has ended.
-  public var progress: [UInt8] = []
+  @inlinable public var progress: [UInt8] {
+    get { _storage.progress }
+    _modify {
+      _unshare()
+      yield &_storage.progress
+    }
+  }
   /// `attempt_limit`, field 33. Version 0.3.0 ignores the rest too. 0: the queue's.
-  public var attemptLimit: UInt32 = 0
+  @inlinable public var attemptLimit: UInt32 {
+    get { _storage.attemptLimit }
+    _modify {
+      _unshare()
+      yield &_storage.attemptLimit
+    }
+  }
   /// `worker_limit`, field 34. The `attempts` of the lease's worker, if that is lower.
-  public var workerLimit: UInt32 = 0
+  @inlinable public var workerLimit: UInt32 {
+    get { _storage.workerLimit }
+    _modify {
+      _unshare()
+      yield &_storage.workerLimit
+    }
+  }
   /// `interrupted`, field 35. As in QueueBudget.
-  public var interrupted: Bool = false
+  @inlinable public var interrupted: Bool {
+    get { _storage.interrupted }
+    _modify {
+      _unshare()
+      yield &_storage.interrupted
+    }
+  }
   /// `cause`, field 36.
-  public var cause: QueueCause = QueueCause()
+  @inlinable public var cause: QueueCause {
+    get { _storage.cause }
+    _modify {
+      _unshare()
+      yield &_storage.cause
+    }
+  }
   /// `retains_request`, field 37. The job has failed, and can be retried.
-  public var retainsRequest: Bool = false
+  @inlinable public var retainsRequest: Bool {
+    get { _storage.retainsRequest }
+    _modify {
+      _unshare()
+      yield &_storage.retainsRequest
+    }
+  }
   /// `failed_unix_ms`, field 38.
-  public var failedUnixMs: Int64 = 0
+  @inlinable public var failedUnixMs: Int64 {
+    get { _storage.failedUnixMs }
+    _modify {
+      _unshare()
+      yield &_storage.failedUnixMs
+    }
+  }
   /// `timeout_ms`, field 39. Of a call that has failed: the time that its caller gave it.
-  public var timeoutMs: Int64 = 0
+  @inlinable public var timeoutMs: Int64 {
+    get { _storage.timeoutMs }
+    _modify {
+      _unshare()
+      yield &_storage.timeoutMs
+    }
+  }
   /// `worker_version`, field 40. Of the last worker at which an attempt has failed.
-  public var workerVersion: String = ""
+  @inlinable public var workerVersion: String {
+    get { _storage.workerVersion }
+    _modify {
+      _unshare()
+      yield &_storage.workerVersion
+    }
+  }
   /// `erased`, field 60. The row is the tombstone of an erased call. Version 0.3.0 sees a cancelled
   /// call.
-  public var erased: Bool = false
+  @inlinable public var erased: Bool {
+    get { _storage.erased }
+    _modify {
+      _unshare()
+      yield &_storage.erased
+    }
+  }
   /// `proved_name`, field 44. The caller, as policies judge it. by its certificate; empty: the same
   /// as `agent`.
-  public var provedName: String = ""
+  @inlinable public var provedName: String {
+    get { _storage.provedName }
+    _modify {
+      _unshare()
+      yield &_storage.provedName
+    }
+  }
   /// `issued_unix`, field 45. Of its certificate or key; 0: at some time before the call.
-  public var issuedUnix: Int64 = 0
+  @inlinable public var issuedUnix: Int64 {
+    get { _storage.issuedUnix }
+    _modify {
+      _unshare()
+      yield &_storage.issuedUnix
+    }
+  }
   /// `policy_serial`, field 46. Of the policy of the skill's tenant that has admitted the call.
-  public var policySerial: UInt64 = 0
+  @inlinable public var policySerial: UInt64 {
+    get { _storage.policySerial }
+    _modify {
+      _unshare()
+      yield &_storage.policySerial
+    }
+  }
   /// `address`, field 80. Addressed calls and control calls. of the only worker that may run the
   /// call; 0: any.
-  public var address: UInt64 = 0
+  @inlinable public var address: UInt64 {
+    get { _storage.address }
+    _modify {
+      _unshare()
+      yield &_storage.address
+    }
+  }
   /// `control`, field 81. The caller has asked for a control slot.
-  public var control: Bool = false
+  @inlinable public var control: Bool {
+    get { _storage.control }
+    _modify {
+      _unshare()
+      yield &_storage.control
+    }
+  }
   /// `has_control_slot`, field 82. The latest lease has got one.
-  public var hasControlSlot: Bool = false
+  @inlinable public var hasControlSlot: Bool {
+    get { _storage.hasControlSlot }
+    _modify {
+      _unshare()
+      yield &_storage.hasControlSlot
+    }
+  }
   /// `saves`, field 61. Saved states and questions: docs/internals/queue-states.md. the states so
   /// far. With each change, the draft becomes the saved state.
-  public var saves: UInt32 = 0
+  @inlinable public var saves: UInt32 {
+    get { _storage.saves }
+    _modify {
+      _unshare()
+      yield &_storage.saves
+    }
+  }
   /// `state_pieces`, field 62. 0: the call has never had a state.
-  public var statePieces: UInt32 = 0
+  @inlinable public var statePieces: UInt32 {
+    get { _storage.statePieces }
+    _modify {
+      _unshare()
+      yield &_storage.statePieces
+    }
+  }
   /// `result`, field 63. Names the result for its readers; 0: the lease does.
-  public var result: UInt64 = 0
+  @inlinable public var result: UInt64 {
+    get { _storage.result }
+    _modify {
+      _unshare()
+      yield &_storage.result
+    }
+  }
   /// `saved_outputs`, field 64. The pieces of the result that outlast their lease.
-  public var savedOutputs: UInt32 = 0
+  @inlinable public var savedOutputs: UInt32 {
+    get { _storage.savedOutputs }
+    _modify {
+      _unshare()
+      yield &_storage.savedOutputs
+    }
+  }
   /// `saved_output_cost`, field 65. The bytes that those count in limits.
-  public var savedOutputCost: UInt32 = 0
+  @inlinable public var savedOutputCost: UInt32 {
+    get { _storage.savedOutputCost }
+    _modify {
+      _unshare()
+      yield &_storage.savedOutputCost
+    }
+  }
   /// `asking_start`, field 66. The start of the handler that has ended the state with a question;
   /// 0: the state has none.
-  public var askingStart: UInt32 = 0
+  @inlinable public var askingStart: UInt32 {
+    get { _storage.askingStart }
+    _modify {
+      _unshare()
+      yield &_storage.askingStart
+    }
+  }
   /// `question`, field 67. The name of the latest question.
-  public var question: UInt64 = 0
+  @inlinable public var question: UInt64 {
+    get { _storage.question }
+    _modify {
+      _unshare()
+      yield &_storage.question
+    }
+  }
   /// `unanswered`, field 68.
-  public var unanswered: Bool = false
+  @inlinable public var unanswered: Bool {
+    get { _storage.unanswered }
+    _modify {
+      _unshare()
+      yield &_storage.unanswered
+    }
+  }
   /// `answers`, field 69.
-  public var answers: UInt32 = 0
+  @inlinable public var answers: UInt32 {
+    get { _storage.answers }
+    _modify {
+      _unshare()
+      yield &_storage.answers
+    }
+  }
   /// `answer_tag`, field 70. Of the latest answer.
-  public var answerTag: UInt64 = 0
+  @inlinable public var answerTag: UInt64 {
+    get { _storage.answerTag }
+    _modify {
+      _unshare()
+      yield &_storage.answerTag
+    }
+  }
   /// `resume_pieces`, field 71. The next four are about the latest lease. the pieces that its
   /// worker gets before the request.
-  public var resumePieces: UInt32 = 0
+  @inlinable public var resumePieces: UInt32 {
+    get { _storage.resumePieces }
+    _modify {
+      _unshare()
+      yield &_storage.resumePieces
+    }
+  }
   /// `inherited_outputs`, field 72. The pieces of the result that earlier leases have written.
-  public var inheritedOutputs: UInt32 = 0
+  @inlinable public var inheritedOutputs: UInt32 {
+    get { _storage.inheritedOutputs }
+    _modify {
+      _unshare()
+      yield &_storage.inheritedOutputs
+    }
+  }
   /// `role_pieces`, field 73. The pieces with a role that its worker has sent.
-  public var rolePieces: UInt32 = 0
+  @inlinable public var rolePieces: UInt32 {
+    get { _storage.rolePieces }
+    _modify {
+      _unshare()
+      yield &_storage.rolePieces
+    }
+  }
   /// `draft_pieces`, field 74.
-  public var draftPieces: UInt32 = 0
+  @inlinable public var draftPieces: UInt32 {
+    get { _storage.draftPieces }
+    _modify {
+      _unshare()
+      yield &_storage.draftPieces
+    }
+  }
 
-  public static var fullName: String { "posthouse.queue.v1.Call" }
-
-  public init() {}
+  public init() { self.init(id: []) }
   public init(
     id: [UInt8] = [],
     state: QueueCallState = QueueCallState(),
@@ -641,448 +1008,783 @@ public struct QueueCall: ProtoMessage {
     rolePieces: UInt32 = 0,
     draftPieces: UInt32 = 0
   ) {
-    self.id = id
-    self.state = state
-    self.tenant = tenant
-    self.agent = agent
-    self.submission = submission
-    self.keyID = keyID
-    self.keyed = keyed
-    self.createdUnixMs = createdUnixMs
-    self.untilUnixMs = untilUnixMs
-    self.attempts = attempts
-    self.lease = lease
-    self.worker = worker
-    self.leaseMs = leaseMs
-    self.stamp = stamp
-    self.inputs = inputs
-    self.outputs = outputs
-    self.code = code
-    self.reason = reason
-    self.uncounted = uncounted
-    self.losses = losses
-    self.unbegun = unbegun
-    self.caller = caller
-    self.share = share
-    self.affinity = affinity
-    self.place = place
-    self.notBeforeUnixMs = notBeforeUnixMs
-    self.digest = digest
-    self.parent = parent
-    self.outcome = outcome
-    self.partialLease = partialLease
-    self.partialOutputs = partialOutputs
-    self.progress = progress
-    self.attemptLimit = attemptLimit
-    self.workerLimit = workerLimit
-    self.interrupted = interrupted
-    self.cause = cause
-    self.retainsRequest = retainsRequest
-    self.failedUnixMs = failedUnixMs
-    self.timeoutMs = timeoutMs
-    self.workerVersion = workerVersion
-    self.erased = erased
-    self.provedName = provedName
-    self.issuedUnix = issuedUnix
-    self.policySerial = policySerial
-    self.address = address
-    self.control = control
-    self.hasControlSlot = hasControlSlot
-    self.saves = saves
-    self.statePieces = statePieces
-    self.result = result
-    self.savedOutputs = savedOutputs
-    self.savedOutputCost = savedOutputCost
-    self.askingStart = askingStart
-    self.question = question
-    self.unanswered = unanswered
-    self.answers = answers
-    self.answerTag = answerTag
-    self.resumePieces = resumePieces
-    self.inheritedOutputs = inheritedOutputs
-    self.rolePieces = rolePieces
-    self.draftPieces = draftPieces
+    _storage = Storage(
+      id: id,
+      state: state,
+      tenant: tenant,
+      agent: agent,
+      submission: submission,
+      keyID: keyID,
+      keyed: keyed,
+      createdUnixMs: createdUnixMs,
+      untilUnixMs: untilUnixMs,
+      attempts: attempts,
+      lease: lease,
+      worker: worker,
+      leaseMs: leaseMs,
+      stamp: stamp,
+      inputs: inputs,
+      outputs: outputs,
+      code: code,
+      reason: reason,
+      uncounted: uncounted,
+      losses: losses,
+      unbegun: unbegun,
+      caller: caller,
+      share: share,
+      affinity: affinity,
+      place: place,
+      notBeforeUnixMs: notBeforeUnixMs,
+      digest: digest,
+      parent: parent,
+      outcome: outcome,
+      partialLease: partialLease,
+      partialOutputs: partialOutputs,
+      progress: progress,
+      attemptLimit: attemptLimit,
+      workerLimit: workerLimit,
+      interrupted: interrupted,
+      cause: cause,
+      retainsRequest: retainsRequest,
+      failedUnixMs: failedUnixMs,
+      timeoutMs: timeoutMs,
+      workerVersion: workerVersion,
+      erased: erased,
+      provedName: provedName,
+      issuedUnix: issuedUnix,
+      policySerial: policySerial,
+      address: address,
+      control: control,
+      hasControlSlot: hasControlSlot,
+      saves: saves,
+      statePieces: statePieces,
+      result: result,
+      savedOutputs: savedOutputs,
+      savedOutputCost: savedOutputCost,
+      askingStart: askingStart,
+      question: question,
+      unanswered: unanswered,
+      answers: answers,
+      answerTag: answerTag,
+      resumePieces: resumePieces,
+      inheritedOutputs: inheritedOutputs,
+      rolePieces: rolePieces,
+      draftPieces: draftPieces
+    )
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
-    while case let _tag = try r.nextTag(), _tag != 0 {
-      switch _tag {
-      case 10: id = try r.bytes()
-      case 16: state = QueueCallState(rawValue: try r.int32())
-      case 26: tenant = try r.string()
-      case 34: agent = try r.string()
-      case 41: submission = try r.fixed64()
-      case 49: keyID = try r.fixed64()
-      case 56: keyed = try r.bool()
-      case 64: createdUnixMs = try r.int64()
-      case 72: untilUnixMs = try r.int64()
-      case 80: attempts = try r.uint32()
-      case 89: lease = try r.fixed64()
-      case 97: worker = try r.fixed64()
-      case 104: leaseMs = try r.uint32()
-      case 112: stamp = try r.uint64()
-      case 120: inputs = try r.uint32()
-      case 128: outputs = try r.uint32()
-      case 138: code = try r.string()
-      case 146: reason = try r.string()
-      case 152: uncounted = try r.uint32()
-      case 160: losses = try r.uint32()
-      case 168: unbegun = try r.bool()
-      case 177: caller = try r.fixed64()
-      case 185: share = try r.fixed64()
-      case 193: affinity = try r.fixed64()
-      case 200: place = try r.uint64()
-      case 208: notBeforeUnixMs = try r.int64()
-      case 217: digest = try r.fixed64()
-      case 225: parent = try r.fixed64()
-      case 232: outcome = QueueOutcome(rawValue: try r.int32())
-      case 241: partialLease = try r.fixed64()
-      case 248: partialOutputs = try r.uint32()
-      case 258: progress = try r.bytes()
-      case 264: attemptLimit = try r.uint32()
-      case 272: workerLimit = try r.uint32()
-      case 280: interrupted = try r.bool()
-      case 288: cause = QueueCause(rawValue: try r.int32())
-      case 296: retainsRequest = try r.bool()
-      case 304: failedUnixMs = try r.int64()
-      case 312: timeoutMs = try r.int64()
-      case 322: workerVersion = try r.string()
-      case 480: erased = try r.bool()
-      case 354: provedName = try r.string()
-      case 360: issuedUnix = try r.int64()
-      case 368: policySerial = try r.uint64()
-      case 641: address = try r.fixed64()
-      case 648: control = try r.bool()
-      case 656: hasControlSlot = try r.bool()
-      case 488: saves = try r.uint32()
-      case 496: statePieces = try r.uint32()
-      case 505: result = try r.fixed64()
-      case 512: savedOutputs = try r.uint32()
-      case 520: savedOutputCost = try r.uint32()
-      case 528: askingStart = try r.uint32()
-      case 537: question = try r.fixed64()
-      case 544: unanswered = try r.bool()
-      case 552: answers = try r.uint32()
-      case 561: answerTag = try r.fixed64()
-      case 568: resumePieces = try r.uint32()
-      case 576: inheritedOutputs = try r.uint32()
-      case 584: rolePieces = try r.uint32()
-      case 592: draftPieces = try r.uint32()
-      default: try r.skip(_tag)
+    _unshare()
+    try _storage.merge(from: &r)
+  }
+  public var encodedSize: Int { _storage.encodedSize }
+  public func encode(into w: inout WireWriter) { _storage.encode(into: &w) }
+
+  @usableFromInline mutating func _unshare() {
+    if !isKnownUniquelyReferenced(&_storage) { _storage = _storage.copy() }
+  }
+
+  /// The fields change only while a single message refers to them.
+  @usableFromInline final class Storage: Equatable, @unchecked Sendable {
+    @usableFromInline var id: [UInt8]
+    @usableFromInline var state: QueueCallState
+    @usableFromInline var tenant: String
+    @usableFromInline var agent: String
+    @usableFromInline var submission: UInt64
+    @usableFromInline var keyID: UInt64
+    @usableFromInline var keyed: Bool
+    @usableFromInline var createdUnixMs: Int64
+    @usableFromInline var untilUnixMs: Int64
+    @usableFromInline var attempts: UInt32
+    @usableFromInline var lease: UInt64
+    @usableFromInline var worker: UInt64
+    @usableFromInline var leaseMs: UInt32
+    @usableFromInline var stamp: UInt64
+    @usableFromInline var inputs: UInt32
+    @usableFromInline var outputs: UInt32
+    @usableFromInline var code: String
+    @usableFromInline var reason: String
+    @usableFromInline var uncounted: UInt32
+    @usableFromInline var losses: UInt32
+    @usableFromInline var unbegun: Bool
+    @usableFromInline var caller: UInt64
+    @usableFromInline var share: UInt64
+    @usableFromInline var affinity: UInt64
+    @usableFromInline var place: UInt64
+    @usableFromInline var notBeforeUnixMs: Int64
+    @usableFromInline var digest: UInt64
+    @usableFromInline var parent: UInt64
+    @usableFromInline var outcome: QueueOutcome
+    @usableFromInline var partialLease: UInt64
+    @usableFromInline var partialOutputs: UInt32
+    @usableFromInline var progress: [UInt8]
+    @usableFromInline var attemptLimit: UInt32
+    @usableFromInline var workerLimit: UInt32
+    @usableFromInline var interrupted: Bool
+    @usableFromInline var cause: QueueCause
+    @usableFromInline var retainsRequest: Bool
+    @usableFromInline var failedUnixMs: Int64
+    @usableFromInline var timeoutMs: Int64
+    @usableFromInline var workerVersion: String
+    @usableFromInline var erased: Bool
+    @usableFromInline var provedName: String
+    @usableFromInline var issuedUnix: Int64
+    @usableFromInline var policySerial: UInt64
+    @usableFromInline var address: UInt64
+    @usableFromInline var control: Bool
+    @usableFromInline var hasControlSlot: Bool
+    @usableFromInline var saves: UInt32
+    @usableFromInline var statePieces: UInt32
+    @usableFromInline var result: UInt64
+    @usableFromInline var savedOutputs: UInt32
+    @usableFromInline var savedOutputCost: UInt32
+    @usableFromInline var askingStart: UInt32
+    @usableFromInline var question: UInt64
+    @usableFromInline var unanswered: Bool
+    @usableFromInline var answers: UInt32
+    @usableFromInline var answerTag: UInt64
+    @usableFromInline var resumePieces: UInt32
+    @usableFromInline var inheritedOutputs: UInt32
+    @usableFromInline var rolePieces: UInt32
+    @usableFromInline var draftPieces: UInt32
+
+    @inline(__always) init(
+      id: [UInt8],
+      state: QueueCallState,
+      tenant: String,
+      agent: String,
+      submission: UInt64,
+      keyID: UInt64,
+      keyed: Bool,
+      createdUnixMs: Int64,
+      untilUnixMs: Int64,
+      attempts: UInt32,
+      lease: UInt64,
+      worker: UInt64,
+      leaseMs: UInt32,
+      stamp: UInt64,
+      inputs: UInt32,
+      outputs: UInt32,
+      code: String,
+      reason: String,
+      uncounted: UInt32,
+      losses: UInt32,
+      unbegun: Bool,
+      caller: UInt64,
+      share: UInt64,
+      affinity: UInt64,
+      place: UInt64,
+      notBeforeUnixMs: Int64,
+      digest: UInt64,
+      parent: UInt64,
+      outcome: QueueOutcome,
+      partialLease: UInt64,
+      partialOutputs: UInt32,
+      progress: [UInt8],
+      attemptLimit: UInt32,
+      workerLimit: UInt32,
+      interrupted: Bool,
+      cause: QueueCause,
+      retainsRequest: Bool,
+      failedUnixMs: Int64,
+      timeoutMs: Int64,
+      workerVersion: String,
+      erased: Bool,
+      provedName: String,
+      issuedUnix: Int64,
+      policySerial: UInt64,
+      address: UInt64,
+      control: Bool,
+      hasControlSlot: Bool,
+      saves: UInt32,
+      statePieces: UInt32,
+      result: UInt64,
+      savedOutputs: UInt32,
+      savedOutputCost: UInt32,
+      askingStart: UInt32,
+      question: UInt64,
+      unanswered: Bool,
+      answers: UInt32,
+      answerTag: UInt64,
+      resumePieces: UInt32,
+      inheritedOutputs: UInt32,
+      rolePieces: UInt32,
+      draftPieces: UInt32
+    ) {
+      self.id = id
+      self.state = state
+      self.tenant = tenant
+      self.agent = agent
+      self.submission = submission
+      self.keyID = keyID
+      self.keyed = keyed
+      self.createdUnixMs = createdUnixMs
+      self.untilUnixMs = untilUnixMs
+      self.attempts = attempts
+      self.lease = lease
+      self.worker = worker
+      self.leaseMs = leaseMs
+      self.stamp = stamp
+      self.inputs = inputs
+      self.outputs = outputs
+      self.code = code
+      self.reason = reason
+      self.uncounted = uncounted
+      self.losses = losses
+      self.unbegun = unbegun
+      self.caller = caller
+      self.share = share
+      self.affinity = affinity
+      self.place = place
+      self.notBeforeUnixMs = notBeforeUnixMs
+      self.digest = digest
+      self.parent = parent
+      self.outcome = outcome
+      self.partialLease = partialLease
+      self.partialOutputs = partialOutputs
+      self.progress = progress
+      self.attemptLimit = attemptLimit
+      self.workerLimit = workerLimit
+      self.interrupted = interrupted
+      self.cause = cause
+      self.retainsRequest = retainsRequest
+      self.failedUnixMs = failedUnixMs
+      self.timeoutMs = timeoutMs
+      self.workerVersion = workerVersion
+      self.erased = erased
+      self.provedName = provedName
+      self.issuedUnix = issuedUnix
+      self.policySerial = policySerial
+      self.address = address
+      self.control = control
+      self.hasControlSlot = hasControlSlot
+      self.saves = saves
+      self.statePieces = statePieces
+      self.result = result
+      self.savedOutputs = savedOutputs
+      self.savedOutputCost = savedOutputCost
+      self.askingStart = askingStart
+      self.question = question
+      self.unanswered = unanswered
+      self.answers = answers
+      self.answerTag = answerTag
+      self.resumePieces = resumePieces
+      self.inheritedOutputs = inheritedOutputs
+      self.rolePieces = rolePieces
+      self.draftPieces = draftPieces
+    }
+
+    @inline(never) func copy() -> Storage {
+      Storage(
+        id: id,
+        state: state,
+        tenant: tenant,
+        agent: agent,
+        submission: submission,
+        keyID: keyID,
+        keyed: keyed,
+        createdUnixMs: createdUnixMs,
+        untilUnixMs: untilUnixMs,
+        attempts: attempts,
+        lease: lease,
+        worker: worker,
+        leaseMs: leaseMs,
+        stamp: stamp,
+        inputs: inputs,
+        outputs: outputs,
+        code: code,
+        reason: reason,
+        uncounted: uncounted,
+        losses: losses,
+        unbegun: unbegun,
+        caller: caller,
+        share: share,
+        affinity: affinity,
+        place: place,
+        notBeforeUnixMs: notBeforeUnixMs,
+        digest: digest,
+        parent: parent,
+        outcome: outcome,
+        partialLease: partialLease,
+        partialOutputs: partialOutputs,
+        progress: progress,
+        attemptLimit: attemptLimit,
+        workerLimit: workerLimit,
+        interrupted: interrupted,
+        cause: cause,
+        retainsRequest: retainsRequest,
+        failedUnixMs: failedUnixMs,
+        timeoutMs: timeoutMs,
+        workerVersion: workerVersion,
+        erased: erased,
+        provedName: provedName,
+        issuedUnix: issuedUnix,
+        policySerial: policySerial,
+        address: address,
+        control: control,
+        hasControlSlot: hasControlSlot,
+        saves: saves,
+        statePieces: statePieces,
+        result: result,
+        savedOutputs: savedOutputs,
+        savedOutputCost: savedOutputCost,
+        askingStart: askingStart,
+        question: question,
+        unanswered: unanswered,
+        answers: answers,
+        answerTag: answerTag,
+        resumePieces: resumePieces,
+        inheritedOutputs: inheritedOutputs,
+        rolePieces: rolePieces,
+        draftPieces: draftPieces
+      )
+    }
+
+    @usableFromInline static func == (a: Storage, b: Storage) -> Bool {
+      if a.id != b.id { return false }
+      if a.state != b.state { return false }
+      if a.tenant != b.tenant { return false }
+      if a.agent != b.agent { return false }
+      if a.submission != b.submission { return false }
+      if a.keyID != b.keyID { return false }
+      if a.keyed != b.keyed { return false }
+      if a.createdUnixMs != b.createdUnixMs { return false }
+      if a.untilUnixMs != b.untilUnixMs { return false }
+      if a.attempts != b.attempts { return false }
+      if a.lease != b.lease { return false }
+      if a.worker != b.worker { return false }
+      if a.leaseMs != b.leaseMs { return false }
+      if a.stamp != b.stamp { return false }
+      if a.inputs != b.inputs { return false }
+      if a.outputs != b.outputs { return false }
+      if a.code != b.code { return false }
+      if a.reason != b.reason { return false }
+      if a.uncounted != b.uncounted { return false }
+      if a.losses != b.losses { return false }
+      if a.unbegun != b.unbegun { return false }
+      if a.caller != b.caller { return false }
+      if a.share != b.share { return false }
+      if a.affinity != b.affinity { return false }
+      if a.place != b.place { return false }
+      if a.notBeforeUnixMs != b.notBeforeUnixMs { return false }
+      if a.digest != b.digest { return false }
+      if a.parent != b.parent { return false }
+      if a.outcome != b.outcome { return false }
+      if a.partialLease != b.partialLease { return false }
+      if a.partialOutputs != b.partialOutputs { return false }
+      if a.progress != b.progress { return false }
+      if a.attemptLimit != b.attemptLimit { return false }
+      if a.workerLimit != b.workerLimit { return false }
+      if a.interrupted != b.interrupted { return false }
+      if a.cause != b.cause { return false }
+      if a.retainsRequest != b.retainsRequest { return false }
+      if a.failedUnixMs != b.failedUnixMs { return false }
+      if a.timeoutMs != b.timeoutMs { return false }
+      if a.workerVersion != b.workerVersion { return false }
+      if a.erased != b.erased { return false }
+      if a.provedName != b.provedName { return false }
+      if a.issuedUnix != b.issuedUnix { return false }
+      if a.policySerial != b.policySerial { return false }
+      if a.address != b.address { return false }
+      if a.control != b.control { return false }
+      if a.hasControlSlot != b.hasControlSlot { return false }
+      if a.saves != b.saves { return false }
+      if a.statePieces != b.statePieces { return false }
+      if a.result != b.result { return false }
+      if a.savedOutputs != b.savedOutputs { return false }
+      if a.savedOutputCost != b.savedOutputCost { return false }
+      if a.askingStart != b.askingStart { return false }
+      if a.question != b.question { return false }
+      if a.unanswered != b.unanswered { return false }
+      if a.answers != b.answers { return false }
+      if a.answerTag != b.answerTag { return false }
+      if a.resumePieces != b.resumePieces { return false }
+      if a.inheritedOutputs != b.inheritedOutputs { return false }
+      if a.rolePieces != b.rolePieces { return false }
+      if a.draftPieces != b.draftPieces { return false }
+      return true
+    }
+
+    public func merge(from r: inout WireReader) throws(WireError) {
+      while case let _tag = try r.nextTag(), _tag != 0 {
+        switch _tag {
+        case 10: id = try r.bytes()
+        case 16: state = QueueCallState(rawValue: try r.int32())
+        case 26: tenant = try r.string()
+        case 34: agent = try r.string()
+        case 41: submission = try r.fixed64()
+        case 49: keyID = try r.fixed64()
+        case 56: keyed = try r.bool()
+        case 64: createdUnixMs = try r.int64()
+        case 72: untilUnixMs = try r.int64()
+        case 80: attempts = try r.uint32()
+        case 89: lease = try r.fixed64()
+        case 97: worker = try r.fixed64()
+        case 104: leaseMs = try r.uint32()
+        case 112: stamp = try r.uint64()
+        case 120: inputs = try r.uint32()
+        case 128: outputs = try r.uint32()
+        case 138: code = try r.string()
+        case 146: reason = try r.string()
+        case 152: uncounted = try r.uint32()
+        case 160: losses = try r.uint32()
+        case 168: unbegun = try r.bool()
+        case 177: caller = try r.fixed64()
+        case 185: share = try r.fixed64()
+        case 193: affinity = try r.fixed64()
+        case 200: place = try r.uint64()
+        case 208: notBeforeUnixMs = try r.int64()
+        case 217: digest = try r.fixed64()
+        case 225: parent = try r.fixed64()
+        case 232: outcome = QueueOutcome(rawValue: try r.int32())
+        case 241: partialLease = try r.fixed64()
+        case 248: partialOutputs = try r.uint32()
+        case 258: progress = try r.bytes()
+        case 264: attemptLimit = try r.uint32()
+        case 272: workerLimit = try r.uint32()
+        case 280: interrupted = try r.bool()
+        case 288: cause = QueueCause(rawValue: try r.int32())
+        case 296: retainsRequest = try r.bool()
+        case 304: failedUnixMs = try r.int64()
+        case 312: timeoutMs = try r.int64()
+        case 322: workerVersion = try r.string()
+        case 480: erased = try r.bool()
+        case 354: provedName = try r.string()
+        case 360: issuedUnix = try r.int64()
+        case 368: policySerial = try r.uint64()
+        case 641: address = try r.fixed64()
+        case 648: control = try r.bool()
+        case 656: hasControlSlot = try r.bool()
+        case 488: saves = try r.uint32()
+        case 496: statePieces = try r.uint32()
+        case 505: result = try r.fixed64()
+        case 512: savedOutputs = try r.uint32()
+        case 520: savedOutputCost = try r.uint32()
+        case 528: askingStart = try r.uint32()
+        case 537: question = try r.fixed64()
+        case 544: unanswered = try r.bool()
+        case 552: answers = try r.uint32()
+        case 561: answerTag = try r.fixed64()
+        case 568: resumePieces = try r.uint32()
+        case 576: inheritedOutputs = try r.uint32()
+        case 584: rolePieces = try r.uint32()
+        case 592: draftPieces = try r.uint32()
+        default: try r.skip(_tag)
+        }
       }
     }
-  }
 
-  public var encodedSize: Int {
-    var n = 0
-    if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
-    if state.rawValue != 0 { n &+= 1 &+ WireSize.int32(state.rawValue) }
-    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
-    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
-    if submission != 0 { n &+= 1 &+ WireSize.fixed64(submission) }
-    if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
-    if keyed { n &+= 1 &+ WireSize.bool(keyed) }
-    if createdUnixMs != 0 { n &+= 1 &+ WireSize.int64(createdUnixMs) }
-    if untilUnixMs != 0 { n &+= 1 &+ WireSize.int64(untilUnixMs) }
-    if attempts != 0 { n &+= 1 &+ WireSize.uint32(attempts) }
-    if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
-    if worker != 0 { n &+= 1 &+ WireSize.fixed64(worker) }
-    if leaseMs != 0 { n &+= 1 &+ WireSize.uint32(leaseMs) }
-    if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
-    if inputs != 0 { n &+= 1 &+ WireSize.uint32(inputs) }
-    if outputs != 0 { n &+= 2 &+ WireSize.uint32(outputs) }
-    if !code.isEmpty { n &+= 2 &+ WireSize.string(code) }
-    if !reason.isEmpty { n &+= 2 &+ WireSize.string(reason) }
-    if uncounted != 0 { n &+= 2 &+ WireSize.uint32(uncounted) }
-    if losses != 0 { n &+= 2 &+ WireSize.uint32(losses) }
-    if unbegun { n &+= 2 &+ WireSize.bool(unbegun) }
-    if caller != 0 { n &+= 2 &+ WireSize.fixed64(caller) }
-    if share != 0 { n &+= 2 &+ WireSize.fixed64(share) }
-    if affinity != 0 { n &+= 2 &+ WireSize.fixed64(affinity) }
-    if place != 0 { n &+= 2 &+ WireSize.uint64(place) }
-    if notBeforeUnixMs != 0 { n &+= 2 &+ WireSize.int64(notBeforeUnixMs) }
-    if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
-    if parent != 0 { n &+= 2 &+ WireSize.fixed64(parent) }
-    if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
-    if partialLease != 0 { n &+= 2 &+ WireSize.fixed64(partialLease) }
-    if partialOutputs != 0 { n &+= 2 &+ WireSize.uint32(partialOutputs) }
-    if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
-    if attemptLimit != 0 { n &+= 2 &+ WireSize.uint32(attemptLimit) }
-    if workerLimit != 0 { n &+= 2 &+ WireSize.uint32(workerLimit) }
-    if interrupted { n &+= 2 &+ WireSize.bool(interrupted) }
-    if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
-    if retainsRequest { n &+= 2 &+ WireSize.bool(retainsRequest) }
-    if failedUnixMs != 0 { n &+= 2 &+ WireSize.int64(failedUnixMs) }
-    if timeoutMs != 0 { n &+= 2 &+ WireSize.int64(timeoutMs) }
-    if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
-    if erased { n &+= 2 &+ WireSize.bool(erased) }
-    if !provedName.isEmpty { n &+= 2 &+ WireSize.string(provedName) }
-    if issuedUnix != 0 { n &+= 2 &+ WireSize.int64(issuedUnix) }
-    if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
-    if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
-    if control { n &+= 2 &+ WireSize.bool(control) }
-    if hasControlSlot { n &+= 2 &+ WireSize.bool(hasControlSlot) }
-    if saves != 0 { n &+= 2 &+ WireSize.uint32(saves) }
-    if statePieces != 0 { n &+= 2 &+ WireSize.uint32(statePieces) }
-    if result != 0 { n &+= 2 &+ WireSize.fixed64(result) }
-    if savedOutputs != 0 { n &+= 2 &+ WireSize.uint32(savedOutputs) }
-    if savedOutputCost != 0 { n &+= 2 &+ WireSize.uint32(savedOutputCost) }
-    if askingStart != 0 { n &+= 2 &+ WireSize.uint32(askingStart) }
-    if question != 0 { n &+= 2 &+ WireSize.fixed64(question) }
-    if unanswered { n &+= 2 &+ WireSize.bool(unanswered) }
-    if answers != 0 { n &+= 2 &+ WireSize.uint32(answers) }
-    if answerTag != 0 { n &+= 2 &+ WireSize.fixed64(answerTag) }
-    if resumePieces != 0 { n &+= 2 &+ WireSize.uint32(resumePieces) }
-    if inheritedOutputs != 0 { n &+= 2 &+ WireSize.uint32(inheritedOutputs) }
-    if rolePieces != 0 { n &+= 2 &+ WireSize.uint32(rolePieces) }
-    if draftPieces != 0 { n &+= 2 &+ WireSize.uint32(draftPieces) }
-    return n
-  }
+    public var encodedSize: Int {
+      var n = 0
+      if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
+      if state.rawValue != 0 { n &+= 1 &+ WireSize.int32(state.rawValue) }
+      if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+      if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+      if submission != 0 { n &+= 1 &+ WireSize.fixed64(submission) }
+      if keyID != 0 { n &+= 1 &+ WireSize.fixed64(keyID) }
+      if keyed { n &+= 1 &+ WireSize.bool(keyed) }
+      if createdUnixMs != 0 { n &+= 1 &+ WireSize.int64(createdUnixMs) }
+      if untilUnixMs != 0 { n &+= 1 &+ WireSize.int64(untilUnixMs) }
+      if attempts != 0 { n &+= 1 &+ WireSize.uint32(attempts) }
+      if lease != 0 { n &+= 1 &+ WireSize.fixed64(lease) }
+      if worker != 0 { n &+= 1 &+ WireSize.fixed64(worker) }
+      if leaseMs != 0 { n &+= 1 &+ WireSize.uint32(leaseMs) }
+      if stamp != 0 { n &+= 1 &+ WireSize.uint64(stamp) }
+      if inputs != 0 { n &+= 1 &+ WireSize.uint32(inputs) }
+      if outputs != 0 { n &+= 2 &+ WireSize.uint32(outputs) }
+      if !code.isEmpty { n &+= 2 &+ WireSize.string(code) }
+      if !reason.isEmpty { n &+= 2 &+ WireSize.string(reason) }
+      if uncounted != 0 { n &+= 2 &+ WireSize.uint32(uncounted) }
+      if losses != 0 { n &+= 2 &+ WireSize.uint32(losses) }
+      if unbegun { n &+= 2 &+ WireSize.bool(unbegun) }
+      if caller != 0 { n &+= 2 &+ WireSize.fixed64(caller) }
+      if share != 0 { n &+= 2 &+ WireSize.fixed64(share) }
+      if affinity != 0 { n &+= 2 &+ WireSize.fixed64(affinity) }
+      if place != 0 { n &+= 2 &+ WireSize.uint64(place) }
+      if notBeforeUnixMs != 0 { n &+= 2 &+ WireSize.int64(notBeforeUnixMs) }
+      if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
+      if parent != 0 { n &+= 2 &+ WireSize.fixed64(parent) }
+      if outcome.rawValue != 0 { n &+= 2 &+ WireSize.int32(outcome.rawValue) }
+      if partialLease != 0 { n &+= 2 &+ WireSize.fixed64(partialLease) }
+      if partialOutputs != 0 { n &+= 2 &+ WireSize.uint32(partialOutputs) }
+      if !progress.isEmpty { n &+= 2 &+ WireSize.bytes(progress) }
+      if attemptLimit != 0 { n &+= 2 &+ WireSize.uint32(attemptLimit) }
+      if workerLimit != 0 { n &+= 2 &+ WireSize.uint32(workerLimit) }
+      if interrupted { n &+= 2 &+ WireSize.bool(interrupted) }
+      if cause.rawValue != 0 { n &+= 2 &+ WireSize.int32(cause.rawValue) }
+      if retainsRequest { n &+= 2 &+ WireSize.bool(retainsRequest) }
+      if failedUnixMs != 0 { n &+= 2 &+ WireSize.int64(failedUnixMs) }
+      if timeoutMs != 0 { n &+= 2 &+ WireSize.int64(timeoutMs) }
+      if !workerVersion.isEmpty { n &+= 2 &+ WireSize.string(workerVersion) }
+      if erased { n &+= 2 &+ WireSize.bool(erased) }
+      if !provedName.isEmpty { n &+= 2 &+ WireSize.string(provedName) }
+      if issuedUnix != 0 { n &+= 2 &+ WireSize.int64(issuedUnix) }
+      if policySerial != 0 { n &+= 2 &+ WireSize.uint64(policySerial) }
+      if address != 0 { n &+= 2 &+ WireSize.fixed64(address) }
+      if control { n &+= 2 &+ WireSize.bool(control) }
+      if hasControlSlot { n &+= 2 &+ WireSize.bool(hasControlSlot) }
+      if saves != 0 { n &+= 2 &+ WireSize.uint32(saves) }
+      if statePieces != 0 { n &+= 2 &+ WireSize.uint32(statePieces) }
+      if result != 0 { n &+= 2 &+ WireSize.fixed64(result) }
+      if savedOutputs != 0 { n &+= 2 &+ WireSize.uint32(savedOutputs) }
+      if savedOutputCost != 0 { n &+= 2 &+ WireSize.uint32(savedOutputCost) }
+      if askingStart != 0 { n &+= 2 &+ WireSize.uint32(askingStart) }
+      if question != 0 { n &+= 2 &+ WireSize.fixed64(question) }
+      if unanswered { n &+= 2 &+ WireSize.bool(unanswered) }
+      if answers != 0 { n &+= 2 &+ WireSize.uint32(answers) }
+      if answerTag != 0 { n &+= 2 &+ WireSize.fixed64(answerTag) }
+      if resumePieces != 0 { n &+= 2 &+ WireSize.uint32(resumePieces) }
+      if inheritedOutputs != 0 { n &+= 2 &+ WireSize.uint32(inheritedOutputs) }
+      if rolePieces != 0 { n &+= 2 &+ WireSize.uint32(rolePieces) }
+      if draftPieces != 0 { n &+= 2 &+ WireSize.uint32(draftPieces) }
+      return n
+    }
 
-  public func encode(into w: inout WireWriter) {
-    if !id.isEmpty {
-      w.tag(10)
-      w.bytes(id)
-    }
-    if state.rawValue != 0 {
-      w.tag(16)
-      w.int32(state.rawValue)
-    }
-    if !tenant.isEmpty {
-      w.tag(26)
-      w.string(tenant)
-    }
-    if !agent.isEmpty {
-      w.tag(34)
-      w.string(agent)
-    }
-    if submission != 0 {
-      w.tag(41)
-      w.fixed64(submission)
-    }
-    if keyID != 0 {
-      w.tag(49)
-      w.fixed64(keyID)
-    }
-    if keyed {
-      w.tag(56)
-      w.bool(keyed)
-    }
-    if createdUnixMs != 0 {
-      w.tag(64)
-      w.int64(createdUnixMs)
-    }
-    if untilUnixMs != 0 {
-      w.tag(72)
-      w.int64(untilUnixMs)
-    }
-    if attempts != 0 {
-      w.tag(80)
-      w.uint32(attempts)
-    }
-    if lease != 0 {
-      w.tag(89)
-      w.fixed64(lease)
-    }
-    if worker != 0 {
-      w.tag(97)
-      w.fixed64(worker)
-    }
-    if leaseMs != 0 {
-      w.tag(104)
-      w.uint32(leaseMs)
-    }
-    if stamp != 0 {
-      w.tag(112)
-      w.uint64(stamp)
-    }
-    if inputs != 0 {
-      w.tag(120)
-      w.uint32(inputs)
-    }
-    if outputs != 0 {
-      w.tag(128)
-      w.uint32(outputs)
-    }
-    if !code.isEmpty {
-      w.tag(138)
-      w.string(code)
-    }
-    if !reason.isEmpty {
-      w.tag(146)
-      w.string(reason)
-    }
-    if uncounted != 0 {
-      w.tag(152)
-      w.uint32(uncounted)
-    }
-    if losses != 0 {
-      w.tag(160)
-      w.uint32(losses)
-    }
-    if unbegun {
-      w.tag(168)
-      w.bool(unbegun)
-    }
-    if caller != 0 {
-      w.tag(177)
-      w.fixed64(caller)
-    }
-    if share != 0 {
-      w.tag(185)
-      w.fixed64(share)
-    }
-    if affinity != 0 {
-      w.tag(193)
-      w.fixed64(affinity)
-    }
-    if place != 0 {
-      w.tag(200)
-      w.uint64(place)
-    }
-    if notBeforeUnixMs != 0 {
-      w.tag(208)
-      w.int64(notBeforeUnixMs)
-    }
-    if digest != 0 {
-      w.tag(217)
-      w.fixed64(digest)
-    }
-    if parent != 0 {
-      w.tag(225)
-      w.fixed64(parent)
-    }
-    if outcome.rawValue != 0 {
-      w.tag(232)
-      w.int32(outcome.rawValue)
-    }
-    if partialLease != 0 {
-      w.tag(241)
-      w.fixed64(partialLease)
-    }
-    if partialOutputs != 0 {
-      w.tag(248)
-      w.uint32(partialOutputs)
-    }
-    if !progress.isEmpty {
-      w.tag(258)
-      w.bytes(progress)
-    }
-    if attemptLimit != 0 {
-      w.tag(264)
-      w.uint32(attemptLimit)
-    }
-    if workerLimit != 0 {
-      w.tag(272)
-      w.uint32(workerLimit)
-    }
-    if interrupted {
-      w.tag(280)
-      w.bool(interrupted)
-    }
-    if cause.rawValue != 0 {
-      w.tag(288)
-      w.int32(cause.rawValue)
-    }
-    if retainsRequest {
-      w.tag(296)
-      w.bool(retainsRequest)
-    }
-    if failedUnixMs != 0 {
-      w.tag(304)
-      w.int64(failedUnixMs)
-    }
-    if timeoutMs != 0 {
-      w.tag(312)
-      w.int64(timeoutMs)
-    }
-    if !workerVersion.isEmpty {
-      w.tag(322)
-      w.string(workerVersion)
-    }
-    if erased {
-      w.tag(480)
-      w.bool(erased)
-    }
-    if !provedName.isEmpty {
-      w.tag(354)
-      w.string(provedName)
-    }
-    if issuedUnix != 0 {
-      w.tag(360)
-      w.int64(issuedUnix)
-    }
-    if policySerial != 0 {
-      w.tag(368)
-      w.uint64(policySerial)
-    }
-    if address != 0 {
-      w.tag(641)
-      w.fixed64(address)
-    }
-    if control {
-      w.tag(648)
-      w.bool(control)
-    }
-    if hasControlSlot {
-      w.tag(656)
-      w.bool(hasControlSlot)
-    }
-    if saves != 0 {
-      w.tag(488)
-      w.uint32(saves)
-    }
-    if statePieces != 0 {
-      w.tag(496)
-      w.uint32(statePieces)
-    }
-    if result != 0 {
-      w.tag(505)
-      w.fixed64(result)
-    }
-    if savedOutputs != 0 {
-      w.tag(512)
-      w.uint32(savedOutputs)
-    }
-    if savedOutputCost != 0 {
-      w.tag(520)
-      w.uint32(savedOutputCost)
-    }
-    if askingStart != 0 {
-      w.tag(528)
-      w.uint32(askingStart)
-    }
-    if question != 0 {
-      w.tag(537)
-      w.fixed64(question)
-    }
-    if unanswered {
-      w.tag(544)
-      w.bool(unanswered)
-    }
-    if answers != 0 {
-      w.tag(552)
-      w.uint32(answers)
-    }
-    if answerTag != 0 {
-      w.tag(561)
-      w.fixed64(answerTag)
-    }
-    if resumePieces != 0 {
-      w.tag(568)
-      w.uint32(resumePieces)
-    }
-    if inheritedOutputs != 0 {
-      w.tag(576)
-      w.uint32(inheritedOutputs)
-    }
-    if rolePieces != 0 {
-      w.tag(584)
-      w.uint32(rolePieces)
-    }
-    if draftPieces != 0 {
-      w.tag(592)
-      w.uint32(draftPieces)
+    public func encode(into w: inout WireWriter) {
+      if !id.isEmpty {
+        w.tag(10)
+        w.bytes(id)
+      }
+      if state.rawValue != 0 {
+        w.tag(16)
+        w.int32(state.rawValue)
+      }
+      if !tenant.isEmpty {
+        w.tag(26)
+        w.string(tenant)
+      }
+      if !agent.isEmpty {
+        w.tag(34)
+        w.string(agent)
+      }
+      if submission != 0 {
+        w.tag(41)
+        w.fixed64(submission)
+      }
+      if keyID != 0 {
+        w.tag(49)
+        w.fixed64(keyID)
+      }
+      if keyed {
+        w.tag(56)
+        w.bool(keyed)
+      }
+      if createdUnixMs != 0 {
+        w.tag(64)
+        w.int64(createdUnixMs)
+      }
+      if untilUnixMs != 0 {
+        w.tag(72)
+        w.int64(untilUnixMs)
+      }
+      if attempts != 0 {
+        w.tag(80)
+        w.uint32(attempts)
+      }
+      if lease != 0 {
+        w.tag(89)
+        w.fixed64(lease)
+      }
+      if worker != 0 {
+        w.tag(97)
+        w.fixed64(worker)
+      }
+      if leaseMs != 0 {
+        w.tag(104)
+        w.uint32(leaseMs)
+      }
+      if stamp != 0 {
+        w.tag(112)
+        w.uint64(stamp)
+      }
+      if inputs != 0 {
+        w.tag(120)
+        w.uint32(inputs)
+      }
+      if outputs != 0 {
+        w.tag(128)
+        w.uint32(outputs)
+      }
+      if !code.isEmpty {
+        w.tag(138)
+        w.string(code)
+      }
+      if !reason.isEmpty {
+        w.tag(146)
+        w.string(reason)
+      }
+      if uncounted != 0 {
+        w.tag(152)
+        w.uint32(uncounted)
+      }
+      if losses != 0 {
+        w.tag(160)
+        w.uint32(losses)
+      }
+      if unbegun {
+        w.tag(168)
+        w.bool(unbegun)
+      }
+      if caller != 0 {
+        w.tag(177)
+        w.fixed64(caller)
+      }
+      if share != 0 {
+        w.tag(185)
+        w.fixed64(share)
+      }
+      if affinity != 0 {
+        w.tag(193)
+        w.fixed64(affinity)
+      }
+      if place != 0 {
+        w.tag(200)
+        w.uint64(place)
+      }
+      if notBeforeUnixMs != 0 {
+        w.tag(208)
+        w.int64(notBeforeUnixMs)
+      }
+      if digest != 0 {
+        w.tag(217)
+        w.fixed64(digest)
+      }
+      if parent != 0 {
+        w.tag(225)
+        w.fixed64(parent)
+      }
+      if outcome.rawValue != 0 {
+        w.tag(232)
+        w.int32(outcome.rawValue)
+      }
+      if partialLease != 0 {
+        w.tag(241)
+        w.fixed64(partialLease)
+      }
+      if partialOutputs != 0 {
+        w.tag(248)
+        w.uint32(partialOutputs)
+      }
+      if !progress.isEmpty {
+        w.tag(258)
+        w.bytes(progress)
+      }
+      if attemptLimit != 0 {
+        w.tag(264)
+        w.uint32(attemptLimit)
+      }
+      if workerLimit != 0 {
+        w.tag(272)
+        w.uint32(workerLimit)
+      }
+      if interrupted {
+        w.tag(280)
+        w.bool(interrupted)
+      }
+      if cause.rawValue != 0 {
+        w.tag(288)
+        w.int32(cause.rawValue)
+      }
+      if retainsRequest {
+        w.tag(296)
+        w.bool(retainsRequest)
+      }
+      if failedUnixMs != 0 {
+        w.tag(304)
+        w.int64(failedUnixMs)
+      }
+      if timeoutMs != 0 {
+        w.tag(312)
+        w.int64(timeoutMs)
+      }
+      if !workerVersion.isEmpty {
+        w.tag(322)
+        w.string(workerVersion)
+      }
+      if erased {
+        w.tag(480)
+        w.bool(erased)
+      }
+      if !provedName.isEmpty {
+        w.tag(354)
+        w.string(provedName)
+      }
+      if issuedUnix != 0 {
+        w.tag(360)
+        w.int64(issuedUnix)
+      }
+      if policySerial != 0 {
+        w.tag(368)
+        w.uint64(policySerial)
+      }
+      if address != 0 {
+        w.tag(641)
+        w.fixed64(address)
+      }
+      if control {
+        w.tag(648)
+        w.bool(control)
+      }
+      if hasControlSlot {
+        w.tag(656)
+        w.bool(hasControlSlot)
+      }
+      if saves != 0 {
+        w.tag(488)
+        w.uint32(saves)
+      }
+      if statePieces != 0 {
+        w.tag(496)
+        w.uint32(statePieces)
+      }
+      if result != 0 {
+        w.tag(505)
+        w.fixed64(result)
+      }
+      if savedOutputs != 0 {
+        w.tag(512)
+        w.uint32(savedOutputs)
+      }
+      if savedOutputCost != 0 {
+        w.tag(520)
+        w.uint32(savedOutputCost)
+      }
+      if askingStart != 0 {
+        w.tag(528)
+        w.uint32(askingStart)
+      }
+      if question != 0 {
+        w.tag(537)
+        w.fixed64(question)
+      }
+      if unanswered {
+        w.tag(544)
+        w.bool(unanswered)
+      }
+      if answers != 0 {
+        w.tag(552)
+        w.uint32(answers)
+      }
+      if answerTag != 0 {
+        w.tag(561)
+        w.fixed64(answerTag)
+      }
+      if resumePieces != 0 {
+        w.tag(568)
+        w.uint32(resumePieces)
+      }
+      if inheritedOutputs != 0 {
+        w.tag(576)
+        w.uint32(inheritedOutputs)
+      }
+      if rolePieces != 0 {
+        w.tag(584)
+        w.uint32(rolePieces)
+      }
+      if draftPieces != 0 {
+        w.tag(592)
+        w.uint32(draftPieces)
+      }
     }
   }
 }
