@@ -2,22 +2,21 @@ public import Base
 public import ChannelMessages
 public import Rights
 
-/// An order of a `QueueEngine` to its host.
+/// An order of a `QueueEngine` to its host. Large cases are boxed, as effects are copied from list to list.
 public enum QueueEffect: Sendable {
   /// Append an entry to the log. Each is answered by `receiveCommit`, in order. After a failure the engine is discarded.
-  case append([UInt8])
-  /// The large payloads are boxed, as effects are copied from list to list.
-  indirect case send(QueueResponse, to: UInt64)
+  case append(EncodedEntry)
+  case send(QueueResponse, to: UInt64)
   /// The same for a response that may wait a few milliseconds for the client's next one.
-  indirect case sendSoon(QueueResponse, to: UInt64)
+  case sendSoon(QueueResponse, to: UInt64)
   /// End a client's stream. The engine has forgotten the client.
-  case close(UInt64, Fault)
+  indirect case close(UInt64, Fault)
   /// Answered by `receiveRead`.
   case read(LogRead)
   /// Discard the engine, and its further effects.
-  case failed(Fault)
+  indirect case failed(Fault)
   /// Answers `search`.
-  case found(token: UInt64, PagedRows)
+  indirect case found(token: UInt64, PagedRows)
   /// The entries before this sequence may be deleted.
   case trim(before: UInt64)
   /// An operator's change of so many calls is durable.

@@ -76,21 +76,21 @@ extension QueueEngine {
   public mutating func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
     followRights(at: now)
     do throws(Fault) {
-      guard let (identity, worker) = clients[id].map({ ($0.identity, $0.worker) }) else {
+      guard let client = clients[id] else {
         return try earlyCallers.receive(request, from: id)
       }
-      try count(from: id)
-      if let worker {
+      try count(from: client)
+      if let worker = client.worker {
         try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
       } else if followers.contains(id) {
         try receive(LaneMessage(request), from: id, at: now)
       } else if request.kind == .credit
         || !heldRequests.contains(id) && prepare(request, from: id, at: now)
       {
-        try receive(CallerMessage(request), from: id, identity, at: now)
+        try receive(CallerMessage(request), from: id, client.identity, at: now)
       } else {
         // A renewal waits too, as its answer confirms the cancellations before it.
-        clients[id]!.lease?.renew()
+        client.lease?.renew()
         try heldRequests.add(request, from: id)
       }
     } catch {
@@ -123,11 +123,11 @@ extension QueueEngine {
   }
 
   /// Bounds the answers that pile up while nothing is committed.
-  private mutating func count(from id: UInt64) throws(Fault) {
+  private func count(from client: Client) throws(Fault) {
     let sequence = table.log.committed
-    let before = clients[id]!.asked
+    let before = client.asked
     let isStalled = before.sequence == sequence && sequence < table.log.next
-    clients[id]!.asked = (sequence, isStalled ? before.count + 1 : 0)
+    client.asked = (sequence, isStalled ? before.count + 1 : 0)
     if before.count > Limits.queueUnansweredRequests {
       throw Fault(.rateLimited, "the client does not wait for answers")
     }
@@ -135,8 +135,9 @@ extension QueueEngine {
 
   /// The answer to the piece has to free its cost.
   mutating func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
-    clients[id]!.uncommitted += piece.cost
-    guard clients[id]!.uncommitted <= 3 * Limits.queueStreamWindow else {
+    let client: Client = clients[id]!
+    client.uncommitted += piece.cost
+    guard client.uncommitted <= 3 * Limits.queueStreamWindow else {
       throw Fault(.rateLimited, "the client does not wait for its pieces to be stored")
     }
   }
@@ -277,15 +278,16 @@ extension QueueEngine {
   mutating func takePiece(_ source: Call.Source, as index: Int, of call: Call, for id: UInt64)
     -> QueuePiece?
   {
-    guard clients[id]!.credit > 0 else {
-      clients[id]!.starved.insert(call)
+    let client: Client = clients[id]!
+    guard client.credit > 0 else {
+      client.starved.insert(call)
       return nil
     }
     guard let piece = pieceToSend(source, as: index, of: call) else {
       readPieces(from: source.index, source.side, of: call)
       return nil
     }
-    clients[id]!.credit -= piece.cost
+    client.credit -= piece.cost
     return piece
   }
 }

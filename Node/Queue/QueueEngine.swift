@@ -12,7 +12,7 @@ import Rights
 /// The host calls `load`, gives inputs, calls `advance` after each batch of them, and carries out `effects`. While `hasWork`, it
 /// also calls `work` between the inputs.
 public struct QueueEngine {
-  struct Client {
+  final class Client {
     let identity: QueueClient
     let features: QueueFeatures
     /// nil: the stream is no part of a session.
@@ -32,6 +32,12 @@ public struct QueueEngine {
     var share: UInt64 = 0
     /// The rule that admits a caller, if it has a rate.
     var ratedRule: PolicyTerms.Caller?
+
+    init(identity: QueueClient, features: QueueFeatures, heartbeat: SessionHeartbeat?) {
+      self.identity = identity
+      self.features = features
+      self.heartbeat = heartbeat
+    }
   }
 
   /// An output that waits until the entries before `sequence` are committed.
@@ -204,16 +210,16 @@ public struct QueueEngine {
   /// Appends an entry, and applies it.
   @discardableResult
   mutating func write(_ entry: QueueEntry, at now: Now) -> Call? {
-    let bytes = entry.encoded()
-    effects.append(.append(bytes))
-    return table.apply(entry, at: table.log.append(bytes: bytes.count), writtenAt: now.monotonic)
+    let encoded: EncodedEntry = EncodedEntry(entry)
+    effects.append(.append(encoded))
+    return table.apply(entry, at: table.log.append(bytes: encoded.count), writtenAt: now.monotonic)
   }
 
   @discardableResult
   mutating func write(_ supplement: QueueSupplement) -> LogPlace {
-    let bytes = supplement.encoded()
-    effects.append(.append(bytes))
-    return table.log.append(bytes: bytes.count)
+    let encoded: EncodedEntry = EncodedEntry(supplement)
+    effects.append(.append(encoded))
+    return table.log.append(bytes: encoded.count)
   }
 
   /// Changes a call. `holding`: the end of its lease.
@@ -243,9 +249,9 @@ public struct QueueEngine {
       write(row, holding: holding, at: now)
       return
     }
-    let bytes = QueueEntry(call: row, input: request).encoded()
-    effects[effect] = .append(bytes)
-    table.amend(call, to: row, bytes: bytes.count)
+    let encoded: EncodedEntry = EncodedEntry(QueueEntry(call: row, input: request))
+    effects[effect] = .append(encoded)
+    table.amend(call, to: row, bytes: encoded.count)
     noteChange(of: call, holding: holding, at: now)
   }
 

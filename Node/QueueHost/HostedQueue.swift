@@ -208,7 +208,7 @@ final class HostedQueue: @unchecked Sendable {
     case .detach(let id):
       dropHeldRequests(of: id)
       engine.detach(id, at: now)
-    case .response, .largeResponse, .end, .heartbeat:
+    case .response, .end, .heartbeat:
       invariantFailure("a queue gets mail that is not for it")
     }
   }
@@ -443,16 +443,16 @@ final class HostedQueue: @unchecked Sendable {
 
   private func run(_ effect: QueueEffect) {
     switch effect {
-    case .append(let bytes):
-      idleLife.noteAppend(bytes, at: shard.loop.now)
-      payloads.noteAppend(bytes.count)
-      log.append(bytes)
-    case .send(let response, let id)
-    where response.piece?.data.count ?? 0 >= ResponseSender.largeBytes:
-      payloads.noteLargeResponse()
-      responses.send(large: response, to: id)
-    case .send(let response, let id): responses.send(response.framed(), to: id)
-    case .sendSoon(let response, let id): responses.sendSoon(response.framed(), to: id)
+    case .append(let entry):
+      idleLife.noteAppend(entry, at: shard.loop.now)
+      payloads.noteAppend(entry.count)
+      log.append(entry)
+    case .send(let response, let id):
+      if response.piece?.data.count ?? 0 >= ResponseSender.largeBytes {
+        payloads.noteLargeResponse()
+      }
+      responses.send(response, to: id)
+    case .sendSoon(let response, let id): responses.sendSoon(response, to: id)
     case .close(let id, let fault):
       dropHeldRequests(of: id)
       responses.flush(id)

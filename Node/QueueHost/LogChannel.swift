@@ -44,11 +44,11 @@ struct LogChannel {
   /// Returns the stored sequences; nil: the channel is being loaded, or has writes of an earlier engine under way.
   func hold() -> Range<UInt64>? { shard.engine.holdLog(channel.id) }
 
-  func append(_ bytes: [UInt8]) {
-    let entry = Publication(
-      frame: framed(bytes), hasSuffix: false, type: 0, durability: shard.durability, token: 1)
+  func append(_ entry: EncodedEntry) {
+    let publication: Publication = Publication(
+      frame: entry.frame, hasSuffix: false, type: 0, durability: shard.durability, token: 1)
     shard.engine.receivePublish(
-      session, kind: .router, principal: .anyone, channel: channel, entry, at: shard.loop.now)
+      session, kind: .router, principal: .anyone, channel: channel, publication, at: shard.loop.now)
     shard.runEffects()
   }
 

@@ -210,7 +210,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
       queue.receive(mail, from: id, defers: defers)
     case .detach(let id): loaded.detach(id)?.receive(mail, from: id, defers: countStreamChange())
     case .heartbeat(let session, let stamp): loaded.receiveHeartbeat(session: session, stamp: stamp)
-    case .response, .largeResponse, .end: invariantFailure("a queue gets mail for a stream")
+    case .response, .end: invariantFailure("a queue gets mail for a stream")
     }
   }
 

@@ -13,23 +13,18 @@ final class ResponseSender {
 
   /// The shard outlives its queues.
   @safe private unowned(unsafe) let shard: Shard
-  private var delayed: [UInt64: [Bytes]] = [:]
+  private var delayed: [UInt64: [QueueResponse]] = [:]
   private var timer: TimerID?
 
   init(on shard: Shard) { self.shard = shard }
 
-  func send(_ frame: Bytes, to client: UInt64) {
+  func send(_ response: QueueResponse, to client: UInt64) {
     flush(client)
-    pass(frame, to: client)
+    pass(response, to: client)
   }
 
-  func send(large response: QueueResponse, to client: UInt64) {
-    flush(client)
-    shard.queueStreams.send(.largeResponse(client, response), to: QueueStreams.loop(of: client))
-  }
-
-  func sendSoon(_ frame: Bytes, to client: UInt64) {
-    delayed[client, default: []].append(frame)
+  func sendSoon(_ response: QueueResponse, to client: UInt64) {
+    delayed[client, default: []].append(response)
     guard timer == nil else { return }
     timer = shard.loop.schedule(after: Self.longestDelay) { [self] in
       timer = nil
@@ -38,12 +33,12 @@ final class ResponseSender {
   }
 
   func flush(_ client: UInt64) {
-    for frame in delayed.removeValue(forKey: client) ?? [] { pass(frame, to: client) }
+    for response in delayed.removeValue(forKey: client) ?? [] { pass(response, to: client) }
   }
 
   func flushAll() { for client in delayed.keys.sorted() { flush(client) } }
 
-  private func pass(_ frame: Bytes, to client: UInt64) {
-    shard.queueStreams.send(.response(client, frame), to: QueueStreams.loop(of: client))
+  private func pass(_ response: QueueResponse, to client: UInt64) {
+    shard.queueStreams.send(.response(client, response), to: QueueStreams.loop(of: client))
   }
 }

@@ -74,6 +74,12 @@ package struct MessageOrder {
     rule = rule(of: kind)
   }
 
+  init(_ response: QueueResponse, toWorker: Bool) {
+    tag = response.tag
+    pieceIndex = response.piece?.index
+    rule = rule(of: response.kind, count: response.count, toWorker: toWorker)
+  }
+
   init(response: UnsafeRawBufferPointer, toWorker: Bool) throws(WireError) {
     var kind: QueueResponseKind = .unspecified
     var count: UInt32 = 0
@@ -87,15 +93,7 @@ package struct MessageOrder {
       default: try reader.skip(field)
       }
     }
-    switch kind {
-    case .lease: rule = .grants
-    case .data, .question: rule = .follows
-    case .status: rule = pieceIndex == nil ? .passes : .follows
-    case .ended: rule = toWorker ? .revokes : .follows
-    case .stored: rule = toWorker ? .passes : .follows
-    case .renewed: rule = toWorker && count == 0 ? .awaitsGrants : .passes
-    default: rule = .passes
-    }
+    rule = rule(of: kind, count: count, toWorker: toWorker)
   }
 
   /// The order of a message that cannot be read. Its receiver refuses it.
@@ -106,6 +104,18 @@ package struct MessageOrder {
     case .submit, .output, .release, .retry, .reject: .follows
     case .cancel: .cancels
     default: id == nil ? .passes : .follows
+    }
+  }
+
+  private func rule(of kind: QueueResponseKind, count: UInt32, toWorker: Bool) -> Rule {
+    switch kind {
+    case .lease: .grants
+    case .data, .question: .follows
+    case .status: pieceIndex == nil ? .passes : .follows
+    case .ended: toWorker ? .revokes : .follows
+    case .stored: toWorker ? .passes : .follows
+    case .renewed: toWorker && count == 0 ? .awaitsGrants : .passes
+    default: .passes
     }
   }
 

@@ -79,6 +79,15 @@ package final class SessionWire {
 
   // MARK: the node's end
 
+  package func send(
+    _ response: QueueResponse, on attachment: UInt64, toWorker: Bool, at now: Instant
+  ) {
+    let order: MessageOrder = MessageOrder(response, toWorker: toWorker)
+    sender.send(size: response.encodedSize, order, on: attachment, at: now) {
+      response.encode(into: &$0)
+    }
+  }
+
   /// `response`: encoded, without a prefix.
   package func send(
     response: UnsafeRawBufferPointer, on attachment: UInt64, toWorker: Bool, at now: Instant

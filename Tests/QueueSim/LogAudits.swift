@@ -58,7 +58,9 @@ final class LogAudits {
 
   /// A lease that has replaced the entry of its request is placed by its number.
   private func newEntries(in effects: [QueueEffect]) -> [QueueEntry] {
-    let written = effects.compactMap { if case .append(let bytes) = $0 { bytes } else { nil } }
+    let written = effects.compactMap {
+      if case .append(let entry) = $0 { entry.bytes } else { nil }
+    }
     let seen = exchange(&audited, with: written)
     var entries = written.dropFirst(seen.count).compactMap { try? QueueEntry(decoding: $0) }
     var leases = zip(written, seen).filter(!=).compactMap { try? QueueEntry(decoding: $0.0).call }

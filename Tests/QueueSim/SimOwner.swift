@@ -175,7 +175,7 @@ final class SimOwner {
     audits.noteEffectsTaken()
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
-      case .append(let bytes): uncommitted.append(bytes)
+      case .append(let entry): uncommitted.append(entry.bytes)
       case .send(let response, let id), .sendSoon(let response, let id):
         streams.first { $0.id == id }?.responses.append(response)
       case .close(let id, let fault):

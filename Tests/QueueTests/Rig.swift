@@ -224,8 +224,8 @@ struct Rig {
         if response.kind == .lease { leases.append((id, response.id[0], response)) }
       case .close(let id, let fault): closed[id] = fault.code
       case .read(let read): answer(read)
-      case .append(let bytes):
-        log.append((nextSequence, bytes))
+      case .append(let entry):
+        log.append((nextSequence, entry.bytes))
         engine.receiveCommit(sequence: nextSequence)
         nextSequence += 1
       case .changed(_, let count): changed = count

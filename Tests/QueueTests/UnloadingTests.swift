@@ -91,7 +91,7 @@ import Testing
     var life = IdleLife()
     for _ in 0..<50 {
       life.tick(&rig.engine, at: rig.now)
-      for case .append(let bytes) in rig.engine.effects { life.noteAppend(bytes, at: rig.now) }
+      for case .append(let entry) in rig.engine.effects { life.noteAppend(entry, at: rig.now) }
       rig.pass(milliseconds: 100)
     }
     #expect(rig.log.count == entries + 1)
@@ -115,7 +115,7 @@ import Testing
     for hasCallers in [false, true] {
       rig.send(3, QueueRequest(kind: .renew, hasCallers: hasCallers))
       life.tick(&rig.engine, at: rig.now)
-      for case .append(let bytes) in rig.engine.effects { life.noteAppend(bytes, at: rig.now) }
+      for case .append(let entry) in rig.engine.effects { life.noteAppend(entry, at: rig.now) }
       rig.pass(milliseconds: 100)
       var next = IdleLife()
       next.receive(lastEntry: try #require(rig.log.last).bytes, at: rig.now)

@@ -124,9 +124,9 @@ package final class AgentSession: QueueSession, GrpcHandler {
 
   override var heartbeatNumber: UInt64 { number }
 
-  override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
+  override func send(_ response: QueueResponse, on attachment: QueueAttachment) -> Bool {
     defer { meterResponses() }
-    return server.send(frame, on: attachment.number, toWorker: attachment.isWorker)
+    return server.send(response, on: attachment.number, toWorker: attachment.isWorker)
   }
 
   override func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool {

@@ -1,3 +1,4 @@
+import ChannelMessages
 package import Grpc
 import Http
 import NodeCore
@@ -13,7 +14,15 @@ package final class AttachStream: QueueSession, GrpcHandler {
     if bytes.count + heldBytes >= PayloadMeter.stepBytes { meterPayloads(hasReceived: true) }
   }
 
-  override func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool {
+  override func send(_ response: QueueResponse, on attachment: QueueAttachment) -> Bool {
+    send(frame: response.framed())
+  }
+
+  override func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool {
+    send(frame: unsafe framed(response))
+  }
+
+  private func send(frame: Bytes) -> Bool {
     guard call.queuedBytes < QueueStreams.mostQueuedBytes else { return false }
     call.send(frame)
     if call.queuedBytes >= PayloadMeter.stepBytes { meterPayloads() }

@@ -102,9 +102,12 @@ package final class LaneFollower: ForwardedStream {
   var isFollower: Bool { true }
   var needsTicks: Bool { !isClosed && reopensAt != nil }
 
-  func receiveResponse(_ frame: Bytes) {
-    let message = frame.array(GrpcFrame.prefixBytes..<frame.count)
-    guard let response = try? QueueResponse(decoding: message) else { return retryLater() }
+  func receiveResponse(unframed bytes: UnsafeRawBufferPointer) {
+    guard let response = try? unsafe QueueResponse(decoding: bytes) else { return retryLater() }
+    receiveResponse(response)
+  }
+
+  func receiveResponse(_ response: QueueResponse) {
     guard response.kind == .config else { return }
     reopensAt = nil
     pauseMilliseconds = Self.pauseMilliseconds.lowerBound

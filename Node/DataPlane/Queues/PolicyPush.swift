@@ -72,8 +72,10 @@ final class PolicyPush {
       else { continue }
       sent[tenant] = Sent(policy: policy, attachment: number, at: session.shard.loop.now.monotonic)
       let bytes: [UInt8] = tenant == interest.tenant ? policy.encoded : policy.encodedHead
-      let frame: Bytes = QueueResponse(kind: .policy, tenant: tenant, policy: bytes).framed()
-      if !session.send(frame, on: carrier) { return carrier.end(Fault(.stalled), discarding: true) }
+      let response: QueueResponse = QueueResponse(kind: .policy, tenant: tenant, policy: bytes)
+      if !session.send(response, on: carrier) {
+        return carrier.end(Fault(.stalled), discarding: true)
+      }
     }
   }
 }

@@ -229,12 +229,12 @@ final class QueueAttachment: TrunkUser {
     let region: String = skill.inLane(lane).map(shard.regions.hasLane) == true ? lane : ""
     guard evenIfUnchanged || region != sent else { return }
     nearest = (skill, region)
-    let frame: Bytes = QueueResponse(kind: .nearest, lane: region).framed()
-    if !session.send(frame, on: self) { end(Fault(.stalled), discarding: true) }
+    let response: QueueResponse = QueueResponse(kind: .nearest, lane: region)
+    if !session.send(response, on: self) { end(Fault(.stalled), discarding: true) }
   }
 
-  func receiveResponse(_ frame: Bytes) {
-    if isAnswered || sendPolicies() { noteResponse(isSent: session.send(frame, on: self)) }
+  func receiveResponse(_ response: QueueResponse) {
+    if isAnswered || sendPolicies() { noteResponse(isSent: session.send(response, on: self)) }
   }
 
   func receiveResponse(unframed response: UnsafeRawBufferPointer) {

@@ -22,6 +22,8 @@ extension NodeLimits {
 /// A stream to a queue that another node may own: an agent's, or a lane's to its main queue.
 protocol ForwardedStream: QueueReceiver {
   var isFollower: Bool { get }
+  /// The bytes are borrowed.
+  func receiveResponse(unframed response: UnsafeRawBufferPointer)
   /// The owner has not served the stream. `wait` paces the next attempt.
   func receiveOwnerFailure(_ fault: Fault, wait: Interval)
   func receiveCongestion(_ isCongested: Bool)

@@ -49,7 +49,7 @@ final class QueuePipe: GrpcClientHandler {
   }
 
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
-    stream?.receiveResponse(unsafe framed(bytes))
+    unsafe stream?.receiveResponse(unframed: bytes)
   }
 
   func receiveStatus(_ status: GrpcStatus, _ message: String, on call: GrpcClientCall) {
@@ -159,8 +159,12 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver, PayloadStream {
     }
   }
 
-  func receiveResponse(_ frame: Bytes) {
-    if call.queuedBytes < QueueStreams.mostQueuedBytes { call.send(frame) } else { call.cancel() }
+  func receiveResponse(_ response: QueueResponse) {
+    if call.queuedBytes < QueueStreams.mostQueuedBytes {
+      call.send(response.framed())
+    } else {
+      call.cancel()
+    }
     if call.queuedBytes >= PayloadMeter.stepBytes { meterPayloads() }
   }
 

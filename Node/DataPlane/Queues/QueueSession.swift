@@ -90,16 +90,14 @@ package class QueueSession: Session {
   /// As in `QueueClient.session`.
   var heartbeatNumber: UInt64 { 0 }
 
-  /// Sends a response with its gRPC prefix. False: the client has too much left to read.
-  func send(_ frame: Bytes, on attachment: QueueAttachment) -> Bool { false }
+  /// Sends a response. False: the client has too much left to read.
+  func send(_ response: QueueResponse, on attachment: QueueAttachment) -> Bool { false }
 
   /// The same for borrowed bytes without a prefix.
-  func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool {
-    send(unsafe framed(response), on: attachment)
-  }
+  func send(_ response: UnsafeRawBufferPointer, on attachment: QueueAttachment) -> Bool { false }
 
   func sendHeartbeat(on attachment: QueueAttachment) {
-    _ = send(QueueResponse().framed(), on: attachment)
+    _ = send(QueueResponse(), on: attachment)
   }
 
   /// Tells the client that an attachment has ended.

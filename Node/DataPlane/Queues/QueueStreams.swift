@@ -7,8 +7,7 @@ import Queue
 
 /// The end of a client's stream that gets its queue's responses.
 protocol QueueReceiver: AnyObject {
-  /// `frame`: a `QueueResponse` with its gRPC prefix.
-  func receiveResponse(_ frame: Bytes)
+  func receiveResponse(_ response: QueueResponse)
   func receiveQueueEnd(_ fault: Fault)
 }
 
@@ -100,9 +99,7 @@ package final class QueueStreams {
 
   func receive(_ mail: QueueMail) {
     switch mail {
-    case .response(let id, let frame): attached[id]?.receiver.receiveResponse(frame)
-    case .largeResponse(let id, let response):
-      attached[id]?.receiver.receiveResponse(response.framed())
+    case .response(let id, let response): attached[id]?.receiver.receiveResponse(response)
     case .end(let id, let fault): remove(id)?.receiver.receiveQueueEnd(fault)
     case .attach, .request, .detach, .heartbeat: shard.queues.receive(mail)
     }

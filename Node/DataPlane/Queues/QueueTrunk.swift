@@ -9,8 +9,6 @@ import SessionWire
 
 /// An attachment, as its trunk sees it.
 protocol TrunkUser: ForwardedStream {
-  /// The bytes are borrowed.
-  func receiveResponse(unframed response: UnsafeRawBufferPointer)
   /// The owner has stopped answering PINGs.
   func receiveOwnerSilence()
   /// The owner has no trunks, and has seen none of these requests.

@@ -72,18 +72,24 @@ final class SessionServer {
     return false
   }
 
-  /// `frame`: a response with its gRPC prefix. False: the attachment must end, as its client has too much left to read.
-  func send(_ frame: Bytes, on attachment: UInt64, toWorker: Bool) -> Bool {
-    unsafe frame.withUnsafeBytes { bytes in
-      let response = unsafe UnsafeRawBufferPointer(rebasing: bytes[GrpcFrame.prefixBytes...])
-      return unsafe send(response, on: attachment, toWorker: toWorker)
+  /// False: the attachment must end, as its client has too much left to read.
+  func send(_ response: QueueResponse, on attachment: UInt64, toWorker: Bool) -> Bool {
+    withinBounds(of: attachment) {
+      wire.send(response, on: attachment, toWorker: toWorker, at: loop.now.monotonic)
     }
   }
 
   func send(_ response: UnsafeRawBufferPointer, on attachment: UInt64, toWorker: Bool) -> Bool {
+    withinBounds(of: attachment) {
+      unsafe wire.send(
+        response: response, on: attachment, toWorker: toWorker, at: loop.now.monotonic)
+    }
+  }
+
+  private func withinBounds(of attachment: UInt64, send: () -> Void) -> Bool {
     guard call.queuedBytes < NodeLimits.sessionUnreadBytes else { return false }
     let before: Int = wire.queuedBytes
-    unsafe wire.send(response: response, on: attachment, toWorker: toWorker, at: loop.now.monotonic)
+    send()
     return !wire.isOverfull(on: attachment, since: before)
   }
 

@@ -74,15 +74,14 @@ package typealias QueueCensus = (skills: Int, lanes: Int, loaded: Int)
 
 /// Mail between the loop of a client's stream and the loop of its queue. The number names the client.
 package enum QueueMail: Sendable {
-  // Requests are boxed, as they would make all mail of a shard several times as large.
+  // The case is boxed, as it would make all mail of a shard several times as large.
   indirect case attach(UInt64, QueueName, QueueClient, QueueRequest)
-  indirect case request(UInt64, QueueRequest)
+  case request(UInt64, QueueRequest)
   case detach(UInt64)
   /// A PING of a session that has workers at the receiving loop.
   case heartbeat(session: UInt64, stamp: UInt64)
-  case response(UInt64, Bytes)
   /// The client's loop encodes it, and counts the bytes at once. Until then all readers of a piece share its bytes.
-  indirect case largeResponse(UInt64, QueueResponse)
+  case response(UInt64, QueueResponse)
   case end(UInt64, Fault)
 }
 

@@ -18,8 +18,8 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
       self.isWorker = isWorker
     }
 
-    func receiveResponse(_ frame: Bytes) {
-      if !trunk.server.send(frame, on: number, toWorker: isWorker) {
+    func receiveResponse(_ response: QueueResponse) {
+      if !trunk.server.send(response, on: number, toWorker: isWorker) {
         trunk.end(number, Fault(.stalled))
       }
       if trunk.server.unsentBytes >= PayloadMeter.stepBytes { trunk.meterPayloads() }

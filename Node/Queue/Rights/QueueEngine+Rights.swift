@@ -63,8 +63,9 @@ extension QueueEngine {
 
   mutating func reviewClients(at now: Now) {
     for (id, client) in clients.sorted(by: { $0.key < $1.key }) where !followers.contains(id) {
+      let before: PolicyTerms.Caller? = client.ratedRule
       guard admitClient(id, isWorker: client.worker != nil) else { continue }
-      if isLane, clients[id]?.ratedRule != client.ratedRule { sendConfig(to: id, at: now) }
+      if isLane, client.ratedRule != before { sendConfig(to: id, at: now) }
     }
   }
 

@@ -27,10 +27,10 @@ public struct IdleLife {
   }
 
   /// Follows each `append`.
-  public mutating func noteAppend(_ bytes: [UInt8], at now: Now) {
+  public mutating func noteAppend(_ entry: EncodedEntry, at now: Now) {
     guard unusedSince != nil else { return }
     isMarked = false
-    receive(lastEntry: bytes, at: now)
+    receive(lastEntry: entry.bytes, at: now)
   }
 
   /// Follows each `attach`, as a visit may end before the next tick.

@@ -120,9 +120,7 @@ final class NodeEnd {
   private func send(_ response: QueueResponse, on attachment: Attachment) {
     process.messageCount += 1
     guard let wire else { return stream.answer(response.framed()) }
-    unsafe response.encoded().withUnsafeBytes {
-      unsafe wire.send(response: $0, on: attachment.number, toWorker: attachment.isWorker, at: now)
-    }
+    wire.send(response, on: attachment.number, toWorker: attachment.isWorker, at: now)
   }
 
   private func end(_ attachment: Attachment, _ fault: Fault) {

@@ -48,7 +48,8 @@ final class InstantHost {
   private func runEffects(at now: Now) {
     for effect in exchange(&engine.effects, with: []) {
       switch effect {
-      case .append(let bytes):
+      case .append(let entry):
+        let bytes: [UInt8] = entry.bytes
         audit(bytes)
         engine.receiveCommit(sequence: log.append(bytes))
       case .read(let read): engine.receiveRead(read, log.answer(read, atMost: 256), at: now)

@@ -152,7 +152,7 @@ final class RolloutBench {
 
   private func run(_ effect: QueueEffect) {
     switch effect {
-    case .append(let bytes): queue.receiveCommit(sequence: log.append(bytes))
+    case .append(let entry): queue.receiveCommit(sequence: log.append(entry.bytes))
     case .send(let response, let stream), .sendSoon(let response, let stream):
       workers.first { $0.stream == stream }?.engine.receive(response, at: now.monotonic)
       callers.first { $0.stream == stream }?.engine.receive(response, at: now.monotonic)
