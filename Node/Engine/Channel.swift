@@ -246,6 +246,7 @@ final class Channel {
 
   // Retention.
   var oldestRecord: OldestRecord?
+  var recentRecords: RecentRecords = RecentRecords()
   var trim: Trim?
   var retentionBusy = false
   /// Set for the log of a queue, which no retention rule shortens: the sequence before which its entries may go.

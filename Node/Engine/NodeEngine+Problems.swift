@@ -174,6 +174,7 @@ extension NodeEngine {
     c.pending.removeAll()
     c.last = c.written.last
     c.sealed = c.written
+    c.recentRecords = RecentRecords()
     if c.trim != nil {
       c.trim = nil
       c.retentionBusy = false

@@ -80,6 +80,9 @@ extension NodeEngine {
     {
       return
     }
+    if c.recentRecords.all.first?.first == c.written.oldest {
+      return planTrim(c, among: c.recentRecords.all.lazy.map(Optional.some), at: now)
+    }
     c.retentionBusy = true
     let ticket = ticket()
     lookups[ticket] = .retention(c)
@@ -90,51 +93,43 @@ extension NodeEngine {
     effects.append(.read(ticket: ticket, c.ref, from: c.written.oldest, limitBytes: limitBytes))
   }
 
-  /// Decides how many of the oldest records retention drops.
+  /// Takes the oldest records of a channel, as the store has read them.
   mutating func decide(_ rows: [Row], _ c: Channel, at now: Now) {
     c.retentionBusy = false
     guard c.deleteToken == nil, problem(of: c) == nil, !sealedSlots.contains(c.slot) else { return }
+    planTrim(c, among: rows.lazy.map { try? RecordSummary($0, of: c) }, at: now)
+  }
+
+  /// Decides how many of the oldest records retention drops. A damaged record is nil.
+  private mutating func planTrim(
+    _ c: Channel, among records: some Sequence<RecordSummary?>, at now: Now
+  ) {
     let p = policy(c)
     var trim = Trim(
       oldest: c.written.oldest, records: 0, bytes: 0, slotIndexes: [], producers: [], next: nil)
     var places: [UInt64: Int] = [:]
-    for row in rows {
-      var producers: [(UInt64, UInt64)] = []
-      let header: RecordHeader
-      do throws(RecordError) {
-        if c.floor != nil {
-          // A queue's log has no producers, so its entries need not be copied.
-          header = try RecordReader.header(row, channel: c.ref.id)
-        } else {
-          header = try RecordReader.read(row, channel: c.ref.id) { _, m in
-            if m.producer != 0, producers.last?.0 != m.producer {
-              producers.append((m.producer, m.producerSequence))
-            }
-          }
-        }
-      } catch {
+    for record in records {
+      guard let record else {
         // A damaged record stays, and stays in the way: `verify` names it.
         effects.append(.note(.damagedRecord(c.ref, sequence: trim.oldest)))
         break
       }
-      guard header.first == trim.oldest, header.last <= c.written.last else { break }
-      let bytes: UInt64 = header.payloadBytes(inRecordOf: row.value.count)
-      let record = OldestRecord(count: UInt64(header.count), bytes: bytes, wall: header.wall)
+      guard record.first == trim.oldest, record.last <= c.written.last else { break }
       guard
         exceeds(
-          p, record, messages: c.losses.messages(from: trim.oldest, through: c.written.last),
+          p, record.size, messages: c.losses.messages(from: trim.oldest, through: c.written.last),
           bytes: c.written.bytesStored &- trim.bytes, at: now)
       else {
-        trim.next = record
+        trim.next = record.size
         break
       }
-      trim.oldest = c.losses.behind(header.last + 1)
+      trim.oldest = c.losses.behind(record.last + 1)
       trim.records += 1
-      trim.bytes += bytes
-      trim.slotIndexes.append(header.slotIndex)
+      trim.bytes += record.size.bytes
+      trim.slotIndexes.append(record.slotIndex)
       // The row of a record is keyed by the producer's first sequence in it.
       var inRecord: Set<UInt64> = []
-      for (producer, first) in producers where inRecord.insert(producer).inserted {
+      for (producer, first) in record.producers where inRecord.insert(producer).inserted {
         if let at = places[producer] {
           trim.producers[at].first = first
         } else {
@@ -181,6 +176,7 @@ extension NodeEngine {
     // The row of losses is written with the next part of the channel.
     if c.losses.drop(before: trim.oldest) { c.hasNewLosses = true }
     c.shelf.drop(before: trim.oldest)
+    c.recentRecords.drop(before: trim.oldest)
     let before = c.tail.bytes
     c.tail.remove(before: trim.oldest)
     counters.tailBytes -= before - c.tail.bytes
@@ -269,6 +265,7 @@ extension NodeEngine {
     c.producers.reset()
     c.grants.removeAll()
     c.oldestRecord = nil
+    c.recentRecords = RecentRecords()
     c.losses = SequenceLosses()
     c.shelf = GroupShelf()
     c.hasNewLosses = false
@@ -284,6 +281,25 @@ extension NodeEngine {
     effects.append(.deleted(c.ref, token: c.deleteToken ?? 0, fault))
     c.deleteToken = nil
     c.blocked = false
+  }
+}
+
+extension RecordSummary {
+  fileprivate init(_ row: Row, of channel: Channel) throws(RecordError) {
+    var runs: [(producer: UInt64, first: UInt64)] = []
+    let header: RecordHeader
+    if channel.floor != nil {
+      // A queue's log has no producers, so its entries need not be copied.
+      header = try RecordReader.header(row, channel: channel.ref.id)
+    } else {
+      header = try RecordReader.read(row, channel: channel.ref.id) { _, message in
+        if message.producer != 0, runs.last?.producer != message.producer {
+          runs.append((message.producer, message.producerSequence))
+        }
+      }
+    }
+    self.init(header, payloadBytes: header.payloadBytes(inRecordOf: row.value.count))
+    producers = runs
   }
 }
 

@@ -154,14 +154,13 @@ extension NodeEngine {
         unsafe value.append(k)
       }
     }
-    if part.mark.last < part.mark.oldest {
-      c.oldestRecord = OldestRecord(
-        count: UInt64(messages), bytes: UInt64(bytes), wall: part.wall)
-    }
+    let summary: RecordSummary = RecordSummary(header, payloadBytes: UInt64(bytes))
+    if part.mark.last < part.mark.oldest { c.oldestRecord = summary.size }
     part.mark.last += UInt64(messages)
     part.mark.bytesStored += UInt64(bytes)
     part.mark.bytesEver += UInt64(bytes)
     part.mark.deleted = false
+    if c.floor != nil { c.recentRecords.append(summary, logBytes: part.mark.bytesStored) }
   }
 
   /// Puts one row per producer in a record: the runs that it has there.

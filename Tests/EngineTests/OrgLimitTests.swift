@@ -65,6 +65,30 @@ struct OrgLimitTests {
     #expect(before.last == 10 && before.tailBytes == 0)
     rig.turn { $0.trimLog(log.id, before: 6, at: $1) }
     #expect(rig.engine.channelState(log.id)?.bytesStored == before.bytesStored / 2)
+    #expect(rig.readCount == 0)
+  }
+
+  @Test("A trim reads only the records from before the load, and forgets those of a failed write")
+  func queueLogFromDiskAndMemory() throws {
+    let rig: EngineRig = EngineRig()
+    let log: ChannelRef = EngineRig.channel("acme//skill")
+    let entry: String = String(repeating: "a", count: 20_000)
+    rig.publish(1, log, entry)
+    let bytes: UInt64 = try #require(rig.engine.channelState(log.id)).bytesStored
+    rig.restart()
+    rig.publish(1, log, entry)
+    rig.writes = false
+    rig.publish(1, log, "lost")
+    rig.failWrites()
+    rig.writes = true
+    rig.pass(.seconds(5))
+    for _ in 3...6 { rig.publish(1, log, entry) }
+    for floor: UInt64 in [3, 5] {
+      rig.turn { $0.trimLog(log.id, before: floor, at: $1) }
+      let state = try #require(rig.engine.channelState(log.id))
+      #expect(state.oldest == floor && state.bytesStored == (7 - floor) * bytes)
+      #expect(rig.readCount == 1)
+    }
   }
 
   @Test("The growth adds up to the bytes kept, over retention and deletion")
