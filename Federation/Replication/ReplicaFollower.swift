@@ -57,8 +57,8 @@ public struct ReplicaFollower: Sendable {
     var failed = UInt64.max
     /// The last answers, oldest first: an owner repeats at most `Limits.replicaWindow` requests.
     var answers: [(number: UInt64, answer: ReplicaAnswer)] = []
-    /// The beginning of a write of the owner whose rest comes with the next step.
-    var unfinished: [UInt8] = []
+    /// The first pages of a write of the owner whose rest comes with the next step.
+    var unfinished: [[UInt8]] = []
     /// The slots whose changes this process sends; nil: not computed since the last change.
     var followed: SlotTable<Void>?
     /// Slots with another owner that the writes up to `fencedThrough` may still change.
@@ -152,10 +152,11 @@ public struct ReplicaFollower: Sendable {
       }
     }
     update(owner) { stream in
-      if stream.unfinished.isEmpty { stream.unfinished = rows } else { stream.unfinished += rows }
+      stream.unfinished.append(rows)
       if isOpen { return }
-      write.jobs.append(.changes(stream.unfinished, position: position, followed: stream.followed!))
-      stream.unfinished = []
+      for page in exchange(&stream.unfinished, with: []) {
+        write.jobs.append(.changes(page, position: position, followed: stream.followed!))
+      }
     }
   }
 

@@ -37,5 +37,5 @@ public struct ReplicaWrite: Sendable {
   var before: [UInt16: Replica] = [:]
   /// The slots whose records are persisted whatever the changes are.
   var touched: Set<UInt16> = []
-  var unfinishedBefore: [UInt8]
+  var unfinishedBefore: [[UInt8]]
 }

@@ -97,7 +97,7 @@ final class CallStream: GrpcClientHandler {
 
   /// Sends a request over a new or ready stream. `done` is called once, never before this returns.
   /// All calls fail after `timeout` without an answer or progress.
-  func ask(_ request: [UInt8], timeout: Interval, _ done: @escaping Done) {
+  func ask(_ frame: Bytes, timeout: Interval, _ done: @escaping Done) {
     guard let call else { invariantFailure("the stream accepts no request") }
     if waiting.isEmpty { silentSince = call.loop.now.monotonic }
     waiting.append(done)
@@ -105,7 +105,7 @@ final class CallStream: GrpcClientHandler {
       call.loop.cancel(late)
     }
     if timer == nil { watch(call) }
-    call.send(framed(request))
+    call.send(frame)
   }
 
   private func watch(_ call: GrpcClientCall) {

@@ -145,16 +145,25 @@ package final class ClusterCalls: @unchecked Sendable {
     _ peer: NodeID, _ call: BinaryCall, _ request: [UInt8], timeout: Interval,
     _ done: @escaping Reply
   ) {
+    ask(peer, call, frame: framed(request), timeout: timeout, done)
+  }
+
+  /// The same for a request that has its gRPC prefix, and is sent without another copy.
+  package func ask(
+    _ peer: NodeID, _ call: BinaryCall, frame: Bytes, timeout: Interval, _ done: @escaping Reply
+  ) {
     loop.assertCurrent()
     let method = call.name
-    if peer == own { return askHere(method, request, done) }
+    if peer == own {
+      return askHere(method, frame.array(GrpcFrame.prefixBytes..<frame.count), done)
+    }
     if isMuted, method != ClusterService.prove.name, method != BinaryCall.keys.name {
       return done(.failure(Fault(.unavailable, "another node has the identity of this one")))
     }
     guard let known = peers[peer] else {
       return done(.failure(Fault(.unreachable, "node \(peer) is not known here")))
     }
-    known.ask(method, request, timeout) { result, _ in done(result) }
+    known.ask(method, frame, timeout) { result, _ in done(result) }
   }
 
   /// Asks whoever answers at an address; the answer says who that is. On the cluster's loop.
@@ -166,7 +175,7 @@ package final class ClusterCalls: @unchecked Sendable {
     if isStopped { return done(.failure(Fault(.draining)), nil) }
     let stranger = strangers[address] ?? ClusterPeer(address, nil, tls, loop)
     strangers[address] = stranger
-    stranger.ask(method, request, timeout, done)
+    stranger.ask(method, framed(request), timeout, done)
   }
 
   private func askHere(_ method: String, _ request: [UInt8], _ done: @escaping Reply) {

@@ -41,15 +41,17 @@ final class ClusterPeer: @unchecked Sendable {
     if isBulk { client.closesWhenIdleFor = .seconds(10) }
   }
 
-  func ask(_ method: String, _ request: [UInt8], _ timeout: Interval, _ done: @escaping Done) {
+  /// `request` has its gRPC prefix.
+  func ask(_ method: String, _ request: Bytes, _ timeout: Interval, _ done: @escaping Done) {
     if let bulk, ClusterCalls.bulk.contains(method) {
       return bulk.ask(method, request, timeout, done)
     }
     if underWay >= Limits.clusterCalls {
       return done(.failure(Fault(.unavailable, "too many calls wait for \(address)")), nil)
     }
-    if request.count > Limits.clusterCallBytes {
-      return done(.failure(Fault(.tooLarge, "a call of \(request.count) bytes")), nil)
+    let size: Int = request.count - GrpcFrame.prefixBytes
+    if size > Limits.clusterCallBytes {
+      return done(.failure(Fault(.tooLarge, "a call of \(size) bytes")), nil)
     }
     underWay += 1
     let timeout: Interval =
@@ -73,12 +75,12 @@ final class ClusterPeer: @unchecked Sendable {
   }
 
   private func askOnce(
-    _ method: String, _ request: [UInt8], _ timeout: Interval,
+    _ method: String, _ request: Bytes, _ timeout: Interval,
     _ done: @escaping (Result<[UInt8], Fault>, NodeID?) -> Void
   ) {
     let answer = PeerAnswer(done)
     let call: GrpcClientCall = client.ask(
-      ClusterCalls.prefix + method, framed(request), timeout: max(timeout, CallDeadline.longest),
+      ClusterCalls.prefix + method, request, timeout: max(timeout, CallDeadline.longest),
       limits: GrpcLimits(messageBytes: Limits.clusterCallBytes), answer)
     call.share = method
     answer.watch(call, CallDeadline(timeout: timeout), countsConnection: bulk == nil)

@@ -174,8 +174,8 @@ package final class FollowerHost: @unchecked Sendable {
         if !shared.follower.isBusy(with: owner) { inbox.chain.repair() }
         let write = shared.follower.plan(request, from: owner, in: view)
         let call = Call(write: write, inbox: inbox, reply: reply, isPlain: request.isPlain)
-        if let batch = ReplicaBatch(withoutBlocking: write, in: store) {
-          submit(batch, call, &shared, isInline: true)
+        if var batch = ReplicaBatch(withoutBlocking: write, in: store) {
+          submit(&batch, call, &shared, isInline: true)
         } else {
           prepare(call)
         }
@@ -194,17 +194,18 @@ package final class FollowerHost: @unchecked Sendable {
   private func prepare(_ call: Call) {
     store.read { [self] store in
       do throws(Fault) {
-        let batch = try ReplicaBatch(call.write, in: store)
+        var batch = try ReplicaBatch(call.write, in: store)
         if batch.needsFlush { loop.post { [self] in host.moves.flushSoon() } }
-        shared.withLock { submit(batch, call, &$0, isInline: false) }
+        shared.withLock { submit(&batch, call, &$0, isInline: false) }
       } catch {
         fail(call, error)
       }
     }
   }
 
+  /// Takes the rows out of `prepared`, so that they grow without a copy.
   private func submit(
-    _ prepared: consuming ReplicaBatch, _ call: Call, _ shared: inout Shared, isInline: Bool
+    _ prepared: inout ReplicaBatch, _ call: Call, _ shared: inout Shared, isInline: Bool
   ) {
     var set = exchange(&prepared.set, with: WriteSet())
     let outcome = prepared.outcome

@@ -291,13 +291,13 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   }
 
   private func send(_ request: ReplicaRequest, _ call: ReplicaLeader.CallID) {
-    let bytes = ClusterCopyRequest(request).encoded()
+    let frame: Bytes = ClusterCopyRequest(request).framed()
     // A request without steps is a heartbeat.
     let sent = request.steps.isEmpty ? nil : now
     calls.ask(
-      call.follower, BinaryCall(ClusterService.copy), bytes,
+      call.follower, BinaryCall(ClusterService.copy), frame: frame,
       timeout: .milliseconds(Limits.replicationCallMilliseconds)
-    ) { [self, count = bytes.count] result in
+    ) { [self, count = frame.count - GrpcFrame.prefixBytes] result in
       do throws(Fault) {
         let bytes = try result.get()
         guard let answer = try? ClusterCopyResponse(decoding: bytes) else {
@@ -316,13 +316,13 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   }
 
   private func send(_ batch: ParcelBatch, number: UInt64, to follower: NodeID) {
-    let bytes: [UInt8] = ClusterCopyRequest(batch).encoded()
+    let frame: Bytes = ClusterCopyRequest(batch).framed()
     let isApart: Bool = !failedBulk.contains(follower)
     if isApart { bulkUsedAt[follower] = now }
     (isApart ? bulkCalls : calls).ask(
-      follower, BinaryCall(ClusterService.copy), bytes,
+      follower, BinaryCall(ClusterService.copy), frame: frame,
       timeout: .milliseconds(Limits.replicationCallMilliseconds)
-    ) { [self, count = bytes.count] result in
+    ) { [self, count = frame.count - GrpcFrame.prefixBytes] result in
       if result.fault == nil { bytesSent += count }
       if let fault = result.fault, isApart, failedBulk.insert(follower).inserted {
         bulkUsedAt[follower] = now

@@ -43,6 +43,9 @@ struct ReplicaBatch: Sendable {
       if case .report(let holding, _) = $0 { holding.slot } else { nil }
     }
     let used = claimed.isEmpty ? [] : try SlotRows.used(of: claimed, in: store)
+    let bytes: Int = jobs.reduce(0) { $0 + $1.rowBytes }
+    // The replicas' own rows follow, and must not move the others.
+    if bytes > 0 { set.bytes.reserveCapacity(bytes + bytes / 8 + 256) }
     for job in jobs {
       switch job {
       case .report(var holding, let isNew):
@@ -85,7 +88,6 @@ struct ReplicaBatch: Sendable {
     guard given.append(operations: rows) else { throw Self.unreadable }
     var fault: Fault?
     var last: UInt16?
-    if set.isEmpty { set.bytes.reserveCapacity(rows.count + rows.count / 8 + 256) }
     unsafe given.forEachOperation { op, table, key, value, whole in
       guard let slot = unsafe SlotRows.slot(of: table, key) else { return }
       if slot != last {
@@ -130,5 +132,14 @@ struct ReplicaBatch: Sendable {
       let there = UsageReport(row: row.key, row.value)
     else { return false }
     return here.messages > there.messages
+  }
+}
+
+extension ReplicaWrite.Job {
+  fileprivate var rowBytes: Int {
+    switch self {
+    case .report: 0
+    case .log(_, let rows, _), .state(_, let rows, _), .changes(let rows, _, _): rows.count
+    }
   }
 }
