@@ -34,6 +34,8 @@ static inline int posthouse_ssl_min_version(SSL_CTX *c, int v) { return SSL_CTX_
 static inline long posthouse_ssl_modes(SSL_CTX *c) {
   SSL_CTX_set_options(c, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE |
                              SSL_OP_IGNORE_UNEXPECTED_EOF);
+  // Otherwise the header and the body of each record take a system call each.
+  SSL_CTX_set_read_ahead(c, 1);
   return SSL_CTX_set_mode(c, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                  SSL_MODE_RELEASE_BUFFERS);
 }
@@ -50,7 +52,6 @@ static inline void posthouse_ssl_links_only(SSL_CTX *c) {
   SSL_CTX_set_ciphersuites(c, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256");
   // Several records with one read: links carry much.
   SSL_CTX_clear_mode(c, SSL_MODE_RELEASE_BUFFERS);
-  SSL_CTX_set_read_ahead(c, 1);
   SSL_CTX_set_default_read_buffer_len(c, 64 << 10);
 }
 // A BIO that keeps the records of TLS, for one send of many: each write to a socket costs as much as thousands of bytes. Its

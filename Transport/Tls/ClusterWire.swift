@@ -91,15 +91,9 @@ final class ClusterWire: TlsWire {
     guard let outbox else { return super.write(bytes) }
     let before = outbox.send(to: descriptor)
     if before < 0 { return before }
-    var taken = 0
-    while taken < bytes.count, outbox.count < Limits.linkSendBytes {
-      let n = super.write(UnsafeRawBufferPointer(rebasing: bytes[taken...]))
-      if n <= 0 {
-        if taken == 0 { return n }
-        break
-      }
-      taken += n
-    }
+    let taken: Int = super.write(
+      UnsafeRawBufferPointer(rebasing: bytes.prefix(Limits.linkSendBytes)))
+    if taken < 0 { return taken }
     return outbox.send(to: descriptor) == Wire.broken ? Wire.broken : taken
   }
 

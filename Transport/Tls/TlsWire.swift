@@ -173,7 +173,18 @@ class TlsWire: Wire {
     BIO_get_callback_arg(SSL_get_rbio(ssl)) != nil && SSL_has_pending(ssl) == 0
   }
 
+  /// Writes records until the socket is full. OpenSSL keeps a record that has not fitted, so the next call repeats its bytes.
   override func write(_ bytes: UnsafeRawBufferPointer) -> Int {
+    var taken: Int = 0
+    while taken < bytes.count {
+      let count: Int = writeRecord(UnsafeRawBufferPointer(rebasing: bytes[taken...]))
+      if count <= 0 { return taken > 0 ? taken : count }
+      taken += count
+    }
+    return taken
+  }
+
+  private func writeRecord(_ bytes: UnsafeRawBufferPointer) -> Int {
     ERR_clear_error()
     let n = SSL_write(ssl, bytes.baseAddress, Int32(clamping: bytes.count))
     return n > 0 ? Int(n) : outcome(n)
