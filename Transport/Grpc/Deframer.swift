@@ -105,8 +105,7 @@ internal import Codec
       if needed <= capacity, let base = unsafe base {
         unsafe base.copyMemory(from: base + head, byteCount: have)
       } else {
-        // The whole message if it is small or nearly here, else doubling.
-        let wanted = whole <= max(4096, 2 * needed) ? max(whole, needed) : 2 * needed
+        let wanted: Int = Self.capacity(for: needed, of: whole)
         let next = UnsafeMutableRawPointer.allocate(byteCount: wanted, alignment: 16)
         if let base = unsafe base {
           unsafe next.copyMemory(from: base + head, byteCount: have)
@@ -120,6 +119,14 @@ internal import Codec
     }
     unsafe (base.unsafelyUnwrapped + tail).copyMemory(from: from, byteCount: bytes.count)
     tail += bytes.count
+  }
+
+  /// The buffer grows fourfold, in steps that end at the message's size, so at most a third of the message is moved again.
+  /// `whole` 0: that size is unknown.
+  private static func capacity(for needed: Int, of whole: Int) -> Int {
+    var capacity: Int = whole < needed ? 2 * needed : whole
+    while capacity > 4096, capacity / 4 >= needed { capacity /= 4 }
+    return capacity
   }
 
   /// Forgets everything.
