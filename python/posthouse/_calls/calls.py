@@ -24,7 +24,7 @@ from ..catalogue import FoundSkill
 from ..errors import PosthouseError
 from ..question import Question, QuestionHandler
 from . import trace as _trace
-from .payload import END, PENDING, PLAIN_TYPES, Encoded, Reader, Value, encode, send_parts
+from .payload import END, PENDING, PLAIN_TYPES, Encoded, Reader, Value, encode, peek_whole, send_parts
 from .pin import WorkerPin
 from .port import PIECE_BYTES, Event, Exchange, Port
 from .questions import write_answer
@@ -35,6 +35,7 @@ from .worker import SkillOptions, Worker, current_lease
 _Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
 # A worker ends a call with these errors. They are sealed, so the call's status does not tell them apart.
 _WORKER_ERRORS = ("call_failed", "invalid_request", "too_large", "unverified_caller")
+_NUMBERS = (int, float)
 
 
 @dataclass(slots=True)
@@ -87,7 +88,7 @@ class CallOptions:
         is_plain = is_plain and self.attempts is None and self.worker is None and self.on_question is None
         has_extras = self.delay or self.strict_key or self.reports_loss or self.baggage or carrier or self.trace
         has_extras = has_extras or self.answers_questions or self.is_control or self.reports_worker or self.user
-        if is_plain and not has_extras and type(self.timeout) in (int, float):
+        if is_plain and not has_extras and type(self.timeout) in _NUMBERS:
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
         _check_callback(self.on_question)
         carrier = carrier or self.trace or {}
@@ -118,6 +119,10 @@ class CallOptions:
 def _check_callback(on_question: QuestionHandler | None) -> None:
     if on_question is not None and not callable(on_question):
         raise TypeError(f"on_question must be a function, not {type(on_question).__name__}")
+
+
+def _in_tenant(tenant: str | None, name: str) -> str:
+    return f"{tenant}/{name}" if tenant else name
 
 
 def _less(limit: float | None, spent: float) -> float | None:
@@ -165,15 +170,20 @@ class Calls:
 
     async def _resolve(self, skill: str | FoundSkill, timeout: float | None) -> tuple[str, float]:
         """Returns the full name, and the seconds spent on waiting for it."""
-        skill = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
         spent = 0.0
-        if "/" in skill:
-            return skill, spent
-        if self._tenant is None or self._waiting_lookups:
+        if (name := self._known_name(skill)) is None:
             began = time.monotonic()
             await self._look_up_tenant(timeout)
             spent = time.monotonic() - began
-        return f"{self._tenant}/{skill}" if self._tenant else skill, spent
+            name = _in_tenant(self._tenant, name_to_call(skill).strip())
+        return name, spent
+
+    def _known_name(self, skill: str | FoundSkill) -> str | None:
+        """The full name, unless the call has to wait for the lookup of the tenant's name."""
+        name = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
+        if "/" in name:
+            return name
+        return None if self._tenant is None or self._waiting_lookups else _in_tenant(self._tenant, name)
 
     def lookup_problem(self) -> str:
         """Why the lookup of the tenant's name still waits, or empty. Any thread may ask."""
@@ -269,6 +279,23 @@ class Calls:
 
     async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
         return (await self.deliver(skill, request, options)).value
+
+    async def call_plain(
+        self, skill: str | FoundSkill, request: Value, timeout: float | None, load: Callable[[Value], Result]
+    ) -> Result:
+        """Makes a call whose only option is its timeout, in about half the steps of ``deliver``."""
+        name = self._known_name(skill)
+        if name is None or type(request) not in PLAIN_TYPES or type(timeout) not in _NUMBERS or _trace.may_be_on():
+            return (await self.deliver(skill, request, CallOptions(timeout))).load(load)
+        form, data = encode(request, REQUEST)
+        fields = _plain_fields(name, frames.MODE_COLLECT, timeout, current_lease.get())
+        with self.port.begin(frames.COMMAND_CALL, fields) as exchange:
+            if exchange.try_send(form, data, True):
+                await exchange.change()
+            else:
+                await exchange.send(form, data, True)
+            value = peek_whole(exchange)
+            return load(await Reader(exchange).whole() if value is PENDING else value)
 
     async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
         if options.pin:

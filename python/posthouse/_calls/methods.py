@@ -78,10 +78,13 @@ class CallMethods(_HasCalls):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
+        load = results.loader(result_type)
+        is_plain = key is wait is affinity is group is attempts is on_question is worker is self._pin is None
+        if is_plain and not strict_key and not control:
+            return await self._calls.call_plain(skill, request, timeout, load)
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
         options.on_question = on_question
         options.route(worker, control, self._pin)
-        load = results.loader(result_type)
         return (await self._calls.deliver(skill, request, options)).load(load)
 
     def stream(

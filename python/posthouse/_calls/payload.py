@@ -91,6 +91,17 @@ def _form_problem(previous: int | None, form: int, is_last: bool) -> str:
     return ""
 
 
+def peek_whole(exchange: Exchange) -> Value:
+    """The result if it has come as one well-formed piece. Otherwise ``PENDING``, and a ``Reader`` has to go on."""
+    event = exchange.peek()
+    if not (event and event.code == EVENT_PIECE and event.is_last and FORM_BYTES <= event.form <= FORM_JSON):
+        return PENDING
+    try:
+        return decode(event.form, event.data)
+    except (RecursionError, ValueError):
+        return PENDING
+
+
 class Reader:
     """Joins the pieces of a request or a result to its parts. Raises ``too_large`` beyond ``most`` bytes in memory.
 

@@ -266,6 +266,9 @@ class Exchange:
         self._waiter = waiter = self._port.loop.create_future()
         return waiter
 
+    def peek(self) -> Event | None:
+        return self._events[0] if self._events else None
+
     def poll(self) -> Event | None:
         """The next event, if it has arrived."""
         if not self._events:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -22,6 +23,10 @@ def _library() -> Any:  # noqa: ANN401 - an optional module
     """``opentelemetry.trace``; None if the program has not imported it."""
     trace = imported("opentelemetry.trace")
     return trace if trace and hasattr(trace, "get_current_span") else None
+
+
+def may_be_on() -> bool:
+    return "opentelemetry.trace" in sys.modules
 
 
 def _propagator() -> Any:  # noqa: ANN401
