@@ -126,7 +126,7 @@ let package = Package(
     // Base: the words every room uses.
     room("Base", "Base/Base"),
     adapter("Digest", "Base/Digest", ["Base", "CDigest", "CLibssl"]),
-    adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "DiskFiles", "CLibssl"]),
+    adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "DiskFiles", "Report", "CLibssl"]),
     adapter("Report", "Base/Report", ["Base", "CSys"]),
     adapter("Settings", "Base/Settings", ["Base", "CToml"], cold: true),
     adapter("DiskFiles", "Base/DiskFiles", ["Base"]),
@@ -144,9 +144,9 @@ let package = Package(
     room("AdminMessages", "Proto/Messages/Admin", ["Codec", "TrustMessages"], cold: true),
     room("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),
     room("ClusterMessages", "Proto/Messages/Cluster", ["Codec"]),
-    room("CredentialMessages", "Proto/Messages/Credential", ["Codec"], cold: true),
+    room("CredentialMessages", "Proto/Messages/Credential", ["Codec"]),
     room("EtcdMessages", "Proto/Messages/Etcd", ["Codec"], cold: true),
-    room("GrpcMessages", "Proto/Messages/Grpc", ["Base", "Codec"], cold: true),
+    room("GrpcMessages", "Proto/Messages/Grpc", ["Base", "Codec"]),
     room("RegistryMessages", "Proto/Messages/Registry", ["Codec", "WellKnownMessages"]),
     // The relay reads SLIM's messages with `Codec` alone; these serve `posthouse path` and tests.
     room("SlimMessages", "Proto/Messages/Slim", ["Codec"], cold: true),
@@ -363,8 +363,8 @@ let package = Package(
     .systemLibrary(name: "CPcre2", path: "Clib/CPcre2", providers: [.apt(["libpcre2-dev"])]),
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
     room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
-    adapter("AgentProcess", "Agent/AgentProcess", ["Report"], cold: true),
-    room("Credentials", "Agent/Credentials", ["Rights"], cold: true),
+    adapter("AgentProcess", "Agent/AgentProcess", ["Report"]),
+    room("Credentials", "Agent/Credentials", ["Rights"]),
     room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
     room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto", "Report", "Credentials"]),
     room(
@@ -377,8 +377,7 @@ let package = Package(
     room(
       "SkillLookup", "Agent/SkillLookup", ["RelayAccess", "CallCrypto", "RegistryMessages", "P2P"]),
     room(
-      "AgentSetup", "Agent/AgentSetup", ["RelayAccess", "CallCrypto", "Calls", "AgentProcess"],
-      cold: true),
+      "AgentSetup", "Agent/AgentSetup", ["RelayAccess", "CallCrypto", "Calls", "AgentProcess"]),
     adapter(
       "PortWire", "Agent/PortWire", ["AgentSetup", "CallClient", "SkillLookup", "JsonSchema"]),
     adapter("SocketNetwork", "Agent/SocketNetwork", ["RelayAccess", "WebSocket"]),

@@ -42,10 +42,13 @@ public struct Certificate: Sendable, Hashable {
   /// The certificates of a PEM text, in their order; other blocks and text are passed over. A single certificate in DER is
   /// taken, too. Throws `bad_certificate` when there is none, or one that cannot be read.
   public static func read(pem: [UInt8]) throws(Fault) -> [Certificate] {
-    var found: [Certificate] = []
-    for handle in try X509Handle.read(pem: pem) { found.append(try Certificate(handle)) }
-    return found
+    try lastRead.result(for: pem) { () throws(Fault) in
+      try X509Handle.read(pem: pem).map { handle throws(Fault) in try Certificate(handle) }
+    }
   }
+
+  /// Several parts of an agent read its CAs, and OpenSSL 3.0 sets its decoders up again for each certificate.
+  private static let lastRead: Memo<[Certificate]> = Memo(capacity: 1)
 
   init(_ handle: X509Handle) throws(Fault) {
     defer { ERR_clear_error() }

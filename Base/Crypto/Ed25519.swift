@@ -23,19 +23,45 @@ public enum Ed25519 {
     guard EVP_DigestVerifyInit(context, nil, nil, nil, parsed) == 1 else { return false }
     return EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
   }
+
+  /// A valid signature takes about 100 bytes here.
+  private static let verified: Memo<Void> = Memo(capacity: 4_096)
+
+  /// Gives the verdict of `verify`, and remembers a valid signature. For those that recur, as a certificate's does.
+  package static func verifyRecurring(signature: [UInt8], of message: [UInt8], key: [UInt8]) -> Bool
+  {
+    // The fixed lengths make the joined bytes unambiguous.
+    guard key.count == keyBytes, signature.count == signatureBytes else { return false }
+    struct Invalid: Error {}
+    let verdict: Void? = try? verified.result(for: key + signature + message) {
+      () throws(Invalid) in
+      guard verify(signature: signature, of: message, key: key) else { throw Invalid() }
+    }
+    return verdict != nil
+  }
 }
 
 /// An Ed25519 key that signs.
 public struct Ed25519Key: Sendable {
+  /// The key in libcrypto's form, which costs as much to make as a signature. SAFETY: libcrypto only reads the key.
+  private final class Handle: @unchecked Sendable {
+    let key: OpaquePointer
+    init(_ key: OpaquePointer) { self.key = key }
+    deinit { EVP_PKEY_free(key) }
+  }
+
   /// 32 bytes: the private key of RFC 8032.
   public let seed: Secret
   public let publicKey: [UInt8]
+  private let handle: Handle
 
   /// nil unless `seed` has 32 bytes.
   public init?(seed: Secret) {
     guard seed.count == Ed25519.keyBytes,
-      let publicKey = RawKey.publicHalf(EVP_PKEY_ED25519, seed)
+      let handle = RawKey.parse(EVP_PKEY_ED25519, seed).map(Handle.init),
+      let publicKey = RawKey.publicHalf(of: handle.key)
     else { return nil }
+    self.handle = handle
     self.seed = seed
     self.publicKey = publicKey
   }
@@ -51,15 +77,15 @@ public struct Ed25519Key: Sendable {
   public func sign(_ message: [UInt8]) -> [UInt8] {
     var signature = [UInt8](repeating: 0, count: Ed25519.signatureBytes)
     var count = signature.count
-    guard let key = RawKey.parse(EVP_PKEY_ED25519, seed), let context = EVP_MD_CTX_new() else {
-      invariantFailure("libcrypto rejects its own Ed25519 key")
+    guard let context = EVP_MD_CTX_new() else {
+      invariantFailure("libcrypto has no memory for a signature")
     }
     defer {
       EVP_MD_CTX_free(context)
-      EVP_PKEY_free(key)
+      withExtendedLifetime(handle) {}
     }
     invariant(
-      EVP_DigestSignInit(context, nil, nil, nil, key) == 1
+      EVP_DigestSignInit(context, nil, nil, nil, handle.key) == 1
         && EVP_DigestSign(context, &signature, &count, message, message.count) == 1
         && count == signature.count, "libcrypto does not sign with Ed25519")
     return signature
@@ -81,6 +107,10 @@ enum RawKey {
   static func publicHalf(_ type: Int32, _ secret: Secret) -> [UInt8]? {
     guard let key = parse(type, secret) else { return nil }
     defer { EVP_PKEY_free(key) }
+    return publicHalf(of: key)
+  }
+
+  static func publicHalf(of key: OpaquePointer) -> [UInt8]? {
     var out = [UInt8](repeating: 0, count: 32)
     var count = out.count
     guard EVP_PKEY_get_raw_public_key(key, &out, &count) == 1, count == out.count else {

@@ -47,7 +47,7 @@ public struct AgentCertificate: Sendable, Equatable {
     guard let signed = try? EncodedCertificate(decoding: bytes),
       let claims = try? EncodedClaims(decoding: signed.claims),
       !checksSignature
-        || Ed25519.verify(
+        || Ed25519.verifyRecurring(
           signature: signed.signature, of: Self.content(signed.claims), key: claims.rootKey)
     else { throw CredentialError("the certificate is not signed by the root that it names") }
     try require(
@@ -73,7 +73,7 @@ public struct AgentCertificate: Sendable, Equatable {
     try self.init(decoding: signed.encoded())
   }
 
-  /// Returns the certificate of the credential that has made `proof` for this statement. Costs two signature checks.
+  /// Returns the certificate of the credential that has made `proof` for this statement.
   public init(proof: [UInt8], of statement: Statement) throws(CredentialError) {
     guard let proof = try? EncodedProof(decoding: proof) else {
       throw CredentialError("the proof cannot be decoded")

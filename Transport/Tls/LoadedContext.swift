@@ -47,7 +47,7 @@ extension ContextHandle {
       throw TlsError(description: error.description)
     }
     for (at, one) in chain.certificates.enumerated() {
-      let isTaken = withX509(one) {
+      let isTaken = withX509(one.der) {
         at == 0
           ? SSL_CTX_use_certificate(context, $0) == 1
             // 1: the context counts its own use of it.
@@ -74,20 +74,24 @@ extension ContextHandle {
     } catch {
       throw TlsError(description: error.description)
     }
-    return try believe(all, from: path, namingIt: namingIt)
-  }
-
-  func believe(_ all: [Certificate], from path: String, namingIt: Bool = false) throws(TlsError)
-    -> CertificateInUse
-  {
     for one in all {
-      let isTaken = withX509(one) {
+      let isTaken = withX509(one.der) {
         X509_STORE_add_cert(SSL_CTX_get_cert_store(context), $0) == 1
           && (!namingIt || SSL_CTX_add_client_CA(context, $0) == 1)
       }
       guard isTaken else { throw failure("CA \(path)") }
     }
     return CertificateInUse(path: path, believed: all)
+  }
+
+  /// Trusts these CAs, each in DER.
+  func trust(cas: [[UInt8]]) throws(TlsError) {
+    for der in cas {
+      let isTaken: Bool = withX509(der) {
+        X509_STORE_add_cert(SSL_CTX_get_cert_store(context), $0) == 1
+      }
+      guard isTaken else { throw failure("a CA certificate cannot be read") }
+    }
   }
 
   /// Trusts the library's default CAs and those of the store. A path that cannot be read adds none.
@@ -110,12 +114,12 @@ extension ContextHandle {
       && a.st_ino == b.st_ino
   }
 
-  private func withX509(_ certificate: Certificate, _ use: (OpaquePointer) -> Bool) -> Bool {
-    certificate.der.withUnsafeBufferPointer { bytes in
+  private func withX509(_ der: [UInt8], _ use: (OpaquePointer) -> Bool) -> Bool {
+    der.withUnsafeBufferPointer { bytes in
       var at = bytes.baseAddress
       guard let x509 = d2i_X509(nil, &at, bytes.count) else { return false }
       defer { X509_free(x509) }
-      return use(x509)
+      return at == bytes.baseAddress?.advanced(by: bytes.count) && use(x509)
     }
   }
 }

@@ -161,10 +161,7 @@ public final class TlsClientContext: Sendable {
     _ = posthouse_ssl_modes(raw)
     var inUse: [CertificateInUse] = []
     if !trust.caCertificates.isEmpty {
-      guard let all = try? trust.caCertificates.map({ try Certificate(der: $0) }) else {
-        throw TlsError(description: "a CA certificate cannot be read")
-      }
-      inUse.append(try handle.believe(all, from: "in memory"))
+      try handle.trust(cas: trust.caCertificates)
     } else if let caFile = trust.caFile {
       inUse.append(try handle.believe(caFile))
     } else {

@@ -10,6 +10,12 @@ public enum Ed25519 {
     key.count == keyBytes && signature.count == signatureBytes
       && module_ed25519_verify(signature, message, message.count, key)
   }
+
+  /// The module remembers no verdicts.
+  package static func verifyRecurring(signature: [UInt8], of message: [UInt8], key: [UInt8]) -> Bool
+  {
+    verify(signature: signature, of: message, key: key)
+  }
 }
 
 /// An Ed25519 key that signs.
