@@ -1,10 +1,12 @@
+internal import Base
+
 extension StringProtocol {
   /// Without whitespace and byte order marks at both ends.
   package var trimmed: String {
-    func isBlank(_ scalar: Unicode.Scalar) -> Bool {
-      scalar.properties.isWhitespace || scalar == "\u{feff}" || scalar == "\u{200b}"
-    }
-    let inner = unicodeScalars.drop(while: isBlank).reversed().drop(while: isBlank).reversed()
-    return String(String.UnicodeScalarView(inner))
+    let scalars: String.UnicodeScalarView = String(self).unicodeScalars
+    guard let first = scalars.firstIndex(where: { !$0.isBlank }),
+      let last = scalars.lastIndex(where: { !$0.isBlank })
+    else { return "" }
+    return String(scalars[first...last])
   }
 }

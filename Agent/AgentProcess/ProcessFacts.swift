@@ -9,6 +9,9 @@ package enum ProcessFacts {
   package static var id: Int32 { getpid() }
   package static var unixSeconds: Int64 { Int64(time(nil)) }
   package static var variables: [String: String] { ProcessInfo.processInfo.environment }
+  package static func variable(_ name: String) -> String? {
+    getenv(name).map { String(cString: $0) }
+  }
 
   /// The kernel's name of this machine or container, without a DNS look-up. In Kubernetes it is the pod's name.
   package static var hostName: String {
@@ -19,7 +22,7 @@ package enum ProcessFacts {
   }
 
   package static var home: String {
-    let named: String? = variables["HOME"].flatMap { $0.isEmpty ? nil : $0 }
+    let named: String? = variable("HOME").flatMap { $0.isEmpty ? nil : $0 }
     return named ?? FileManager.default.homeDirectoryForCurrentUser.path
   }
 

@@ -1,5 +1,4 @@
 package import AgentBase
-internal import AgentProcess
 internal import Credentials
 package import RelayAccess
 
@@ -35,7 +34,7 @@ extension AgentSettings {
     access.usesQuic = quic
     access.carrier =
       if let carrier { carrier } else {
-        try AgentVariables(ProcessFacts.variables).carrier() ?? .auto
+        try AgentVariables(only: "CARRIER").carrier() ?? .auto
       }
     access.advice = devAdvice.map { "; " + $0 } ?? ""
     access.log = logOrStandardError

@@ -7,7 +7,7 @@ extension AgentSettings {
   /// The part of cleaned settings that the core's calls depend on.
   package var forCalls: CallSettings {
     let name =
-      workerName ?? AgentVariables(ProcessFacts.variables)["WORKER_NAME"]
+      workerName ?? AgentVariables(only: "WORKER_NAME")["WORKER_NAME"]
       ?? WorkerLabel.defaultName(
         agent: identity, host: ProcessFacts.hostName, process: ProcessFacts.id)
     var settings = CallSettings(identity: identity, workerName: name)

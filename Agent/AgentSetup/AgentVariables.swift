@@ -1,4 +1,5 @@
 package import AgentBase
+internal import AgentProcess
 package import RelayAccess
 
 /// An agent's variables, by their names without the prefix. A blank one is unset.
@@ -24,6 +25,12 @@ package struct AgentVariables {
       environment[$0]
     }
     hasBlankCredential = !credentials.isEmpty && credentials.allSatisfy({ $0.trimmed.isEmpty })
+  }
+
+  /// Reads a single variable of the process.
+  init(only name: String) {
+    let full: String = "POSTHOUSE_" + name
+    self.init(ProcessFacts.variable(full).map { [full: $0] } ?? [:])
   }
 
   package subscript(name: String) -> String? { values["POSTHOUSE_" + name] }

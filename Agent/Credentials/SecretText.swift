@@ -43,6 +43,11 @@ public enum SecretText: String, CaseIterable, Sendable {
   }
 
   private static func unquoted(_ text: String) -> String {
-    Fingerprint.withoutBlanks(text).filter { !"\"'`\u{2018}\u{2019}\u{201c}\u{201d}".contains($0) }
+    text.removingScalars { scalar in
+      switch scalar {
+      case "\"", "'", "`", "\u{2018}", "\u{2019}", "\u{201c}", "\u{201d}": true
+      default: scalar.isBlank
+      }
+    }
   }
 }

@@ -47,7 +47,7 @@ public enum Text {
   }
 
   public static func base32(_ bytes: some Sequence<UInt8>) -> String {
-    String(decoding: pack(bytes, bits: 5, digits: base32Digits), as: UTF8.self)
+    String(decoding: pack(Array(bytes), bits: 5, digits: base32Digits), as: UTF8.self)
   }
 
   public static func base32Decode(_ text: String) -> [UInt8]? {
@@ -61,7 +61,7 @@ public enum Text {
   }
 
   public static func base64url(_ bytes: some Sequence<UInt8>) -> String {
-    String(decoding: pack(bytes, bits: 6, digits: base64Digits), as: UTF8.self)
+    String(decoding: pack(Array(bytes), bits: 6, digits: base64Digits), as: UTF8.self)
   }
 
   public static func base64urlDecode(_ text: String) -> [UInt8]? {
@@ -77,8 +77,9 @@ public enum Text {
     }
   }
 
-  private static func pack(_ bytes: some Sequence<UInt8>, bits: Int, digits: [UInt8]) -> [UInt8] {
+  private static func pack(_ bytes: [UInt8], bits: Int, digits: [UInt8]) -> [UInt8] {
     var out: [UInt8] = []
+    out.reserveCapacity((bytes.count / bits + 1) * 8)
     var held: UInt32 = 0
     var have = 0
     let mask = UInt32(1) << UInt32(bits) - 1
@@ -99,6 +100,7 @@ public enum Text {
     _ text: String, bits: Int, _ digit: (UInt8) -> UInt8?
   ) -> [UInt8]? {
     var out: [UInt8] = []
+    out.reserveCapacity((text.utf8.count / 8 + 1) * bits)
     var held: UInt32 = 0
     var have = 0
     for c in text.utf8 {
@@ -116,7 +118,29 @@ public enum Text {
   }
 }
 
+extension Unicode.Scalar {
+  /// Whether the scalar is whitespace, a byte order mark or a zero-width space, as they come with pasted text.
+  package var isBlank: Bool {
+    if (0x21...0x7e).contains(value) { return false }
+    return properties.isWhitespace || value == 0xfeff || value == 0x200b
+  }
+}
+
 extension String {
+  /// Splits the text at an ASCII character, and keeps empty fields. Unlike `split`, this needs no Unicode segmentation.
+  package func fields(separatedBy separator: Unicode.Scalar, maxSplits: Int = .max) -> [String] {
+    Array(utf8).split(
+      separator: UInt8(ascii: separator), maxSplits: maxSplits, omittingEmptySubsequences: false
+    )
+    .map { String(decoding: $0, as: UTF8.self) }
+  }
+
+  /// Returns the text without the unwanted scalars. Most texts have none, and are not copied.
+  package func removingScalars(where isUnwanted: (Unicode.Scalar) -> Bool) -> String {
+    guard unicodeScalars.contains(where: isUnwanted) else { return self }
+    return String(unicodeScalars.filter { !isUnwanted($0) })
+  }
+
   /// Whether the bytes of `part` occur in this text. Embedded Swift lacks the standard library's search.
   public func includes(_ part: String) -> Bool {
     part.isEmpty || utf8.indices.contains { utf8[$0...].starts(with: part.utf8) }

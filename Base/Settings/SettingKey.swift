@@ -165,7 +165,7 @@ public struct HostPort: Sendable, Hashable, CustomStringConvertible {
     var host = text[..<colon]
     if host.hasPrefix("["), host.hasSuffix("]") {
       host = host.dropFirst().dropLast()
-    } else if host.contains(":") {
+    } else if host.utf8.contains(UInt8(ascii: ":")) {
       return nil
     }
     guard !host.isEmpty, host.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f && $0 != 0x2f }) else {
@@ -178,9 +178,11 @@ public struct HostPort: Sendable, Hashable, CustomStringConvertible {
   /// Reachable from this machine only: `localhost`, `::1`, or an IPv4 literal of 127/8.
   public var isLoopback: Bool {
     if host == "localhost" || host == "::1" { return true }
-    let parts = host.split(separator: ".", omittingEmptySubsequences: false)
+    let parts = host.fields(separatedBy: ".")
     return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil } && parts[0] == "127"
   }
 
-  public var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+  public var description: String {
+    host.utf8.contains(UInt8(ascii: ":")) ? "[\(host)]:\(port)" : "\(host):\(port)"
+  }
 }

@@ -108,10 +108,10 @@ public enum JWT {
     _ token: String, keys: SigningKeySet, wall: Instant, allowance: Int64 = Limits.clockSeconds
   ) throws(Fault) -> TokenClaims {
     guard token.utf8.count <= Limits.jwtBytes else { throw refusal("the token is too long") }
-    let parts = token.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
-    guard parts.count == 3, let header = Text.base64urlDecode(String(parts[0])),
-      let payload = Text.base64urlDecode(String(parts[1])),
-      let given = Text.base64urlDecode(String(parts[2]))
+    let parts = token.fields(separatedBy: ".", maxSplits: 3)
+    guard parts.count == 3, let header = Text.base64urlDecode(parts[0]),
+      let payload = Text.base64urlDecode(parts[1]),
+      let given = Text.base64urlDecode(parts[2])
     else { throw refusal(mistaken(token) ?? "not a token") }
     guard let fields = FlatJSON.parse(header), fields["alg"] == .string("HS256"),
       fields["typ"] == nil || fields["typ"] == .string("JWT"), fields["crit"] == nil,
@@ -157,8 +157,8 @@ public enum JWT {
 
   public static func uncheckedClaim(_ name: String, of token: String) -> String? {
     guard token.utf8.count <= Limits.jwtBytes else { return nil }
-    let parts = token.split(separator: ".", maxSplits: 3, omittingEmptySubsequences: false)
-    guard parts.count == 3, let payload = Text.base64urlDecode(String(parts[1])) else { return nil }
+    let parts = token.fields(separatedBy: ".", maxSplits: 3)
+    guard parts.count == 3, let payload = Text.base64urlDecode(parts[1]) else { return nil }
     return FlatJSON.parse(payload)?[name]?.text
   }
 

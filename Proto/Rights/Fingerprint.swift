@@ -7,14 +7,7 @@ public enum Fingerprint {
 
   /// Reads a fingerprint as people paste it: in either case, with blanks or colons. Returns nil for any other text.
   public static func parse(_ text: String) -> String? {
-    let digits = withoutBlanks(text).lowercased().filter { $0 != ":" }
+    let digits = text.removingScalars { $0.isBlank || $0 == ":" }.lowercased()
     return Text.hexDecode(digits)?.count == 32 ? digits : nil
-  }
-
-  package static func withoutBlanks(_ text: String) -> String {
-    String(
-      text.unicodeScalars.filter {
-        !$0.properties.isWhitespace && $0 != "\u{feff}" && $0 != "\u{200b}"
-      })
   }
 }

@@ -41,7 +41,8 @@ struct PolicyCopy {
   var sentSerial: UInt64 {
     get {
       let saved: [UInt8] = path.flatMap { try? readWhole($0 + ".serial", limit: 64) } ?? []
-      return UInt64(UInt32(Fingerprint.withoutBlanks(String(decoding: saved, as: UTF8.self))) ?? 0)
+      return UInt64(
+        UInt32(String(decoding: saved, as: UTF8.self).removingScalars(where: \.isBlank)) ?? 0)
     }
     nonmutating set { if newValue > sentSerial { write("\(newValue)", suffix: ".serial") } }
   }
@@ -61,7 +62,7 @@ struct PolicyCopy {
     guard let path, CertificateFiles.exists(path),
       let saved = try readWhole(path, limit: 2 * CredentialLimits.policyBytes)
     else { return nil }
-    let text: String = Fingerprint.withoutBlanks(String(decoding: saved, as: UTF8.self))
+    let text: String = String(decoding: saved, as: UTF8.self).removingScalars(where: \.isBlank)
     guard let policy = StandardBase64.decode(text).flatMap(verified) else {
       throw Fault(
         .usage,

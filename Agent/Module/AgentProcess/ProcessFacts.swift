@@ -9,7 +9,7 @@ package enum ProcessFacts {
 
   package static var id: Int32 { Int32(clamping: HostProcess.current.id) }
   package static var unixSeconds: Int64 { (TurnClock.now.wall - .zero).wholeSeconds }
-  package static var variables: [String: String] { HostProcess.current.variables }
+  package static func variable(_ name: String) -> String? { HostProcess.current.variables[name] }
   package static var hostName: String { HostProcess.current.hostName }
   package static var home: String { HostProcess.current.home }
 

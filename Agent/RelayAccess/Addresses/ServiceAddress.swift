@@ -59,7 +59,8 @@ package struct ServiceAddress: Equatable {
   }
 
   private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
-    scalar.properties.isWhitespace
+    if scalar.isASCII { return !(0x21...0x7e).contains(scalar.value) }
+    return scalar.properties.isWhitespace
       || [.control, .format].contains(scalar.properties.generalCategory)
   }
 

@@ -12,8 +12,8 @@ struct RelayClaims {
   var expiresUnix: Int64?
 
   static func read(_ token: String) -> Result<RelayClaims, AgentError> {
-    let parts = token.split { $0 == "." }
-    guard parts.count == 3, let bytes = Text.base64urlDecode(String(parts[1])),
+    let parts = token.fields(separatedBy: ".", maxSplits: 3)
+    guard parts.count == 3, let bytes = Text.base64urlDecode(parts[1]),
       let json = JsonValue(parsing: bytes), let org = json["org"]?.text
     else {
       return .failure(AgentError(.transport, "internal", "the token API's token names no tenant"))
