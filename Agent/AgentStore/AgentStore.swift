@@ -40,8 +40,9 @@ public final class AgentStore: Sendable {
 
   /// Empty for a store in memory.
   public let directory: String
-  /// nil: the directory was given back.
+  /// An open store has either `table` or `memory`, and a closed one has neither.
   private let table: Lock<RowTable?>
+  private let memory: Lock<MemoryRows?> = Lock(nil)
   #if !hasFeature(Embedded)
     /// nil for a store in memory.
     let marks = Lock<ReadMarks?>(nil)
@@ -68,18 +69,18 @@ public final class AgentStore: Sendable {
 
   /// Makes a store in memory, which touches no file. It has no read marks, as it is not meant for channels.
   public init() throws(Fault) {
-    let rows = try RowTable(nil)
-    try rows.begin(format: AgentStore.format)
     directory = ""
     lock = nil
     key = Secret.random(32)
-    table = Lock(rows)
+    table = Lock(nil)
+    memory.withLock { $0 = MemoryRows() }
   }
 
   deinit { end() }
 
   /// Gives the directory back. Later calls throw.
   public func end() {
+    memory.withLock { $0 = nil }
     table.withLock { table in
       if table == nil { return }
       table = nil
@@ -118,6 +119,7 @@ public final class AgentStore: Sendable {
   // MARK: rows
 
   public func value(_ table: Table, _ name: String) throws(Fault) -> Secret? {
+    if let rows = memory.withLock({ $0 }) { return rows.value(table, name) }
     let found = try locked { (rows) throws(Fault) in try rows.value(table.rawValue, name) }
     guard let found else { return nil }
     return try open(found, table, name)
@@ -125,12 +127,14 @@ public final class AgentStore: Sendable {
 
   /// Names with this beginning, in order.
   public func names(_ table: Table, prefix: String = "") throws(Fault) -> [String] {
-    try locked { (rows) throws(Fault) in try rows.names(table.rawValue, prefix: prefix) }
+    if let rows = memory.withLock({ $0 }) { return rows.names(table, prefix: prefix) }
+    return try locked { (rows) throws(Fault) in try rows.names(table.rawValue, prefix: prefix) }
   }
 
   /// All changes or none. `synced`: on the disk when this returns; else they survive the end of the process, and a power cut
   /// takes the last ones back, in their order.
   public func write(_ changes: [Change], synced: Bool = true) throws(Fault) {
+    if memory.withLock({ $0?.write(changes) }) != nil { return }
     var sealed: [(kind: Int32, name: String, value: [UInt8]?)] = []
     for change in changes {
       let value = try change.value.map { value throws(Fault) in try seal(value, change) }

@@ -25,9 +25,7 @@ final class RowTable {
   /// The journal has changes, perhaps of an earlier run, and so the files have old versions of rows.
   private var hasOldRows = true
 
-  /// `file`: nil for a table in memory.
-  init(_ file: String?) throws(Fault) {
-    let path = file ?? ":memory:"
+  init(_ path: String) throws(Fault) {
     self.path = path
     var handle: OpaquePointer?
     let flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX
@@ -42,7 +40,6 @@ final class RowTable {
       "locking_mode = EXCLUSIVE", "cache_size = \(RowTable.pages)", "secure_delete = ON",
       "journal_mode = WAL", "synchronous = FULL",
     ] { try run("PRAGMA " + setting) }
-    if file == nil { try run("PRAGMA temp_store = MEMORY") }
   }
 
   deinit {

@@ -46,7 +46,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "WebSocketWire": ("Transport/WebSocketWire", "*"),
     "ModuleHost": ("Agent/Module/ModuleHost", "*"),
     "AgentStore": (
-        *("Agent/AgentStore", "AgentStep AgentStore *+HostStore *+SignatureKey Fault+Directory RowTable"),
+        *("Agent/AgentStore", "AgentStep AgentStore *+HostStore *+SignatureKey Fault+Directory MemoryRows RowTable"),
         *("Agent/Module/AgentStore", "*"),
     ),
     "AgentProcess": ("Agent/Module/AgentProcess", "*"),
