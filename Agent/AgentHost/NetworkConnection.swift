@@ -45,6 +45,12 @@ final class NetworkConnection: HostConnection {
     return stream
   }
 
+  func connectAhead() {
+    guard failure == nil else { return }
+    grpc = grpc ?? dial.makeGrpcClient(on: loop)
+    grpc?.connectAhead()
+  }
+
   func send(_ request: ApiRequest, _ done: @escaping RequestClient.Done) -> Cancellation {
     if let failure { return loop.soon { done(.failure(HttpFailure(failure, wasSent: false))) } }
     let client = requests ?? makeRequestClient()

@@ -23,6 +23,8 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private var locator: RelayLocator
   /// nil until the first call knows the relay's ports.
   private var selector: NodeSelector?
+  /// The dial stays set once it is over, so that an agent makes only one.
+  private var earlyDial: EarlyDial?
   private let router: NameRouter
   /// Set from the first token on.
   private var tenantWatch: Cancellation?
@@ -56,6 +58,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
 
   func close() {
     closing.resume(with: ())
+    earlyDial?.close()
     router.close()
     locator.close()
     selector.take()?.close()
@@ -151,6 +154,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     let seeksNearest = settings.nearest != false
     let made = NodeSelector(policy, seeksNearest: seeksNearest, leads: leads, monitor, on: loop)
     selector = made
+    if let earlyDial { made.adopt(earlyDial) }
     made.onMove = { [self] in receiveMove() }
     made.onTarget = { [self] target in
       if !isTenantBypassed { follow(target) }
@@ -268,10 +272,22 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     }
     if api.hasKey {
       steps.current = api.keeper.token(steps.then { find(bearing: $0) })
+      dialEarly()
     } else {
       find(bearing: nil)
     }
     return steps.cancellation
+  }
+
+  private func dialEarly() {
+    guard selector == nil, earlyDial == nil, settings.carrier.allows(.http2) else { return }
+    let relays: [String] = namedRelays.isEmpty ? location?.relays ?? [] : namedRelays
+    guard let first = relays.first, let api = apis.first,
+      let place = try? ServicePlace(first, pinned: api.ca, on: network),
+      network.offers(.http2, to: place)
+    else { return }
+    let timeouts: ConnectionTimeouts = ConnectionTimeouts(addresses: Set(relays).count)
+    earlyDial = EarlyDial(to: Way(place, .http2, timeouts), on: loop)
   }
 
   private func explain(_ loss: LostRace) -> AgentError {

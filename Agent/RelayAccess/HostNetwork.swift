@@ -44,10 +44,17 @@ package protocol HostConnection: AnyObject {
   /// A request must not wait for parked ones.
   func send(_ request: ApiRequest, _ done: @escaping (Result<HttpAnswer, HttpFailure>) -> Void)
     -> Cancellation
+  /// Begins to connect ahead of the first `open`. A failure is not reported, as that call dials again.
+  func connectAhead()
   /// The step at which the dial hangs, in words; nil: the socket is connected, or the host cannot tell.
   var pendingStep: String? { get }
   /// Fails the open calls, and all later ones.
   func close()
+}
+
+extension HostConnection {
+  /// A host may leave the dial to the first call.
+  package func connectAhead() {}
 }
 
 /// A call, with the further controls that channels use.

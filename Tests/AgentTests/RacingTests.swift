@@ -50,6 +50,22 @@ struct RacingTests {
     #expect(node.way.connection(for: .channels) !== open[1])
   }
 
+  @Test(
+    "The relay is dialled during the sign-in, and the race inherits only a recent dial",
+    arguments: [100, 1_500])
+  func earlyDial(delay: Int64) throws {
+    let host = ScriptedHost(nodes: 1)
+    host.script = { place, _ in place.endpoint.port == 1 ? .answers(after: delay) : nil }
+    let link = try host.open { $0.relays = ["http://n0:2"] }.home
+    _ = link.reachNode { _ in }
+    host.run(50)
+    let early = try #require(host.connections.first { $0.place.endpoint.port == 2 })
+    #expect(early.paths.isEmpty)
+    let node = try host.wait(link.reachNode)
+    #expect((node.way.connection() === early) == (delay == 100))
+    #expect(early.isClosed == (delay != 100))
+  }
+
   @Test("In an order of preference a slow first address takes over, and a failed one is left")
   func preference() throws {
     let host = ScriptedHost(nodes: 3)

@@ -300,6 +300,9 @@ public final class GrpcClient: HttpOwner, @unchecked Sendable {
     return next
   }
 
+  /// Dials before the first call. After a failure, that call dials again and reports its own.
+  package func connectAhead() { _ = try? connected() }
+
   /// Ends the connection once open calls have ended.
   public func drain() { session?.drain() }
 

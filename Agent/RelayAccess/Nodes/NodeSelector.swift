@@ -69,6 +69,8 @@ final class NodeSelector {
 
   // MARK: calls
 
+  func adopt(_ dial: EarlyDial) { dial.hand(to: finder.entrances[0].ways[0]) }
+
   func find(_ done: @escaping (Result<Way, LostRace>) -> Void) -> Cancellation { finder.find(done) }
 
   /// Returns why a way that has won as the last resort carries no session, and has the next call race again. nil: it may.

@@ -45,6 +45,14 @@ package final class Way: @unchecked Sendable {
     return made
   }
 
+  /// Takes over an unused connection, if that has this way's address, CAs and carrier.
+  func takeConnection(of other: Way) {
+    guard first == nil, other.carrier == carrier, other.place.url == place.url,
+      other.place.ca == place.ca
+    else { return }
+    first = other.first.take()
+  }
+
   /// Ends the open calls. The next call connects again.
   func disconnect() {
     first.take()?.close()
