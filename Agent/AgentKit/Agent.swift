@@ -249,8 +249,10 @@ public actor Agent {
     for hub in exchange(&hubs, with: []) { await hub.close() }
     madeRouter?.close()
     let registry = registry
-    try? await within(AgentLimits.farewell, "unregistering") { () async throws(AgentError) in
-      try await registry.unregister()
+    if await registry.isRegistered {
+      try? await within(AgentLimits.farewell, "unregistering") { () async throws(AgentError) in
+        try await registry.unregister()
+      }
     }
     await registry.close()
     supplier?.cancel()

@@ -163,6 +163,8 @@ package actor RegistryLink {
     try await takeOut()
   }
 
+  var isRegistered: Bool { registered != nil }
+
   /// Returns the agents that have a skill.
   package func find(
     _ request: AnycastDiscoverBySkillRequest
