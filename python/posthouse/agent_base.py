@@ -372,7 +372,7 @@ class AgentBase:
         with core.closing_on_error():
             if core.settings.must_locate:
                 await core.requests.await_relay().run_async()
-            self._opened = _Opened(core, await Calls.open(core.requests))
+            self._opened = _Opened(core, await Calls.open(core.requests, core.settings.certified_tenant))
         if self._is_closed:
             self._server = self._server.renewed()
             self._is_closed = False
@@ -400,7 +400,7 @@ class AgentBase:
     @property
     def _identity(self) -> tuple[object, ...]:
         settings = self._settings
-        tenant = settings.credential.info.tenant if settings.credential else None
+        tenant = settings.certified_tenant
         return settings.name, tenant, settings.sign_in, settings.url, settings.relay, settings.directory
 
     async def _close_replaced(self) -> None:

@@ -60,6 +60,10 @@ class Settings:
     carrier: str | None = None
 
     @property
+    def certified_tenant(self) -> str | None:
+        return self.credential.info.tenant if self.credential else None
+
+    @property
     def must_locate(self) -> bool:
         return self.may_locate and not (self.relay and self.registry)
 

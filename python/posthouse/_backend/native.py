@@ -95,6 +95,8 @@ class _Watcher:
 
 
 _watcher = _Watcher()
+# This function never waits, so it keeps the GIL: giving that up for each call would cost a switch of threads.
+_PortBegin = ctypes.PYFUNCTYPE(ctypes.c_bool, ctypes.c_int32, ctypes.c_int64)
 _Slots = ctypes.c_size_t * 2
 _WORD = ctypes.sizeof(ctypes.c_size_t)
 # Threads that share a call must not copy and free its answer at the same time.
@@ -155,9 +157,7 @@ class NativePort:
     def __init__(self, number: int, descriptor: int, reader: PortReader) -> None:
         self._number = number
         self._descriptor = descriptor
-        # This function never waits, so it keeps the GIL: giving that up for each call would cost a switch of threads.
-        begin = ctypes.PYFUNCTYPE(ctypes.c_bool, ctypes.c_int32, ctypes.c_int64)(("posthouse_port_begin", _library))
-        self.claim = functools.partial(begin, number)
+        self.claim = functools.partial(_PortBegin(("posthouse_port_begin", _library)), number)
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(descriptor, self._read, reader)
 

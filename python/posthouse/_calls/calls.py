@@ -151,17 +151,18 @@ class Delivery:
 
 
 class Calls:
-    def __init__(self, requests: AgentRequests, port: Port) -> None:
+    def __init__(self, requests: AgentRequests, port: Port, tenant: str | None = None) -> None:
         self.port = port
         self._requests = requests
-        self._tenant: str | None = None
+        self._tenant = tenant
         # Calls that wait for the tenant's name pass this lock in turn, so that a group keeps its order.
         self._lookup = asyncio.Lock()
         self._waiting_lookups = 0
 
     @classmethod
-    async def open(cls, requests: AgentRequests) -> Calls:
-        return cls(requests, await Port.open(requests))
+    async def open(cls, requests: AgentRequests, tenant: str | None = None) -> Calls:
+        """``tenant`` is that of the agent's credential. Without one, the first call asks the library."""
+        return cls(requests, await Port.open(requests), tenant)
 
     async def full_name(self, skill: str | FoundSkill, timeout: float | None = None) -> str:
         """``tenant/skill``; a name without a tenant is of the API key's."""
