@@ -74,6 +74,7 @@ nav:
           - agents/renewal.md
           - agents/policy.md
           - agents/networks.md
+          - agents/regions.md
           - agents/testing.md
           - agents/debugging.md
       - Channels:
@@ -96,81 +97,83 @@ nav:
           - agents/shell.md
   - Operating:
       - Overview: operating/README.md
-      - One node:
+      - Going to production:
           - operating/install.md
-          - operating/containers.md
-          - operating/platforms.md
-          - operating/service.md
-          - Sample configurations: source/ops/config/README.md
-      - Clusters and regions:
           - operating/cluster.md
-          - operating/replication.md
-          - operating/metadata.md
-          - operating/regions.md
-          - operating/bindings.md
-      - Access and trust:
+          - operating/service.md
           - operating/tenants.md
-          - operating/usage.md
-          - operating/access.md
-          - operating/audit.md
-          - operating/credentials.md
-          - operating/tls.md
-          - operating/issuers.md
-          - operating/peers.md
-      - Network:
-          - operating/proxies.md
-          - operating/quic.md
-          - operating/registry.md
-          - operating/libp2p.md
-      - Kubernetes:
+          - operating/monitoring.md
+          - operating/backup.md
+          - operating/upgrades.md
+      - Containers and Kubernetes:
+          - operating/containers.md
           - operating/kubernetes.md
           - operating/kubernetes-workers.md
           - operating/kubernetes-backups.md
           - operating/kubernetes-regions.md
           - operating/kubernetes-gitops.md
-      - Monitoring and maintenance:
-          - operating/monitoring.md
-          - operating/metrics.md
+      - Calls and usage:
           - operating/console.md
-          - operating/backup.md
-          - operating/after-restore.md
-          - operating/upgrades.md
-      - Runbooks:
-          - By symptom: operating/runbooks/README.md
           - operating/slow-calls.md
           - operating/failed-jobs.md
           - operating/erasing-calls.md
+          - operating/usage.md
+          - operating/metrics.md
+      - Access and trust:
+          - operating/access.md
+          - operating/credentials.md
+          - operating/peers.md
+          - operating/issuers.md
+          - operating/tls.md
+          - operating/audit.md
+      - Network:
+          - operating/proxies.md
+          - operating/quic.md
+          - operating/registry.md
+      - Machines:
+          - operating/platforms.md
+          - operating/sizing.md
+          - operating/memory.md
           - operating/many-skills.md
+          - Sample configurations: source/ops/config/README.md
+      - Regions and replicas:
+          - operating/regions.md
+          - operating/bindings.md
+          - operating/replication.md
+          - operating/metadata.md
+      - Runbooks:
+          - By symptom: operating/runbooks/README.md
           - operating/runbooks/connections.md
           - operating/runbooks/node-not-ready.md
           - operating/runbooks/not-safe.md
           - operating/failures.md
           - operating/runbooks/replicas.md
           - operating/disk.md
-          - operating/memory.md
-          - operating/sizing.md
+          - operating/after-restore.md
           - operating/runbooks/stuck-channels.md
           - operating/runbooks/registry.md
   - Explanation:
+      - explanation/choosing.md
+      - explanation/limits.md
       - explanation/calls.md
-      - explanation/channels.md
       - explanation/guarantees.md
       - explanation/security.md
       - explanation/replication.md
-      - explanation/limits.md
+      - explanation/channels.md
+      - benchmarks.md
   - Reference:
       - Libraries:
           - reference/python.md
           - reference/python-channels.md
           - reference/python-blocking.md
           - reference/python-integrations.md
-          - reference/python-compatibility.md
           - reference/nodejs.md
           - reference/c.md
       - Nodes and commands:
           - reference/commands.md
           - reference/api.md
           - reference/gateway.md
+          - reference/a2a-binding.md
           - reference/settings.md
           - reference/metrics.md
       - General:
@@ -178,6 +181,23 @@ nav:
           - reference/errors.md
           - reference/glossary.md
           - source/CHANGELOG.md
+  - Compatibility:
+      - Overview: compatibility/README.md
+      - Earlier setups:
+          - compatibility/older-versions.md
+          - compatibility/operating.md
+          - compatibility/plain-keys.md
+      - Skytale and SLIM:
+          - compatibility/skytale.md
+          - compatibility/skytale-classes.md
+          - reference/python-compatibility.md
+          - compatibility/slim.md
+      - AgentAnycast:
+          - compatibility/agentanycast.md
+          - compatibility/sidecar.md
+          - compatibility/sidecar-access.md
+          - compatibility/a2a.md
+          - compatibility/libp2p.md
   - Specification:
       - Overview: specification/README.md
       - specification/notation.md
@@ -200,119 +220,107 @@ nav:
       - specification/errors.md
       - specification/records.md
       - specification/vectors.md
-  - Compatibility:
-      - Overview: compatibility/README.md
-      - compatibility/skytale.md
-      - compatibility/skytale-classes.md
-      - compatibility/slim.md
-      - compatibility/agentanycast.md
-      - compatibility/sidecar.md
-      - compatibility/sidecar-access.md
-      - compatibility/a2a.md
-      - compatibility/operating.md
-      - compatibility/plain-keys.md
-      - compatibility/older-versions.md
+  - Internals:
+      - Overview: internals/README.md
+      - internals/architecture.md
+      - internals/glossary.md
+      - Calls:
+          - internals/queues.md
+          - internals/queue-terms.md
+          - internals/queue-rights.md
+          - internals/dispatch.md
+          - internals/queue-pages.md
+          - internals/queue-states.md
+          - internals/queue-loading.md
+          - internals/sessions.md
+          - internals/payloads.md
+          - internals/queue-faults.md
+          - internals/lanes.md
+          - internals/idle-skills.md
+          - internals/call-history.md
+          - internals/catalogue.md
+          - internals/search.md
+          - internals/bans.md
+      - Agents:
+          - internals/agents.md
+          - internals/client-core.md
+          - internals/module-interface.md
+          - internals/module-build.md
+          - internals/module-safety.md
+          - internals/mls.md
+          - internals/members.md
+          - internals/credentials.md
+          - internals/bridges.md
+          - internals/gateway.md
+          - internals/mcp.md
+      - Node:
+          - internals/channel-service.md
+          - internals/tenants.md
+          - internals/recovery.md
+          - internals/backups.md
+          - internals/storage.md
+          - internals/repair.md
+          - internals/takeover.md
+          - internals/quic.md
+      - Cluster:
+          - internals/cluster-host.md
+          - internals/bootstrap.md
+          - internals/joining.md
+          - internals/ring-and-membership.md
+          - internals/etcd.md
+          - internals/links.md
+          - internals/slow-links.md
+          - internals/detours.md
+          - internals/starvation.md
+          - internals/slot-moves.md
+          - internals/copies.md
+          - internals/slow-replication.md
+          - internals/failover.md
+          - internals/switchover.md
+          - internals/regions.md
+          - internals/tokens-in-a-cluster.md
+          - internals/idle-traffic.md
+          - internals/policies.md
+      - Other protocols:
+          - internals/registry-and-gossip.md
+          - internals/slim.md
+          - internals/sidecar.md
+          - internals/p2p.md
+      - Decisions:
+          - Overview: decisions/README.md
+          - decisions/0001-the-node-is-a-value.md
+          - decisions/0002-dependencies.md
+          - decisions/0003-archive-format.md
+          - decisions/0004-tokens-and-ids.md
+          - decisions/0006-what-a-crash-leaves.md
+          - decisions/0007-one-log-and-files-of-runs.md
+          - decisions/0008-paths-user-and-units.md
+          - decisions/0009-regions.md
+          - decisions/0010-failover-by-promises.md
+          - decisions/0011-the-roster-travels-in-commits.md
+          - decisions/0012-outbound-http.md
+          - decisions/0014-issuers-and-peers.md
+          - decisions/0015-bundled-libraries.md
+          - decisions/0016-agents-verify-credentials.md
+          - decisions/0017-the-queue-owns-a-skills-record.md
+          - decisions/0018-lanes.md
+          - decisions/0019-one-election.md
+          - decisions/0020-client-core.md
+          - decisions/0021-websocket.md
+          - decisions/0022-webassembly.md
+          - decisions/0023-pages-in-the-log.md
+          - decisions/0024-private-slots.md
+          - decisions/0025-signed-policy.md
+          - decisions/0026-saved-states.md
+          - decisions/0027-gateway.md
+          - decisions/0028-managed-certificates.md
   - Contributing:
       - Overview: contributing/README.md
       - contributing/building.md
       - contributing/releasing.md
-      - internals/architecture.md
-      - internals/glossary.md
       - Tests and benchmarks:
           - source/Tests/README.md
           - contributing/proofs.md
           - contributing/security-tests.md
           - internals/simulator.md
-          - benchmarks.md
           - contributing/benchmarking.md
-      - Internals:
-          - Calls:
-              - internals/queues.md
-              - internals/queue-terms.md
-              - internals/queue-rights.md
-              - internals/dispatch.md
-              - internals/queue-pages.md
-              - internals/queue-states.md
-              - internals/queue-loading.md
-              - internals/sessions.md
-              - internals/payloads.md
-              - internals/queue-faults.md
-              - internals/lanes.md
-              - internals/idle-skills.md
-              - internals/call-history.md
-              - internals/catalogue.md
-              - internals/search.md
-              - internals/bans.md
-          - Agents:
-              - internals/agents.md
-              - internals/client-core.md
-              - internals/module-interface.md
-              - internals/module-build.md
-              - internals/module-safety.md
-              - internals/mls.md
-              - internals/members.md
-              - internals/credentials.md
-              - internals/bridges.md
-              - internals/gateway.md
-              - internals/mcp.md
-          - Node:
-              - internals/channel-service.md
-              - internals/tenants.md
-              - internals/recovery.md
-              - internals/backups.md
-              - internals/storage.md
-              - internals/repair.md
-              - internals/takeover.md
-              - internals/quic.md
-          - Cluster:
-              - internals/cluster-host.md
-              - internals/bootstrap.md
-              - internals/joining.md
-              - internals/ring-and-membership.md
-              - internals/etcd.md
-              - internals/links.md
-              - internals/slow-links.md
-              - internals/detours.md
-              - internals/starvation.md
-              - internals/slot-moves.md
-              - internals/copies.md
-              - internals/slow-replication.md
-              - internals/failover.md
-              - internals/switchover.md
-              - internals/regions.md
-              - internals/tokens-in-a-cluster.md
-              - internals/idle-traffic.md
-              - internals/policies.md
-          - Other protocols:
-              - internals/registry-and-gossip.md
-              - internals/slim.md
-              - internals/sidecar.md
-              - internals/p2p.md
-          - Decisions:
-              - Overview: decisions/README.md
-              - decisions/0001-the-node-is-a-value.md
-              - decisions/0002-dependencies.md
-              - decisions/0003-archive-format.md
-              - decisions/0004-tokens-and-ids.md
-              - decisions/0006-what-a-crash-leaves.md
-              - decisions/0007-one-log-and-files-of-runs.md
-              - decisions/0008-paths-user-and-units.md
-              - decisions/0009-regions.md
-              - decisions/0010-failover-by-promises.md
-              - decisions/0011-the-roster-travels-in-commits.md
-              - decisions/0012-outbound-http.md
-              - decisions/0014-issuers-and-peers.md
-              - decisions/0015-bundled-libraries.md
-              - decisions/0016-agents-verify-credentials.md
-              - decisions/0017-the-queue-owns-a-skills-record.md
-              - decisions/0018-lanes.md
-              - decisions/0019-one-election.md
-              - decisions/0020-client-core.md
-              - decisions/0021-websocket.md
-              - decisions/0022-webassembly.md
-              - decisions/0023-pages-in-the-log.md
-              - decisions/0024-private-slots.md
-              - decisions/0025-signed-policy.md
-              - decisions/0026-saved-states.md
-              - decisions/0027-gateway.md
-              - decisions/0028-managed-certificates.md

@@ -1,7 +1,8 @@
 """MkDocs hooks that bring the files which the manual links to outside docs/ into the site, below source/.
 
 A Markdown file becomes a page, any other file a page with its text, and a folder its README or a list of its files.
-MkDocs then validates these links and their anchors like all others."""
+MkDocs then validates these links and their anchors like all others. A further hook makes the search prefer the pages
+for users."""
 
 import functools
 import os
@@ -11,10 +12,23 @@ import subprocess
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
+from mkdocs.structure.pages import Page
 
 # Code comes first, so that what looks like a link inside it is skipped.
 CODE_OR_LINK = re.compile(r"^ *(`{3,}).*?^ *\1|`[^`\n]*`|\]\((?![a-z]+:|/)(?P<path>[^)\s#]+)", re.M | re.S)
 IMAGES = {".png", ".jpg", ".svg"}
+# The pages that few users need, and the factor of their search scores. A match in a heading counts 1,000 times as much
+# as one in the text, so a mild factor would leave these pages on top.
+BACKGROUND_PAGES = (
+    "compatibility/",
+    "contributing/",
+    "decisions/",
+    "internals/",
+    "reference/python-compatibility.md",
+    "source/",
+    "specification/",
+)
+BACKGROUND_BOOST = 0.01
 
 
 class Repository:
@@ -80,6 +94,14 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
             )
             waiting |= repository.linked(path) - done
     return files
+
+
+def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
+    """Ranks the background pages lower in the search. Front matter would do that too, but GitHub would show it."""
+    uri = page.file.src_uri
+    if uri.startswith(BACKGROUND_PAGES) and not uri.startswith("source/examples/"):
+        page.meta.setdefault("search", {}).setdefault("boost", BACKGROUND_BOOST)
+    return markdown
 
 
 def on_page_content(html: str, **_: object) -> str:
