@@ -1,5 +1,16 @@
 internal import AdminMessages
 
+extension Health {
+  /// A node's report names the setting in these words.
+  public static let manualFailover: String = "cluster.failover_after = 0s"
+
+  /// The setting is the operator's choice if all nodes have it. On some nodes only, it is a mistake or is left from a restore.
+  fileprivate var isFailoverManual: Bool {
+    !reports.isEmpty
+      && reports.allSatisfy { $0.settingsAgainstFailover == [Self.manualFailover] }
+  }
+}
+
 // These checks say whether the cluster would survive a restart, and the loss of a node.
 extension Check {
   /// The line names the nodes that have tested their files. A failure is among a node's own problems, and replaces this finding.
@@ -29,7 +40,11 @@ extension Check {
       check.look(health).contains { $0.grade >= (check.name == slots.name ? .bad : .warning) }
     }.map(\.name)
     if unwell.isEmpty {
-      return [Finding(check: "failover", grade: .ok, text: "any one node can fail")]
+      let text: String =
+        health.isFailoverManual
+        ? "failover is manual (\(Health.manualFailover)): a lost node's slots wait for an operator"
+        : "any one node can fail"
+      return [Finding(check: "failover", grade: .ok, text: text)]
     }
     return [
       noFailover("the loss of a node may stop slots now", "see the lines: \(Readable.list(unwell))")
@@ -51,13 +66,14 @@ extension Check {
           "failover requires three nodes with replicas, and the ring has \(holders)",
           health.ring.moving > 0 ? "wait until the slots have moved" : "add a node"))
     } else if let store = health.members?.metadata, store.store == "embedded",
-      store.mode == "embedded"
+      store.mode == "embedded", !health.isFailoverManual
     {
       found.append(
         noFailover(
           "no slot fails over while the metadata's host is down",
           "set cluster.metadata = \"auto\" on all nodes, then: posthouse metadata move"))
     }
+    if health.isFailoverManual { return found }
     for report in health.reports where !report.settingsAgainstFailover.isEmpty {
       var finding: Finding = noFailover(
         "failover is off (\(Readable.list(report.settingsAgainstFailover)))",

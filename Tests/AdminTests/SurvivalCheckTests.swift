@@ -49,6 +49,19 @@ struct SurvivalCheckTests {
     }
   }
 
+  @Test("Manual failover is a warning unless all nodes have chosen it, and hides no other obstacle")
+  func manual() {
+    var health: Health = cluster(of: 3)
+    for index in 0..<3 {
+      health.reports[index].settingsAgainstFailover = [Health.manualFailover]
+      #expect(line(.failover, health)?.grade == (index == 2 ? .ok : .warning))
+    }
+    health.members?.metadata = .init(store: "embedded", mode: "embedded")
+    #expect(line(.failover, health)?.text.hasPrefix("failover is manual") == true)
+    health.reports[0].settingsAgainstFailover.append("cluster.majority = false")
+    #expect(line(.failover, health)?.grade == .warning)
+  }
+
   @Test("The line restart claims nothing for an older node, and one node's failure decides it")
   func restart() {
     var health: Health = cluster(of: 3)

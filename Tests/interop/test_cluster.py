@@ -170,8 +170,9 @@ def main() -> int:
         channels = operators(r, c, tenant["api_key"])
         found = poll(20, lambda: all(
             {"links", "clocks", "relays", "certificates"} <= set(rows := checks(c, n))
-            and [name for name, row in rows.items() if row["result"] != "ok"] == ["failover"] for n in everyone))
-        r.check("check looks at links, clocks, relay ids and certificates of all, and only failover is off", found,
+            and all(row["result"] == "ok" for row in rows.values())
+            and "failover is manual" in rows["failover"]["found"] for n in everyone))
+        r.check("check looks at links, clocks, relay ids and certificates of all, and says that failover is manual", found,
                 [checks(c, n) for n in everyone] if not found else "")
 
         # Each in turn, the founder (n1) too.

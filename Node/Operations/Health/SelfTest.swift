@@ -1,4 +1,5 @@
 package import AdminMessages
+import Checks
 import ControlPlane
 import ManagedTls
 package import NodeCore
@@ -48,7 +49,7 @@ extension ClusterHost {
     [
       settings.replicates ? nil : "cluster.copies = false",
       settings.waitsForQuorum ? nil : "cluster.majority = false",
-      settings.failoverAfter.nanoseconds > 0 ? nil : "cluster.failover_after = 0s",
+      settings.failoverAfter.nanoseconds > 0 ? nil : Health.manualFailover,
     ].compactMap(\.self)
   }
 
