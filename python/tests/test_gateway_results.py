@@ -12,6 +12,7 @@ from posthouse._calls.payload import PENDING
 from posthouse._calls.port import Exchange
 from posthouse.integrations._gateway.plain import front
 from posthouse.integrations._gateway.plain.call_request import Preferences
+from posthouse.integrations._gateway.plain.jobs import Job
 from posthouse.integrations._gateway.plain.results import TurnReader
 from posthouse.integrations._gateway.problems import Problem
 from posthouse.integrations._gateway.user_agent import UserCalls
@@ -66,3 +67,14 @@ async def test_no_response_invites_the_repetition_of_a_stored_job(code, monkeypa
     with pytest.raises(Problem) as raised:
         await front._run_job(job, CallOptions(1), Preferences(True, 0), False)
     assert (raised.value.status, raised.value.headers) == (504, {"Location": "/job"})
+
+
+@pytest.mark.parametrize("action", ["status", "answer", "cancel", "erase"])
+async def test_a_silent_relay_does_not_read_as_the_jobs_deadline(action):
+    visit = mock.MagicMock(skill="acme/refund")
+    visit.request.body = mock.AsyncMock(return_value=b'{"question": "1", "value": true}')
+    setattr(visit.agent.handle.return_value, action, mock.AsyncMock(side_effect=PosthouseError("silence", "timeout")))
+    with pytest.raises(PosthouseError) as raised:
+        await getattr(Job(visit, "a" * 32), action)()
+    problem = Problem.of(raised.value)
+    assert problem.status == 503 and "Retry-After" in problem.headers

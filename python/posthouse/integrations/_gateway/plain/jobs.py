@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Awaitable
+from typing import TypeVar
 
 from ...._backend import frames
 from ...._calls.payload import Value
@@ -32,6 +34,8 @@ class _Asked(Exception):
 async def _stop_waiting(_: Question) -> Value:
     raise _Asked
 
+_Reply = TypeVar("_Reply")
+
 
 def _no_job() -> Problem:
     return Problem(404, "not_found", "you have no job with this id: it is mistyped, erased or expired")
@@ -39,6 +43,16 @@ def _no_job() -> Problem:
 
 def question_json(question: Question) -> dict[str, Value]:
     return {"id": question.id, "text": question.text, "value": question.value, "schema": question.schema}
+
+
+async def _from_relay(request: Awaitable[_Reply]) -> _Reply:
+    """Awaits a request that is safe to repeat. The request's timeout must not read as the job's own, which is final."""
+    try:
+        return await request
+    except PosthouseError as error:
+        if error.code == "timeout":
+            error.code = "unavailable"
+        raise
 
 
 class Job:
@@ -51,13 +65,7 @@ class Job:
         self._handle = visit.agent.handle(visit.skill, job_id)
 
     async def status(self) -> CallStatus:
-        try:
-            status = await self._handle.status(RELAY_SECONDS)
-        except PosthouseError as error:
-            # A timeout of this question must not read as the job's own.
-            if error.code == "timeout":
-                error.code = "unavailable"
-            raise
+        status = await _from_relay(self._handle.status(RELAY_SECONDS))
         if status.state == "unknown":
             raise _no_job()
         return status
@@ -123,7 +131,7 @@ class Job:
         try:
             match json.loads(text):
                 case {"question": str(question), "value": value} if question.isprintable() and question.strip():
-                    await self._handle.answer(question, value, RELAY_SECONDS)
+                    await _from_relay(self._handle.answer(question, value, RELAY_SECONDS))
                 case _:
                     raise bad_request('the body must be {"question": ID, "value": ANSWER}')
         except (ValueError, RecursionError) as error:
@@ -131,10 +139,10 @@ class Job:
         await self.visit.respond(204)
 
     async def cancel(self) -> None:
-        await self._handle.cancel(RELAY_SECONDS)
+        await _from_relay(self._handle.cancel(RELAY_SECONDS))
         await self.show()
 
     async def erase(self) -> None:
-        if not await self._handle.erase(RELAY_SECONDS):
+        if not await _from_relay(self._handle.erase(RELAY_SECONDS)):
             raise _no_job()
         await self.visit.respond(204)
