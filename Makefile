@@ -1,6 +1,6 @@
 # Two commands matter: `make demo` shows Posthouse at work, `make test` checks it.
 .DEFAULT_GOAL := help
-.PHONY: help setup build python module node deb release install uninstall demo docs quick test test-all proof bench check sanitize fuzz clean
+.PHONY: help setup build python module node deb release install uninstall demo docs quick test test-all proof soak bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
@@ -49,6 +49,9 @@ test-all: ## The same with more seeds and every end-to-end test
 	@ops/dev/test --all
 proof: ## The full counts (hours); takes STEPS, and resumes; results in build/proofs/results.md
 	@ops/dev/proof $(if $(TRY),--try) $(if $(AGAIN),--again) $(if $(LIST),--list) $(STEPS)
+soak: $(if $(RELEASE),,release) ## An hour in three regions with faults, as root; takes RELEASE=folder and MINUTES
+	@ops/dev/setup test
+	@.venv/bin/python Tests/soak --release "$(or $(RELEASE),build/release)" --minutes "$(or $(MINUTES),60)"
 bench: ## Speed, as in docs/benchmarks.md
 	@ops/dev/setup everything
 	@ops/dev/bench

@@ -321,6 +321,7 @@ nav:
       - Tests and benchmarks:
           - source/Tests/README.md
           - contributing/proofs.md
+          - contributing/soak.md
           - contributing/security-tests.md
           - internals/simulator.md
           - contributing/benchmarking.md

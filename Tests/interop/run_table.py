@@ -131,6 +131,7 @@ TESTS = [
     ("region-restart", ["region_restart.py"], (900, 900), "a rolling restart of 1+1+1 interrupts no call (root)"),
     ("region-restart-221", ["region_restart.py", "--layout", "2+2+1"], (1200, 1200), "nor does one of 2+2+1 (root)"),
     ("region-restart-31", ["region_restart.py", "--layout", "3+1"], (1200, 1200), "nor does one of 3+1 (root)"),
+    ("soak", ["../soak"], (1800, 5400), "the release in three regions with faults: five minutes, or an hour (root)"),
     ("region-policy", ["region_policy.py"], (600, 600), "a revocation while a region is cut off (root)"),
     ("region-sessions", ["region_sessions.py"], (600, 600), "addressed and control calls through lanes (root)"),
     ("region-cut-jobs", ["region_cut_jobs.py"], (900, 900), "jobs outlast the failover of their queue's region (root)"),
@@ -362,7 +363,7 @@ PROOF = {"a2a-tck", "arm64", "python-wire",
 # They measure rates or delays, or bind the ports of the documents, or are about the milliseconds in which an app has no
 # connection (what 3.3.8 publishes then is lost in the app): nothing runs beside them.
 ALONE = {"starved-cluster", "starved-crowd", "idle-skills", "lane-drain", "lane-drain-pairs",
-         "region-policy",
+         "region-policy", "soak",
          "region-slow-links", "region-slow-timed", "region-slow-bbr", "region-cut-jobs", "region-cut-late",
          "region-link-shares", "slow-replicas", "region-election",
          "agent-bypass", "agent-bypass-pairs",

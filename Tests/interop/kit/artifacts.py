@@ -50,7 +50,10 @@ def release_folder(programs: str | pathlib.Path) -> pathlib.Path:
 
 
 def artifact(programs: str | pathlib.Path, kind: str) -> pathlib.Path:
-    folder = release_folder(programs)
+    return artifact_in(release_folder(programs), kind)
+
+
+def artifact_in(folder: pathlib.Path, kind: str) -> pathlib.Path:
     found = list(folder.glob(PATTERNS[kind]))
     if len(found) != 1:
         raise FileNotFoundError(f"{folder} has {len(found)} files named {PATTERNS[kind]}, not one")

@@ -3,7 +3,9 @@
 import ctypes
 import itertools
 import mmap
+import os
 import pathlib
+import shutil
 import subprocess
 
 REGIONS = ("eu", "us", "ap")
@@ -11,6 +13,8 @@ ROUND_TRIP_MS = {frozenset({"eu", "us"}): 80, frozenset({"us", "ap"}): 140, froz
 # These two are constants of wan.c.
 MAX_REGIONS = 8
 ALL_PORTS = -1
+# No process, device or mount outlives a command with this prefix.
+ISOLATED = ("unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child")
 
 
 def round_trip_ms(one, other):
@@ -23,6 +27,17 @@ def host(region, number):
 
 def shell(*words):
     subprocess.run([str(word) for word in words], check=True, stdout=subprocess.DEVNULL)
+
+
+def network_obstacle(*programs):
+    """Returns why this machine cannot run the network, or lacks one of `programs`. Otherwise the text is empty."""
+    if missing := [name for name in ("gcc", "ip", "unshare", "nsenter", *programs) if not shutil.which(name)]:
+        return f"the lab needs {', '.join(missing)}"
+    if os.geteuid() != 0 or not os.path.exists("/dev/net/tun"):
+        return "the lab needs root and /dev/net/tun"
+    if subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True).returncode:
+        return "network namespaces are not allowed here"
+    return ""
 
 
 class Direction(ctypes.Structure):

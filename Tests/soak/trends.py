@@ -1,0 +1,74 @@
+"""Trends in the memory, descriptors and threads of the processes that run throughout a soak."""
+
+import itertools
+import statistics
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from history import Entry, History
+from plan import MEMBERS, NODES, PEER_NODE
+
+PROCESSES = (*NODES, *(f"{node}-etcd" for node in NODES), PEER_NODE, *MEMBERS)
+# In fewer rounds, caches and stored results still grow, and one cut is a large part of a process's life.
+STEADY_ROUNDS = 5
+FEWEST_SAMPLES = 20
+
+
+class Limit(NamedTuple):
+    """The growth that is allowed in a run that reaches a steady state, and in a shorter one."""
+
+    steady: int
+    short: int
+
+
+# Memory is in MiB.
+LIMITS = {"memory": Limit(4, 32), "descriptors": Limit(4, 16), "threads": Limit(2, 8)}
+
+
+def measured_samples(history: History, name: str) -> list[Entry]:
+    """Returns the samples of the longest life of a process, without its first third, in which it warms up."""
+    lives = itertools.groupby(history.find("sample", name=name), key=lambda sample: sample["pid"])
+    longest: list[Entry] = max((list(samples) for _, samples in lives), key=len, default=[])
+    return longest[len(longest) // 3 :]
+
+
+def levels(samples: list[Entry], resource: str) -> tuple[float, float]:
+    """Returns the lower quartile of the first and the last third. A leak raises it, and a brief backlog does not."""
+    values = [sample[resource] for sample in samples]
+    third = len(values) // 3
+    return statistics.quantiles(values[:third])[0], statistics.quantiles(values[-third:])[0]
+
+
+def is_steady(history: History) -> bool:
+    return bool(history.find("plan")[0]["rounds"] >= STEADY_ROUNDS)
+
+
+def leaks(history: History) -> Iterator[str]:
+    """memory, descriptors and threads grow no more than their limits"""
+    for name in PROCESSES:
+        samples = measured_samples(history, name)
+        if len(samples) < FEWEST_SAMPLES:
+            yield f"{name} has too few samples"
+            continue
+        lives = len({sample["pid"] for sample in history.find("sample", name=name)})
+        if lives > 1 + len(history.find("phase", name="restart")):
+            yield f"{name} restarted unasked"
+        for resource, limit in LIMITS.items():
+            first, last = levels(samples, resource)
+            if last - first > (limit.steady if is_steady(history) else limit.short):
+                yield f"{resource} of {name} grew from {first:.1f} to {last:.1f}"
+
+
+def table(history: History) -> Iterator[str]:
+    yield f"{'process':10}{'minutes':>8}{'CPU':>6}{'memory (MiB)':>18}{'descriptors':>18}{'threads':>18}"
+    for name in PROCESSES:
+        samples = measured_samples(history, name)
+        if len(samples) >= FEWEST_SAMPLES:
+            seconds, cpu = (samples[-1][field] - samples[0][field] for field in ("at", "cpu"))
+            columns = ("{:.4g} to {:.4g}".format(*levels(samples, resource)).rjust(18) for resource in LIMITS)
+            yield f"{name:10}{seconds / 60:8.1f}{cpu / seconds:6.0%}{''.join(columns)}"
+    if not is_steady(history):
+        yield "This run is too short for a steady state, so only a fast leak exceeds its limits."
+
+
+CHECKS = (leaks,)
