@@ -179,7 +179,13 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
     show(to: roster.linked.keys.sorted(), at: [], asks: false) { [self] answers in
       isAsking = false
       if isSealed { return }
+      let isUnanswered: Bool = !answers.isEmpty && answers.allSatisfy { $0.response == nil }
       switch verdict(answers) {
+      case .proved where isUnanswered && status.dataDirectory.isNew:
+        // An empty directory may stand in for a disk that is not mounted, which only a witness can tell.
+        loop.schedule(after: .seconds(1)) { [self] in
+          if status.phase == .asking { proveAndServe() }
+        }
       case .proved: serveSlots(after: answers)
       case .accepted(let losses): begin(without: losses)
       case .held(let hold): self.hold(hold)
