@@ -16,6 +16,8 @@ package final class QueueKeyring {
 
   private let queue: QueueName
   private var credential: AgentCredential?
+  /// The end of `credential`. Each response asks for the expiry, and a copy of the whole credential would be wasteful.
+  private var expiresUnix: Int64
   /// Set while a renewed credential does not cover the skill.
   private var lostRight: AgentError?
   private let intervalSeconds: Int64?
@@ -41,7 +43,9 @@ package final class QueueKeyring {
   ) throws(AgentError) {
     self.queue = queue
     self.roots = roots
-    credential = settings.credential
+    let current: AgentCredential? = settings.credential
+    credential = current
+    expiresUnix = current?.certificate.expiresUnix ?? .max
     intervalSeconds = settings.keyUpdateInterval?.components.seconds
     for (secret, source) in try secrets.candidates(for: queue) {
       guard let usable = try? QueueSecret(secret, of: queue) else { throw .sealing }
@@ -93,6 +97,7 @@ package final class QueueKeyring {
   package func adopt(_ renewed: AgentCredential) -> Bool {
     if renewed.certificate == credential?.certificate { return false }
     credential = renewed
+    expiresUnix = renewed.certificate.expiresUnix
     lostRight = renewed.certificate.mayServe(queue.skill) ? nil : renewed.refusal(toServe: queue)
     let accepted: ClosedRange<UInt32> = generations
     keys = keys.filter { accepted.contains($0.value.generation) }
@@ -103,7 +108,9 @@ package final class QueueKeyring {
   }
 
   /// Returns the error of a credential that has expired, or that no longer covers the skill.
-  package func lapse(at now: Int64) -> AgentError? { lostRight ?? credential?.expiry(at: now) }
+  package func lapse(at now: Int64) -> AgentError? {
+    lostRight ?? (now > expiresUnix ? credential?.expiry(at: now) : nil)
+  }
 
   // MARK: the queue's keys
 
