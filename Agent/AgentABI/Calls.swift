@@ -175,10 +175,20 @@ final class Calls: @unchecked Sendable {
 
   func begin(_ method: String, _ json: String, _ data: [UInt8]) -> Int64 {
     let ticket = makeTicket()
+    let fields: CallFields = CallFields(json)
+    do throws(AgentError) {
+      if let answer = try Objects.runAtOnce(method, fields) {
+        finish(ticket, answer)
+        return ticket
+      }
+    } catch {
+      finish(ticket, Answer(error))
+      return ticket
+    }
     let task = Task.detached { [self] in
       let answer: Answer
       do throws(AgentError) {
-        answer = try await objects.run(method, CallFields(json), data)
+        answer = try await objects.run(method, fields, data)
       } catch {
         answer = Answer(error)
       }

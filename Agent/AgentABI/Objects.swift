@@ -25,6 +25,17 @@ actor Objects {
 
   nonisolated func channel(_ number: Int64) -> OpenChannel? { channels.withLock { $0[number] } }
 
+  /// Runs a method on the program's thread, which saves two switches of threads. Returns nil for a method that may wait.
+  static func runAtOnce(_ method: String, _ fields: CallFields) throws(AgentError) -> Answer? {
+    switch method {
+    case "credential" where fields.text("credential_file") == nil: return try .credential(fields)
+    case "close_port":
+      SkillPort.close(Int32(clamping: fields.id("port")))
+      return Answer()
+    default: return nil
+    }
+  }
+
   func run(
     _ method: String, _ fields: CallFields, _ data: [UInt8]
   ) async throws(AgentError) -> Answer {
@@ -39,9 +50,6 @@ actor Objects {
       return Answer()
     case "locate":
       return Answer(located: try await AgentSettings(locatingBy: fields, program).located())
-    case "close_port":
-      SkillPort.close(Int32(clamping: fields.id("port")))
-      return Answer()
     case "create", "open", "channels", "connection", "join", "join_added", "offer_packages",
       "welcome", "key_package", "close_agent", "await_relay", "current_credential",
       "register", "unregister", "current_relay", "trust", "open_port", "tenant", "trust_skill",
