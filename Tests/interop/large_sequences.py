@@ -3,7 +3,6 @@
 
 import json
 import pathlib
-import re
 import subprocess
 import sys
 import tempfile
@@ -42,7 +41,10 @@ def restore_old_backup(folder):
         key = node.create_tenant("acme")
         node.posthouse("backup", "create", str(folder / "backup"))
     mark = folder / "backup/BACKUP"
-    mark.write_text(re.sub(r"taken \d+", f"taken {time.time_ns() - 365 * 86_400 * 10**9}", mark.read_text()))
+    # A manifest would expose the changed date, so the backup gets the form of version 0.3.0, which has none.
+    (folder / "backup/manifest.json").unlink()
+    title = mark.read_text().splitlines()[0]
+    mark.write_text(f"{title}\ntaken {time.time_ns() - 365 * 86_400 * 10**9}\n")
     words = ["backup", "restore", "--from", folder / "backup", "--data", folder / "data"]
     subprocess.run([f"{ARGUMENTS.bin}/posthouse", *words], check=True, capture_output=True, timeout=60)
     return key
