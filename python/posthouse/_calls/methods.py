@@ -79,7 +79,8 @@ class CallMethods(_HasCalls):
             AuthError: This agent may not call the skill.
         """
         load = results.loader(result_type)
-        is_plain = key is wait is affinity is group is attempts is on_question is worker is self._pin is None
+        is_plain = key is None and wait is None and affinity is None and group is None and attempts is None
+        is_plain = is_plain and on_question is None and worker is None and self._pin is None
         if is_plain and not strict_key and not control:
             return await self._calls.call_plain(skill, request, timeout, load)
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
