@@ -152,7 +152,7 @@ public struct ReplicaFollower: Sendable {
       }
     }
     update(owner) { stream in
-      stream.unfinished.append(rows)
+      if !rows.isEmpty || !isOpen { stream.unfinished.append(rows) }
       if isOpen { return }
       for page in exchange(&stream.unfinished, with: []) {
         write.jobs.append(.changes(page, position: position, followed: stream.followed!))
