@@ -17,6 +17,10 @@ public struct TrimSchedule: Sendable {
       self.cpuSeconds = cpuSeconds
       self.time = time
     }
+
+    func isBusy(since earlier: Sample) -> Bool {
+      cpuSeconds - earlier.cpuSeconds > Double((time - earlier.time).nanoseconds) / 1e9 / 10
+    }
   }
 
   /// A backlog that shrinks is returned in steps of this size, as the duration of a trim grows with its bytes.
@@ -30,7 +34,12 @@ public struct TrimSchedule: Sendable {
   private var trimmed: Sample
   /// The highest `countedBytes` since then.
   private var peakBytes: Int
+  /// The load is averaged over the second from this sample, as the timers of an idle node can fill a shorter period.
+  private var secondStart: Sample
+  /// The end of the last busy second.
   private var busyAt: Instant
+  /// The end of the last busy period between two samples.
+  private var burstAt: Instant
   private var pauseEnd: Instant = .zero
 
   public init(limitBytes: Int, first: Sample) {
@@ -38,20 +47,25 @@ public struct TrimSchedule: Sendable {
     last = first
     trimmed = first
     peakBytes = first.countedBytes
+    secondStart = first
     busyAt = first.time
+    burstAt = first.time
   }
 
   /// The time until the next sample. It is short while a busy node could reach its limit within a second.
   public var period: Interval {
     let isNear: Bool = limitBytes - last.processBytes < 1 << 30
     if !isNear { return .seconds(1) }
-    return last.time - busyAt < Self.quietTime ? .milliseconds(25) : .milliseconds(250)
+    return last.time - burstAt < Self.quietTime ? .milliseconds(25) : .milliseconds(250)
   }
 
   /// Returns whether a trim is due. `finishTrim` follows it.
   public mutating func receive(_ sample: Sample) -> Bool {
-    let seconds: Double = Double((sample.time - last.time).nanoseconds) / 1e9
-    if sample.cpuSeconds - last.cpuSeconds > seconds / 10 { busyAt = sample.time }
+    if sample.isBusy(since: last) { burstAt = sample.time }
+    if sample.time - secondStart.time >= .seconds(1) {
+      if sample.isBusy(since: secondStart) { busyAt = sample.time }
+      secondStart = sample
+    }
     last = sample
     peakBytes = max(peakBytes, sample.countedBytes)
     guard sample.time >= pauseEnd else { return false }
@@ -70,6 +84,7 @@ public struct TrimSchedule: Sendable {
   public mutating func finishTrim(_ sample: Sample) {
     pauseEnd = sample.time + Interval(nanoseconds: 9 * (sample.time - last.time).nanoseconds)
     last = sample
+    secondStart = sample
     trimmed = sample
     peakBytes = sample.countedBytes
   }

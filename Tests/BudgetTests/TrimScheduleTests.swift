@@ -28,6 +28,18 @@ struct TrimScheduleTests {
     #expect(trims(busyUntil: 10, used: 300) == [12])
   }
 
+  @Test("A node whose timers take 20 ms of each second is quiet, however often it is sampled")
+  func bursts() {
+    func sample(_ milliseconds: Int64) -> TrimSchedule.Sample {
+      TrimSchedule.Sample(
+        processBytes: 60 * mib, countedBytes: 0, cpuSeconds: Double(milliseconds / 1_000) * 0.02,
+        at: .zero + .milliseconds(milliseconds))
+    }
+    var schedule = TrimSchedule(limitBytes: 512 * mib, first: sample(0))
+    let due: Int64? = stride(from: 25, to: 10_000, by: 25).first { schedule.receive(sample($0)) }
+    #expect(due == 2_000)
+  }
+
   @Test("A backlog that shrinks is returned in steps, also on a busy node")
   func steps() { #expect(trims(counted: { max(100 - 4 * $0, 0) }, used: 300) == [8, 16, 24]) }
 
