@@ -17,11 +17,13 @@ from processes import Processes, in_region
 
 HERE = pathlib.Path(__file__).resolve().parent
 # The caches and the history of calls are small, so that they are full before a trend is measured.
-SETTINGS = ("loops=2", "memory.limit=256MiB", "queues.history=500")
+SETTINGS = ("loops=2", "memory.limit=128MiB", "queues.history=500")
 # The peer's node shares a network, and so the loopback address, with a node of the other cluster.
 PEER_SETTINGS = ("grpc=127.0.0.1:0", "http=127.0.0.1:0", "registry.listen=127.0.0.1:0")
 # The first credentials expire within the first round, so even the shortest run depends on their renewal.
 FIRST_LIFE_SECONDS = 270
+# By default, V8 lets garbage accumulate for longer than a soak lasts, which looks like a leak.
+NODEJS = ("node", "--expose-gc", "--max-semi-space-size=1")
 GATEWAY_ADDRESS = "127.0.0.1:9443"
 WAIT_SECONDS = 300
 
@@ -118,7 +120,7 @@ class Deployment:
             self._start_gateway(member.region, package, variables)
         elif member.package == "node":
             worker = [HERE / "worker.mjs", json.dumps({"skills": SKILLS, "parts": PARTS, "keep": KEEP_SECONDS})]
-            self.processes.start(name, member.region, "node", *worker, NODE_PATH=str(package), **variables)
+            self.processes.start(name, member.region, *NODEJS, *worker, NODE_PATH=str(package), **variables)
         else:
             variables["POSTHOUSE_CACHE_DIR"] = str(self._installed / "cache")
             self.processes.start(name, member.region, package / "bin/python", HERE / "agent.py", **variables)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from history import Entry, History
 from plan import KINDS, MEMBERS, NODES, PEER_NODE, REVOCATION_SECONDS, SKILLS, phases
-from promises import outcome
+from promises import outcome, plain_kinds
 
 
 def during(phase: Entry, entries: list[Entry]) -> list[Entry]:
@@ -88,10 +88,10 @@ def missing_events(history: History) -> Iterator[str]:
 
 
 def must_progress(phase: Entry, caller: str, kind: str) -> bool:
-    """In a region that is cut off, only plain calls go on. Guests have none, and the gateway's streams are jobs."""
+    """In a region that is cut off, only plain calls go on. A guest's calls are never local."""
     if phase["name"] != "cut" or MEMBERS[caller].region != phase["region"]:
         return True
-    return kind in {"buyer": (), "gateway": ("call", "once")}.get(caller, ("call", "once", "stream"))
+    return caller != "buyer" and kind in plain_kinds(caller)
 
 
 def missing_work(history: History) -> Iterator[str]:

@@ -18,12 +18,15 @@ def in_region(region: str, *words: object) -> list[str]:
 def sample(name: str, pid: int) -> None:
     """Records anonymous memory, because the kernel drops and reads a program's mapped files as it likes."""
     folder = pathlib.Path(f"/proc/{pid}")
-    descriptors = len(os.listdir(folder / "fd"))
+    targets = [os.readlink(link) for link in (folder / "fd").iterdir()]
+    # A node keeps each table of its database open. A second descriptor, or one of a deleted table, is not counted here.
+    tables = len({target for target in targets if target.endswith((".sst", ".run"))})
     ticks = sum(map(int, (folder / "stat").read_text().rpartition(")")[2].split()[11:13]))
     status = {key: int(value) for key, value in re.findall(r"(\w+):\s+(\d+)", (folder / "status").read_text())}
     if "RssAnon" in status:
-        figures = {"descriptors": descriptors, "threads": status["Threads"], "cpu": ticks / os.sysconf("SC_CLK_TCK")}
-        record("sample", name=name, pid=pid, memory=(status["RssAnon"] + status["VmSwap"]) / 1024, **figures)
+        memory = (status["RssAnon"] + status["VmSwap"]) / 1024
+        counts = {"descriptors": len(targets) - tables, "tables": tables, "threads": status["Threads"]}
+        record("sample", name=name, pid=pid, memory=memory, **counts, cpu=ticks / os.sysconf("SC_CLK_TCK"))
 
 
 class Processes:

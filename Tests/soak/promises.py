@@ -7,6 +7,12 @@ from plan import MEMBERS, PARTS, PAYROLL_CALLER, REVOCATION_SECONDS
 
 # An operation that began this long before a cut may still be running when the cut comes.
 RUNNING_SECONDS = 5
+CALLER_LEASE_SECONDS = 15
+
+
+def plain_kinds(caller: str) -> tuple[str, ...]:
+    """Returns the kinds of work that have no key. The gateway's streams are jobs."""
+    return ("call", "once") if caller == "gateway" else ("call", "once", "stream")
 
 
 def is_forbidden(begin: Entry) -> bool:
@@ -32,10 +38,14 @@ def is_documented(history: History, begin: Entry, error: Entry) -> bool:
     """Tells whether the manual allows this failure. No job may fail."""
     if begin["kind"] == "call" and error["code"] == "call_failed":
         return any(start["by"].startswith("canary") for start in history.find("start", op=begin["op"]))
-    if begin["kind"] == "once" and error["code"] in ("dead_letter", "call_lost"):
-        cuts = history.find("phase", name="cut")
-        return any(cut["began"] - RUNNING_SECONDS < begin["at"] < cut["at"] for cut in cuts)
-    return False
+    cuts = [
+        cut for cut in history.find("phase", name="cut") if cut["began"] - RUNNING_SECONDS < begin["at"] < cut["at"]
+    ]
+    if error["code"] == "cancelled" and begin["kind"] in plain_kinds(begin["by"]):
+        # A call without a key ends if its caller is disconnected from the call's queue.
+        is_cut_off = any(cut["region"] == MEMBERS[begin["by"]].region and begin["at"] < cut["began"] for cut in cuts)
+        return is_cut_off and error["at"] - begin["at"] > CALLER_LEASE_SECONDS
+    return bool(cuts) and begin["kind"] == "once" and error["code"] in ("dead_letter", "call_lost")
 
 
 def lost_work(history: History) -> Iterator[str]:

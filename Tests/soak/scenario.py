@@ -11,13 +11,14 @@ from deployment import Deployment
 from history import FILE_NAME, record
 from kit.wan import REGIONS, Wan, shell
 from plan import MEMBERS, NODES, PEER_NODE, ROLES, SKILLS, Member, phases
-from workload import SWITCH
+from workload import REST, SWITCH
 
 PACKET_LOSS = 0.01
 # The revoked agent keeps trying for this long, which is beyond the delay of its stored jobs.
 REVOKED_SECONDS = 30
 # The workers get this time to sign in with their renewed credentials.
 ADOPTION_SECONDS = 10
+REST_SECONDS = 15
 
 
 class Scenario:
@@ -116,7 +117,15 @@ class Scenario:
             self._work_until(self._phase_end)
             lost = self._wan.dropped - dropped
             record("phase", round=self._round, name=name, began=began, region=self._region, lost_packets=lost)
+            if name == "recovery":
+                self._rest()
         self._finish()
+
+    def _rest(self) -> None:
+        """A node returns its free memory only while it is quiet, so only then do its samples show what it uses."""
+        REST.touch()
+        self._work_until(time.monotonic() + REST_SECONDS)
+        REST.unlink()
 
     def _finish(self) -> None:
         self._say("waiting for the open operations")

@@ -21,8 +21,8 @@ class Limit(NamedTuple):
     short: int
 
 
-# Memory is in MiB.
-LIMITS = {"memory": Limit(4, 32), "descriptors": Limit(4, 16), "threads": Limit(2, 8)}
+# Memory is in MiB. The open tables of a database accumulate from one compaction to the next.
+LIMITS = {"memory": Limit(4, 32), "descriptors": Limit(4, 16), "tables": Limit(16, 32), "threads": Limit(2, 8)}
 
 
 def measured_samples(history: History, name: str) -> list[Entry]:
@@ -33,10 +33,13 @@ def measured_samples(history: History, name: str) -> list[Entry]:
 
 
 def levels(samples: list[Entry], resource: str) -> tuple[float, float]:
-    """Returns the lower quartile of the first and the last third. A leak raises it, and a brief backlog does not."""
+    """Returns the level of each half of the samples. A leak raises it, and a brief backlog does not.
+
+    Memory counts at its lowest, because allocators keep free pages. The fewest descriptors would be those of a cut."""
     values = [sample[resource] for sample in samples]
-    third = len(values) // 3
-    return statistics.quantiles(values[:third])[0], statistics.quantiles(values[-third:])[0]
+    halves = (values[: len(values) // 2], values[len(values) // 2 :])
+    first, last = (min(half) if resource == "memory" else statistics.quantiles(half)[0] for half in halves)
+    return first, last
 
 
 def is_steady(history: History) -> bool:
@@ -60,7 +63,7 @@ def leaks(history: History) -> Iterator[str]:
 
 
 def table(history: History) -> Iterator[str]:
-    yield f"{'process':10}{'minutes':>8}{'CPU':>6}{'memory (MiB)':>18}{'descriptors':>18}{'threads':>18}"
+    yield f"{'process':10}{'minutes':>8}{'CPU':>6}" + "".join(resource.rjust(18) for resource in LIMITS)
     for name in PROCESSES:
         samples = measured_samples(history, name)
         if len(samples) >= FEWEST_SAMPLES:

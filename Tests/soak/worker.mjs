@@ -48,5 +48,6 @@ setInterval(() => {
   known = agent.credential.fingerprint;
   record("credential", { fingerprint: known });
 }, 500).unref();
+setInterval(globalThis.gc, 30_000).unref();
 await agent.serve();
 await agent.close();

@@ -15,6 +15,8 @@ from plan import INTERVAL_SECONDS, REREAD_SECONDS, TIMEOUT_SECONDS
 
 # The callers begin operations while this file exists.
 SWITCH = pathlib.Path("working")
+# The callers pause while this file exists.
+REST = pathlib.Path("resting")
 Request = dict[str, Any]
 
 
@@ -46,6 +48,8 @@ class Workload:
             await asyncio.sleep(0.2)
         async with asyncio.TaskGroup() as operations:
             for number, kind in enumerate(itertools.cycle(kinds)):
+                while REST.exists():
+                    await asyncio.sleep(0.5)
                 if stop.is_set() or not SWITCH.exists():
                     break
                 operations.create_task(self._operate(kind, number))
@@ -75,7 +79,7 @@ class Workload:
             case "job":
                 record("result", op=op, value=await self._result_after_rollback(await self._submit(kind, request)))
                 again = time.monotonic() + REREAD_SECONDS
-                while SWITCH.exists() and time.monotonic() < again:
+                while SWITCH.exists() and (time.monotonic() < again or REST.exists()):
                     await asyncio.sleep(2)
                 record("result", op=op, value=await client.result(await client.submit(kind, request)))
             case "approval":

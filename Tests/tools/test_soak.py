@@ -67,7 +67,7 @@ def sound_round():
     yield from (entry(450, "exit", name=node, status=0) for node in (*plan.NODES, plan.PEER_NODE))
     yield entry(550, "isolated", members={"result": "bad"})
     for name, at in itertools.product(trends.PROCESSES, range(0, 700, 10)):
-        yield entry(at, "sample", name=name, pid=1 + (at > 450), memory=50, descriptors=30, threads=9)
+        yield entry(at, "sample", name=name, pid=1 + (at > 450), memory=50, descriptors=30, tables=5, threads=9)
     yield entry(700, "queue", skill="job", state={"waiting": 0, "running": 0})
     yield entry(700, "finished")
 
@@ -175,14 +175,26 @@ class Checker(unittest.TestCase):
     def test_a_job_may_wait_while_its_callers_region_is_cut_off(self):
         self.assertEqual(problems(planted("result", {"op": "shop-eu.job.cut"}, change(at=610))), "")
 
+    def test_a_cut_may_cancel_only_the_running_plain_calls_of_its_region(self):
+        for op, began, is_allowed in (
+            ("shop-eu.call.0", 499, True),
+            ("shop-eu.call.0", 510, False),
+            ("shop-us.call.0", 499, False),
+            ("shop-eu.job.0", 499, False),
+        ):
+            error = entry(601, "error", op=op, code="cancelled", text="cancelled")
+            found = problems([*sound_round(), *operation(op, began, "shop-ap"), error])
+            self.assertEqual(found, "" if is_allowed else f"{op}: cancelled")
+
     def test_each_planted_fault_is_found(self):
         for words, event, fields, fault in FAULTS:
             with self.subTest(words, event=event, **fields):
                 self.assertIn(words, problems(planted(event, fields, fault)))
 
     def test_restarts_do_not_hide_a_slow_leak(self):
-        for resource in trends.LIMITS:
-            self.assertIn(f"{resource} of eu1 grew", problems(hour(resource, lambda age: 50 + age / 5), trends.CHECKS))
+        for resource, per_minute in {"memory": 0.25, "descriptors": 0.25, "tables": 1, "threads": 0.2}.items():
+            leaking = hour(resource, lambda age, rate=per_minute: 50 + rate * age)
+            self.assertIn(f"{resource} of eu1 grew", problems(leaking, trends.CHECKS))
 
     def test_a_warm_up_and_passing_backlogs_are_no_trend(self):
         for by_age in (lambda age: 5 * min(age, 15), lambda age: 90 if age > 40 and age % 5 < 2 else 50):
