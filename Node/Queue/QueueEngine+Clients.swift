@@ -225,12 +225,13 @@ extension QueueEngine {
 
   mutating func unfollow(_ call: Call, where isGone: (Call.Cursor) -> Bool) {
     let gone = call.cursors.filter(isGone)
+    if gone.isEmpty { return }
     call.cursors.removeAll(where: isGone)
     for cursor in gone where !call.cursors.contains(where: { $0.client == cursor.client }) {
       clients[cursor.client]?.calls.remove(call)
       clients[cursor.client]?.starved.remove(call)
     }
-    if !gone.isEmpty { lines.update(call) }
+    lines.update(call)
   }
 
   mutating func addCredit(_ bytes: Int, to call: Call, tag: UInt64, of id: UInt64) {

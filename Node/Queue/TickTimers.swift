@@ -34,9 +34,9 @@ struct TickTimers<Element: Hashable & Comparable> {
   /// nil stands for no timer.
   mutating func move(_ element: Element, from old: Int64?, to new: Int64?) {
     if old == new { return }
-    if let old {
-      timers[old]?.remove(element)
-      if timers[old]?.isEmpty == true { timers[old] = nil }
+    if let old, let index = timers.index(forKey: old) {
+      timers.values[index].remove(element)
+      if timers.values[index].isEmpty { timers.remove(at: index) }
     }
     if let new { timers[new, default: []].insert(element) }
   }

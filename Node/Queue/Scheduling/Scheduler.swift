@@ -135,23 +135,26 @@ struct Scheduler {
         if found == .noControlSlot, worker.hasUnusedControlSlot(in: table) { passesTurn = true }
         return found == nil && worker.client.map(hasCredit) == true
       }
-      let worker =
-        ticket.track.worker == 0
-        ? chooseWorker(for: call, oldest: oldest, at: now, where: fits)
-        : workers[ticket.track.worker].flatMap { fits($0) ? $0 : nil }
+      let worker: Worker? =
+        if ticket.track.worker != 0 {
+          workers[ticket.track.worker].flatMap { fits($0) ? $0 : nil }
+        } else if workers.spansRegions, fault != .regionsIgnored {
+          chooseAmongRegions(for: call, oldest: oldest, at: now, where: fits)
+        } else {
+          workers.choose(avoiding: call.row.worker, where: fits)
+        }
       if let worker { best = (call, ticket, worker) }
       if passesTurn { heldBack.append(call) }
     }
     return best.map { ($0.call, $0.worker) }
   }
 
-  private func chooseWorker(for call: Call, oldest: Call, at now: Now, where fits: (Worker) -> Bool)
+  private func chooseAmongRegions(
+    for call: Call, oldest: Call, at now: Now, where fits: (Worker) -> Bool
+  )
     -> Worker?
   {
     let last = call.row.worker
-    guard workers.spansRegions, fault != .regionsIgnored else {
-      return workers.choose(avoiding: last, where: fits)
-    }
     guard workers.home != nil else {
       return workers.choose(in: call.region, avoiding: last) { $0.id != last && fits($0) }
         ?? workers.choose(avoiding: last, where: fits)

@@ -24,6 +24,10 @@ final class Turn {
   /// Counts one more call of a member. A new member goes just ahead of the one that was served last: it waits one round at most,
   /// and no stream of new members can starve an old one.
   func join(_ name: Name) -> Turn {
+    if let lastServed, lastServed.name == name {
+      lastServed.calls += 1
+      return lastServed
+    }
     let member = members[name] ?? Turn(name, servedAt: servedAt + Interval(nanoseconds: -1))
     if member.calls == 0 { members[name] = member }
     member.calls += 1
