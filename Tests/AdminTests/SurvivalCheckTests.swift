@@ -57,6 +57,7 @@ struct SurvivalCheckTests {
       #expect(line(.failover, health)?.grade == (index == 2 ? .ok : .warning))
     }
     health.members?.metadata = .init(store: "embedded", mode: "embedded")
+    health.members?.nodes[0].hostsMetadata = true
     #expect(line(.failover, health)?.text.hasPrefix("failover is manual") == true)
     health.reports[0].settingsAgainstFailover.append("cluster.majority = false")
     #expect(line(.failover, health)?.grade == .warning)
