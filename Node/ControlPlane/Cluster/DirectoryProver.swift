@@ -6,8 +6,8 @@ import PeerRpc
 import SlotStore
 
 /// A node serves its slots only by the data directory that the cluster knows. When it starts it asks all whom it knows, for
-/// a second: who reaches nobody serves as ever. Then it shows the directory to some each second, so that they know how far
-/// it has come, and it hears when another run of it is there.
+/// a second: a node that reaches nobody serves, unless its directory is empty. Then it shows the directory to some each
+/// second, so that they know how far it has come, and it hears when another run of it is there.
 package final class DirectoryProver: ClusterPart, @unchecked Sendable {
   /// The directory has begun anew with this start: an accepted loss.
   private var isRenewed = false
@@ -183,6 +183,9 @@ package final class DirectoryProver: ClusterPart, @unchecked Sendable {
       switch verdict(answers) {
       case .proved where isUnanswered && status.dataDirectory.isNew:
         // An empty directory may stand in for a disk that is not mounted, which only a witness can tell.
+        if local.silence.isNews("witness", at: loop.now.monotonic) {
+          node.log.warn("this node's data directory is empty, so it waits for another node")
+        }
         loop.schedule(after: .seconds(1)) { [self] in
           if status.phase == .asking { proveAndServe() }
         }
