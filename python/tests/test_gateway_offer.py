@@ -3,6 +3,7 @@
 import argparse
 import hashlib
 import inspect
+from unittest import mock
 
 import pytest
 from posthouse import PosthouseError, TransportError
@@ -10,7 +11,7 @@ from posthouse._calls.calls import Calls
 from posthouse.integrations._gateway import offer
 from posthouse.integrations._gateway.patterns import SkillPattern
 from posthouse.integrations._gateway.plain.components import PREFIX, as_components
-from posthouse.integrations._gateway.user_agent import UserCalls, key_of_user
+from posthouse.integrations._gateway.user_agent import UserAgent, UserCalls, key_of_user
 
 NAMES = ["acme/pdf", "acme/pdf@peer", "globex/pdf", "globex/pdf@peer", "pdf", "acme/*", "acme/pdf\n", "acme/pdf/x"]
 
@@ -34,6 +35,13 @@ def test_each_method_with_a_key_is_tied_to_the_user():
     methods = inspect.getmembers(Calls, inspect.isfunction)
     keyed = {name for name, one in methods if "key" in inspect.signature(one).parameters and name[0] != "_"}
     assert keyed and keyed <= vars(UserCalls).keys()
+
+
+async def test_a_call_without_options_stays_within_the_offer():
+    port = mock.Mock(**{"begin.side_effect": AssertionError("the call has left")})
+    agent = UserAgent(mock.Mock(), port, mock.AsyncMock(**{"admits.return_value": False}), "ann")
+    with pytest.raises(PosthouseError, match="no such skill"):
+        await agent.call("acme/pdf", b"")
 
 
 async def test_a_record_outlasts_an_outage_and_not_its_deletion(monkeypatch):

@@ -41,6 +41,9 @@ class UserCalls(Calls):
     def _own(self, key: str) -> str:
         return key_of_user(self._user, key)
 
+    def _known_name(self, skill: str | FoundSkill) -> None:
+        """No name is known without the offer, so each call passes ``_resolve`` and ``_open_call``."""
+
     async def _resolve(self, skill: str | FoundSkill, timeout: float | None) -> tuple[str, float]:
         name = name_to_call(skill)
         if "/" not in name:
