@@ -241,9 +241,13 @@ def killed(r: Report, c: Cluster, nodes: list[Member], key: str, home: str, roun
     upload(nodes[0], key, did, range(1, count + 1))
     taken: list[int] = []
     over = threading.Event()
+    before = 0
 
     def taker(place: int) -> None:
         while not over.is_set():
+            # Each round has a share, or a failover during a slow start would leave no package for the next.
+            if not poll(1, lambda: len(taken) < before + 48):
+                continue
             status, answer = take(nodes[place], key, did)
             if status == 200:
                 taken.append(number_of(answer))
