@@ -34,6 +34,7 @@ class _Asked(Exception):
 async def _stop_waiting(_: Question) -> Value:
     raise _Asked
 
+
 _Reply = TypeVar("_Reply")
 
 
