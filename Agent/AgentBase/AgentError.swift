@@ -66,7 +66,7 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
 
   /// The remedy for the program's author. The catalogue's own advice is for operators.
   package static func remedy(_ code: FaultCode) -> String {
-    let check = "check the api_key or POSTHOUSE_API_KEY"
+    let check = "check the credential (POSTHOUSE_CREDENTIAL_FILE) or api_key (POSTHOUSE_API_KEY)"
     return switch code {
     case .unauthorized: "\(check), or ask the tenant's owner for a new key"
     case .keyRevoked: "ask the tenant's owner for a new credential or key, or \(check)"

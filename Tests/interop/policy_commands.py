@@ -58,6 +58,12 @@ def manual(report, agents):
     report.check("the explanation is that of the page", shown in run(only))
     becomes("ada", "refund", "forbidden")
     becomes("buyer", "acme/quote", "forbidden")
+    mistaken = shell(
+        'posthouse policy trust globex "$(posthouse root show acme.root -o name)" --root acme.root --dry-run'
+    )
+    report.check(
+        "the owner's fingerprint for a partner gets a warning", "your own root" in mistaken.stdout + mistaken.stderr
+    )
     run(partner)
     becomes("buyer", "acme/quote", "ok")
     becomes("ada", "quote", "ok")

@@ -114,6 +114,8 @@ def filters(s):
         "--failed --worker-version 1": 0,
     }.items():
         s.same(f"--dry-run {words} counts {wanted}", s.count(*words.split()), wanted)
+    mistyped = s.owner.run("retry", QUEUE, "--failed", "--worker-version", "1", "--dry-run").stdout
+    s.report.check("a retry explains a version that matches no job", "exact version" in mistyped)
     s.report.check("the metrics count failed jobs", f'skill_failed_jobs{{skill="{QUEUE}"}} 4' in s.node.metrics())
     return early
 

@@ -23,6 +23,10 @@ enum Remedy {
       .unauthorized where command.first == "credential":
       return
         "An API key comes from the node: use its admin socket, an admin token, or --url with --tenant-key-file."
+        + (fault.code == .unreachable ? " A port with TLS requires https://." : "")
+    case .unreachable where command.first == "policy":
+      return
+        "The node stores the policy: use its admin socket, an admin token, or --url with --tenant-key-file."
     case .unreachable where command == ["cluster", "join"]:
       return
         "Check that the token's node runs, and that its cluster port is open to this machine. Then repeat the command."

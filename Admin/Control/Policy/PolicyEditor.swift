@@ -64,7 +64,8 @@ struct PolicyEditor {
     if !call.parsed.has("--force") { try review.requireDistributedGenerations() }
     var outcome = PolicyOutcome(
       tenant: root.tenant, changes: change.terms.difference(from: change.old, owner: root.tenant),
-      warnings: review.warnings + lockouts(by: change))
+      warnings: review.warnings + review.partners(withOwnRoot: root.fingerprint)
+        + lockouts(by: change))
     if let base, base != shown {
       outcome.warnings.append(
         "The node had lost serial \(base.serial) of the policy, so this machine's copy is used.")

@@ -92,6 +92,17 @@ struct PolicyReview {
     return lines
   }
 
+  /// The warnings about partners to whom the change gives the owner's own fingerprint.
+  func partners(withOwnRoot fingerprint: String) -> [String] {
+    let mistaken: [String: [String]] = terms.partners.filter { partner, roots in
+      partner != change.owner && roots.contains(fingerprint)
+        && change.old.partners[partner] != roots
+    }
+    return mistaken.keys.sorted().map {
+      "The fingerprint for \($0) is that of your own root. The partner gets its own from `posthouse root show`."
+    }
+  }
+
   /// The warnings about revocations that have met no valid certificate. `keys`: the API keys that the node has revoked.
   func misses(keys: [String]) -> [String] {
     let agents = Set<NamePattern>(change.known.map(\.certificate.agent))

@@ -20,7 +20,11 @@ enum QueueRetry: Command {
     try QueueSource.open(for: call) { source in
       let changed = try retry(filter, at: source)
       let label = filter.isDryRun ? "Would retry" : "Retried"
-      call.show(changed, of: filter, label: label, notes: hints(after: filter, at: source))
+      var notes: [Note] = hints(after: filter, at: source)
+      if changed.calls == 0, notes.isEmpty, filter.namesWorkerVersion {
+        notes.append(Note("No job matches. --worker-version requires the worker's exact version."))
+      }
+      call.show(changed, of: filter, label: label, notes: notes)
     }
   }
 

@@ -41,6 +41,7 @@ struct JobFilter {
   private var filters = AdminJobSelection()
 
   var namesAgent: Bool { !filters.agent.isEmpty }
+  var namesWorkerVersion: Bool { !filters.workerVersion.isEmpty }
 
   /// An empty value, as from an unset variable, is an error: it must not stand for all calls.
   init(_ call: Call) throws(Fault) {

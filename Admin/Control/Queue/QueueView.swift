@@ -63,11 +63,11 @@ enum QueueView {
     let figures = FiguresView(queue)
     let failedJobs = queue.figures?.failedJobs ?? 0
     let tenant = String(queue.name.prefix { $0 != "/" })
+    let callers: String =
+      queue.callers.contains("*") ? "all tenants" : Shown.list([tenant] + queue.callers)
     let fields = [
       Field("Queue", queue.name), Field("Node", queue.node),
-      Field(
-        "Callers",
-        queue.callers.contains("*") ? "all tenants" : Shown.list([tenant] + queue.callers)),
+      Field("Callers", "\(callers), unless the policy lists the callers"),
       Field("Fingerprint", queue.fingerprint),
       Field("Workers", "\(queue.workers), for \(queue.slots) calls at a time"),
       Field("Waiting", "\(queue.waiting)"), Field("Oldest", oldest(queue)),

@@ -47,7 +47,9 @@ enum FederationAdd: Command {
     let card = pasted.card
     let request = TrustCardText(text: pasted.text, replace: call.parsed.has("--replace"))
     let all: TrustPeers = try call.ask(AdminService.addPeer, request)
-    let export = call.again("posthouse federation export TENANT/SKILL \(card.name)")
+    let admit: String = call.again(
+      "posthouse policy admit 'TENANT@\(card.name)/*' --skill SKILL --fingerprint THEIR_ROOT --root FILE"
+    )
     call.renderer.show(
       .record(
         [
@@ -56,7 +58,7 @@ enum FederationAdd: Command {
         ], (all.peers.first { $0.name == card.name } ?? TrustPeer(card: card)).json,
         name: card.name,
         notes: [
-          Note("Its operator has to add the card of \(all.cluster). To offer it a skill: \(export)")
+          Note("Its operator has to add the card of \(all.cluster). To offer it a skill: \(admit)")
         ]))
   }
 }

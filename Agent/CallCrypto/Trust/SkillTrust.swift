@@ -240,7 +240,7 @@ package struct SkillTrust: Sendable {
     try store.set(row, to: root)
     let text =
       "the root of \(skill) is pinned on first use, on the relay's word: ask \(skill.tenant) whether its root is \(root), "
-      + "and trust that in the credential or in POSTHOUSE_TRUSTED_ROOTS"
+      + "and trust that with `posthouse policy trust`, in the credential or in POSTHOUSE_TRUSTED_ROOTS"
     log?(AgentEvent(level: .warning, text: text))
   }
 
