@@ -62,7 +62,10 @@ final class PoolLoans: @unchecked Sendable {
     let map: RingMap = cluster.map.value
     guard mayChangeMap, map.revision != reviewedRevision else { return }
     // After a power cut the borrower may have newer rows, so it stays a follower until it has voted.
-    if map.lendableSlots.contains(where: host.isPinned) { return }
+    // The pools of other regions do not count: a reclaim leaves them alone, and they stay pinned long after a start.
+    let homes: [UInt16: String] = map.regions.pooledSlots(among: map.nodes)
+    let region: String? = map.node(cluster.own)?.region
+    if map.lendableSlots.contains(where: { homes[$0] == region && host.isPinned($0) }) { return }
     let lent: [UInt16] = map.loans(of: cluster.own).keys.sorted()
     if lent.isEmpty {
       reviewedRevision = map.revision
