@@ -61,12 +61,11 @@ final class PoolLoans: @unchecked Sendable {
   func reclaim() {
     let map: RingMap = cluster.map.value
     guard mayChangeMap, map.revision != reviewedRevision else { return }
-    // After a power cut the borrower may have newer rows, so it stays a follower until it has voted.
-    // The pools of other regions do not count: a reclaim leaves them alone, and they stay pinned long after a start.
-    let homes: [UInt16: String] = map.regions.pooledSlots(among: map.nodes)
-    let region: String? = map.node(cluster.own)?.region
-    if map.lendableSlots.contains(where: { homes[$0] == region && host.isPinned($0) }) { return }
     let lent: [UInt16] = map.loans(of: cluster.own).keys.sorted()
+    // Cancelling an interrupted loan drops the borrower, which may have newer rows after a power cut, so that waits until no
+    // pool is pinned. A slot that the borrower owns returns as soon as its replica here is in sync.
+    let cancelsLoan: Bool = lent.contains { map.owner(of: $0) == cluster.own }
+    if (cancelsLoan ? map.lendableSlots : lent).contains(where: host.isPinned) { return }
     if lent.isEmpty {
       reviewedRevision = map.revision
     } else {
