@@ -4,6 +4,7 @@
 slow_clients  the limits on time and on connections, with short timeouts in this process
 odd_requests  large heads, Java's offer of h2c, pipelining and trailers, in this process
 tls           a renewed certificate, IPv6, port 0, the access log and the limit of open files
+burst         the memory after a burst of TLS connections
 drain         a full gateway, and then SIGTERM
 refusals      a taken port and bad certificates
 relay_down    the probes while the relay is down
@@ -238,6 +239,31 @@ def tls(case):
     case.check("the log has no traceback", "Traceback" not in gateway.log(), gateway.log())
 
 
+def burst(case):
+    authority, chain, key = new_certificates(case)
+    gateway = case.enter_context(Gateway(case.relay.credential("gateway"), *OFFER, "--cert", chain, "--key", key))
+    gateway.authority = authority
+    status = pathlib.Path(f"/proc/{gateway.process.pid}/status")
+
+    def memory_mib():
+        return int(status.read_text().partition("RssAnon:")[2].split()[0]) / 1024
+
+    def connect():
+        client = gateway.client()
+        client.get("/livez").raise_for_status()
+        return client
+
+    # glibc takes large buffers from its heap once it has freed one.
+    connect().close()
+    before = memory_mib()
+    clients = [connect() for _ in range(100)]
+    # The last connection stays open, so that the heap cannot shrink from its end.
+    for client in clients[:-1]:
+        client.close()
+    has_shrunk = poll(30, lambda: memory_mib() < before + 8)
+    case.check("closed connections give their memory back", has_shrunk, f"{before:.0f} MiB, then {memory_mib():.0f}")
+
+
 def drain(case):
     pool = case.enter_context(concurrent.futures.ThreadPoolExecutor(2))
     worker = Worker(case, "short", "endless")
@@ -348,7 +374,8 @@ def rolling(case):
 def main():
     a = use_package(__doc__, sdk="gateway")
     use_sdk(a.sdk, "gateway-deploy")
-    return run_cases("gateway-deploy", a, [slow_clients, odd_requests, tls, drain, refusals, relay_down, rolling])
+    cases = [slow_clients, odd_requests, tls, burst, drain, refusals, relay_down, rolling]
+    return run_cases("gateway-deploy", a, cases)
 
 
 if __name__ == "__main__":

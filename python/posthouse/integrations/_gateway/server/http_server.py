@@ -14,7 +14,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn import Config
 from uvicorn.server import ServerState
 
-from . import sockets
+from . import heap, sockets
 from .certificate import Certificate
 from .connection import Connection, Timeouts
 
@@ -58,6 +58,7 @@ class HttpServer:
         self._state = ServerState()
         self._waiting: dict[Connection, None] = {}
         self._tasks: set[asyncio.Task[None]] = {asyncio.create_task(self._tick())}
+        self._tasks.add(asyncio.create_task(heap.keep_trimmed()))
         self._accepting = asyncio.create_task(self._accept())
         if certificate:
             self._tasks.add(asyncio.create_task(certificate.follow()))
