@@ -1,4 +1,4 @@
-public import Base
+internal import Base
 internal import Codec
 internal import Grpc
 internal import Http
@@ -27,7 +27,7 @@ struct EtcdFailure: Error {
 public final class EtcdClient {
   let loop: EventLoop
   private let tls: (@Sendable (String) -> Wire?)?
-  private let attemptMilliseconds: Int64
+  private let hedging: EtcdHedging
   private var endpoints: [Endpoint] = []
   private var connections: [Endpoint: GrpcClient] = [:]
   private var nearest: Endpoint?
@@ -35,13 +35,13 @@ public final class EtcdClient {
   /// The reason of the last failed request.
   public private(set) var lastFailure = ""
 
-  /// `tls`: as in `GrpcClient`. Host names are resolved on the loop. `attemptMilliseconds`: the pause between hedged attempts.
+  /// `tls`: as in `GrpcClient`. Host names are resolved on the loop.
   public init(
-    loop: EventLoop, attemptMilliseconds: Int64 = Limits.etcdAttemptMilliseconds,
+    loop: EventLoop, hedging: EtcdHedging = .lan,
     tls: (@Sendable (String) -> Wire?)? = nil
   ) {
     self.loop = loop
-    self.attemptMilliseconds = attemptMilliseconds
+    self.hedging = hedging
     self.tls = tls
   }
 
@@ -89,6 +89,7 @@ public final class EtcdClient {
     let method: String
     let frame: Bytes
     let isHedged: Bool
+    let began: Instant
     var first: Endpoint?
     var done: ((Result<[UInt8], EtcdFailure>) -> Void)?
     var attempts: [(endpoint: Endpoint, call: GrpcClientCall)] = []
@@ -96,10 +97,11 @@ public final class EtcdClient {
     var retry = TimerID.none
     var deadline = TimerID.none
 
-    init(_ method: String, _ frame: Bytes, isHedged: Bool) {
+    init(_ method: String, _ frame: Bytes, isHedged: Bool, at now: Instant) {
       self.method = method
       self.frame = frame
       self.isHedged = isHedged
+      began = now
     }
   }
 
@@ -108,7 +110,7 @@ public final class EtcdClient {
     _ method: String, _ body: [UInt8], hedged: Bool, for type: Response.Type,
     _ done: @escaping (Result<Response, EtcdFailure>) -> Void
   ) {
-    let request = Request(method, framed(body), isHedged: hedged)
+    let request = Request(method, framed(body), isHedged: hedged, at: loop.now.monotonic)
     request.first = hedged ? nearest ?? answeredLast : answeredLast
     request.done = { result in
       done(
@@ -152,11 +154,18 @@ public final class EtcdClient {
     let call = open(request.method, request.frame, at: target, handler)
     call.halfClose()
     request.attempts.append((target, call))
-    guard request.isHedged else { return }
-    let factor: Int64 = request.attempts.count < endpoints.count + Limits.etcdQuickAttempts ? 1 : 4
-    request.retry = loop.schedule(after: loop.stretch(.milliseconds(factor * attemptMilliseconds)))
-    {
-      self.attempt(request)
+    if request.isHedged { scheduleRepeat(of: request) }
+  }
+
+  private func scheduleRepeat(of request: Request) {
+    let pause: Interval = hedging.pause(afterAttempts: request.attempts.count, at: endpoints.count)
+    request.retry = loop.schedule(after: loop.stretch(pause)) { [self] in
+      let openBytes: Int = request.attempts.count(where: { !$0.call.isOver }) * request.frame.count
+      if hedging.allowsRepeat(openBytes: openBytes, age: loop.now.monotonic - request.began) {
+        attempt(request)
+      } else {
+        scheduleRepeat(of: request)
+      }
     }
   }
 

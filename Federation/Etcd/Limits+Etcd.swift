@@ -11,6 +11,8 @@ extension Limits {
   static let etcdQuickAttempts = 10
   /// The same with `cluster.profile = "wan"`. A request takes two round trips of up to 200 ms: to the leader, and to its quorum.
   public static let etcdWanAttemptMilliseconds: Int64 = 600
+  /// The rate at which one request is repeated with that profile. At 1 % loss and 200 ms, CUBIC carries about five times as much.
+  static let etcdWanRepeatBytesPerSecond: Int = 16_000
   /// Bytes of one response; a larger one fails the request.
   static let etcdResponseBytes = 64 << 20
   /// Seconds of the coordinator's lease, which is renewed every second.

@@ -166,10 +166,8 @@ package final class EtcdHost: @unchecked Sendable {
   func connect(to etcd: ClusterEtcd) -> Access {
     var wire: (@Sendable (String) -> Wire?)?
     if etcd.external, let tls { wire = { tls.makeWire(serverName: $0) } }
-    let pause =
-      local.settings.profile == .wan
-      ? Limits.etcdWanAttemptMilliseconds : Limits.etcdAttemptMilliseconds
-    let client = EtcdClient(loop: loop, attemptMilliseconds: pause, tls: wire)
+    let hedging: EtcdHedging = local.settings.profile == .wan ? .wan : .lan
+    let client = EtcdClient(loop: loop, hedging: hedging, tls: wire)
     aim(client, at: etcd)
     let prefix = "/posthouse/\(local.clusterName)/\(Text.hex(bigEndianBytes(etcd.id)))/"
     return Access(id: etcd.id, client: client, store: EtcdStore(client, prefix: prefix))
