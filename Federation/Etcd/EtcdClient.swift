@@ -160,8 +160,9 @@ public final class EtcdClient {
   private func scheduleRepeat(of request: Request) {
     let pause: Interval = hedging.pause(afterAttempts: request.attempts.count, at: endpoints.count)
     request.retry = loop.schedule(after: loop.stretch(pause)) { [self] in
-      let openBytes: Int = request.attempts.count(where: { !$0.call.isOver }) * request.frame.count
-      if hedging.allowsRepeat(openBytes: openBytes, age: loop.now.monotonic - request.began) {
+      let open: Int = request.attempts.count(where: { !$0.call.isOver })
+      let age: Interval = loop.now.monotonic - request.began
+      if hedging.allowsRepeat(open: open, bytes: request.frame.count, age: age) {
         attempt(request)
       } else {
         scheduleRepeat(of: request)

@@ -15,11 +15,13 @@ public struct EtcdHedging: Sendable {
     .milliseconds(pauseMilliseconds * (attempts < endpoints + Limits.etcdQuickAttempts ? 1 : 4))
   }
 
-  /// Whether a request of this age may be repeated while attempts of `openBytes` in all are unanswered.
+  /// Whether a request of this age may be repeated while `open` attempts of `bytes` each are unanswered.
   ///
   /// Each repeat of a transaction enters Raft's log whole. Repeats that come faster than a link carries them delay every later
-  /// change, which is then repeated too, until none ends in time.
-  func allowsRepeat(openBytes: Int, age: Interval) -> Bool {
-    age >= .milliseconds(Int64(openBytes * 1_000 / bytesPerSecond))
+  /// change, which is then repeated too, until none ends in time. An attempt counts for half of the deadline at most, so that
+  /// a request of any size gets past one silent member.
+  func allowsRepeat(open: Int, bytes: Int, age: Interval) -> Bool {
+    let each: Int64 = min(Int64(bytes * 1_000 / bytesPerSecond), Limits.etcdRequestMilliseconds / 2)
+    return age >= .milliseconds(Int64(open) * each)
   }
 }

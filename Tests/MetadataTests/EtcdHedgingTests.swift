@@ -11,7 +11,7 @@ import Testing
     var count = 0
     var age = Interval.seconds(0)
     while age < .milliseconds(Limits.etcdRequestMilliseconds) {
-      if hedging.allowsRepeat(openBytes: count * bytes, age: age) { count += 1 }
+      if hedging.allowsRepeat(open: count, bytes: bytes, age: age) { count += 1 }
       age.nanoseconds += hedging.pause(afterAttempts: count, at: 3).nanoseconds
     }
     return count
@@ -20,6 +20,7 @@ import Testing
   @Test("Between regions a whole map is repeated once, and a read at every pause")
   func wan() {
     #expect(attempts(.wan, bytes: mapBytes) == 2)
+    #expect(attempts(.wan, bytes: 2 * mapBytes) == 2)
     #expect(attempts(.wan, bytes: 100) == 7)
   }
 
