@@ -1,7 +1,7 @@
 public import Base
 public import Ring
 
-/// Chooses the node that borrows an owner's lendable slots (docs/internals/switchover.md).
+/// Chooses the node that borrows an owner's lendable slots, and the time to reclaim them (docs/internals/switchover.md).
 public struct Borrowers: Sendable {
   public enum Step: Equatable, Sendable {
     case lend([UInt16], to: NodeID)
@@ -17,6 +17,8 @@ public struct Borrowers: Sendable {
   private let own: NodeID
   /// The times at which nodes were last found unable to take slots.
   private var unfitAt: [NodeID: Instant] = [:]
+  /// The last revision of the map in which the owner had nothing to reclaim.
+  private var reviewedRevision: UInt64 = 0
 
   public init(own: NodeID) { self.own = own }
 
@@ -44,5 +46,15 @@ public struct Borrowers: Sendable {
       return staying.count < slots.count ? .wait : .end
     }
     return .lend(staying.filter { homes[$0] == home }, to: borrower.id)
+  }
+
+  /// Returns the lent slots, ascending, or none while one of them is pinned: a single change of the map reclaims them all.
+  ///
+  /// Cancelling an interrupted loan drops the borrower, which must first have had its chance to vote with newer rows.
+  public mutating func slotsToReclaim(in map: RingMap, isPinned: (UInt16) -> Bool) -> [UInt16] {
+    guard map.revision != reviewedRevision else { return [] }
+    let lent: [UInt16] = map.loans(of: own).keys.sorted()
+    if lent.isEmpty { reviewedRevision = map.revision }
+    return lent.contains(where: isPinned) ? [] : lent
   }
 }

@@ -4,8 +4,7 @@ import Ring
 import Testing
 
 @Suite("The borrower of a pool's slots") struct BorrowersTests {
-  @Test("is in the region, else the nearest node, and never one that declines")
-  func choice() throws {
+  private func makeLedger() throws -> RingLedger {
     var ledger = RingLedger(current: RingMap(slotBits: 6))
     ledger.lowestVersion = .privateSlots
     try ledger.stage(
@@ -13,6 +12,29 @@ import Testing
         RingNode(id: NodeID($0), name: "n\($0)", region: $1)
       })
     try ledger.apply(version: 0)
+    return ledger
+  }
+
+  @Test("keeps them while one is pinned, whatever other pools wait for", arguments: [false, true])
+  func reclaim(isHandedOver: Bool) throws {
+    var ledger: RingLedger = try makeLedger()
+    let slots: [UInt16] = try #require(ledger.current.regions.pool(of: "us")?.slots).sorted()
+    var borrowers: Borrowers = Borrowers(own: NodeID(4))
+    func reclaimed(pinning pinned: [UInt16]) -> [UInt16] {
+      borrowers.slotsToReclaim(in: ledger.current) { pinned.contains($0) }
+    }
+    #expect(reclaimed(pinning: []).isEmpty)
+    ledger.lend(slots, of: NodeID(4), to: NodeID(3))
+    let map: RingMap = ledger.current
+    if isHandedOver { ledger.receive(try map.finishing(slots.map { ($0, map.revision) })) }
+    let others: [UInt16] = map.lendableSlots.filter { !slots.contains($0) }
+    #expect(reclaimed(pinning: [slots[0]]).isEmpty)
+    #expect(!others.isEmpty && reclaimed(pinning: others) == slots)
+  }
+
+  @Test("is in the region, else the nearest node, and never one that declines")
+  func choice() throws {
+    var ledger: RingLedger = try makeLedger()
     let slots = try #require(ledger.current.regions.pool(of: "eu")?.slots)
     let place = ledger.current.placement(of: slots[0])
     let neighbour = place.followers[0]

@@ -35,7 +35,7 @@ def reboot(node: Node) -> None:
     node.command = lambda: command
 
 
-def lose_last_write(t: Restores, keeps_files: bool) -> None:
+def lose_last_write(t: Restores, keeps_files: bool, drops_followers: bool = False) -> None:
     """All nodes stop, and only n3 has the last message. n1 and n2 go on, and n3 comes late."""
     n1, n2, n3 = t.f.nodes.values()
     data, copy = pathlib.Path(n1.data), t.f.home / "copy"
@@ -55,8 +55,12 @@ def lose_last_write(t: Restores, keeps_files: bool) -> None:
     n1.start()
     n2.finish_start()
     t.send("new", "n1")
+    if drops_followers:
+        t.apply("--replicas", "1")
+        t.f.expect("the owner has the new map", lambda: t.f.json("n1", "ring", "show")["replicas"] == 1)
     n3.start()
-    t.calm("all replicas are in sync without a command")
+    if not drops_followers:
+        t.calm("all replicas are in sync without a command")
     t.expect("n1", "old", "new")
 
 
@@ -97,8 +101,8 @@ def power_cut(t: Restores) -> None:
     t.r.check("a power cut reports no loss", not reports_loss(t) and not t.line("set-aside"))
 
 
-def snapshot(t: Restores) -> None:
-    lose_last_write(t, keeps_files=False)
+def snapshot(t: Restores, drops_followers: bool = False) -> None:
+    lose_last_write(t, keeps_files=False, drops_followers=drops_followers)
     t.r.check("a snapshot reports its loss", reports_loss(t))
     t.f.expect("check warns of the late replica", lambda: t.line("set-aside").get("result") == "warning")
     (backup,) = pathlib.Path(t.f.nodes["n3"].data).glob("set-aside-*")
@@ -106,6 +110,11 @@ def snapshot(t: Restores) -> None:
     t.f.expect("the warning ends with the backup", lambda: not t.line("set-aside"))
     files = (path for path in moved.rglob("*") if path.is_file())
     t.r.check("the backup has the message", any(b"only on n3" in path.read_bytes() for path in files))
+
+
+def dropped_follower(t: Restores) -> None:
+    """The map drops n3 before it comes back, so its replica is deleted instead of overwritten."""
+    snapshot(t, drops_followers=True)
 
 
 def restore(t: Restores) -> None:
@@ -146,7 +155,7 @@ def main() -> int:
         with Fleet(a, r, NO_FAILOVER) as f:
             upgrade(Restores(r, f), programs)
         return r.finish()
-    for case in (lower_durability, crash, power_cut, snapshot, restore):
+    for case in (lower_durability, crash, power_cut, snapshot, dropped_follower, restore):
         if a.only in ("", case.__name__):
             with Fleet(a, r, *SETTINGS) as f:
                 case(Restores(r, f))

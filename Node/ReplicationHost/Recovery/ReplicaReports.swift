@@ -56,6 +56,8 @@ struct ReplicaReports {
       slots.map { ($0, follower.testimony(on: $0, allowsFailover: allowsFailover, in: view)) }
     }
     let highest = cluster.node.highestBase.value
+    // An owner that holds no election compares logs, before it lets replicas be deleted.
+    let compared: Set<UInt16> = Set(slots.filter { !isOwner && view.map.owner(of: $0) == asker })
     cluster.node.store.read { store in
       let answer = Result { () throws(Fault) in
         let used = try SlotRows.used(of: slots, in: store)
@@ -63,7 +65,9 @@ struct ReplicaReports {
           if later.contains(slot) { return ClusterCopyHolding(slot: UInt32(slot), later: true) }
           // Other callers take every replica in the answer for one that can be served.
           guard request.recovers || !testimony.voter.isPartial else { return nil }
-          return ClusterCopyHolding(testimony, of: slot, isEmpty: !used.contains(slot))
+          var holding: ReplicaHolding = ReplicaHolding(slot: slot, isEmpty: !used.contains(slot))
+          if compared.contains(slot) { holding.readEnd(hasLog: !holding.isEmpty, in: store) }
+          return ClusterCopyHolding(testimony, holding)
         }
         // A replica may have a base that neither this node nor the map has heard of.
         let replicated = (try? SlotLossRows(store: store).bases())?.values.max() ?? 0

@@ -6,8 +6,8 @@ import PeerRpc
 import Replication
 import SlotStore
 
-/// Takes a backup of this node before an owner overwrites replicas that have messages which it lacks, and reports such backups
-/// until an operator removes them. On the cluster's loop.
+/// Takes a backup of this node before replicas with messages that their owner lacks are overwritten or deleted, and reports
+/// such backups until an operator removes them. On the cluster's loop.
 final class SetAside: @unchecked Sendable {
   private let node: NodeContext
   private let loop: EventLoop

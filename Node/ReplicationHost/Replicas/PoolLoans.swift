@@ -12,8 +12,6 @@ final class PoolLoans: @unchecked Sendable {
   private var borrowers: Borrowers
   /// No change of the map is asked for before this time.
   private var asksAt: Instant = .zero
-  /// The last revision of the map in which this node had nothing to reclaim.
-  private var reviewedRevision: UInt64 = 0
 
   init(host: SlotHost) {
     self.host = host
@@ -59,18 +57,9 @@ final class PoolLoans: @unchecked Sendable {
   }
 
   func reclaim() {
-    let map: RingMap = cluster.map.value
-    guard mayChangeMap, map.revision != reviewedRevision else { return }
-    let lent: [UInt16] = map.loans(of: cluster.own).keys.sorted()
-    // Cancelling an interrupted loan drops the borrower, which may have newer rows after a power cut, so that waits until no
-    // pool is pinned. A slot that the borrower owns returns as soon as its replica here is in sync.
-    let cancelsLoan: Bool = lent.contains { map.owner(of: $0) == cluster.own }
-    if (cancelsLoan ? map.lendableSlots : lent).contains(where: host.isPinned) { return }
-    if lent.isEmpty {
-      reviewedRevision = map.revision
-    } else {
-      ask(.reclaim, lent, to: cluster.own)
-    }
+    guard mayChangeMap else { return }
+    let lent: [UInt16] = borrowers.slotsToReclaim(in: cluster.map.value, isPinned: host.isPinned)
+    if !lent.isEmpty { ask(.reclaim, lent, to: cluster.own) }
   }
 
   private func ask(_ step: ClusterMoveRequestStep, _ slots: [UInt16], to target: NodeID) {

@@ -50,13 +50,9 @@ struct ReplicaBatch: Sendable {
       switch job {
       case .report(var holding, let isNew):
         let slot = holding.slot
-        // Rows that no replica left belong to another life of the slot. A log that cannot be read is sent anew.
-        holding.last = isNew ? 0 : (try? store.slotHead(slot)) ?? 0
-        holding.mark = (try? SlotRows.mark(slot, holding.last, in: store)) ?? 0
         holding.isEmpty = !used.contains(slot)
-        if !holding.isEmpty {
-          holding.base = (try? SlotLossRows(store: store).loss(of: slot))?.base ?? 0
-        }
+        // Rows that no replica left belong to another life of the slot.
+        holding.readEnd(hasLog: !isNew, in: store)
         outcome.holdings.append(holding)
       case .log(let slot, let rows, let anew):
         if anew, store.delete(SlotRows.copied(slot), into: &set) { needsFlush = true }

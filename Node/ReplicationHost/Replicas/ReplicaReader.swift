@@ -50,17 +50,10 @@ final class ReplicaReader: @unchecked Sendable {
     -> [UInt16]
   {
     guard case .starts(let starts, let holdings) = result else { return [] }
-    return holdings.filter { one in
-      guard starts[one.slot] == .anew, one.last > 0 else { return false }
-      let loss = try? SlotLossRows(store: store).loss(of: one.slot)
-      let isRollback = loss?.why == SlotLossReason.rolledBack.rawValue
-      guard
-        one.mayHaveLostMessages(base: loss?.base ?? 0, isRollback: isRollback, hasQuorum: hasQuorum)
-      else { return false }
-      // An entry whose record retention has dropped here differs too.
-      let page = try? store.slotLog(one.slot, from: one.last, through: one.last, limitBytes: 1)
-      return page?.rows.first?.record != nil || one.last > (try? store.slotHead(one.slot)) ?? 0
-    }.map(\.slot)
+    return holdings.filter {
+      starts[$0.slot] == .anew && $0.isLate(for: store, hasQuorum: hasQuorum)
+    }
+    .map(\.slot)
   }
 
   private func pace(

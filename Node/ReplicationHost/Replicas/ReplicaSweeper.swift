@@ -11,12 +11,18 @@ final class ReplicaSweeper: @unchecked Sendable {
   private unowned let host: SlotHost
   private var isAsking = false
 
+  private static let timeout: Interval = .seconds(5)
+
   /// Before the node listens for others.
   init(host: SlotHost) {
     self.host = host
     host.cluster.serve(ClusterService.copied) { [self] request, holder, reply throws(Fault) in
       let slots = try SlotList.read(request.slots).filter { isSurplus($0, at: holder) }
-      reply(.success(ClusterCopiedResponse(slots: SlotList.write(slots))))
+      setAsideLateReplicas(of: slots, at: holder) { [self] fault in
+        if let fault { return reply(.failure(fault)) }
+        let agreed: [UInt16] = slots.filter { isSurplus($0, at: holder) }
+        reply(.success(ClusterCopiedResponse(slots: SlotList.write(agreed))))
+      }
     }
   }
 
@@ -31,7 +37,7 @@ final class ReplicaSweeper: @unchecked Sendable {
     else { return }
     isAsking = true
     let request = ClusterCopiedRequest(slots: SlotList.write(slots))
-    cluster.calls.ask(owner, ClusterService.copied, request, timeout: .seconds(5)) {
+    cluster.calls.ask(owner, ClusterService.copied, request, timeout: Self.timeout) {
       [self] result in
       isAsking = false
       guard let agreed = try? SlotList.read(result.get().slots),
@@ -51,6 +57,30 @@ final class ReplicaSweeper: @unchecked Sendable {
     let followers = map.followerSlice(of: slot)
     return !followers.contains(holder)
       && (followers.isEmpty || host.leader.facts.value.isReplicated[slot] == true)
+  }
+
+  /// Has `holder` take a backup if its replicas have messages that this disk lacks. `done` is called on the cluster's loop.
+  private func setAsideLateReplicas(
+    of slots: [UInt16], at holder: NodeID, _ done: @escaping @Sendable (Fault?) -> Void
+  ) {
+    if slots.isEmpty { return done(nil) }
+    let cluster: ClusterHost = host.cluster
+    let request: ClusterCopiesRequest = ClusterCopiesRequest(slots: SlotList.write(slots))
+    cluster.calls.ask(holder, ClusterService.copies, request, timeout: Self.timeout) { result in
+      guard let answer = try? result.get() else { return done(result.fault) }
+      cluster.node.store.read { store in
+        // Retention can shorten this log below a surplus replica's, so only a missed base counts, as with a quorum.
+        let late: [UInt16] = answer.holdings.prefix(slots.count).map { ReplicaHolding($0) }
+          .filter { $0.isLate(for: store, hasQuorum: true) }.map(\.slot)
+        cluster.loop.post {
+          if late.isEmpty { return done(nil) }
+          let order: ClusterSetAsideRequest = ClusterSetAsideRequest(slots: SlotList.write(late))
+          cluster.calls.ask(holder, ClusterService.setAside, order, timeout: Self.timeout) {
+            done($0.fault)
+          }
+        }
+      }
+    }
   }
 
   private func drop(_ slot: UInt16, by map: RingMap) {

@@ -191,9 +191,12 @@ extension ClusterCopyHolding {
       slot: UInt32(slot), epoch: rank.epoch, incarnation: rank.incarnation, position: rank.position)
   }
 
-  init(_ one: ReplicaTestimony, of slot: UInt16, isEmpty: Bool) {
-    self.init(one.voter.rank, of: slot)
-    empty = isEmpty
+  init(_ one: ReplicaTestimony, _ rows: ReplicaHolding) {
+    self.init(one.voter.rank, of: rows.slot)
+    empty = rows.isEmpty
+    last = rows.last
+    mark = rows.mark
+    base = rows.base
     partial = one.voter.isPartial
     takesOver = one.voter.takesOver
     forgotten = !one.voter.trust.isTrustworthy
