@@ -96,7 +96,7 @@ class PortReader(Protocol):
     """The program's end of a port. Its methods run in its event loop."""
 
     def receive(self, frames: bytes) -> None:
-        """Handles events."""
+        """Handles events. The frames may be borrowed memory: only their slices outlive the call."""
 
     def close(self, error: Callable[[], PosthouseError]) -> None:
         """Fails all calls and workers, as the core has ended."""

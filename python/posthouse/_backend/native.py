@@ -7,7 +7,7 @@ import ctypes
 import functools
 import threading
 from collections.abc import Callable
-from typing import Any
+from typing import Any, cast
 
 from .base import Answer, Call, PortReader, cannot_load, decode_answer, encode_fields
 from .bell import Bell, ring
@@ -97,6 +97,8 @@ class _Watcher:
 _watcher = _Watcher()
 # This function never waits, so it keeps the GIL: giving that up for each call would cost a switch of threads.
 _PortBegin = ctypes.PYFUNCTYPE(ctypes.c_bool, ctypes.c_int32, ctypes.c_int64)
+# Events of so many bytes are parsed in the library's memory. Fewer are copied faster than ctypes makes an array type.
+_IN_PLACE_BYTES = 1 << 20
 _Slots = ctypes.c_size_t * 2
 _WORD = ctypes.sizeof(ctypes.c_size_t)
 # Threads that share a call must not copy and free its answer at the same time.
@@ -162,13 +164,22 @@ class NativePort:
         self._loop.add_reader(descriptor, self._read, reader)
 
     def _read(self, reader: PortReader) -> None:
-        reader.receive(_fetch_frames(_library.posthouse_port_take, self._number))
+        out = ctypes.c_void_p()
+        count = _library.posthouse_port_take(self._number, ctypes.addressof(out))
+        if count < _IN_PLACE_BYTES or not out.value:
+            return reader.receive(_take_bytes(out, count))
+        try:
+            # A slice of this array is a `bytes` with memory of its own.
+            reader.receive(cast(bytes, (ctypes.c_char * count).from_address(out.value)))
+        finally:
+            _library.posthouse_free(out)
 
     def send(self, frames: bytes) -> None:
         _library.posthouse_port_send(self._number, frames, len(frames))
 
     def health(self) -> bytes:
-        return _fetch_frames(_library.posthouse_port_health, self._number)
+        out = ctypes.c_void_p()
+        return _take_bytes(out, _library.posthouse_port_health(self._number, ctypes.addressof(out)))
 
     def close(self) -> None:
         self._loop.remove_reader(self._descriptor)
@@ -210,11 +221,6 @@ class NativeBackend:
 
     def release_schema(self, schema: int) -> None:
         _library.posthouse_schema_release(schema)
-
-
-def _fetch_frames(function: Callable[[int, int], int], port: int) -> bytes:
-    out = ctypes.c_void_p()
-    return _take_bytes(out, function(port, ctypes.addressof(out)))
 
 
 def _take_bytes(out: ctypes.c_void_p, count: int) -> bytes:
