@@ -16,6 +16,7 @@ package final class RestartTest: Sendable {
   private let program: String
   private let programAtStart: String?
   private let configuration: String?
+  private let nextSettings: NextSettings
   private let ownTest: ProgramTest = ProgramTest()
   private let etcdTest: ProgramTest = ProgramTest()
   private let deletedFiles: DeletedFiles = DeletedFiles()
@@ -29,6 +30,7 @@ package final class RestartTest: Sendable {
     program = real.isEmpty || fileIdentity(named) == fileIdentity(real) ? named : real
     programAtStart = fileIdentity(program)
     configuration = settings.file
+    nextSettings = NextSettings(arguments: arguments, atStart: settings)
   }
 
   /// Makes the test a part of the node's reports.
@@ -44,7 +46,8 @@ package final class RestartTest: Sendable {
     let isReplaced: Bool = fileIdentity(program) != programAtStart
     do throws(Fault) {
       // Another release may have other settings, so its own `--check` decides about them.
-      let next: NodeSettings = isReplaced ? (try? settings()) ?? host.settings : try settings()
+      let next: NodeSettings =
+        isReplaced ? (try? nextSettings.read()) ?? host.settings : try nextSettings.read()
       guard fileIdentity(next.data) == data else {
         throw Fault(.badSetting, "data = \(next.data) is not the directory that the node runs on")
       }
@@ -77,19 +80,6 @@ package final class RestartTest: Sendable {
           cure: "repair this while the node still runs")
       ]
     }
-  }
-
-  private func settings() throws(Fault) -> NodeSettings {
-    let start: NodeStart = try NodeStart.read(
-      arguments: arguments, environment: ProcessInfo.processInfo.environment)
-    guard case .run(let node, let layers) = start else {
-      throw Fault(.usage, "the command starts no node")
-    }
-    // A start skips the default configuration if it cannot read the file.
-    if let configuration, layers.file == nil {
-      throw Fault(.badSetting, "configuration \(configuration) cannot be read")
-    }
-    return node
   }
 
   private func testProgram(isReplaced: Bool) throws(Fault) -> [AdminTrouble] {
