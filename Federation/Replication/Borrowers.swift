@@ -50,11 +50,13 @@ public struct Borrowers: Sendable {
 
   /// Returns the lent slots, ascending, or none while one of them is pinned: a single change of the map reclaims them all.
   ///
-  /// Cancelling an interrupted loan drops the borrower, which must first have had its chance to vote with newer rows.
+  /// Cancelling an interrupted loan drops the borrower, which may have newer rows. A follower's log is compared more strictly
+  /// than a dropped replica's, so the borrower stays while any pool is pinned.
   public mutating func slotsToReclaim(in map: RingMap, isPinned: (UInt16) -> Bool) -> [UInt16] {
     guard map.revision != reviewedRevision else { return [] }
     let lent: [UInt16] = map.loans(of: own).keys.sorted()
     if lent.isEmpty { reviewedRevision = map.revision }
-    return lent.contains(where: isPinned) ? [] : lent
+    let cancelsLoan: Bool = lent.contains { map.owner(of: $0) == own }
+    return (cancelsLoan ? map.lendableSlots : lent).contains(where: isPinned) ? [] : lent
   }
 }

@@ -15,7 +15,7 @@ import Testing
     return ledger
   }
 
-  @Test("keeps them while one is pinned, whatever other pools wait for", arguments: [false, true])
+  @Test("waits for other pools only in an interrupted loan", arguments: [false, true])
   func reclaim(isHandedOver: Bool) throws {
     var ledger: RingLedger = try makeLedger()
     let slots: [UInt16] = try #require(ledger.current.regions.pool(of: "us")?.slots).sorted()
@@ -29,7 +29,8 @@ import Testing
     if isHandedOver { ledger.receive(try map.finishing(slots.map { ($0, map.revision) })) }
     let others: [UInt16] = map.lendableSlots.filter { !slots.contains($0) }
     #expect(reclaimed(pinning: [slots[0]]).isEmpty)
-    #expect(!others.isEmpty && reclaimed(pinning: others) == slots)
+    #expect(!others.isEmpty && reclaimed(pinning: others) == (isHandedOver ? slots : []))
+    #expect(reclaimed(pinning: []) == slots)
   }
 
   @Test("is in the region, else the nearest node, and never one that declines")
