@@ -230,8 +230,7 @@ def main() -> int:
             print(f"FAIL run: {a.bin}/{program} is not built (make build)")
             return 1
     use_backend(a.backend)
-    if a.core:
-        cache_bytecode()
+    cache_bytecode()
     runs = Runs(a)
     runs.all(tests, a.lanes or (2 if a.counts == "ci" else 1))
     results = [runs.results[test[0]] for test in tests]
