@@ -19,6 +19,11 @@ extension Limits {
   public static let etcdLeaseSeconds = 4
   /// Revisions that compaction keeps. Most revisions hold a whole map.
   public static let etcdRetainedRevisions: UInt64 = 64
+  /// Entries of Raft's log that a member keeps in memory for members that lag. A snapshot has at most as many revisions, so
+  /// more entries would save no traffic.
+  public static let etcdCatchUpEntries: UInt64 = 2 * etcdRetainedRevisions
+  /// Entries after which a member cuts its log back to `etcdCatchUpEntries`.
+  public static let etcdSnapshotEntries: Int = 32
   /// Seconds that a move waits for the new etcd's first answer.
   public static let etcdStartSeconds: Int64 = 15
   /// Exits in a row, without an answer in between, after which a member is replaced.

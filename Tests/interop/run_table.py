@@ -122,6 +122,7 @@ TESTS = [
     ("region-calls", ["region_calls.py"], (900, 900), "nine nodes in three regions: round trips and spill-over (root)"),
     ("slow-replicas", ["slow_replicas.py"], (400, 400), "small writes pass large ones to slow followers (root)"),
     ("region-link-shares", ["region_link_shares.py"], (400, 400), "tenants share a slow link between nodes (root)"),
+    ("region-snapshot", ["region_snapshot.py"], (900, 900), "a member of etcd catches up over lossy links (root)"),
     ("region-election", ["region_election.py"], (600, 600), "etcd elects a leader on busy nodes, and after a heal (root)"),
     ("region-outages", ["region_outages.py"], (1500, 1500), "each region is cut off, and one is killed (root)"),
     ("starved-cluster", ["starved_cluster.py"], (900, 900), "a region joins nodes with 7 % of a core each (root)"),

@@ -61,8 +61,7 @@ final class EtcdProcess: @unchecked Sendable {
       "--election-timeout=\(election)", "--heartbeat-interval=\(election / 5)", "--pre-vote=true",
       // `EtcdRoster` protects the majority. etcd's own check refuses a learner while any voter is down.
       "--strict-reconfig-check=false",
-      // Entries hold whole maps, and etcd keeps all since the last snapshot in memory.
-      "--snapshot-count=500", "--max-wals=2",
+      "--snapshot-count=\(Limits.etcdSnapshotEntries)", "--max-wals=2",
       "--enable-grpc-gateway=false", "--logger=zap", "--log-level=error", "--log-outputs=stderr",
     ]
   }
@@ -81,7 +80,9 @@ final class EtcdProcess: @unchecked Sendable {
     // etcd does not bind where a socket of its last run is left.
     folder.remove(member.peerSocket)
     folder.remove(member.clientSocket)
-    let command = EtcdPrograms.launcher(in: folder.path)
+    // An etcd without this option ignores the variable, but would refuse the flag.
+    let catchUp: String = "ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES=\(Limits.etcdCatchUpEntries)"
+    let command: [String] = EtcdPrograms.launcher(in: folder.path) + [catchUp]
     let complaint = Guarded("")
     let events = ChildProgram.Events(
       line: { _ in },
