@@ -121,6 +121,7 @@ let package = Package(
       name: "CRocksReads", path: "Clib/CRocksReads", cxxSettings: [.unsafeFlags(["-std=c++17"])],
       linkerSettings: [.linkedLibrary("rocksdb")]),
     .systemLibrary(name: "CStemmer", path: "Clib/CStemmer", providers: [.apt(["libstemmer-dev"])]),
+    .systemLibrary(name: "CZstd", path: "Clib/CZstd", providers: [.apt(["libzstd-dev"])]),
     .target(name: "CToml", path: "Clib/CToml", cxxSettings: [.unsafeFlags(["-std=c++17"])]),
 
     // Base: the words every room uses.
@@ -168,6 +169,7 @@ let package = Package(
     room("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Report", "Loop", "Http"]),
     room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
+    adapter("Zstd", "Transport/Zstd", ["Base", "CZstd"]),
     adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2", "CLibssl"]),
     adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
     room("WebSocketWire", "Transport/WebSocketWire"),
@@ -258,7 +260,7 @@ let package = Package(
     room(
       "PeerRpc", "Node/PeerRpc",
       [
-        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "Membership", "NodeCore",
+        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "Membership", "NodeCore", "Zstd",
       ]),
     room(
       "DataPlane", "Node/DataPlane",

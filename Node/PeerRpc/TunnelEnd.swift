@@ -10,6 +10,9 @@ package final class TunnelEnd: ConnectionDriver, GrpcHandler, GrpcClientHandler 
   private var endStream: (() -> Void)?
   /// Bytes on their way to the socket.
   private var pending: [UInt8] = []
+  private let codec: TunnelCodec = TunnelCodec()
+  /// This end has offered compression, and has not heard from the other end yet.
+  private var isNegotiating: Bool = false
   private var isClosed = false
   package private(set) var isAccepted = false
   private var socket: Connection? {
@@ -24,12 +27,20 @@ package final class TunnelEnd: ConnectionDriver, GrpcHandler, GrpcClientHandler 
     endStream = end
   }
 
+  /// Offers compression for both directions. The end that has opened the stream calls this after `attach`.
+  package func offerCompression() {
+    isNegotiating = true
+    unsafe codec.offer(send: sendMessage)
+  }
+
   // MARK: the socket
 
   package override func receiveBytes(_ bytes: UnsafeRawBufferPointer) {
     guard let stream else { return }
-    stream.send(unsafe framed(bytes))
-    if stream.queuedBytes > mostBytes { socket?.pauseReading() }
+    unsafe codec.encode(bytes, send: sendMessage)
+    // A large transfer gains more by compression than it loses by one round trip.
+    let awaitsPeer: Bool = isNegotiating && bytes.count >= TunnelCodec.smallestPiece
+    if awaitsPeer || stream.queuedBytes > mostBytes { socket?.pauseReading() }
   }
 
   package override func fill() {
@@ -50,15 +61,20 @@ package final class TunnelEnd: ConnectionDriver, GrpcHandler, GrpcClientHandler 
 
   // MARK: the stream
 
-  private func pass(_ bytes: UnsafeRawBufferPointer) {
+  private func sendMessage(_ bytes: UnsafeRawBufferPointer) { stream?.send(unsafe framed(bytes)) }
+
+  private func pass(_ message: UnsafeRawBufferPointer) {
     guard let socket else { return }
-    unsafe pending.append(contentsOf: bytes)
+    let isValid: Bool = unsafe codec.decode(message, send: sendMessage) {
+      unsafe pending.append(contentsOf: $0)
+    }
+    guard isValid else { return socket.close("the tunnel has received a malformed message") }
     if pending.count > mostBytes { stream?.pauseReading() }
     socket.markDirty()
   }
 
   private func readOn() {
-    if stream?.queuedBytes ?? 0 <= mostBytes { socket?.resumeReading() }
+    if !isNegotiating, stream?.queuedBytes ?? 0 <= mostBytes { socket?.resumeReading() }
   }
 
   private func detach() {
@@ -77,7 +93,10 @@ package final class TunnelEnd: ConnectionDriver, GrpcHandler, GrpcClientHandler 
     detach()
   }
 
-  package func receiveHeaders(on call: GrpcClientCall) { isAccepted = true }
+  package func receiveHeaders(on call: GrpcClientCall) {
+    isAccepted = true
+    if exchange(&isNegotiating, with: false) { readOn() }
+  }
   package func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcClientCall) {
     unsafe pass(bytes)
   }

@@ -74,7 +74,7 @@ struct ImportLaw {
   /// The only rooms in which a C library is touched.
   static let adapters: Set<String> = [
     "Base/Digest", "Base/Crypto", "Base/Report", "Base/Settings", "Base/DiskFiles", "Base/NodeLog",
-    "Base/Runs", "Registry/Stemmer", "Node/Backups",
+    "Base/Runs", "Registry/Stemmer", "Node/Backups", "Transport/Zstd",
     "Base/Store", "Transport/Loop", "Transport/Tls", "Transport/Http", "Transport/Quic",
     "Transport/Http3", "Transport/Pipes", "Agent/MLSCrypto", "Agent/Patterns",
     "Agent/AgentStore", "Agent/AgentProcess", "Agent/AgentABI", "Agent/agentanycastd",

@@ -12,7 +12,7 @@ from kit.region_timing import now
 
 # Each map takes two entries. Together they exceed the sum of Limits.etcdCatchUpEntries and etcdSnapshotEntries.
 MISSED_MAPS = 90
-CATCH_UP_SECONDS = 240
+CATCH_UP_SECONDS = 120
 
 
 async def stage(node, zone):

@@ -84,6 +84,7 @@ package final class EtcdTunnel: @unchecked Sendable {
     let end = TunnelEnd(mostBytes: Limits.etcdTunnelBytes)
     let call = client.call(Self.method, metadata: [(Self.socketField, socket)], end)
     end.attach(call) { call.halfClose() }
+    end.offerCompression()
     client.wait(Self.timeout, while: { !call.isOver && !end.isAccepted }, giveUp: client.close)
     return end
   }
