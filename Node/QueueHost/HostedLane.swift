@@ -52,9 +52,7 @@ final class HostedLane {
     let isBound: Bool = shard.regions[name.tenant]?.isBound == true
     let hasClients: Bool = !queue.clients.isEmpty
     // A caller may read a long result slowly.
-    if facts.finished > 0, inPlace(&queue.engine, { $0.hasCallers }) {
-      drain?.noteUse(at: now.monotonic)
-    }
+    if inPlace(&queue.engine, { $0.hasReaders }) { drain?.noteUse(at: now.monotonic) }
     guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
     else { return false }
     if facts.dead > 0, !isBound {

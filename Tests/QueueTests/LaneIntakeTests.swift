@@ -36,6 +36,24 @@ import Testing
     #expect(rig.order == [1] && rig.endings(1).isEmpty)
   }
 
+  @Test("waits for a stored result only while a caller follows it")
+  mutating func readers() {
+    rig.call(1)
+    rig.answer()
+    set(.draining)
+    #expect(rig.engine.hasReaders)
+    // The caller's FINISH is lost with its stream.
+    rig.engine.detach(1, at: rig.now)
+    rig.pass(milliseconds: 100)
+    rig.openCaller()
+    #expect(rig.engine.facts(at: rig.now).finished == 1)
+    #expect(!rig.engine.hasReaders)
+    rig.send(1, QueueRequest(kind: .follow, id: Rig.id(1), tag: 5))
+    #expect(rig.engine.hasReaders)
+    rig.send(1, QueueRequest(kind: .finish, id: Rig.id(1), tag: 5))
+    #expect(!rig.engine.hasReaders)
+  }
+
   @Test("passes on the calls for which its node has no disk space or memory")
   mutating func resources() {
     rig.engine.diskSpace = .short

@@ -14,7 +14,10 @@ extension QueueEngine {
   var isClosedLane: Bool { following.isClosed || isLane && table.config.needsOneQueue }
 
   /// Whether a caller is attached to the lane.
-  public var hasCallers: Bool { clients.values.contains { $0.worker == nil } }
+  private var hasCallers: Bool { clients.values.contains { $0.worker == nil } }
+
+  /// Whether a caller follows a call. A stored result does not show that, as its FINISH may have been lost with a stream.
+  public var hasReaders: Bool { clients.values.contains { $0.worker == nil && !$0.calls.isEmpty } }
 
   /// The host sets a lane's intake after the load, and whenever it may have changed.
   public mutating func setIntake(_ next: LaneIntake, at now: Now) {
