@@ -229,6 +229,8 @@ def main() -> int:
         if not (pathlib.Path(a.bin) / program).exists():
             print(f"FAIL run: {a.bin}/{program} is not built (make build)")
             return 1
+    # A script's background job ignores SIGINT. The programs that tests interrupt must not inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     use_backend(a.backend)
     cache_bytecode()
     runs = Runs(a)
