@@ -47,10 +47,11 @@ class Job:
 
 
 class Trial:
-    def __init__(self, report: LoadReport, relay: Relay, size: int) -> None:
+    def __init__(self, report: LoadReport, relay: Relay, size: int, keeps_failed_requests: bool = True) -> None:
         self.report = report
         self.relay = relay
         self.size = size
+        self.keeps_failed_requests = keeps_failed_requests
         self.tenant = relay.create_tenant("acme")
         self.callers = {name: self.tenant.agent(name, node) for node, name in enumerate(("shop", "desk", "chat"))}
         self.jobs: dict[str, Job] = {}
@@ -184,8 +185,9 @@ class Trial:
             self.report.same(f"{count} jobs are listed as {state}", len({call["id"] for call in calls}), count)
             times = [call["submitted"] for call in calls]
             self.report.check("the newest comes first", times == sorted(times, reverse=True))
-        counted = self.relay.ask("queue", "purge", QUEUE, "--dry-run", "--state", "expired")["calls"]
-        self.report.same("a dry run counts the expired jobs", counted, len(self.having("failed")))
+        if self.keeps_failed_requests:
+            counted = self.relay.ask("queue", "purge", QUEUE, "--dry-run", "--state", "expired")["calls"]
+            self.report.same("a dry run counts the expired jobs", counted, len(self.having("failed")))
 
     def check_order(self) -> None:
         places = {key: place for place, key in enumerate(self.jobs)}
@@ -265,7 +267,9 @@ def versions(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitSt
     old = a.old or build_release("3eed38b", "posthoused", "posthouse")
     relay = Relay(stack, a.bin, old=old, keep=a.keep)
     steps = {"upgrade": a.bin, "rollback": old, "second upgrade": a.bin}
-    asyncio.run(Trial(report, relay, a.jobs).run({name: restart_as(relay, one) for name, one in steps.items()}))
+    # A purge selects only jobs that still have their requests, and 0.3.0 drops the request of a job that fails.
+    trial = Trial(report, relay, a.jobs, keeps_failed_requests=False)
+    asyncio.run(trial.run({name: restart_as(relay, one) for name, one in steps.items()}))
 
 
 def main() -> int:
