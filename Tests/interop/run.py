@@ -114,7 +114,9 @@ def run(words: list[str], limit: float, a: argparse.Namespace, show) -> tuple[st
         return "SKIP", seconds, last
     if status == 0 and any(line.startswith("FAIL") for line in lines):
         return "FAIL", seconds, "exit status 0 in spite of a FAIL line"
-    # The summary names the first failed check: a long log may be cut.
+    # The summary names the first failed check, or else the exception: a long log may be cut.
+    if status != 0 and last.startswith("PASS"):
+        last = next(line for line in reversed(lines) if line)
     first = next((line for line in lines if line.startswith("FAIL")), last)
     return ("PASS" if status == 0 else "FAIL"), seconds, first or f"exit status {status}"
 
