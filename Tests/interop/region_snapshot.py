@@ -40,7 +40,7 @@ async def check_catch_up(r, lab):
     lab.wan.lose(0.01)
     began = now()
     await absent.start()
-    r.check("the others write while the member catches up", await stage(first, "during"))
+    r.check("a change commits on the lossy links", await stage(first, "during"))
     while lab.etcd_log.restored_snapshots() == earlier and now() < began + CATCH_UP_SECONDS:
         await asyncio.sleep(0.5)
     r.check("the member gets a snapshot", lab.etcd_log.restored_snapshots() > earlier)
