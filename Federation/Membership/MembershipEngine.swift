@@ -84,8 +84,6 @@ public struct MembershipEngine: Sendable {
   var round: [NodeID] = []
   var nextProbe: Instant
   var nextGossip: Instant
-  /// The engine sleeps through the rounds of gossip, because it has no update to send and waits for no member.
-  private var isResting: Bool = false
   var nextSync: Instant
   var nextReconnect: Instant
   private var leavesAt: Instant?
@@ -184,7 +182,7 @@ public struct MembershipEngine: Sendable {
     forgive(at: now)
     probeTick(at: now, &effects)
     expireSuspicions(at: now, &effects)
-    if !isResting { gossipTick(at: now, &effects) }
+    gossipTick(at: now, &effects)
     syncTick(at: now, &effects)
     wake(at: now, &effects)
   }
@@ -254,17 +252,7 @@ public struct MembershipEngine: Sendable {
   }
 
   private mutating func wake(at now: Instant, _ effects: inout [MembershipEffect]) {
-    if isResting, nextGossip <= now {
-      // The rounds keep their phase, so a rest does not change when the next update leaves.
-      let period: Int64 = profile.gossipInterval.nanoseconds
-      nextGossip = now + Interval(nanoseconds: period - (now - nextGossip).nanoseconds % period)
-    }
-    // Empty rounds go on while an answer is awaited: `forgive` measures a stall by their lateness.
-    isResting =
-      gossip.isEmpty && probe == nil && errands.isEmpty
-      && !peers.values.contains { $0.member.state == .suspect }
-    var next = min(nextProbe, nextSync, nextReconnect)
-    if !isResting { next = min(next, nextGossip) }
+    var next = min(nextProbe, nextGossip, nextSync, nextReconnect)
     if let probe { next = min(next, probe.isAsked ? probe.endsAt : probe.askAt) }
     for errand in errands.values {
       next = min(next, errand.isNacked ? errand.endsAt : errand.nackAt)

@@ -28,8 +28,8 @@ public final class TokenApi {
   /// Seconds asked for in, a token out. nil: strangers are refused.
   public typealias TokenForAnyone = (Int64?) throws(Fault) -> TokenReply
   private let tokenForAnyone: TokenForAnyone?
-  /// Returns the serial of the policy of an API key's or a token's tenant; nil: there is none.
-  private let policySerial: (_ bearer: String) -> UInt64?
+  /// Returns the serial of the policy of a token's tenant; nil: there is none.
+  private let policySerial: (_ token: String) -> UInt64?
 
   /// `tokenForAnyone`: this node takes streams of everybody, and gives clients that ask for a token first what they
   /// ask for. `relays` makes the JSON of `GET /v1/relays`, on the loop that `receive` is called on.
@@ -129,26 +129,20 @@ public final class TokenApi {
       let wall = responder.loop.now.wall
       do throws(Fault) {
         let reply: TokenReply
-        var acceptedBearer: String?
         switch result {
-        case .success(let done):
-          reply = done
-          if case .bearer(let text, _) = request.caller { acceptedBearer = text }
+        case .success(let done): reply = done
         case .failure(let fault): reply = try answerStranger(request, fault)
         }
-        respond(answer(reply, to: request.action, of: acceptedBearer, wall: wall), responder)
+        respond(answer(reply, to: request.action, wall: wall), responder)
       } catch {
         respond(ApiAnswer(error, wall: wall), responder)
       }
     }
   }
 
-  private func answer(
-    _ reply: TokenReply, to action: TokenAction, of acceptedBearer: String?, wall: Instant
-  ) -> ApiAnswer {
+  private func answer(_ reply: TokenReply, to action: TokenAction, wall: Instant) -> ApiAnswer {
     var answer = ApiAnswer(reply, wall: wall)
-    // An API key names the same tenant as its token does, and is much cheaper to parse.
-    if case .token(let token, _, _) = reply, let serial = policySerial(acceptedBearer ?? token) {
+    if case .token(let token, _, _) = reply, let serial = policySerial(token) {
       answer.add("policy_serial", .integer(Int64(clamping: serial)))
     } else if case .trust(.putPolicy) = action, case .trust(.policy(let stored)) = reply {
       answer.add("revoked_keys", .strings(stored.revokedKeys))

@@ -10,9 +10,9 @@ import TrustMessages
 
 // The host's part of the requests about policies. On loop 0.
 extension TokenHost {
-  /// The serial of the policy of the tenant that has this API key or token; nil: it has none here.
-  package func policySerial(for bearer: String) -> UInt64? {
-    TokenRequest(.bearer(bearer, peer: ""), .authenticate).home
+  /// The serial of the policy of the tenant that has got this token; nil: it has none here.
+  package func policySerial(for token: String) -> UInt64? {
+    TokenRequest(.bearer(token, peer: ""), .authenticate).home
       .flatMap { rights.board.entry(of: $0)?.policy?.serial }
   }
 
