@@ -259,6 +259,7 @@ struct RemoteRevocationLog: Sendable {
 public struct RevocationLogs: Sendable {
   public var own: RevocationLog
   private var readings: [NodeID: RemoteRevocationLog] = [:]
+  private var everWhole: Set<NodeID> = []
 
   /// `epoch`: random.
   public init(epoch: UInt64) { own = RevocationLog(epoch: epoch) }
@@ -271,6 +272,9 @@ public struct RevocationLogs: Sendable {
   /// True once its book was read to the end.
   public func isWhole(_ node: NodeID) -> Bool { readings[node]?.isWhole ?? false }
 
+  /// Whether the node's log has been read to the end in this run. A failover drops the log, but the history keeps its revocations.
+  public func wasWhole(_ node: NodeID) -> Bool { everWhole.contains(node) }
+
   /// Takes in a page; the changes are for the host to carry out, in order. A notice that one node
   /// takes back and another still gives stands. nil: the page does not fit, ask again from `place`.
   public mutating func receive(_ page: RevocationPage, from node: NodeID) -> [RevocationLine]? {
@@ -278,6 +282,7 @@ public struct RevocationLogs: Sendable {
       readings[node] = nil
       return nil
     }
+    if isWhole(node) { everWhole.insert(node) }
     return changes.filter { $0.stands || !stands($0.revocation.subject) }
   }
 

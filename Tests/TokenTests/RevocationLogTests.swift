@@ -143,6 +143,19 @@ import Testing
     #expect(board.stands(kept.subject))
   }
 
+  @Test("A log that a failover has dropped still counts as read, and half a log does not")
+  func droppedLog() {
+    var board = RevocationLogs(epoch: 1)
+    var other = RevocationLog(epoch: 2)
+    other.replace((0...RevocationLog.pageLines).map { .slow(TenantID(UInt64($0))) })
+    let first = other.page(epoch: 0, after: 0)
+    _ = board.receive(first, from: NodeID(1))
+    #expect(!board.wasWhole(NodeID(1)))
+    _ = board.receive(other.page(epoch: 2, after: first.to), from: NodeID(1))
+    _ = board.forget(NodeID(1))
+    #expect(board.wasWhole(NodeID(1)) && !board.isWhole(NodeID(1)))
+  }
+
   @Test("Saying the same again tells nobody anything")
   func again() {
     var board = RevocationLogs(epoch: 1)

@@ -56,15 +56,13 @@ extension RevocationHistory {
       return reply(.failure(Fault(.badRequest)))
     }
     var answer = RevokedAnswer()
+    let hasReadLog: Bool = tokens.revocations.board.wasWhole(peer)
     // The disk of the node that answers may have been put back itself, and what it heard in between
     // with it.
-    if let own = node.restoration.value, own.begun > question.since,
-      !tokens.revocations.board.isWhole(peer)
-    {
+    if let own = node.restoration.value, own.begun > question.since, !hasReadLog {
       answer.lacksSince = own.taken
     }
     answer.signingKeys = node.signing.value.encoded
-    let hasReadLog = tokens.revocations.board.isWhole(peer)
     host.loop.post { [self, answer] in
       let lacks = !hasReadLog && host.proof.mayHaveLostData(since: question.since)
       node.store.read { [self] store in
