@@ -66,11 +66,3 @@ extension RingMap {
     .uncleanElection(base: max(highest, highestBase) + Limits.lossStride)
   }
 }
-
-extension ReplicaHolding {
-  /// Whether entries that this replica has and its owner lacks may have been acknowledged: it has missed the unclean election
-  /// that gave the slot its `base`, or its owner acknowledges alone. Otherwise they were only in flight.
-  public func mayHaveLostMessages(base: UInt64, isRollback: Bool, hasQuorum: Bool) -> Bool {
-    !isPartial && (self.base < base ? !isRollback : isOfOwner && !hasQuorum)
-  }
-}

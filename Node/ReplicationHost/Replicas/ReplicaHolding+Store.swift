@@ -5,24 +5,31 @@ import SlotStore
 
 // The comparison of a replica's log with its owner's. Both sides block on the disk.
 extension ReplicaHolding {
-  /// Reads the end of the replica's log, and its base. A log that cannot be read counts as empty.
+  /// Reads the end of the replica's log, and its base.
   mutating func readEnd(hasLog: Bool, in store: Store) {
-    last = hasLog ? (try? store.slotHead(slot)) ?? 0 : 0
-    mark = (try? SlotRows.mark(slot, last, in: store)) ?? 0
+    let head: UInt64? = hasLog ? try? store.slotHead(slot) : 0
+    let headMark: UInt64? = head.flatMap { try? SlotRows.mark(slot, $0, in: store) }
+    setEnd(last: head, mark: headMark)
     if !isEmpty { base = (try? SlotLossRows(store: store).loss(of: slot))?.base ?? 0 }
   }
 
   /// Whether the replica may have acknowledged messages that the owner's `store` lacks.
   func isLate(for store: Store, hasQuorum: Bool) -> Bool {
-    guard last > 0 else { return false }
-    let loss: SlotLossRow? = try? SlotLossRows(store: store).loss(of: slot)
+    let read: Result<SlotLossRow?, Fault> = Result { () throws(Fault) in
+      try SlotLossRows(store: store).loss(of: slot)
+    }
+    let loss: SlotLossRow? = try? read.get()
+    let ownerBase: UInt64? = read.fault == nil ? loss?.base ?? 0 : nil
     let isRollback: Bool = loss?.why == SlotLossReason.rolledBack.rawValue
-    guard mayHaveLostMessages(base: loss?.base ?? 0, isRollback: isRollback, hasQuorum: hasQuorum)
-    else { return false }
-    guard let head = try? store.slotHead(slot), last <= head,
-      let page = try? store.slotLog(slot, from: last, through: last, limitBytes: 1)
-    else { return true }
-    // An entry whose record retention has dropped here differs too.
-    return page.rows.first?.record != nil && mark != (try? SlotRows.mark(slot, last, in: store))
+    return mayHaveLostMessages(base: ownerBase, isRollback: isRollback, hasQuorum: hasQuorum)
+      && differs(from: (try? ownerEntry(in: store)) ?? .missing)
+  }
+
+  private func ownerEntry(in store: Store) throws(Fault) -> OwnerEntry {
+    guard try last <= store.slotHead(slot) else { return .missing }
+    guard
+      try store.slotLog(slot, from: last, through: last, limitBytes: 1).rows.first?.record != nil
+    else { return .trimmed }
+    return .present(mark: try SlotRows.mark(slot, last, in: store))
   }
 }
