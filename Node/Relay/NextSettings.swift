@@ -40,7 +40,8 @@ final class NextSettings: Sendable {
       throw Fault(.usage, "the command starts no node")
     }
     // A start skips the default configuration if it cannot read the file.
-    if let configuration, layers.file == nil {
+    let hasOnlyLayer: Bool = layers.file == ClusterLayer.path(in: node.data)
+    if let configuration, layers.file != configuration, layers.file == nil || hasOnlyLayer {
       throw Fault(.badSetting, "configuration \(configuration) cannot be read")
     }
     // The result is kept only if it stems from the files in `inputs`.
