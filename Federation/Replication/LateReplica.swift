@@ -14,7 +14,7 @@ extension ReplicaHolding {
   /// This mark equals none of an owner's, which are odd, or 0 where the log has no entry.
   private static let unknownMark: UInt64 = 2
 
-  /// Records where the replica's log ends. A value is nil if it cannot be read; the log then differs from every owner's.
+  /// Records where the replica's log ends. A value is nil if it cannot be read; the end then matches no entry of an owner.
   public mutating func setEnd(last: UInt64?, mark: UInt64?) {
     self.last = last ?? Limits.maxSequence
     self.mark = mark ?? Self.unknownMark
