@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 
 from kit.fleet import Fleet, line
@@ -161,6 +162,24 @@ def managed(r, node):
     node.start()
 
 
+def default_configuration(r, node, folder):
+    """The node reads /etc/posthouse/posthouse.toml, in a mount namespace of its own."""
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
+        r.skip_part("the default configuration requires a mount namespace")
+        return
+    (folder / "etc/posthouse").mkdir(parents=True)
+    configuration = folder / "posthouse.toml"
+    configuration.write_text("drain = '1s'\n")
+    script = 'mount -t overlay -o "lowerdir=$0/etc:/etc" none /etc && mount --bind "$0" /etc/posthouse && exec "$@"'
+    command = ["unshare", "--mount", "sh", "-c", script, str(folder), *node.command()]
+    node.terminate()
+    node.command = lambda: command
+    node.start()
+    expect(r, node, "a node with the default configuration can start again", "restart", "ok")
+    with replaced(configuration):
+        expect(r, node, "cluster.toml does not hide the loss of that file", "restart", "bad", "posthouse.toml")
+
+
 def main():
     a = arguments(__doc__)
     r = Report("check-restart")
@@ -170,8 +189,9 @@ def main():
         one_node(r, node)
     with Fleet(a, r) as fleet:
         own_ca(r, fleet)
-    with ManagedCluster(a.bin, count=1) as cluster:
+    with ManagedCluster(a.bin, count=1) as cluster, tempfile.TemporaryDirectory() as folder:
         managed(r, cluster["n1"])
+        default_configuration(r, cluster["n1"], pathlib.Path(folder))
     return r.finish()
 
 
