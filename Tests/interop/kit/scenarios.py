@@ -5,6 +5,7 @@ The scenarios of a layout share a cluster in this order, and each also runs alon
 import json
 import operator
 import re
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -249,6 +250,9 @@ def restore_one_node(c: OperatedCluster) -> None:
     stored = c.agents("count")
     require(poll(60, lambda: c.agents("count") > stored + 10, 0.5), "jobs that the backup lacks")
     c["n3"].run("systemctl stop posthoused")
+    # A real restore outlasts the failover, and the three seconds after which the others drop the node's revocation log.
+    await_failover(c, "n3")
+    time.sleep(5)
     c["n3"].run(c.text("backup", "restore"))
     if c.layout.is_managed:
         c["n3"].run("cp -a /var/lib/posthouse.old/certificates /var/lib/posthouse")
