@@ -272,7 +272,7 @@ public struct RevocationLogs: Sendable {
   /// True once its book was read to the end.
   public func isWhole(_ node: NodeID) -> Bool { readings[node]?.isWhole ?? false }
 
-  /// Whether the node's log has been read to the end in this run. A failover drops the log, but the history keeps its revocations.
+  /// Whether the node's log was read to the end in this run. A failover drops the log, but the history keeps its revocations.
   public func wasWhole(_ node: NodeID) -> Bool { everWhole.contains(node) }
 
   /// Takes in a page; the changes are for the host to carry out, in order. A notice that one node
