@@ -315,7 +315,6 @@ struct CallTable {
     if call.row.hasControlSlot {
       controlUse[worker, default: ControlUse()].add(call.row.controlUser, sign)
       if controlUse[worker]?.slots == 0 { controlUse[worker] = nil }
-      return
     }
     guard call.row.losses > 0 else { return }
     list(in: &suspects[worker, default: []])

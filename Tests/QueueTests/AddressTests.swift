@@ -118,6 +118,61 @@ import Testing
     #expect(rig.endings(1) == (controlSlots > 0 ? [] : ["overloaded"]))
   }
 
+  /// Freezes a worker, and waits until its successor has had time for every retry.
+  private mutating func replaceWorker(_ id: UInt64) {
+    rig.renewing[id] = nil
+    addWorker(id + 1, controlSlots: 4)
+    rig.pass(milliseconds: 19_000)
+  }
+
+  private func calls(at worker: UInt64) -> [UInt8] {
+    rig.leases.filter { $0.worker == worker }.map(\.call).sorted()
+  }
+
+  @Test mutating func aControlCallSharesAWorkerWithOtherSuspectsUntilItsLastAttempt() throws {
+    addWorker(2, controlSlots: 4)
+    rig.submit(1)
+    rig.submit(2) { $0.control = true }
+    replaceWorker(2)
+    #expect(calls(at: 3) == [1, 2])
+    replaceWorker(3)
+    try #require(calls(at: 4).count == 1)
+    rig.answer()
+    #expect(calls(at: 4) == [1, 2])
+    let controlLeases: [Bool] = rig.leases.filter { $0.call == 2 }.map(\.response.control)
+    #expect(controlLeases == [true, true, true])
+  }
+
+  @Test mutating func aControlCallHoldsNoOtherSuspectBackBeforeALastAttempt() {
+    config.maxAttempts = 5
+    addWorker(2, controlSlots: 4)
+    rig.submit(1)
+    rig.submit(2) { $0.control = true }
+    replaceWorker(2)
+    replaceWorker(3)
+    #expect(calls(at: 4) == [1, 2])
+  }
+
+  @Test(
+    "A call in its last attempt has no other suspect beside it, in either kind of slot",
+    arguments: [false, true], [false, true])
+  mutating func lastAttempt(isControl: Bool, isOtherControl: Bool) {
+    config.maxAttempts = 5
+    addWorker(2, controlSlots: 4)
+    rig.renewing[2] = 2
+    rig.pass(milliseconds: 100)
+    rig.submit(1) {
+      $0.control = isControl
+      $0.budget = QueueBudget(limit: 2)
+    }
+    rig.submit(2) { $0.control = isOtherControl }
+    #expect(calls(at: 2) == [1, 2])
+    replaceWorker(2)
+    #expect(calls(at: 3).count == 1)
+    rig.submit(3) { $0.control = true }
+    #expect(rig.order.last == 3, "a new control call is no suspect")
+  }
+
   @Test mutating func aFloodOfControlCallsIsBoundedAndLeavesSlotsForOthers() {
     config.maxWaiting = 1
     addWorker(2, controlSlots: 8)

@@ -9,6 +9,8 @@ struct Track: Hashable, Comparable {
     case plain
     /// The call has lost a worker. It accepts one such call for every `slotsEach` slots of a worker, itself included.
     case suspect(slotsEach: Int)
+    /// The call has lost a worker, and accepts no other such call, not even one in a control slot.
+    case soleSuspect
   }
 
   enum Slot: Hashable, Comparable {

@@ -205,10 +205,10 @@ struct Scheduler {
     let ordinary: Int = leases.count - (table.controlUse[worker.id]?.slots ?? 0)
     var condition = WorkerCondition()
     condition.hasFreeSlot =
-      summary.usesControlSlot
-      ? worker.hasControlSlot(for: call.row, in: table)
-      : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now)
-        && hasSpace(worker, for: call, in: table)
+      (summary.usesControlSlot
+        ? worker.hasControlSlot(for: call.row, in: table)
+        : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now))
+      && hasSpace(worker, for: call, in: table)
     if isHealthy, condition.hasFreeSlot {
       outliers.review(
         &condition, of: worker, leases: leases, ordinary: ordinary, for: summary,
@@ -373,25 +373,39 @@ struct Scheduler {
         : workers.hasWorker(for: summary) { $0.controlSlots > 0 }
       track.slot = hasSlots ? .control : .fallback
     }
-    if track.isAddressed || track.slot == .control { return track }
-    if let sharesAt = call.sharesAt, fault != .suspectsTogether {
-      track.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call, table.config))
+    // A crash ends an address, so an addressed call cannot meet the same poison call twice.
+    guard let sharesAt = call.sharesAt, !track.isAddressed, fault != .suspectsTogether else {
+      return track
+    }
+    if isSoleSuspect(call, table.config) {
+      track.kind = .soleSuspect
+    } else {
+      track.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call))
     }
     return track
   }
 
   /// Whether the calls that have lost a worker before would stay far enough apart.
   private func hasSpace(_ worker: Worker, for call: Call, in table: CallTable) -> Bool {
-    guard case .suspect(let own) = call.ticket?.track.kind, let others = table.suspects[worker.id]
+    guard let track = call.ticket?.track, track.kind != .plain, track.kind != .nested,
+      let others = table.suspects[worker.id]
     else { return true }
-    let each = worker.slots / (others.count + 1)
-    return own <= each && others.allSatisfy { slotsEach(of: $0, table.config) <= each }
+    guard case .suspect(let own) = track.kind,
+      !others.contains(where: { isSoleSuspect($0, table.config) })
+    else { return false }
+    // A control call may have to interrupt another suspect, so only the calls in ordinary slots are spread.
+    let spread: Set<Call> = others.filter { !$0.row.hasControlSlot }
+    if track.slot == .control || spread.isEmpty { return true }
+    let each: Int = worker.slots / (spread.count + 1)
+    return own <= each && spread.allSatisfy { slotsEach(of: $0) <= each }
   }
 
-  /// How thinly suspects are spread beside this one. Each loss narrows the search for the guilty call sixteenfold, and the
-  /// last attempt has no other suspect beside it.
-  private func slotsEach(of call: Call, _ config: QueueConfig) -> Int {
-    if call.row.attempt(under: config).isSpent || call.row.losses > 3 { return .max }
-    return 1 << (4 * (Int(call.row.losses) - 1))
+  /// Whether the call runs without another suspect beside it, in either kind of slot. The last attempt does.
+  private func isSoleSuspect(_ call: Call, _ config: QueueConfig) -> Bool {
+    call.row.attempt(under: config).isSpent || call.row.losses > 3
   }
+
+  /// How thinly suspects are spread beside one that is not a sole suspect. Each loss narrows the search for the guilty call
+  /// sixteenfold.
+  private func slotsEach(of call: Call) -> Int { 1 << (4 * (Int(call.row.losses) - 1)) }
 }
