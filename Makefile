@@ -43,7 +43,7 @@ docs: ## The manual as a site with search: build/docs/; SERVE=1 serves it
 	@ops/dev/docs $(if $(SERVE),--serve)
 quick: ## Lint of changed files, and the tests nearest to them, unoptimised; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')
-test: ## Suites, released data, linters, simulators, the main end-to-end tests: up to 25 minutes
+test: ## Suites, released data, linters, simulators, the main end-to-end tests
 	@ops/dev/test
 test-all: ## The same with more seeds and every end-to-end test
 	@ops/dev/test --all
