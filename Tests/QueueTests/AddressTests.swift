@@ -149,6 +149,9 @@ import Testing
     rig.submit(1)
     rig.submit(2) { $0.control = true }
     replaceWorker(2)
+    // Both calls must lose the second worker too, even if one has waited for the other.
+    rig.pass(milliseconds: 10_000)
+    #expect(calls(at: 3) == [1, 2])
     replaceWorker(3)
     #expect(calls(at: 4) == [1, 2])
   }
