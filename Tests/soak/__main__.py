@@ -26,6 +26,13 @@ from plan import ROUND_MINUTES
 SHOWN_PROBLEMS = 10
 
 
+def assignment(text: str) -> str:
+    name, equals, _ = text.partition("=")
+    if not equals or not name.isidentifier():
+        raise argparse.ArgumentTypeError(f"{text!r} is not of the form NAME=VALUE")
+    return text
+
+
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="Tests/soak", description=__doc__)
     folder: dict[str, Any] = {"type": lambda text: pathlib.Path(text).resolve(), "metavar": "FOLDER"}
@@ -36,6 +43,14 @@ def options() -> argparse.Namespace:
     parser.add_argument("--bin", **folder, default=ROOT / ".build/release", help="the built programs")
     parser.add_argument("--counts", choices=["ci", "proof"], default="ci", help="one round, or an hour")
     parser.add_argument("--keep", action="store_true", help="keep the installed release and the nodes' data")
+    parser.add_argument(
+        "--node-env",
+        type=assignment,
+        action="append",
+        default=[],
+        metavar="NAME=VALUE",
+        help="an environment variable for the nodes, such as an allocator's setting; can be repeated",
+    )
     chosen = parser.parse_args()
     if chosen.minutes is None:
         chosen.minutes = 60 if chosen.counts == "proof" else ROUND_MINUTES
@@ -44,7 +59,7 @@ def options() -> argparse.Namespace:
     return chosen
 
 
-def soak(release: pathlib.Path, rounds: int, output: pathlib.Path, keep: bool) -> None:
+def soak(release: pathlib.Path, rounds: int, output: pathlib.Path, keep: bool, node_env: list[str]) -> None:
     output.mkdir(parents=True)
     home = pathlib.Path(tempfile.mkdtemp(prefix="posthouse-soak-")).resolve()
     try:
@@ -52,9 +67,10 @@ def soak(release: pathlib.Path, rounds: int, output: pathlib.Path, keep: bool) -
         print(f"soak: the history and the logs are in {output}", flush=True)
         # No variable of the user, such as a proxy or the path to another library, reaches the release's programs.
         environment = {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT / "Tests/interop")}
+        arguments = [str(home / "installed"), str(output), str(rounds), *node_env]
         # An exception here kills `unshare`, and with it every process in its namespaces.
         subprocess.run(
-            [*ISOLATED, sys.executable, ROOT / "Tests/soak/scenario.py", home / "installed", output, str(rounds)],
+            [*ISOLATED, sys.executable, ROOT / "Tests/soak/scenario.py", *arguments],
             cwd=home,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -98,7 +114,8 @@ def main() -> int:
     if reason := network_obstacle("node", "openssl"):
         return report.skip(f"NOT RUN: {reason}")
     output = chosen.out or ROOT / "build/soak" / time.strftime("%Y-%m-%d-%H%M%S")
-    soak(chosen.release or release_folder(chosen.bin), chosen.minutes // ROUND_MINUTES, output, chosen.keep)
+    release = chosen.release or release_folder(chosen.bin)
+    soak(release, chosen.minutes // ROUND_MINUTES, output, chosen.keep, chosen.node_env)
     return check(report, output)
 
 

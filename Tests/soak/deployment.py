@@ -16,7 +16,7 @@ from plan import KEEP_SECONDS, MEMBERS, NODES, PARTS, PAYROLL_CALLER, PEER_NODE,
 from processes import Processes, in_region
 
 HERE = pathlib.Path(__file__).resolve().parent
-# The caches and the history of calls are small, so that they are full before a trend is measured.
+# The lowest memory limit keeps the caches small. The history of calls is full before a trend is measured.
 SETTINGS = ("loops=2", "memory.limit=128MiB", "queues.history=500")
 # The peer's node shares a network, and so the loopback address, with a node of the other cluster.
 PEER_SETTINGS = ("grpc=127.0.0.1:0", "http=127.0.0.1:0", "registry.listen=127.0.0.1:0")
@@ -34,11 +34,12 @@ def issuer_of(agent: str) -> tuple[str, str]:
 
 
 class Deployment:
-    def __init__(self, installed: pathlib.Path, output: pathlib.Path) -> None:
+    def __init__(self, installed: pathlib.Path, output: pathlib.Path, node_env: list[str]) -> None:
         self.processes = Processes(output)
         self.history = History()
         self._installed = installed
         self._output = output
+        self._node_env = node_env
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
         """Polls with an up-to-date history, and raises if a process exits meanwhile."""
@@ -65,7 +66,8 @@ class Deployment:
 
     def start_node(self, node: str) -> None:
         starts = len(self.history.read(self._output).find("exit", name=node)) + 1
-        self.processes.start(node, node[:2], self._installed / "server/bin/posthoused", "--data", os.path.abspath(node))
+        program = ("env", *self._node_env, self._installed / "server/bin/posthoused")
+        self.processes.start(node, node[:2], *program, "--data", os.path.abspath(node))
         self.wait_for(f"the start of {node}", lambda: self.processes.log(node).count("READY") >= starts)
 
     def wait_for_cluster(self, node: str) -> None:

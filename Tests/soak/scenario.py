@@ -140,18 +140,18 @@ class Scenario:
         record("finished")
 
 
-def main(installed: pathlib.Path, output: pathlib.Path, rounds: int) -> None:
+def main(installed: pathlib.Path, output: pathlib.Path, rounds: int, node_env: list[str]) -> None:
     # The agents must not inherit the path to the test kit.
     del os.environ["PYTHONPATH"]
     os.environ.update(SOAK_NAME="operator", SOAK_HISTORY=str(output / FILE_NAME))
-    record("plan", rounds=rounds, installed=str(installed))
+    record("plan", rounds=rounds, installed=str(installed), node_env=node_env)
     shell("mount", "-t", "tmpfs", "soak", "/run")
     try:
-        Scenario(Deployment(installed, output)).run(rounds)
+        Scenario(Deployment(installed, output, node_env)).run(rounds)
     except (RuntimeError, subprocess.TimeoutExpired) as error:
         record("aborted", reason=str(error))
         sys.exit(f"soak: {error}")
 
 
 if __name__ == "__main__":
-    main(pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]), int(sys.argv[3]))
+    main(pathlib.Path(sys.argv[1]), pathlib.Path(sys.argv[2]), int(sys.argv[3]), sys.argv[4:])
