@@ -39,7 +39,7 @@ class Deployment:
         self.history = History()
         self._installed = installed
         self._output = output
-        self._node_env = node_env
+        self._node_env = dict(assignment.split("=", 1) for assignment in node_env)
 
     def wait_for(self, what: str, condition: Callable[[], object]) -> None:
         """Polls with an up-to-date history, and raises if a process exits meanwhile."""
@@ -66,8 +66,8 @@ class Deployment:
 
     def start_node(self, node: str) -> None:
         starts = len(self.history.read(self._output).find("exit", name=node)) + 1
-        program = ("env", *self._node_env, self._installed / "server/bin/posthoused")
-        self.processes.start(node, node[:2], *program, "--data", os.path.abspath(node))
+        program = self._installed / "server/bin/posthoused"
+        self.processes.start(node, node[:2], program, "--data", os.path.abspath(node), **self._node_env)
         self.wait_for(f"the start of {node}", lambda: self.processes.log(node).count("READY") >= starts)
 
     def wait_for_cluster(self, node: str) -> None:
