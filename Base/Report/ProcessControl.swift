@@ -55,11 +55,15 @@ public func keepStandardStreamNumbers() { sys_keep_stream_numbers() }
 
 /// Memory that was used once is used again rather than given back: a memtable's blocks come and go many times a minute,
 /// and the kernel clears every page of a block that it hands out anew, at a cost of up to 5 us a KiB.
-/// Each thread's heap keeps a 64th of the process's limit, up to 256 MiB. First thing in `main`.
+/// Each heap keeps a 64th of the process's limit, up to 256 MiB. First thing in `main`.
 public func keepMemoryForReuse(limitBytes: Int = .max) {
   let freeBytes: Int = min(max(limitBytes / 64, 2 << 20), 256 << 20)
   sys_keep_memory(Int32(min(freeBytes, 32 << 20)), Int32(freeBytes))
 }
+
+/// Has all threads share `count` heaps. By default glibc gives each thread a heap of its own, up to eight for each core, and each
+/// heap keeps the free memory of its largest burst. Call it before the first thread starts, because glibc reads the limit once.
+public func limitHeaps(to count: Int) { sys_limit_arenas(Int32(count)) }
 
 /// Returns the free pages inside all heaps to the kernel. It locks one heap at a time. Never on a loop.
 public func trimHeaps() { sys_trim_heaps() }

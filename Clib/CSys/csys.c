@@ -8,6 +8,7 @@
 #include <semaphore.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 #include <time.h>
@@ -103,6 +104,12 @@ void sys_keep_memory(int block_bytes, int free_bytes) {
   mallopt(M_MMAP_THRESHOLD, block_bytes);
   mallopt(M_TRIM_THRESHOLD, free_bytes);
   mallopt(M_TOP_PAD, 1 << 20);
+}
+
+void sys_limit_arenas(int count) {
+  const char *tunables = getenv("GLIBC_TUNABLES");
+  if (getenv("MALLOC_ARENA_MAX") || (tunables && strstr(tunables, "glibc.malloc.arena_max="))) return;
+  mallopt(M_ARENA_MAX, count);
 }
 
 void sys_expect_blocks(size_t block_bytes) {

@@ -44,6 +44,8 @@ int sys_write_all(int fd, const void *bytes, size_t count);
 int sys_dump_no_memory(void);
 /// Blocks of up to `block_bytes` come from a heap, and up to `free_bytes` at the end of each heap stay with the process.
 void sys_keep_memory(int block_bytes, int free_bytes);
+/// Limits glibc to `count` arenas (mallopt(3), M_ARENA_MAX), unless the environment sets a limit.
+void sys_limit_arenas(int count);
 /// Raises glibc's dynamic thresholds, as any free of such a block does: an arena then keeps up to twice as much free memory
 /// (mallopt(3), M_MMAP_THRESHOLD). A program's own thresholds stay in force, so a library may call this function.
 void sys_expect_blocks(size_t block_bytes);
