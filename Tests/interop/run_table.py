@@ -223,6 +223,7 @@ TESTS = [
     ("join-million", ["join_million.py"], (180, 1200), "first live message within 5 s of a subscribe"),
     ("markers", ["markers.py"], (180, 180), "no secret and no plaintext anywhere"),
     ("badclients", ["badclients.py"], (240, 400), "hostile and broken clients"),
+    ("node-arenas", ["node_arenas.py"], (60, 60), "a node's threads share a few of the allocator's arenas"),
     ("file-limit", ["file_limit.py"], (180, 180), "more clients than open files: the surplus is refused, the node goes on"),
     ("hung-write", ["hung_write.py"], (120, 120), "an unsynced write hangs: the node says so, and serves reads"),
     ("fulldisk", ["fulldisk.py"], (120, 120), "full disk: refuse, read on, recover"),
@@ -339,7 +340,8 @@ CORE = {"python", "nodejs", "nodejs-suite", "skill-rollout", "queue-failover", "
         "killloop", "powercut", "fsyncgate", "fulldisk", "queue-changes", "spec-client",
         "queue-paging", "queue-backlog", "skill-crowd", "policy-commands", "audit-trail", "gateway-http", "gateway-access",
         "drain", "majority", "restored", "mls-steps", "scheduled", "agent-tls", "websocket-wire", "procedure-marks",
-        "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api"}
+        "readme", "health", "ops", "environment", "authz", "api-bounds", "doors", "saved-files", "registry-api",
+        "node-arenas"}
 
 # With --core, these tests run in a short form.
 CORE_OPTIONS = {"skill-rollout": ["--parts", "rights"],
