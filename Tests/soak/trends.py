@@ -9,8 +9,9 @@ from history import Entry, History
 from plan import MEMBERS, NODES, PEER_NODE
 
 PROCESSES = (*NODES, *(f"{node}-etcd" for node in NODES), PEER_NODE, *MEMBERS)
-# In fewer rounds, caches and stored results still grow, and one cut is a large part of a process's life.
-STEADY_ROUNDS = 5
+# In fewer rounds, caches and stored results still grow, and a half of the samples can miss the lowest point of etcd's
+# memory, which its garbage collector moves by about 7 MiB.
+STEADY_ROUNDS = 12
 FEWEST_SAMPLES = 20
 
 

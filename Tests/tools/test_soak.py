@@ -158,9 +158,9 @@ def planted(event, fields, fault):
         yield from fault(found) if found["event"] == event and fields.items() <= found.items() else [found]
 
 
-def hour(resource, by_age):
+def hour(resource, by_age, rounds=12):
     """Each process restarts after 3 and 58 minutes. `by_age` gives its use of the resource by its age in minutes."""
-    yield entry(0, "plan", rounds=12)
+    yield entry(0, "plan", rounds=rounds)
     yield from [entry(0, "phase", name="restart")] * 2
     for name, minute in itertools.product(trends.PROCESSES, range(60)):
         born = max(start for start in (0, 3, 58) if start <= minute)
@@ -195,6 +195,11 @@ class Checker(unittest.TestCase):
         for resource, per_minute in {"memory": 0.25, "descriptors": 0.25, "tables": 1, "threads": 0.2}.items():
             leaking = hour(resource, lambda age, rate=per_minute: 50 + rate * age)
             self.assertIn(f"{resource} of eu1 grew", problems(leaking, trends.CHECKS))
+
+    def test_a_run_under_an_hour_shows_only_fast_leaks(self):
+        slow, fast = (hour("memory", lambda age, rate=rate: 50 + rate * age, rounds=11) for rate in (0.25, 2))
+        self.assertEqual(problems(slow, trends.CHECKS), "")
+        self.assertIn("memory of eu1 grew", problems(fast, trends.CHECKS))
 
     def test_a_warm_up_and_passing_backlogs_are_no_trend(self):
         for by_age in (lambda age: 5 * min(age, 15), lambda age: 90 if age > 40 and age % 5 < 2 else 50):
