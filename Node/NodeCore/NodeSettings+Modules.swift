@@ -7,8 +7,8 @@ import Trust
 extension NodeSettings {
   var loopCount: Int { loops > 0 ? loops : min(NodeContext.processors, Limits.loops) }
 
-  /// The number of the allocator's heaps. glibc assigns them to threads in turn, so the shards' loops, which start together, seldom
-  /// share one. The helper threads allocate little, and share the heaps of the loops.
+  /// The number of the allocator's heaps. glibc assigns them to threads in turn, so the shards' loops, which start together,
+  /// seldom share one. The helper threads allocate little, and share the heaps of the loops.
   package var heapCount: Int { loopCount + 2 }
 
   /// The least of the machine's memory, the control group's limit and `memory.limit`.
