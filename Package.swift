@@ -73,6 +73,7 @@ let simulatedCalls = """
   pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
   pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
   close fdatasync flock poll pwrite statvfs SSL_do_handshake
+  access getrusage stat sysconf
   rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families
   SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_epoll_create sys_epoll_ctl
   sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send

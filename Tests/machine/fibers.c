@@ -113,6 +113,7 @@ int current_machine(void) { return running ? running->machine : -1; }
 int64_t current_time(void) { return now; }
 int64_t machine_elapsed(void) { return now - FIRST_MONOTONIC; }
 uint64_t machine_digest(void) { return digest; }
+void add_to_digest(uint64_t value) { digest = (digest ^ value) * 0x100000001b3; }
 void machine_pause(int machine, bool paused) { is_paused[machine] = paused; }
 void machine_set_clock_offset(int machine, int64_t nanoseconds) { clock_offsets[machine] = nanoseconds; }
 
@@ -213,7 +214,7 @@ bool machine_run(uint64_t seed, machine_work work, void *argument) {
       network_deliver();
       continue;
     }
-    digest = (digest ^ next->number ^ (uint64_t)now << 16) * 0x100000001b3;
+    add_to_digest(next->number ^ (uint64_t)now << 16);
     run_until_it_waits(next);
   }
   return true;

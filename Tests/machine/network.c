@@ -373,6 +373,7 @@ ssize_t __wrap_sys_send(int descriptor, const void *bytes, size_t count) {
     if (!count) return -EAGAIN;
   }
   charge(CALL_COST + BYTE_COST * (int64_t)count);
+  for (size_t at = 0; at < count; at++) add_to_digest(((const unsigned char *)bytes)[at]);
   transmit(stream, DATA, bytes, count);
   return (ssize_t)count;
 }

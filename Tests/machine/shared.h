@@ -23,6 +23,7 @@ void preempt(void);
 void charge(int64_t nanoseconds);
 /// Waits until the machine has done the work that it was charged for.
 void await_processor(void);
+void add_to_digest(uint64_t value);
 void *zeroed(size_t bytes);
 
 /// The time at which the next packet arrives.

@@ -56,9 +56,12 @@ import machine
 
   /// Runs the seeds until one fails, and returns the exit status.
   private func run() throws -> Int32 {
-    let home = FileManager.default.temporaryDirectory.path + "/simnodes-\(getpid())"
-    try FileManager.default.createDirectory(atPath: home, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(atPath: home) }
+    let scratch = FileManager.default.temporaryDirectory.path + "/simnodes-\(getpid())"
+    try FileManager.default.createDirectory(atPath: scratch, withIntermediateDirectories: true)
+    defer { try? FileManager.default.removeItem(atPath: scratch) }
+    // Nodes send their paths to each other, so the folder needs a name that is the same in every run.
+    guard chdir(scratch) == 0 else { fatalError("simnodes cannot enter \(scratch)") }
+    let home = "/proc/self/cwd"
     try SimulatedNode.issueCertificates(in: home)
     var waiting = first..<first + count
     var running: [pid_t: UInt64] = [:]

@@ -110,7 +110,8 @@ final class SimulatedNode: @unchecked Sendable {
       world.plant?.apply(to: &seams, of: self, in: world)
       do throws(Fault) {
         guard
-          case .run(let settings, _) = try NodeStart.read(arguments: arguments, environment: [:])
+          case .run(let settings, _) = try NodeStart.read(
+            arguments: arguments, environment: [:], standardConfig: "/dev/null")
         else { throw Fault(.usage) }
         let log = Log(minimum: .info, format: .text(color: false), writer: writer)
         let made = try NodeHost(seams, settings: settings, log: log)

@@ -58,7 +58,7 @@ void machine_skip_syncs(int machine);
 void machine_sleep(int64_t nanoseconds);
 /// Nanoseconds since `machine_run` began.
 int64_t machine_elapsed(void);
-/// A hash of the schedule so far: equal for equal runs.
+/// A hash of the schedule and of the bytes that were sent so far: equal for equal runs.
 uint64_t machine_digest(void);
 
 /// Starts this program again with the environment that makes runs repeatable; returns in that run.
