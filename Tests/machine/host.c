@@ -1,6 +1,7 @@
 // The facts of the real host that a simulated machine must not see. They differ between two runs, and a node sends some of them
 // in its status. One more byte in a message takes more time on a slow link, which changes the rest of the run.
-// The checked `open` is an inline function, which this file could not define again.
+
+// With `_FORTIFY_SOURCE`, the C library's header defines `open`, and this file could not define it again.
 #undef _FORTIFY_SOURCE
 #include "shared.h"
 #include <errno.h>
