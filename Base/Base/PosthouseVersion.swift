@@ -2,5 +2,5 @@
 
 /// The version of every program of this repository.
 public enum PosthouseVersion {
-  public static let text = "0.4.0"
+  public static let text = "0.5.0"
 }
