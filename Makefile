@@ -51,7 +51,7 @@ proof: ## The full counts (hours); takes STEPS, and resumes; results in build/pr
 	@ops/dev/proof $(if $(TRY),--try) $(if $(AGAIN),--again) $(if $(LIST),--list) $(STEPS)
 soak: $(if $(RELEASE),,release) ## An hour in three regions with faults, as root; takes RELEASE=folder and MINUTES
 	@ops/dev/setup test
-	@.venv/bin/python Tests/soak --release "$(or $(RELEASE),build/release)" --minutes "$(or $(MINUTES),60)"
+	@.venv/bin/python Tests/System/soak --release "$(or $(RELEASE),build/release)" --minutes "$(or $(MINUTES),60)"
 bench: ## Speed, as in docs/benchmarks.md
 	@ops/dev/setup everything
 	@ops/dev/bench

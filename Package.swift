@@ -1,56 +1,61 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-// Settings for every room. `strict` adds the memory-safety check: all rooms but the adapters.
+// Settings for every target. `strict` adds the memory-safety check: all libraries but the adapters.
 let common: [SwiftSetting] = [
   .enableUpcomingFeature("ExistentialAny"),
   .enableUpcomingFeature("InternalImportsByDefault"),
   .enableUpcomingFeature("MemberImportVisibility"),
   .treatAllWarnings(as: .error),
-  // The suites run against the release build, so that `make test` builds once and tests the code that ships.
+  // Programs and suites share one build in the release configuration, with or without optimisation.
   .unsafeFlags(
     ["-enforce-exclusivity=unchecked", "-enable-testing"], .when(configuration: .release)),
 ]
 let strict: [SwiftSetting] = common + [.strictMemorySafety()]
 
-/// For cold code, which runs once or for an operator: it compiles five times as fast (docs/contributing/building.md).
+/// For code that runs once or for an operator: it compiles five times as fast (docs/contributing/building.md).
 let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
-/// A room: pure or cold code that never touches a C library.
-func room(
-  _ name: String, _ path: String, _ needs: [Target.Dependency] = [], cold: Bool = false,
-  embedding: [String] = []
+// Each call below names a target, its folder, and exactly the targets that it imports. HouseTests checks the lists.
+// `linking` names the C targets that it requires without importing them.
+
+/// A library that never touches a C library.
+func target(
+  _ name: String, _ path: String, _ needs: [Target.Dependency] = [], optimised: Bool = true,
+  excluding: [String] = []
 ) -> Target {
   .target(
-    name: name, dependencies: needs, path: path, resources: embedding.map { .embedInCode($0) },
-    swiftSettings: strict + (cold ? unoptimised : []))
+    name: name, dependencies: needs, path: path, exclude: excluding,
+    swiftSettings: strict + (optimised ? [] : unoptimised))
 }
 
-/// An adapter: the only kind of room that imports a C library.
+/// An adapter: the only kind of library that imports a C library.
 func adapter(
-  _ name: String, _ path: String, _ needs: [Target.Dependency], cold: Bool = false
+  _ name: String, _ path: String, _ needs: [Target.Dependency], linking: [Target.Dependency] = [],
+  optimised: Bool = true
 ) -> Target {
   .target(
-    name: name, dependencies: needs, path: path, swiftSettings: common + (cold ? unoptimised : []))
+    name: name, dependencies: needs + linking, path: path,
+    swiftSettings: common + (optimised ? [] : unoptimised))
 }
 
 func program(
-  _ name: String, _ path: String, _ needs: [Target.Dependency], cold: Bool = false,
-  excluding: [String] = []
+  _ name: String, _ path: String, _ needs: [Target.Dependency], linking: [Target.Dependency] = [],
+  optimised: Bool = true, excluding: [String] = []
 ) -> Target {
   .executableTarget(
-    name: name, dependencies: needs + ["CArguments"], path: path, exclude: excluding,
-    swiftSettings: common + (cold ? unoptimised : []))
+    name: name, dependencies: needs + linking + ["CArguments"], path: path, exclude: excluding,
+    swiftSettings: common + (optimised ? [] : unoptimised))
 }
 
 /// A suite is never optimised: that would take longer than its run.
 func suite(
-  _ name: String, _ needs: [Target.Dependency], excluding: [String] = [],
-  linking: [LinkerSetting]? = nil
+  _ name: String, _ path: String, _ needs: [Target.Dependency], excluding: [String] = [],
+  linkerSettings: [LinkerSetting]? = nil
 ) -> Target {
   .testTarget(
-    name: name, dependencies: needs, path: "Tests/\(name)", exclude: excluding,
-    swiftSettings: common + unoptimised, linkerSettings: linking)
+    name: name, dependencies: needs, path: path, exclude: excluding,
+    swiftSettings: common + unoptimised, linkerSettings: linkerSettings)
 }
 
 /// The commit that the programs report. ops/dev/lib.sh sets it.
@@ -63,11 +68,12 @@ let loadSettings: [CSetting] = [
 
 func loader(_ name: String, _ libraries: [String]) -> Target {
   .executableTarget(
-    name: name, dependencies: ["measure"], path: "Tests/load/\(name)", cSettings: loadSettings,
+    name: name, dependencies: ["measure"], path: "Tests/Bench/load/\(name)",
+    cSettings: loadSettings,
     linkerSettings: libraries.map { .linkedLibrary($0) })
 }
 
-/// The calls that `Tests/machine` takes over in the program that links it.
+/// The calls that `Tests/Simulators/machine` takes over in the program that links it.
 let simulatedCalls = """
   RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_clockwait sem_wait sys_thread_id
   pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
@@ -83,10 +89,10 @@ let simulatedCalls = """
 let package = Package(
   name: "posthouse",
   products: [
-    // For other packages, which then load what these need and no room of the relay. Every program is a product of
+    // For other packages, which then load what these need and no target of the relay. Every program is a product of
     // its own name without a line here, for whoever builds this package itself.
     .library(name: "AgentKit", targets: ["AgentKit"]),
-    // For tests of such packages: this one brings the relay's rooms, too.
+    // For tests of such packages: this one brings the relay's targets, too.
     .library(name: "AgentTesting", targets: ["AgentTesting"]),
     .library(name: "posthouse_agent", type: .dynamic, targets: ["AgentABI"]),
     .executable(name: "protoc-gen-posthouse", targets: ["protogen"]),
@@ -125,386 +131,607 @@ let package = Package(
     .systemLibrary(name: "CZstd", path: "Clib/CZstd", providers: [.apt(["libzstd-dev"])]),
     .target(name: "CToml", path: "Clib/CToml", cxxSettings: [.unsafeFlags(["-std=c++17"])]),
 
-    // Base: the words every room uses.
-    room("Base", "Base/Base"),
+    // Base: the words every target uses.
+    target("Base", "Base/Base"),
     adapter("Digest", "Base/Digest", ["Base", "CDigest", "CLibssl"]),
     adapter("BaseCrypto", "Base/Crypto", ["Base", "Digest", "DiskFiles", "Report", "CLibssl"]),
     adapter("Report", "Base/Report", ["Base", "CSys"]),
-    adapter("Settings", "Base/Settings", ["Base", "CToml"], cold: true),
+    adapter("Settings", "Base/Settings", ["Base", "CToml"], optimised: false),
     adapter("DiskFiles", "Base/DiskFiles", ["Base"]),
     adapter("NodeLog", "Base/NodeLog", ["Base", "Digest", "DiskFiles", "Report", "CSys"]),
     adapter("Runs", "Base/Runs", ["Base", "Digest", "DiskFiles", "Report"]),
     adapter(
       "Store", "Base/Store",
-      [
-        "Base", "Digest", "DiskFiles", "Report", "NodeLog", "Runs", "CRocksDB", "CRocksCrc",
-        "CRocksReads",
-      ]),
+      ["Base", "Digest", "DiskFiles", "NodeLog", "Report", "Runs", "CRocksDB", "CRocksReads"],
+      linking: ["CRocksCrc"]),
 
     // Proto: the wire.
-    room("Codec", "Proto/Codec", ["Base"]),
-    room("AdminMessages", "Proto/Messages/Admin", ["Codec", "TrustMessages"], cold: true),
-    room("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),
-    room("ClusterMessages", "Proto/Messages/Cluster", ["Codec"]),
-    room("CredentialMessages", "Proto/Messages/Credential", ["Codec"]),
-    room("EtcdMessages", "Proto/Messages/Etcd", ["Codec"], cold: true),
-    room("GrpcMessages", "Proto/Messages/Grpc", ["Base", "Codec"]),
-    room("RegistryMessages", "Proto/Messages/Registry", ["Codec", "WellKnownMessages"]),
+    target("Codec", "Proto/Codec", ["Base"]),
+    target("AdminMessages", "Proto/Messages/Admin", ["Codec", "TrustMessages"], optimised: false),
+    target("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),
+    target("ClusterMessages", "Proto/Messages/Cluster", ["Codec"]),
+    target("CredentialMessages", "Proto/Messages/Credential", ["Codec"]),
+    target("EtcdMessages", "Proto/Messages/Etcd", ["Codec"], optimised: false),
+    target("GrpcMessages", "Proto/Messages/Grpc", ["Base", "Codec"]),
+    target("RegistryMessages", "Proto/Messages/Registry", ["Codec", "WellKnownMessages"]),
     // The relay reads SLIM's messages with `Codec` alone; these serve `posthouse path` and tests.
-    room("SlimMessages", "Proto/Messages/Slim", ["Codec"], cold: true),
-    room(
+    target("SlimMessages", "Proto/Messages/Slim", ["Codec"], optimised: false),
+    target(
       "TaskMessages", "Proto/Messages/Task", ["Codec", "RegistryMessages", "WellKnownMessages"]),
-    room("TrustMessages", "Proto/Messages/Trust", ["Codec"], cold: true),
-    room("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
-    room("CallRules", "Proto/CallRules", ["Base", "Codec", "ChannelMessages"]),
-    room("SessionWire", "Proto/SessionWire", ["Base", "Codec", "ChannelMessages"]),
-    room(
-      "Rights", "Proto/Rights", ["Base", "Digest", "BaseCrypto", "Codec", "CredentialMessages"]),
-    room("Json", "Proto/Json", ["Base"]),
-    program("protogen", "Proto/protogen", ["Base", "Codec"], cold: true),
+    target("TrustMessages", "Proto/Messages/Trust", ["Codec"], optimised: false),
+    target("WellKnownMessages", "Proto/Messages/WellKnown", ["Codec"]),
+    target("CallRules", "Proto/CallRules", ["Base", "ChannelMessages"]),
+    target("SessionWire", "Proto/SessionWire", ["Base", "ChannelMessages", "Codec"]),
+    target(
+      "Rights", "Proto/Rights", ["Base", "BaseCrypto", "Codec", "CredentialMessages", "Digest"]),
+    target("Json", "Proto/Json", ["Base"]),
+    program("protogen", "Proto/protogen", ["Base", "Codec"], optimised: false),
 
     // Transport: bytes in, calls out.
     adapter("Loop", "Transport/Loop", ["Base", "Report", "CSys"]),
-    adapter("Tls", "Transport/Tls", ["Base", "BaseCrypto", "Report", "Loop", "CLibssl"]),
-    adapter("Http", "Transport/Http", ["Base", "Report", "Loop", "Tls", "CNghttp2", "CSys"]),
-    room("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Report", "Loop", "Http"]),
-    room("Mcp", "Transport/Mcp", ["Base", "Json", "Http"]),
+    adapter("Tls", "Transport/Tls", ["Base", "BaseCrypto", "Loop", "Report", "CLibssl"]),
+    adapter("Http", "Transport/Http", ["Base", "Loop", "Report", "Tls", "CNghttp2"]),
+    target("Grpc", "Transport/Grpc", ["Base", "Codec", "GrpcMessages", "Http", "Loop", "Report"]),
+    target("Mcp", "Transport/Mcp", ["Base", "Http", "Json"]),
     adapter("Pipes", "Transport/Pipes", ["Base", "Report"]),
     adapter("Zstd", "Transport/Zstd", ["Base", "CZstd"]),
-    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CNgtcp2", "CLibssl"]),
-    adapter("Http3", "Transport/Http3", ["Base", "Loop", "Http", "Grpc", "Quic", "CNghttp3"]),
-    room("WebSocketWire", "Transport/WebSocketWire"),
+    adapter("Quic", "Transport/Quic", ["Base", "Loop", "CLibssl", "CNgtcp2"]),
+    adapter("Http3", "Transport/Http3", ["Base", "Grpc", "Http", "Loop", "Quic", "CNghttp3"]),
+    target("WebSocketWire", "Transport/WebSocketWire"),
     adapter(
       "WebSocket", "Transport/WebSocket",
-      ["Base", "Loop", "Http", "Grpc", "WebSocketWire", "CLibssl"]),
-    room("P2P", "Transport/P2P", ["Base", "Digest", "BaseCrypto", "Codec"]),
-    room("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Loop", "P2P", "Quic", "Http3"]),
+      ["Base", "BaseCrypto", "Digest", "Grpc", "Http", "Loop", "WebSocketWire", "CLibssl"]),
+    target("P2P", "Transport/P2P", ["Base", "BaseCrypto", "Codec", "Digest"]),
+    target("P2PHost", "Transport/P2PHost", ["Base", "BaseCrypto", "Http3", "Loop", "P2P", "Quic"]),
 
     // Registry: who can do what.
     adapter("Stemmer", "Registry/Stemmer", ["Base", "CStemmer"]),
-    room(
+    target(
       "SkillSearch", "Registry/SkillSearch",
       [
-        "Base", "Digest", "Codec", "Json", "ChannelMessages", "SkillRecords", "SkillItems",
-        "Rights",
+        "Base", "ChannelMessages", "Codec", "Digest", "Json", "Rights", "SkillItems",
+        "SkillRecords",
       ]),
-    room("Catalogue", "Registry/Catalogue", ["Registry", "SkillItems"]),
-    room("SkillItems", "Registry/SkillItems", ["SkillRecords"]),
-    room("Registry", "Registry/Registry", ["Base", "Digest", "Codec"]),
-    room("SkillRecords", "Registry/SkillRecords", ["Base", "Digest", "Codec", "ChannelMessages"]),
+    target(
+      "Catalogue", "Registry/Catalogue",
+      ["Base", "ChannelMessages", "Codec", "Registry", "SkillItems"]),
+    target(
+      "SkillItems", "Registry/SkillItems",
+      ["Base", "ChannelMessages", "Codec", "Digest", "SkillRecords"]),
+    target("Registry", "Registry/Registry", ["Base", "Codec", "Digest"]),
+    target(
+      "SkillRecords", "Registry/SkillRecords", ["Base", "ChannelMessages", "Codec", "Digest"]),
 
     // Federation: who owns what, who is there, what relays tell each other. Pure but for Etcd; hosted by the relay.
-    room("Ring", "Federation/Ring", ["Base", "Digest"]),
-    room("Ownership", "Federation/Ownership", ["Base", "Ring"]),
-    room("Replication", "Federation/Replication", ["Base", "Ring"]),
-    room("Metadata", "Federation/Metadata", ["Base", "Digest"]),
-    room(
+    target("Ring", "Federation/Ring", ["Base", "Digest"]),
+    target("Ownership", "Federation/Ownership", ["Base", "Ring"]),
+    target("Replication", "Federation/Replication", ["Base", "Ring"]),
+    target("Metadata", "Federation/Metadata", ["Base", "Digest"]),
+    target(
       "Etcd", "Federation/Etcd",
-      ["Base", "Codec", "ClusterMessages", "EtcdMessages", "Loop", "Http", "Grpc", "Metadata"],
-      cold: true),
-    room("Link", "Federation/Link", ["Base"]),
-    room(
-      "Gossip", "Federation/Gossip", ["Base", "RegistryMessages", "WellKnownMessages", "Registry"]),
-    room("Membership", "Federation/Membership", ["Base", "Digest"]),
+      ["Base", "ClusterMessages", "Codec", "EtcdMessages", "Grpc", "Http", "Loop", "Metadata"],
+      optimised: false),
+    target("Link", "Federation/Link", ["Base"]),
+    target(
+      "Gossip", "Federation/Gossip", ["Base", "Registry", "RegistryMessages", "WellKnownMessages"]),
+    target("Membership", "Federation/Membership", ["Base", "Digest"]),
 
     // Node: the engines decide, the relay hosts them.
-    room("Engine", "Node/Engine", ["Base", "Digest", "Codec"]),
-    room("Activity", "Node/Activity", ["Base", "Json", "AdminMessages"], cold: true),
-    room(
+    target("Engine", "Node/Engine", ["Base", "Codec", "Digest"]),
+    target("Activity", "Node/Activity", ["AdminMessages", "Base", "Json"], optimised: false),
+    target(
       "Queue", "Node/Queue",
       [
-        "Base", "Digest", "Codec", "AdminMessages", "ChannelMessages", "SkillRecords", "Activity",
-        "CallRules", "Rights",
+        "Activity", "AdminMessages", "Base", "CallRules", "ChannelMessages", "Codec",
+        "CredentialMessages", "Digest", "Rights", "SkillRecords",
       ]),
     adapter(
-      "ManagedTls", "Node/ManagedTls", ["Base", "Digest", "BaseCrypto", "DiskFiles", "Report"],
-      cold: true),
+      "ManagedTls", "Node/ManagedTls", ["Base", "BaseCrypto", "Digest", "DiskFiles", "Report"],
+      optimised: false),
     adapter("Backups", "Node/Backups", ["Base", "Digest", "DiskFiles", "Json", "Store"]),
-    room("Budget", "Node/Budget", ["Base"]),
-    room("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
-    room("Slim", "Node/Slim", ["Base", "Codec"]),
-    room("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
-    room(
-      "Trust", "Node/Trust", ["Base", "Digest", "BaseCrypto", "Codec", "Json", "TrustMessages"],
-      cold: true),
-    room(
+    target("Budget", "Node/Budget", ["Base"]),
+    target("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
+    target("Slim", "Node/Slim", ["Base", "Codec"]),
+    target("LinkMail", "Node/LinkMail", ["Base", "Codec", "Engine", "Link"]),
+    target(
+      "Trust", "Node/Trust", ["Base", "BaseCrypto", "Codec", "Digest", "Json", "TrustMessages"],
+      optimised: false),
+    target(
       "PeerCatalog", "Node/PeerCatalog",
-      ["Base", "Codec", "ChannelMessages", "TrustMessages", "SkillRecords", "SkillItems", "Rights"]),
-    room("Token", "Node/Token", ["Base", "Digest", "Codec", "Json", "Trust", "Rights"]),
-    room(
-      "HttpApi", "Node/HttpApi", ["Base", "Report", "Settings", "Json", "Loop", "Http", "Token"]),
-    room("Checks", "Node/Checks", ["Base", "Report", "AdminMessages"], cold: true),
-    room(
+      ["Base", "ChannelMessages", "Codec", "Rights", "SkillItems", "SkillRecords", "TrustMessages"]),
+    target(
+      "Token", "Node/Token",
+      ["Base", "Codec", "Digest", "Json", "Rights", "Trust", "TrustMessages"]),
+    target(
+      "HttpApi", "Node/HttpApi",
+      [
+        "Base", "Http", "Json", "Loop", "Report", "Rights", "Settings", "Token", "Trust",
+        "TrustMessages",
+      ]),
+    target(
+      "Checks", "Node/Checks", ["AdminMessages", "Base", "Report", "TrustMessages"],
+      optimised: false),
+    target(
       "Console", "Node/Console",
       [
-        "Base", "Json", "AdminMessages", "Activity", "Ring", "Checks", "Trust", "ChannelMessages",
-        "SkillRecords",
+        "Activity", "AdminMessages", "Base", "ChannelMessages", "Checks", "Json", "Ring",
+        "SkillRecords", "Trust", "TrustMessages",
       ],
-      cold: true,
-      embedding: [
-        "page/index.html", "page/style.css", "page/icon.svg", "page/main.js", "page/dom.js",
-        "page/views.js", "page/charts.js", "page/format.js", "page/feed.js", "page/plot.js",
-        "page/catalogue.js", "page/skill.js", "page/calls.js",
-      ]),
-    room(
+      optimised: false,
+      excluding: ["page"]),
+    target(
       "SlotStore", "Node/SlotStore",
       [
-        "Base", "Digest", "BaseCrypto", "Store", "Codec", "ClusterMessages", "Ring", "Ownership",
-        "Engine", "Token",
+        "Base", "BaseCrypto", "ClusterMessages", "Codec", "Digest", "Engine", "Ownership", "Ring",
+        "Store", "Token",
       ]),
-    room(
+    target(
       "NodeCore", "Node/NodeCore",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Store", "Codec", "AdminMessages",
-        "Loop", "Http", "Ring", "Engine", "Token", "SlotStore", "Budget",
+        "AdminMessages", "Base", "BaseCrypto", "Budget", "Codec", "Digest", "Engine", "Http",
+        "Loop", "Report", "Rights", "Ring", "Settings", "SlotStore", "Store", "Token", "Trust",
       ]),
-    room(
+    target(
       "PeerRpc", "Node/PeerRpc",
-      [
-        "ClusterMessages", "Tls", "Http", "Grpc", "Link", "Membership", "NodeCore", "Zstd",
-      ]),
-    room(
+      ["ClusterMessages", "Grpc", "Http", "Link", "Membership", "NodeCore", "Tls", "Zstd"]),
+    target(
       "DataPlane", "Node/DataPlane",
       [
-        "Digest", "BaseCrypto", "ChannelMessages", "Tls", "Http", "Grpc", "Ownership", "Link",
-        "Engine", "Queue", "Slim", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc",
-        "SessionWire",
+        "AdminMessages", "BaseCrypto", "CallRules", "ChannelMessages", "Digest", "Engine", "Grpc",
+        "Http", "Json", "Link", "LinkMail", "NodeCore", "Ownership", "PeerRpc", "Queue",
+        "SessionWire", "Slim", "SlotStore", "Tls", "Token", "TrustMessages",
       ]),
-    room(
+    target(
       "QueueHost", "Node/QueueHost",
       [
-        "Digest", "BaseCrypto", "ChannelMessages", "Grpc", "Ownership", "Engine", "Queue",
-        "NodeCore", "DataPlane", "SessionWire", "Replication",
+        "Activity", "AdminMessages", "Base", "BaseCrypto", "ChannelMessages", "Codec", "DataPlane",
+        "Digest", "Engine", "Grpc", "NodeCore", "Ownership", "Queue", "Replication", "SessionWire",
       ]),
-    room(
+    target(
       "ControlPlane", "Node/ControlPlane",
       [
-        "ManagedTls",
-        "Digest", "BaseCrypto", "DiskFiles", "AdminMessages", "ClusterMessages", "Tls", "Http",
-        "Grpc", "Pipes", "Replication", "Metadata", "Etcd", "Membership", "Engine", "Token",
-        "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
+        "AdminMessages", "Base", "BaseCrypto", "ClusterMessages", "DataPlane", "Digest",
+        "DiskFiles", "Engine", "Etcd", "Grpc", "Http", "ManagedTls", "Membership", "Metadata",
+        "NodeCore", "PeerRpc", "Pipes", "Replication", "SlotStore", "Tls", "Token",
       ]),
-    room(
+    target(
       "CatalogueHost", "Node/CatalogueHost",
       [
-        "Catalogue", "SkillSearch", "Stemmer", "Gossip", "NodeCore", "PeerRpc", "DataPlane",
-        "ControlPlane",
+        "BaseCrypto", "Catalogue", "ChannelMessages", "ClusterMessages", "ControlPlane",
+        "DataPlane", "Gossip", "NodeCore", "PeerRpc", "Registry", "RegistryMessages", "SkillItems",
+        "SkillRecords", "SkillSearch", "Stemmer",
       ]),
-    room(
+    target(
       "Accounts", "Node/Accounts",
       [
-        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Grpc", "Ownership", "Engine",
-        "Token", "HttpApi", "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane",
-        "ChannelMessages", "PeerCatalog", "CatalogueHost",
+        "Activity", "AdminMessages", "BaseCrypto", "CatalogueHost", "ChannelMessages",
+        "ClusterMessages", "ControlPlane", "DataPlane", "Digest", "Engine", "Grpc", "Http",
+        "HttpApi", "Json", "NodeCore", "Ownership", "PeerCatalog", "PeerRpc", "Queue", "Report",
+        "SkillItems", "SkillSearch", "SlotStore", "Token", "Trust", "TrustMessages",
       ]),
-    room("CatalogueApi", "Node/CatalogueApi", ["HttpApi", "Accounts", "CatalogueHost"]),
-    room(
+    target(
+      "CatalogueApi", "Node/CatalogueApi",
+      [
+        "Accounts", "CatalogueHost", "ChannelMessages", "DataPlane", "Grpc", "Http", "HttpApi",
+        "Json", "NodeCore", "SkillRecords", "SkillSearch", "Token",
+      ]),
+    target(
       "RegistryHost", "Node/RegistryHost",
       [
-        "Digest", "BaseCrypto", "AdminMessages", "RegistryMessages", "WellKnownMessages", "Json",
-        "Tls", "Http", "Grpc", "Mcp", "P2P", "P2PHost", "Registry", "Gossip", "Token", "HttpApi",
-        "SlotStore", "NodeCore", "PeerRpc", "ControlPlane", "Accounts",
+        "Accounts", "AdminMessages", "BaseCrypto", "ControlPlane", "Digest", "Gossip", "Grpc",
+        "Http", "HttpApi", "Json", "Mcp", "NodeCore", "P2P", "P2PHost", "PeerRpc", "Registry",
+        "RegistryMessages", "SlotStore", "Tls", "Token", "TrustMessages", "WellKnownMessages",
       ]),
-    room(
+    target(
       "ReplicationHost", "Node/ReplicationHost",
       [
-        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Ownership", "Replication",
-        "Etcd", "Engine", "LinkMail", "Token", "SlotStore", "NodeCore", "PeerRpc", "DataPlane",
-        "ControlPlane", "DiskFiles",
+        "AdminMessages", "BaseCrypto", "ClusterMessages", "ControlPlane", "DataPlane", "Digest",
+        "DiskFiles", "Engine", "Etcd", "LinkMail", "NodeCore", "Ownership", "PeerRpc",
+        "Replication", "SlotStore", "Token",
       ]),
-    room(
+    target(
       "Operations", "Node/Operations",
       [
-        "Digest", "BaseCrypto", "AdminMessages", "ClusterMessages", "Json", "Http", "Grpc",
-        "ChannelMessages", "Membership", "Engine", "Queue", "Token", "HttpApi", "Checks", "Console",
-        "SlotStore", "NodeCore", "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost",
-        "Activity",
-        "Monitoring", "Backups",
-        "CatalogueHost", "SkillSearch",
+        "Accounts", "Activity", "AdminMessages", "Backups", "BaseCrypto", "CatalogueHost",
+        "ChannelMessages", "Checks", "ClusterMessages", "Codec", "Console", "ControlPlane",
+        "DataPlane", "Digest", "Engine", "Grpc", "Http", "HttpApi", "Json", "ManagedTls",
+        "Membership", "Monitoring", "NodeCore", "PeerRpc", "Queue", "RegistryHost", "SkillSearch",
+        "SlotStore", "Tls", "Token", "Trust", "TrustMessages",
       ]),
-    room(
+    target(
       "Relay", "Node/Relay",
       [
-        "Base", "BaseCrypto", "Report", "Settings", "AdminMessages", "ChannelMessages",
-        "GrpcMessages", "RegistryMessages", "SlimMessages", "Tls", "Http", "Grpc", "Quic", "Http3",
-        "Registry", "Replication", "Membership", "Engine", "Token", "SlotStore", "NodeCore",
-        "PeerRpc", "DataPlane", "ControlPlane", "Accounts", "RegistryHost", "ReplicationHost",
-        "Operations", "Queue", "QueueHost", "CatalogueHost", "CatalogueApi", "WebSocket",
+        "Accounts", "AdminMessages", "Backups", "Base", "BaseCrypto", "CatalogueApi",
+        "CatalogueHost", "ChannelMessages", "ControlPlane", "DataPlane", "DiskFiles", "Engine",
+        "Grpc", "GrpcMessages", "Http", "Http3", "ManagedTls", "Membership", "NodeCore",
+        "Operations", "PeerRpc", "Pipes", "QueueHost", "Quic", "Registry", "RegistryHost",
+        "RegistryMessages", "Replication", "ReplicationHost", "Report", "Settings", "SlimMessages",
+        "SlotStore", "Tls", "Token", "WebSocket",
       ]),
     program(
       "posthoused", "Node/posthoused",
-      ["Base", "BaseCrypto", "Report", "Settings", "NodeCore", "Relay", "CCommit"], cold: true),
+      ["Base", "BaseCrypto", "NodeCore", "Relay", "Report", "Settings"], linking: ["CCommit"],
+      optimised: false),
 
     // Admin: what operators type.
-    room(
+    target(
       "Control", "Admin/Control",
       [
-        "Backups",
-        "Base", "BaseCrypto", "Report", "Settings", "Codec", "AdminMessages", "ChannelMessages",
-        "GrpcMessages", "SlimMessages", "Loop", "Tls", "Grpc", "Http", "Json", "Store", "Checks",
-        "Pipes", "Trust", "Digest", "Credentials", "Activity", "WebSocket", "ManagedTls",
-      ], cold: true),
+        "Activity", "AdminMessages", "Backups", "Base", "BaseCrypto", "ChannelMessages", "Checks",
+        "Codec", "Credentials", "Digest", "DiskFiles", "Grpc", "GrpcMessages", "Http", "Json",
+        "Loop", "ManagedTls", "Pipes", "Report", "Rights", "Settings", "SlimMessages", "Store",
+        "Tls", "Trust", "TrustMessages", "WebSocket",
+      ], optimised: false),
     .systemLibrary(name: "CProcess", path: "Clib/CProcess"),
-    adapter("ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], cold: true),
-    room("SkillShell", "Admin/SkillShell", ["Control", "ShellProcess", "AgentKit"], cold: true),
-    program("posthouse", "Admin/posthouse", ["Control", "SkillShell", "CCommit"], cold: true),
+    adapter(
+      "ShellProcess", "Admin/ShellProcess", ["Base", "Report", "CProcess"], optimised: false),
+    target(
+      "SkillShell", "Admin/SkillShell",
+      [
+        "AgentKit", "AgentProcess", "Base", "BaseCrypto", "Codec", "Control", "Credentials", "Json",
+        "Report", "Settings", "ShellProcess",
+      ], optimised: false),
+    program(
+      "posthouse", "Admin/posthouse", ["Control", "SkillShell"], linking: ["CCommit"],
+      optimised: false),
 
-    // Agent: the side that encrypts. No room of the relay can reach it.
+    // Agent: the side that encrypts. No target of the relay can reach it.
     .systemLibrary(
       name: "CLibcrypto", path: "Clib/CLibcrypto", pkgConfig: "libcrypto",
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(
       name: "CSodium", path: "Clib/CSodium", pkgConfig: "libsodium",
       providers: [.apt(["libsodium-dev"])]),
-    adapter("MLSCrypto", "Agent/MLSCrypto", ["BaseCrypto", "CLibcrypto", "CSodium"]),
-    room("MLS", "Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
+    adapter("MLSCrypto", "Agent/MLSCrypto", ["Base", "BaseCrypto", "CLibcrypto", "CSodium"]),
+    target("MLS", "Agent/MLS", ["Base", "BaseCrypto", "MLSCrypto"]),
     .systemLibrary(
       name: "CSqlite", path: "Clib/CSqlite", pkgConfig: "sqlite3",
       providers: [.apt(["libsqlite3-dev"])]),
     adapter(
-      "AgentStore", "Agent/AgentStore", ["AgentBase", "MLSCrypto", "Report", "CSqlite"]),
+      "AgentStore", "Agent/AgentStore",
+      ["AgentBase", "Base", "BaseCrypto", "MLSCrypto", "Report", "CSqlite"]),
     .systemLibrary(name: "CPcre2", path: "Clib/CPcre2", providers: [.apt(["libpcre2-dev"])]),
     adapter("Patterns", "Agent/Patterns", ["CPcre2"]),
-    room("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
+    target("JsonSchema", "Agent/JsonSchema", ["Base", "Json", "Patterns"]),
     adapter("AgentProcess", "Agent/AgentProcess", ["Report"]),
-    room("Credentials", "Agent/Credentials", ["Rights"]),
-    room("Calls", "Agent/Calls", ["Base", "ChannelMessages", "CallRules"]),
-    room("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto", "Report", "Credentials"]),
-    room(
+    target(
+      "Credentials", "Agent/Credentials",
+      ["Base", "BaseCrypto", "Codec", "CredentialMessages", "Digest", "Rights"]),
+    target("Calls", "Agent/Calls", ["Base", "CallRules", "ChannelMessages"]),
+    target("AgentBase", "Agent/AgentBase", ["Base", "BaseCrypto", "Credentials", "Report"]),
+    target(
       "CallCrypto", "Agent/CallCrypto",
-      ["AgentBase", "Report", "MLSCrypto", "Credentials", "Json", "SkillRecords"]),
-    room("CallClient", "Agent/CallClient", ["CallCrypto", "Calls", "SessionWire"]),
-    room(
+      [
+        "AgentBase", "Base", "BaseCrypto", "ChannelMessages", "Codec", "CredentialMessages",
+        "Credentials", "Digest", "Json", "MLSCrypto", "Report", "SkillRecords",
+      ]),
+    target(
+      "CallClient", "Agent/CallClient",
+      [
+        "AgentBase", "Base", "BaseCrypto", "CallCrypto", "CallRules", "Calls", "ChannelMessages",
+        "Codec", "Credentials", "MLSCrypto", "Report", "SessionWire",
+      ]),
+    target(
       "RelayAccess", "Agent/RelayAccess",
-      ["AgentBase", "Report", "Json", "ChannelMessages", "GrpcMessages", "Credentials"]),
-    room(
-      "SkillLookup", "Agent/SkillLookup", ["RelayAccess", "CallCrypto", "RegistryMessages", "P2P"]),
-    room(
-      "AgentSetup", "Agent/AgentSetup", ["RelayAccess", "CallCrypto", "Calls", "AgentProcess"]),
+      [
+        "AgentBase", "Base", "BaseCrypto", "ChannelMessages", "Codec", "Credentials",
+        "GrpcMessages", "Json", "Report",
+      ]),
+    target(
+      "SkillLookup", "Agent/SkillLookup",
+      [
+        "AgentBase", "Base", "CallCrypto", "ChannelMessages", "Codec", "Credentials", "MLSCrypto",
+        "P2P", "RegistryMessages", "RelayAccess", "SkillRecords",
+      ]),
+    target(
+      "AgentSetup", "Agent/AgentSetup",
+      [
+        "AgentBase", "AgentProcess", "Base", "BaseCrypto", "CallCrypto", "Calls", "Credentials",
+        "MLSCrypto", "RelayAccess",
+      ]),
     adapter(
-      "PortWire", "Agent/PortWire", ["AgentSetup", "CallClient", "SkillLookup", "JsonSchema"]),
-    adapter("SocketNetwork", "Agent/SocketNetwork", ["RelayAccess", "WebSocket"]),
-    adapter("AgentHost", "Agent/AgentHost", ["RelayAccess", "Tls", "Http3", "WebSocket"]),
-    adapter("AgentChannels", "Agent/AgentChannels", ["CallCrypto", "MLS", "AgentStore"]),
+      "PortWire", "Agent/PortWire",
+      [
+        "AgentBase", "AgentSetup", "Base", "CallClient", "CallCrypto", "Credentials", "Json",
+        "JsonSchema", "RelayAccess", "SkillLookup",
+      ]),
+    adapter(
+      "SocketNetwork", "Agent/SocketNetwork",
+      ["AgentBase", "Base", "Grpc", "Http", "Loop", "RelayAccess", "WebSocket", "WebSocketWire"]),
+    adapter(
+      "AgentHost", "Agent/AgentHost",
+      [
+        "AgentBase", "Base", "Grpc", "Http", "Http3", "Loop", "RelayAccess", "Report", "Tls",
+        "WebSocket",
+      ]),
+    adapter(
+      "AgentChannels", "Agent/AgentChannels",
+      [
+        "AgentBase", "AgentStore", "Base", "BaseCrypto", "CallCrypto", "ChannelMessages",
+        "Credentials", "MLS", "MLSCrypto", "Report",
+      ]),
     adapter(
       "AgentKit", "Agent/AgentKit",
       [
-        "CallClient", "AgentChannels", "SkillLookup", "AgentHost", "AgentSetup",
-        "Base", "BaseCrypto", "Report", "Codec", "Json", "ChannelMessages", "GrpcMessages",
-        "RegistryMessages", "WellKnownMessages", "Loop", "Tls", "Http", "Grpc", "Http3", "P2P",
-        "MLSCrypto", "MLS", "AgentStore", "AgentProcess", "Credentials", "SkillRecords",
-        "JsonSchema",
+        "AgentBase", "AgentChannels", "AgentHost", "AgentProcess", "AgentSetup", "AgentStore",
+        "Base", "BaseCrypto", "CallClient", "CallCrypto", "ChannelMessages", "Codec", "Credentials",
+        "Grpc", "Json", "JsonSchema", "Loop", "MLS", "MLSCrypto", "RegistryMessages", "RelayAccess",
+        "Report", "SkillLookup", "WellKnownMessages",
       ]),
 
-    room(
+    target(
       "Sidecar", "Agent/Sidecar",
       [
-        "Base", "Digest", "BaseCrypto", "Report", "Settings", "Codec", "GrpcMessages",
-        "RegistryMessages", "TaskMessages", "WellKnownMessages", "Loop", "Http", "Grpc", "P2P",
-        "Tls", "P2PHost", "AgentStore", "AgentKit", "Tasks", "Json", "Mcp", "Pipes",
+        "AgentKit", "AgentStore", "Base", "BaseCrypto", "Codec", "Digest", "Grpc", "GrpcMessages",
+        "Http", "Json", "Loop", "Mcp", "P2P", "P2PHost", "Pipes", "RegistryMessages", "Report",
+        "Settings", "TaskMessages", "Tasks", "Tls", "WellKnownMessages",
       ]),
     program(
       "agentanycastd", "Agent/agentanycastd",
-      ["Base", "Report", "Loop", "Pipes", "Sidecar", "CCommit", "CJanitor"], cold: true),
-    adapter("AgentABI", "Agent/AgentABI", ["AgentKit", "CSys", "PortWire"]),
-    room(
+      ["Base", "Loop", "Pipes", "Report", "Sidecar", "CJanitor"], linking: ["CCommit"],
+      optimised: false),
+    adapter(
+      "AgentABI", "Agent/AgentABI",
+      ["AgentKit", "Json", "JsonSchema", "PortWire", "Report", "CSys"]),
+    target(
       "Tasks", "Agent/Tasks",
-      ["Base", "Digest", "Codec", "TaskMessages", "WellKnownMessages", "P2P"]),
-    room(
+      ["Base", "Codec", "Digest", "P2P", "TaskMessages", "WellKnownMessages"]),
+    target(
       "AgentTesting", "Agent/AgentTesting",
       [
-        "Base", "Report", "Settings", "AdminMessages", "Loop", "Grpc", "NodeCore", "Relay",
-        "AgentKit",
-      ], cold: true),
+        "AdminMessages", "AgentKit", "Base", "Grpc", "Loop", "NodeCore", "Relay", "Report",
+        "Settings",
+      ], optimised: false),
 
     // `swift build` takes one product at a time, and would leave a core idle at the end of each.
     .target(
       name: "Shipped", dependencies: ["posthoused", "posthouse", "agentanycastd"],
       path: "ops/dev/Shipped"),
 
-    // Tests: suites, and the programs that prove promises. They may import whatever their dependencies do.
-    room(
-      "TestMessages", "Tests/TestMessages",
+    // Tests: suites, and the programs that prove promises.
+    target(
+      "TestMessages", "Tests/Support/TestMessages",
       [
-        "AdminMessages", "ChannelMessages", "ClusterMessages", "EtcdMessages", "GrpcMessages",
-        "SlimMessages", "TaskMessages", "CredentialMessages",
-      ], cold: true),
-    room("Seeded", "Tests/Seeded"),
-    adapter("TestPorts", "Tests/TestPorts", []),
-    adapter("TestKit", "Tests/TestKit", ["Store", "Engine", "Token", "Gossip", "Tasks", "Seeded"]),
-    adapter("AgentSim", "Tests/AgentSim", ["AgentKit", "TestKit"], cold: true),
-    suite("BaseTests", ["BaseCrypto", "Report", "Settings"]),
-    suite("ProtoTests", ["TestMessages", "TestKit"], excluding: ["differential.py"]),
-    suite("TransportTests", ["Pipes", "Http3", "WebSocket", "TestPorts"]),
-    suite("SessionTests", ["SessionWire", "Seeded"]),
-    suite("McpTests", ["Mcp"]),
-    suite("QuicTests", ["Quic"]),
-    suite("P2PTests", ["P2PHost", "Seeded", "TestPorts"]),
-    suite("LinkMailTests", ["LinkMail", "TestKit"]),
-    suite("LinkTests", ["Link", "Seeded"]),
-    suite("RingTests", ["Ownership", "Seeded"], excluding: ["transcripts"]),
-    suite("ReplicationTests", ["Replication", "Seeded"]),
-    suite("MetadataTests", ["Metadata", "Etcd", "Seeded"]),
-    suite("MembershipTests", ["Membership", "Seeded"], excluding: ["transcripts"]),
+        "AdminMessages", "ChannelMessages", "ClusterMessages", "Codec", "CredentialMessages",
+        "EtcdMessages", "GrpcMessages", "RegistryMessages", "SlimMessages", "TaskMessages",
+        "TrustMessages", "WellKnownMessages",
+      ], optimised: false),
+    target("Seeded", "Tests/Support/Seeded"),
+    adapter("TestPorts", "Tests/Support/TestPorts", []),
+    adapter(
+      "TestKit", "Tests/Support/TestKit",
+      [
+        "Base", "Codec", "Digest", "Engine", "Gossip", "P2P", "Registry", "RegistryMessages",
+        "Seeded", "TaskMessages", "Tasks",
+      ]),
+    adapter(
+      "AgentSim", "Tests/Simulators/AgentSim",
+      [
+        "AgentChannels", "AgentKit", "AgentStore", "Base", "BaseCrypto", "CallCrypto", "Codec",
+        "Credentials", "Digest", "Engine", "MLS", "MLSCrypto", "TestKit",
+      ], optimised: false),
+    suite(
+      "BaseTests", "Tests/Suites/Base/BaseTests",
+      ["Base", "BaseCrypto", "Digest", "Report", "Settings"]),
+    suite(
+      "ProtoTests", "Tests/Suites/Proto/ProtoTests",
+      [
+        "AdminMessages", "Base", "BaseCrypto", "ChannelMessages", "Codec", "GrpcMessages", "Json",
+        "Seeded", "SlimMessages", "TestKit", "TestMessages",
+      ], excluding: ["differential.py"]),
+    suite(
+      "TransportTests", "Tests/Suites/Transport/TransportTests",
+      [
+        "Base", "BaseCrypto", "Codec", "Grpc", "GrpcMessages", "Http", "Http3", "Loop", "Pipes",
+        "Quic", "Report", "TestPorts", "Tls", "WebSocket", "CSys",
+      ]),
+    suite(
+      "SessionTests", "Tests/Suites/Proto/SessionTests",
+      ["Base", "ChannelMessages", "Codec", "Seeded", "SessionWire"]),
+    suite("McpTests", "Tests/Suites/Transport/McpTests", ["Base", "Http", "Json", "Loop", "Mcp"]),
+    suite("QuicTests", "Tests/Suites/Transport/QuicTests", ["Base", "Loop", "Quic", "CNgtcp2"]),
+    suite(
+      "P2PTests", "Tests/Suites/Transport/P2PTests",
+      ["Base", "BaseCrypto", "Loop", "P2P", "P2PHost", "Seeded", "TestPorts"]),
+    suite(
+      "LinkMailTests", "Tests/Suites/Node/LinkMailTests",
+      ["Base", "Codec", "Engine", "Link", "LinkMail", "TestKit"]),
+    suite("LinkTests", "Tests/Suites/Federation/LinkTests", ["Base", "Link", "Seeded"]),
+    suite(
+      "RingTests", "Tests/Suites/Federation/RingTests",
+      ["Base", "Digest", "Ownership", "Ring", "Seeded"], excluding: ["transcripts"]),
+    suite(
+      "ReplicationTests", "Tests/Suites/Federation/ReplicationTests",
+      ["Base", "Replication", "Ring", "Seeded"]),
+    suite(
+      "MetadataTests", "Tests/Suites/Federation/MetadataTests",
+      ["Base", "ClusterMessages", "Etcd", "Metadata", "Seeded"]),
+    suite(
+      "MembershipTests", "Tests/Suites/Federation/MembershipTests",
+      ["Base", "Digest", "Membership", "Seeded"], excluding: ["transcripts"]),
     // RocksDB must find the `pread` of ReadFault.swift, which gold does not export by itself.
     suite(
-      "StoreTests", ["TestKit"],
-      linking: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=pread"])]),
-    suite("EngineTests", ["TestKit"]),
-    suite("ManagedTlsTests", ["ManagedTls", "Seeded"]),
-    suite("BudgetTests", ["Budget"]),
-    suite("MonitoringTests", ["Monitoring"]),
-    suite("SlimTests", ["Slim", "Seeded"]),
-    suite("TokenTests", ["PeerCatalog", "TestKit"]),
-    suite("RelayTests", ["TestMessages", "Relay", "TestKit"]),
-    suite("RegistryTests", ["Registry", "Seeded"]),
-    suite("CatalogueTests", ["CatalogueApi", "SkillSearch", "Stemmer", "SkillRecords", "TestKit"]),
-    suite("AdminTests", ["SkillShell", "TestKit"]),
-    suite("ConsoleTests", ["Console", "SkillSearch"]),
-    room("CatalogueSim", "Tests/CatalogueSim", ["Catalogue", "Gossip", "Seeded"]),
-    suite("GossipTests", ["TestKit", "CatalogueSim"]),
-    suite("MLSTests", ["MLS"]),
-    adapter("CallVectors", "Tests/CallVectors", ["CallClient"], cold: true),
-    suite("AgentTests", ["CallVectors", "SocketNetwork", "AgentTesting", "AgentSim", "AgentABI"]),
-    room("CallSim", "Tests/CallSim", ["CallClient", "RelayAccess", "Seeded"]),
-    room("QueueSim", "Tests/QueueSim", ["Queue", "CallSim"]),
-    suite("QueueTests", ["QueueSim"]),
-    suite("TasksTests", ["TestKit"]),
-    suite("SidecarTests", ["Sidecar"]),
-    program("example07", "examples/07_swift/Sources/talk", ["AgentKit"], cold: true),
-    program("mlspeer", "Tests/mlspeer", ["MLS"]),
-    program("agentproof", "Tests/agentproof", ["AgentKit"], cold: true),
-    program("mlsbench", "Tests/mlsbench", ["MLS"]),
-    program("agentbench", "Tests/agentbench", ["AgentKit"]),
-    suite("HouseTests", ["Base"]),
-    program("simulate", "Tests/simulate", ["AgentSim", "QueueSim", "CatalogueSim"]),
-    .target(
-      name: "machine", dependencies: ["CSys"], path: "Tests/machine", cSettings: loadSettings,
-      linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
-    program("simnodes", "Tests/simnodes", ["CallSim", "AgentHost", "Relay", "TestKit", "machine"]),
+      "StoreTests", "Tests/Suites/Base/StoreTests",
+      [
+        "Base", "Digest", "DiskFiles", "NodeLog", "Report", "Runs", "Seeded", "Store", "CRocksCrc",
+        "CRocksReads",
+      ],
+      linkerSettings: [.unsafeFlags(["-Xlinker", "--export-dynamic-symbol=pread"])]),
+    suite(
+      "EngineTests", "Tests/Suites/Node/EngineTests",
+      ["Base", "Codec", "Digest", "Engine", "TestKit"]),
+    suite(
+      "ManagedTlsTests", "Tests/Suites/Node/ManagedTlsTests",
+      ["Base", "BaseCrypto", "ManagedTls", "Seeded"]),
+    suite("BudgetTests", "Tests/Suites/Node/BudgetTests", ["Base", "Budget"]),
+    suite(
+      "MonitoringTests", "Tests/Suites/Node/MonitoringTests", ["Base", "Engine", "Monitoring"]),
+    suite("SlimTests", "Tests/Suites/Node/SlimTests", ["Base", "Codec", "Seeded", "Slim"]),
+    suite(
+      "TokenTests", "Tests/Suites/Node/TokenTests",
+      [
+        "Base", "BaseCrypto", "ChannelMessages", "Codec", "CredentialMessages", "Digest", "Json",
+        "PeerCatalog", "Rights", "Seeded", "SkillItems", "SkillRecords", "TestKit", "Token",
+        "Trust", "TrustMessages",
+      ]),
+    suite(
+      "RelayTests", "Tests/Suites/Node/RelayTests",
+      [
+        "Accounts", "Activity", "AdminMessages", "Base", "BaseCrypto", "ChannelMessages",
+        "ClusterMessages", "Codec", "ControlPlane", "DataPlane", "Digest", "Engine", "Grpc",
+        "GrpcMessages", "Http", "Http3", "HttpApi", "Json", "Link", "LinkMail", "Loop",
+        "ManagedTls", "Membership", "Metadata", "NodeCore", "Operations", "Ownership", "PeerRpc",
+        "Queue", "QueueHost", "Relay", "Replication", "ReplicationHost", "Report", "Ring", "Seeded",
+        "SessionWire", "Settings", "Slim", "SlimMessages", "SlotStore", "Store", "TestKit",
+        "TestMessages", "Tls", "Token", "Zstd",
+      ]),
+    suite("RegistryTests", "Tests/Suites/Registry/RegistryTests", ["Base", "Registry", "Seeded"]),
+    suite(
+      "CatalogueTests", "Tests/Suites/Registry/CatalogueTests",
+      [
+        "Base", "BaseCrypto", "CatalogueApi", "ChannelMessages", "Codec", "Rights", "Seeded",
+        "SkillItems", "SkillRecords", "SkillSearch", "Stemmer", "Token",
+      ]),
+    suite(
+      "AdminTests", "Tests/Suites/Admin/AdminTests",
+      [
+        "AdminMessages", "AgentKit", "Backups", "Base", "BaseCrypto", "ChannelMessages", "Checks",
+        "Codec", "Control", "Credentials", "Http", "Json", "Loop", "Report", "Settings",
+        "SkillShell", "Store", "Trust", "TrustMessages",
+      ]),
+    suite(
+      "ConsoleTests", "Tests/Suites/Node/ConsoleTests",
+      [
+        "AdminMessages", "Base", "ChannelMessages", "Checks", "Console", "Json", "Ring",
+        "SkillSearch",
+      ]),
+    target(
+      "CatalogueSim", "Tests/Simulators/CatalogueSim",
+      [
+        "Base", "Catalogue", "ChannelMessages", "Codec", "Gossip", "Registry", "RegistryMessages",
+        "Seeded",
+      ]),
+    suite(
+      "GossipTests", "Tests/Suites/Federation/GossipTests",
+      [
+        "Base", "Catalogue", "CatalogueSim", "ChannelMessages", "Gossip", "Registry",
+        "RegistryMessages", "SkillItems", "SkillRecords", "TestKit", "WellKnownMessages",
+      ]),
+    suite("MLSTests", "Tests/Suites/Agent/MLSTests", ["BaseCrypto", "MLS", "MLSCrypto"]),
+    adapter(
+      "CallVectors", "Tests/Support/CallVectors",
+      [
+        "AgentBase", "Base", "BaseCrypto", "CallCrypto", "ChannelMessages", "Codec", "Credentials",
+        "Json", "MLSCrypto", "Report", "SessionWire",
+      ], optimised: false),
+    suite(
+      "AgentTests", "Tests/Suites/Agent/AgentTests",
+      [
+        "AgentABI", "AgentBase", "AgentChannels", "AgentHost", "AgentKit", "AgentSetup", "AgentSim",
+        "AgentStore", "AgentTesting", "Base", "BaseCrypto", "CallClient", "CallCrypto",
+        "CallVectors", "ChannelMessages", "Codec", "CredentialMessages", "Credentials", "Digest",
+        "Grpc", "GrpcMessages", "Http", "Json", "JsonSchema", "Loop", "MLS", "MLSCrypto",
+        "PortWire", "RegistryMessages", "RelayAccess", "Report", "SkillLookup", "SocketNetwork",
+        "WebSocket", "WebSocketWire",
+      ]),
+    target(
+      "CallSim", "Tests/Simulators/CallSim",
+      [
+        "AgentBase", "Base", "BaseCrypto", "CallClient", "CallCrypto", "ChannelMessages", "Codec",
+        "MLSCrypto", "RelayAccess", "Seeded", "SessionWire",
+      ]),
+    target(
+      "QueueSim", "Tests/Simulators/QueueSim",
+      [
+        "Activity", "AdminMessages", "AgentBase", "Base", "BaseCrypto", "CallSim", "Calls",
+        "ChannelMessages", "Codec", "GrpcMessages", "Queue", "RelayAccess", "Rights", "Seeded",
+        "SessionWire", "SkillRecords",
+      ]),
+    suite(
+      "QueueTests", "Tests/Suites/Node/QueueTests",
+      [
+        "Activity", "AdminMessages", "AgentBase", "Base", "CallClient", "CallRules", "Calls",
+        "ChannelMessages", "Codec", "Digest", "Queue", "QueueSim", "Rights", "Seeded",
+        "SkillRecords",
+      ]),
+    suite(
+      "TasksTests", "Tests/Suites/Agent/TasksTests",
+      ["Base", "Codec", "P2P", "TaskMessages", "Tasks", "TestKit", "WellKnownMessages"]),
+    suite(
+      "SidecarTests", "Tests/Suites/Agent/SidecarTests",
+      [
+        "Base", "Codec", "Http", "Json", "Loop", "P2P", "P2PHost", "RegistryMessages", "Report",
+        "Settings", "Sidecar", "TaskMessages", "WellKnownMessages",
+      ]),
+    program("example07", "examples/07_swift/Sources/talk", ["AgentKit"], optimised: false),
+    program("mlspeer", "Tests/System/programs/mlspeer", ["BaseCrypto", "MLS", "MLSCrypto"]),
     program(
-      "bench", "Tests/bench", ["TestKit"], cold: true,
+      "agentproof", "Tests/System/programs/agentproof",
+      [
+        "AgentChannels", "AgentKit", "AgentStore", "Base", "BaseCrypto", "ChannelMessages", "Codec",
+        "Grpc", "Loop", "MLS", "MLSCrypto", "Report",
+      ], optimised: false),
+    program("mlsbench", "Tests/Bench/mlsbench", ["BaseCrypto", "MLS", "MLSCrypto"]),
+    program("agentbench", "Tests/Bench/agentbench", ["AgentKit"]),
+    suite("HouseTests", "Tests/Suites/ops/HouseTests", ["Base"]),
+    program(
+      "simulate", "Tests/Simulators/simulate",
+      [
+        "AgentKit", "AgentSim", "CallSim", "CatalogueSim", "Queue", "QueueSim", "Registry", "Tasks",
+        "TestKit",
+      ]),
+    .target(
+      name: "machine", dependencies: ["CSys"], path: "Tests/Simulators/machine",
+      cSettings: loadSettings,
+      linkerSettings: [.unsafeFlags(simulatedCalls.flatMap { ["-Xlinker", "--wrap=\($0)"] })]),
+    program(
+      "simnodes", "Tests/Simulators/simnodes",
+      [
+        "Accounts", "AdminMessages", "AgentBase", "AgentHost", "Base", "BaseCrypto", "CallSim",
+        "ChannelMessages", "Checks", "ClusterMessages", "Codec", "ControlPlane", "DataPlane",
+        "Digest", "Engine", "EtcdMessages", "Grpc", "Http", "Loop", "Metadata", "NodeCore",
+        "Operations", "Ownership", "PeerRpc", "RegistryMessages", "Relay", "RelayAccess",
+        "Replication", "ReplicationHost", "Report", "Rights", "Ring", "Settings", "SlimMessages",
+        "SlotStore", "Store", "TestKit", "Token", "TrustMessages", "machine", "CSys",
+      ]),
+    program(
+      "bench", "Tests/Bench/bench", ["Report", "TestKit"], optimised: false,
       excluding: [
         "agent_peer.js", "agent_peer.py", "agent_scale.py", "mls_peer.py",
         "regions.py", "search_peer.py",
       ]),
-    program("searchbench", "Tests/searchbench", ["Report", "SkillSearch", "Stemmer"]),
+    program(
+      "searchbench", "Tests/Bench/searchbench",
+      ["Base", "ChannelMessages", "Codec", "Report", "SkillSearch", "Stemmer"]),
     loader("loadgen", ["nghttp2"]),
     loader("slimbench", ["crypto"]),
     loader("limitgrpc", ["nghttp2"]),
     loader("registryload", ["nghttp2"]),
     loader("limitlog", ["rocksdb"]),
-    .target(name: "measure", path: "Tests/load/measure", cSettings: loadSettings),
-    program("grpcpeer", "Tests/grpcpeer", ["TestMessages", "Http3"]),
-    program("httpload", "Tests/httpload", ["ChannelMessages", "Http3"]),
-    program("taskload", "Tests/taskload", ["TaskMessages", "Grpc"]),
-    program("p2ppeer", "Tests/p2ppeer", ["P2PHost"]),
+    .target(name: "measure", path: "Tests/Bench/load/measure", cSettings: loadSettings),
     program(
-      "fuzz", "Tests/fuzz",
+      "grpcpeer", "Tests/System/programs/grpcpeer",
       [
-        "Settings", "TestMessages", "Registry", "LinkMail", "Membership", "SlotStore", "AgentKit",
-        "Tasks", "Mcp", "Seeded", "SocketNetwork", "SessionWire", "CallVectors", "PortWire",
-        "QueueSim", "ManagedTls",
+        "Base", "Codec", "Grpc", "GrpcMessages", "Http", "Http3", "Loop", "Quic", "TestMessages",
+        "Tls",
+      ]),
+    program(
+      "httpload", "Tests/Bench/httpload",
+      ["Base", "ChannelMessages", "Codec", "Grpc", "Http", "Http3", "Loop", "Report", "Tls"]),
+    program("taskload", "Tests/Bench/taskload", ["Base", "Codec", "Grpc", "Loop", "TaskMessages"]),
+    program(
+      "p2ppeer", "Tests/System/programs/p2ppeer",
+      ["Base", "BaseCrypto", "Codec", "Loop", "P2P", "P2PHost"]),
+    program(
+      "fuzz", "Tests/Fuzz/fuzz",
+      [
+        "AgentBase", "AgentKit", "Base", "BaseCrypto", "CallClient", "CallCrypto", "CallRules",
+        "CallVectors", "ChannelMessages", "Codec", "CredentialMessages", "Credentials", "Digest",
+        "Engine", "Grpc", "GrpcMessages", "Http", "Json", "JsonSchema", "Link", "LinkMail", "Loop",
+        "MLS", "MLSCrypto", "ManagedTls", "Mcp", "Membership", "Ownership", "P2P", "PortWire",
+        "QueueSim", "Registry", "RelayAccess", "Ring", "Seeded", "SessionWire", "Settings",
+        "SlimMessages", "SlotStore", "SocketNetwork", "Store", "TaskMessages", "Tasks",
+        "TestMessages", "Token", "Trust", "TrustMessages", "WebSocket", "WebSocketWire",
       ]),
   ],
   swiftLanguageModes: [.v6],

@@ -1,5 +1,5 @@
 # Runs the portable wheel of the calling workflow on real macOS, Windows and Alpine.
-# No node runs there, so these jobs make no call. Tests/interop/platforms.py makes calls in Wine and qemu.
+# No node runs there, so these jobs make no call. Tests/System/packaging/platforms.py makes calls in Wine and qemu.
 name: Platforms
 
 on:
@@ -42,7 +42,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: python -m pip install "$(echo release/posthouse-*-any.whl)[mcp]"
       - run: posthouse-mcp --help
-      - run: python -P Tests/interop/without_node.py
+      - run: python -P Tests/System/packaging/without_node.py
       - run: python -P python/tests/test_system.py
 
   alpine:
@@ -58,4 +58,4 @@ jobs:
           path: release
       - run: >
           docker run --rm --volume "$PWD:/src:ro" --workdir /src python:3-alpine
-          sh -c 'pip install release/posthouse-*-any.whl && python -P Tests/interop/without_node.py'
+          sh -c 'pip install release/posthouse-*-any.whl && python -P Tests/System/packaging/without_node.py'

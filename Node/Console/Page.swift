@@ -1,4 +1,4 @@
-/// The files of the folder `page`, which the build embeds in the program.
+/// The files of the folder `page`, which ops/dev/regen copies into `PageFiles`.
 public enum Page {
   /// Headers of every answer. The policy admits the node's own files only, and makes the browser
   /// refuse to parse any string as markup.
@@ -17,19 +17,19 @@ public enum Page {
   public static func file(at path: String) -> (type: String, bytes: [UInt8])? {
     let script = "text/javascript; charset=utf-8"
     return switch path {
-    case "/console": ("text/html; charset=utf-8", PackageResources.index_html)
-    case "/console/style.css": ("text/css; charset=utf-8", PackageResources.style_css)
-    case "/console/icon.svg": ("image/svg+xml", PackageResources.icon_svg)
-    case "/console/main.js": (script, PackageResources.main_js)
-    case "/console/dom.js": (script, PackageResources.dom_js)
-    case "/console/views.js": (script, PackageResources.views_js)
-    case "/console/charts.js": (script, PackageResources.charts_js)
-    case "/console/format.js": (script, PackageResources.format_js)
-    case "/console/feed.js": (script, PackageResources.feed_js)
-    case "/console/plot.js": (script, PackageResources.plot_js)
-    case "/console/catalogue.js": (script, PackageResources.catalogue_js)
-    case "/console/skill.js": (script, PackageResources.skill_js)
-    case "/console/calls.js": (script, PackageResources.calls_js)
+    case "/console": ("text/html; charset=utf-8", Array(PageFiles.indexHtml.utf8))
+    case "/console/style.css": ("text/css; charset=utf-8", Array(PageFiles.styleCss.utf8))
+    case "/console/icon.svg": ("image/svg+xml", Array(PageFiles.iconSvg.utf8))
+    case "/console/main.js": (script, Array(PageFiles.mainJs.utf8))
+    case "/console/dom.js": (script, Array(PageFiles.domJs.utf8))
+    case "/console/views.js": (script, Array(PageFiles.viewsJs.utf8))
+    case "/console/charts.js": (script, Array(PageFiles.chartsJs.utf8))
+    case "/console/format.js": (script, Array(PageFiles.formatJs.utf8))
+    case "/console/feed.js": (script, Array(PageFiles.feedJs.utf8))
+    case "/console/plot.js": (script, Array(PageFiles.plotJs.utf8))
+    case "/console/catalogue.js": (script, Array(PageFiles.catalogueJs.utf8))
+    case "/console/skill.js": (script, Array(PageFiles.skillJs.utf8))
+    case "/console/calls.js": (script, Array(PageFiles.callsJs.utf8))
     default: nil
     }
   }

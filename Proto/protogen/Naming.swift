@@ -16,7 +16,7 @@ enum MessageModule: String, CaseIterable {
 
   var name: String { rawValue + "Messages" }
   /// The target's folder, from the root of the repository.
-  var folder: String { self == .test ? "Tests/\(name)" : "Proto/Messages/\(rawValue)" }
+  var folder: String { self == .test ? "Tests/Support/\(name)" : "Proto/Messages/\(rawValue)" }
 }
 
 /// How the names of one schema file become Swift names.

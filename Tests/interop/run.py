@@ -20,9 +20,9 @@ import tempfile
 import threading
 import time
 
-from kit import h3_node
-from kit.backend import BACKENDS, use_backend
-from kit.bytecode import cache_bytecode
+from harness import h3_node
+from harness.backend import BACKENDS, use_backend
+from harness.bytecode import cache_bytecode
 from record import passed, record
 from run_table import ALONE, CORE, CORE_OPTIONS, HEAVY, OVER_HTTP3, PROOF, PYTEST, TESTS
 

@@ -4,6 +4,7 @@ the error catalogue is described, every decision is listed, llms.txt has every p
 projects to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh, and the tests
 in proofs.md exist."""
 
+import glob
 import json
 import pathlib
 import re
@@ -23,7 +24,7 @@ NOT_FOR_GUIDES = re.compile(
     re.I,
 )
 PROOFS = pathlib.Path("docs/contributing/proofs.md")
-TEST_FOLDERS = (".", "Tests", "Tests/interop", "Tests/nodejs", "Tests/released", "python/tests")
+TEST_FOLDERS = (".", "Tests/System/*", "Tests/Suites/*", "Tests/Released", "python/tests")
 
 
 def anchors(text: str) -> set[str]:
@@ -93,7 +94,7 @@ def check_decisions() -> list[str]:
 
 def check_proofs(text: str) -> list[str]:
     """Each promise names a test, and each test is a file, a target or a Swift suite."""
-    sources = "".join(file.read_text() for file in pathlib.Path("Tests").glob("*Tests/**/*.swift"))
+    sources = "".join(file.read_text() for file in pathlib.Path("Tests").glob("Suites/**/*.swift"))
     suites = set(re.findall(r"(?:struct|class) (\w+Tests)\b", sources))
     rows = "".join(re.findall(r"^\| promise \| test \|\n.*\n((?:\|.*\n)+)", text, re.M)).splitlines()
     found = [] if rows else [f"{PROOFS}: no table of promises"]
@@ -103,7 +104,7 @@ def check_proofs(text: str) -> list[str]:
         if not names:
             found.append(f"{PROOFS}: {promise}: names no test")
         for name in names:
-            if name not in suites and not any(pathlib.Path(folder, name).exists() for folder in TEST_FOLDERS):
+            if name not in suites and not any(glob.glob(f"{folder}/{name}") for folder in TEST_FOLDERS):
                 found.append(f"{PROOFS}: {name}: no such test")
     return found
 

@@ -56,7 +56,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     ),
     "AgentModule": ("Agent/Module/AgentModule", "*"),
     "PortWire": ("Agent/PortWire", "*"),
-    "PrimitiveProbe": ("Tests/PrimitiveProbe", "*"),
+    "PrimitiveProbe": ("Tests/Fuzz/PrimitiveProbe", "*"),
     "P2P": ("Transport/P2P", "RadixText"),
     "RegistryMessages": ("Proto/Messages/Registry", "AnycastRegistry"),
     "WellKnownMessages": ("Proto/Messages/WellKnown", "ProtoTimestamp"),
@@ -65,8 +65,8 @@ TARGETS: dict[str, tuple[str, ...]] = {
     **{name: (f"Agent/{name}", "*") for name in ("AgentBase", "Credentials", "JsonSchema", "Calls", "CallCrypto")},
     **{name: (f"Agent/{name}", "*") for name in ("CallClient", "RelayAccess", "SkillLookup", "Patterns")},
     # Only tests use these.
-    **{name: (f"Tests/{name}", "*") for name in ("Seeded", "CallVectors")},
-    "ModuleProbe": ("Tests/ModuleProbe", "*", "Tests/fuzz/Core", "*"),
+    **{name: (f"Tests/Support/{name}", "*") for name in ("Seeded", "CallVectors")},
+    "ModuleProbe": ("Tests/Fuzz/ModuleProbe", "*", "Tests/Fuzz/fuzz/Core", "*"),
 }
 COMPILER = [
     *("swiftc", "-target", "wasm32-unknown-none-wasm", "-enable-experimental-feature", "Embedded"),

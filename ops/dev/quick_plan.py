@@ -29,11 +29,15 @@ SUITE_INPUTS = {
 # The same for end-to-end tests.
 TEST_INPUTS = {
     "ops": ("ops/config/", "ops/logrotate/", "ops/prometheus/", "ops/systemd/"),
-    "nodejs-suite": ("nodejs/", "Tests/nodejs/"),
+    "nodejs-suite": ("nodejs/", "Tests/Suites/nodejs/"),
     "nodejs": ("include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
     "procedure-marks": ("docs/operating/",),
     "readme": ("docs/operating/install.md",),
-    "tutorials": ("docs/tutorials/first-call.md", "docs/tutorials/worker-crash.md", "Tests/interop/kit/transcript.py"),
+    "tutorials": (
+        "docs/tutorials/first-call.md",
+        "docs/tutorials/worker-crash.md",
+        "Tests/System/harness/transcript.py",
+    ),
 }
 # Files that only an agent on the WebAssembly module runs, and the tests whose short forms run such an agent.
 MODULE_INPUTS = {
@@ -130,7 +134,7 @@ def python_tests(file: str) -> set[str]:
         # The modules of a private folder have topics of their own.
         topics = set(parts if parts[0].startswith("_") else parts[:1])
         return {CROSS_SECTION} | {name for name, modules in PYTHON_TOPICS.items() if topics & set(modules.split())}
-    if file.startswith(("python/tests/", "pyproject.toml", "Tests/interop/kit/")):
+    if file.startswith(("python/tests/", "pyproject.toml", "Tests/System/harness/")):
         return {CROSS_SECTION}
     return set()
 

@@ -9,8 +9,8 @@ import sys
 FILE_LINES = 620  # "about 500": a file past this wants to be two
 LINE_COLUMNS = 130
 GENERATED = re.compile(
-    r"^(Proto/Messages/|Tests/TestMessages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
-    r"|Agent/PortWire/Frames/PortFrames\.swift"
+    r"^(Proto/Messages/|Tests/Support/TestMessages/|Base/Base/FaultCode\.swift|Node/HttpApi/OpenApiText\.swift"
+    r"|Agent/PortWire/Frames/PortFrames\.swift|Node/Console/PageFiles\.swift"
     r"|python/posthouse/_backend/frames\.py|nodejs/src/frames\.ts|LICENSE$|docs/reference/errors\.md)")
 TEXT = re.compile(
     r"(\.(swift|c|cpp|h|modulemap|proto|json|ya?ml|py|m?ts|m?js|sh|md|toml|service|txt|supp)$"
@@ -62,8 +62,8 @@ def problems(path: str, text: str) -> list[str]:
         found.append(f"{path}: no newline at the end")
     if text.endswith("\n\n"):
         found.append(f"{path}: blank lines at the end")
-    # This one is a table of cases.
-    if path.endswith("interop/kit/grpc_cases.py"):
+    # These are tables, and SwiftPM reads a manifest from one file.
+    if path in ("Tests/System/harness/grpc_cases.py", "Package.swift"):
         return found
     if CODE.search(path) and not generated and len(lines) > FILE_LINES:
         found.append(f"{path}: {len(lines)} lines, more than {FILE_LINES}")

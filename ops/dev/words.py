@@ -162,7 +162,8 @@ class Vocabulary:
 
 def main() -> int:
     vocabulary = Vocabulary((ROOT / "ops/dev/words.toml").read_text())
-    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PRODUCT, ":!Proto/Messages"]
+    generated = [":!Proto/Messages", ":!Node/Console/PageFiles.swift"]
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *PRODUCT, *generated]
     found: list[str] = []
     chosen = set(sys.argv[1:])
     for path in subprocess.check_output(command, cwd=ROOT, text=True).split("\0"):

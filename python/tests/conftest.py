@@ -4,7 +4,7 @@
         [--backend wasm]
 
 Tests share one node, so each names its skills after the fixture `skill`, or has the marker `own_relay`.
-A test may be `async def`. `kit` is in Tests/interop: it has `poll`, `SOON`, `raised`, `code_of` and `echo`.
+A test may be `async def`. `harness` is in Tests/System: it has `poll`, `SOON`, `raised`, `code_of` and `echo`.
 """
 
 import contextlib
@@ -15,14 +15,14 @@ import pathlib
 import subprocess
 import sys
 
-import kit.serving
+import harness.serving
 import pytest
 from gate import Gate
-from kit.backend import BACKENDS, is_module, use_backend, uses_websocket
-from kit.bytecode import cache_bytecode
-from kit.node import ROOT
-from kit.package import Sandbox, use_programs
-from kit.proxy import reserved_address
+from harness.backend import BACKENDS, is_module, use_backend, uses_websocket
+from harness.bytecode import cache_bytecode
+from harness.node import ROOT
+from harness.package import Sandbox, use_programs
+from harness.proxy import reserved_address
 
 BUILT_FILES = ["posthoused", "posthouse", "libposthouse_agent.so"]
 TEST_NUMBERS = itertools.count(1)
@@ -120,37 +120,37 @@ def log(sandbox):
 @pytest.fixture
 def settings(sandbox):
     """`settings(name, home=name, **changes)` returns the arguments of an `Agent`. Replicas have one `home`."""
-    return functools.partial(kit.serving.settings, sandbox)
+    return functools.partial(harness.serving.settings, sandbox)
 
 
 @pytest.fixture
 def new_agent(sandbox):
     """`new_agent(name, home=name, **changes)` returns an open `BlockingAgent`."""
-    return functools.partial(kit.serving.agent, sandbox)
+    return functools.partial(harness.serving.agent, sandbox)
 
 
 @pytest.fixture
 def serving(sandbox):
     """`serving(handler, **options)` returns a started `BlockingAgent` that serves `skill`. Another is its replica."""
-    return functools.partial(kit.serving.serving, sandbox)
+    return functools.partial(harness.serving.serving, sandbox)
 
 
 @pytest.fixture
 def cli(sandbox):
     """`cli(*words)` runs `posthouse` at the relay, and returns its JSON output, or the exit status of a failure."""
-    return functools.partial(kit.serving.cli, sandbox)
+    return functools.partial(harness.serving.cli, sandbox)
 
 
 @pytest.fixture
 def show_queue(sandbox):
     """`show_queue()` returns what `posthouse queue show` says about `skill`."""
-    return functools.partial(kit.serving.shown, sandbox)
+    return functools.partial(harness.serving.shown, sandbox)
 
 
 @pytest.fixture
 def refusing_url(sandbox):
     """The URL of a loopback port that refuses connections."""
-    return kit.serving.refusing_url(sandbox)
+    return harness.serving.refusing_url(sandbox)
 
 
 @pytest.fixture

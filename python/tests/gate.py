@@ -2,8 +2,8 @@
 
 import asyncio
 
-from kit.node import poll
-from kit.package import SOON
+from harness.node import poll
+from harness.package import SOON
 
 
 class Gate:

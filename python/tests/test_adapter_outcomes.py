@@ -1,4 +1,4 @@
-"""What the bridges and a model's tools report. The agent frameworks are tested by Tests/interop/frameworks.py."""
+"""What the bridges and a model's tools report. Tests/System/bridges/frameworks.py tests the agent frameworks."""
 
 import asyncio
 import json
@@ -8,8 +8,8 @@ import pytest
 from agentanycast import AgentCard, Node, Skill
 from agentanycast._generated.agentanycast.v1 import a2a_models_pb2 as models
 from agentanycast._generated.agentanycast.v1 import node_service_pb2 as service
-from kit.anycast import Daemon
-from kit.package import SOON
+from harness.anycast import Daemon
+from harness.package import SOON
 from posthouse import Agent, CallError, FoundSkill, HandlerError
 from posthouse.integrations import anycast
 from posthouse.integrations._assistant.definitions import OfferedTool

@@ -4,9 +4,9 @@ import os
 import sys
 
 import pytest
-from kit.backend import is_module
-from kit.package import SOON, raised
-from kit.serving import echo
+from harness.backend import is_module
+from harness.package import SOON, raised
+from harness.serving import echo
 from posthouse import BlockingAgent, Health
 
 

@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 import certifi
 import pytest
 import truststore
-from kit.certificates import certificates
-from kit.package import SOON, poll
+from harness.certificates import certificates
+from harness.package import SOON, poll
 from posthouse._backend.wasm import gcm, records, tls
 from posthouse._backend.wasm.claims import Claims
 from posthouse._backend.wasm.event_queue import EventQueue

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 import wasmtime
-from kit.package import SOON
+from harness.package import SOON
 from posthouse._backend.wasm import cache, compiler
 
 # Its output has no records and no timer.

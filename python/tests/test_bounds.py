@@ -6,8 +6,8 @@ import sys
 import urllib.request
 
 import pytest
-from kit.node import ROOT, poll
-from kit.package import SOON, gather, raised
+from harness.node import ROOT, poll
+from harness.package import SOON, gather, raised
 from posthouse import AuthError, ChannelError, Envelope, Protocol
 from posthouse.bridge import ProtocolBridge
 
@@ -176,7 +176,7 @@ def test_a_storm_of_signals_loses_no_message(sandbox):
 @pytest.mark.timeout(300)
 def test_many_agents_and_channels_meet_their_goals(programs):
     """Three times the goals that depend on the machine's load: `bench agent` has the figures of a quiet one."""
-    words = [sys.executable, ROOT / "Tests/bench/agent_scale.py", programs / "posthoused"]
+    words = [sys.executable, ROOT / "Tests/Bench/bench/agent_scale.py", programs / "posthoused"]
     for figure in json.loads(subprocess.check_output(words, timeout=240)):
         slack = 3 if figure["name"].endswith((", s", "core")) else 1
         assert figure["value"] <= slack * figure["goal"], (figure["name"], figure)

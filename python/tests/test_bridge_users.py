@@ -5,7 +5,7 @@ import types
 from unittest import mock
 
 import pytest
-from kit.package import SOON
+from harness.package import SOON
 from posthouse import Caller
 from posthouse.integrations._bridge import server as bridge_server
 from posthouse.integrations._bridge.wire import Signal

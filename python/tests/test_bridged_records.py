@@ -5,7 +5,7 @@ import functools
 import types
 
 import pytest
-from kit.package import SOON
+from harness.package import SOON
 from posthouse import Agent, CallError
 from posthouse._calls import skill_server
 from posthouse.integrations._bridge.wire import FOR_USER, NO_OBJECT

@@ -4,9 +4,9 @@ import functools
 import threading
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import BlockingAgent
 
 

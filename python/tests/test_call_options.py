@@ -5,8 +5,8 @@ import threading
 import time
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of
+from harness.node import poll
+from harness.package import SOON, code_of
 from posthouse import Agent, BlockingAgent
 
 WEEK = 7 * 86_400

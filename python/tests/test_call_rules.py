@@ -3,9 +3,9 @@
 import asyncio
 import time
 
-from kit.node import poll
-from kit.package import SOON, code_of
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of
+from harness.serving import echo
 from posthouse import Retry, RetryPolicy
 
 

@@ -10,10 +10,10 @@ import sys
 import time
 
 import pytest
-from kit.backend import is_module
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.backend import is_module
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, PosthouseError, Retry, RetryPolicy, TransportError
 
 MIB = 1 << 20

@@ -7,9 +7,9 @@ from datetime import date
 
 import pydantic
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, Call, CallError, FoundSkill, HandlerError, RetryPolicy
 
 DAY = date(2030, 1, 2)

@@ -5,8 +5,8 @@ import contextlib
 import json
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, gather, raised, until
+from harness.node import poll
+from harness.package import SOON, gather, raised, until
 from posthouse import Envelope, Protocol
 from posthouse.bridge import ProtocolBridge
 from posthouse.integrations.a2a import SkytaleA2AAdapter

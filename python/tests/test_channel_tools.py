@@ -10,8 +10,8 @@ import sys
 from collections.abc import AsyncIterator, Callable
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, Sandbox
+from harness.node import poll
+from harness.package import SOON, Sandbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.channels]
 

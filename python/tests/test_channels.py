@@ -1,7 +1,7 @@
 """The channels of `Agent` and `BlockingAgent`."""
 
 import pytest
-from kit.package import SOON, Sandbox, code_of
+from harness.package import SOON, Sandbox, code_of
 from posthouse import Agent, BlockingAgent
 
 pytestmark = pytest.mark.channels

@@ -9,8 +9,8 @@ import sys
 import threading
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of
+from harness.node import poll
+from harness.package import SOON, code_of
 from posthouse import (
     ChannelError,
     Skill,

@@ -5,7 +5,7 @@ import threading
 from unittest import mock
 
 import pytest
-from kit.package import SOON, code_of
+from harness.package import SOON, code_of
 from posthouse import Ask, Question, Restart, Retry
 from posthouse._backend import frames
 from posthouse._calls.payload import Reader

@@ -9,8 +9,8 @@ import threading
 import time
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, gather, raised, until
+from harness.node import poll
+from harness.package import SOON, gather, raised, until
 from posthouse import Envelope, Protocol, TransportError, aio
 
 pytestmark = pytest.mark.channels

@@ -8,9 +8,9 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, BlockingAgent, Call, CallError, PosthouseError, Retry
 from posthouse.integrations._bridge.client import Errand
 from posthouse.integrations._bridge.link import Link

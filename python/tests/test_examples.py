@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from kit.node import ROOT
+from harness.node import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import httpx
 import jwt
 import pytest
-from kit.certificates import certificates
-from kit.issuer import NEW_KEY, Issuer
+from harness.certificates import certificates
+from harness.issuer import NEW_KEY, Issuer
 from posthouse.integrations._gateway.access import guard, issuer_keys, tokens_file
 from posthouse.integrations._gateway.access.budgets import Budgets
 from posthouse.integrations._gateway.access.options import AccessOptions

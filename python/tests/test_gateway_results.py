@@ -4,7 +4,7 @@ import asyncio
 from unittest import mock
 
 import pytest
-from kit.package import SOON
+from harness.package import SOON
 from posthouse import PosthouseError
 from posthouse._backend import frames
 from posthouse._calls.calls import CallOptions

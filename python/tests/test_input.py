@@ -9,8 +9,8 @@ import shutil
 import socket
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, raised
+from harness.node import poll
+from harness.package import SOON, raised
 from posthouse import AuthError, ChannelError, aio
 
 

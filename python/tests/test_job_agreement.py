@@ -4,8 +4,8 @@ import asyncio
 import itertools
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of
+from harness.node import poll
+from harness.package import SOON, code_of
 from posthouse import HandlerError, PosthouseError, Retry
 
 PARTS = list(range(50))

@@ -6,9 +6,9 @@ import threading
 import time
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, BlockingAgent
 
 

@@ -5,8 +5,8 @@ import subprocess
 import sys
 
 import pytest
-from kit.package import SOON, raised
-from kit.serving import echo
+from harness.package import SOON, raised
+from harness.serving import echo
 from posthouse import CallError
 
 # The form and data of each piece.

@@ -6,9 +6,9 @@ import math
 from unittest import mock
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, Ask, File, Retry, RetryPolicy, current_call
 
 

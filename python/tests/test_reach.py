@@ -7,11 +7,11 @@ import socket
 import time
 
 import pytest
-from kit.api_proxy import Forwarder, Http1Hop
-from kit.backend import is_module, uses_websocket
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.api_proxy import Forwarder, Http1Hop
+from harness.backend import is_module, uses_websocket
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, AuthError, SkytaleClient, TransportError
 
 

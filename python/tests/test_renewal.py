@@ -5,10 +5,10 @@ import pathlib
 import threading
 
 import pytest
-from kit.credentials import Root, mount
-from kit.node import poll
-from kit.package import SOON, code_of, package_variables
-from kit.workload import Workload, clock_ahead
+from harness.credentials import Root, mount
+from harness.node import poll
+from harness.package import SOON, code_of, package_variables
+from harness.workload import Workload, clock_ahead
 from posthouse import BlockingAgent
 
 

@@ -6,8 +6,8 @@ import sys
 import types
 
 import pytest
-from kit.package import SOON, code_of
-from kit.serving import echo
+from harness.package import SOON, code_of
+from harness.serving import echo
 from posthouse import Agent, BlockingAgent, Call
 
 

@@ -7,8 +7,8 @@ import sys
 import time
 
 import pytest
-from kit.node import Node, poll
-from kit.package import SOON, raised
+from harness.node import Node, poll
+from harness.package import SOON, raised
 from posthouse import BlockingAgent, Retry, SkytaleClient
 
 CHANNEL = "acme/team/restarts"

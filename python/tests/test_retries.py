@@ -9,8 +9,8 @@ import time
 import urllib.request
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
+from harness.node import poll
+from harness.package import SOON, code_of, raised
 from posthouse import HandlerError, Retry, RetryPolicy
 
 

@@ -4,9 +4,9 @@ import pathlib
 import threading
 
 import pytest
-from kit.credentials import Root, decode
-from kit.node import poll
-from kit.package import SOON, code_of
+from harness.credentials import Root, decode
+from harness.node import poll
+from harness.package import SOON, code_of
 from posthouse import BlockingAgent
 
 

@@ -1,8 +1,8 @@
 """Own and trusted skills rank together, and strangers follow."""
 
 import pytest
-from kit.node import poll
-from kit.package import SOON
+from harness.node import poll
+from harness.package import SOON
 from posthouse import BlockingAgent, FoundSkill
 from posthouse.integrations._toolkit.skill_tools import Selection, by_relevance
 

@@ -4,7 +4,7 @@ import asyncio
 from unittest import mock
 
 import pytest
-from kit.package import SOON, code_of, raised
+from harness.package import SOON, code_of, raised
 from posthouse import Agent, Ask, Caller, PosthouseError
 from posthouse._calls.calls import Calls
 

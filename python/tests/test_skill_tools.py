@@ -8,8 +8,8 @@ import unittest.mock
 
 import jsonschema
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
+from harness.node import poll
+from harness.package import SOON, code_of, raised
 from posthouse import BlockingAgent, FoundSkill
 from posthouse.integrations._toolkit.skill_tools import SkillTool, result_text, tool_name
 from posthouse.integrations._toolkit.tool_calls import make_tools

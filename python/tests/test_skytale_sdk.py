@@ -4,7 +4,7 @@ import importlib
 import inspect
 
 import pytest
-from kit.skytale_pair import Peer, converse
+from harness.skytale_pair import Peer, converse
 
 
 def parameters(call: object) -> list[tuple[str, object]]:

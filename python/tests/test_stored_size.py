@@ -5,8 +5,8 @@ import itertools
 import threading
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of
+from harness.node import poll
+from harness.package import SOON, code_of
 from posthouse import PosthouseError, Retry
 
 MIB = 1 << 20

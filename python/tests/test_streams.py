@@ -9,9 +9,9 @@ import sys
 import threading
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, PosthouseError, Retry
 
 MIB = 1 << 20

@@ -17,8 +17,8 @@ from unittest import mock
 
 import posthouse
 import pytest
-from kit.package import SOON, code_of, raised
-from kit.serving import echo
+from harness.package import SOON, code_of, raised
+from harness.serving import echo
 from posthouse import Agent, BlockingAgent, SkytaleClient
 
 LAYERS = {"SkytaleChannelManager", "SkytaleClient", "Offer"}

@@ -7,9 +7,9 @@ import sys
 from unittest import mock
 
 import pytest
-from kit.backend import uses_websocket
-from kit.node import poll
-from kit.package import SOON
+from harness.backend import uses_websocket
+from harness.node import poll
+from harness.package import SOON
 from posthouse import BlockingAgent
 from posthouse.testing import Relay
 

@@ -16,7 +16,7 @@ from uuid import UUID
 import jsonschema
 import pydantic
 import typing_extensions
-from kit.package import code_of, raised
+from harness.package import code_of, raised
 from posthouse import Call
 from posthouse._typing.json_values import to_json
 from posthouse._typing.results import loader

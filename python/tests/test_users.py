@@ -4,7 +4,7 @@ import copy
 import pickle
 
 import pytest
-from kit.package import SOON
+from harness.package import SOON
 from posthouse import Agent, Ask, Caller, PosthouseError, Retry
 from posthouse._calls.calls import CallOptions
 from posthouse.integrations._bridge.tables import Quota

@@ -9,7 +9,7 @@ import sys
 import time
 
 import pytest
-from kit.package import SOON
+from harness.package import SOON
 
 WORKER = """
 import asyncio, atexit, json, multiprocessing, signal, sys, time, posthouse

@@ -9,9 +9,9 @@ import time
 from unittest import mock
 
 import pytest
-from kit.node import poll
-from kit.package import SOON, code_of
-from kit.serving import echo
+from harness.node import poll
+from harness.package import SOON, code_of
+from harness.serving import echo
 from posthouse import Agent, BlockingAgent
 
 

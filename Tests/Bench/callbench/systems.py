@@ -1,0 +1,227 @@
+"""The systems under test: servers on loopback, and their agents' processes. All stop with the given ExitStack."""
+
+import argparse
+import asyncio
+import contextlib
+import copy
+import json
+import os
+import pathlib
+import re
+import secrets
+import select
+import socket
+import subprocess
+import sys
+import tempfile
+
+from harness.certificates import certificates
+from harness.cluster import Cluster, whole
+from harness.credentials import Root
+from harness.node import ROOT, _die_with_parent, poll
+
+START_SECONDS = 120
+
+
+class Child:
+    def __init__(self, stack, name, command, **options):
+        self.name = name
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, preexec_fn=_die_with_parent, **options
+        )
+        self.pid = self.process.pid
+        stack.callback(self.stop)
+
+    def read_line(self, timeout=START_SECONDS):
+        if not select.select([self.process.stdout], [], [], timeout)[0]:
+            raise RuntimeError(f"{self.name} has not answered within {timeout:g} s")
+        if line := self.process.stdout.readline():
+            return line
+        raise RuntimeError(f"{self.name} has exited with {self.process.wait()}")
+
+    def ask(self, value, timeout=START_SECONDS):
+        print(json.dumps(value), file=self.process.stdin, flush=True)
+        return json.loads(self.read_line(timeout))
+
+    def stop(self):
+        self.process.terminate()
+        try:
+            self.process.wait(20)
+        except subprocess.TimeoutExpired:
+            self.process.kill()
+            self.process.wait()
+
+
+class System:
+    """A subclass names its `client` module, and fills in the servers' `pids` and each role's `settings`."""
+
+    client = ""
+    python = sys.executable
+    first_request = "echo"
+    stores_results = True
+
+    def __init__(self, stack, options):
+        self.stack = stack
+        self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="ph-calls-", dir=options.data))
+        self.ca, self.certificate, self.key = certificates(self.folder)
+        self.log = stack.enter_context(open(f"{self.folder}/log", "a"))
+        stack.push(self.show_log)
+        self.environment = os.environ | {"HOME": self.folder, "XDG_STATE_HOME": self.folder}
+        self.pids = []
+        self.settings = {}
+        self.worker = None
+        self.caller = None
+
+    def show_log(self, failure, *_):
+        if failure and issubclass(failure, Exception):
+            sys.stderr.write(pathlib.Path(self.log.name).read_text()[-1500:])
+
+    def start_agent(self, role, settings):
+        """Returns the process and its first answer: a caller's seconds from connecting to its first result."""
+        command = [self.python, pathlib.Path(__file__).with_name("agent_process.py"), role, self.client]
+        child = Child(self.stack, f"the {role} of {self.client}", command, env=self.environment)
+        return child, child.ask(settings | {"first_request": self.first_request})
+
+    def start_worker(self):
+        self.worker, _ = self.start_agent("worker", self.settings["worker"])
+
+    def start_caller(self):
+        self.caller, _ = self.start_agent("caller", self.settings["caller"])
+
+
+class Posthouse(System):
+    client = "posthouse_client"
+
+    def __init__(self, stack, options, count, programs, settings):
+        super().__init__(stack, options)
+        self.programs = programs
+        package = programs / "python" if (programs / "python").is_dir() else ROOT / "python"
+        self.environment["PYTHONPATH"] = str(package)
+        self.environment["POSTHOUSE_AGENT_LIBRARY"] = str(programs / "libposthouse_agent.so")
+        flags = [word for setting in settings for word in ("--set", setting)]
+        nodes = self.start_node(flags) if count == 1 else self.start_cluster(count, flags)
+        api_key = self.command("tenant", "create", "acme")["api_key"]
+        skill = "work" if count == 1 else self.skill_owned_by("n1")
+        root = Root(programs, self.folder, self.admin, f"https://{nodes[0]['http-tls']}")
+        for role, node in (("caller", nodes[0]), ("newcomer", nodes[0]), ("worker", nodes[-1])):
+            if options.plain:
+                agent = {"url": f"http://{node['http']}", "relay": f"http://{node['grpc']}", "api_key": api_key}
+            else:
+                agent = {"url": f"https://{node['http-tls']}", "relay": f"https://{node['grpc-tls']}"}
+                serves = ["--serve", skill] if role == "worker" else []
+                agent["credential"] = root.create(role, "--ca", self.ca, *serves)
+            self.settings[role] = {"skill": skill, "agent": agent | {"name": role, "nearest": False}}
+
+    def start_node(self, flags):
+        self.admin = f"{self.folder}/admin.sock"
+        command = [self.programs / "posthoused", "--data", f"{self.folder}/data", "--admin-socket", self.admin]
+        command += ["--cert", self.certificate, "--key", self.key, *flags]
+        for listener in ("grpc", "http", "registry", "grpc-tls", "http-tls"):
+            command += [f"--{listener}", "127.0.0.1:0"]
+        node = Child(self.stack, "posthoused", command, stderr=self.log)
+        self.pids = [node.pid]
+        return [dict(re.findall(r"(\S+)=(\S+)", node.read_line()))]
+
+    def start_cluster(self, count, flags):
+        programs = argparse.Namespace(bin=str(self.programs))
+        cluster = Cluster(programs, count, f"{self.folder}/c", "required", "--tls", self.certificate, self.key, *flags)
+        self.stack.callback(cluster.process.wait)
+        self.stack.callback(cluster.process.terminate)
+        poll(START_SECONDS, lambda: cluster.ready.is_set() or cluster.process.poll() is not None)
+        if not (cluster.ready.is_set() and poll(START_SECONDS, lambda: whole(cluster), 0.5)):
+            raise RuntimeError("the cluster has not started, or its replicas are out of sync")
+        self.admin = cluster.nodes["n1"]["admin"]
+        self.pids = list(cluster.pids().values())
+        nodes = json.loads(pathlib.Path(cluster.home, "cluster.json").read_text())["nodes"]
+        return [{name: f"127.0.0.1:{port}" for name, port in node["ports"].items()} for node in nodes.values()]
+
+    def command(self, *words):
+        command = [self.programs / "posthouse", *words, "-o", "json", "--admin-socket", self.admin]
+        return json.loads(subprocess.check_output(command, stderr=self.log, timeout=60))
+
+    def skill_owned_by(self, node):
+        for number in range(100):
+            if self.command("ring", "owner", f"acme//work{number}")["owner"] == node:
+                return f"work{number}"
+        raise RuntimeError(f"{node} owns none of 100 queues")
+
+
+def free_addresses(count):
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
+
+
+class TaskQueue(System):
+    """Celery or Taskiq on one Redis, which logs each write and does not wait for `fsync`."""
+
+    first_request = "job"
+
+    def __init__(self, stack, options, client):
+        super().__init__(stack, options)
+        self.client = client
+        self.python = subprocess.check_output([ROOT / "ops/dev/mcp_venv", "task-queues"], text=True).strip()
+        [address] = free_addresses(1)
+        host, port = address.split(":")
+        command = [options.redis, "--bind", host, "--port", port, "--dir", self.folder, "--logfile", self.log.name]
+        self.pids = [Child(stack, "redis-server", [*command, "--appendonly", "yes", "--save", ""], stderr=self.log).pid]
+        if not poll(START_SECONDS, lambda: "Ready to accept" in pathlib.Path(self.log.name).read_text()):
+            raise RuntimeError("redis-server has not started")
+        self.settings = {role: {"url": f"redis://{address}"} for role in ("caller", "worker")}
+
+
+class JetStream(System):
+    client = "jetstream_client"
+
+    def __init__(self, stack, options, count):
+        super().__init__(stack, options)
+        addresses = free_addresses(2 * count)
+        listeners = addresses[:count]
+        routes = addresses[count:]
+        token = secrets.token_hex()
+        tls = {"cert_file": self.certificate, "key_file": self.key, "ca_file": self.ca}
+        for index, listener in enumerate(listeners):
+            name = f"n{index + 1}"
+            config = {
+                "server_name": name,
+                "listen": listener,
+                "authorization": {"token": token},
+                "jetstream": {"store_dir": f"{self.folder}/{name}"},
+                # The default would disconnect a caller that lags by one large result.
+                "max_pending": 256 << 20,
+            }
+            if not options.plain:
+                config["tls"] = tls
+            if count > 1:
+                urls = [f"nats://{route}" for route in routes]
+                config["cluster"] = {"name": "bench", "listen": routes[index], "routes": urls, "tls": tls}
+            file = pathlib.Path(self.folder, f"{name}.conf")
+            file.write_text(json.dumps(config, indent=1))
+            self.pids.append(Child(stack, "nats-server", [options.nats, "-c", file], stderr=self.log).pid)
+        common = {"ca": None if options.plain else self.ca, "token": token, "stores_results": True}
+        for role, listener in (("caller", listeners[0]), ("newcomer", listeners[0]), ("worker", listeners[-1])):
+            self.settings[role] = common | {"url": f"nats://{listener}"}
+        self.problem = "the servers have not started"
+        if not poll(START_SECONDS, self.prepare, 0.5):
+            raise RuntimeError(f"cannot create JetStream's streams: {self.problem}")
+
+    def prepare(self):
+        # nats-py is optional.
+        import jetstream_client
+        import nats
+
+        if pathlib.Path(self.log.name).read_text().count("Server is ready") < len(self.pids):
+            return False
+        self.problem = "their leaders do not move to n1"
+        try:
+            return asyncio.run(jetstream_client.create_streams(self.settings["caller"], len(self.pids), "n1"))
+        except nats.errors.Error as error:
+            self.problem = str(error)
+            return False
+
+    def with_unstored_results(self):
+        """The same servers and worker, for a caller that has its replies sent on a plain subject."""
+        other = copy.copy(self)
+        other.stores_results = False
+        other.settings = {"caller": self.settings["caller"] | {"stores_results": False}}
+        return other

@@ -1,0 +1,130 @@
+"""The manual's checks fail for planted faults, and links that leave docs/ work in the site."""
+
+import contextlib
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+
+ROOT = pathlib.Path(__file__).resolve().parents[4]
+sys.path.insert(0, str(ROOT / "ops/dev"))
+
+from docs_check import check_other_projects, check_proofs, check_stands_alone  # noqa: E402
+
+
+class Checkout(unittest.TestCase):
+    """A temporary checkout with the scripts of ops/dev."""
+
+    def setUp(self):
+        self.root = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        shutil.copytree(ROOT / "ops/dev", self.root / "ops/dev")
+        (self.root / ".venv").symlink_to(ROOT / ".venv")
+
+    def docs(self, *arguments):
+        return subprocess.run([self.root / "ops/dev/docs", *arguments], capture_output=True, text=True)
+
+
+class Site(Checkout):
+    def build(self, files):
+        settings = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[0] + "\nnav: [README.md]\n"
+        for name, text in {"mkdocs.yml": settings, **files}.items():
+            (self.root / name).parent.mkdir(exist_ok=True)
+            (self.root / name).write_text(text)
+        subprocess.run(["git", "init", "--quiet"], cwd=self.root, check=True)
+        return self.docs()
+
+    def test_links_lead_out_of_docs_and_back(self):
+        done = self.build(
+            {
+                "docs/README.md": "# Home\n[a](../examples#run) [b](../config) `[c](../examples)`",
+                "examples/README.md": "# Run\n[`one.py`](one.py) [home](../docs/README.md#home)",
+                "examples/one.py": "handlers[0](first_call)",
+                "config/node.toml": "region = 1",
+            }
+        )
+        self.assertEqual(done.returncode, 0, done.stderr)
+        for page, text in [
+            ("index.html", 'href="source/examples/index.html#run"'),
+            ("index.html", "[c](../examples)"),
+            ("source/examples/index.html", 'href="../../index.html#home"'),
+            ("source/examples/one.py.html", "first_call"),
+            ("source/config/index.html", 'href="node.toml.html"'),
+        ]:
+            self.assertIn(text, (self.root / "build/docs" / page).read_text())
+
+    def test_each_fault_fails_the_build(self):
+        done = self.build(
+            {
+                "docs/README.md": "# Home\n[a](gone.md) [b](#no-heading) [c](../NEWS.md#no-release) [d](../secret.key)",
+                "docs/orphan.md": "# Orphan",
+                "NEWS.md": "# News",
+                ".gitignore": "*.key",
+                "secret.key": "ignored",
+            }
+        )
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("5 warnings", done.stdout + done.stderr)
+        for fault in ("gone.md", "#no-heading", "#no-release", "secret.key", "orphan.md"):
+            self.assertIn(fault, done.stderr)
+
+
+class References(Checkout):
+    def test_stale_pages_and_undocumented_names_fail_the_check(self):
+        for folder in ("python/posthouse", "nodejs/src", "include", "docs/reference"):
+            shutil.copytree(ROOT / folder, self.root / folder)
+        for name, text in [
+            ("python/posthouse/testing.py", "def planted() -> None: ...\n"),
+            ("python/posthouse/blocking.py", "    def start(self, planted: int) -> None: ...\n"),
+            ("nodejs/src/log.ts", "export function planted(): void {}\n"),
+            ("nodejs/src/index.ts", 'export { planted } from "./log";\n'),
+            ("include/posthouse.h", "\n/// Planted.\nvoid posthouse_planted(void);\n"),
+        ]:
+            with open(self.root / name, "a") as file:
+                file.write(text)
+        done = self.docs("--check")
+        self.assertEqual(done.returncode, 1)
+        for page in ("python-integrations", "nodejs", "c"):
+            self.assertIn(f"docs/reference/{page}.md: not fresh", done.stderr)
+        self.assertIn("planted has no docstring", done.stderr)
+        self.assertIn("BlockingAgent.start differs from Agent.start", done.stderr)
+        self.assertIn("planted is not documented", done.stderr)
+
+
+class Proofs(unittest.TestCase):
+    def test_a_promise_needs_tests_that_exist(self):
+        text = (
+            "| promise | test |\n|---|---|\n"
+            "| Kept | `killloop.py` (root), `QueueTests`, `LaneTests`, `ops/dev/simulate queue` |\n"
+            "| Stale | `gone.py --only kill`, `GoneTests` |\n"
+            "| Bare | |\n"
+        )
+        with contextlib.chdir(ROOT):
+            self.assertEqual([line.split(": ")[1] for line in check_proofs(text)], ["gone.py", "GoneTests", "Bare"])
+
+
+class Guides(unittest.TestCase):
+    def test_they_need_neither_internals_nor_plain_keys(self):
+        for page, text, problems in [
+            ("docs/agents/calls.md", "Lanes, the *terms*, a plain API\nkey, [rules](../internals/queues.md)", 4),
+            ("docs/tutorials/regions.md", "the main queue, `POSTHOUSE_API_KEY`", 2),
+            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/plain-keys.md)", 0),
+            ("docs/operating/regions.md", "a lane", 0),
+        ]:
+            with self.subTest(page=page, text=text):
+                self.assertEqual(len(check_stands_alone(pathlib.Path(page), text)), problems)
+
+
+class OtherProjects(unittest.TestCase):
+    def test_their_names_stay_off_the_pages_for_users(self):
+        for page, text, problems in [
+            ("docs/agents/calls.md", "Skytale\nSLIM\nAgentAnycast\n`agentanycastd`\n`SkytaleError`", 5),
+            ("README.md", "[Skytale](docs/agents/calls.md)", 1),
+            ("docs/agents/calls.md", "[SLIM](../compatibility/slim.md), `slim.enabled`, debian:12-slim", 0),
+            ("docs/compatibility/README.md", "Skytale", 0),
+            ("docs/internals/slim.md", "SLIM", 0),
+            ("docs/reference/errors.md", "<!-- Do not edit. -->\nSLIM", 0),
+        ]:
+            with self.subTest(page=page, text=text):
+                self.assertEqual(len(check_other_projects(pathlib.Path(page), text)), problems)

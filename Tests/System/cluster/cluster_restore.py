@@ -1,0 +1,192 @@
+#!/usr/bin/env python3
+"""Restores in a cluster end with all replicas in sync. A replica that is newer than a backup takes over, or stays as
+it is until an operator has decided by the command that `posthouse check` names."""
+
+import shutil
+import sys
+
+import grpc
+from harness.fleet import Fleet
+from harness.node import Report, Stubs, arguments, bearer, dial, poll
+from harness.traffic import publish_texts
+
+THREE = ("n1", "n2", "n3")
+NO_FAILOVER = "cluster.failover_after=0s"
+
+
+class Restores:
+    def __init__(self, r: Report, f: Fleet) -> None:
+        self.r, self.f = r, f
+        f.form()
+        self.calm("the cluster is at rest")
+        self.token = f.nodes["n1"].token(f.nodes["n1"].create_tenant("acme"))
+        self.channels = {name: f.name_of(name, "acme/x/") for name in THREE}
+        self.send("old")
+
+    def calm(self, claim: str) -> None:
+        self.f.expect(claim, lambda: not self.f.troubles() and not self.line("rollback"), 180)
+
+    def line(self, check: str, at: str = "n1") -> dict[str, str]:
+        rows = self.f.json(at, "check")
+        return next((row for row in rows if row["check"] == check), {}) if isinstance(rows, list) else {}
+
+    def send(self, text: str, *owners: str) -> None:
+        def is_taken(channel: str) -> bool:
+            try:
+                return isinstance(publish_texts(self.f.nodes["n1"].grpc, self.token, channel, [text])[0], int)
+            except grpc.RpcError:
+                return False
+
+        for name in owners or THREE:
+            self.f.expect(f"{name}'s channel accepts '{text}'", lambda n=name: is_taken(self.channels[n]))
+
+    def expect(self, owner: str, *texts: str) -> None:
+        pb, services = Stubs.channel()
+        with dial(self.f.nodes["n1"].grpc) as connection:
+            request = pb.ReadRequest(channel=self.channels[owner])
+            read = services.ChannelServiceStub(connection).Read(request, metadata=bearer(self.token), timeout=30)
+            found = list(dict.fromkeys(message.payload.decode() for message in read))
+        self.r.check(f"{owner}'s channel has {', '.join(texts)}", found == list(texts), found)
+
+    def back_up(self, *names: str) -> None:
+        for name in names:
+            shutil.rmtree(f"{self.f.home}/{name}-backup", ignore_errors=True)
+            self.f.nodes[name].posthouse("backup", "create", f"{self.f.home}/{name}-backup")
+
+    def restore(self, *names: str) -> None:
+        nodes = [self.f.nodes[name] for name in names]
+        for node in nodes:
+            node.kill9()
+        for name, node in zip(names, nodes, strict=True):
+            shutil.rmtree(node.data)
+            self.f.tool("backup", "restore", "--from", f"{self.f.home}/{name}-backup", "--data", node.data)
+        for node in nodes:
+            node.begin()
+        for node in nodes:
+            node.finish_start()
+
+    def apply(self, *change: str) -> None:
+        is_staged = self.f.succeeds("n1", "ring", "stage", *change)
+        version = str(self.f.json("n1", "ring", "plan")["version"])
+        self.r.check(" ".join(change), is_staged and self.f.succeeds("n1", "ring", "apply", "--version", version))
+
+    def expect_decision(self) -> None:
+        self.f.expect("check names the decision", lambda: "backup resolve n2" in str(self.line("rollback")))
+        self.f.expect("and fails at another node", lambda: self.f.run("n3", "check").returncode == 1)
+
+
+def whole(t: Restores) -> None:
+    """All nodes, from backups of different ages."""
+    t.back_up("n1")
+    t.send("between")
+    t.back_up("n2", "n3")
+    t.send("lost")
+    t.restore(*THREE)
+    t.calm("all replicas are in sync without a command")
+    t.send("new")
+    t.f.nodes["n2"].kill9()
+    t.send("after a failover", "n2")
+    for name in ("n1", "n3"):
+        t.expect(name, "old", "between", "new")
+    t.expect("n2", "old", "between", "new", "after a failover")
+
+
+def one(t: Restores) -> None:
+    """One node without failover: at rest, then behind its replicas with either decision."""
+    t.back_up("n2")
+    t.restore("n2")
+    t.calm("a node that lacks nothing is in sync without a command")
+    t.back_up("n2")
+    t.send("newer", "n2")
+    t.restore("n2")
+    t.expect_decision()
+    # An acknowledgement needs one follower, so the other one may lack the last message.
+    newer = t.f.json("n1", "backup", "resolve", "n2")["newer"]
+    t.r.check("a follower is newer", newer in (["n1"], ["n3"], ["n1", "n3"]), newer)
+    t.apply("n2", "--state", "draining")
+
+    def count_written() -> int:
+        """Counts n2's slots that a publish may have changed: the channel's, and the one with the tenant's usage."""
+        return sum(t.f.json("n1", "ring", "owner", name)["owner"] == "n2" for name in (t.channels["n2"], "acme"))
+
+    t.f.expect("all other slots leave", lambda: t.f.json("n1", "ring", "show")["moving"] == count_written() > 0, 180)
+    t.f.restart("n2", NO_FAILOVER)
+    t.expect_decision()
+    mistyped = t.f.run("n1", "backup", "resolve", "n2", "--keep", "both", "--yes")
+    t.r.check("a mistyped choice is refused", mistyped.returncode == 2, mistyped.stderr)
+    unconfirmed = t.f.run("n1", "backup", "resolve", "n2", "--keep", "backup")
+    t.r.check("so is an unconfirmed one", unconfirmed.returncode != 0, unconfirmed.stdout)
+    shown = t.f.json("n1", "backup", "resolve", "n2")
+    t.r.check("the written slots wait", (shown["slots"], shown["newer"]) == (count_written(), newer), shown)
+    t.r.check("keep replicas", t.f.succeeds("n3", "backup", "resolve", "n2", "--keep", "replicas", "--yes"))
+    t.apply("n2", "--state", "serving")
+    t.calm("all replicas are in sync")
+    t.expect("n2", "old", "newer")
+    t.r.check("no revocation is in doubt", not t.line("restore"), t.line("restore"))
+
+    t.channels["n2"] = t.f.name_of("n2", "acme/x/")
+    t.send("old", "n2")
+    t.back_up("n2")
+    t.send("dropped", "n2")
+    t.restore("n2")
+    t.expect_decision()
+    for _ in range(2):
+        t.r.check("keep backup", t.f.succeeds("n1", "backup", "resolve", "n2", "--keep", "backup", "--yes"))
+    t.calm("all replicas are in sync")
+    t.send("kept", "n2")
+    t.expect("n2", "old", "kept")
+    t.r.check("the dropped replicas are not set aside", not t.line("set-aside"))
+
+
+def absent(t: Restores) -> None:
+    """One node, while a follower is lost."""
+    t.back_up("n2")
+    t.f.nodes["n3"].kill9()
+    t.restore("n2")
+    t.f.expect("check says that the slots wait", lambda: t.line("recovery").get("result") == "bad")
+    t.r.check("the metadata is recovered", t.f.succeeds("n1", "metadata", "recover", "--yes"))
+    t.send("new", "n2")
+    t.r.check("the follower is forgotten", t.f.succeeds("n1", "node", "forget", "n3", "--allow-loss", "--yes"))
+    t.r.check("no slot waits", poll(60, lambda: t.line("node") and not t.line("recovery")), t.line("recovery"))
+    t.expect("n2", "old", "new")
+
+
+def empty(t: Restores) -> None:
+    """One backup beside empty nodes."""
+    f = t.f
+    t.back_up("n2")
+    for node in f.nodes.values():
+        node.kill9()
+    for node in f.nodes.values():
+        shutil.rmtree(node.data)
+    f.tool("backup", "restore", "--from", f"{f.home}/n2-backup", "--data", f.nodes["n2"].data)
+    f.configure("n1", f"cluster.seeds={f.addresses['n2']}")
+    for node in f.nodes.values():
+        node.begin()
+    f.nodes["n2"].finish_start()
+    t.r.check("the metadata is recovered", f.succeeds("n2", "metadata", "recover", "--yes"))
+    for name in ("n1", "n3"):
+        t.r.check(f"{name} is replaced", f.succeeds("n2", "node", "replace", name, "--allow-loss", "--yes"))
+    for name in ("n1", "n3"):
+        f.nodes[name].finish_start()
+    t.calm("all replicas are in sync")
+    t.r.check("check asks to repeat revocations", t.line("restore").get("result") == "warning")
+    for name in THREE:
+        t.expect(name, "old")
+
+
+def main() -> int:
+    a = arguments(__doc__, only="")
+    r = Report("restores in a cluster")
+    if not shutil.which("etcd"):
+        return r.absent("no etcd")
+    for case in (whole, one, absent, empty):
+        settings = () if case in (whole, empty) else (NO_FAILOVER,)
+        if a.only in ("", case.__name__):
+            with Fleet(a, r, *settings) as f:
+                case(Restores(r, f))
+    return r.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,66 @@
+#!/usr/bin/env python3
+"""Three nodes in network namespaces. The node with etcd's leader is killed, paused or cut off, and another node changes
+the metadata at once, in one try: within 1.5 s at the median of 10 rounds (proof). Needs root."""
+
+import contextlib
+import functools
+import shutil
+import statistics
+import sys
+import time
+from collections.abc import Iterator
+
+from harness.cluster import stopped
+from harness.fleet import THREE, Fleet
+from harness.lan import Lan, Relay
+from harness.network import enter_own_network
+from harness.node import Report, arguments
+
+
+@contextlib.contextmanager
+def fault(kind: str, f: Fleet, net: Lan, name: str) -> Iterator[None]:
+    node, place = f.nodes[name], THREE.index(name)
+    if kind == "killed":
+        node.kill9()
+        yield
+        node.start()
+    elif kind == "paused":
+        with stopped(node.pid):
+            yield
+    else:
+        for other in {0, 1, 2} - {place}:
+            net.cut(place, other)
+        yield
+        net.heal()
+
+
+def main() -> int:
+    a = arguments(__doc__)
+    r, is_proof = Report("etcd leader"), a.counts == "proof"
+    if not shutil.which("etcd"):
+        return r.absent("no etcd")
+    if reason := enter_own_network():
+        return r.skip(f"NOT RUN: {reason}")
+    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as f:
+        for place, name in enumerate(THREE):
+            f.add(name, net.addresses[place], functools.partial(Relay, place, net))
+        for kind in ("killed", "paused", "cut off"):
+            times = []
+            for _ in range(10 if is_proof else 1):
+                # Nodes learn the members' roles once a second.
+                time.sleep(2.5)
+                f.expect("three members vote", lambda: f.votes(*THREE))
+                leader = f.leader()
+                with fault(kind, f, net, leader):
+                    began = time.monotonic()
+                    done = f.stage(next(name for name in THREE if name != leader))
+                    times.append(time.monotonic() - began)
+                r.check(f"a change succeeds with the leader's node {kind}", done.returncode == 0, done.stderr)
+            r.number(f"{kind}: median {statistics.median(times):.2f} s, longest {max(times):.2f} s")
+            if is_proof:
+                r.check("within 1.5 s", statistics.median(times) <= 1.5)
+    return r.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

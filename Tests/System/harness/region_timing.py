@@ -1,0 +1,78 @@
+"""Timed steps of agents in harness.region_lab. Each function with a `site` runs in that region's process."""
+
+import asyncio
+import http.client
+import time
+
+from harness.region_lab import PORTS, host
+
+now = time.monotonic
+
+
+async def agent_of(site, name, key):
+    if (name, key) not in site.kept:
+        site.kept[name, key] = await site.agent(name, key).open()
+    return site.kept[name, key]
+
+
+async def serve(site, key, skills, options=None):
+    """A skill answers with its worker's region, after as many seconds as the input says. `stream…` skills stream."""
+
+    async def answer(call):
+        await asyncio.sleep(call.input)
+        return site.region
+
+    async def stream(call):
+        yield site.region
+        await asyncio.sleep(0.05)
+        yield "the end"
+
+    agent = await agent_of(site, "worker", key)
+    for skill in skills:
+        agent.skill(skill, **(options or {}))(stream if skill.startswith("stream") else answer)
+    await agent.start()
+
+
+async def regions_of_workers(site, key, skill, count=1, seconds=0):
+    """Makes `count` calls at once."""
+    agent = await agent_of(site, "caller", key)
+    return await asyncio.gather(*(agent.call(skill, seconds, timeout=60) for _ in range(count)))
+
+
+async def time_call(site, key, skill, is_keyed=False):
+    agent, began = await agent_of(site, "caller", key), now()
+    await agent.call(skill, 0, key=str(began) if is_keyed else None)
+    return now() - began
+
+
+async def time_first_part(site, key, skill):
+    agent, began = await agent_of(site, "caller", key), now()
+    return min([now() - began async for _ in agent.stream(skill, 0)])
+
+
+async def time_sign_in(site, key, timeout=30):
+    def request():
+        connection, began = http.client.HTTPConnection(host(site.region, 1), PORTS["http"], timeout=timeout), now()
+        try:
+            connection.request("POST", "/v1/tokens", headers={"Authorization": f"Bearer {key}"})
+            if (answer := connection.getresponse()).status != 200:
+                raise RuntimeError(f"{answer.status} {answer.read().decode()}")
+        finally:
+            connection.close()
+        return now() - began
+
+    return await asyncio.to_thread(request)
+
+
+async def milliseconds_by_name(site, step, keys, names, *more, tries=4):
+    """Times `step` for each tenant and name. The shortest try counts, as a busy machine only adds time."""
+
+    async def of_tenant(key):
+        return [1000 * min([await step(site, key, name, *more) for _ in range(tries)]) for name in names]
+
+    return [figure for figures in await asyncio.gather(*map(of_tenant, keys)) for figure in figures]
+
+
+def names(*kinds):
+    """Three names of each kind, which hash to different slots."""
+    return [f"{kind}{number}" for kind in kinds for number in range(3)]

@@ -1,0 +1,150 @@
+#!/usr/bin/env python3
+"""Four nodes in three regions get pools and spread their replicas as they join. `check` names a region that falls
+silent, and its nodes can be forgotten.
+
+--old DIR   instead, a cluster of version 0.2.0 is upgraded and planned; `--old build` builds that version
+"""
+
+import functools
+import os
+import pathlib
+import signal
+import sys
+import time
+from typing import Any
+
+from harness.fleet import Fleet, line
+from harness.history import build_release
+from harness.node import Node, Publisher, Report, arguments, poll, read_channel
+
+RELEASE = "d2d7aae"
+NODES = ("eu1", "us1", "ap1", "ap2")
+CHANNELS = [f"acme/rooms/r{number}" for number in range(20)]
+# These names hash into slots 4084 to 4095, which version 0.3.0 takes for pools.
+HIGHEST = ["acme/rooms/p79", "acme/rooms/p501", "acme/rooms/p117"]
+
+
+def make_node(programs: str, name: str, _: str, extra: list[str], **options: Any) -> Node:  # noqa: ANN401
+    extra = [word.replace("profile=local", "profile=wan") for word in extra]
+    return Node(programs, extra=[*extra, "--region", name[:2], "--zone", name], **options)
+
+
+def settle(f: Fleet) -> None:
+    def is_settled() -> bool:
+        rows = f.json("eu1", "check")
+        return all(row["result"] == "ok" for row in rows if row["check"] in ("members", "slots", "copies"))
+
+    f.expect("all replicas are in sync", lambda: poll(180, is_settled, 1), 0)
+
+
+def publish(f: Fleet, key: str, channels: list[str]) -> None:
+    publisher = Publisher(f.nodes["eu1"].grpc, f.nodes["eu1"].token(key))
+    for channel in channels:
+        publisher.publish(channel, b"stored")
+    publisher.finish()
+    f.report.check("messages are acknowledged", not publisher.refused and not publisher.error, publisher.error)
+
+
+def check_messages(f: Fleet, key: str, channels: list[str], at: str = "eu1") -> None:
+    node = f.nodes[at]
+    token = node.token(key)
+    lost = [name for name in channels if [one.payload for one in read_channel(node.grpc, token, name)] != [b"stored"]]
+    f.report.check("no message is lost", not lost, lost)
+
+
+def grow(f: Fleet, programs: str) -> str:
+    """Starts the nodes, and returns the key of a tenant with messages."""
+    for name in NODES:
+        f.add(name, make=functools.partial(make_node, programs, name))
+        settle(f)
+    key = f.json("eu1", "tenant", "create", "acme")["api_key"]
+    publish(f, key, CHANNELS + HIGHEST)
+    return key
+
+
+def lanes(f: Fleet, name: str = "eu1") -> list[str]:
+    return [region["name"] for region in f.json(name, "ring", "show")["regions"] if region["has_lanes"]]
+
+
+def check_layout(f: Fleet) -> None:
+    slots = f.json("eu1", "ring", "show", "--slots")
+    wrong = [
+        slot
+        for slot in slots
+        if {name[:2] for name in [slot["owner"], *slot["followers"]]}
+        != ({slot["pool"]} if slot["slot"] >= 4096 else {"eu", "us", "ap"})
+    ]
+    f.report.check("pools stay in their regions, and other slots span three", not wrong, wrong[:3])
+    f.report.check("every region has lanes", lanes(f) == ["ap", "eu", "us"])
+    found = line(f, "eu1", "regions")
+    f.report.check("check says what each loss would stop", "or us would stop its lanes" in found, found)
+
+
+def owned(f: Fleet, *names: str) -> int:
+    return sum(node["slots"] for node in f.json("eu1", "ring", "show")["nodes"] if node["name"] in names)
+
+
+def lose_region(f: Fleet) -> None:
+    key = grow(f, f.a.bin)
+    check_layout(f)
+    lost = [f.nodes["ap1"], f.nodes["ap2"]]
+    for node in lost:
+        os.kill(node.pid, signal.SIGSTOP)
+    began = time.monotonic()
+    rows = {row["check"]: row for row in f.json("eu1", "check")}
+    f.report.check("check answers within its default timeout", (took := time.monotonic() - began) < 10, took)
+    f.report.check("it names the region", "no node answers in ap" in rows["regions"]["found"], rows["regions"])
+    f.report.check("its slots are not ok", rows["slots"]["result"] != "ok", rows["slots"])
+    f.expect("all slots but the pool's fail over", lambda: owned(f, "ap1", "ap2") == 4)
+    f.report.check("nothing advises to forget a node", "forget" not in f.run("eu1", "check").stdout)
+    for node in lost:
+        node.kill9()
+    f.expect("membership misses both", lambda: all(name in line(f, "eu1", "members") for name in ("ap1", "ap2")))
+    for name in ("ap1", "ap2"):
+        refusal = f.run("eu1", "node", "forget", name, "--yes").stderr
+        is_explained = "of a region's pool" in refusal or "without messages that only their owner had" in refusal
+        f.report.check("the loss of a pool requires --allow-loss", is_explained, refusal)
+        f.report.check(f"{name} is forgotten", f.succeeds("eu1", "node", "forget", name, "--yes", "--allow-loss"))
+    settle(f)
+    f.report.check("the other regions keep their lanes", lanes(f) == ["eu", "us"])
+    check_messages(f, key, CHANNELS + HIGHEST)
+
+
+def switch(f: Fleet, name: str, programs: str) -> None:
+    f.nodes[name].programs = pathlib.Path(programs).resolve()
+    f.restart(name, *f.settings)
+    settle(f)
+
+
+def upgrade(f: Fleet, old: str) -> None:
+    key = grow(f, old)
+    before = f.json("eu1", "ring", "show")["revision"]
+    for name in reversed(NODES):
+        switch(f, name, f.a.bin)
+    f.expect("the cluster version rises", lambda: f.json("eu1", "ring", "show")["cluster_version"])
+    f.report.check("the upgrade moves nothing", f.json("eu1", "ring", "show")["revision"] == before + 1)
+    f.expect("check asks for a plan", lambda: "posthouse ring apply" in line(f, "us1", "regions"))
+    plan = f.run("us1", "ring", "plan").stdout
+    f.report.check("the plan says what a loss stops", "Loss of ap" in plan and "ring apply" in plan, plan)
+    applied = f.run("us1", "ring", "apply", "--version", str(f.json("us1", "ring", "plan")["version"]))
+    f.report.check("it is applied with nothing staged", applied.returncode == 0, applied.stderr)
+    settle(f)
+    check_layout(f)
+    check_messages(f, key, CHANNELS + HIGHEST)
+
+
+def main() -> int:
+    a = arguments(__doc__ or "", old="")
+    report = Report("region-layout")
+    # Without failover, a restart changes nothing in the map.
+    failover = "0s" if a.old else "4s"
+    with Fleet(a, report, "cluster.metadata=embedded", f"cluster.failover_after={failover}", "loops=1") as f:
+        if a.old:
+            upgrade(f, build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old)
+        else:
+            lose_region(f)
+    return report.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,88 @@
+#!/usr/bin/env python3
+"""Three nodes in three regions, with the profile wan. They come to rest, as their metrics show. What only polls carry
+still reaches every region: a registration, and a tenant's limit and stored bytes."""
+
+import re
+import sys
+import tempfile
+import time
+import urllib.request
+
+from harness.cluster import NODES, Cluster, channel_of, skills, token, whole
+from harness.node import Publisher, Report, arguments, poll
+
+SERIES = re.compile(r'^posthouse_cluster_sent_bytes_total\{from_region="(\w+)",to_region="(\w+)"\} (\S+)$', re.M)
+# For each of the six directed pairs, with etcd's heartbeats. Nodes that skip no poll send over 3,000.
+RESTING_BYTES_PER_SECOND = 1_500
+WINDOW_SECONDS = 5
+
+
+def sent(c: Cluster) -> dict[tuple[str, str], float]:
+    """The bytes so far from each region to each other one."""
+    found = {}
+    for node in c.nodes.values():
+        with urllib.request.urlopen(f"http://{node['http']}/metrics", timeout=10) as answer:
+            series = SERIES.findall(answer.read().decode())
+        found |= {(source, target): float(value) for source, target, value in series if source != target}
+    return found
+
+
+def rests(report: Report, c: Cluster, what: str) -> None:
+    rates = []
+
+    def is_low() -> bool:
+        began, before = time.monotonic(), sum(sent(c).values())
+        time.sleep(WINDOW_SECONDS)
+        rates.append(round((sum(sent(c).values()) - before) / (time.monotonic() - began) / 6))
+        return 0 < rates[-1] < RESTING_BYTES_PER_SECOND
+
+    report.check(what, poll(60, is_low), rates)
+    report.number(f"{rates[-1]} B/s for each pair")
+
+
+def is_stored(c: Cluster, jwt: str, channel: str, size: int) -> bool:
+    publisher = Publisher(c.nodes["n1"]["grpc"], jwt)
+    publisher.publish(channel, bytes(size))
+    publisher.finish()
+    return not publisher.refused and not publisher.error
+
+
+def changes(report: Report, c: Cluster, jwt: str) -> None:
+    skills(c, "n2", "register", "agent-7", "translate")
+    found = poll(20, lambda: all("agent-7" in skills(c, node, "discover", "translate") for node in NODES))
+    report.check("a registration reaches every region", found)
+    channels = {node: channel_of(c, node) for node in NODES}
+    # A slot of a region's pool has no replica elsewhere.
+    while not c.json("n1", "ring", "owner", channels["n2"])["followers"]:
+        channels["n2"] = channel_of(c, "n2")
+    before = sent(c)
+    report.check("a large message is stored", is_stored(c, jwt, channels["n2"], 500_000))
+    route = [("eu", "us"), ("us", "eu"), ("us", "ap")]
+    counted = poll(20, lambda: all(sent(c)[pair] - before[pair] > 500_000 for pair in route))
+    report.check("its way to the owner and the replicas is counted", counted)
+    report.check("and no other way", sent(c)["ap", "eu"] - before["ap", "eu"] < 250_000)
+    rests(report, c, "the regions come to rest again")
+    c.posthouse("n1", "tenant", "quota", "acme", "--stored", "400KiB")
+    full = poll(20, lambda: not any(is_stored(c, jwt, channel, 1) for channel in channels.values()), 0.5)
+    report.check("a new limit and the stored bytes reach every region", full)
+
+
+def main() -> int:
+    a = arguments(__doc__)
+    report = Report("region-traffic")
+    with tempfile.TemporaryDirectory(prefix="posthouse-traffic-") as home:
+        c = Cluster(a, 3, home, "required", "--regions", "eu,us,ap", "--set", "cluster.profile=wan")
+        try:
+            report.check("three regions with all replicas", c.ready.wait(90) and poll(90, lambda: whole(c), 0.5))
+            jwt = token(c, "n1", poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"])
+            report.check("each pair of regions has a series", len(sent(c)) == 6, sent(c))
+            rests(report, c, "the regions come to rest")
+            changes(report, c, jwt)
+        finally:
+            c.run("down")
+            c.process.wait(60)
+    return report.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""Three nodes of the released version are upgraded one by one while agents publish. Afterwards every slot has its
+copies, and the loss of a disk loses no message of either version.
+
+--old DIR  the released programs; without it they are built from the repository's history"""
+
+import argparse
+import pathlib
+import shutil
+import sys
+import tempfile
+
+from harness.cluster import NODES, Cluster, channel_of, checks, whole
+from harness.history import build_release
+from harness.node import Publisher, Report, arguments, poll
+from harness.traffic import Producer, faults, go_on
+
+RELEASE = "56d3926"
+
+
+def upgrade(r: Report, c: Cluster, new: str) -> None:
+    address = c.nodes["n1"]["grpc"]
+    channels = [channel_of(c, node) for node in NODES]
+    # Several pages in each slot, so that followers are learners for a while.
+    bulk = Publisher(address, None)
+    for channel in channels * 40:
+        bulk.publish(channel, bytes(100_000))
+    bulk.finish()
+    r.check("the released nodes keep 12 MB", not bulk.refused and not bulk.error)
+    producers = [Producer(address, channel, number) for number, channel in enumerate(channels * 2, 1)]
+    r.check("and take more", go_on(producers))
+    # A release that knows etcd has moved its metadata there by itself.
+    is_embedded = c.posthouse("n1", "metadata", "move", "--help").returncode != 0
+    knows_peers = c.posthouse("n1", "federation", "card", "--help").returncode == 0
+    for node in ("n2", "n1", "n3"):
+        c.run("kill", node, "--term")
+        started = c.run("start", node, programs=new)
+        r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
+        c.a.bin = new
+        if node == "n1":
+            card = c.posthouse("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
+            is_right = card.returncode == 0 if knows_peers else "n3 runs an older version" in card.stderr
+            r.check("peering works only if the old node knows peers", is_right, card.stderr)
+        if node == "n1" and is_embedded:
+            refused = c.posthouse("n1", "metadata", "move")
+            r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)
+    r.check("one command moves the metadata to etcd", c.json("n2", "metadata", "move") and go_on(producers))
+    r.check("which gets three members", poll(60, lambda: checks(c, "n1")["metadata"]["result"] == "ok", 0.5))
+    r.check("every slot has its copies, without a command", poll(120, lambda: whole(c), 0.5))
+    c.run("kill", "n3")
+    forgotten = c.json("n1", "node", "forget", "n3", "--allow-loss", "--yes")
+    r.check("all channels go on without n3", forgotten and go_on(producers))
+    for p in producers:
+        p.over.set()
+        p.join(30)
+    found = [fault for channel in channels for fault in faults(address, channel, producers, [])]
+    r.check("nothing is lost, doubled or out of order", not found, found[:5])
+    verified = c.json("n1", "channel", "verify")
+    r.check("the archive is whole", verified and verified["ok"], verified)
+
+
+def main() -> int:
+    a = arguments(__doc__ or "", old="")
+    r = Report("upgrade")
+    programs = a.old or build_release(RELEASE, "posthoused", "posthouse")
+    old = argparse.Namespace(bin=str(pathlib.Path(programs).resolve()))
+    home = tempfile.mkdtemp(prefix="ph-upgrade-")
+    c = Cluster(old, 3, home, "open")
+    try:
+        if r.check("three released nodes serve", c.ready.wait(90), c.lines):
+            upgrade(r, c, a.bin)
+    finally:
+        c.process.terminate()
+        c.process.wait(60)
+        if not a.keep:
+            shutil.rmtree(home, ignore_errors=True)
+    return r.finish()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
