@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
-projects to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh, and the tests
-in proofs.md exist."""
+projects to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh, the tests
+in proofs.md exist, excerpts match their files, and each written page is within its budget of words."""
 
 import glob
 import json
@@ -10,6 +10,9 @@ import pathlib
 import re
 import subprocess
 import sys
+import textwrap
+
+from docs_budgets import check_budgets, read_budgets, read_pages, word_counts
 
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
 CARD_LINES = 40
@@ -22,6 +25,9 @@ GUIDES = ("docs/agents/", "docs/tutorials/")
 NOT_FOR_GUIDES = re.compile(
     r"\b(lanes?|main\s+queues?|terms|plain\s+(API\s+)?keys?|POSTHOUSE_API_KEY|skill\s+secrets?)\b|\.\./internals/",
     re.I,
+)
+CODE_BLOCK = re.compile(
+    r"(?:^<!-- excerpt: (?P<source>\S+) -->\n)?^```(?P<language>\w*)\n(?P<code>.*?)^```$", re.M | re.S
 )
 PROOFS = pathlib.Path("docs/contributing/proofs.md")
 TEST_FOLDERS = (".", "Tests/System/*", "Tests/Suites/*", "Tests/Released", "python/tests")
@@ -138,6 +144,35 @@ def check_stands_alone(page: pathlib.Path, text: str) -> list[str]:
     return found
 
 
+def is_excerpt(code: str, source: str) -> bool:
+    """Whether `source` has each paragraph of `code`, in the same order and at any depth of indentation."""
+    lines = source.splitlines()
+    position = 0
+    for paragraph in code.strip("\n").split("\n\n"):
+        length = paragraph.count("\n") + 1
+        for start in range(position, len(lines)):
+            if textwrap.dedent("\n".join(lines[start : start + length])) == textwrap.dedent(paragraph):
+                position = start + length
+                break
+        else:
+            return False
+    return True
+
+
+def check_excerpts(page: pathlib.Path, text: str) -> list[str]:
+    """A block below `<!-- excerpt: FILE -->` quotes that file. All Python in the README is quoted from examples."""
+    found = []
+    for block in CODE_BLOCK.finditer(text):
+        number = text.count("\n", 0, block.start()) + 1
+        if block["source"]:
+            file = page.parent / block["source"]
+            if not file.is_file() or not is_excerpt(block["code"], file.read_text()):
+                found.append(f"{page}:{number}: the block is no excerpt of {block['source']}")
+        elif str(page) == "README.md" and block["language"] == "python":
+            found.append(f"{page}:{number}: the block needs the mark <!-- excerpt: FILE --> of a tested example")
+    return found
+
+
 def check_guide(guide: pathlib.Path) -> list[str]:
     """The guide for machines (llmstxt.org): a title, a summary, then lists of links."""
     text = guide.read_text()
@@ -148,16 +183,14 @@ def check_guide(guide: pathlib.Path) -> list[str]:
 
 
 def main() -> int:
-    listed = subprocess.run(
-        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md"], check=True, capture_output=True
-    ).stdout.decode()
-    pages = [pathlib.Path(name) for name in listed.split("\0") if name and pathlib.Path(name).exists()]
+    texts = read_pages()
+    pages = [pathlib.Path(name) for name in texts]
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
-    found += check_proofs(PROOFS.read_text())
+    found += check_proofs(PROOFS.read_text()) + check_budgets(word_counts(texts), read_budgets())
     for page in pages:
-        text = page.read_text()
-        found += check_other_projects(page, text) + check_stands_alone(page, text)
+        text = texts[str(page)]
+        found += check_other_projects(page, text) + check_stands_alone(page, text) + check_excerpts(page, text)
     for line in found:
         print(line)
     print(f"{len(pages)} pages, {len(found)} problems")

@@ -11,7 +11,8 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 sys.path.insert(0, str(ROOT / "ops/dev"))
 
-from docs_check import check_other_projects, check_proofs, check_stands_alone  # noqa: E402
+from docs_budgets import check_budgets, word_counts  # noqa: E402
+from docs_check import check_excerpts, check_other_projects, check_proofs, check_stands_alone  # noqa: E402
 
 
 class Checkout(unittest.TestCase):
@@ -90,6 +91,64 @@ class References(Checkout):
         self.assertIn("planted has no docstring", done.stderr)
         self.assertIn("BlockingAgent.start differs from Agent.start", done.stderr)
         self.assertIn("planted is not documented", done.stderr)
+
+
+class Budgets(Checkout):
+    def test_only_written_pages_are_counted(self):
+        pages = {
+            "README.md": "# Home\n\nTwo  words\n",
+            "Node/README.md": "A generated page says `Do not edit. -->`",
+            "docs/reference/errors.md": "# Errors\n\n<!-- Made from errors.json. Do not edit. -->\n",
+            "docs/specification/calls.md": "# Calls",
+        }
+        self.assertEqual(word_counts(pages), {"README.md": 4, "Node/README.md": 8})
+
+    def test_each_release_of_the_changelog_is_counted_apart(self):
+        text = "# Changelog\n\n## 0.2.0\n\n### Fixes\n\nOne\n\n## 0.1.0\n\nTwo\n"
+        self.assertEqual(
+            word_counts({"CHANGELOG.md": text}), {"CHANGELOG.md": 2, "CHANGELOG.md#0.2.0": 5, "CHANGELOG.md#0.1.0": 3}
+        )
+
+    def test_unlisted_pages_long_pages_and_stale_entries_fail(self):
+        counts = {"full.md": 10, "short.md": 9, "long.md": 11, "new.md": 1}
+        budgets = {"full.md": 10, "short.md": 10, "long.md": 10, "gone.md": 10}
+        self.assertEqual(
+            [line.split(":")[0] for line in check_budgets(counts, budgets)], ["long.md", "new.md", "gone.md"]
+        )
+
+    def test_lowering_neither_raises_nor_adds_a_budget(self):
+        file = self.root / "ops/dev/docs_budgets.toml"
+        file.write_text('# Words.\n"gone.md" = 5\n"long.md" = 1\n"short.md" = 5\n')
+        for name in ("long.md", "new.md", "short.md"):
+            (self.root / name).write_text("two words")
+        subprocess.run(["git", "init", "--quiet"], cwd=self.root, check=True)
+        command = [sys.executable, self.root / "ops/dev/docs_budgets.py", "--lower"]
+        done = subprocess.run(command, capture_output=True, text=True)
+        self.assertEqual(file.read_text(), '# Words.\n"long.md" = 1\n"short.md" = 2\n')
+        self.assertEqual([line.split(":")[0] for line in done.stdout.splitlines()], ["long.md", "new.md"])
+        self.assertEqual(done.returncode, 1)
+
+
+class Excerpts(unittest.TestCase):
+    def test_an_excerpt_has_the_lines_of_its_file(self):
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "one.py").write_text("def main():\n    if ready:\n        serve()\n    wait()\n    call()\n")
+        for source, code, problems in [
+            ("one.py", "if ready:\n    serve()\n\ncall()\n", 0),
+            ("one.py", "if ready:\nserve()\n", 1),
+            ("one.py", "if ready:\n    serve()\ncall()\n", 1),
+            ("one.py", "call()\n\nwait()\n", 1),
+            ("one.py", "all()\n", 1),
+            ("gone.py", "call()\n", 1),
+        ]:
+            with self.subTest(source=source, code=code):
+                text = f"<!-- excerpt: {source} -->\n```python\n{code}```\n"
+                self.assertEqual(len(check_excerpts(folder / "page.md", text)), problems)
+
+    def test_the_readme_shows_no_other_python(self):
+        text = "```python\ncall()\n```\n"
+        self.assertEqual(len(check_excerpts(pathlib.Path("README.md"), text)), 1)
+        self.assertEqual(check_excerpts(pathlib.Path("docs/README.md"), text), [])
 
 
 class Proofs(unittest.TestCase):
