@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """a2a-sdk over a skill with several replicas: tasks, lost attempts, drains, slots, errors, cards, and version 0.2.0."""
 
+# /// rows
+# [a2a-skills]
+# shows = "a2a-sdk over two replicas: tasks, losses, slots, errors, cards, 0.2.0"
+# seconds = 300
+# ///
+
 import asyncio
 import collections
 import contextlib

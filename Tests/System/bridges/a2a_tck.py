@@ -6,6 +6,15 @@ workers run the agent. In `behind_http_workers` they are posthouse-http-worker, 
 
 --tck DIR  a checkout of the TCK for A2A 1.0, with its dependencies in DIR/.venv; default: A2A_TCK"""
 
+# /// rows
+# [a2a-tck]
+# shows = "the official A2A TCK, directly and through nginx, two gateways and two workers"
+# tier = "proof"
+# needs = ["network"]
+# pages = true
+# seconds = 900
+# ///
+
 import asyncio
 import collections
 import contextlib

@@ -5,6 +5,18 @@ long call, is killed, and gets one result in a new home, while the skill's worke
 --nodes 3    the peer has three nodes
 --skills N   fewer skills, in hundreds"""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [assistant-peer]
+# shows = "an assistant searches a peer's 2,000 skills; a long call"
+# seconds = 1500
+# [assistant-nodes]
+# shows = "an assistant searches a peer of three nodes"
+# args = "--nodes 3 --skills 100"
+# seconds = 900
+# ///
+
 import asyncio
 import itertools
 import json

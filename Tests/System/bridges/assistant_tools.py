@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """The official MCP clients at `posthouse-mcp`: chosen skills, the catalogue, handles, tasks and HTTP."""
 
+# /// rows
+# [assistant-tools]
+# shows = "posthouse-mcp: skills as tools, handles, MCP tasks, HTTP"
+# pages = true
+# seconds = 900
+# ///
+
 import asyncio
 import dataclasses
 import http.client

@@ -4,6 +4,12 @@ official MCP client, over TLS. Every worker and node is killed while the person 
 
 --python FILE  a Python that has the frameworks; without it, ops/dev/mcp_venv installs one"""
 
+# /// rows
+# [climbing-approval]
+# shows = "an approval across two clusters outlives every process"
+# seconds = 600
+# ///
+
 import base64
 import json
 import os

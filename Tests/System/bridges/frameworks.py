@@ -5,6 +5,24 @@ docs/agents/frameworks.md as they are printed.
 --framework NAME  langchain, openai_agents, pydantic_ai or crewai
 --python FILE     a Python that has the framework; without it, ops/dev/mcp_venv installs one"""
 
+# /// rows
+# [defaults]
+# pages = true
+# seconds = 600
+# [langchain]
+# shows = "LangChain's agents as skills, and skills as their tools"
+# args = "--framework langchain"
+# [openai-agents]
+# shows = "the OpenAI SDK's agents as skills, and skills as their tools"
+# args = "--framework openai_agents"
+# [pydantic-ai]
+# shows = "Pydantic AI's agents as skills, and skills as their tools"
+# args = "--framework pydantic_ai"
+# [crewai]
+# shows = "CrewAI's agents as skills, and skills as their tools"
+# args = "--framework crewai"
+# ///
+
 import ast
 import asyncio
 import dataclasses

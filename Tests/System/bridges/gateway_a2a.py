@@ -3,6 +3,22 @@
 
 --old DIR  the programs and the library of 0.3.0; without it they are built from the repository's history"""
 
+# /// rows
+# [defaults]
+# pages = true
+# [gateway-a2a]
+# shows = "a2a-sdk at two gateways; users stay apart"
+# args = "--only two_replicas"
+# seconds = 300
+# [gateway-versions]
+# shows = "no front reaches a bridge of 0.3.0"
+# args = "--only older_bridges"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import collections
 import contextlib

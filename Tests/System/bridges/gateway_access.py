@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Across all fronts of the gateway: tokens, users who stay apart, skills that are not offered, and limits."""
 
+# /// rows
+# [gateway-access]
+# shows = "tokens and OAuth; users stay apart across all fronts"
+# tier = "ci"
+# pages = true
+# seconds = 400
+# ///
+
 import asyncio
 import contextlib
 import http.client

@@ -10,6 +10,13 @@ refusals      a taken port and bad certificates
 relay_down    the probes while the relay is down
 rolling       a rolling restart behind nginx under load"""
 
+# /// rows
+# [gateway-deploy]
+# shows = "the gateway: slow clients, TLS, probes, a rolling restart"
+# pages = true
+# seconds = 600
+# ///
+
 import asyncio
 import collections
 import concurrent.futures

@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """The gateway's plain HTTP: bodies, problems, keys, jobs, questions, and events that resume after kill -9."""
 
+# /// rows
+# [gateway-http]
+# shows = "the gateway's plain HTTP: keys, jobs, questions, resumed events"
+# tier = "ci"
+# pages = true
+# seconds = 300
+# ///
+
 import concurrent.futures
 import contextlib
 import http.client

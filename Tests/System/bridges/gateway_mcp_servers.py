@@ -3,6 +3,15 @@
 
 --old DIR  the released library; without it, it is built from the repository's history"""
 
+# /// rows
+# [gateway-mcp-servers]
+# shows = "bridged MCP servers at two gateways; 0.3.0 refuses"
+# needs = ["release 3eed38b"]
+# pages = true
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import contextlib
 import functools

@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """The official MCP clients at `/mcp` of two gateways, each request at another replica than the one before."""
 
+# /// rows
+# [gateway-mcp-tools]
+# shows = "MCP clients of all revisions at /mcp of two gateways"
+# pages = true
+# seconds = 900
+# ///
+
 import asyncio
 import collections
 import concurrent.futures

@@ -3,6 +3,13 @@
 
 --examples N  the number of requests for each operation"""
 
+# /// rows
+# [gateway-openapi]
+# shows = "schemathesis over the gateway's generated API"
+# pages = true
+# seconds = 900
+# ///
+
 import pathlib
 import subprocess
 import sys

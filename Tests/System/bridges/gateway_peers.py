@@ -2,6 +2,13 @@
 """curl streams a job through nginx, its gateway is killed, and it resumes at the other replica. The skill is a plain
 HTTP server in a peer cluster, and every link between machines has TLS."""
 
+# /// rows
+# [gateway-peers]
+# shows = "curl resumes a peer's HTTP service at another replica"
+# pages = true
+# seconds = 600
+# ///
+
 import itertools
 import json
 import os

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """`posthouse-http-worker --post` before a server of the standard library."""
 
+# /// rows
+# [http-worker]
+# shows = "a plain HTTP service as a skill: cut responses, outages, TLS"
+# seconds = 400
+# ///
+
 import contextlib
 import datetime
 import gzip

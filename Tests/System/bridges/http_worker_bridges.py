@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """`posthouse-http-worker --mcp` and `--a2a` before servers of the official SDKs, over restarts of either."""
 
+# /// rows
+# [http-worker-bridges]
+# shows = "MCP and A2A servers behind two HTTP workers"
+# pages = true
+# seconds = 600
+# ///
+
 import asyncio
 import contextlib
 import functools

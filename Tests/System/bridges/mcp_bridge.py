@@ -3,6 +3,16 @@
 
 --sdk mcp-1|mcp-2  the version of the SDK"""
 
+# /// rows
+# [mcp-bridge]
+# shows = "an MCP server as a skill: lifespan, replicas, slots, losses, callers"
+# seconds = 420
+# [mcp-bridge-1]
+# shows = "a server on version 1 of the MCP SDK as a skill"
+# args = "--sdk mcp-1"
+# seconds = 300
+# ///
+
 import asyncio
 import contextlib
 import functools

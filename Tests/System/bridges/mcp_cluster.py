@@ -4,6 +4,13 @@
 Clients of its own tenant, of another and of a peer cluster go on while a replica stalls, freezes, is redeployed and
 is killed, and while the queue's node dies."""
 
+# /// rows
+# [mcp-cluster]
+# shows = "MCP clients of three tenants go on as replicas freeze and die, over TLS"
+# cores = 1.5
+# seconds = 600
+# ///
+
 import asyncio
 import contextlib
 import json

@@ -9,6 +9,15 @@ The requests pass nginx with TLS, two replicas of posthouse-gateway in turn, and
 --revisions LIST  the revisions of MCP; default: both
 --scenario NAME   one scenario in place of all that a revision requires"""
 
+# /// rows
+# [mcp-conformance]
+# shows = "the official MCP suite, directly and through two gateways (npm)"
+# tier = "proof"
+# needs = ["network"]
+# pages = true
+# seconds = 900
+# ///
+
 import asyncio
 import collections
 import contextlib

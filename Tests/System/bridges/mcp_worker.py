@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """`posthouse-mcp-worker` with `mcp-server-git` from PyPI, and with a server that exits, hangs and changes its tools."""
 
+# /// rows
+# [mcp-worker]
+# shows = "mcp-server-git as skills; a server that exits, hangs or changes"
+# seconds = 400
+# ///
+
 import json
 import os
 import pathlib

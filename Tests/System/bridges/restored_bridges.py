@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """After a restore of the relay, a bridge's backend knows that a request is a repetition."""
 
+# /// rows
+# [restored-bridges]
+# shows = "the bridges of MCP and A2A mark what a restore repeats"
+# seconds = 240
+# ///
+
 import argparse
 import asyncio
 import collections
@@ -9,9 +15,8 @@ import logging
 import sys
 
 from harness.deployment import until
+from harness.fixed_node import FixedNode, outcome, restore
 from harness.node import Report, arguments
-from queue_restart import FixedNode
-from restored_calls import outcome, restore
 
 # isort: split
 from posthouse.integrations._bridge.client import Errand

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """The published mcp (1 and 2), a2a-sdk and agentanycast over skills, and the MCP server's tools for calls."""
 
+# /// rows
+# [skill-libraries]
+# shows = "mcp, a2a-sdk and agentanycast over skills; an assistant's tools"
+# seconds = 240
+# ///
+
 import asyncio
 import functools
 import json

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """Questions, sessions and files at `posthouse-mcp` and `posthouse-mcp-worker`, with both versions of the MCP SDK."""
 
+# /// rows
+# [tool-conversations]
+# shows = "elicitation, sessions and files in both MCP commands"
+# seconds = 900
+# ///
+
 import concurrent.futures
 import os
 import pathlib

@@ -3,13 +3,22 @@
 
 --nodes 3  over TLS instead: two replicas with empty homes, of which one is frozen, and then a stalled node"""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [call-causes]
+# shows = "posthouse queue tells five causes apart, also for a tenant"
+# seconds = 300
+# [call-causes-cluster]
+# shows = "a frozen replica, seen from three nodes"
+# args = "--nodes 3"
+# seconds = 420
+# ///
+
 import argparse
-import json
 import re
 import signal
-import subprocess
 import sys
-from typing import Any
 
 import grpc
 from harness.causes import CALLS, ENDLESS, SKILLS, Causes
@@ -18,39 +27,12 @@ from harness.credentials import Root
 from harness.deployment import deployed
 from harness.lazy_package import posthouse
 from harness.node import Node, Report, arguments, bearer, dial, poll
+from harness.queue_operator import NOT_FOUND, REFUSED, Viewer, as_tenant
 
 QUEUES = {cause: f"acme/{skill}" for cause, skill in SKILLS.items()}
 FAILING = QUEUES["failing_handler"]
 FROZEN = QUEUES["frozen_worker"]
-NOT_FOUND = 3
-REFUSED = 4
 UNREACHABLE = 5
-
-
-class Viewer:
-    """Runs `posthouse queue` without a home, and with only the options that name its node or credential."""
-
-    def __init__(self, programs: str, name: str, *options: str) -> None:
-        self.name = name
-        self._program = f"{programs}/posthouse"
-        self._options = options
-
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        line = [self._program, "queue", *words, *self._options]
-        return subprocess.run(line, env={"HOME": "/nonexistent"}, capture_output=True, text=True, timeout=90)
-
-    def json(self, *words: str) -> Any:  # noqa: ANN401 (JSON of any shape)
-        done = self.run(*words, "-o", "json")
-        if done.returncode:
-            raise RuntimeError(f"{self.name}: queue {words}: exit {done.returncode}: {done.stderr}")
-        return json.loads(done.stdout)
-
-    def events(self, call_id: str) -> list[str]:
-        return [event["kind"] for event in self.json("call", call_id)["events"]]
-
-
-def as_tenant(programs: str, name: str, root: Root, credential: str) -> Viewer:
-    return Viewer(programs, name, "--credential-file", root.save(credential))
 
 
 def five_causes(report: Report, viewer: Viewer, failed_id: str) -> None:

@@ -3,6 +3,12 @@
 
 With --old, the folder of the programs of 0.3.0, a cluster also has a node of that version."""
 
+# /// rows
+# [call-usage]
+# shows = "partners pay for their calls; usage by skill and caller; the access log"
+# seconds = 420
+# ///
+
 import csv
 import json
 import os

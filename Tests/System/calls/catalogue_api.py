@@ -2,6 +2,12 @@
 """CatalogueService and /v1/skills without an SDK: what each credential sees, TLS, JSON, pages, bad requests, rate
 limits, open mode, and a node whose cluster is stalled."""
 
+# /// rows
+# [catalogue-api]
+# shows = "each credential finds what it may call: gRPC, HTTP, a cut-off node"
+# seconds = 180
+# ///
+
 import argparse
 import base64
 import json

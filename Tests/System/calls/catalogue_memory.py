@@ -2,6 +2,12 @@
 """One tenant lists more records and schemas than a node of 128 MiB can hold. The node stays within its limit, warns,
 lists another tenant, reads large schemas from their queues, and lists the other records once there is space."""
 
+# /// rows
+# [catalogue-memory]
+# shows = "one tenant's records and schemas do not fill a small node"
+# seconds = 300
+# ///
+
 import json
 import pathlib
 import random

@@ -6,6 +6,13 @@ The data is MetaTool by Yue Huang and others ("MetaTool Benchmark: Deciding Whet
 arXiv:2310.03128; MIT licence). It is not part of Posthouse: clone https://github.com/HowieHwong/MetaTool, and name the
 folder with --data or POSTHOUSE_METATOOL."""
 
+# /// rows
+# [catalogue-metatool]
+# shows = "search finds the tools for MetaTool's requests"
+# tier = "proof"
+# seconds = 600
+# ///
+
 import collections
 import csv
 import dataclasses

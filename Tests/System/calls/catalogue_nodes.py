@@ -3,6 +3,15 @@
 
 --old DIR  the released programs; without it they are built from the repository's history"""
 
+# /// rows
+# [catalogue-nodes]
+# shows = "the catalogue through restarts, a failover and a rollback"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 from __future__ import annotations
 
 import asyncio

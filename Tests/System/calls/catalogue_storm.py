@@ -4,6 +4,14 @@
 Within 5 s of each change, every caller finds at every node exactly the listed skills whose queues store its calls.
 Killed and frozen workers leave the catalogue in time, and the catalogue outlasts a failover."""
 
+# /// rows
+# [catalogue-storm]
+# shows = "skills, rights and exports change: found equals callable"
+# cores = 1.5
+# seconds = 600
+# full = 1500
+# ///
+
 import asyncio
 import collections
 import contextlib

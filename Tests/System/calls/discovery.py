@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """`discover` finds the skills that can be called, with or without the registry. A mock relay cannot forge a record."""
 
+# /// rows
+# [discovery]
+# shows = "discover over TLS and across tenants; a relay cannot forge a record"
+# seconds = 180
+# ///
+
 import socket
 import sys
 import tempfile

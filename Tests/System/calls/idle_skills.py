@@ -5,6 +5,14 @@ http2      one agent serves --skills skills over HTTP/2, is frozen, outlives a r
 websocket  the same over WebSocket
 regions    --lane-skills skills with lanes in three regions add nothing to the traffic between the nodes"""
 
+# /// rows
+# [idle-skills]
+# shows = "5,000 idle skills cost no more traffic than one, and no ticks"
+# pages = true
+# alone = true
+# seconds = 900
+# ///
+
 from __future__ import annotations
 
 import argparse
@@ -18,11 +26,11 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
+from harness.cluster import sent
 from harness.counting_proxy import CountingProxy, counting
 from harness.deployment import Deployment, Peer, Version, deployed, until
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Node, Report, arguments, poll
-from region_traffic import sent
 
 WORKER = [sys.executable, str(ROOT / "Tests/System/harness/idle_worker.py")]
 PARTS = ["http2", "websocket", "regions"]

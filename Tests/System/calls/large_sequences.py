@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """After the restore of a backup that is a year old, sequences exceed 2^53. The SDKs and the CLI keep them exact."""
 
+# /// rows
+# [large-sequences]
+# shows = "sequences above 2^53 in Python, Node.js and the CLI"
+# seconds = 240
+# ///
+
 import json
 import pathlib
 import subprocess
@@ -13,7 +19,7 @@ from harness.package import SOON, code_of, use_package
 
 ARGUMENTS = use_package(__doc__)
 
-from node_package import install  # noqa: E402
+from harness.node_install import install  # noqa: E402
 from posthouse import SkytaleClient  # noqa: E402
 
 PYTHON_CHANNEL = "acme/team/python"

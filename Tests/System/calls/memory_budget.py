@@ -2,6 +2,12 @@
 """Under a memory limit, one tenant uploads from many agents, works off large backlogs in many skills, leaves messages
 incomplete, and never reads its results. The node stays within the limit, and serves another tenant all the while."""
 
+# /// rows
+# [memory-budget]
+# shows = "a tenant's large payloads under 128 MiB, beside another tenant"
+# seconds = 300
+# ///
+
 import argparse
 import asyncio
 import contextlib

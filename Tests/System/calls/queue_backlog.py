@@ -9,6 +9,25 @@ upgrade   version 0.3.0 (--old DIR) stores the backlog, which goes through an up
 
 With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a failure."""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [queue-backlog]
+# shows = "a backlog within a memory limit: restart, work, purge, failover"
+# seconds = 3600
+# [queue-backlog-short]
+# shows = "a short form of queue-backlog"
+# args = "--parts purge --jobs 60000 --limit-mib 128"
+# tier = "ci"
+# seconds = 600
+# [backlog-versions]
+# shows = "a backlog of 0.3.0 opens within 128 MiB, and survives a rollback"
+# args = "--parts upgrade --jobs 200000 --limit-mib 128"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# seconds = 3600
+# ///
+
 import argparse
 import asyncio
 import contextlib

@@ -1,84 +1,24 @@
 #!/usr/bin/env python3
 """`posthouse queue pause`, `resume`, `retry` and `purge`: each filter, a canary, a restart, and who may use them."""
 
+# /// rows
+# [queue-changes]
+# shows = "queue pause, retry and purge: filters, a canary, a restart, rights"
+# tier = "ci"
+# seconds = 180
+# ///
+
 import contextlib
 import datetime
 import json
 import logging
 import os
-import pathlib
 import shlex
-import socket
 import sys
 
-import grpc
-from call_causes import NOT_FOUND, REFUSED, Viewer, as_tenant
-from harness.credentials import Root
 from harness.lazy_package import posthouse
-from harness.node import Node, Report, Stubs, arguments, bearer, dial, poll
-
-QUEUE = "acme/work"
-CANARY = "2 'b'; $(x) | y"
-
-
-class Scene(contextlib.ExitStack):
-    def __init__(self, report, programs):
-        super().__init__()
-        self.report = report
-        self.programs = programs
-        listeners = {name: self.enter_context(socket.create_server(("127.0.0.1", 0))) for name in ("grpc", "http")}
-        self.node = self.enter_context(Node(programs, listeners=listeners))
-        self.key = self.node.create_tenant("acme")
-        self.root = self.root_of("acme")
-        self.credential = self.root.create("worker", "--serve", "work")
-        self.operator = Viewer(programs, "operator", "--admin-socket", self.node.admin)
-        self.owner = as_tenant(programs, "owner", self.root, self.credential)
-        self.shop = self.agent(self.root.create("shop"))
-        self.is_broken = True
-
-    def root_of(self, tenant):
-        return Root(self.programs, self.node.home, self.node.admin, f"http://{self.node.http}", tenant)
-
-    def agent(self, credential):
-        return self.enter_context(posthouse.BlockingAgent(credential=credential))
-
-    def serve(self, version):
-        worker = self.agent(self.credential)
-
-        @worker.skill("work", version=version, attempts=1, concurrency=2, max_waiting=500)
-        async def work(call: posthouse.Call[str]) -> str:
-            if version == CANARY or (self.is_broken and call.input == "error"):
-                raise RuntimeError("broken")
-            if self.is_broken and call.input == "dead":
-                raise posthouse.Retry
-            return call.input
-
-        worker.start()
-        return worker
-
-    def same(self, what, found, wanted):
-        self.report.check(what, found == wanted, "" if found == wanted else found)
-
-    def show(self):
-        return self.operator.json("show", QUEUE)
-
-    def count(self, *words):
-        return self.operator.json("purge", QUEUE, "--dry-run", *words)["calls"]
-
-    def audited(self):
-        entries = map(json.loads, pathlib.Path(self.node.data, "audit.log").read_text().splitlines())
-        return [entry for entry in entries if entry["action"].startswith("queue.") and entry["outcome"] != "begun"]
-
-    def send(self, token, **fields):
-        """Returns the code with which the tenants' service answers a ChangeQueueRequest."""
-        request = Stubs.admin().ChangeQueueRequest(name=QUEUE, **fields).SerializeToString()
-        with dial(self.node.grpc) as channel:
-            method = channel.unary_unary("/posthouse.v1.InspectionService/ChangeQueue")
-            try:
-                method(request, metadata=bearer(token), timeout=20)
-            except grpc.RpcError as error:
-                return dict(error.trailing_metadata())["posthouse-code"]
-        return "ok"
+from harness.node import Report, arguments, poll
+from harness.queue_operator import CANARY, NOT_FOUND, QUEUE, REFUSED, Scene, Viewer, as_tenant
 
 
 def finish(*jobs):

@@ -2,6 +2,13 @@
 """Calls on a volume that fills up: new calls are refused, while the backlog is read, worked off and purged, and its
 space comes back. The backlog is also loaded after a crash, and leaves space for another tenant. Needs root (tmpfs)."""
 
+# /// rows
+# [queue-disk]
+# shows = "a full disk refuses new calls only, and their space comes back"
+# needs = ["root"]
+# seconds = 240
+# ///
+
 import argparse
 import asyncio
 import functools

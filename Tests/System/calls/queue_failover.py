@@ -3,6 +3,21 @@
 a channel of that owner, a running handler keeps its lease, and the agents stay at their node. When their own node is
 cut off, they leave it. Needs root. The second is checked with --counts proof.  --faults NAME,..."""
 
+# /// rows
+# [defaults]
+# needs = ["root"]
+# cores = 1.5
+# seconds = 600
+# [queue-failover]
+# shows = "calls follow a failover or a detour as channels do"
+# full = 600
+# [queue-failover-short]
+# shows = "a short form of queue-failover"
+# args = "--faults kill"
+# tier = "test"
+# build = "unoptimised"
+# ///
+
 import asyncio
 import contextlib
 import functools
@@ -10,13 +25,13 @@ import itertools
 import sys
 import time
 
-from failover import Reachable, strike
 from harness.failover_traffic import NAMES, Producer, go_on
 from harness.fleet import Fleet
 from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments
 from harness.source_sdk import Agent, Call
+from harness.strikes import Reachable, strike
 
 # The fault `cut-some` cuts the second node off from the third.
 SPARE, OWNER, ENTRY = NAMES

@@ -6,6 +6,25 @@ restart   one node is killed twice
 failover  the queue's owner, one of three nodes with TLS, is killed twice
 versions  version 0.3.0 (--old DIR) stores the jobs; an upgrade, a rollback and an upgrade follow, each with changes"""
 
+# /// rows
+# [queue-paging]
+# shows = "jobs on the disk keep their order and options, over kills and failovers"
+# cores = 1.5
+# seconds = 900
+# [queue-paging-short]
+# shows = "a short form of queue-paging"
+# args = "--parts restart --jobs 2000"
+# tier = "ci"
+# cores = 1.5
+# seconds = 600
+# [paging-versions]
+# shows = "jobs of 0.3.0: upgrade, rollback, upgrade"
+# args = "--parts versions"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# seconds = 3600
+# ///
+
 import argparse
 import asyncio
 import bisect

@@ -6,6 +6,18 @@ versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [queue-questions]
+# shows = "10,000 parked calls leave one slot free, and survive kill -9"
+# seconds = 900
+# [question-versions]
+# shows = "saved states meet version 0.3.0"
+# args = "--parts versions"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# seconds = 3600
+# ///
+
 import asyncio
 import json
 import pathlib
@@ -15,14 +27,13 @@ import statistics
 import sys
 import time
 
-from dispatch_versions import RELEASE
 from harness.cluster import NODES, whole
 from harness.deployment import Version, deployed, until
 from harness.history import build_release, source_of
 from harness.node import ROOT, Report, arguments
-from skill_rollout import stop
-from skill_versions import outcome, upgrade
+from harness.rollouts import outcome, stop, upgrade
 
+RELEASE = "3eed38b"
 PROGRAM = [sys.executable, ROOT / "Tests/System/harness/asking_peer.py"]
 SKILL = "approve"
 QUEUE = f"acme/{SKILL}"

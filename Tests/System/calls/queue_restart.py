@@ -2,42 +2,26 @@
 """A node with one loop restarts under 1,000 skills of one key, and with a backlog. The skills return without meeting
 the rate limit of streams, and the backlog's queue answers without reading its payloads.  --backlog-mb N"""
 
+# /// rows
+# [queue-restart]
+# shows = "a restart under 1,000 skills of one key, and with a backlog"
+# cores = 1.5
+# seconds = 240
+# ///
+
 import argparse
 import asyncio
 import contextlib
-import json
 import os
 import pathlib
 import re
 import sys
 import time
 
+from harness.fixed_node import FixedNode
 from harness.fleet import free_port
-from harness.node import Node, Report, arguments, poll
-from harness.source_sdk import Agent, Call
-
-
-class FixedNode(Node):
-    """A node that has the same ports after a restart."""
-
-    ports = (free_port(), free_port())
-
-    def command(self) -> list[str]:
-        words = super().command()
-        for flag, port in zip(("--grpc", "--http"), self.ports, strict=True):
-            words[words.index(flag) + 1] = f"127.0.0.1:{port}"
-        return words
-
-    def restart(self) -> None:
-        self.terminate(60)
-        self.start()
-
-    def served_skills(self) -> int:
-        rows = json.loads(self.posthouse("queue", "ls", "-o", "json").stdout or "[]")
-        return sum(row["workers"] > 0 for row in rows)
-
-    def agent(self, name: str, key: str) -> Agent:
-        return Agent(name, f"http://{self.http}", key, data_dir=f"{self.home}/agents/{name}")
+from harness.node import Report, arguments, poll
+from harness.source_sdk import Call
 
 
 async def echo(call: Call) -> object:

@@ -2,6 +2,14 @@
 """One session opens attachments up to its key's budget, and up to its own bound over two nodes. A refusal ends only
 the new attachment, a killed owner only its own attachments, and a suspension the session."""
 
+# /// rows
+# [session-limits]
+# shows = "65,536 attachments of one session; a key's budget; a dead owner"
+# pages = true
+# cores = 1.5
+# seconds = 240
+# ///
+
 import collections
 import struct
 import sys

@@ -3,6 +3,13 @@
 
 Calls are answered while one of two replicas is frozen, and a job outlasts both replicas and its queue's node."""
 
+# /// rows
+# [shell-cluster]
+# shows = "posthouse skill over TLS: a frozen replica and a failover"
+# cores = 1.5
+# seconds = 420
+# ///
+
 import contextlib
 import json
 import os

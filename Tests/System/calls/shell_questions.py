@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """`posthouse skill` answers questions, with and without a terminal, and sends and saves files."""
 
+# /// rows
+# [shell-questions]
+# shows = "posthouse skill: answers, the prompt, files, examples/approval"
+# seconds = 300
+# ///
+
 import contextlib
 import json
 import os
@@ -9,9 +15,9 @@ import select
 import subprocess
 import sys
 
+from harness.dev_shell import dev_home, expect, shell, skill, started
 from harness.node import ROOT, Report, poll
 from harness.package import SOON, use_package
-from skill_shell import dev_home, expect, shell, skill, started
 
 MESSAGE = "Pay?\x1b[2J\x9b\u202e\r\nExpects: nothing"
 APPROVAL = {"kind": "approval", "message": MESSAGE, "tool": "pay", "arguments": {"euros": 40}}

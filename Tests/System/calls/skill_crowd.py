@@ -7,27 +7,45 @@ served     --served skills whose workers are idle
 The skills belong to --tenants tenants. With --timed 1, as in `ops/dev/bench skills`, the script also measures the
 resting node, and a time beyond its bound is a failure. --share 0.25 leaves the restarted node a quarter of a core."""
 
+# /// rows
+# [skill-crowd]
+# shows = "abandoned and idle skills are found and called, also after kill -9"
+# cores = 1.5
+# seconds = 1800
+# [skill-crowd-short]
+# shows = "a short form of skill-crowd"
+# args = "--parts abandoned --abandoned 2000"
+# tier = "ci"
+# cores = 1.5
+# seconds = 600
+# [starved-crowd]
+# shows = "a slow node relists its skills"
+# args = "--parts served --share 0.25"
+# alone = true
+# seconds = 600
+# ///
+
 import argparse
 import asyncio
 import contextlib
 import logging
 import sys
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
-from harness.bulk_skills import abandon_skills, description_of
-from harness.load_meter import LoadReport, echo
+from harness.bulk_skills import abandon_skills
+from harness.load_meter import LoadReport
 from harness.node import arguments
 from harness.program import Program
 from harness.relay import Relay, Tenant
+from harness.skill_crowds import SKILLS_OF_AGENT, serve
 from harness.slow_processor import SlowProcessor
 from harness.usage import watch
 
 if TYPE_CHECKING:
-    from posthouse import Agent
+    pass
 
-SKILLS_OF_AGENT = 500
 SAMPLES = 10
 WINDOW_SECONDS = 10
 WINDOWS = 6
@@ -35,14 +53,6 @@ WINDOWS = 6
 
 def tenant_of(tenants: list[Tenant], number: int) -> Tenant:
     return tenants[number % len(tenants)]
-
-
-async def serve(tenant: Tenant, numbers: Iterable[int]) -> "Agent":
-    worker = await tenant.agent("worker").open()
-    for number in numbers:
-        worker.skill(f"s{number}", description=description_of(number))(echo)
-    await worker.start()
-    return worker
 
 
 async def workers(plans: list[tuple[Tenant, list[int]]]) -> AsyncIterator[None]:

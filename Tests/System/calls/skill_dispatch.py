@@ -10,6 +10,13 @@ canary     a canary that fails everything for a minute fails at most 20 of 500 j
 overload   at two and ten times its capacity, a skill answers 90 % of what it can
 provider   400 calls from three regions make at most 440 requests to a provider that allows 20 a second (Python only)"""
 
+# /// rows
+# [skill-dispatch]
+# shows = "workers that differ, a canary, overload and a rate limit"
+# cores = 1.5
+# seconds = 1200
+# ///
+
 import asyncio
 import collections
 import contextlib
@@ -22,12 +29,8 @@ import time
 from harness.deployment import deployed, until
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Report, arguments
+from harness.rollouts import PROGRAMS, REGIONS
 
-REGIONS = ["eu", "us", "asia"]
-PROGRAMS = {
-    "python": [sys.executable, ROOT / "Tests/System/harness/dispatch_worker.py"],
-    "nodejs": ["node", ROOT / "Tests/System/harness/dispatch_worker.mjs"],
-}
 NUMBERS = itertools.count()
 
 

@@ -4,6 +4,14 @@
 tenants   behind the waiting calls of one tenant (2,000; as a proof 100,000), another's call gets the next free slot
 groups    groups (100; as a proof 1,000) keep their order while the queue's owner is killed"""
 
+# /// rows
+# [skill-fairness]
+# shows = "a flood starves no other tenant; groups keep order in a failover"
+# cores = 1.5
+# seconds = 480
+# full = 1800
+# ///
+
 from __future__ import annotations
 
 import asyncio

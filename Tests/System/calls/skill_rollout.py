@@ -4,6 +4,18 @@
 rights    a deployment, a failover and a rollback change who may call, and fail no stored call
 records   the catalogue follows a deployment, a rollback, sick workers, a restart, a suspension and a deletion"""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# seconds = 480
+# [skill-rollout]
+# shows = "rights and records follow a deployment, a failover and a rollback"
+# [skill-rollout-short]
+# shows = "a short form of skill-rollout"
+# args = "--parts rights"
+# tier = "ci"
+# ///
+
 from __future__ import annotations
 
 import asyncio
@@ -16,15 +28,9 @@ from harness.cluster import NODES, whole
 from harness.deployment import Deployment, Peer, deployed, until
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments, poll
+from harness.rollouts import stop
 
 REGIONS = ["eu", "us", "asia"]
-
-
-async def stop(*workers: Peer) -> None:
-    for worker in workers:
-        worker.process.terminate()
-    if not await until(lambda: all(worker.has_ended() for worker in workers)):
-        raise RuntimeError(f"workers do not stop: {workers}")
 
 
 async def start_nodes(deployment: Deployment, *nodes: str) -> None:

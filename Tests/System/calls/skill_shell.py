@@ -1,60 +1,35 @@
 #!/usr/bin/env python3
 """`posthouse skill` against `posthouse dev`: the lines of docs/agents/shell.md, then payloads, failures and signals."""
 
+# /// rows
+# [defaults]
+# pages = true
+# [shell-manual]
+# shows = "the lines of the page on posthouse skill"
+# args = "--only manual"
+# tier = "ci"
+# seconds = 120
+# [shell]
+# shows = "posthouse skill: payloads, failing commands, signals, credentials"
+# seconds = 300
+# ///
+
 import contextlib
 import json
 import os
 import pathlib
 import re
-import shlex
 import signal
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 
-from dev_node import Dev
-from harness.backend import backend_variables
-from harness.node import ROOT, Report, _die_with_parent, poll
+from harness.dev_shell import dev_home, expect, shell, skill, started
+from harness.node import ROOT, Report, poll
 from harness.package import SOON, call_for, use_package
 
 # A command and its background process, which both ignore SIGTERM and never end.
 HANG = "trap '' TERM; sleep 600 & echo $$ $! >new; mv new pids; wait"
-Done = subprocess.CompletedProcess[bytes]
-
-
-def skill(line: str, data: bytes = b"", **variables: str) -> Done:
-    return shell(f"posthouse skill {line}", data, **variables)
-
-
-def shell(line: str, data: bytes = b"", **variables: str) -> Done:
-    words = ["bash", "-eo", "pipefail", "-c", line]
-    return subprocess.run(words, input=data, env=os.environ | variables, capture_output=True, timeout=120)
-
-
-def expect(report: Report, what: str, done: Done, output: bytes | None = None, code: int = 0, error: str = "") -> None:
-    holds = done.returncode == code and output in (None, done.stdout) and error.encode() in done.stderr
-    report.check(what, holds, "" if holds else (done.returncode, done.stdout[:300], done.stderr[:400]))
-
-
-def prepare_child() -> None:
-    _die_with_parent()
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
-
-
-@contextlib.contextmanager
-def started(line: str, **variables: str) -> Iterator[subprocess.Popen]:
-    """Runs a skill command in the background. Its standard error is in the file VERB.log."""
-    words = ["posthouse", "skill", *shlex.split(line)]
-    with open(f"{words[2]}.log", "w") as log:
-        process = subprocess.Popen(
-            words, env=os.environ | variables, stdout=subprocess.PIPE, stderr=log, preexec_fn=prepare_child
-        )
-    with process:
-        try:
-            yield process
-        finally:
-            process.kill()
 
 
 @contextlib.contextmanager
@@ -266,18 +241,6 @@ def exiting(report):
     subprocess.run(["cc", "-shared", "-fPIC", "-o", "probe.so", "-xc", "-", "-lcrypto"], input=probe, check=True)
     done = shell("LD_PRELOAD=./probe.so posthouse skill submit absent hello --wait 1s")
     report.check("libcrypto stays usable during exit", b"usable=1" in done.stderr, done.stderr)
-
-
-@contextlib.contextmanager
-def dev_home(programs: str) -> Iterator[Dev]:
-    """Runs `posthouse dev` in a new home, which is also the working directory."""
-    for name in list(os.environ):
-        if name.startswith(("POSTHOUSE_", "XDG_")) and name not in ("POSTHOUSE_AGENT_LIBRARY", *backend_variables()):
-            del os.environ[name]
-    with tempfile.TemporaryDirectory() as home:
-        os.environ.update(HOME=home, PATH=f"{pathlib.Path(programs).resolve()}:{os.environ['PATH']}")
-        with contextlib.chdir(home), Dev() as dev:
-            yield dev
 
 
 def main() -> int:

@@ -3,6 +3,14 @@
 one is redeployed every ten seconds. Every harmless call gets its result, and after one lease the frozen replica gets
 nothing more."""
 
+# /// rows
+# [skill-sick]
+# shows = "replicas freeze, crash and are redeployed: harmless calls get results"
+# cores = 1.5
+# seconds = 420
+# full = 1500
+# ///
+
 from __future__ import annotations
 
 import asyncio

@@ -2,6 +2,14 @@
 """Three nodes, four workers and two callers; all of them are killed in turn, and the queue's slot moves. Every call
 gets one result, and no two workers run one call at a time. With --preload LIBRARY, the agents load a sanitizer."""
 
+# /// rows
+# [skill-storm]
+# shows = "calls while workers, callers and nodes are killed: one result each"
+# cores = 1.5
+# seconds = 240
+# full = 1200
+# ///
+
 import asyncio
 import collections
 import json

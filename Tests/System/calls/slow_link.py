@@ -2,6 +2,19 @@
 """A caller, and then a worker, is behind a proxy of 1 Mbit/s with deep buffers. While a large request and its result
 pass, small calls of the same skill stay quick and short leases hold. So they do when a large call is cancelled."""
 
+# /// rows
+# [defaults]
+# pages = true
+# cores = 1.5
+# seconds = 240
+# [slow-link]
+# shows = "at 1 Mbit/s, a large payload holds up neither small calls nor renewals"
+# [slow-link-wasm]
+# shows = "the module at 1 Mbit/s"
+# args = "--backend wasm"
+# needs = ["module"]
+# ///
+
 import asyncio
 import contextlib
 import os

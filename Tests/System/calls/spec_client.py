@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """A client that is written from the specification alone passes its vectors, calls the SDK and is called by it."""
 
+# /// rows
+# [spec-client]
+# shows = "a client written from the specification calls and serves the SDK"
+# tier = "ci"
+# pages = true
+# seconds = 120
+# ///
+
 import asyncio
 import functools
 import logging

@@ -4,6 +4,12 @@
 node      --skills abandoned skills on one node: lists, jobs, timers, idle life, the quota, suspension, a restart
 failover  the same skills on three nodes, of which one is killed"""
 
+# /// rows
+# [unloaded-skills]
+# shows = "unused skills leave memory, expire, and count against a quota"
+# seconds = 600
+# ///
+
 from __future__ import annotations
 
 import asyncio

@@ -3,6 +3,16 @@
 invite, and is added to a channel by a key package that it left; a hundred takers at three nodes, with kill -9 in
 between, never get the same package but for the last resort."""
 
+# /// rows
+# [agents-directory]
+# shows = "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"
+# needs = ["network"]
+# cores = 1.5
+# seconds = 180
+# full = 600
+# http3 = true
+# ///
+
 import base64
 import concurrent.futures
 import json

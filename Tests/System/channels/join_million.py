@@ -2,6 +2,16 @@
 """A channel with 1,000,000 archived messages (30,000 in ci) gets a new subscriber: its first live message
 must come within 5 s, after the replay and in order."""
 
+# /// rows
+# [join-million]
+# shows = "first live message within 5 s of a subscribe"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 1200
+# http3 = true
+# ///
+
 import struct
 import sys
 import time

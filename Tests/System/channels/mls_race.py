@@ -3,6 +3,16 @@
 Each epoch has one commit, all agents end in one group, nobody starves and no message is lost; then the same while nodes
 are killed with -9 and come back. 20 agents and 3 rounds (ci), 50 agents and 200 rounds (proof)."""
 
+# /// rows
+# [mls-race]
+# shows = "agents commit all at once over three nodes, also while nodes are killed"
+# programs = ["agentproof"]
+# cores = 1.5
+# seconds = 240
+# full = 7200
+# http3 = true
+# ///
+
 import argparse
 import json
 import random

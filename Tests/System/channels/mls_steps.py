@@ -4,6 +4,17 @@ founds, joins, adds, sends, receives and commits: killed with -9; with a power c
 synced; and put back from a copy made at that step. It comes back with its channels and messages, and a recording member
 sees no key twice. A spread of the steps (ci), all of them (proof)."""
 
+# /// rows
+# [mls-steps]
+# shows = "an agent that ends at any step comes back, and uses no key twice"
+# tier = "ci"
+# programs = ["agentproof"]
+# cores = 1.5
+# seconds = 240
+# full = 3600
+# http3 = true
+# ///
+
 import argparse
 import re
 import subprocess

@@ -2,6 +2,12 @@
 """A producer with many publishes in flight retries the refused ones in order. No retry is `producer_stale`, and the
 channel has each message once and in order. A limit of stored bytes comes and goes to cause the refusals."""
 
+# /// rows
+# [publish-retry]
+# shows = "the retry of a refused publish is not overtaken"
+# seconds = 90
+# ///
+
 import sys
 
 from harness.node import Node, Publisher, Report, arguments, poll, read_channel

@@ -2,6 +2,15 @@
 """A subscriber stalls for a minute (15 s in ci), then reads again: it must get every message in order, and
 the rate of its sibling must stay within 5 % of what it was before."""
 
+# /// rows
+# [slow-subscriber]
+# shows = "a stalled subscriber gets everything"
+# alone = true
+# seconds = 180
+# full = 300
+# http3 = true
+# ///
+
 import sys
 import threading
 import time

@@ -3,6 +3,19 @@
 
 --only names cases, and --hosts the module's hosts. The case `volume` mounts a tmpfs, and requires root."""
 
+# /// rows
+# [defaults]
+# needs = ["module"]
+# reads = ["Tests/Released"]
+# seconds = 300
+# [agent-directory]
+# shows = "one directory on both back ends: kills, locks, damage, full disks"
+# [agent-directory-short]
+# shows = "a short form of agent-directory"
+# args = "--hosts python"
+# tier = "ci"
+# ///
+
 import contextlib
 import ctypes
 import itertools
@@ -23,7 +36,7 @@ from harness.package import SOON, use_package
 
 ARGUMENTS = use_package(__doc__, hosts="python,nodejs")
 
-from node_package import install  # noqa: E402
+from harness.node_install import install  # noqa: E402
 from posthouse import BlockingAgent  # noqa: E402
 
 KIT = ROOT / "Tests/System/harness"

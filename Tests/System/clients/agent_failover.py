@@ -2,6 +2,14 @@
 """Agents with the addresses of three real nodes: while messages flow, the node that one is connected to is killed, one
 that does not own the channel stays dead, and another one stops without a word. Each message arrives once, in order."""
 
+# /// rows
+# [agent-failover]
+# shows = "agents with three nodes' addresses: one killed, one stopped"
+# cores = 1.5
+# seconds = 180
+# http3 = true
+# ///
+
 import os
 import pathlib
 import shutil

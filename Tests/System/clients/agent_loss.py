@@ -2,6 +2,15 @@
 """Delays from a writer to a reader, both 40 ms (round trip) from their node with 2 % loss in each direction: 100
 messages a second over ten channels, over QUIC and over HTTP/2 with TLS at the same time. Needs root."""
 
+# /// rows
+# [agent-loss]
+# shows = "agents' delays at 40 ms and 2 % loss, over QUIC and over HTTP/2"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 600
+# ///
+
 import statistics
 import struct
 import sys

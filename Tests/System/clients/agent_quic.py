@@ -2,6 +2,13 @@
 """Agents use QUIC where the node offers it, keep their connections over a change of address, and use TLS over TCP where
 UDP is blocked or cut. Each message arrives once, in order. Needs root."""
 
+# /// rows
+# [agent-quic]
+# shows = "agents on QUIC: UDP blocked, UDP cut, a change of address"
+# seconds = 180
+# full = 600
+# ///
+
 import sys
 
 from harness.far_relays import QUIC, FarNode, Flow, World, run_isolated

@@ -1,6 +1,18 @@
 #!/usr/bin/env python3
 """An agent that refuses the certificates of all its addresses fails without waiting, and names the cause."""
 
+# /// rows
+# [defaults]
+# seconds = 180
+# [agent-tls]
+# shows = "an agent that refuses its relay's certificate says so at once"
+# tier = "ci"
+# [agent-tls-wasm]
+# shows = "a replaced certificate"
+# args = "--backend wasm --only replaced"
+# needs = ["module"]
+# ///
+
 import concurrent.futures
 import pathlib
 import shutil

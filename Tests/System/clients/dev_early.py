@@ -3,6 +3,13 @@
 
 They dial the default port, so the test has a network of its own. Needs root."""
 
+# /// rows
+# [dev-early]
+# shows = "programs without settings start before posthouse dev"
+# needs = ["root"]
+# seconds = 240
+# ///
+
 import contextlib
 import os
 import pathlib

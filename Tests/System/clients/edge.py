@@ -4,6 +4,14 @@ The listener has nothing for operators.
 
 --counts proof leaves a worker idle for longer than the proxies' default time limits."""
 
+# /// rows
+# [edge]
+# shows = "Agent with one URL: at the edge listener, and behind the manual's proxies"
+# pages = true
+# seconds = 300
+# full = 500
+# ///
+
 import concurrent.futures
 import http.client
 import json

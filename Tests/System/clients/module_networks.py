@@ -3,6 +3,19 @@
 
 --old DIR   instead, the node is of version 0.3.0, which has no WebSocket; `--old build` builds it"""
 
+# /// rows
+# [module-networks]
+# shows = "CA files, forward proxies and wrong ports on both back ends"
+# needs = ["module"]
+# seconds = 400
+# [module-old-node]
+# shows = "the module says that 0.3.0 has no WebSocket"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["module", "release 3eed38b"]
+# seconds = 3600
+# ///
+
 import json
 import os
 import pathlib

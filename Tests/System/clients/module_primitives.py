@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """The primitives of the WebAssembly module, against published vectors and against OpenSSL; its randomness and traps."""
 
+# /// rows
+# [module-primitives]
+# shows = "the module's cryptography: vectors, OpenSSL, wiping, traps"
+# needs = ["network"]
+# reads = ["Tests/Fuzz/PrimitiveProbe", "Tests/Support"]
+# seconds = 900
+# ///
+
 import functools
 import hashlib
 import hmac

@@ -3,6 +3,13 @@
 the machine's IP address. Needs root: it has network and mount namespaces of its own.
 --only PART runs one part. --python PROGRAM runs the agents of the CA checks under another Python, such as conda's."""
 
+# /// rows
+# [networks]
+# shows = "names with many addresses, proxies, CA stores, a changed IP address"
+# needs = ["root"]
+# seconds = 240
+# ///
+
 import argparse
 import asyncio
 import contextlib

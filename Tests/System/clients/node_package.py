@@ -14,6 +14,48 @@ examples   tsc --strict accepts examples/nodejs and the manual's code; the examp
 With `--backend wasm` the package uses its module.
 `--runtime` names the program that runs the suite: node, deno or bun."""
 
+# /// rows
+# [defaults]
+# reads = ["Tests/Suites/nodejs"]
+# pages = true
+# [nodejs]
+# shows = "Node.js, Python and C call each other"
+# args = "--parts bundled,python,header"
+# tier = "ci"
+# needs = ["module"]
+# seconds = 180
+# [nodejs-suite]
+# shows = "the package's suite, over both carriers"
+# args = "--parts suite,websocket,issuer"
+# seconds = 900
+# [nodejs-suite-short]
+# shows = "a short form of nodejs-suite"
+# args = "--parts suite,websocket,issuer --websocket-files calls.mjs"
+# tier = "test"
+# build = "unoptimised"
+# seconds = 600
+# [nodejs-wasm]
+# shows = "the package's suite on the module"
+# args = "--parts suite,issuer --backend wasm"
+# needs = ["module"]
+# seconds = 900
+# [nodejs-wasm-short]
+# shows = "a short form of nodejs-wasm"
+# args = "--parts suite --backend wasm --files backends.mjs,module.mjs,calls.mjs"
+# tier = "ci"
+# needs = ["module"]
+# seconds = 600
+# [nodejs-many]
+# shows = "one agent in Node.js serves 5,000 skills"
+# args = "--parts suite --files reach.mjs --skills 5000"
+# cores = 1.5
+# seconds = 480
+# [nodejs-tarball]
+# shows = "the Node.js package from its tarball: its suite, examples, jemalloc"
+# needs = ["module"]
+# seconds = 900
+# ///
+
 import argparse
 import concurrent.futures
 import functools
@@ -30,6 +72,7 @@ import tempfile
 from harness.backend import backend_variables, is_module, use_backend
 from harness.issuer import AUDIENCE, Issuer
 from harness.node import ROOT, Report, arguments
+from harness.node_install import install
 from harness.package import SOON, call_for, raised
 from harness.proxy import reserved_address
 from harness.secure_node import SecureNode
@@ -83,24 +126,6 @@ class Project:
         said = f"exit {done.returncode}: {done.stdout[-1500:]} {done.stderr[-1500:]}"
         self.report.check(what, good, "" if good else said)
         return done.stdout
-
-
-def install(report: Report, a: argparse.Namespace, home: pathlib.Path, parts: list[str]) -> None:
-    build = os.environ | {"POSTHOUSE_BUILT": "1", "POSTHOUSE_BUILT_IN": str(pathlib.Path(a.bin).resolve())}
-    (home / "package.json").write_text("{}")
-    if "tarball" not in parts:
-        (home / "node_modules").mkdir()
-        built = [] if "bundled" in parts else [pathlib.Path(a.bin).resolve()]
-        words = [ROOT / "ops/dev/node", "--folder", home / "node_modules/posthouse", *built]
-        subprocess.run(words, env=build, check=True)
-        return
-    subprocess.run([ROOT / "ops/dev/node"], env=build, check=True)
-    (tarball,) = (ROOT / "build/node").glob("*.tgz")
-    options = ["--offline", "--ignore-scripts", "--no-audit", "--no-update-notifier", f"--cache={home}/cache"]
-    subprocess.run(["npm", "install", *options, tarball], cwd=home, check=True, stdout=subprocess.DEVNULL)
-    installed = list(json.loads((home / "package-lock.json").read_text())["packages"])
-    report.check("npm installs the tarball offline, and nothing else", installed == ["", "node_modules/posthouse"])
-    report.number(f"tarball {tarball.stat().st_size / 1e6:.1f} MB")
 
 
 def test_python(p: Project) -> None:

@@ -4,6 +4,14 @@ ports and the certificate's place are others. skytale-sdk, slim-bindings, the Ch
 through, side by side, after silence and under load. --counts proof is silent for longer than proxies keep idle
 connections."""
 
+# /// rows
+# [proxies]
+# shows = "HAProxy and nginx as the manual sets them up: every client gets through"
+# pages = true
+# seconds = 90
+# full = 300
+# ///
+
 import argparse
 import concurrent.futures
 import pathlib

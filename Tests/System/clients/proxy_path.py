@@ -2,6 +2,15 @@
 """`posthouse path` against real nginx and HAProxy: each fault is found by name, the printed remedy mends the fault, and
 good paths give no finding. --counts proof waits for nginx's default of 60 s, with the command's default --idle."""
 
+# /// rows
+# [proxy_path]
+# shows = "posthouse path names the faults of real proxies, and its remedies fix them"
+# pages = true
+# alone = true
+# seconds = 150
+# full = 400
+# ///
+
 import concurrent.futures
 import contextlib
 import dataclasses

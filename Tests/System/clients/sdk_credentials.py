@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """Python and C take a credential: what it supplies, where the agent's state is, warnings, and paths as secrets."""
 
+# /// rows
+# [sdk-credentials]
+# shows = "Python and C with a credential: no disk, CA, expiry, paths"
+# seconds = 240
+# ///
+
 import os
 import pathlib
 import subprocess

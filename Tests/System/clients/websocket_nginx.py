@@ -3,6 +3,19 @@
 
 The agents have only the proxy's URL, and fall back to WebSocket by themselves."""
 
+# /// rows
+# [defaults]
+# pages = true
+# [websocket-nginx]
+# shows = "Agent behind a plain proxy_pass: TLS, a path prefix, reloads"
+# seconds = 600
+# [nginx-wasm]
+# shows = "the module at nginx"
+# args = "--backend wasm --only edge_tls_prefix"
+# needs = ["module"]
+# seconds = 240
+# ///
+
 import collections
 import concurrent.futures
 import json

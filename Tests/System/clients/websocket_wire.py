@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """A node's WebSocket against the `websockets` library: handshakes, framing, services, tokens, and draining."""
 
+# /// rows
+# [websocket-wire]
+# shows = "the websockets library at four listeners: frames, tokens, a drain"
+# tier = "ci"
+# pages = true
+# seconds = 120
+# ///
+
 import collections
 import contextlib
 import http.client

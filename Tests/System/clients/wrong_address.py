@@ -4,6 +4,13 @@ An agent that starts before its relay opens, and its requests wait.
 
 agent_tls.py has wrong CAs, and Tests/Suites/nodejs/settings.mjs has Node.js."""
 
+# /// rows
+# [wrong-address]
+# shows = "a wrong scheme or port is reported in seconds"
+# pages = true
+# seconds = 120
+# ///
+
 import concurrent.futures
 import contextlib
 import pathlib

@@ -3,6 +3,18 @@
 
 --old DIR|build  tests a backup and a node of version 0.3.0 instead"""
 
+# /// rows
+# [backup-damage]
+# shows = "a backup's cut, changed or missing file is refused by name"
+# seconds = 900
+# [backup-versions]
+# shows = "backups and nodes of 0.3.0"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# seconds = 3600
+# ///
+
 import argparse
 import os
 import pathlib

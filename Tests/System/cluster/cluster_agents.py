@@ -7,6 +7,15 @@ leaves.
 A one-to-one conversation of SLIM has no owner: it goes straight from node to node. 3.3.8 gives a group's channel an
 id of its own choice, and so an owner by chance."""
 
+# /// rows
+# [cluster-agents]
+# shows = "Skytale and SLIM agents whose ends and owner are on three nodes"
+# cores = 1.5
+# seconds = 400
+# full = 900
+# http3 = true
+# ///
+
 import concurrent.futures
 import re
 import sys

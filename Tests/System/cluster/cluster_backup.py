@@ -3,6 +3,13 @@
 
 --only PART  managed, own_ca or moving"""
 
+# /// rows
+# [cluster-backup]
+# shows = "all disks are lost, and the manual brings every job back"
+# pages = true
+# seconds = 1500
+# ///
+
 import argparse
 import asyncio
 import contextlib
@@ -16,12 +23,11 @@ import subprocess
 import sys
 import time
 
-from cluster_restore import Restores
 from harness.fleet import Fleet
 from harness.managed import ManagedCluster
 from harness.node import Report, arguments, poll
+from harness.restores import Restores, manual
 from harness.source_sdk import Agent
-from restored import manual
 
 SKILLS = [f"skill{number}" for number in range(8)]
 JOBS = [(skill, f"{skill}-{number}") for skill in SKILLS for number in range(10)]

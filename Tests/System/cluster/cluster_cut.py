@@ -3,6 +3,14 @@
 not reach each other though the third reaches both, that two have one relay id, and that all is well again afterwards.
 With detours it only warns, and the two work together. Needs root."""
 
+# /// rows
+# [cluster-cut]
+# shows = "check tells of two nodes that only a third reaches"
+# tier = "proof"
+# needs = ["root"]
+# seconds = 180
+# ///
+
 import argparse
 import json
 import shutil

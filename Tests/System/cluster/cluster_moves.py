@@ -3,6 +3,16 @@
 drain and come back so that slots move with their channels; one is killed in the middle. Sequences have no gap, nothing is
 doubled, reordered, or lost that was acknowledged.  20 live moves (ci), 300 (proof)."""
 
+# /// rows
+# [cluster-moves]
+# shows = "slots move under load, nodes are killed meanwhile"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 1500
+# http3 = true
+# ///
+
 import shutil
 import struct
 import sys

@@ -3,6 +3,16 @@
 one node's disk is gone on top. They start again without a command, and serve all that they acknowledged as `synced`,
 gapless and byte for byte.  --cycles N: 2 (ci), 50 (proof). Needs root."""
 
+# /// rows
+# [cluster-power]
+# shows = "all nodes lose power, and one its disk: nothing synced is lost"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 3600
+# http3 = true
+# ///
+
 import argparse
 import os
 import random

@@ -2,77 +2,19 @@
 """Restores in a cluster end with all replicas in sync. A replica that is newer than a backup takes over, or stays as
 it is until an operator has decided by the command that `posthouse check` names."""
 
+# /// rows
+# [cluster-restore]
+# shows = "restores end in sync; newer replicas win, or await a decision"
+# pages = true
+# seconds = 900
+# ///
+
 import shutil
 import sys
 
-import grpc
 from harness.fleet import Fleet
-from harness.node import Report, Stubs, arguments, bearer, dial, poll
-from harness.traffic import publish_texts
-
-THREE = ("n1", "n2", "n3")
-NO_FAILOVER = "cluster.failover_after=0s"
-
-
-class Restores:
-    def __init__(self, r: Report, f: Fleet) -> None:
-        self.r, self.f = r, f
-        f.form()
-        self.calm("the cluster is at rest")
-        self.token = f.nodes["n1"].token(f.nodes["n1"].create_tenant("acme"))
-        self.channels = {name: f.name_of(name, "acme/x/") for name in THREE}
-        self.send("old")
-
-    def calm(self, claim: str) -> None:
-        self.f.expect(claim, lambda: not self.f.troubles() and not self.line("rollback"), 180)
-
-    def line(self, check: str, at: str = "n1") -> dict[str, str]:
-        rows = self.f.json(at, "check")
-        return next((row for row in rows if row["check"] == check), {}) if isinstance(rows, list) else {}
-
-    def send(self, text: str, *owners: str) -> None:
-        def is_taken(channel: str) -> bool:
-            try:
-                return isinstance(publish_texts(self.f.nodes["n1"].grpc, self.token, channel, [text])[0], int)
-            except grpc.RpcError:
-                return False
-
-        for name in owners or THREE:
-            self.f.expect(f"{name}'s channel accepts '{text}'", lambda n=name: is_taken(self.channels[n]))
-
-    def expect(self, owner: str, *texts: str) -> None:
-        pb, services = Stubs.channel()
-        with dial(self.f.nodes["n1"].grpc) as connection:
-            request = pb.ReadRequest(channel=self.channels[owner])
-            read = services.ChannelServiceStub(connection).Read(request, metadata=bearer(self.token), timeout=30)
-            found = list(dict.fromkeys(message.payload.decode() for message in read))
-        self.r.check(f"{owner}'s channel has {', '.join(texts)}", found == list(texts), found)
-
-    def back_up(self, *names: str) -> None:
-        for name in names:
-            shutil.rmtree(f"{self.f.home}/{name}-backup", ignore_errors=True)
-            self.f.nodes[name].posthouse("backup", "create", f"{self.f.home}/{name}-backup")
-
-    def restore(self, *names: str) -> None:
-        nodes = [self.f.nodes[name] for name in names]
-        for node in nodes:
-            node.kill9()
-        for name, node in zip(names, nodes, strict=True):
-            shutil.rmtree(node.data)
-            self.f.tool("backup", "restore", "--from", f"{self.f.home}/{name}-backup", "--data", node.data)
-        for node in nodes:
-            node.begin()
-        for node in nodes:
-            node.finish_start()
-
-    def apply(self, *change: str) -> None:
-        is_staged = self.f.succeeds("n1", "ring", "stage", *change)
-        version = str(self.f.json("n1", "ring", "plan")["version"])
-        self.r.check(" ".join(change), is_staged and self.f.succeeds("n1", "ring", "apply", "--version", version))
-
-    def expect_decision(self) -> None:
-        self.f.expect("check names the decision", lambda: "backup resolve n2" in str(self.line("rollback")))
-        self.f.expect("and fails at another node", lambda: self.f.run("n3", "check").returncode == 1)
+from harness.node import Report, arguments, poll
+from harness.restores import NO_FAILOVER, THREE, Restores
 
 
 def whole(t: Restores) -> None:

@@ -5,6 +5,15 @@ talk over channels that the one restarting owns. Nothing acknowledged is lost, d
 the agents' conversations go on. In every second round the node is killed instead, and stays away until its slots have
 failed over.  --rounds N: one node (ci), four rounds of all (proof)"""
 
+# /// rows
+# [cluster-rolling]
+# shows = "nodes restarted in turn under agents and ChannelService load"
+# cores = 1.5
+# seconds = 300
+# full = 1500
+# http3 = true
+# ///
+
 import concurrent.futures
 import contextlib
 import struct

@@ -3,6 +3,14 @@
 from the copies, by another the others do. Every message that was acknowledged and copied is there, keys are good, and
 publishes go on."""
 
+# /// rows
+# [copies]
+# shows = "lost disks: nodes go on from copies on others"
+# seconds = 180
+# full = 600
+# http3 = true
+# ///
+
 import json
 import pathlib
 import shutil

@@ -3,6 +3,13 @@
 another node's. For the founder and for a node that joined: no message gets a sequence that was given out before, a good
 key is never unknown, `posthouse check` names the cause on every node, and the manual's cure helps."""
 
+# /// rows
+# [directories]
+# shows = "nodes on empty, old, copied and other nodes' directories"
+# seconds = 180
+# http3 = true
+# ///
+
 import argparse
 import contextlib
 import json

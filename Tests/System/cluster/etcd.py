@@ -3,6 +3,14 @@
 without each node in turn (proof). With one and with all members stopped (ci: until `check` notices; proof: 5 minutes
 each), publishing, reading, tokens and look-ups see no error."""
 
+# /// rows
+# [etcd]
+# shows = "the nodes' own etcd: nodes killed, members stopped, and agents see no error"
+# seconds = 240
+# full = 1200
+# http3 = true
+# ///
+
 import os
 import pathlib
 import shutil

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """An external etcd whose first address is a learner's, and which then runs out of space."""
 
+# /// rows
+# [etcd-external]
+# shows = "an external etcd with a learner, and out of space"
+# seconds = 180
+# ///
+
 import base64
 import concurrent.futures
 import contextlib

@@ -2,6 +2,16 @@
 """Three nodes in network namespaces. The node with etcd's leader is killed, paused or cut off, and another node changes
 the metadata at once, in one try: within 1.5 s at the median of 10 rounds (proof). Needs root."""
 
+# /// rows
+# [etcd-leader]
+# shows = "the ring changes when etcd's leader is killed, paused, cut"
+# args = "--counts proof"
+# tier = "proof"
+# needs = ["root"]
+# alone = true
+# seconds = 900
+# ///
+
 import contextlib
 import functools
 import shutil

@@ -3,6 +3,13 @@
 drained nodes, a majority lost for good. Changes made at all nodes at once lose nothing, and etcd's history is
 compacted."""
 
+# /// rows
+# [etcd-members]
+# shows = "members over takeover, lost disks, backups, a lost majority"
+# tier = "proof"
+# seconds = 1200
+# ///
+
 import concurrent.futures
 import os
 import pathlib

@@ -2,6 +2,13 @@
 """The metadata moves: by command while the cluster serves, with its host killed in the middle, not without an etcd
 program, and into an external etcd with TLS and out again."""
 
+# /// rows
+# [etcd-moves]
+# shows = "the metadata moves: by command, over kill -9, to an etcd with TLS"
+# tier = "proof"
+# seconds = 900
+# ///
+
 import argparse
 import contextlib
 import pathlib

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """A new cluster runs the bundled etcd, whatever is on PATH. `check` names a node whose etcd cannot join it."""
 
+# /// rows
+# [etcd-versions]
+# shows = "a new cluster runs the bundled etcd; check names a mismatch"
+# seconds = 300
+# ///
+
 import pathlib
 import shutil
 import sys

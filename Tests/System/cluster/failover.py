@@ -6,28 +6,33 @@ answered is lost, doubled or out of order; the node gets its slots back without 
 it keeps them and is reached through the third.
 Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
 
+# /// rows
+# [failover]
+# shows = "an owner killed, paused, cut off, its disk deleted: others serve"
+# needs = ["root"]
+# cores = 1.5
+# seconds = 400
+# full = 25200
+# http3 = true
+# ///
+
 import argparse
 import contextlib
 import functools
 import itertools
-import os
-import pathlib
-import shutil
-import signal
-import subprocess
 import sys
 import time
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Generator, Iterator
 
-from harness import hung_disk
 from harness.cluster_talks import FAMILIES
 from harness.failover_agents import Agents
 from harness.failover_traffic import NAMES, PERIOD, SLOW_PERIOD, Producer, go_on, wrongs
 from harness.fleet import Fleet
-from harness.lan import Lan, Relay
+from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments, poll
 from harness.slim_pair import NotInstalled, slim_python
+from harness.strikes import Reachable, strike
 from harness.traffic import Follower
 
 FAULTS = ("kill", "stop", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
@@ -39,63 +44,6 @@ PATIENCE = 11.0
 DURATIONS = {"pause": (2, 5, 30), "cut": (PATIENCE + 1,)}
 # Rounds in a row with one victim and the same agents, by counts.
 SERIES = {"ci": 2, "proof": 4}
-
-
-class Reachable(Relay):
-    """A node that agents reach from outside its namespace, at the same port after a restart."""
-
-    def command(self) -> list[str]:
-        words = super().command()
-        for flag, port in (("--grpc", 5000), ("--http", 5080)):
-            words[words.index(flag) + 1] = f"{self.net.addresses[self.place]}:{port}"
-        return [*words, "--insecure"]
-
-    def begin(self) -> None:
-        home = pathlib.Path(self.home)
-        self.environment |= hung_disk.environment(home, home / "hang", writes=self.place != 1)
-        super().begin()
-
-    def readiness(self) -> str:
-        """Asks /readyz from within the node's namespace."""
-        words = ["ip", "netns", "exec", self.net.names[self.place], "curl", "-s", f"http://{self.http}/readyz"]
-        return subprocess.run(words, capture_output=True, text=True, timeout=20, check=False).stdout
-
-
-def strike(node: Relay, fault: str) -> Callable[[], None]:
-    """Brings the fault about, and returns the function that ends it."""
-    if fault == "pause":
-        os.kill(node.pid, signal.SIGSTOP)
-        return lambda: os.kill(node.pid, signal.SIGCONT)
-    if fault == "hang":
-        trigger = pathlib.Path(node.home, "hang")
-        trigger.touch()
-        return trigger.unlink
-    if fault == "cut-some":
-        # In turn both ways, outwards and inwards.
-        ends = (node.place, (node.place + 1) % 3)
-        for source, target in ((ends, ends[::-1]), (ends,), (ends[::-1],))[node.place]:
-            node.net.cut(source, target)
-        return node.net.heal
-    if fault.startswith("cut"):
-        for other in {0, 1, 2} - {node.place}:
-            if fault != "cut-in":
-                node.net.cut(node.place, other)
-            if fault != "cut-out":
-                node.net.cut(other, node.place)
-        return node.net.heal
-    if fault == "stop":
-        node.terminate(30)
-    node.kill9()
-    if fault in ("disk", "backup"):
-        shutil.rmtree(node.data)
-
-    def start() -> None:
-        if fault == "backup":
-            node.posthouse("backup", "restore", "--from", f"{node.home}/backup", offline=True)
-            shutil.rmtree(f"{node.home}/backup")
-        node.start()
-
-    return start
 
 
 def await_return(nodes: Fleet, title: str, asked: str, producers: list[Producer]) -> None:

@@ -5,6 +5,13 @@ clocks an hour off (faketime), a whole side gone and back; a flood and absurd co
 
 Every relay has a network namespace of its own. Needs root, `ip netns` and faketime."""
 
+# /// rows
+# [federation]
+# shows = "two federated clusters: kills, partitions, clocks, a cluster gone"
+# seconds = 400
+# full = 1500
+# ///
+
 import concurrent.futures
 import glob
 import os

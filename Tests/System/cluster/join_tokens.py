@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """Join tokens on loopback: refusals, interrupted and simultaneous joins, the endpoint's bounds, and a lost disk."""
 
+# /// rows
+# [join-tokens]
+# shows = "refused tokens, interrupted joins, a lost disk"
+# cores = 1.5
+# seconds = 900
+# ///
+
 import base64
 import concurrent.futures
 import contextlib

@@ -3,6 +3,16 @@
 deliveries. An owner is killed under ten publishers while a follower lags, and its disk is deleted: no acknowledged or
 delivered message and no key is lost, and retries double nothing.  2 lost disks (ci), 100 (proof)."""
 
+# /// rows
+# [majority]
+# shows = "answers by a majority: an owner's disk is lost under load, and no message"
+# tier = "ci"
+# cores = 1.5
+# seconds = 240
+# full = 3600
+# http3 = true
+# ///
+
 import pathlib
 import shutil
 import sys

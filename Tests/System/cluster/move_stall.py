@@ -3,6 +3,15 @@
 again, and gets its slots back after a failover. No channel pauses longer than 200 ms, and nothing is lost.
 --rounds N of the three: 1 (ci), 10 (proof)."""
 
+# /// rows
+# [move-stall]
+# shows = "a drain, a join and a return keep no publisher waiting 200 ms"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 1500
+# ///
+
 import functools
 import sys
 import time

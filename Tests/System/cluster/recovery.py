@@ -2,6 +2,20 @@
 """An owner starts while one follower is down. Readers hear of a loss only where one is possible, no operator has to
 decide, and old history is never served beside a node that has more."""
 
+# /// rows
+# [defaults]
+# pages = true
+# [recovery]
+# shows = "a crash, a power cut, a snapshot and a restore while a follower is down"
+# seconds = 900
+# [recovery-versions]
+# shows = "a restore that 0.2.0 left undecided"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# seconds = 3600
+# ///
+
 import os
 import pathlib
 import re
@@ -12,10 +26,10 @@ import sys
 import time
 import uuid
 
-from cluster_restore import NO_FAILOVER, Restores
 from harness.fleet import Fleet
 from harness.history import build_release
 from harness.node import Node, Publisher, Report, arguments, read_channel
+from harness.restores import NO_FAILOVER, Restores
 
 RELEASE = "d2d7aae"
 # No slot fails over while a case takes its nodes down.

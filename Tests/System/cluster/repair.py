@@ -3,6 +3,14 @@
 and `check` names them; for other files the node says to start on an empty directory, and that cure works. A message
 that is damaged on all nodes is refused and kept. 200 flips (ci), 10,000 (proof)."""
 
+# /// rows
+# [repair]
+# shows = "flipped bits on one node of three are repaired from copies"
+# seconds = 400
+# full = 3600
+# http3 = true
+# ///
+
 import os
 import pathlib
 import random

@@ -3,6 +3,15 @@
 Readers past the old end get what is new and hear of the loss. What ended since the backup stays ended where other nodes
 know of it; where nobody does, the operator hears since when to repeat it."""
 
+# /// rows
+# [restored]
+# shows = "backups put back, alone and in a cluster: new numbers, no key comes back"
+# tier = "ci"
+# pages = true
+# seconds = 60
+# http3 = true
+# ///
+
 import argparse
 import json
 import os
@@ -17,16 +26,11 @@ from collections.abc import Callable
 
 import grpc
 from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
-from harness.node import ROOT, Node, Report, Stubs, arguments, bearer, dial, poll
+from harness.node import Node, Report, Stubs, arguments, bearer, dial, poll
+from harness.restores import manual
 from harness.traffic import publish_texts
 
 BASE = 1 << 40
-BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
-
-
-def manual() -> dict[str, str]:
-    """The commands of the manual's page on backups, by what they are for."""
-    return dict(BLOCK.findall((ROOT / "docs/operating/backup.md").read_text()))
 
 
 def type_in(text: str, programs: str, home: str, data: str, admin: str) -> subprocess.CompletedProcess[str]:

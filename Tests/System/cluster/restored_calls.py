@@ -3,12 +3,16 @@
 
 --only PARTS  of keys, credentials and lanes"""
 
+# /// rows
+# [restored-calls]
+# shows = "what a restore does to calls, jobs, dead letters and lanes"
+# seconds = 600
+# ///
+
 import argparse
 import asyncio
 import collections
 import json
-import shutil
-import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable
 from typing import Any
@@ -16,20 +20,10 @@ from typing import Any
 from harness.cluster import NODES
 from harness.credentials import Root
 from harness.deployment import deployed, until
+from harness.fixed_node import FixedNode, outcome, restore
 from harness.node import Report, arguments
-from harness.source_sdk import Agent, Call, Retry, SkytaleError
-from queue_restart import FixedNode
-from skill_lane_loss import lanes
-
-
-async def outcome(call: Awaitable[object]) -> object:
-    """The result, or the error's code."""
-    try:
-        return await asyncio.wait_for(call, 90)
-    except SkytaleError as error:
-        return error.code
-    except TimeoutError:
-        return "hangs"
+from harness.rollouts import lanes
+from harness.source_sdk import Agent, Call, Retry
 
 
 class Handlers:
@@ -63,12 +57,6 @@ class Handlers:
     def release(self) -> None:
         for gate in self.gates.values():
             gate.set()
-
-
-def restore(a: argparse.Namespace, backup: str, data: str) -> None:
-    shutil.rmtree(data)
-    words = [f"{a.bin}/posthouse", "backup", "restore", "--from", backup, "--data", data]
-    subprocess.run(words, check=True, capture_output=True, timeout=60)
 
 
 async def one_node(a: argparse.Namespace, r: Report, node: FixedNode, part: str) -> None:

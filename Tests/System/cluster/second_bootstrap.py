@@ -2,6 +2,12 @@
 """The first node starts on an empty disk while the others are down, and bootstraps a second cluster. Nothing of that
 cluster reaches the real one, whether the metadata is embedded or in etcd."""
 
+# /// rows
+# [second-bootstrap]
+# shows = "a node that bootstraps by mistake brings nothing along"
+# seconds = 400
+# ///
+
 import pathlib
 import shutil
 import sys

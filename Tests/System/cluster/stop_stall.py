@@ -5,6 +5,15 @@ of what kill -9 does (checked with --counts proof), and nothing is lost.
 --rounds N of both: 1 (ci), 5 (proof).  --used N further channels have a message, so that more slots are in use.
 --down N: seconds for which each node stays down (3)."""
 
+# /// rows
+# [stop-stall]
+# shows = "a restart by SIGTERM stalls publishers a fifth as long as kill -9"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 1800
+# ///
+
 import sys
 import time
 

@@ -4,6 +4,18 @@ cannot prove that there is none, and `ring owner` shows the cause.
 
 --old DIR|build  instead, a cluster of 0.2.0 is upgraded and rolled back, and its cluster version follows"""
 
+# /// rows
+# [successors]
+# shows = "forget and replace report a loss only where one is possible"
+# seconds = 600
+# [cluster-version]
+# shows = "the cluster's version follows upgrades and rollbacks"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# seconds = 3600
+# ///
+
 import argparse
 import contextlib
 import pathlib

@@ -3,6 +3,13 @@
 Where that cannot work, it keeps them and stops all the same. Silent owners fail over only after a minute here, so every
 change of owner is a hand-over.  --only stops|disks"""
 
+# /// rows
+# [switchover]
+# shows = "SIGTERM and a full disk hand slots to followers, and they return"
+# cores = 1.5
+# seconds = 900
+# ///
+
 import argparse
 import contextlib
 import os

@@ -3,6 +3,12 @@
 too), a fourth joins, an unknown certificate does not get in, `down` leaves nothing behind. Operators' commands see the
 whole cluster, whichever node they ask; `check` says what is wrong with any node."""
 
+# /// rows
+# [cluster]
+# shows = "three nodes: one map, kill and start of each, joins, refusals"
+# seconds = 300
+# ///
+
 import glob
 import json
 import pathlib

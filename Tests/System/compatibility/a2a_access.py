@@ -2,6 +2,12 @@
 """The A2A and MCP ports of agentanycastd with TLS and bearer tokens. The official clients (a2a-sdk over JSON-RPC,
 HTTP+JSON and gRPC, in 1.0 and 0.3; mcp) call as two callers, of whom the second sees nothing of the first."""
 
+# /// rows
+# [a2a-access]
+# shows = "TLS and tokens on the A2A and MCP ports; callers stay apart"
+# seconds = 120
+# ///
+
 import asyncio
 import contextlib
 import hashlib

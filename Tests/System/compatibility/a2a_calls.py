@@ -2,6 +2,12 @@
 """A2A in both directions: the official client (a2a-sdk 1.4.1) asks an agent behind agentanycastd over JSON-RPC,
 HTTP+JSON and gRPC, in 1.0 and 0.3; and an agent of the published agentanycast 0.7.3 asks others by URL."""
 
+# /// rows
+# [a2a]
+# shows = "a2a-sdk 1.4.1 on all bindings, 1.0 and 0.3; agents asked by URL"
+# seconds = 60
+# ///
+
 import asyncio
 import concurrent.futures
 import contextlib

@@ -2,6 +2,12 @@
 """agentanycastd asks A2A servers by URL that are down, redirect, require credentials or speak only gRPC. Every
 server is a mock of this test on loopback; those of gRPC use the schemas of a2a-sdk 1.4.1."""
 
+# /// rows
+# [a2a-outbound]
+# shows = "agents by URL: outages, redirects, credentials, private addresses, gRPC"
+# seconds = 90
+# ///
+
 import asyncio
 import concurrent.futures
 import http.client

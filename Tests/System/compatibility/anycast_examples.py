@@ -6,6 +6,14 @@ one look-up finds them, and each is asked in its own way.
 All frameworks but LangGraph have virtual environments of their own (ops/dev/anycast_venv). With --counts ci those are
 tried that are there, with --counts proof all."""
 
+# /// rows
+# [anycast-examples]
+# shows = "agentanycast's commands and adapters at three relays; three kinds of agents with one skill"
+# needs = ["network"]
+# seconds = 300
+# full = 600
+# ///
+
 import argparse
 import contextlib
 import importlib.util

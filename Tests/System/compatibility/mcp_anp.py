@@ -2,6 +2,12 @@
 """Published clients at agentanycastd: both MCP SDKs over HTTP and standard streams, in every revision that they speak,
 and ANP's. The tools of an MCP server are the agent's skills, also after it has ended in the middle of a call."""
 
+# /// rows
+# [mcp-anp]
+# shows = "MCP and ANP clients at agentanycastd; an MCP server's tools as skills"
+# seconds = 90
+# ///
+
 import concurrent.futures
 import contextlib
 import json

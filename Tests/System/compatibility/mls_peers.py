@@ -3,6 +3,13 @@
 (agentvault-mls-rs-uniffi, and rine for external commits), OpenMLS 0.8 (gbp-stack), mlspp (dave.py). Each side creates,
 adds, commits, removes and talks, as far as the other library lets it. Needs the program `mlspeer` in --bin."""
 
+# /// rows
+# [mls-peers]
+# shows = "our MLS in groups with mls-rs, OpenMLS and mlspp"
+# programs = ["mlspeer"]
+# seconds = 60
+# ///
+
 import json
 import os
 import pathlib

@@ -2,6 +2,14 @@
 """Three MLS libraries in one channel of a node: an agent of ours, the published skytale-sdk 0.3.0, and mls-rs 0.55
 (agentvault-mls-rs-uniffi) on ChannelService. Each sends 1,000 paced messages and reads all of the others' in order."""
 
+# /// rows
+# [mls-talk]
+# shows = "1,000 messages each way with skytale-sdk 0.3.0 and mls-rs in one channel"
+# seconds = 120
+# full = 120
+# http3 = true
+# ///
+
 import contextlib
 import os
 import sys

@@ -3,6 +3,15 @@
 reads, calls for another's id. Meanwhile another peer's pings take at most twice as long, and memory grows by at most
 64 MiB."""
 
+# /// rows
+# [p2p-hostile]
+# shows = "garbage, stalls and 10,000 streams: others' pings, and memory"
+# tier = "proof"
+# programs = ["p2ppeer"]
+# alone = true
+# seconds = 120
+# ///
+
 import contextlib
 import os
 import pathlib

@@ -3,6 +3,12 @@
 with a circuit and go on directly, over QUIC or TCP. The networks are namespaces of this test, with Linux's masquerade
 and a firewall as home routers have them. Needs root and nft."""
 
+# /// rows
+# [p2p-nat]
+# shows = "agents behind NATs find each other, and a direct way"
+# seconds = 60
+# ///
+
 import asyncio
 import importlib.util
 import pathlib

@@ -4,6 +4,15 @@ table, both ways.
 Needs the program `p2ppeer` in --bin. Everything runs in a network namespace of its own: nothing here can reach another
 machine."""
 
+# /// rows
+# [p2p-peers]
+# shows = "our libp2p with go-libp2p and py-libp2p: identify, ping, streams, hash table"
+# tier = "proof"
+# programs = ["p2ppeer"]
+# needs = ["network"]
+# seconds = 180
+# ///
+
 import os
 import pathlib
 import sys

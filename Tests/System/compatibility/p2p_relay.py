@@ -2,6 +2,15 @@
 """Circuits through relays, with go-libp2p (p2pd) and py-libp2p as relay, as the peer behind it and as the one that
 calls, and with posthoused as the relay. Needs the program `p2ppeer` in --bin. Runs in a network namespace."""
 
+# /// rows
+# [p2p-relay]
+# shows = "circuits through relays: ours, go-libp2p's and py-libp2p's, in all roles"
+# tier = "proof"
+# programs = ["p2ppeer"]
+# needs = ["network"]
+# seconds = 240
+# ///
+
 import argparse
 import os
 import pathlib

@@ -4,6 +4,14 @@ restart, and the rotation of certificates.
 Needs the programs `agentanycastd` and `p2ppeer` in --bin. Everything runs in a network namespace of its own: nothing
 here can reach another machine."""
 
+# /// rows
+# [p2p-webtransport]
+# shows = "WebTransport with kubo and Chromium; certificates rotate"
+# programs = ["p2ppeer"]
+# needs = ["network"]
+# seconds = 180
+# ///
+
 import base64
 import os
 import pathlib

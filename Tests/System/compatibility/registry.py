@@ -3,6 +3,13 @@
 limits, restarts, two relays that speak for themselves, three over mutual TLS with one in the middle, an
 AgentAnycast relay (its rules, in Python), hostile peers."""
 
+# /// rows
+# [registry]
+# shows = "agentanycast 0.7.3's stubs: registry, federation, faults"
+# seconds = 180
+# full = 600
+# ///
+
 import concurrent.futures
 import hashlib
 import json

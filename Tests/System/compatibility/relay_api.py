@@ -2,6 +2,13 @@
 """The registry over HTTP (`registry.api`): pages of agents and skills, one agent, figures, how the relay is, and what
 is refused. Agents are registered by the published stubs of agentanycast 0.7.3."""
 
+# /// rows
+# [registry-api]
+# shows = "the registry over HTTP: pages of agents, skills, figures"
+# tier = "ci"
+# seconds = 60
+# ///
+
 import argparse
 import http.client
 import json

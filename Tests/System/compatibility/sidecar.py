@@ -2,6 +2,12 @@
 """Agents of the published agentanycast 0.7.3 over our agentanycastd: hello world, failures, cancels, questions,
 streams, a daemon killed in the middle of a task, skills at a posthoused's registry, and the commands of its README."""
 
+# /// rows
+# [sidecar]
+# shows = "agentanycast 0.7.3 over agentanycastd: tasks, skills, streams, commands"
+# seconds = 60
+# ///
+
 import asyncio
 import contextlib
 import http.client

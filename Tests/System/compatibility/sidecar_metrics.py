@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """The metrics of agentanycastd count what two daemons really do: connections, searches, tasks, streams, A2A and MCP."""
 
+# /// rows
+# [sidecar-metrics]
+# shows = "the sidecar's metrics count what two daemons do"
+# pages = true
+# seconds = 60
+# ///
+
 import json
 import pathlib
 import re

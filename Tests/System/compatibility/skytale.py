@@ -2,6 +2,14 @@
 """The published skytale-sdk 0.3.0, unmodified, three times on one channel name and one data directory in
 both modes; the third time after kill -9. Then `channel verify` must find nothing."""
 
+# /// rows
+# [skytale]
+# shows = "skytale-sdk 0.3.0 in both modes, three times, over kill -9"
+# seconds = 300
+# full = 300
+# http3 = true
+# ///
+
 import sys
 
 from harness.node import Node, Report, arguments

@@ -2,6 +2,12 @@
 """The quickstart of skytale-sdk's own page runs on `posthouse` with only the import changed: over TLS with an API key,
 twice on the same state, the agents' relay restarted in the middle, and a node dead that does not own the channel."""
 
+# /// rows
+# [document]
+# shows = "the Skytale page's quickstart on posthouse: TLS, restarts, a dead node"
+# seconds = 120
+# ///
+
 import argparse
 import importlib.metadata
 import json

@@ -7,6 +7,15 @@ or --idle S).
 --node real     the SLIM nodes inside the packages instead of posthoused, each with its own family
 --node URL      a node that runs already (http://127.0.0.1:PORT)"""
 
+# /// rows
+# [slim]
+# shows = "slim-bindings 1.4.1 and 3.3.8, all scenarios, beside a Skytale pair"
+# alone = true
+# seconds = 240
+# full = 400
+# http3 = true
+# ///
+
 import concurrent.futures
 import contextlib
 import sys

@@ -9,6 +9,13 @@ other the speaker is gone (kill -9) before the member is back, so that only the 
 
 --replay N   another slim.replay: with 0 the second group must FAIL"""
 
+# /// rows
+# [slim-absent]
+# shows = "a SLIM member away for 5 s gets what it missed"
+# seconds = 120
+# http3 = true
+# ///
+
 import concurrent.futures
 import contextlib
 import socket

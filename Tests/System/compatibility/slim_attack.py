@@ -2,6 +2,13 @@
 """SLIM streams of both families that mean harm or end at the wrong moment: nothing may be lost, doubled or change
 places, nobody may get what is not theirs, and the node's memory stays bounded."""
 
+# /// rows
+# [slim-attack]
+# shows = "hostile SLIM streams: nothing lost, doubled or leaked"
+# seconds = 120
+# full = 400
+# ///
+
 import json
 import random
 import sys

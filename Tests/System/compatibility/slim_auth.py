@@ -6,6 +6,13 @@ into them, whatever its frames claim; the families do not see each other.
 --node real runs the frames against the packages' own nodes, which refuse nothing: there the attacks must be
 seen to succeed, so most checks FAIL."""
 
+# /// rows
+# [slim-auth]
+# shows = "SLIM with JWT and TLS; a second tenant gets nothing"
+# seconds = 180
+# http3 = true
+# ///
+
 import contextlib
 import sys
 import time

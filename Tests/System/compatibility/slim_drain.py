@@ -14,6 +14,19 @@ connection that reaches the dying one is lost, and every second conversation wit
 
 --node http://127.0.0.1:PORT  the drain's conversations through a node that ends its streams by itself"""
 
+# /// rows
+# [defaults]
+# alone = true
+# seconds = 180
+# full = 400
+# [slim-drain]
+# shows = "SLIM apps outlive a drain every 4 s"
+# args = "--only drain"
+# [slim-kill]
+# shows = "SLIM apps outlive kill -9 when a node is in line"
+# args = "--only kill"
+# ///
+
 import concurrent.futures
 import os
 import random

@@ -15,6 +15,18 @@ writes 250 MB/s in bursts. A fixed rate with 4 KiB shows that the sibling's late
 
 --node real     the packages' own nodes, which freeze the channel: the checks FAIL"""
 
+# /// rows
+# [slim-slow]
+# shows = "a stalled SLIM subscriber slows nobody"
+# args = "--counts proof"
+# tier = "proof"
+# programs = ["slimbench"]
+# reads = ["Tests/Bench/load"]
+# alone = true
+# seconds = 600
+# http3 = true
+# ///
+
 import contextlib
 import json
 import os

@@ -2,6 +2,13 @@
 """What an operator sees of SLIM groups of both families, while published applications talk: `channel ls` and
 `channel show` by the names slim-a: and slim-b:, `channel tail` (also --follow) with each message's type by name."""
 
+# /// rows
+# [slim-tail]
+# shows = "channel tail, ls and show of SLIM groups of both families"
+# seconds = 120
+# http3 = true
+# ///
+
 import collections
 import json
 import subprocess

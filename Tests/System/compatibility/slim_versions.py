@@ -2,6 +2,15 @@
 """More published slim-bindings versions through one node: each talks to itself, and neighbours of one family to
 each other, p2p-mls and grp-mls, two of the versions at a time.   --node real: the packages' own nodes"""
 
+# /// rows
+# [slim-versions]
+# shows = "slim-bindings 1.0.1 to 3.3.1"
+# tier = "proof"
+# needs = ["network"]
+# seconds = 600
+# http3 = true
+# ///
+
 import concurrent.futures
 import contextlib
 import sys

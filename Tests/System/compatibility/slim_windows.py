@@ -3,6 +3,15 @@
 some of it for ever, send to a name that was unsubscribed in the same packet, or fall over a stream that ends while a
 message is handed to it. One connection carries senders and receivers at once, so all of it happens in one read."""
 
+# /// rows
+# [slim-windows]
+# shows = "hostile SLIM streams that share a connection; windows, grants"
+# args = "--counts proof"
+# tier = "proof"
+# alone = true
+# seconds = 900
+# ///
+
 import ctypes
 import os
 import random

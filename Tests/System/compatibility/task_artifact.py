@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """An artifact of 1 GiB (128 MiB in `make test-all`) streams from agent to agent, and both daemons stay small."""
 
+# /// rows
+# [task-artifact]
+# shows = "1 GiB from agent to agent, and both daemons stay small"
+# seconds = 60
+# full = 300
+# ///
+
 import hashlib
 import threading
 import time

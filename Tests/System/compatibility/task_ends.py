@@ -3,6 +3,12 @@
 handlers that raise, two programs on one home, questions and their answers, and allowed_peers.
 --only PART runs one part."""
 
+# /// rows
+# [task-ends]
+# shows = "tasks end when programs exit, daemons restart and handlers raise"
+# seconds = 240
+# ///
+
 import asyncio
 import contextlib
 import os

@@ -3,6 +3,14 @@
 relays are killed and started again, and connections are cut: every task ends once, with its own result; none is lost or
 doubled."""
 
+# /// rows
+# [task-storm]
+# shows = "tasks over relays while daemons and relays are killed: each ends once"
+# programs = ["taskload"]
+# seconds = 120
+# full = 3600
+# ///
+
 import argparse
 import asyncio
 import contextlib

@@ -18,6 +18,8 @@ from typing import Any
 
 from harness.node import ROOT, _die_with_parent
 
+SENT_SERIES = re.compile(r'^posthouse_cluster_sent_bytes_total\{from_region="(\w+)",to_region="(\w+)"\} (\S+)$', re.M)
+
 CLUSTER = ROOT / "ops/dev/cluster"
 # For tests that are not about the metadata, or are about its embedded store: no etcd is started.
 EMBEDDED = ("--set", "cluster.metadata=embedded")
@@ -172,3 +174,13 @@ def stopped(*pids: int) -> Iterator[None]:
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
+
+
+def sent(c: Cluster) -> dict[tuple[str, str], float]:
+    """The bytes so far from each region to each other one."""
+    found = {}
+    for node in c.nodes.values():
+        with urllib.request.urlopen(f"http://{node['http']}/metrics", timeout=10) as answer:
+            series = SENT_SERIES.findall(answer.read().decode())
+        found |= {(source, target): float(value) for source, target, value in series if source != target}
+    return found

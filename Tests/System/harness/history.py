@@ -1,11 +1,17 @@
-"""Released versions from the repository's history, under build/. Tests that run at the same time share them."""
+"""Released versions from the repository's history. They lie in the user's cache, so all checkouts share them.
+
+`python -m harness.history COMMIT` builds one."""
 
 import fcntl
+import os
 import pathlib
 import subprocess
+import sys
 from collections.abc import Callable
 
 from harness.node import ROOT
+
+CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "posthouse/releases"
 
 
 def do_once(marker: pathlib.Path, work: Callable[[], None]) -> None:
@@ -19,7 +25,7 @@ def do_once(marker: pathlib.Path, work: Callable[[], None]) -> None:
 
 
 def source_of(commit: str) -> pathlib.Path:
-    source = ROOT / "build" / commit
+    source = CACHE / commit
 
     def extract() -> None:
         archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
@@ -41,3 +47,9 @@ def build_release(commit: str, *products: str) -> str:
 
         do_once(source / ".build" / f"{product}.built", build)
     return str(source / ".build/release")
+
+
+if __name__ == "__main__":
+    # The first release has no agent library.
+    has_library = "posthouse_agent" in (source_of(sys.argv[1]) / "Package.swift").read_text()
+    build_release(sys.argv[1], "posthoused", "posthouse", *["posthouse_agent"] * has_library)

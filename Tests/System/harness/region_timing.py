@@ -76,3 +76,20 @@ async def milliseconds_by_name(site, step, keys, names, *more, tries=4):
 def names(*kinds):
     """Three names of each kind, which hash to different slots."""
     return [f"{kind}{number}" for kind in kinds for number in range(3)]
+
+
+async def opened(site, name, key):
+    agent = site.agent(name, key)
+    await agent.open()
+    return agent
+
+
+async def time_beside(load, step):
+    """Repeats a step until the load has ended, and returns the sorted durations."""
+    task, durations = asyncio.ensure_future(load), []
+    while not task.done():
+        began = time.monotonic()
+        await step()
+        durations.append(time.monotonic() - began)
+    await task
+    return sorted(durations)

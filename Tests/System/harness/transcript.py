@@ -12,6 +12,8 @@ the values in VOLATILE may differ. An HTML comment on the line before a block ch
 Any other block, except a diagram, is an error."""
 
 import re
+import socket
+import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -67,3 +69,17 @@ def matches(shown: str, output: str) -> bool:
         for line in normalized(shown)
     )
     return re.fullmatch(pattern, "".join(line + "\n" for line in normalized(output))) is not None
+
+
+def shell(text: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(["bash", "-euc", text], capture_output=True, text=True, timeout=120)
+
+
+def is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True

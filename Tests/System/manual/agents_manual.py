@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """Runs the walkthrough of docs/agents/README.md, and the opening examples of the pages on calls."""
 
+# /// rows
+# [agents-manual]
+# shows = "the walkthrough and the opening examples of docs/agents"
+# pages = true
+# seconds = 300
+# ///
+
 import contextlib
 import os
 import pathlib

@@ -3,6 +3,13 @@
 
 --screenshot FILE  writes a picture of the page with an open question"""
 
+# /// rows
+# [chat-example]
+# shows = "examples/chat in Chromium: reload, redeployments, a file, an approval"
+# cores = 1.5
+# seconds = 420
+# ///
+
 import contextlib
 import os
 import re

@@ -1,21 +1,24 @@
 #!/usr/bin/env python3
 """Runs the commands of docs/agents/credentials.md over TLS, and lets agents call with the new credentials."""
 
+# /// rows
+# [credential-commands]
+# shows = "the commands of the page on credentials"
+# pages = true
+# seconds = 180
+# ///
+
 import json
 import os
 import pathlib
 import re
-import subprocess
 import sys
 import tempfile
 
 from harness.node import ROOT, Report
 from harness.package import use_package
 from harness.secure_node import SecureNode
-
-
-def shell(text: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["bash", "-euc", text], capture_output=True, text=True, timeout=120)
+from harness.transcript import shell
 
 
 def keys(node: SecureNode, tenant: str = "acme") -> list[dict]:

@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Runs the commands of docs/agents/policy.md beside running agents, and then as a tenant over TLS."""
 
+# /// rows
+# [policy-commands]
+# shows = "the commands of the page on the policy; a rotation under load"
+# tier = "ci"
+# pages = true
+# seconds = 240
+# ///
+
 import concurrent.futures
 import contextlib
 import json
@@ -11,10 +19,10 @@ import sys
 import tempfile
 import threading
 
-from credential_commands import shell
 from harness.node import ROOT, Report, poll
 from harness.package import use_package
 from harness.secure_node import SecureNode
+from harness.transcript import shell
 
 PAGE = (ROOT / "docs/agents/policy.md").read_text()
 SETUP = """

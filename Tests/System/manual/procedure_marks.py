@@ -3,6 +3,15 @@
 
 --list all   also prints what runs each block"""
 
+# /// rows
+# [procedure-marks]
+# shows = "each block of commands in docs/operating is run, or says why not"
+# tier = "test"
+# build = "none"
+# pages = true
+# seconds = 60
+# ///
+
 import sys
 
 from harness.manual_blocks import all_blocks, parse

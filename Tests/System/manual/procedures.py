@@ -9,6 +9,28 @@ describes the markers in the pages, and harness/scenarios.py has the situation o
 --old DIR      the programs of 0.3.0 for the layout `released`; by default they are built from the repository's history
 --keep         saves the logs of a scenario that fails"""
 
+# /// rows
+# [defaults]
+# pages = true
+# cores = 1.5
+# [procedures]
+# shows = "the operating manual under calls"
+# args = "--layouts own-ca,embedded"
+# needs = ["root"]
+# seconds = 3600
+# [procedures-managed]
+# shows = "the operating manual in a managed cluster"
+# args = "--layouts managed"
+# needs = ["root"]
+# seconds = 2400
+# [procedures-upgrade]
+# shows = "the manual's upgrade from 0.3.0"
+# args = "--layouts released"
+# area = "upgrades"
+# needs = ["root", "release 3eed38b"]
+# seconds = 3600
+# ///
+
 import argparse
 import os
 import shutil

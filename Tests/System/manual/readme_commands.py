@@ -9,7 +9,16 @@ A ```bash block is run when the line before it is an HTML comment that says so:
     <!-- skip: WHY -->       shown only; every other bash block is a mistake
 
 Commands use the default addresses and `.build/release` on PATH is given; HOME and the data directory are
-temporary."""
+temporary. The example that the README's first screen quotes is run too."""
+
+# /// rows
+# [readme]
+# shows = "a node run by hand; no unmarked command in the README"
+# tier = "ci"
+# pages = true
+# alone = true
+# seconds = 300
+# ///
 
 import os
 import pathlib
@@ -21,6 +30,7 @@ import sys
 import tempfile
 
 from harness.node import ROOT, Report, _die_with_parent, arguments, poll
+from harness.transcript import is_free
 
 PAGES = ["README.md", "docs/operating/install.md", "docs/compatibility/README.md"]
 BLOCK = re.compile(r"(?:^<!-- (run|run: (?:server|package|service)|skip: [^\n]+?) -->\n)?^```bash\n(.*?)^```$", re.M | re.S)
@@ -28,14 +38,6 @@ BLOCK = re.compile(r"(?:^<!-- (run|run: (?:server|package|service)|skip: [^\n]+?
 REGISTRY_PORT = 50052
 
 
-def is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
 
 
 def blocks(page: str) -> list[tuple[str, str, int]]:
@@ -85,11 +87,26 @@ def run_page(page: str, programs: str, report: Report) -> None:
         shutil.rmtree(home, ignore_errors=True)
 
 
+def run_quoted_example(programs: str, report: Report) -> None:
+    """ops/dev/docs_check.py checks that the README's block is an excerpt of this example."""
+    is_quoted = "<!-- excerpt: examples/partner/refund.py -->" in (ROOT / "README.md").read_text()
+    report.check("the README quotes examples/partner", is_quoted)
+    environment = {"POSTHOUSE_AGENT_LIBRARY": f"{programs}/libposthouse_agent.so", **os.environ,
+                   "PATH": f"{programs}:{os.environ['PATH']}", "PYTHON": sys.executable,
+                   "PYTHONPATH": str(ROOT / "python")}
+    # `timeout` signals the script's node, too.
+    done = subprocess.run(["timeout", "120", ROOT / "examples/partner/run.sh"], env=environment,
+                          capture_output=True, text=True)
+    is_right = done.returncode == 0 and done.stdout == "Acme asks: Refund order 7?\nGlobex gets: refunded\n"
+    report.check("examples/partner asks and refunds", is_right, done.stderr if is_right else done)
+
+
 def main() -> int:
     a = arguments(__doc__)
     report = Report("commands of the documents")
     for page in PAGES:
         run_page(page, str(pathlib.Path(a.bin).resolve()), report)
+    run_quoted_example(str(pathlib.Path(a.bin).resolve()), report)
     return report.finish()
 
 

@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """Runs examples/trip_planner: its script with two clusters, and its planner with specialists that fail."""
 
+# /// rows
+# [trip-planner]
+# shows = "the example application: two clusters, search, a redeployment"
+# tier = "ci"
+# seconds = 240
+# ///
+
 import os
 import pathlib
 import subprocess

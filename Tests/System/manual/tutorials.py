@@ -3,6 +3,21 @@
 checks the output that they show. harness/transcript.py describes the blocks.
   --only NAME,...  --pages FOLDER  --transcript FILE (gets the real output, to paste into a page)"""
 
+# /// rows
+# [defaults]
+# pages = true
+# [tutorials]
+# shows = "the first two tutorials, as shown"
+# args = "--only first-call,worker-crash"
+# tier = "ci"
+# seconds = 300
+# [tutorials-later]
+# shows = "the other three tutorials, as shown"
+# args = "--only private-channel,failover,regions"
+# alone = true
+# seconds = 900
+# ///
+
 import contextlib
 import os
 import pathlib
@@ -16,8 +31,7 @@ from typing import TextIO
 
 from harness.node import ROOT, Report, poll
 from harness.package import package_variables, use_package
-from harness.transcript import Command, File, matches, steps
-from readme_commands import is_free
+from harness.transcript import Command, File, is_free, matches, steps
 
 STEP_SECONDS = 90
 STOP_SECONDS = 20

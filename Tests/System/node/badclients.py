@@ -3,6 +3,14 @@
 ci), slowloris, a 10 MB header, a message that declares 1 GB, rapid reset, garbage. The node must stay up,
 answer clearly, keep its memory bounded, and good traffic must not feel it."""
 
+# /// rows
+# [badclients]
+# shows = "hostile and broken clients"
+# alone = true
+# seconds = 240
+# full = 400
+# ///
+
 import os
 import resource
 import socket

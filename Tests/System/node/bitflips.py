@@ -5,6 +5,14 @@ verify` names file, channel and sequence. Never is a wrong byte served, never is
 word.  10,000 flips (proof), 200 (ci); half of them over a node that was stopped, half over one that was
 killed."""
 
+# /// rows
+# [bitflips]
+# shows = "flipped bits are never served"
+# seconds = 300
+# full = 7200
+# http3 = true
+# ///
+
 import json
 import multiprocessing
 import os

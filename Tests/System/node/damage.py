@@ -3,6 +3,13 @@
 knows every key, or says unavailable, or refuses to start and names the file; never is a good key unknown, never
 does a deleted one come back. 14 places (ci), 400 (proof)."""
 
+# /// rows
+# [damage]
+# shows = "damaged accounts are named, never forgotten"
+# seconds = 180
+# full = 900
+# ///
+
 import os
 import pathlib
 import re

@@ -2,6 +2,14 @@
 """Nobody is turned away for a small reason, and whoever is turned away hears why: credentials with any blanks on every
 port that reads one, and messages over the limit on every wire, told to the client, in the log and in the metrics."""
 
+# /// rows
+# [doors]
+# shows = "credentials with any blanks; what is too large hears code and limit on every wire"
+# tier = "ci"
+# seconds = 60
+# http3 = true
+# ///
+
 import http.client
 import re
 import sys

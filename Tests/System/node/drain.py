@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """SIGTERM ends a busy node with status 0 within 10 s, and everything acknowledged is there afterwards."""
 
+# /// rows
+# [drain]
+# shows = "SIGTERM drains and exits 0"
+# tier = "ci"
+# alone = true
+# seconds = 60
+# http3 = true
+# ///
+
 import sys
 import threading
 import time

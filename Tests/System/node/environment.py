@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Programs get their arguments under a preloaded library. A node ignores agents' variables and starts in a new home."""
 
+# /// rows
+# [environment]
+# shows = "arguments under a preloaded library; nodes ignore agents' variables"
+# tier = "ci"
+# pages = true
+# seconds = 60
+# ///
+
 import os
 import pathlib
 import re

@@ -2,6 +2,12 @@
 """More clients connect to a node than it may have open files. It refuses the surplus and says so, goes on writing, and
 stays reachable for operators and for other nodes."""
 
+# /// rows
+# [file-limit]
+# shows = "more clients than open files: the surplus is refused, the node goes on"
+# seconds = 180
+# ///
+
 import contextlib
 import re
 import resource

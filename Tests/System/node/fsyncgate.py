@@ -3,6 +3,14 @@
 fdatasync of the write-ahead log fail with EIO. The node must end at once with a clear line and exit status
 74, acknowledge nothing of it, and a new start must hold everything acknowledged before."""
 
+# /// rows
+# [fsyncgate]
+# shows = "a failed sync ends the node, is never retried"
+# tier = "ci"
+# seconds = 120
+# http3 = true
+# ///
+
 import os
 import shutil
 import subprocess

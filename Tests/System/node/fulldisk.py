@@ -2,6 +2,14 @@
 """A small file system fills up: publishes must be refused, reads go on, /readyz says why; when space comes
 back, publishing recovers by itself and nothing acknowledged is gone. Needs root (tmpfs)."""
 
+# /// rows
+# [fulldisk]
+# shows = "full disk: refuse, read on, recover"
+# tier = "ci"
+# seconds = 120
+# http3 = true
+# ///
+
 import os
 import sys
 

@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The cases of grpc_interop.py over HTTP/3. grpcio speaks only HTTP/2, so a bridge on aioquic carries its calls."""
 
+# /// rows
+# [grpc-http3]
+# shows = "the gRPC interop cases over HTTP/3, with aioquic as the peer"
+# args = "--counts proof"
+# tier = "proof"
+# programs = ["grpcpeer"]
+# alone = true
+# seconds = 900
+# ///
+
 import contextlib
 import os
 import tempfile

@@ -6,6 +6,13 @@ grpc_interop.py [--bin DIRECTORY | --peer PROGRAM] [--only PREFIX] [--verbose]
 Needs grpcio, grpcio-tools, grpcio-health-checking, grpcio-reflection. Prints PASS or FAIL per case,
 exits 0 when every case passed.
 """
+
+# /// rows
+# [grpc-interop]
+# shows = "standard gRPC interop cases from grpcio"
+# programs = ["grpcpeer"]
+# seconds = 240
+# ///
 import argparse
 import os
 import subprocess

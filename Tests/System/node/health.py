@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """gRPC health and reflection through grpcio's own packages; liveness, readiness and metrics over HTTP."""
 
+# /// rows
+# [health]
+# shows = "gRPC health and reflection, /livez, /readyz, /metrics"
+# tier = "test"
+# build = "unoptimised"
+# seconds = 60
+# http3 = true
+# ///
+
 import os
 import sys
 import threading

@@ -2,6 +2,14 @@
 """HTTP/3 with other implementations, a change of address or MTU, Retry, and a node's reload, takeover and drain.
 With --counts proof also packet loss, floods and 10,000 idle connections. Runs in a network namespace of its own."""
 
+# /// rows
+# [http3]
+# shows = "HTTP/3 with aioquic, pyqwest, ngtcp2, Chromium; migration, Retry, takeover"
+# programs = ["httpload"]
+# seconds = 240
+# full = 900
+# ///
+
 import base64
 import contextlib
 import hashlib

@@ -2,6 +2,12 @@
 """A loop's thread commits small unsynced writes itself. When such a write hangs, the loop must go on without that
 thread: the node serves reads, reports the disk, and acknowledges the write only once it has returned."""
 
+# /// rows
+# [hung-write]
+# shows = "an unsynced write hangs: the node says so, and serves reads"
+# seconds = 120
+# ///
+
 import pathlib
 import sys
 import tempfile

@@ -3,6 +3,16 @@
 again. The archive must be gapless, hold every acknowledged message where it was acknowledged, no message
 twice; metered must equal acknowledged; `channel verify` must agree.  200 rounds (proof), 20 (ci)."""
 
+# /// rows
+# [killloop]
+# shows = "kill -9 in the middle of bursts"
+# tier = "ci"
+# cores = 1.5
+# seconds = 300
+# full = 3600
+# http3 = true
+# ///
+
 import random
 import struct
 import sys

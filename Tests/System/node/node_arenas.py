@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """A node's threads share a few of glibc's arenas, each of which keeps free memory. A limit in the environment wins."""
 
+# /// rows
+# [node-arenas]
+# shows = "a node's threads share a few of the allocator's arenas"
+# tier = "ci"
+# seconds = 60
+# ///
+
 import pathlib
 import sys
 

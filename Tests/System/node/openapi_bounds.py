@@ -2,6 +2,14 @@
 """Every bound that /openapi.yaml states, tried on a running node: the value on it is taken, the one next to it is
 refused. A bound in the document that this program cannot try is a failure, so that none is only words."""
 
+# /// rows
+# [api-bounds]
+# shows = "every bound of /openapi.yaml, and the value next to it"
+# tier = "ci"
+# pages = true
+# seconds = 60
+# ///
+
 import base64
 import json
 import re

@@ -4,6 +4,15 @@ of a burst the node is killed and the image's backing file is copied before the 
 not synced. The node starts on the copy and must serve everything it acknowledged as `synced`, gapless and
 byte for byte; then the next cycle goes on from there.  50 cycles (proof), 3 (ci). Needs root."""
 
+# /// rows
+# [powercut]
+# shows = "simulated power cut: nothing synced is lost"
+# tier = "ci"
+# seconds = 240
+# full = 3600
+# http3 = true
+# ///
+
 import os
 import random
 import shutil

@@ -4,6 +4,12 @@ read-only, twice with nothing written between; a preloaded shim says so to every
 with a sentence, reads go on, and when the disk takes writes again the same process writes on. Nothing that was
 answered is gone after kill -9."""
 
+# /// rows
+# [room-back]
+# shows = "no room, no quota: refuse, read on, write on in the same process"
+# seconds = 60
+# ///
+
 import os
 import shutil
 import subprocess

@@ -2,6 +2,13 @@
 """Full disks lose no key, and certificates as people have them: expired, in any order, with an encrypted key, renewed
 while the node serves."""
 
+# /// rows
+# [saved-files]
+# shows = "full disks lose no key; certificates as people have them, renewed"
+# tier = "ci"
+# seconds = 60
+# ///
+
 import os
 import pathlib
 import pty

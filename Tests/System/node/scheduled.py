@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """One node under a scheduler: probes, public addresses, certificates that change, fsGroup, and cgroup limits."""
 
+# /// rows
+# [scheduled]
+# shows = "probes, public addresses, changed certificates, fsGroup, cgroup limits"
+# tier = "ci"
+# seconds = 120
+# ///
+
 import json
 import os
 import pathlib

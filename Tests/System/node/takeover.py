@@ -2,6 +2,13 @@
 """Node after node takes over the listening sockets while clients work: no connect is refused, no call fails, a
 publisher loses and doubles nothing. Then the same with sockets a supervisor keeps (systemd's LISTEN_FDS)."""
 
+# /// rows
+# [takeover]
+# shows = "node after node on the same sockets: nothing refused or lost"
+# alone = true
+# seconds = 120
+# ///
+
 import http.client
 import os
 import signal

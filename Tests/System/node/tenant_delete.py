@@ -2,6 +2,12 @@
 """Deleting a tenant erases its channels and usage on all nodes, also over a crash; a later tenant gets none.
 No erasure begins without a quorum, and none that a backup brings back touches a later tenant's channels."""
 
+# /// rows
+# [tenant-delete]
+# shows = "a deleted tenant is erased, also over a crash, and never a later one"
+# seconds = 900
+# ///
+
 import json
 import pathlib
 import shutil

@@ -2,6 +2,13 @@
 """One tenant publishes as fast as it can, far over its limits, on a 450 MB volume for a minute: another tenant sees no
 error. Needs root (tmpfs)."""
 
+# /// rows
+# [tenant-flood]
+# shows = "a tenant floods a 450 MB volume for a minute; another sees no error"
+# cores = 1.5
+# seconds = 240
+# ///
+
 import argparse
 import contextlib
 import json

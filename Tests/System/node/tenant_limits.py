@@ -2,6 +2,12 @@
 """A tenant over its byte quota is throttled or refused on a node that is not its own, and loses no message; one
 address cannot fill the registry."""
 
+# /// rows
+# [tenant-limits]
+# shows = "a tenant over its quota is throttled; the registry's bound in bytes"
+# seconds = 240
+# ///
+
 import sys
 import time
 

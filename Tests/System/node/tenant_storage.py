@@ -2,6 +2,12 @@
 """A tenant's limits of stored bytes and of calls, and its retention, hold at all nodes, over a restart and a failover;
 `check` and the metrics show them."""
 
+# /// rows
+# [tenant-storage]
+# shows = "limits of stored bytes and calls, and retention, at three nodes"
+# seconds = 400
+# ///
+
 import json
 import shutil
 import sys

@@ -2,6 +2,13 @@
 """The token API of a running node: the whole flow over HTTP, JWTs as pyjwt sees them, forged tokens, races on
 an invite, pending rotation, revocation, kill -9 in between, and schemathesis over /openapi.yaml."""
 
+# /// rows
+# [token-api]
+# shows = "schemathesis over /openapi.yaml, pyjwt, forged tokens"
+# seconds = 300
+# full = 1200
+# ///
+
 import base64
 import concurrent.futures
 import hashlib

@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """promtool accepts the alerts, the chart's copy and the dashboard's queries. The alerts pass alert_rules.yml."""
 
+# /// rows
+# [alert-rules]
+# shows = "promtool on the alerts, the chart's copy and the dashboard"
+# needs = ["network"]
+# reads = ["Tests/System/operations/alert_rules.yml"]
+# seconds = 300
+# ///
+
 import json
 import pathlib
 import shutil

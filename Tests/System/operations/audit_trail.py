@@ -1,6 +1,13 @@
 #!/usr/bin/env python3
 """The audit log's values, actors, rotation and `audit verify`; and each way to erase a call."""
 
+# /// rows
+# [audit-trail]
+# shows = "the audit log: values, actors, rotation, verify; erasing calls"
+# tier = "ci"
+# seconds = 180
+# ///
+
 import asyncio
 import gzip
 import json
@@ -12,10 +19,9 @@ import subprocess
 import sys
 import threading
 
-from call_causes import NOT_FOUND, REFUSED, as_tenant
 from harness.lazy_package import posthouse
 from harness.node import Node, Report, Successive, arguments, poll
-from queue_changes import QUEUE, Scene
+from harness.queue_operator import NOT_FOUND, QUEUE, REFUSED, Scene, as_tenant
 
 
 def entry(node, action, subject):

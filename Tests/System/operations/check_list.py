@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """The lines of `posthouse check`, their metrics, the alerts and the runbooks agree with Node/Checks/CheckName.swift."""
 
+# /// rows
+# [check-list]
+# shows = "the lines of check, their metrics, alerts and runbooks agree"
+# tier = "test"
+# build = "unoptimised"
+# pages = true
+# seconds = 60
+# ///
+
 import re
 import sys
 

@@ -2,6 +2,12 @@
 """What `posthouse check` says while slots have no quorum, while a node is down, and after one backup is restored beside
 empty nodes. The remedies that it prints are carried out."""
 
+# /// rows
+# [check-outages]
+# shows = "check and its remedies: no quorum, a node down, a restore"
+# seconds = 600
+# ///
+
 import os
 import shutil
 import signal

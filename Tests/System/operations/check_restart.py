@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """`posthouse check` and the metrics report nodes that could not start again, lost backups and a lack of failover."""
 
+# /// rows
+# [check-restart]
+# shows = "check and metrics: broken files, lost backups, no failover"
+# seconds = 900
+# ///
+
 import contextlib
 import json
 import os

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """Presses Tab in interactive bash, zsh and fish against a running node, and checks the resulting words."""
 
+# /// rows
+# [completions]
+# shows = "Tab in bash, zsh and fish: commands, nodes, tenants, channels"
+# seconds = 120
+# ///
+
 import os
 import pathlib
 import shutil

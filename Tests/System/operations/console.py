@@ -5,6 +5,14 @@ hostile names, speed. On three regions: their figures, and the loss of one.
 
 --screenshots DIR  with --counts proof, writes the pictures of docs/operating/console.md"""
 
+# /// rows
+# [console]
+# shows = "the page in Chromium: sign-in, a node dies and returns, advice, 50 nodes"
+# cores = 1.5
+# seconds = 240
+# full = 900
+# ///
+
 import argparse
 import contextlib
 import json

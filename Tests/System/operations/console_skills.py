@@ -4,6 +4,18 @@
 --skills 10000     instead, the catalogue with that many skills
 --screenshots DIR  also writes console-skill.png for docs/operating/console.md, after five minutes of calls"""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [console-skills]
+# shows = "a skill's page: five causes, hostile texts, 360 px"
+# seconds = 420
+# [console-many]
+# shows = "the console with 10,000 skills"
+# args = "--skills 10000"
+# seconds = 900
+# ///
+
 import argparse
 import contextlib
 import json

@@ -1,23 +1,27 @@
 #!/usr/bin/env python3
 """`posthouse dev`: agents without any setting, loopback only, restarts, taken ports, and every way to stop it."""
 
-import contextlib
-import json
+# /// rows
+# [dev]
+# shows = "posthouse dev: the README's program, restarts, taken ports, signals"
+# tier = "ci"
+# pages = true
+# seconds = 180
+# ///
+
 import os
 import pathlib
 import re
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 
 from harness.backend import backend_variables
-from harness.node import ROOT, Report, _die_with_parent, poll
+from harness.dev_shell import Dev, run
+from harness.node import ROOT, Report, poll
 from harness.package import SOON, use_package
 
-# Settings that would add listeners or stop the node, if it read them.
-SETTINGS = {"POSTHOUSE_PROBES_LISTEN": "127.0.0.1:0", "POSTHOUSE_AUTH": "open", "POSTHOUSE_CONFIG": "/absent.toml"}
 SUBMIT = """import posthouse
 with posthouse.BlockingAgent("caller") as agent:
     agent.submit("shout", "stored", key="one")
@@ -30,51 +34,9 @@ with posthouse.BlockingAgent("caller") as agent:
 """
 
 
-def run(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(words, capture_output=True, text=True, timeout=120)
-
-
 def python(program: str) -> str:
     done = run(sys.executable, "-c", program)
     return (done.stderr if done.returncode else done.stdout).strip()
-
-
-class Dev(contextlib.AbstractContextManager):
-    """A running `posthouse dev`. `facts` are those of its credential, and `node` is the /proc folder of its node."""
-
-    def __init__(self) -> None:
-        self.credential = pathlib.Path.home() / ".local/state/posthouse/dev/credential"
-        self.data = str(self.credential.with_name("data"))
-        log = pathlib.Path.home() / "dev.log"
-        with log.open("w") as out:
-            self.process = subprocess.Popen(
-                ["posthouse", "dev"], env=os.environ | SETTINGS, stdout=out, stderr=out, preexec_fn=_die_with_parent
-            )
-        poll(60, lambda: "Ready:" in log.read_text() or self.process.poll() is not None)
-        self.said = log.read_text()
-        if "Ready:" not in self.said:
-            raise RuntimeError(self.said)
-        self.facts = json.loads(run("posthouse", "credential", "show", "-o", "json").stdout)
-        with socket.socket(socket.AF_UNIX) as admin:
-            admin.connect(f"{self.data}/admin.sock")
-            self.node = pathlib.Path("/proc", str(admin.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)))
-
-    def __exit__(self, *_: object) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def listeners(self) -> list[str]:
-        """The hosts that the node listens on, as /proc writes them."""
-        own = {file.resolve().name for file in (self.node / "fd").iterdir()}
-        rows = [line.split() for table in self.node.glob("net/[tu][cd]p*") for line in table.read_text().splitlines()]
-        return [row[1].split(":")[0] for row in rows if row[3] in ("0A", "07") and f"socket:[{row[9]}]" in own]
-
-    def is_gone(self) -> bool:
-        return not self.credential.exists() and not (self.node / "exe").exists()
-
-    def stop(self, number: int) -> int:
-        self.process.send_signal(number)
-        return self.process.wait(60)
 
 
 def first_run(report: Report) -> dict:
@@ -82,9 +44,9 @@ def first_run(report: Report) -> dict:
         report.check("three ports on loopback, whatever the variables say", dev.listeners() == ["0100007F"] * 3)
         report.check("the credential is private", dev.credential.stat().st_mode & 0o777 == 0o600)
         report.check("no secret is printed", not re.search("ph[cr]1_|sk_live_", dev.said))
-        readme = (ROOT / "README.md").read_text().split("```python\n")[1].split("```")[0]
+        manual = (ROOT / "docs/README.md").read_text().split("```python\n")[1].split("```")[0]
         printed = next(part for part in dev.said.split("\n\n") if part.startswith("import"))
-        for what, program in {"the README's": readme, "the printed": printed}.items():
+        for what, program in {"the manual's first": manual, "the printed": printed}.items():
             said = python(program)
             report.check(f"{what} program needs no setting", said == "HELLO", said)
         said = python(SUBMIT)

@@ -6,6 +6,25 @@ lists    lists, scrapes, check, the console and the erasure of --skills unused s
 changes  purge and retry of --jobs jobs through another node: progress, Ctrl-C, a second run and a failover
 older    the limit of skills beside nodes of 0.3.0, whose programs are in --old or are built from the history"""
 
+# /// rows
+# [fleet-lists]
+# shows = "lists, scrapes and the console with many skills"
+# args = "--parts lists"
+# seconds = 240
+# [fleet-operations]
+# shows = "the skill quota; long purges"
+# args = "--parts quota,changes"
+# cores = 1.5
+# seconds = 420
+# [fleet-versions]
+# shows = "the skill quota beside nodes of 0.3.0"
+# args = "--parts older"
+# area = "upgrades"
+# needs = ["release 3eed38b"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import contextlib
 import json
@@ -25,8 +44,8 @@ from harness.load_meter import LoadReport
 from harness.node import Stubs, arguments, dial, poll
 from harness.prometheus import Scrape
 from harness.relay import Relay
+from harness.skill_crowds import SKILLS_OF_AGENT, serve
 from harness.usage import cpu_seconds
-from skill_crowd import SKILLS_OF_AGENT, serve
 
 QUEUE = "acme/s0"
 RELEASE = "3eed38b"

@@ -2,6 +2,12 @@
 """Problems of skills and channels show in /metrics and in `posthouse check` at every node, and clear with their cause.
 promtool accepts each node's metrics, and the probe port names no skill unless it is told to.  --nodes N"""
 
+# /// rows
+# [metrics-checks]
+# shows = "problems of skills and channels in check and in /metrics"
+# seconds = 600
+# ///
+
 import asyncio
 import shutil
 import struct

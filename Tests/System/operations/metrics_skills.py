@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """With 10,000 skills of the longest names, /metrics stays under 2 MiB and busy skills get labels.  --skills N"""
 
+# /// rows
+# [metrics-skills]
+# shows = "10,000 skills: /metrics under 2 MiB, labels for the busy ones"
+# seconds = 900
+# ///
+
 import asyncio
 import shutil
 import sys

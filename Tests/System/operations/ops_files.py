@@ -5,6 +5,14 @@ metrics that exist. `posthouse check`, `top` and `usage` against a node and a cl
 
 --write  makes docs/reference/metrics.md anew from what the nodes say"""
 
+# /// rows
+# [ops]
+# shows = "configurations, units, alerts, metrics page; check, top, usage"
+# tier = "ci"
+# pages = true
+# seconds = 180
+# ///
+
 import json
 import pathlib
 import re

@@ -2,6 +2,15 @@
 """This checkout, cross-built by ops/dev/arm64 and run under qemu, alone and beside the programs of --bin. Needs root.
 Emulation does not have Arm's weaker ordering of memory."""
 
+# /// rows
+# [arm64]
+# shows = "a cross build for arm64 answers calls under qemu"
+# tier = "proof"
+# needs = ["root", "network"]
+# reads = ["Tests/Released"]
+# seconds = 5400
+# ///
+
 import contextlib
 import functools
 import json

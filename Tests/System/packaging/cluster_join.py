@@ -2,6 +2,15 @@
 """Types the first commands of docs/operating/cluster.md on three empty hosts with the tarball, and on hosts that are
 laid out as by the Debian package, with a stand-in for systemctl."""
 
+# /// rows
+# [cluster-join]
+# shows = "ten commands from the tarball to a call; the service"
+# needs = ["root", "network", "module"]
+# pages = true
+# cores = 1.5
+# seconds = 1200
+# ///
+
 import json
 import re
 import shutil

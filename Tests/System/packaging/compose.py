@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The three nodes of ops/compose under podman: calls survive the loss of one, and `down` and `up`. Needs root."""
 
+# /// rows
+# [compose]
+# shows = "the Compose file under podman: calls survive the loss of a node"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# pages = true
+# cores = 1.5
+# seconds = 2400
+# ///
+
 import json
 import shutil
 import subprocess

@@ -2,6 +2,15 @@
 """This checkout, built without optimisation in the bare Debian 13 of ops/dev/debian13. Needs root.
 --only names steps; a second run builds only what has changed."""
 
+# /// rows
+# [debian13]
+# shows = "a build in a bare Debian 13: the demo, QUIC, the packages"
+# tier = "proof"
+# needs = ["root", "network"]
+# reads = ["."]
+# seconds = 5400
+# ///
+
 import os
 import subprocess
 import sys
@@ -10,10 +19,10 @@ from harness.node import ROOT, Report, arguments
 
 STEPS = {
     "demo": "make demo",
-    "quic": "ops/dev/setup test && ops/dev/suites '^(QuicTests|P2PTests|TransportTests)\\.'",
+    "quic": "ops/dev/test QuicTests P2PTests TransportTests",
     "deb": "make deb && apt-get install --simulate ./build/deb/*.deb && rm -rf build/unpacked"
     " && dpkg-deb --extract build/deb/*.deb build/unpacked && build/unpacked/usr/bin/posthoused --version",
-    "nodejs": "ops/dev/setup test && .venv/bin/python Tests/System/clients/node_package.py"
+    "nodejs": "ops/dev/setup ci && .venv/bin/python Tests/System/clients/node_package.py"
     " --bin .build/unoptimised/release --parts python,suite,examples",
 }
 

@@ -3,6 +3,16 @@
 
 The gateway has the arguments, the variables and the Secret of ops/gateway/kubernetes.yaml."""
 
+# /// rows
+# [gateway-image]
+# shows = "the gateway image under podman, and its Kubernetes example"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# pages = true
+# cores = 1.5
+# seconds = 2400
+# ///
+
 import contextlib
 import subprocess
 import sys

@@ -2,6 +2,16 @@
 """A release of chart 0.2.0 is upgraded and gets backups on another file system. They survive kills and a full volume,
 and restore the node. Needs root."""
 
+# /// rows
+# [helm-backups]
+# shows = "from the released chart to backups, kills and a restore"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 1500
+# ///
+
 import concurrent.futures
 import contextlib
 import math

@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """Under load, `helm upgrade` replaces every pod and scales from 3 to 5 to 3, and no message is lost. Needs root."""
 
+# /// rows
+# [helm-changes]
+# shows = "a rolling upgrade and 3 to 5 to 3 pods lose nothing"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 2400
+# ///
+
 import random
 import sys
 import threading

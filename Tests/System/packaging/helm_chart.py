@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """The Helm chart on a real API server: the defaults, a load balancer, and each source of certificates. Needs root."""
 
+# /// rows
+# [helm-chart]
+# shows = "the Helm chart: a load balancer, certificates, evictions"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 1200
+# ///
+
 import base64
 import os
 import re

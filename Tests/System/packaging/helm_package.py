@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The packaged chart works alone, as a subchart, in Argo CD's order, and on a release of 0.3.0. Needs root."""
 
+# /// rows
+# [helm-package]
+# shows = "the packaged chart: as a subchart, and in Argo CD's order"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# pages = true
+# cores = 1.5
+# seconds = 3000
+# ///
+
 import json
 import math
 import pathlib

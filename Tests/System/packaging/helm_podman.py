@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """Three pods of the packaged chart answer a skill call under podman, and survive the loss of one. Needs root."""
 
+# /// rows
+# [helm-podman]
+# shows = "three pods of the chart under podman survive the loss of one"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# pages = true
+# cores = 1.5
+# seconds = 3000
+# ///
+
 import base64
 import copy
 import json

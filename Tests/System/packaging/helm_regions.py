@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """Releases with the values of docs/operating/kubernetes-regions.md form exactly one cluster. Needs root."""
 
+# /// rows
+# [helm-regions]
+# shows = "three releases form one cluster, and scale separately"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 1800
+# ///
+
 import subprocess
 import sys
 

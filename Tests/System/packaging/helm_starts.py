@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The chart's pods form exactly one cluster: in 20 cold starts, on empty volumes, at new addresses. Needs root."""
 
+# /// rows
+# [helm-starts]
+# shows = "20 cold starts, empty volumes, new addresses: one cluster"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 2400
+# ///
+
 import itertools
 import random
 import sys

@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The chart refuses wrong values, and a real API server accepts the objects of right ones. Needs root."""
 
+# /// rows
+# [helm-values]
+# shows = "the chart's objects are valid, and wrong values are refused"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 900
+# ///
+
 import json
 import subprocess
 import sys

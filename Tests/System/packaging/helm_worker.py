@@ -1,6 +1,16 @@
 #!/usr/bin/env python3
 """The program and the Deployment of docs/operating/kubernetes-workers.md run beside the chart. Needs root."""
 
+# /// rows
+# [helm-worker]
+# shows = "the manual's worker Deployment: credential, probes, drain"
+# tier = "proof"
+# needs = ["root", "network"]
+# pages = true
+# cores = 1.5
+# seconds = 900
+# ///
+
 import concurrent.futures
 import shutil
 import subprocess

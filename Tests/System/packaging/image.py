@@ -8,6 +8,14 @@ tls       one published port with TLS, under another user id and with a read-onl
 users     other user ids, on volumes as podman and as Docker make them
 released  the run commands of 0.3.0"""
 
+# /// rows
+# [image]
+# shows = "the image under podman: dev, one port, TLS, any user, a restore"
+# needs = ["root", "network", "module"]
+# pages = true
+# seconds = 2400
+# ///
+
 import os
 import re
 import shlex

@@ -2,13 +2,23 @@
 """The agent's side as others install it, outside this checkout. Each part is a word of --parts:
 
 wheel    its size, its manylinux tag, its bundled libraries; every numbered example of examples/ runs with it
-readme   the first screen of the README, word by word, in under a minute
+readme   the README's three commands, word by word, in under a minute; the example on its first screen
 swift    a package beside ones with well-known target names depends on this repository by its git URL; with
          --counts proof it is built, and its agents talk
 git      pip install git+URL: what it says without Swift; with --counts proof it builds
 debian   the wheel in a Debian 12 that has Python and nothing of Swift (--counts proof; root, debootstrap)
 debian13 the same in a Debian 13
 conda    the wheel under conda-forge's Python (--counts proof; micromamba)"""
+
+# /// rows
+# [outside]
+# shows = "wheel, git URLs, a Swift package, every example: elsewhere"
+# programs = ["example07"]
+# needs = ["network"]
+# pages = true
+# seconds = 900
+# full = 5400
+# ///
 
 import argparse
 import functools
@@ -201,7 +211,7 @@ def test_wheel(report: Report, a: argparse.Namespace, home: pathlib.Path) -> Non
 
 
 def test_readme(report: Report, a: argparse.Namespace, home: pathlib.Path) -> None:
-    """Runs the page's Python, and the three commands behind `make python`, in a home of their own."""
+    """Runs the three commands behind `make python`, and the example that the page quotes, in a home of their own."""
     make_wheel()
     page = (ROOT / "README.md").read_text()
     found = re.search(r"<!-- skip: install_outside.py runs these -->\n```bash\n(.*?)^```$", page, re.M | re.S)
@@ -221,15 +231,14 @@ def test_readme(report: Report, a: argparse.Namespace, home: pathlib.Path) -> No
         (home / name).symlink_to(ROOT / name)
     began = "began=$(date +%s%N)"
     told = 'echo "took $((($(date +%s%N) - began) / 1000000)) ms"'
-    talk = "agents/bin/python program.py"
-    (home / "program.py").write_text(program)
+    talk = 'PATH="$PWD/.build/release:$PATH" PYTHON=agents/bin/python examples/partner/run.sh'
     script = "\n".join(["trap 'kill $(jobs -p); wait' EXIT", began, commands, told, "echo PROGRAM", talk])
     said = run(["bash", "-c", script], 120, env=variables, cwd=home).stdout
     before, _, after = said.partition("PROGRAM")
     judge(report, "its three commands let two agents talk", "hears: guten Morgen" in before, said)
     seconds = int((re.findall(r"took (\d+) ms", before) or [1 << 20])[0]) / 1000
     report.check("in under a minute", seconds < 60, f"{seconds:.1f} s")
-    judge(report, "its program does the same", "HELLO" in after, after)
+    judge(report, "so does the example that it quotes", "Globex gets: refunded" in after, after)
 
 
 # --- Swift

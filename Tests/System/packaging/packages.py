@@ -7,6 +7,15 @@ service    a bare Debian 12 with systemd: install, two agents, remove, next vers
 
 --base FOLDER reuses a root made by debootstrap --variant=minbase."""
 
+# /// rows
+# [packages]
+# shows = "make install, the Debian package; the service in a bare Debian"
+# needs = ["network"]
+# pages = true
+# seconds = 180
+# full = 1800
+# ///
+
 import argparse
 import contextlib
 import functools

@@ -5,6 +5,17 @@ On each bed of --beds, a worker serves a native caller, and a caller calls a nat
 TLS. Their node, which also owns their queues, is killed while each of them has a call running. On Windows, the official
 MCP client also calls a skill through posthouse-mcp.exe."""
 
+# /// rows
+# [platforms]
+# shows = "Windows, arm64, Deno and Bun call and serve through a failover; MCP"
+# tier = "proof"
+# needs = ["network", "module", "beds"]
+# reads = ["Tests/System/packaging/without_node.py"]
+# pages = true
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import contextlib
 import itertools
 import json

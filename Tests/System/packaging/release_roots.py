@@ -6,6 +6,15 @@ bookworm    the tarball, the wheels, the Node.js package and the Debian package 
 trixie      the same in a bare Debian 13
 glibc-2.34  the tarball, a cluster and the wheels with the C and C++ libraries of RHEL 9's age (micromamba)"""
 
+# /// rows
+# [release-roots]
+# shows = "a call through each package: Debian 12, 13, glibc 2.34"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# pages = true
+# seconds = 1800
+# ///
+
 import os
 import pathlib
 import re

@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """The two wheels of `make release`: what is in them, and what pip and uv choose for each platform."""
 
+# /// rows
+# [wheel-choice]
+# shows = "pip and uv choose the right wheel and dependencies for each platform"
+# tier = "proof"
+# needs = ["network", "module", "beds"]
+# pages = true
+# seconds = 1800
+# ///
+
 import os
 import pathlib
 import re

@@ -1,6 +1,15 @@
 #!/usr/bin/env python3
 """The package on Windows Python, in Wine: python/tests/test_system.py, and workers that Ctrl-Break drains."""
 
+# /// rows
+# [windows-python]
+# shows = "in Wine: files, Ctrl-C, drains by Ctrl-Break, .cmd servers"
+# tier = "proof"
+# needs = ["network", "module", "beds"]
+# pages = true
+# seconds = 900
+# ///
+
 import functools
 import json
 import os

@@ -3,6 +3,18 @@
 local, and all other work goes through a second node. Agents return to a node that has restarted, and a lane follows a
 change of distance. Needs root."""
 
+# /// rows
+# [defaults]
+# alone = true
+# seconds = 600
+# [agent-bypass]
+# shows = "agents pass a region without a quorum, and return"
+# needs = ["root"]
+# [agent-bypass-pairs]
+# shows = "agents pass a region of two nodes, over TLS"
+# args = "--layout 2+2+1 --parts cut --tls yes"
+# ///
+
 import asyncio
 import functools
 import sys

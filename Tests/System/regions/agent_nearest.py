@@ -2,6 +2,14 @@
 """Three nodes at round trips of 90, 40 and 5 ms. Agents that name any of them land on the nearest, leave a node that
 falls silent or drains, and return. Each message arrives once, in order. Needs root."""
 
+# /// rows
+# [agent-nearest]
+# shows = "agents find the nearest of three regions, fail over, return"
+# cores = 1.5
+# seconds = 180
+# full = 900
+# ///
+
 import signal
 import sys
 import time

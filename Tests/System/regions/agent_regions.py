@@ -2,6 +2,14 @@
 """Three regions of one node each, which listen on 0.0.0.0. Agents take the nearest of their addresses, stay there while
 another region is down, and take sign-in and the registry along when their own node dies. Needs root."""
 
+# /// rows
+# [agent-regions]
+# shows = "agents stay near, and take sign-in and the registry along"
+# needs = ["root"]
+# cores = 1.5
+# seconds = 360
+# ///
+
 import asyncio
 import contextlib
 import functools

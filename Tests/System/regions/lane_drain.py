@@ -2,6 +2,18 @@
 """Calls with attempts=1 run in the lanes of a small region while its nodes restart, fill their disks, change their
 region or retire. No call fails, and no handler starts twice (root).  --layout 2+2+1  --parts NAME,..."""
 
+# /// rows
+# [defaults]
+# alone = true
+# seconds = 900
+# [lane-drain]
+# shows = "a lone node restarts, fills its disk or retires: no call fails"
+# needs = ["root"]
+# [lane-drain-pairs]
+# shows = "a region of two nodes restarts or fills a disk: no call fails"
+# args = "--layout 2+2+1 --parts restart,disk"
+# ///
+
 import asyncio
 import collections
 import contextlib

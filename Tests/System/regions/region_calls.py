@@ -2,6 +2,14 @@
 """Nine nodes in three distant regions. A call within a region waits for no round trip between regions, and a call to
 another region for one. Calls spill over when the local workers are full or killed. Needs root."""
 
+# /// rows
+# [region-calls]
+# shows = "nine nodes in three regions: round trips and spill-over"
+# needs = ["root"]
+# alone = true
+# seconds = 900
+# ///
+
 import asyncio
 import collections
 import functools

@@ -4,6 +4,18 @@ The jobs finish in their first attempt. Needs root.
 --cuts: regions, `leader` for that of etcd's leader, or `follower` for another  --failover-after DURATION
 --nodes-only 1: agents still reach the region  --jobs N (per skill, kind and region)  --secure 0"""
 
+# /// rows
+# [defaults]
+# needs = ["root"]
+# alone = true
+# seconds = 900
+# [region-cut-jobs]
+# shows = "jobs outlast the failover of their queue's region"
+# [region-cut-late]
+# shows = "jobs outlast a failover that comes after 10 s"
+# args = "--failover-after 10s"
+# ///
+
 import asyncio
 import functools
 import itertools

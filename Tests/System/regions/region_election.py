@@ -2,6 +2,14 @@
 """The region with etcd's leader is cut off, and the two others elect a leader in time for the default lease.
 Needs root.  --faults: `busy` stalls their loop 0 meanwhile; `healed` first cuts one of them off for 30 s"""
 
+# /// rows
+# [region-election]
+# shows = "etcd elects a leader on busy nodes, and after a heal"
+# needs = ["root"]
+# alone = true
+# seconds = 600
+# ///
+
 import asyncio
 import contextlib
 import functools

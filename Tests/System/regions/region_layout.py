@@ -5,51 +5,33 @@ silent, and its nodes can be forgotten.
 --old DIR   instead, a cluster of version 0.2.0 is upgraded and planned; `--old build` builds that version
 """
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [region-layout]
+# shows = "three regions get pools; a lost one is named and forgotten"
+# seconds = 400
+# [region-versions]
+# shows = "regions of 0.2.0: upgrade and plan"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# seconds = 3600
+# ///
+
 import functools
 import os
-import pathlib
 import signal
 import sys
 import time
-from typing import Any
 
 from harness.fleet import Fleet, line
 from harness.history import build_release
-from harness.node import Node, Publisher, Report, arguments, poll, read_channel
+from harness.node import Report, arguments
+from harness.region_fleet import CHANNELS, HIGHEST, check_messages, make_node, publish, settle, switch
 
 RELEASE = "d2d7aae"
 NODES = ("eu1", "us1", "ap1", "ap2")
-CHANNELS = [f"acme/rooms/r{number}" for number in range(20)]
-# These names hash into slots 4084 to 4095, which version 0.3.0 takes for pools.
-HIGHEST = ["acme/rooms/p79", "acme/rooms/p501", "acme/rooms/p117"]
-
-
-def make_node(programs: str, name: str, _: str, extra: list[str], **options: Any) -> Node:  # noqa: ANN401
-    extra = [word.replace("profile=local", "profile=wan") for word in extra]
-    return Node(programs, extra=[*extra, "--region", name[:2], "--zone", name], **options)
-
-
-def settle(f: Fleet) -> None:
-    def is_settled() -> bool:
-        rows = f.json("eu1", "check")
-        return all(row["result"] == "ok" for row in rows if row["check"] in ("members", "slots", "copies"))
-
-    f.expect("all replicas are in sync", lambda: poll(180, is_settled, 1), 0)
-
-
-def publish(f: Fleet, key: str, channels: list[str]) -> None:
-    publisher = Publisher(f.nodes["eu1"].grpc, f.nodes["eu1"].token(key))
-    for channel in channels:
-        publisher.publish(channel, b"stored")
-    publisher.finish()
-    f.report.check("messages are acknowledged", not publisher.refused and not publisher.error, publisher.error)
-
-
-def check_messages(f: Fleet, key: str, channels: list[str], at: str = "eu1") -> None:
-    node = f.nodes[at]
-    token = node.token(key)
-    lost = [name for name in channels if [one.payload for one in read_channel(node.grpc, token, name)] != [b"stored"]]
-    f.report.check("no message is lost", not lost, lost)
 
 
 def grow(f: Fleet, programs: str) -> str:
@@ -108,12 +90,6 @@ def lose_region(f: Fleet) -> None:
     settle(f)
     f.report.check("the other regions keep their lanes", lanes(f) == ["eu", "us"])
     check_messages(f, key, CHANNELS + HIGHEST)
-
-
-def switch(f: Fleet, name: str, programs: str) -> None:
-    f.nodes[name].programs = pathlib.Path(programs).resolve()
-    f.restart(name, *f.settings)
-    settle(f)
 
 
 def upgrade(f: Fleet, old: str) -> None:

@@ -2,14 +2,22 @@
 """One tenant fills a slow, lossy link between two nodes: with a large message of a channel, and with the calls of many
 agents. Another tenant's messages and calls pass, the link stays up, and `posthouse check` names it. Needs root."""
 
+# /// rows
+# [region-link-shares]
+# shows = "tenants share a slow link between nodes"
+# needs = ["root"]
+# alone = true
+# seconds = 400
+# ///
+
 import asyncio
 import functools
 import os
 import sys
-import time
 
 from harness import region_lab
 from harness.node import Report, arguments
+from harness.region_timing import opened, time_beside
 
 TENANTS = ("acme", "globex")
 LONGEST_WAIT_SECONDS = 4
@@ -23,23 +31,6 @@ async def serve(site, key, skill):
     worker.skill(skill, concurrency=64)(measure)
     await worker.open()
     await worker.start()
-
-
-async def opened(site, name, key):
-    agent = site.agent(name, key)
-    await agent.open()
-    return agent
-
-
-async def time_beside(load, step):
-    """Repeats a step until the load has ended, and returns the sorted durations."""
-    task, durations = asyncio.ensure_future(load), []
-    while not task.done():
-        began = time.monotonic()
-        await step()
-        durations.append(time.monotonic() - began)
-    await task
-    return sorted(durations)
 
 
 async def messages(site, keys, names):

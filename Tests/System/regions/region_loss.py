@@ -2,6 +2,12 @@
 """A cluster that grows region by region spreads etcd's votes, and survives its first region. Streams open while their
 tenant's owner in another region is silent, unless their key or tenant has ended."""
 
+# /// rows
+# [region-loss]
+# shows = "etcd's votes span regions; streams open without a far owner"
+# seconds = 300
+# ///
+
 import os
 import shutil
 import signal

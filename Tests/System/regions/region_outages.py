@@ -2,6 +2,14 @@
 """Nine nodes in three regions, of which one at a time is cut off or killed for 40 s. The other regions work again
 within 15 s, calls inside a cut region go on, and nothing is lost. Needs root.  --faults cut:eu,kill:us,..."""
 
+# /// rows
+# [region-outages]
+# shows = "each region is cut off, and one is killed"
+# needs = ["root"]
+# alone = true
+# seconds = 1500
+# ///
+
 import asyncio
 import collections
 import functools

@@ -2,6 +2,14 @@
 """An agent is revoked while one of three regions is cut off. The command names that region, and the revocation acts
 there after the repair. Needs root."""
 
+# /// rows
+# [region-policy]
+# shows = "a revocation while a region is cut off"
+# needs = ["root"]
+# alone = true
+# seconds = 600
+# ///
+
 import asyncio
 import functools
 import os

@@ -3,6 +3,25 @@
 fails, and no handler starts again. `--layout 3` is the same in one region. Needs root.
 --nodes us1,...  --down SECONDS  --rate CALLS (per second and region)  --secure 0 (without TLS and credentials)"""
 
+# /// rows
+# [defaults]
+# needs = ["root"]
+# cores = 1.5
+# [region-restart]
+# shows = "a rolling restart of 1+1+1 interrupts no call"
+# seconds = 900
+# [region-restart-221]
+# shows = "a rolling restart of 2+2+1 interrupts no call"
+# args = "--layout 2+2+1"
+# tier = "proof"
+# seconds = 1200
+# [region-restart-31]
+# shows = "a rolling restart of 3+1 interrupts no call"
+# args = "--layout 3+1"
+# tier = "proof"
+# seconds = 1200
+# ///
+
 import asyncio
 import functools
 import itertools

@@ -2,6 +2,13 @@
 """Addressed calls and control calls in three regions: they reach their worker through lanes, also in a cut and after
 a restart, and fail with worker_gone once that worker has stopped or is killed. Needs root."""
 
+# /// rows
+# [region-sessions]
+# shows = "addressed and control calls through lanes"
+# needs = ["root"]
+# seconds = 600
+# ///
+
 import asyncio
 import functools
 import sys

@@ -3,6 +3,26 @@
 jobs go on. With --timed 1, 99 % of those must finish within 3 s. --keyed 0 makes the large job a plain call.
 harness/region_transfer.py describes the --cases. Needs root."""
 
+# /// rows
+# [defaults]
+# needs = ["root"]
+# alone = true
+# [region-slow-links]
+# shows = "large jobs on lossy links: no failover"
+# args = "--mib 6"
+# seconds = 1500
+# [region-slow-timed]
+# shows = "32 MiB; small jobs take 3 s at most"
+# args = "--timed 1"
+# tier = "proof"
+# seconds = 4200
+# [region-slow-bbr]
+# shows = "32 MiB with BBR; small jobs take 3 s at most"
+# args = "--timed 1 --congestion bbr"
+# tier = "proof"
+# seconds = 4200
+# ///
+
 import functools
 import sys
 

@@ -2,6 +2,13 @@
 """etcd keeps a short log. A member that has missed more catches up by a snapshot, over far and lossy links.
 Needs root."""
 
+# /// rows
+# [region-snapshot]
+# shows = "a member of etcd catches up over lossy links"
+# needs = ["root"]
+# seconds = 900
+# ///
+
 import asyncio
 import functools
 import sys

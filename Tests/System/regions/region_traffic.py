@@ -2,29 +2,22 @@
 """Three nodes in three regions, with the profile wan. They come to rest, as their metrics show. What only polls carry
 still reaches every region: a registration, and a tenant's limit and stored bytes."""
 
-import re
+# /// rows
+# [region-traffic]
+# shows = "idle regions send little, and still hear of changes"
+# seconds = 300
+# ///
+
 import sys
 import tempfile
 import time
-import urllib.request
 
-from harness.cluster import NODES, Cluster, channel_of, skills, token, whole
+from harness.cluster import NODES, Cluster, channel_of, sent, skills, token, whole
 from harness.node import Publisher, Report, arguments, poll
 
-SERIES = re.compile(r'^posthouse_cluster_sent_bytes_total\{from_region="(\w+)",to_region="(\w+)"\} (\S+)$', re.M)
 # For each of the six directed pairs, with etcd's heartbeats. Nodes that skip no poll send over 3,000.
 RESTING_BYTES_PER_SECOND = 1_500
 WINDOW_SECONDS = 5
-
-
-def sent(c: Cluster) -> dict[tuple[str, str], float]:
-    """The bytes so far from each region to each other one."""
-    found = {}
-    for node in c.nodes.values():
-        with urllib.request.urlopen(f"http://{node['http']}/metrics", timeout=10) as answer:
-            series = SERIES.findall(answer.read().decode())
-        found |= {(source, target): float(value) for source, target, value in series if source != target}
-    return found
 
 
 def rests(report: Report, c: Cluster, what: str) -> None:

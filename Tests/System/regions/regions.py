@@ -3,6 +3,15 @@
 alone, whichever node its agents use. A tenant that is bound while it opens channels loses none. Bindings outlive a
 restart, and refusals say why."""
 
+# /// rows
+# [regions]
+# shows = "a bound tenant's messages and keys are on its region's disks alone"
+# cores = 1.5
+# seconds = 240
+# full = 600
+# http3 = true
+# ///
+
 import argparse
 import json
 import pathlib

@@ -4,6 +4,26 @@
 The first of them also waits for the cluster's failover. The later ones are timed against the same list with all regions
 up.  --silent REGION,...  --most-delay SECONDS (0: the times are only printed)"""
 
+# /// rows
+# [silent-region]
+# shows = "new agents list a frozen region first, over TLS"
+# args = "--silent eu"
+# tier = "ci"
+# cores = 1.5
+# seconds = 400
+# [silent-region-timed]
+# shows = "each frozen region costs new agents 1 s at most"
+# args = "--most-delay 1"
+# alone = true
+# seconds = 900
+# [silent-region-wasm]
+# shows = "the module passes a frozen region"
+# args = "--backend wasm --silent eu"
+# needs = ["module"]
+# cores = 1.5
+# seconds = 400
+# ///
+
 import argparse
 import asyncio
 import itertools

@@ -5,6 +5,20 @@ No two handlers of a call overlap, and each call has one outcome.
 --only PARTS  of stall, freeze, kill and versions. The last runs agents of 0.2.0, and is not run by default
 --old DIR     the released library; without it, it is built from the repository's history"""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# [lane-loss]
+# shows = "a lane's node freezes or dies in mid-call: no overlap, one result"
+# seconds = 600
+# [lane-versions]
+# shows = "agents of 0.2.0 in a cluster with lanes"
+# args = "--only versions"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# seconds = 3600
+# ///
+
 from __future__ import annotations
 
 import asyncio
@@ -18,17 +32,12 @@ from harness.deployment import Deployment, Version, deployed, until
 from harness.history import build_release, source_of
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
-from skill_versions import RELEASE, SKILLS, calls_go_on, outcome
+from harness.rollouts import SKILLS, calls_go_on, lanes, outcome
 
+RELEASE = "d2d7aae"
 NODE_OF = dict(zip(("eu", "us", "ap"), NODES, strict=True))
 REPEATABLE = ("plain", "stream", "pieces")
 PADDING = "x" * 1_500_000
-
-
-def lanes(deployment: Deployment, skill: str, figure: str) -> dict[str, int]:
-    """The lanes in which a figure of `queue show` is not 0."""
-    shown = deployment.ask("queue", "show", f"acme/{skill}")
-    return {lane["region"]: lane[figure] for lane in shown.get("lanes", []) if lane[figure]}
 
 
 class Scene:

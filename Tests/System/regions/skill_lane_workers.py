@@ -7,6 +7,13 @@ expiry     a replica whose credential expires finishes its calls, and gets no mo
 frozen     the other replica takes over a frozen replica's calls in all queues
 nested     a deadlock of a skill with itself is found across queues"""
 
+# /// rows
+# [skill-lane-workers]
+# shows = "replicas share their slots among three regions"
+# cores = 1.5
+# seconds = 480
+# ///
+
 from __future__ import annotations
 
 import asyncio

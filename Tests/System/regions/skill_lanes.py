@@ -2,6 +2,18 @@
 """Three nodes, one in each region. Calls use the lane and the workers of their region and spill over, keyed calls use
 the main queue, the queue commands cover lanes, and a binding closes them without losing a call.  --parts NAME,..."""
 
+# /// rows
+# [defaults]
+# cores = 1.5
+# seconds = 400
+# [skill-lanes]
+# shows = "calls stay in their region; queue commands and bindings cover lanes"
+# [skill-lanes-short]
+# shows = "a short form of skill-lanes"
+# args = "--parts streams,locality,commands"
+# tier = "ci"
+# ///
+
 import asyncio
 import contextlib
 import functools

@@ -2,6 +2,14 @@
 """An owner replicates large payloads over links of 2 Mbit/s: just after the links were fast, beside small calls of the
 same queue, and while its faster follower dies. The owner keeps its slots, and no stream closes. Needs root."""
 
+# /// rows
+# [slow-replicas]
+# shows = "small writes pass large ones to slow followers"
+# needs = ["root"]
+# alone = true
+# seconds = 400
+# ///
+
 import asyncio
 import functools
 import os
@@ -10,7 +18,7 @@ import time
 
 from harness import region_lab
 from harness.node import Report, arguments
-from region_link_shares import opened, time_beside
+from harness.region_timing import opened, time_beside
 
 # These bytes take over 12 s, which is longer than a publish waits for a silent quorum.
 LARGE_BYTES = 3 << 20

@@ -4,6 +4,14 @@ connections or failovers, and answers every call. Needs root.
 --layout 3+3 (before the region)  --joining NODES  --share 0.07 (of a core, for a node and its etcd)
 --starved us1,... (default: all)  --seconds (until the cluster must be at rest)"""
 
+# /// rows
+# [starved-cluster]
+# shows = "a region joins nodes with 7 % of a core each"
+# needs = ["root"]
+# alone = true
+# seconds = 900
+# ///
+
 import asyncio
 import functools
 import pathlib

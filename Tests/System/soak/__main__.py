@@ -1,5 +1,17 @@
 """Runs a release as in production, with faults, and checks the history. See docs/contributing/soak.md. Needs root."""
 
+# /// rows
+# [soak]
+# shows = "the release in three regions with faults: five minutes, or an hour"
+# tier = "proof"
+# needs = ["root", "network", "module"]
+# reads = ["Tests/System/soak"]
+# pages = true
+# alone = true
+# seconds = 1800
+# full = 5400
+# ///
+
 import argparse
 import os
 import pathlib

@@ -2,6 +2,12 @@
 """Admin tokens in a cluster: their life, names, read-only access, revocation while a node is down, and the audit log.
 Also the warnings about `allow_redacted`."""
 
+# /// rows
+# [admin-tokens]
+# shows = "admin tokens: life, read-only access, revocation, the audit log"
+# seconds = 240
+# ///
+
 import json
 import pathlib
 import subprocess

@@ -1,7 +1,14 @@
 #!/usr/bin/env python3
 """The authorisation matrix for keys that are bound to an agent: the token API, ChannelService, Skytale's streams
 and both SLIM families, at three nodes, which have the channel's tenant, its guest and the channel.
-`run.py --http3` runs it over HTTP/3."""
+The row authz-bound-http3 runs it over HTTP/3."""
+
+# /// rows
+# [authz-bound]
+# shows = "keys for one agent on every wire, at three nodes"
+# seconds = 240
+# http3 = true
+# ///
 
 import contextlib
 import json

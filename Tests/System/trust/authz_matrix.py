@@ -3,6 +3,14 @@
 of one that was granted it, of one whose grant was taken back, of a stranger, and by credentials that are
 revoked, suspended, of a too small scope, or none at all."""
 
+# /// rows
+# [authz]
+# shows = "every endpoint and message type by whom it may be used"
+# tier = "ci"
+# seconds = 180
+# http3 = true
+# ///
+
 import sys
 import urllib.parse
 

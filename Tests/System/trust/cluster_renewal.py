@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """A managed cluster renews its certificates, replaces its CA and evicts a node.  --only CASES  --seconds OF_LOAD"""
 
+# /// rows
+# [cluster-renewal]
+# shows = "managed certificates: renewal, a new CA, an eviction"
+# seconds = 1500
+# ///
+
 import contextlib
 import json
 import os

@@ -3,6 +3,14 @@
 a tenant on all of them within 5 s, signing keys that change without a refusal, what goes on without a node, tenants
 whose slots move."""
 
+# /// rows
+# [cluster-token]
+# shows = "tenants, keys, JWTs, invites and their ends on three nodes"
+# cores = 1.5
+# seconds = 180
+# http3 = true
+# ///
+
 import base64
 import concurrent.futures
 import json

@@ -2,6 +2,13 @@
 """A change of trust closes the open links of a node that has lost it, and fails no call otherwise: with an own CA, as
 tls.md says, and in a managed cluster, whose credentials and cards get the new CA."""
 
+# /// rows
+# [cluster-trust]
+# shows = "a change of trust closes open links, and fails no call"
+# pages = true
+# seconds = 1200
+# ///
+
 import collections
 import concurrent.futures
 import contextlib

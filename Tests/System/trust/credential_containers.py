@@ -5,6 +5,15 @@ rotated credential. Stored calls are answered, each idempotency key runs once, a
 Each process has an empty home, only read-only mounts, and POSTHOUSE_CREDENTIAL. Two further variables stand in for an
 installed wheel. Needs root."""
 
+# /// rows
+# [credential-containers]
+# shows = "read-only replicas: each key runs once"
+# needs = ["root"]
+# cores = 1.5
+# seconds = 420
+# full = 900
+# ///
+
 import collections
 import contextlib
 import os

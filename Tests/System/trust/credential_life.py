@@ -4,6 +4,12 @@ withdrawal, expiry, an issuer's token, and a dead letter.
 
 --old DIR  the library of version 0.2.0, for the agents that have plain API keys in the move"""
 
+# /// rows
+# [credential-life]
+# shows = "moving to credentials, rotation, other tenants, withdrawal"
+# seconds = 240
+# ///
+
 import json
 import pathlib
 import sys

@@ -5,6 +5,12 @@ tokens, a new CA and a new URL follow a renewal too.
 --life SECONDS  of the credentials under load; 30 makes a short run
 --nodes DIR     the programs of another version's nodes"""
 
+# /// rows
+# [credential-renewal]
+# shows = "credentials of two minutes are renewed under load, over TLS"
+# seconds = 900
+# ///
+
 import argparse
 import collections
 import concurrent.futures

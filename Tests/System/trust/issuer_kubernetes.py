@@ -2,6 +2,14 @@
 """A real kube-apiserver as the issuer: the manual's commands, then an agent without an API key that goes on over
 renewals, an outage of the issuer and a rotation of its key."""
 
+# /// rows
+# [issuer-kubernetes]
+# shows = "a service account of a real kube-apiserver signs in"
+# needs = ["network"]
+# pages = true
+# seconds = 600
+# ///
+
 import os
 import pathlib
 import sys

@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Tokens of an OIDC issuer: algorithms, refusals, rules, key rotation, an issuer that is down, expiry and renewal."""
 
+# /// rows
+# [issuers]
+# shows = "an OIDC issuer's tokens: refusals, rules, rotated keys, expiry and renewal"
+# tier = "ci"
+# pages = true
+# seconds = 120
+# ///
+
 import asyncio
 import json
 import pathlib

@@ -6,6 +6,34 @@ named error or event, and the liar reads nothing. In an ordinary channel it show
                  with --backend wasm, on the module
 --part policies  the lies about policies, which are in harness/lying_policies.py; likewise"""
 
+# /// rows
+# [defaults]
+# pages = true
+# [lying-relay]
+# shows = "a relay that swaps key packages and Welcomes is refused, or shows"
+# tier = "ci"
+# seconds = 180
+# [lying-calls]
+# shows = "no forged key, secret, caller or error, and no replay"
+# args = "--part calls"
+# tier = "ci"
+# seconds = 240
+# [lying-calls-wasm]
+# shows = "no forged call counts on the module"
+# args = "--part calls --backend wasm"
+# needs = ["module"]
+# seconds = 300
+# [lying-policies]
+# shows = "no forged, older or withheld policy counts"
+# args = "--part policies"
+# seconds = 240
+# [lying-policies-wasm]
+# shows = "no forged policy counts on the module"
+# args = "--part policies --backend wasm"
+# needs = ["module"]
+# seconds = 300
+# ///
+
 import base64
 import contextlib
 import functools

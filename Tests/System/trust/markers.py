@@ -4,6 +4,14 @@ searches everything the node leaves: logs, audit log, metrics, answers, data fil
 The signing-key file and digests are the exceptions; plaintext has none, nor have a tenant's root and the secrets
 of its credentials, which are also sought in the traffic of their agents."""
 
+# /// rows
+# [markers]
+# shows = "no secret and no plaintext anywhere"
+# pages = true
+# seconds = 180
+# http3 = true
+# ///
+
 import base64
 import glob
 import json

@@ -5,6 +5,23 @@ change exactly the agents that may call the skill find it.
 --old DIR   instead, `away` runs the programs of version 0.2.0; `--old build` builds them from the repository's history
 --only A,B  some of the parts; without `failover`, `host` has one node"""
 
+# /// rows
+# [peer-catalogue]
+# shows = "guests find exactly the exports that they can call, over TLS"
+# seconds = 600
+# [peer-versions]
+# shows = "exports to and from a peer of 0.2.0"
+# args = "--old build"
+# area = "upgrades"
+# needs = ["release d2d7aae"]
+# seconds = 3600
+# [peers-wasm]
+# shows = "the module is a guest"
+# args = "--backend wasm --only verification,suspension"
+# needs = ["module"]
+# seconds = 300
+# ///
+
 import json
 import sys
 import time

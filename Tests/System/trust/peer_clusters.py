@@ -3,6 +3,16 @@
 not of each other. The manual's commands lead to a call; agents of all three talk in one verified channel through a
 failover and partitions; revocations reach every node. Needs root."""
 
+# /// rows
+# [peer-clusters]
+# shows = "three clusters in one channel, with failover and partitions"
+# needs = ["root"]
+# pages = true
+# cores = 1.5
+# seconds = 600
+# full = 600
+# ///
+
 import json
 import pathlib
 import shutil

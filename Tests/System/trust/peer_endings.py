@@ -2,6 +2,13 @@
 """What a credential creates at peers ends with it, in a cluster whose tenants are on other nodes than its peers'
 accounts: guests' tokens, exports, and the grants of a tenant whose name is given away."""
 
+# /// rows
+# [peer-endings]
+# shows = "guests' tokens, exports and grants end with their makers, on three nodes"
+# pages = true
+# seconds = 400
+# ///
+
 import contextlib
 import sys
 

@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Two peers of one node each: exports, names, what a guest may do, limits, revocations, and rotated keys."""
 
+# /// rows
+# [peers]
+# shows = "two peer clusters: exports, names, guests' rights, limits and revocations"
+# tier = "ci"
+# pages = true
+# seconds = 120
+# ///
+
 import concurrent.futures
 import itertools
 import json

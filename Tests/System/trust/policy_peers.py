@@ -4,6 +4,12 @@ agent while nine others work on, and operators' commands cancel or hold stored j
 
 `--away FOLDER --only bans` gives the guests' cluster the programs of another version."""
 
+# /// rows
+# [policy-peers]
+# shows = "admitting and revoking between peers under load; operators' bans"
+# seconds = 600
+# ///
+
 import contextlib
 import json
 import os

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """A policy reaches every node, and outlasts restarts, failovers and restores.  --only CASES  --old PROGRAMS_OF_0.3.0"""
 
+# /// rows
+# [policy-storage]
+# shows = "policies reach all nodes, and outlast failovers and restores"
+# seconds = 900
+# ///
+
 import argparse
 import json
 import os

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """The queues of three nodes enforce a policy: callers, a partner's rate, and revoked workers and callers."""
 
+# /// rows
+# [queue-rights]
+# shows = "queues enforce a policy: callers, rates, revoked workers and callers"
+# seconds = 420
+# ///
+
 import asyncio
 import contextlib
 import os

@@ -2,6 +2,12 @@
 """Registrations made with a tenant's token, at three nodes: nobody else changes them, private ones are shown to their
 tenant only and to no other relay, and both hold over a restart. A tenant inherits none from a deleted namesake."""
 
+# /// rows
+# [registry-tenants]
+# shows = "owned and private registrations, at three nodes"
+# seconds = 180
+# ///
+
 import shutil
 import sys
 import tempfile

@@ -1,6 +1,12 @@
 #!/usr/bin/env python3
 """The relay checks and lists certificates, also across nodes.  --only CASES  --old PROGRAMS_OF_0.3.0"""
 
+# /// rows
+# [relay-certificates]
+# shows = "the relay checks certificates, and shows their expiry"
+# seconds = 600
+# ///
+
 import argparse
 import base64
 import hashlib

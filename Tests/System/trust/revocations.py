@@ -2,6 +2,12 @@
 """Nothing that was revoked returns without a warning. After a possible loss, what another node remembers is revoked
 again and `posthouse check` warns. A clean election brings nothing back and warns of nothing.  --only CASES"""
 
+# /// rows
+# [revocations]
+# shows = "nothing revoked returns without a warning, whatever is lost"
+# seconds = 900
+# ///
+
 import json
 import pathlib
 import shutil

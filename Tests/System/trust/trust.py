@@ -1,6 +1,14 @@
 #!/usr/bin/env python3
 """Members of a channel have tenants, roles and keys; guests get in and out; used keys leave an agent's directory."""
 
+# /// rows
+# [trust]
+# shows = "members' tenants, roles and keys; guests' grants; used keys leave the directory"
+# tier = "ci"
+# pages = true
+# seconds = 180
+# ///
+
 import asyncio
 import ctypes
 import hashlib

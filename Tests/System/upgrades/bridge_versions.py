@@ -3,6 +3,14 @@
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [bridge-versions]
+# shows = "MCP and A2A with a client, a worker or a relay of 0.3.0"
+# needs = ["release 3eed38b"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import contextlib
 import json
 import pathlib

@@ -4,6 +4,14 @@ rolled back and upgraded again. Old workers gain the rule for starting a call, a
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [dispatch-versions]
+# shows = "agents of 0.3.0 and failed jobs: upgrade and rollback"
+# needs = ["release 3eed38b"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import json
 import pathlib
@@ -14,9 +22,7 @@ from harness.cluster import NODES
 from harness.deployment import Version, deployed
 from harness.history import build_release, source_of
 from harness.node import Report, arguments
-from skill_dispatch import PROGRAMS, REGIONS
-from skill_rollout import stop
-from skill_versions import SKILLS, calls_go_on, outcome, upgrade
+from harness.rollouts import PROGRAMS, REGIONS, SKILLS, calls_go_on, outcome, stop, upgrade
 
 RELEASE = "3eed38b"
 

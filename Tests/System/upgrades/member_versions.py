@@ -3,6 +3,14 @@
 
 --old DIR  the released library; without it, it is built from the repository's history"""
 
+# /// rows
+# [member-versions]
+# shows = "an admin of 0.2.0 among members with credentials"
+# needs = ["release d2d7aae"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import os
 import pathlib
 import subprocess

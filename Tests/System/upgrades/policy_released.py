@@ -4,6 +4,13 @@ under a policy, which can name them as callers and revoke them.
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [policy-released]
+# shows = "credentials and agents of 0.3.0, with and without a policy"
+# needs = ["release 3eed38b"]
+# seconds = 3600
+# ///
+
 import os
 import pathlib
 import sys

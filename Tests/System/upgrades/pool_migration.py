@@ -6,6 +6,14 @@ letter and a running call. After a rolling upgrade all are whole, and no name de
 --nodes LIST  the nodes, each named after its region
 """
 
+# /// rows
+# [pool-migration]
+# shows = "names leave the pools of 0.3.0, and survive a region"
+# needs = ["release 3eed38b"]
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import contextlib
 import functools
@@ -18,8 +26,8 @@ from harness.deployment import until
 from harness.fleet import Fleet, line
 from harness.history import build_release
 from harness.node import Report, arguments
+from harness.region_fleet import CHANNELS, HIGHEST, check_messages, make_node, publish, settle, switch
 from harness.source_sdk import Agent, CallError, Retry
-from region_layout import CHANNELS, HIGHEST, check_messages, make_node, publish, settle, switch
 
 RELEASE = "3eed38b"
 SKILLS = ["report-444", "report-930"]

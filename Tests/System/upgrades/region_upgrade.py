@@ -4,6 +4,14 @@ the replicas over the regions, and the calls of running agents become local. Nee
 
 --old DIR  the released programs; without it they are built from the repository's history"""
 
+# /// rows
+# [region-upgrade]
+# shows = "three regions are upgraded from 0.2.0 under load"
+# needs = ["root", "release d2d7aae"]
+# alone = true
+# seconds = 3600
+# ///
+
 import asyncio
 import collections
 import functools

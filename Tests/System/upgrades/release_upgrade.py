@@ -4,6 +4,15 @@ Agents make calls over TLS all the time, and jobs and messages from before must 
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [release-upgrade]
+# shows = "0.3.0 on etcd 3.4 to the tarball and back, under load"
+# needs = ["network", "module", "release 3eed38b"]
+# pages = true
+# cores = 1.5
+# seconds = 3600
+# ///
+
 import asyncio
 import os
 import pathlib

@@ -4,36 +4,32 @@ Each feature that an old node lacks gives a clear error, and works after the upg
 
 --old DIR  the released programs and library; without it they are built from the repository's history"""
 
+# /// rows
+# [skill-versions]
+# shows = "agents of 0.2.0 with new ones, through a rolling upgrade"
+# needs = ["release d2d7aae"]
+# cores = 1.5
+# seconds = 3600
+# full = 3600
+# ///
+
 from __future__ import annotations
 
 import asyncio
-import collections
 import pathlib
 import subprocess
 import sys
-import time
 import uuid
-from collections.abc import Awaitable
 
-from harness.cluster import NODES, whole
-from harness.deployment import Deployment, Peer, Version, deployed, until
+from harness.cluster import NODES
+from harness.deployment import Deployment, Version, deployed, until
 from harness.history import build_release, source_of
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
+from harness.rollouts import SKILLS, calls_go_on, outcome, upgrade
 
 RELEASE = "d2d7aae"
-# Each is named by the versions of its workers.
-SKILLS = ["old", "new", "both"]
-KINDS = ("plain", "submitted", "retries", "fails")
 FEATURES = {"delay": 0.1, "affinity": "a", "group": "g", "strict_key": True}
-
-
-async def outcome(work: Awaitable[object]) -> str:
-    try:
-        await work
-    except posthouse.PosthouseError as error:
-        return f"{error.code}: {error}"
-    return "done"
 
 
 class Features:
@@ -108,27 +104,6 @@ class Features:
         log = self.deployment.folder / "log"
         has_warned = await until(lambda: all(word in log.read_text() for word in ("progress", "attempt")), 10)
         self.report.check("the worker logs that the node lacks them", has_warned, log.read_text()[-600:])
-
-
-async def calls_go_on(callers: list[Peer], workers: list[Peer], count: int) -> bool:
-    """Waits until each caller has so many new results of each skill and kind, and each worker has answered it."""
-    began = time.monotonic()
-
-    def has_enough(caller: Peer) -> bool:
-        results = caller.events("result", since=began)
-        counts = collections.Counter((line["skill"], line["kind"]) for line in results)
-        answering = {line.get("worker") for line in results if line["skill"] == "both"}
-        has_counts = all(counts[skill, kind] >= count for skill in SKILLS for kind in KINDS)
-        return has_counts and all(worker.process.pid in answering for worker in workers)
-
-    return await until(lambda: all(map(has_enough, callers)), 120 + count)
-
-
-async def upgrade(deployment: Deployment, node: str, programs: str) -> bool:
-    cluster = deployment.cluster
-    await asyncio.to_thread(cluster.run, "kill", node, "--term")
-    started = await asyncio.to_thread(cluster.run, "start", node, programs=programs)
-    return started.returncode == 0 and await until(lambda: whole(cluster))
 
 
 async def run(report: Report, deployment: Deployment, old: Version, programs: str, count: int) -> None:

@@ -4,6 +4,14 @@ copies, and the loss of a disk loses no message of either version.
 
 --old DIR  the released programs; without it they are built from the repository's history"""
 
+# /// rows
+# [upgrade]
+# shows = "a cluster of the released version is upgraded under load, and has copies"
+# tier = "proof"
+# needs = ["release 56d3926"]
+# seconds = 1800
+# ///
+
 import argparse
 import pathlib
 import shutil
