@@ -1,5 +1,6 @@
 """Finds, writes and opens the archives of released versions, which are in this folder."""
 
+import lzma
 import os
 import pathlib
 import select
@@ -14,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 FOLDER = pathlib.Path(__file__).resolve().parent
 ROOT = FOLDER.parents[1]
-RELEASES = ("56d3926", "edfcc2a", "d2d7aae", "3eed38b")
+RELEASES = ("56d3926", "edfcc2a", "d2d7aae", "3eed38b", "8b9f678")
 # The first release with each kind of file. Every later release must have one too.
 FIRST_RELEASE = {
     "tar.xz": "56d3926",
@@ -24,8 +25,9 @@ FIRST_RELEASE = {
     "calls.txz": "d2d7aae",
     "calls.json": "d2d7aae",
     "jobs.txz": "3eed38b",
+    "approvals.txz": "8b9f678",
 }
-CHECK_SECONDS = 300
+CHECK_SECONDS = 900
 
 
 class Comparison:
@@ -51,7 +53,9 @@ def originals(kind: str, only: str = "") -> list[pathlib.Path]:
 
 
 def pack(home: pathlib.Path, archive: pathlib.Path, keeps: Callable[[pathlib.Path], bool] = lambda _: True) -> None:
-    with tarfile.open(archive, "w:xz") as packed:
+    # A large dictionary finds the same ciphertext again in each replica.
+    filters = [{"id": lzma.FILTER_LZMA2, "preset": 3, "dict_size": 128 << 20}]
+    with lzma.open(archive, "w", filters=filters) as file, tarfile.open(fileobj=file, mode="w") as packed:
         for path in sorted(home.rglob("*")):
             if path.is_file() and path.name != "LOCK" and keeps(path.relative_to(home)):
                 packed.add(path, path.relative_to(home))

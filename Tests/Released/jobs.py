@@ -24,7 +24,7 @@ from collections.abc import AsyncIterator
 
 from agents import ANSWER_SECONDS, use_build
 from archives import FOLDER, Comparison, check_archives, originals, pack, run_unpacked
-from calls import Peer, outcome, posthouse
+from calls import Node, Peer, outcome, posthouse
 
 LARGE = "0123456789" * 250_000
 PARTS = 500
@@ -36,7 +36,7 @@ def agent(name: str) -> posthouse.Agent:
     return posthouse.Agent(credential=pathlib.Path(f"{name}.cred"))
 
 
-def run_offline(node: Peer, *words: str) -> str:
+def run_offline(node: Node, *words: str) -> str:
     return subprocess.check_output([node.programs / "posthouse", *words], stdin=subprocess.DEVNULL, text=True).strip()
 
 

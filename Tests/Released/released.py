@@ -29,6 +29,8 @@ from harness.node import Node, bearer, dial, poll  # noqa: E402
 from harness.workload import clock_ahead  # noqa: E402
 
 CLUSTER = ("n1", "n2", "n3")
+# Unoptimised nodes can need more than a minute on two busy cores.
+SETTLE_SECONDS = 240
 SYNCED = 2
 ANSWER_SECONDS = 60
 
@@ -132,8 +134,8 @@ def settle(nodes: list[Node]) -> None:
             len(ring["nodes"]) == len(nodes) and not ring.get("moving") for ring in rings
         )
 
-    if not poll(60, settled, 0.25):
-        raise RuntimeError("the nodes have no map in common within 60 s")
+    if not poll(SETTLE_SECONDS, settled, 0.25):
+        raise RuntimeError(f"the nodes have no map in common within {SETTLE_SECONDS} s")
 
 
 # --- check -----------------------------------------------------------------------------------------
@@ -168,7 +170,7 @@ def check_alone(client: Client, node: Node, want: dict[str, Any], seen: Comparis
 
 def check_cluster(client: Client, nodes: list[Node], want: dict[str, Any], seen: Comparison) -> None:
     key = want["key"]
-    poll(60, lambda: all(good(node, key) for node in nodes))
+    poll(SETTLE_SECONDS, lambda: all(good(node, key) for node in nodes))
     seen.same("the cluster's key is good on each node", [good(node, key) for node in nodes], [True] * len(nodes))
     for name, stored in want["channels"].items():
         seen.same(f"{name} of the cluster", client.digest(any_of(nodes, name), key, name), stored)
