@@ -1,9 +1,12 @@
 # Two commands matter: `make demo` shows Posthouse at work, `make test` checks it.
 .DEFAULT_GOAL := help
-.PHONY: help setup build python module node deb release install uninstall demo docs quick test test-all proof soak bench check sanitize fuzz clean
+.PHONY: help setup build python module node deb release install uninstall demo docs quick test test-all proof verdict soak bench check sanitize fuzz clean
 
 # BIN names a folder of built programs to package or install instead of the release build.
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
+
+# $(call rows,TIER) runs the checks up to a tier. The runner requires Python, and installs the rest itself.
+rows = ops/dev/setup --quiet --no-python demo && ops/dev/test --tier $(1) $(if $(SHARD),--shard '$(SHARD)') $(if $(AGAIN),--again)
 
 help: ## This list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -43,24 +46,26 @@ docs: ## The manual as a site with search: build/docs/; SERVE=1 serves it
 	@ops/dev/docs $(if $(SERVE),--serve)
 quick: ## Lint of changed files, and the tests nearest to them, unoptimised; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')
-test: ## Suites, released data, linters, simulators, the main end-to-end tests
-	@ops/dev/test
-test-all: ## The same with more seeds and every end-to-end test
-	@ops/dev/test --all
-proof: ## The full counts (hours); takes STEPS, and resumes; results in build/proofs/results.md
-	@ops/dev/proof $(if $(TRY),--try) $(if $(AGAIN),--again) $(if $(LIST),--list) $(STEPS)
+test: ## Linters, suites, released data and a failover, unoptimised; takes SHARD=area and AGAIN=1
+	@$(call rows,test)
+test-all: ## Every test of behaviour (hours); resumes, and takes SHARD and AGAIN
+	@$(call rows,all)
+proof: ## Also sanitizers, other platforms, packages, the soak and full counts; takes SHARD and AGAIN
+	@$(call rows,proof)
+verdict: ## The result of every check for these sources
+	@ops/dev/test --verdict
 soak: $(if $(RELEASE),,release) ## An hour in three regions with faults, as root; takes RELEASE=folder and MINUTES
-	@ops/dev/setup test
+	@ops/dev/setup ci
 	@.venv/bin/python Tests/System/soak --release "$(or $(RELEASE),build/release)" --minutes "$(or $(MINUTES),60)"
 bench: ## Speed, as in docs/benchmarks.md
 	@ops/dev/setup everything
 	@ops/dev/bench
-check: ## Format, import law, tidiness, docs
-	@ops/dev/setup test
-	@ops/dev/check
+check: SHARD = lint
+check: ## The linters of make test
+	@$(call rows,test)
+sanitize: SHARD = sanitizers
 sanitize: ## The suites, and three nodes under calls, with the thread and the address sanitizer
-	@ops/dev/sanitize thread
-	@ops/dev/sanitize address
+	@$(call rows,proof)
 fuzz: ## Mutated input for every decoder
 	@ops/dev/setup build
 	@ops/dev/fuzz

@@ -32,7 +32,7 @@ jobs:
           persist-credentials: false
           sparse-checkout: |
             python/tests
-            Tests/interop
+            Tests/System
       - uses: actions/download-artifact@v8
         with:
           name: ${{ inputs.artifact }}

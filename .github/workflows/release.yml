@@ -50,8 +50,11 @@ jobs:
           path: build/release
           if-no-files-found: error
           overwrite: true
-      # On x86-64 this includes Windows in Wine, and the other beds of ops/dev/beds.
       - run: make test-all POSTHOUSE_RELEASE="$PWD/build/release"
+      # On x86-64 this includes Windows in Wine, and the other beds of ops/dev/beds.
+      - run: ops/dev/test 'helm-*' compose gateway-image release-roots soak platforms wheel-choice windows-python
+        env:
+          POSTHOUSE_RELEASE: build/release
 
   platforms:
     needs: build

@@ -33,7 +33,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - run: make test
+      - run: .ci/run
 
   beds:
     name: Windows in Wine, arm64 in qemu, Deno and Bun
@@ -54,8 +54,7 @@ jobs:
           path: build/release/posthouse-*-any.whl
           if-no-files-found: error
           overwrite: true
-      - run: ops/dev/setup test beds && ops/dev/beds
-      - run: .venv/bin/python Tests/interop/run.py --only platforms,wheel-choice,windows-python
+      - run: ops/dev/test platforms wheel-choice windows-python
         env:
           POSTHOUSE_RELEASE: build/release
 

@@ -8,6 +8,8 @@ if [ -n "${POSTHOUSE_INCREMENTAL:-}" ]; then
   # SwiftPM's debug configuration compiles file by file. The release configuration always compiles whole targets.
   scratch=$scratch/incremental
   configuration=debug
+elif [ -n "${POSTHOUSE_SANITIZER:-}" ]; then
+  scratch=$scratch/$POSTHOUSE_SANITIZER
 elif [ -n "${POSTHOUSE_UNOPTIMISED:-}" ]; then
   scratch=$scratch/unoptimised
 fi
@@ -29,13 +31,15 @@ fi
 
 # swift_build ARGUMENT ...: the one release build that programs and tests share (docs/contributing/building.md).
 swift_build() {
-  local commit='' flags=() allocator=()
+  local commit=${POSTHOUSE_COMMIT:-} flags=() allocator=()
   [ -n "${POSTHOUSE_DEBUG_INFO:-}" ] || flags+=(-debug-info-format none)
-  [ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || flags+=(-Xswiftc -Onone)
+  # Without optimisation, the compiler would by default check each target a second time, to write its interface.
+  [ -z "${POSTHOUSE_UNOPTIMISED:-}" ] || flags+=(-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo)
+  [ -z "${POSTHOUSE_SANITIZER:-}" ] || flags+=(--sanitize="$POSTHOUSE_SANITIZER")
   if [ $configuration = debug ]; then
     # These programs report no commit, because a new commit makes SwiftPM plan the whole build again.
     flags+=(--disable-index-store -Xswiftc -use-ld=lld)
-  elif [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
+  elif [ -z "$commit" ] && [ -e .git ] && commit=$(git rev-parse --short=7 HEAD 2>/dev/null); then
     git diff --quiet HEAD || commit+=+
   fi
   # The compiler is faster with jemalloc. The dynamic loader prints an error if the library is not installed.

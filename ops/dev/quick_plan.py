@@ -20,6 +20,8 @@ SUITE_INPUTS = {
         "Proto/port.json",
         "Proto/protogen/",
         "VERSION",
+        "Node/Console/page/",
+        "ops/dev/gen_console.py",
         "ops/dev/regen",
         "ops/dev/gen_faults.py",
         "ops/dev/gen_openapi.py",
@@ -29,7 +31,7 @@ SUITE_INPUTS = {
 # The same for end-to-end tests.
 TEST_INPUTS = {
     "ops": ("ops/config/", "ops/logrotate/", "ops/prometheus/", "ops/systemd/"),
-    "nodejs-suite": ("nodejs/", "Tests/Suites/nodejs/"),
+    "nodejs-suite-short": ("nodejs/", "Tests/Suites/nodejs/"),
     "nodejs": ("include/", "examples/c/", "ops/dev/node", "ops/dev/library"),
     "procedure-marks": ("docs/operating/",),
     "readme": ("docs/operating/install.md",),
@@ -41,8 +43,8 @@ TEST_INPUTS = {
 }
 # Files that only an agent on the WebAssembly module runs, and the tests whose short forms run such an agent.
 MODULE_INPUTS = {
-    "python-wasm": ("Agent/Module/", "Clib/CModule", "ops/dev/module", "python/posthouse/_backend/wasm/"),
-    "nodejs-wasm": ("nodejs/src/module/",),
+    "python-wasm-short": ("Agent/Module/", "Clib/CModule", "ops/dev/module", "python/posthouse/_backend/wasm/"),
+    "nodejs-wasm-short": ("nodejs/src/module/",),
 }
 # The modules of python/posthouse that each file of python/tests is about. A folder stands for all modules in it.
 PYTHON_TOPICS = {
@@ -102,6 +104,8 @@ class Plan:
     end_to_end: set[str] = field(default_factory=set)
     # End-to-end tests that require the module to be built.
     on_module: set[str] = field(default_factory=set)
+    # The rows of changed system tests. They run on the builds that they declare.
+    changed_rows: set[str] = field(default_factory=set)
     # Changed files that none of these tests runs, documents aside.
     untested: list[str] = field(default_factory=list)
 
@@ -152,11 +156,11 @@ def plan_for_file(file: str, targets: list[Target], scripts: dict[str, str]) -> 
     if with_dependants(touched, targets) & CALL_PATH:
         python.add(CROSS_SECTION)
 
-    end_to_end = {name for name, script in scripts.items() if script == file}
-    end_to_end.update(name for name, inputs in TEST_INPUTS.items() if file.startswith(inputs))
+    changed_rows = {name for name, script in scripts.items() if script == file}
+    end_to_end = {name for name, inputs in TEST_INPUTS.items() if file.startswith(inputs)}
     end_to_end.update(test for name in touched for test in PROGRAM_TESTS.get(name, []))
     on_module = {name for name, inputs in MODULE_INPUTS.items() if file.startswith(inputs) and not file.endswith(".md")}
-    return Plan(touched, suites, python, end_to_end, on_module)
+    return Plan(touched, suites, python, end_to_end, on_module, changed_rows)
 
 
 def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> Plan:
@@ -169,7 +173,9 @@ def plan(changed: list[str], targets: list[Target], scripts: dict[str, str]) -> 
         whole.python |= part.python
         whole.end_to_end |= part.end_to_end
         whole.on_module |= part.on_module
-        if not (part.suites or part.python or part.end_to_end or part.on_module or file.endswith(".md")):
+        whole.changed_rows |= part.changed_rows
+        has_test = part.suites or part.python or part.end_to_end or part.on_module or part.changed_rows
+        if not (has_test or file.endswith(".md")):
             whole.untested.append(file)
         if file.endswith(".swift"):
             # This suite checks the imports of every source file.

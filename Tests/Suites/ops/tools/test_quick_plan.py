@@ -6,7 +6,8 @@ import unittest
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 sys.path.insert(0, str(ROOT / "ops/dev"))
-from quick_plan import PYTHON_TOPICS, Target, plan  # noqa: E402
+from quick_plan import MODULE_INPUTS, PYTHON_TOPICS, TEST_INPUTS, Target, plan  # noqa: E402
+from runner import rows  # noqa: E402
 
 
 def target(name, path, *imports):
@@ -39,7 +40,7 @@ class Choice(unittest.TestCase):
             ("python/posthouse/skytale/client.py", "", "quick test_clients.py", ""),
             ("python/posthouse/new.py", "", "quick", ""),
             ("python/tests/test_jobs.py", "", "quick test_jobs.py", ""),
-            ("nodejs/src/worker.ts", "", "", "nodejs-suite"),
+            ("nodejs/src/worker.ts", "", "", "nodejs-suite-short"),
             ("Proto/schema/a.proto", "ProtoTests", "", ""),
             ("VERSION", "ProtoTests", "", ""),
             ("Tests/System/node/killloop.py", "", "", "killloop"),
@@ -50,15 +51,16 @@ class Choice(unittest.TestCase):
         ]:
             with self.subTest(file):
                 chosen = plan([file], TARGETS, {"killloop": "Tests/System/node/killloop.py"})
-                found = [" ".join(sorted(names)) for names in (chosen.suites, chosen.python, chosen.end_to_end)]
+                system = chosen.end_to_end | chosen.changed_rows
+                found = [" ".join(sorted(names)) for names in (chosen.suites, chosen.python, system)]
                 self.assertEqual(found, [suites, python, end_to_end])
                 self.assertEqual(chosen.untested, [])
 
     def test_only_the_modules_own_files_have_it_built(self):
         for file, tests in {
-            "Agent/Module/ModuleHost/A.swift": {"python-wasm"},
-            "python/posthouse/_backend/wasm/cache.py": {"python-wasm"},
-            "nodejs/src/module/host.ts": {"nodejs-wasm"},
+            "Agent/Module/ModuleHost/A.swift": {"python-wasm-short"},
+            "python/posthouse/_backend/wasm/cache.py": {"python-wasm-short"},
+            "nodejs/src/module/host.ts": {"nodejs-wasm-short"},
             "Agent/Module/README.md": set(),
             "Agent/AgentKit/A.swift": set(),
         }.items():
@@ -72,6 +74,9 @@ class Choice(unittest.TestCase):
             with self.subTest(name):
                 self.assertTrue((ROOT / "python/tests" / name).exists())
                 self.assertEqual(set(topics.split()) - modules, set())
+
+    def test_inputs_name_rows_that_exist(self):
+        self.assertLessEqual({*TEST_INPUTS, *MODULE_INPUTS}, {row.name for row in rows.load(ROOT)})
 
     def test_files_without_a_test_are_named(self):
         files = ["Tests/Fuzz/fuzz/A.swift", "ops/package/deb", "python/posthouse/client.py"]

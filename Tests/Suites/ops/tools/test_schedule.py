@@ -1,0 +1,58 @@
+"""The runner's schedule under random rows, orders and failed steps."""
+
+import pathlib
+import random
+import sys
+import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[4] / "ops/dev"))
+from runner.rows import BUILDS, Row  # noqa: E402
+from runner.schedule import Schedule  # noqa: E402
+from runner.steps import Step, steps_before, steps_for  # noqa: E402
+
+
+def random_row(draw, name):
+    return Row(
+        name,
+        "area",
+        "shows",
+        "true",
+        seconds=draw.randint(1, 99),
+        build=draw.choice(BUILDS),
+        programs=draw.choice([(), ("A",)]),
+        needs=draw.choice([(), ("root", "network"), ("module",), ("release 3eed38b",)]),
+        cores=draw.choice([0.5, 1, 1.5, 4]),
+        alone=draw.random() < 0.1,
+    )
+
+
+class Schedules(unittest.TestCase):
+    def test_each_row_runs_once_after_its_steps_and_within_the_cores(self):
+        for seed in range(300):
+            with self.subTest(seed):
+                self.run_seed(random.Random(seed))
+
+    def run_seed(self, draw):
+        rows = [random_row(draw, f"r{number}") for number in range(draw.randint(1, 20))]
+        schedule = Schedule(steps_for(rows), rows, cores=2, least_cores=0, durations={})
+        running, done, failed = [], [], set()
+        while not schedule.is_finished:
+            while job := schedule.start_next():
+                if isinstance(job, Row):
+                    self.assertLessEqual(steps_before(job), set(done))
+                running.append(job)
+            beside = [job for job in running if isinstance(job, Row)]
+            self.assertTrue(len(beside) <= 1 or sum(row.cores for row in beside) <= 2)
+            self.assertTrue(len(running) == 1 or not any(row.alone for row in beside))
+            self.assertLessEqual(sum(isinstance(job, Step) and job.compiles for job in running), 1)
+            job = running.pop(draw.randrange(len(running)))
+            if isinstance(job, Step) and draw.random() < 0.1:
+                schedule.fail(job)
+                failed.add(job.name)
+            else:
+                schedule.finish(job)
+                done.append(job.name)
+        for row in rows:
+            # A build's tests are not built once its product has failed.
+            is_blocked = any(step.endswith(name) for step in steps_before(row) for name in failed)
+            self.assertEqual(done.count(row.name), 0 if is_blocked else 1, row)

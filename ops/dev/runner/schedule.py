@@ -1,0 +1,67 @@
+"""Decides which steps and rows start next.
+
+Steps run at the lowest priority, on whatever the rows leave of the processor, so only rows count against the cores.
+"""
+
+from collections.abc import Mapping
+
+from runner.rows import Row
+from runner.steps import Step, steps_before
+
+
+class Schedule:
+    def __init__(
+        self, steps: list[Step], rows: list[Row], cores: float, least_cores: float, durations: Mapping[str, float]
+    ) -> None:
+        """A row counts as `least_cores` at least. `durations` has the seconds of the rows that have run before."""
+        self._cores = cores
+        self._least_cores = least_cores
+        self._steps = list(steps)
+        # Large and long rows come first, and small ones fill the gaps.
+        self._rows = sorted(rows, key=lambda row: (-row.cores, -durations.get(row.name, row.seconds / 4)))
+        self._unfinished = {step.name for step in steps}
+        self._running: list[Step | Row] = []
+
+    @property
+    def is_finished(self) -> bool:
+        return not (self._steps or self._rows or self._running)
+
+    def start_next(self) -> Step | Row | None:
+        """Returns a step or a row that may start now. It counts as running until `finish`."""
+        if step := next(filter(self._admits_step, self._steps), None):
+            self._steps.remove(step)
+            self._running.append(step)
+            return step
+        # A row that runs alone leaves most of the processor idle, so it waits until no other row can start.
+        for row in sorted(self._rows, key=lambda row: row.alone):
+            if self._admits_row(row):
+                self._rows.remove(row)
+                self._running.append(row)
+                return row
+        return None
+
+    def finish(self, job: Step | Row) -> None:
+        self._running.remove(job)
+        if isinstance(job, Step):
+            self._unfinished.remove(job.name)
+
+    def fail(self, step: Step) -> None:
+        """Drops the steps and rows that wait for this step."""
+        self._running.remove(step)
+        later = [other for other in self._steps if other.after == step.name]
+        self._steps = [other for other in self._steps if other not in later]
+        dropped = {one.name for one in (step, *later)}
+        self._rows = [row for row in self._rows if not steps_before(row) & dropped]
+
+    def _admits_step(self, step: Step) -> bool:
+        return not (step.compiles and any(isinstance(job, Step) and job.compiles for job in self._running))
+
+    def _admits_row(self, row: Row) -> bool:
+        if steps_before(row) & self._unfinished:
+            return False
+        if row.alone:
+            return not self._running
+        beside = [job for job in self._running if isinstance(job, Row)]
+        if any(other.alone for other in beside):
+            return False
+        return not beside or sum(max(one.cores, self._least_cores) for one in (row, *beside)) <= self._cores
