@@ -19,6 +19,7 @@ from posthouse import Agent, PosthouseError, Retry, RetryPolicy, TransportError
 MIB = 1 << 20
 
 
+@pytest.mark.optimised
 def test_values_come_back_as_they_were_and_free_their_space(skill, new_agent, serving, cli, show_queue):
     serving(echo)
     caller = new_agent("caller")

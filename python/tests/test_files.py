@@ -97,6 +97,7 @@ def test_a_file_is_a_plain_value(tmp_path):
         File("photo.png")
 
 
+@pytest.mark.optimised
 def test_a_photo_fits_the_default_limit_and_its_schema(skill, serving):
     def rename(call: Call[File]) -> File:
         return dataclasses.replace(call.input, name="renamed")

@@ -33,6 +33,7 @@ With `--backend wasm` the package uses its module.
 # args = "--parts suite,websocket,issuer --websocket-files calls.mjs"
 # tier = "test"
 # build = "unoptimised"
+# cores = 1
 # seconds = 600
 # [nodejs-wasm]
 # shows = "the package's suite on the module"
