@@ -3,7 +3,7 @@
 
 # /// rows
 # [dev]
-# shows = "posthouse dev: the README's program, restarts, taken ports, signals"
+# shows = "posthouse dev: the manual's first program, restarts, taken ports, signals"
 # tier = "ci"
 # pages = true
 # seconds = 180

@@ -76,7 +76,7 @@ class Processes:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                process_group=0,
+                start_new_session=True,
             )
         self._running[process.pid] = Started(job, process, time.monotonic(), log, folder)
 
@@ -111,7 +111,8 @@ class Processes:
 
     def _command(self, job: Step | Row) -> list[str]:
         if isinstance(job, Step):
-            return ["nice", "-n", "19", "bash", "-c", job.run]
+            # Where Linux shares the processor among sessions, only the session's own priority counts against rows.
+            return ["nice", "-n", "19", "bash", "-c", f"echo 19 2>/dev/null >/proc/self/autogroup; exec {job.run}"]
         # At SIGABRT, Python prints where each of its threads stands. The shell stays, to reap orphans as process 1.
         limit = f"timeout --foreground --signal=ABRT --kill-after=2 {job.seconds}"
         script = f". ops/dev/lib.sh; {limit} {job.run}; exit $?"
