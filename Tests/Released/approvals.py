@@ -28,7 +28,7 @@ from calls import outcome, posthouse
 from jobs import agent, collect, run_offline
 
 sys.path.insert(0, str(ROOT / "Tests/System"))
-from harness.managed import ManagedNode  # noqa: E402
+from harness.cluster_node import ClusterNode  # noqa: E402
 from harness.node import poll  # noqa: E402
 
 REGIONS = {"n1": "eu", "n2": "us", "n3": "ap"}
@@ -41,24 +41,24 @@ DAY_SECONDS = 86_400
 AGE_SECONDS = 600
 
 
-class Member(ManagedNode):
+class Member(ClusterNode):
     """A node whose data directory is in an archive's folder. That directory stores the node's ports."""
 
     def __init__(self, programs: str, folder: pathlib.Path, name: str) -> None:
-        super().__init__(programs, name, {})
-        self.data = str(folder / name)
+        super().__init__(programs, name, str(folder / name))
+        self.manage()
         # A starting node can be silent for seconds on a busy machine, and failovers would add to the load.
-        self.extra = ["--set", "cluster.failover_after=0s"]
+        self.configure("cluster.failover_after=0s")
 
-    def run(self, *words: str) -> str:
+    def operate(self, *words: str) -> str:
         return self.posthouse(*words, offline=True).stdout.strip()
 
-    def run_when_ready(self, *words: str) -> str:
+    def operate_when_ready(self, *words: str) -> str:
         """Repeats a command that fails while the cluster forms or loads a queue."""
         deadline = time.monotonic() + CLUSTER_SECONDS
         while True:
             try:
-                return self.run(*words)
+                return self.operate(*words)
             except RuntimeError:
                 if time.monotonic() > deadline:
                     raise
@@ -139,7 +139,7 @@ async def check_rights(buyer: posthouse.Agent, source: str, seen: Comparison) ->
 
 async def check_backlog(node: Member, ran: set[int], source: str, seen: Comparison) -> None:
     seen.same(f"{source}: the jobs that ran during the pause", len(ran), 0)
-    node.run_when_ready("queue", "resume", "acme/index")
+    node.operate_when_ready("queue", "resume", "acme/index")
     deadline = time.monotonic() + BACKLOG_SECONDS
     while len(ran) < BACKLOG and time.monotonic() < deadline:
         await asyncio.sleep(0.1)
@@ -151,7 +151,7 @@ async def check_stored(node: Member, source: str, seen: Comparison) -> None:
         ran = await serve(worker, is_repaired=True)
         await check_question(buyer, source, seen)
         await check_rights(buyer, source, seen)
-        node.run_when_ready("queue", "retry", "acme/flaky", "--failed")
+        node.operate_when_ready("queue", "retry", "acme/flaky", "--failed")
         found = await outcome(caller.handle("flaky", "failed").result(wait=ANSWER_SECONDS))
         seen.same(f"{source}: the failed job", found, "AGAIN")
         await check_backlog(node, ran, source, seen)
@@ -162,7 +162,7 @@ def check_cluster(nodes: list[Member], policy: str, source: str, seen: Compariso
         node.begin()
     for node in nodes:
         node.finish_start(CLUSTER_SECONDS)
-    seen.same(f"{source}: the policy", nodes[0].run_when_ready("policy", "show", "acme"), policy)
+    seen.same(f"{source}: the policy", nodes[0].operate_when_ready("policy", "show", "acme"), policy)
     asyncio.run(check_stored(nodes[0], source, seen))
 
 
@@ -173,7 +173,7 @@ def check_unpacked(programs: str, home: pathlib.Path, seen: Comparison) -> None:
     with members(programs, home) as nodes:
         for node in nodes:
             os.rename(node.data, f"{node.data}.old")
-            node.run("backup", "restore", "--from", "backup", "--node", node.name)
+            node.operate("backup", "restore", "--from", "backup", "--node", node.name)
         check_cluster(nodes, policy, "backup", seen)
 
 
@@ -189,12 +189,12 @@ def check(programs: str, only: str = "") -> int:
 def form_cluster(nodes: list[Member]) -> None:
     first = nodes[0]
     for node in nodes:
-        verb = ["create"] if node is first else ["join", first.run_when_ready("cluster", "token", "-o", "name")]
+        verb = ["create"] if node is first else ["join", first.operate_when_ready("cluster", "token", "-o", "name")]
         options = [*node.options(), "--region", REGIONS[node.name], "--no-start"]
         subprocess.check_output([node.programs / "posthouse", "cluster", *verb, *options], stdin=subprocess.DEVNULL)
         node.start(CLUSTER_SECONDS)
     for tenant in ("acme", "globex"):
-        first.run_when_ready("tenant", "create", tenant, "--root", f"{tenant}.root")
+        first.operate_when_ready("tenant", "create", tenant, "--root", f"{tenant}.root")
 
 
 def grant_rights(node: Member) -> None:
@@ -204,10 +204,12 @@ def grant_rights(node: Member) -> None:
         ("gone", "acme"),
         ("buyer", "globex"),
     ):
-        node.run("credential", "create", name, "--root", f"{tenant}.root", "--out", f"{name}.cred", *options)
+        node.operate("credential", "create", name, "--root", f"{tenant}.root", "--out", f"{name}.cred", *options)
     fingerprint = run_offline(node, "root", "show", "globex.root", "-o", "name")
-    node.run("policy", "admit", "globex/*", "--skill", "refund", "--fingerprint", fingerprint, "--root", "acme.root")
-    node.run("policy", "revoke", "gone", "--root", "acme.root")
+    node.operate(
+        "policy", "admit", "globex/*", "--skill", "refund", "--fingerprint", fingerprint, "--root", "acme.root"
+    )
+    node.operate("policy", "revoke", "gone", "--root", "acme.root")
 
 
 async def make_jobs(node: Member) -> None:
@@ -216,7 +218,7 @@ async def make_jobs(node: Member) -> None:
         job = await buyer.submit("acme/refund", "order 7", key="asking", timeout=DAY_SECONDS)
         await job.question()
         await outcome(caller.call("flaky", "again", key="failed"))
-        node.run("queue", "pause", "acme/index")
+        node.operate("queue", "pause", "acme/index")
         for first in range(0, BACKLOG, 200):
             numbers = range(first, first + 200)
             await asyncio.gather(*(caller.submit("index", n, key=f"k{n}", timeout=DAY_SECONDS) for n in numbers))
@@ -231,8 +233,8 @@ def make(programs: str, commit: str) -> int:
             form_cluster(nodes)
             grant_rights(nodes[0])
             asyncio.run(make_jobs(nodes[0]))
-            nodes[0].run_when_ready("cluster", "backup", str(home / "backup"))
-            policy = nodes[0].run("policy", "show", "acme")
+            nodes[0].operate_when_ready("cluster", "backup", str(home / "backup"))
+            policy = nodes[0].operate("policy", "show", "acme")
         (home / "want.json").write_text(json.dumps({"policy": policy}))
         pack(home, archive, keeps=lambda path: path.suffix != ".tmp")
     print(archive)

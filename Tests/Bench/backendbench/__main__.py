@@ -18,9 +18,9 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "System"))
 from harness.backend import BACKENDS, use_backend
 from harness.bytecode import cache_bytecode
 from harness.certificates import certificates
-from harness.fleet import free_port
 from harness.node import ROOT
 from harness.package import use_programs
+from harness.ports import free_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 # The title, and the calls of a round, those in flight, and their bytes.

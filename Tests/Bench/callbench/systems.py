@@ -16,9 +16,9 @@ import sys
 import tempfile
 
 from harness.certificates import certificates
-from harness.cluster import Cluster, whole
+from harness.cluster import SHARED_LOOPS, Cluster
 from harness.credentials import Root
-from harness.node import ROOT, _die_with_parent, poll
+from harness.node import ROOT, Report, _die_with_parent, poll
 
 START_SECONDS = 120
 
@@ -98,8 +98,7 @@ class Posthouse(System):
         package = programs / "python" if (programs / "python").is_dir() else ROOT / "python"
         self.environment["PYTHONPATH"] = str(package)
         self.environment["POSTHOUSE_AGENT_LIBRARY"] = str(programs / "libposthouse_agent.so")
-        flags = [word for setting in settings for word in ("--set", setting)]
-        nodes = self.start_node(flags) if count == 1 else self.start_cluster(count, flags)
+        nodes = self.start_node(settings) if count == 1 else self.start_cluster(count, settings)
         api_key = self.command("tenant", "create", "acme")["api_key"]
         skill = "work" if count == 1 else self.skill_owned_by("n1")
         root = Root(programs, self.folder, self.admin, f"https://{nodes[0]['http-tls']}")
@@ -112,7 +111,8 @@ class Posthouse(System):
                 agent["credential"] = root.create(role, "--ca", self.ca, *serves)
             self.settings[role] = {"skill": skill, "agent": agent | {"name": role, "nearest": False}}
 
-    def start_node(self, flags):
+    def start_node(self, settings):
+        flags = [word for setting in settings for word in ("--set", setting)]
         self.admin = f"{self.folder}/admin.sock"
         command = [self.programs / "posthoused", "--data", f"{self.folder}/data", "--admin-socket", self.admin]
         command += ["--cert", self.certificate, "--key", self.key, *flags]
@@ -122,18 +122,21 @@ class Posthouse(System):
         self.pids = [node.pid]
         return [dict(re.findall(r"(\S+)=(\S+)", node.read_line()))]
 
-    def start_cluster(self, count, flags):
-        programs = argparse.Namespace(bin=str(self.programs))
-        cluster = Cluster(programs, count, f"{self.folder}/c", "required", "--tls", self.certificate, self.key, *flags)
-        self.stack.callback(cluster.process.wait)
-        self.stack.callback(cluster.process.terminate)
-        poll(START_SECONDS, lambda: cluster.ready.is_set() or cluster.process.poll() is not None)
-        if not (cluster.ready.is_set() and poll(START_SECONDS, lambda: whole(cluster), 0.5)):
-            raise RuntimeError("the cluster has not started, or its replicas are out of sync")
-        self.admin = cluster.nodes["n1"]["admin"]
-        self.pids = list(cluster.pids().values())
-        nodes = json.loads(pathlib.Path(cluster.home, "cluster.json").read_text())["nodes"]
-        return [{name: f"127.0.0.1:{port}" for name, port in node["ports"].items()} for node in nodes.values()]
+    def start_cluster(self, count, settings):
+        a = argparse.Namespace(bin=str(self.programs), keep=False)
+        cluster = self.stack.enter_context(
+            Cluster(a, Report("callbench"), SHARED_LOOPS, *settings, nodes=0, own_ca=True)
+        )
+        for number in range(1, count + 1):
+            node = cluster.node(f"n{number}")
+            node.serve_tls(self.ca, self.certificate, self.key)
+            cluster.join(node)
+        cluster.settle()
+        self.admin = cluster["n1"].admin
+        self.pids = [node.pid for node in cluster.nodes.values()]
+        return [
+            {key.replace("_", "-"): value for key, value in node.settings.items()} for node in cluster.nodes.values()
+        ]
 
     def command(self, *words):
         command = [self.programs / "posthouse", *words, "-o", "json", "--admin-socket", self.admin]

@@ -12,8 +12,8 @@ import uuid
 from collections.abc import AsyncIterator
 
 import nats
-from harness.fleet import free_port
 from harness.node import _die_with_parent, poll
+from harness.ports import free_port
 from harness.program import in_parallel
 from harness.usage import Usage
 from nats.aio.client import Client as Link

@@ -21,13 +21,12 @@ import tempfile
 import time
 import warnings
 
-from harness.certificates import certificates
 from harness.credentials import Root
 from harness.deployment import deployed
 from harness.mcp_sdk import use_sdk
 from harness.node import ROOT, Report
 from harness.package import use_package
-from harness.tls_peers import TlsNode, card
+from harness.tls_peers import card, tls_node
 
 ARGUMENTS = use_package(__doc__, sdk="mcp-2")
 use_sdk(ARGUMENTS.sdk, "mcp-cluster")
@@ -43,7 +42,7 @@ class Site(contextlib.AsyncExitStack):
         self.deployment = deployment
         self.report = report
         self.customers = []
-        admin = deployment.cluster.nodes["n1"]["admin"]
+        admin = deployment.cluster["n1"].admin
         self._admin = [f"{ARGUMENTS.bin}/posthouse", "--admin-socket", admin]
         self._root = Root(ARGUMENTS.bin, deployment.folder, admin, ",".join(deployment.urls))
         self._credential = self._root.create("shop", "--serve", "shop", "--ca", deployment.authority)
@@ -69,7 +68,7 @@ class Site(contextlib.AsyncExitStack):
         def federation(*words):
             return subprocess.check_output([*self._admin, "federation", *words], text=True).strip()
 
-        away = self.enter_context(TlsNode(certificates(self.folder()), ARGUMENTS.bin))
+        away = self.enter_context(tls_node(ARGUMENTS.bin, self.folder()))
         urls = [f"--url={url}" for url in self.deployment.urls]
         away_card = card("away", [away])
         away.posthouse("federation", "add", federation("card", "host", "--authority", self.deployment.authority, *urls))
@@ -154,7 +153,7 @@ async def run(deployment, report):
         third = await site.serve()
         await site.lose(first, signal.SIGKILL)
         await site.expect_service("after a crash", third)
-        await asyncio.to_thread(deployment.cluster.run, "kill", deployment.owner("shop"))
+        await asyncio.to_thread(deployment.cluster[deployment.owner("shop")].kill9)
         await site.expect_service("after a failover", third)
 
 

@@ -17,10 +17,10 @@ import sys
 import tempfile
 
 from harness.assistant import KIT, START, Assistant, Program, python_with, server_command, tool_worker
+from harness.cluster_node import ClusterNode
 from harness.credentials import Root
 from harness.node import poll
 from harness.package import SOON, raised, run_cases, use_package
-from harness.relay import RelayNode
 
 ARGUMENTS = use_package(__doc__)
 
@@ -103,7 +103,7 @@ def forms(case):
 
 def restarts(case):
     stage = Stage(case)
-    node = case.enter_context(RelayNode(ARGUMENTS.bin, [], 0))
+    node = case.enter_context(ClusterNode(ARGUMENTS.bin, "n1"))
     subprocess.check_output([f"{ARGUMENTS.bin}/posthouse", "tenant", "create", "acme", "--admin-socket", node.admin])
     root = Root(ARGUMENTS.bin, node.home, node.admin, node.url)
     stage.credential = root.create("worker", "--serve", "restarts-*")

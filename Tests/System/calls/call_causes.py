@@ -162,13 +162,13 @@ def frozen_replica(report: Report, causes: Causes, viewers: list[Viewer]) -> str
 def three_nodes(report: Report, a: argparse.Namespace) -> None:
     with deployed(a) as site:
         nodes = site.cluster.nodes
-        with Causes(a.bin, nodes["n1"]["admin"], ",".join(site.urls), "--ca", site.authority) as causes:
-            viewers = [Viewer(a.bin, name, "--admin-socket", nodes[name]["admin"]) for name in NODES]
+        with Causes(a.bin, nodes["n1"].admin, ",".join(site.urls), "--ca", site.authority) as causes:
+            viewers = [Viewer(a.bin, name, "--admin-socket", nodes[name].admin) for name in NODES]
             tenant = as_tenant(a.bin, "tenant", causes.root, causes.worker_credential)
             call_id = frozen_replica(report, causes, [*viewers, tenant])
             owner = site.owner(SKILLS["frozen_worker"])
             asked, silent = (viewer for viewer in viewers if viewer.name != owner)
-            with stopped(site.cluster.pids()[silent.name]):
+            with stopped(site.cluster[silent.name].pid):
                 done = asked.run("call", call_id)
             is_partial = done.returncode == UNREACHABLE and FROZEN in done.stdout and silent.name in done.stderr
             report.check("beside a stalled node, the call is shown and the node is named", is_partial, done.stderr)

@@ -17,8 +17,8 @@ import subprocess
 import sys
 import tempfile
 
+from harness.cluster import Cluster
 from harness.credentials import Root
-from harness.fleet import Fleet
 from harness.node import Node, poll
 from harness.package import SOON, code_of, raised, run_cases, use_package
 from harness.prometheus import Scrape
@@ -195,8 +195,7 @@ def call_everywhere(case, fleet, host, partner):
 
 
 def failover(case):
-    fleet = case.enter_context(Fleet(ARGUMENTS, case.report))
-    fleet.form()
+    fleet = case.enter_context(Cluster(ARGUMENTS, case.report))
     fleet.expect("all slots have replicas", lambda: not fleet.troubles(), 120)
     counts = call_everywhere(case, fleet, fleet.name_of("n3", "h"), fleet.name_of("n2", "p"))
     expect(case, "usage is summed over the nodes", counts, [12, 12])
@@ -208,13 +207,10 @@ def failover(case):
 
 
 def upgrade(case):
-    fleet = case.enter_context(Fleet(ARGUMENTS, case.report))
-    for name in ("n1", "n2"):
-        fleet.add(name, make=lambda _, **options: Node(ARGUMENTS.old, **options))
+    fleet = case.enter_context(Cluster(ARGUMENTS, case.report, nodes=2, own_ca=True, programs=ARGUMENTS.old))
 
     def run(name, programs):
-        fleet.nodes[name].programs = pathlib.Path(programs).resolve()
-        fleet.restart(name)
+        fleet[name].restart(programs=programs)
         poll(120, lambda: all(row["slots"] > 400 for row in fleet.json("n1", "node", "ls") or [{"slots": 0}]), 1)
 
     run("n1", ARGUMENTS.bin)

@@ -23,9 +23,9 @@ from functools import partial
 import grpc
 import jsonschema
 import yaml
-from harness.api_calls import Member, Places
+from harness.api_calls import Places
 from harness.catalogue_client import MESSAGES, CatalogueClient
-from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree, stopped
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, stopped
 from harness.node import ROOT, Node, Report, arguments, dial, poll
 from harness.secure_node import SecureNode
 
@@ -140,17 +140,16 @@ def open_node(report: Report, a: argparse.Namespace) -> None:
 
 def cut_off(report: Report, cluster: Cluster) -> None:
     """The tenant's account is on n2, which stalls."""
-    assert cluster.ready.wait(120) and poll(60, lambda: agree(cluster, ["n1", "n2"])), cluster.lines
-    node = Member(cluster, "n1")
+    node = cluster["n1"]
     tenant = Places(cluster).org("n2", "acme")
     key = node.json("tenant", "create", tenant)["api_key"]
     spare = node.call("POST", "/v1/keys", {}, key)[1]
-    with dial(cluster.nodes["n1"]["grpc"]) as channel:
+    with dial(cluster["n1"].grpc) as channel:
         valid, revoked = (CatalogueClient(channel, node.token(one)) for one in (key, spare["api_key"]))
         node.call("DELETE", f"/v1/keys/{spare['id']}", key=key)
         valid.publish(f"{tenant}/translate")
         report.check("a node answers another node's tenant", poll(10, valid.names))
-        with stopped(cluster.pids()["n2"]):
+        with stopped(cluster["n2"].pid):
             start = time.monotonic()
             names = valid.names()
             seconds = time.monotonic() - start
@@ -164,13 +163,8 @@ def main() -> int:
     report = Report("catalogue-api")
     one_node(report, a)
     open_node(report, a)
-    with tempfile.TemporaryDirectory(prefix="posthouse-test-") as home:
-        cluster = Cluster(a, 2, home, "required", *EMBEDDED, *NO_FAILOVER)
-        try:
-            cut_off(report, cluster)
-        finally:
-            cluster.process.terminate()
-            cluster.process.wait(60)
+    with Cluster(a, report, EMBEDDED, NO_FAILOVER, nodes=2) as cluster:
+        cut_off(report, cluster)
     return report.finish()
 
 

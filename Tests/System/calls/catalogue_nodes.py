@@ -21,8 +21,10 @@ import sys
 import time
 import urllib.request
 
-from harness.cluster import NODES, etcd_of, whole
+from harness.cluster import NODES
+from harness.cluster_views import whole
 from harness.deployment import Deployment, deployed, until
+from harness.etcd import etcd_of
 from harness.history import build_release
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
@@ -43,7 +45,7 @@ class Nodes:
         self.key = deployment.create_tenant(TENANT)
 
     def get(self, node: str, path: str) -> dict:
-        url = f"http://{self.cluster.nodes[node]['http']}{path}"
+        url = f"http://{self.cluster[node].http}{path}"
         request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.key}"})
         try:
             with urllib.request.urlopen(request, timeout=10) as answer:
@@ -54,8 +56,7 @@ class Nodes:
     def metric(self, name: str, nodes: list[str]) -> float:
         lines = []
         for node in nodes:
-            with urllib.request.urlopen(f"http://{self.cluster.nodes[node]['http']}/metrics", timeout=10) as answer:
-                lines += answer.read().decode().splitlines()
+            lines += self.cluster[node].metrics().splitlines()
         values = [float(line.split()[1]) for line in lines if line.startswith(f"posthouse_catalogue_{name} ")]
         if len(values) != len(nodes):
             raise RuntimeError(f"a node lacks the metric {name}")
@@ -85,9 +86,9 @@ class Nodes:
         self.report.check(what, await until(is_silent, 60))
 
     async def start(self, node: str, programs: str = "") -> None:
-        started = self.cluster.run("start", node, programs=programs)
-        if started.returncode != 0 or not await until(lambda: whole(self.cluster)):
-            raise RuntimeError(f"{node} does not rejoin: {started.stderr}")
+        self.cluster[node].restart(programs=programs)
+        if not await until(lambda: whole(self.cluster)):
+            raise RuntimeError(f"{node} does not rejoin: {self.cluster[node].log()[-1000:]}")
 
 
 async def answer(call: posthouse.Call) -> None:
@@ -109,14 +110,14 @@ async def run(nodes: Nodes, old: str) -> None:
 
     victim = nodes.owner(SKILLS[1])
     others = [node for node in NODES if node != victim]
-    nodes.cluster.run("kill", victim)
+    nodes.cluster[victim].kill9()
     has_schema = await until(lambda: all(nodes.has_schema(node, SKILLS[1]) for node in others), 60)
     report.check("after a failover without workers, the new owner serves the schema", has_schema)
     await nodes.check_listed("no skill is lost with its node", SKILLS, others)
     await nodes.start(victim)
     await nodes.check_listed("a restarted node catches up", SKILLS, NODES)
 
-    nodes.cluster.run("kill", victim, "--term")
+    nodes.cluster[victim].stop()
     os.environ["POSTHOUSE_CLUSTER_ETCD_PROGRAM"] = etcd_of(nodes.deployment.version.programs)
     await nodes.start(victim, old)
     report.check("a node of 0.2.0 gets a queue", await until(lambda: nodes.owner(SKILLS[1]) == victim))
@@ -125,10 +126,10 @@ async def run(nodes: Nodes, old: str) -> None:
     await nodes.check_listed("its skills are not listed", at_new_nodes, others)
 
     for node in NODES:
-        nodes.cluster.run("kill", node)
-    await asyncio.gather(*(asyncio.to_thread(nodes.cluster.run, "start", node) for node in NODES))
+        nodes.cluster[node].kill9()
+    await asyncio.gather(*(asyncio.to_thread(nodes.cluster[node].start) for node in NODES))
     await nodes.check_listed("after a restart of all nodes, the logs give the catalogue again", SKILLS, NODES)
-    nodes.cluster.posthouse("n1", "tenant", "delete", TENANT, "--yes")
+    nodes.cluster.run("n1", "tenant", "delete", TENANT, "--yes")
     report.check("a deleted tenant leaves no item", await until(lambda: nodes.metric("skills", NODES) == 0, 60))
 
 

@@ -29,7 +29,8 @@ import urllib.request
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from harness.cluster import NODES, whole
+from harness.cluster import NODES
+from harness.cluster_views import whole
 from harness.deployment import Deployment, deployed, until
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
@@ -126,7 +127,7 @@ class Storm:
         self._deployments = 0
 
     async def _operate(self, *words: str) -> None:
-        done = await asyncio.to_thread(self.home.cluster.posthouse, self._random.choice(NODES), *words)
+        done = await asyncio.to_thread(self.home.cluster.run, self._random.choice(NODES), *words)
         assert done.returncode == 0, f"{words}: {done.stderr}"
 
     async def deploy(self, name: str) -> None:
@@ -224,14 +225,14 @@ async def failover(report: Report, storm: Storm) -> None:
     owner = home.owner("translate")
     url = home.urls[NODES.index(owner)]
     at_home = [caller for caller in storm.callers if not caller.is_guest]
-    await asyncio.to_thread(home.cluster.run, "kill", owner)
+    await asyncio.to_thread(home.cluster[owner].kill9)
     for caller in at_home:
         caller.urls.remove(url)
     await storm.settle("after the failover")
     await storm.deploy(SKILLS[0])
     seconds = await storm.settle("with a node down")
     report.check("a change spreads in time while a node is down", seconds < CHANGE_SECONDS, f"{seconds:.1f} s")
-    await asyncio.to_thread(home.cluster.run, "start", owner)
+    await asyncio.to_thread(home.cluster[owner].start)
     for caller in at_home:
         caller.urls.append(url)
     report.check("the node has returned", await until(lambda: whole(home.cluster)))
@@ -268,10 +269,10 @@ async def sick_workers(report: Report, home: Deployment, callers: list[Caller]) 
 def make_peers(home: Deployment, away: Deployment) -> None:
     for site, name, other in ((home, HOME, away), (away, AWAY, home)):
         urls = [word for url in site.urls for word in ("--url", url)]
-        card = site.cluster.posthouse("n1", "federation", "card", name, "--authority", site.authority, *urls)
+        card = site.cluster.run("n1", "federation", "card", name, "--authority", site.authority, *urls)
         (other.folder / "card").write_text(card.stdout)
     for site in (home, away):
-        done = site.cluster.posthouse("n1", "federation", "add", str(site.folder / "card"))
+        done = site.cluster.run("n1", "federation", "add", str(site.folder / "card"))
         assert done.returncode == 0, done.stderr
 
 

@@ -26,7 +26,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from harness.cluster import sent
+from harness.cluster_views import sent
 from harness.counting_proxy import CountingProxy, counting
 from harness.deployment import Deployment, Peer, Version, deployed, until
 from harness.lazy_package import posthouse
@@ -191,7 +191,9 @@ def main() -> int:
     for part in chosen:
         with contextlib.ExitStack() as stack:
             if part == "regions":
-                asyncio.run(regions(report, stack.enter_context(deployed(a, regions="eu,us,asia")), a.lane_skills))
+                asyncio.run(
+                    regions(report, stack.enter_context(deployed(a, regions=("eu", "us", "asia"))), a.lane_skills)
+                )
             else:
                 OneNode(report, a, part, stack).run()
     return report.finish()

@@ -20,34 +20,26 @@ cut off, they leave it. Needs root. The second is checked with --counts proof.  
 
 import asyncio
 import contextlib
-import functools
 import itertools
 import sys
 import time
 
+from harness.cluster import Cluster
 from harness.failover_traffic import NAMES, Producer, go_on
-from harness.fleet import Fleet
 from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments
 from harness.source_sdk import Agent, Call
-from harness.strikes import Reachable, strike
+from harness.strikes import add_target, strike
 
 # The fault `cut-some` cuts the second node off from the third.
 SPARE, OWNER, ENTRY = NAMES
 
 
-class Weighted(Reachable):
-    """The nodes that fail have few slots, so that the cluster recovers quickly between the rounds."""
-
-    def command(self) -> list[str]:
-        return [*super().command(), "--weight", "10" if self.place else "100"]
-
-
 class Calls:
     """A worker and a caller at `ENTRY` that know `SPARE` too, with one long call and a series of short ones."""
 
-    def __init__(self, nodes: Fleet, key: str) -> None:
+    def __init__(self, nodes: Cluster, key: str) -> None:
         self.skill = nodes.name_of(OWNER, "acme//s").replace("//", "/")
         urls = ",".join(f"http://{nodes.nodes[name].http}" for name in (ENTRY, SPARE))
         self.worker = Agent("worker", urls, key, data_dir=nodes.home / "worker")
@@ -82,7 +74,7 @@ class Calls:
         return max(b - a for a, b in itertools.pairwise([since, *(at for at in self.answers if at > since)]))
 
 
-async def one_round(r: Report, nodes: Fleet, key: str, fault: str) -> None:
+async def one_round(r: Report, nodes: Cluster, key: str, fault: str) -> None:
     calls = Calls(nodes, key)
     entry = nodes.nodes[ENTRY]
     # The owner's slots go to two nodes, each at its own moment.
@@ -95,7 +87,7 @@ async def one_round(r: Report, nodes: Fleet, key: str, fault: str) -> None:
         steady = asyncio.create_task(calls.call_steadily())
         await calls.go_on()
         began = time.monotonic()
-        repair = strike(entry, "cut") if fault == "cut-entry" else strike(nodes.nodes[OWNER], fault)
+        repair = strike(nodes, ENTRY, "cut") if fault == "cut-entry" else strike(nodes, OWNER, fault)
         await calls.go_on()
         wait = calls.longest_wait(began)
         if fault == "cut-entry":
@@ -124,9 +116,10 @@ def main() -> int:
     r = Report("queue-failover")
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
-    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as nodes:
-        for place, name in enumerate(NAMES):
-            nodes.add(name, net.addresses[place], functools.partial(Weighted, place, net, auth="open"))
+    with contextlib.closing(Lan(3)) as net, Cluster(a, r, "auth=open", nodes=0, own_ca=True, lan=net) as nodes:
+        # The nodes that fail have few slots, so that the cluster recovers quickly between the rounds.
+        for name, weight in zip(NAMES, (100, 10, 10), strict=True):
+            add_target(nodes, name, f"cluster.weight={weight}")
         key = ""
         for fault in a.faults.split(","):
             nodes.expect("three nodes have their replicas", lambda: not nodes.troubles(), 240)

@@ -27,7 +27,9 @@ import statistics
 import sys
 import time
 
-from harness.cluster import NODES, whole
+from harness.cluster import NODES
+from harness.cluster_node import ClusterNode
+from harness.cluster_views import whole
 from harness.deployment import Version, deployed, until
 from harness.history import build_release, source_of
 from harness.node import ROOT, Report, arguments
@@ -81,7 +83,7 @@ async def parked(report, deployment, count):
     worker = await deployment.serve(program=PROGRAM, max_waiting=100)
     async with deployment.agent("caller") as agent:
         idle_ms = await median_call_ms(agent)
-        pids = [cluster.pids()[deployment.owner(SKILL)], worker.process.pid]
+        pids = [cluster[deployment.owner(SKILL)].pid, worker.process.pid]
         before = [resident_mib(pid) for pid in pids]
         began = time.monotonic()
         await for_each(range(count), lambda name: park(agent, name))
@@ -99,9 +101,9 @@ async def parked(report, deployment, count):
         await park(agent, "large", bytes=15 << 20)
 
     worker.process.kill()
-    for action in ("kill", "start"):
-        for node in NODES:
-            await asyncio.to_thread(cluster.run, action, node)
+    for action in (ClusterNode.kill9, ClusterNode.start):
+        for node in cluster.nodes.values():
+            await asyncio.to_thread(action, node)
     report.check("all nodes start after kill -9", await until(lambda: whole(cluster)))
     await deployment.serve(program=PROGRAM)
     report.check("the calls are still asking", deployment.ask("queue", "show", QUEUE)["asking"] == count + 1)
@@ -110,7 +112,7 @@ async def parked(report, deployment, count):
         began = time.monotonic()
         answering = asyncio.create_task(for_each(range(count), lambda name: finish(agent, name)))
         await until(lambda: answering.done() or deployment.ask("queue", "show", QUEUE)["asking"] < count / 2, 600)
-        await asyncio.to_thread(cluster.run, "kill", deployment.owner(SKILL))
+        await asyncio.to_thread(cluster[deployment.owner(SKILL)].kill9)
         right = sum(await answering)
         report.check("each call goes on with its answer, through a failover", right == count, right)
         report.number(f"the answers take {time.monotonic() - began:.1f} s")

@@ -19,8 +19,8 @@ import sys
 import time
 
 from harness.fixed_node import FixedNode
-from harness.fleet import free_port
 from harness.node import Report, arguments, poll
+from harness.ports import free_port
 from harness.source_sdk import Call
 
 

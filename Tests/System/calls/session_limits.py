@@ -18,8 +18,7 @@ from collections.abc import Callable
 
 from h2 import events
 from h2.connection import H2Connection
-from harness.cluster import settled
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, Stubs, arguments
 from harness.proxy import connect
 from harness.session_frames import Message, frame, kind_of
@@ -103,7 +102,7 @@ def check_budget(report: Report, node: Node) -> None:
     report.check("a suspension ends the session", callers.trailers[b"posthouse-code"] == b"tenant_suspended")
 
 
-def check_bound(report: Report, fleet: Fleet) -> None:
+def check_bound(report: Report, fleet: Cluster) -> None:
     callers = Callers(fleet.nodes["n1"], "acme")
     began = time.monotonic()
     callers.open(MOST_ATTACHMENTS + 1)
@@ -128,10 +127,7 @@ def main() -> int:
     report = Report("session-limits")
     with Node(a.bin, keep=a.keep, extra=["--set", "rate.streams=1", "--set", "rate.streams_burst=1"]) as node:
         check_budget(report, node)
-    with Fleet(a, report, "rate.streams_burst=3000") as fleet:
-        fleet.add("n1")
-        fleet.add("n2")
-        fleet.expect("the join has moved its slots", lambda: settled(fleet, ("n1", "n2")), 120)
+    with Cluster(a, report, "rate.streams_burst=3000", nodes=2) as fleet:
         check_bound(report, fleet)
     return report.finish()
 

@@ -26,7 +26,7 @@ from harness.node import Report, arguments, poll
 class Shell(contextlib.ExitStack):
     def __init__(self, programs: str, site: Deployment) -> None:
         super().__init__()
-        root = Root(programs, site.folder, site.cluster.nodes["n1"]["admin"], ",".join(site.urls))
+        root = Root(programs, site.folder, site.cluster["n1"].admin, ",".join(site.urls))
         self._worker = root.create("shouter", "--serve", "shout", "--ca", site.authority)
         self._caller = root.create("shop", "--ca", site.authority)
         self._program = f"{programs}/posthouse"
@@ -68,7 +68,7 @@ def main() -> int:
             replica.kill()
         report.check("the skill stays listed without workers", shell.finds(0))
         key = shell.run("submit", "shout", "later", "-o", "name")
-        site.cluster.run("kill", site.owner("shout"))
+        site.cluster[site.owner("shout")].kill9()
         shell.serve()
         result = shell.run("result", "shout", key)
         report.check("a new replica answers the job after a failover", result == "LATER", result)

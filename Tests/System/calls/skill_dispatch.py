@@ -228,7 +228,7 @@ def main():
     if unknown := set(parts) - set(PARTS) | set(languages) - set(PROGRAMS):
         sys.exit(f"no such part or language: {', '.join(sorted(unknown))}")
     report = Report("skill-dispatch")
-    with deployed(a, regions=",".join(REGIONS)) as deployment:
+    with deployed(a, regions=list(REGIONS)) as deployment:
         # On loopback all nodes are equally near.
         deployment.variables |= {"POSTHOUSE_NEAREST": "false"}
         if "nodejs" in languages:

@@ -98,7 +98,7 @@ async def test_groups(report: Report, deployment: Deployment, is_proof: bool) ->
     async with deployment.agent("caller") as agent:
         results = asyncio.gather(*(converse(agent, group, str(gate)) for group in range(count)))
         await until(lambda: len(deployment.events("end")) >= count or results.done())
-        await asyncio.to_thread(deployment.cluster.run, "kill", owner)
+        await asyncio.to_thread(deployment.cluster[owner].kill9)
         done = len(deployment.events("end"))
         has_moved = await until(lambda: deployment.owner("talk") != owner)
         report.check("the queue fails over amid the calls", has_moved and done >= count, f"{done} of {count * STEPS}")

@@ -24,7 +24,8 @@ import signal
 import sys
 import time
 
-from harness.cluster import NODES, whole
+from harness.cluster import NODES
+from harness.cluster_views import whole
 from harness.deployment import Deployment, Peer, deployed, until
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments, poll
@@ -34,7 +35,7 @@ REGIONS = ["eu", "us", "asia"]
 
 
 async def start_nodes(deployment: Deployment, *nodes: str) -> None:
-    await asyncio.gather(*(asyncio.to_thread(deployment.cluster.run, "start", node) for node in nodes))
+    await asyncio.gather(*(asyncio.to_thread(deployment.cluster[node].start) for node in nodes))
     if not await until(lambda: whole(deployment.cluster)):
         raise RuntimeError(f"nodes do not come back: {nodes}")
 
@@ -42,7 +43,7 @@ async def start_nodes(deployment: Deployment, *nodes: str) -> None:
 def show_queue(deployment: Deployment) -> dict[str, object] | None:
     """The first answer that includes the main queue. A dead region's lane is missing, so the exit status may be 5."""
     for node in NODES:
-        done = deployment.cluster.posthouse(node, "queue", "show", "acme/work", "-o", "json")
+        done = deployment.cluster.run(node, "queue", "show", "acme/work", "-o", "json")
         queue = json.loads(done.stdout or "{}")
         if queue.get("node"):
             return queue
@@ -76,7 +77,7 @@ async def test_rights(report: Report, deployment: Deployment) -> None:
     report.check("a further old replica changes nothing", await admitted() == ["new"])
 
     owner = deployment.owner("work")
-    await asyncio.to_thread(deployment.cluster.run, "kill", owner)
+    await asyncio.to_thread(deployment.cluster[owner].kill9)
     is_back = await until(lambda: deployment.owner("work") != owner and queue("workers") == 3)
     report.check("nor does a failover", is_back and await admitted() == ["new"])
     report.check("the new tenant's stored call still waits", queue("waiting") == 1)
@@ -121,7 +122,7 @@ async def test_records(report: Report, deployment: Deployment) -> None:
         await expect("the newest record stays when all replicas stop", "three")
 
         for node in NODES:
-            await asyncio.to_thread(deployment.cluster.run, "kill", node)
+            await asyncio.to_thread(deployment.cluster[node].kill9)
         await start_nodes(deployment, *NODES)
         await expect("it survives a restart of all nodes, without a client at its queue", "three")
         deployment.ask("tenant", "suspend", "acme")
@@ -141,7 +142,7 @@ def main() -> int:
     if unknown := set(chosen) - set(PARTS):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     report = Report("skill-rollout")
-    with deployed(a, regions=",".join(REGIONS)) as deployment:
+    with deployed(a, regions=list(REGIONS)) as deployment:
         for part in chosen:
             asyncio.run(PARTS[part](report, deployment))
     return report.finish()

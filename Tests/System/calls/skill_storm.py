@@ -21,7 +21,8 @@ import sys
 import tempfile
 import time
 
-from harness.cluster import NODES, Cluster, whole
+from harness.cluster import NODES, Cluster
+from harness.cluster_views import whole
 from harness.node import ROOT, Report, _die_with_parent, arguments, poll
 
 LOG = "acme//storm"
@@ -94,7 +95,7 @@ class Storm:
             file.truncate(count)
 
     def start(self, role):
-        urls = [f"http://{node['http']}" for node in self.cluster.nodes.values()]
+        urls = [f"http://{node.http}" for node in self.cluster.nodes.values()]
         random.shuffle(urls)
         with tempfile.NamedTemporaryFile(dir=self.home, prefix="log-", delete=False) as log:
             line = [sys.executable, __file__, "child", role, self.home, ",".join(urls), self.key]
@@ -125,12 +126,12 @@ class Storm:
         return next(found for node in NODES if (found := self.cluster.json(node, "ring", "owner", LOG)))["owner"]
 
     def kill_node(self, name):
-        self.cluster.run("kill", name)
+        self.cluster[name].kill9()
         before = self.answered()
         poll(
             30, lambda: self.answered() > before + 10 or self.answered() >= os.path.getsize(f"{self.home}/allowed") - 10
         )
-        self.cluster.run("start", name)
+        self.cluster[name].start()
         poll(60, lambda: whole(self.cluster), 0.3)
 
     def faults(self):
@@ -190,12 +191,7 @@ def main():
     os.environ["PYTHONPATH"] = str(ROOT / "python")
     report = Report("skill-storm")
     with tempfile.TemporaryDirectory(prefix="posthouse-storm-") as home:
-        cluster = Cluster(a, 3, f"{home}/c")
-        try:
-            if not report.check(
-                "three nodes have their replicas", cluster.ready.wait(60) and poll(60, lambda: whole(cluster), 0.3)
-            ):
-                return report.finish()
+        with Cluster(a, report) as cluster:
             storm = Storm(cluster, home, calls)
             try:
                 storm.run(rounds)
@@ -206,9 +202,6 @@ def main():
                 for place in range(len(storm.children)):
                     storm.kill(place)
             judge(report, storm)
-        finally:
-            cluster.process.terminate()
-            cluster.process.wait(60)
     return report.finish()
 
 

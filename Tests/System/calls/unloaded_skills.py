@@ -20,7 +20,6 @@ import re
 import secrets
 import sys
 import time
-import urllib.request
 from collections.abc import Iterable
 from typing import Any
 
@@ -139,8 +138,7 @@ async def failover(report: Report, deployment: Deployment, count: int) -> None:
     cluster = deployment.cluster
 
     def metrics(node: str) -> str:
-        with urllib.request.urlopen(f"http://{cluster.nodes[node]['http']}/metrics", timeout=10) as answer:
-            return answer.read().decode()
+        return cluster[node].metrics()
 
     def are_unloaded(*nodes: str) -> bool:
         texts = [metrics(node) for node in nodes]
@@ -152,13 +150,13 @@ async def failover(report: Report, deployment: Deployment, count: int) -> None:
         await serve(worker, skills)
     report.check("three nodes unload their queues", await until(lambda: are_unloaded("n1", "n2", "n3"), 60))
     moved = next(skill for skill in skills if deployment.owner(skill) == "n3")
-    cluster.run("kill", "n3")
+    cluster["n3"].kill9()
     report.check("two take over the third's, and unload them", await until(lambda: are_unloaded("n1", "n2"), 90))
     async with deployment.agent("worker") as worker:
         report.check("a moved skill is found", (await worker.search(moved))[0].name == f"acme/{moved}")
         await serve(worker, [moved])
         report.check("and called", await worker.call(moved, "hello", timeout=60) == "hello")
-    cluster.run("start", "n3")
+    cluster["n3"].start()
     is_back = await until(lambda: deployment.owner(moved) == "n3" and are_unloaded("n1", "n2", "n3"), 120)
     report.check("after the node's return, each queue counts once", is_back)
 

@@ -19,7 +19,6 @@ import json
 import os
 import pathlib
 import random
-import shutil
 import struct
 import subprocess
 import sys
@@ -29,8 +28,9 @@ import time
 import urllib.parse
 from typing import Any
 
-from harness.api_calls import EVERYONE, Member, Places
-from harness.cluster import EMBEDDED, Cluster, agree
+from harness.api_calls import EVERYONE, Places
+from harness.cluster import EMBEDDED, Cluster
+from harness.cluster_node import ClusterNode
 from harness.node import ROOT, Node, Report, _die_with_parent, arguments, base64_text, poll
 
 VERSION = "0.5.2"
@@ -204,14 +204,14 @@ def key_package(identity: str, number: int) -> str:
     return base64_text(b"\0\1\0\5\0\1\0\1" + keys + leaf + b"\0" + vector(bytes([7]) * 64))
 
 
-def upload(member: Member, key: str, did: str, numbers: range, last: int = 0) -> tuple[int, Any]:
+def upload(member: ClusterNode, key: str, did: str, numbers: range, last: int = 0) -> tuple[int, Any]:
     body: dict[str, object] = {"key_packages": [key_package(did, n) for n in numbers]}
     if last:
         body["last_resort"] = key_package(did, last)
     return member.call("POST", path_of(did, "/key-packages"), body, key)
 
 
-def take(member: Member, key: str, did: str, tenant: str = "") -> tuple[int, Any]:
+def take(member: ClusterNode, key: str, did: str, tenant: str = "") -> tuple[int, Any]:
     body = {"tenant": tenant} if tenant else None
     try:
         return member.call("POST", path_of(did, "/key-packages/take"), body, key)
@@ -223,7 +223,7 @@ def number_of(answer: dict[str, str]) -> int:
     return int.from_bytes(base64.b64decode(answer["key_package"])[9:17], "big")
 
 
-def crowd(r: Report, nodes: list[Member], key: str, other: str, org: str) -> None:
+def crowd(r: Report, nodes: list[ClusterNode], key: str, other: str, org: str) -> None:
     """A hundred at once for ten packages, at all nodes."""
     did = "did:web:crowd"
     nodes[0].call("POST", "/v1/agents", {"did": did}, key)
@@ -243,7 +243,7 @@ def crowd(r: Report, nodes: list[Member], key: str, other: str, org: str) -> Non
     r.check("and one of an agent that is", status == 200 and "key_packages" not in answer, answer)
 
 
-def killed(r: Report, c: Cluster, nodes: list[Member], key: str, home: str, rounds: int) -> None:
+def killed(r: Report, c: Cluster, nodes: list[ClusterNode], key: str, home: str, rounds: int) -> None:
     """The tenant's node is killed again and again while packages are taken."""
     did = "did:web:killed"
     count = 60 * rounds
@@ -271,8 +271,8 @@ def killed(r: Report, c: Cluster, nodes: list[Member], key: str, home: str, roun
         before = len(taken)
         r.check("packages are taken", poll(20, lambda: len(taken) >= before + 5), len(taken))  # noqa: B023
         time.sleep(choose.random() / 5)
-        c.run("kill", home)
-        r.check(f"{home} is killed and starts", c.run("start", home).returncode == 0)
+        c[home].kill9()
+        c[home].start()
     before = len(taken)
     r.check("and goes on", poll(20, lambda: len(taken) >= before + 5), len(taken))
     over.set()
@@ -285,22 +285,12 @@ def killed(r: Report, c: Cluster, nodes: list[Member], key: str, home: str, roun
 
 
 def cluster(r: Report, a: Any, rounds: int) -> None:  # noqa: ANN401 (options)
-    home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED)
-    try:
-        if not r.check("three nodes serve", c.ready.wait(90) and poll(20, lambda: agree(c, EVERYONE)), c.lines):
-            return
-        nodes, places = [Member(c, name) for name in EVERYONE], Places(c)
+    with Cluster(a, r, EMBEDDED) as c:
+        nodes, places = [c[name] for name in EVERYONE], Places(c)
         org, guest = places.org("n3", "acme"), places.org("n2", "guest")
         key, other = (nodes[0].json("tenant", "create", one)["api_key"] for one in (org, guest))
         crowd(r, nodes, key, other, org)
         killed(r, c, nodes, key, "n3", rounds)
-    finally:
-        if c.process.poll() is None:
-            c.process.terminate()
-            c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
 
 
 def main() -> int:

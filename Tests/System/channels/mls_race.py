@@ -19,7 +19,6 @@ import random
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 import urllib.request
@@ -37,7 +36,7 @@ def tenant(cluster: Cluster) -> tuple[str, str]:
     assert answer, "no tenant"
     key = answer["api_key"]
     request = urllib.request.Request(
-        f"http://{cluster.nodes['n1']['http']}/v1/tokens", data=b'{"ttl_seconds": 86400}', method="POST"
+        f"http://{cluster['n1'].http}/v1/tokens", data=b'{"ttl_seconds": 86400}', method="POST"
     )
     request.add_header("Authorization", f"Bearer {key}")
     request.add_header("Content-Type", "application/json")
@@ -57,10 +56,10 @@ class Killer(threading.Thread):
     def run(self) -> None:
         while not self.over.wait(self.pause * random.uniform(0.5, 1.5)):
             node = NODES[self.kills % len(NODES)]
-            self.cluster.run("kill", node)
+            self.cluster[node].kill9()
             self.kills += 1
             time.sleep(random.uniform(0, 0.5))
-            self.cluster.run("start", node)
+            self.cluster[node].start()
 
     def end(self) -> None:
         self.over.set()
@@ -77,7 +76,7 @@ def race(
     rounds: int,
 ) -> None:
     state = state_folder()
-    places = ";".join(f"{node['grpc']},{node['http']}" for node in cluster.nodes.values())
+    places = ";".join(f"{node.grpc},{node.http}" for node in cluster.nodes.values())
     command = [f"{a.bin}/agentproof", "race", "--nodes", places, "--key", tokens[0], "--jwt", tokens[1]]
     command += ["--agents", str(agents), "--rounds", str(rounds), "--state", state, "--channel", f"acme/race/{what}"]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, preexec_fn=_die_with_parent)
@@ -108,18 +107,10 @@ def main() -> int:
     report = Report("agents that race")
     agents = a.agents or (20 if a.counts == "ci" else 50)
     rounds = a.rounds or (3 if a.counts == "ci" else 200)
-    home = tempfile.mkdtemp(prefix="posthouse-race-")
-    cluster = Cluster(a, 3, home, "required", *EMBEDDED)
-    try:
-        if report.check("three nodes serve", cluster.ready.wait(90), cluster.lines):
-            tokens = tenant(cluster)
-            for what in a.only.split(","):
-                race(report, a, cluster, tokens, what, agents, rounds)
-    finally:
-        cluster.process.terminate()
-        cluster.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, report, EMBEDDED) as cluster:
+        tokens = tenant(cluster)
+        for what in a.only.split(","):
+            race(report, a, cluster, tokens, what, agents, rounds)
     return report.finish()
 
 

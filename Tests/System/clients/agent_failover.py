@@ -12,13 +12,12 @@ that does not own the channel stays dead, and another one stops without a word. 
 
 import os
 import pathlib
-import shutil
 import signal
 import sys
-import tempfile
 import time
 
-from harness.cluster import Cluster, agree
+from harness.cluster import Cluster
+from harness.cluster_views import agree
 from harness.node import ROOT, Report, arguments, poll
 from harness.package import Reader
 
@@ -27,7 +26,7 @@ OWNER = "n3"
 
 
 def addresses(c: Cluster, names: list[str], what: str) -> str:
-    return ",".join(f"http://{c.nodes[name][what]}" for name in names)
+    return ",".join(f"http://{getattr(c[name], what)}" for name in names)
 
 
 def owned(c: Cluster, pattern: str) -> str:
@@ -62,7 +61,7 @@ def flow(report: Report, c: Cluster, org: str, key: str, home: str) -> None:
             time.sleep(0.01)
 
     send(1)
-    c.run("kill", "n1")
+    c["n1"].kill9()
     send(3)
     report.check("the writer's node is killed: it goes on by the next one", longest < 10, f"{longest:.1f} s")
     report.number(f"longest wait of a publish at a kill {longest:.1f} s")
@@ -71,9 +70,9 @@ def flow(report: Report, c: Cluster, org: str, key: str, home: str) -> None:
     report.check("an agent whose first node is dead joins", "late" in joined.members())
     found = poll(40, lambda: [agent.name for agent in late.discover("count")] == ["alice"], 0.5)
     report.check("the writer's skill is still found", found)
-    c.run("start", "n1")
+    c["n1"].start()
     poll(60, lambda: agree(c, ["n1", "n2", "n3"]), 0.5)
-    stopped = c.pids()["n2"]
+    stopped = c["n2"].pid
     longest = 0.0
     os.kill(stopped, signal.SIGSTOP)
     try:
@@ -97,19 +96,10 @@ def main() -> int:
     os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", str(library))
     sys.path.insert(0, str(ROOT / "python"))
     report = Report("agents at several nodes")
-    home = tempfile.mkdtemp(prefix="posthouse-failover-")
-    cluster = Cluster(a, 3, os.path.join(home, "nodes"))
-    try:
-        if report.check("three nodes serve", cluster.ready.wait(90)):
-            poll(60, lambda: agree(cluster, cluster.nodes), 0.5)
-            org = owned(cluster, "acme{}")
-            made = cluster.json("n1", "tenant", "create", org)
-            flow(report, cluster, org, made["api_key"], home)
-    finally:
-        cluster.run("down")
-        cluster.process.wait(30)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, report) as cluster:
+        org = owned(cluster, "acme{}")
+        made = cluster.json("n1", "tenant", "create", org)
+        flow(report, cluster, org, made["api_key"], str(cluster.home))
     return report.finish()
 
 

@@ -22,7 +22,7 @@ import re
 import subprocess
 import sys
 
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.history import build_release
 from harness.node import Node, Publisher, Report, arguments, poll, read_channel
 
@@ -119,9 +119,8 @@ def released(a: argparse.Namespace, r: Report, old: str) -> None:
         node.posthouse("backup", "create", str(backup))
         damage(a, r, backup)
         restore(r, a.bin, backup, key)
-    with Fleet(a, r) as f:
-        f.add("n1")
-        f.add("n2", make=lambda _, **options: Node(old, **options))
+    with Cluster(a, r, nodes=1, own_ca=True) as f:
+        f.add("n2", programs=old)
         poll(180, lambda: f.json("n1", "ring", "show")["moving"] == 0, 1)
         for name, node in f.nodes.items():
             done = run(a.bin, "cluster", "backup", f.home / "mixed", "--admin-socket", node.admin, "--timeout=100s")

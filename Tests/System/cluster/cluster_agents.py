@@ -19,10 +19,10 @@ id of its own choice, and so an owner by chance."""
 import concurrent.futures
 import re
 import sys
-import urllib.request
 
-from harness.cluster import Cluster, agree, members
-from harness.cluster_talks import FAMILIES, Talks, begin, cluster, skytale_chat
+from harness.cluster import Cluster
+from harness.cluster_talks import FAMILIES, Talks, begin, skytale_chat
+from harness.cluster_views import agree, members
 from harness.node import Report, arguments, poll
 from harness.slim_pair import SCENARIOS, NotInstalled, slim_python
 
@@ -66,20 +66,20 @@ def middle(t: Talks, versions: list[str]) -> None:
         talks = begin(t, chat, pool, [("while nodes come and go", version, scenario, place)
                                       for version in versions for scenario in t.a.only.split(",")],
                       count=t.a.n or 30, gap=1.0)
-        r.check("n4 joins", c.run("start", "n4").returncode == 0)
+        c.add("n4")
         r.check("all have it in the ring", poll(30, lambda: all(
             any(n["name"] == "n4" for n in (c.json(m, "ring", "show", "--here") or {"nodes": []})["nodes"])
             for m in ("n1", "n2", "n3", "n4"))))
         leaving, staying = ("n3", "n4") if t.a.moves == "yes" else ("n4", "n3")
         if t.a.moves == "yes":
             r.check("n4 gets its share", poll(60, lambda: agree(c, ["n1", "n2", "n3", "n4"])))
-        told = c.posthouse("n1", "node", "drain", leaving)
+        told = c.run("n1", "node", "drain", leaving)
         r.check(f"{leaving} is told to hand its slots over", told.returncode == 0, told.stderr)
         if t.a.moves == "yes":
             r.check(f"{leaving} owns nothing any more", poll(60, lambda: slots(c, leaving) == 0),
                     slots(c, leaving))
         going = sum(not talk.done() for talk in talks)
-        r.check(f"{leaving} ends", c.run("kill", leaving, "--term").returncode == 0)
+        c[leaving].stop()
         r.check("the conversations were in the middle", going == len(talks) and chat.sent[0] > 3,
                 f"{going} of {len(talks)}")
         r.check("the others see that it is gone", poll(30, lambda: all(
@@ -104,7 +104,7 @@ def slots(c: Cluster, name: str) -> int:
 
 def links(c: Cluster, name: str) -> dict[str, float]:
     """The link metrics of a node, summed up over its peers."""
-    text = urllib.request.urlopen(f"http://{c.nodes[name]['http']}/metrics", timeout=10).read().decode()
+    text = c[name].metrics()
     sums: dict[str, float] = {}
     for line in text.splitlines():
         if match := re.match(r"(posthouse_(?:link|slim)_\w+)(?:\{[^}]*\})? (\S+)$", line):
@@ -136,13 +136,13 @@ def main() -> int:
     except NotInstalled as error:
         return r.absent(str(error))
     if "tokens" in parts:
-        with cluster(r, a, "required") as c:
+        with Cluster(a, r, "auth=required") as c:
             t = Talks(r, c, a, "shim")
             for place in PLACES if a.counts == "proof" else PLACES[:1]:
                 t.skytale("with tokens", place)
             t.skytale("of two tenants, with tokens", PLACES[1], key_of_others=t.tenant("globex"))
     if {"alone", "together", "middle"} & set(parts):
-        with cluster(r, a, "open") as c:
+        with Cluster(a, r, "auth=open") as c:
             t = Talks(r, c, a, "keyless")
             if "alone" in parts:
                 alone(t, versions, PLACES if a.counts == "proof" else PLACES[:1])

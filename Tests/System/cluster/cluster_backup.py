@@ -23,8 +23,7 @@ import subprocess
 import sys
 import time
 
-from harness.fleet import Fleet
-from harness.managed import ManagedCluster
+from harness.cluster import LAN, Cluster
 from harness.node import Report, arguments, poll
 from harness.restores import Restores, manual
 from harness.source_sdk import Agent
@@ -35,7 +34,7 @@ TENANTS = [f"tenant{number}" for number in range(8)]
 
 
 class Disaster:
-    def __init__(self, r: Report, c: ManagedCluster) -> None:
+    def __init__(self, r: Report, c: Cluster) -> None:
         self.r, self.c = r, c
         self.backup = f"{c.home}/2026-01-31"
         self.worker = c.credential("worker", "--serve", "*")
@@ -73,8 +72,8 @@ class Disaster:
     def type_in(self, line: str) -> None:
         """Runs a line of the manual on the node that it names, or else on n1."""
         node = self.c[next(iter(re.findall(r"--node (\w+)", line)), "n1")]
-        words = line.replace("/var/lib/posthouse", node.data).replace("/mnt/backups", self.c.home).split()[1:]
-        done = self.c.run(*words, *(() if "--data" in words else ("--data", node.data)), check=False)
+        words = line.replace("/var/lib/posthouse", node.data).replace("/mnt/backups", str(self.c.home)).split()[1:]
+        done = self.c.tool(*words, *(() if "--data" in words else ("--data", node.data)), check=False)
         if "--start" in words:
             with contextlib.suppress(OSError):
                 self.detached.append(int(pathlib.Path(node.data, "LOCK").read_text().split()[0]))
@@ -98,8 +97,8 @@ class Disaster:
 
         def download(*options: str) -> subprocess.CompletedProcess:
             token = n2.json("admin", "token", *options)["token"]
-            where = ["--address", n2.grpc_tls, "--ca", n2.ca, "--admin-token", token]
-            return self.c.run("cluster", "backup", target, *where, check=False)
+            where = ["--address", n2.grpc_tls, "--ca", n2.authority, "--admin-token", token]
+            return self.c.tool("cluster", "backup", target, *where, check=False)
 
         done = download("--read-only")
         self.r.check("a viewer gets no backup", done.returncode == 4 and not glob.glob(f"{target}*"), done.stderr)
@@ -132,7 +131,7 @@ class Disaster:
 
     def restore_one(self) -> None:
         self.c["n2"].wipe()
-        self.c.run("backup", "restore", "--from", f"{self.backup}/n2", "--data", self.c["n2"].data, "--rejoin")
+        self.c.tool("backup", "restore", "--from", f"{self.backup}/n2", "--data", self.c["n2"].data, "--rejoin")
         poll(60, lambda: not self.c["n1"].posthouse("cluster", "token", "--replace", "n2", check=False).returncode, 1)
         self.c.rejoin("n2")
         self.type_in(manual()["whole"].splitlines()[-1])
@@ -157,7 +156,7 @@ class Disaster:
 
 
 def managed(a: argparse.Namespace, r: Report) -> None:
-    with ManagedCluster(a.bin, settings={"grpc_tls": "127.0.0.1:0"}, keep=a.keep) as c:
+    with Cluster(a, r, LAN, "grpc_tls=127.0.0.1:0") as c:
         d = Disaster(r, c)
         try:
             asyncio.run(d.submit())
@@ -179,7 +178,7 @@ def managed(a: argparse.Namespace, r: Report) -> None:
 
 
 def own_ca(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r) as f:
+    with Cluster(a, r, own_ca=True) as f:
         t = Restores(r, f)
         backup = f"{f.home}/backup"
         f.nodes["n3"].kill9()
@@ -202,7 +201,7 @@ def own_ca(a: argparse.Namespace, r: Report) -> None:
 
 
 def moving(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r) as f:
+    with Cluster(a, r, own_ca=True) as f:
         t = Restores(r, f)
         t.apply("n2", "--state", "draining")
         r.number(f"{f.json('n1', 'ring', 'show')['moving']} slots are moving")

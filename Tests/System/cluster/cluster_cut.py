@@ -13,58 +13,23 @@ With detours it only warns, and the two work together. Needs root."""
 
 import argparse
 import json
-import shutil
-import subprocess
 import sys
-import tempfile
 
-from harness.lan import Lan, Relay
+from harness.cluster import Cluster
+from harness.cluster_node import ClusterNode
+from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments, poll
 
 
-def nodes(a: argparse.Namespace, net: Lan, folder: str, detours: bool) -> list[Relay]:
-    """Three that found a cluster; the second and the third go by one name among relays."""
-
-    def posthouse(*words: str) -> None:
-        subprocess.run([f"{a.bin}/posthouse", *words], check=True, capture_output=True, timeout=60)
-
-    posthouse("tls", "init", "--dir", f"{folder}/ca", "--name", "cut")
-    made = []
-    for place in range(3):
-        address, name = net.addresses[place], f"n{place + 1}"
-        posthouse("tls", "issue", "--dir", f"{folder}/ca", "--node", name, "--out", f"{folder}/{name}")
-        extra = [
-            "--node-name",
-            name,
-            "--cluster",
-            f"{address}:7400",
-            "--cert-dir",
-            f"{folder}/{name}",
-            "--set",
-            "cluster.profile=local",
-            "--set",
-            f"cluster.detours={str(detours).lower()}",
-            "--registry",
-            "127.0.0.1:0",
-            "--relay-id",
-            name if place == 0 else "same",
-        ]
-        if place > 0:
-            extra += ["--seeds", f"{net.addresses[0]}:7400"]
-        made.append(Relay(place, net, a.bin, keep=a.keep, extra=extra))
-    return made
-
-
-def checked(node: Relay) -> dict[str, dict]:
+def checked(node: ClusterNode) -> dict[str, dict]:
     return {row["check"]: row for row in json.loads(node.posthouse("check", "-o", "json", check=False).stdout)}
 
 
-def run(report: Report, a: argparse.Namespace, net: Lan, folder: str, detours: bool) -> None:
-    three = nodes(a, net, folder, detours)
-    try:
-        for node in three:
-            node.start()
+def run(report: Report, a: argparse.Namespace, net: Lan, detours: bool) -> None:
+    with Cluster(a, report, f"cluster.detours={str(detours).lower()}", nodes=1, lan=net) as cluster:
+        # The second and the third go by one name among relays.
+        three = [cluster["n1"], *(cluster.add(name, "federation.relay_id=same") for name in ("n2", "n3"))]
 
         def every(check: str, result: str, named: set[str], seconds: float = 20) -> bool:
             return poll(
@@ -99,7 +64,7 @@ def run(report: Report, a: argparse.Namespace, net: Lan, folder: str, detours: b
                     f"{name}: all is well over the detour", every(name, "ok", set(), 30), checked(three[1]).get(name)
                 )
             made = [
-                node.posthouse("tenant", "create", f"org-{node.place}-{i}", check=False)
+                node.posthouse("tenant", "create", f"org-{node.name}-{i}", check=False)
                 for node in three
                 for i in range(8)
             ]
@@ -110,9 +75,6 @@ def run(report: Report, a: argparse.Namespace, net: Lan, folder: str, detours: b
         report.check(
             "healed, all is well", every("links", "ok", set(), 40), [checked(node).get("links") for node in three]
         )
-    finally:
-        for node in three:
-            node.close()
 
 
 def main() -> int:
@@ -120,17 +82,15 @@ def main() -> int:
     report = Report("cut links")
     if reason := enter_own_network():
         return report.skip(f"NOT RUN: {reason}")
-    folder = tempfile.mkdtemp(prefix="posthouse-cut-")
     try:
         net = Lan(3)
     except RuntimeError as error:
         return report.skip(f"NOT RUN: {error}")
     try:
         for detours in (True, False):
-            run(report, a, net, f"{folder}/{detours}", detours)
+            run(report, a, net, detours)
     finally:
         net.close()
-        shutil.rmtree(folder, ignore_errors=True)
     return report.finish()
 
 

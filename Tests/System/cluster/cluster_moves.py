@@ -13,14 +13,13 @@ doubled, reordered, or lost that was acknowledged.  20 live moves (ci), 300 (pro
 # http3 = true
 # ///
 
-import shutil
 import struct
 import sys
-import tempfile
 import threading
 import time
 
-from harness.cluster import Cluster, settled
+from harness.cluster import Cluster
+from harness.cluster_views import settled
 from harness.node import Publisher, Report, arguments, poll, read_channel
 from harness.traffic import Follower
 
@@ -124,22 +123,18 @@ def main() -> int:
     a = arguments(__doc__)
     r = Report("cluster-moves")
     wanted = 300 if a.counts == "proof" else 20
-    home = tempfile.mkdtemp(prefix="ph-moves-")
-    c = Cluster(a, 3, home, auth="open")
     everyone = ["n1", "n2", "n3"]
-    try:
-        if not r.check("three nodes serve", c.ready.wait(90), c.lines):
-            return r.finish()
+    with Cluster(a, r, "auth=open") as c:
         channels = [f"acme/moves/c{i}" for i in range(CHANNELS)]
         # Tenants move with their slots.
         orgs = [f"org{i}" for i in range(12)]
         for org in orgs:
-            c.posthouse("n1", "tenant", "create", org)
+            c.run("n1", "tenant", "create", org)
         producers = []
         for at, name in enumerate(everyone):
             mine = [ch for i, ch in enumerate(channels) if i % 3 != at]
-            producers.append(Producer(name, at + 1, c.nodes[name]["grpc"], mine))
-        followers = {ch: [Follower(c.nodes[everyone[(i + k) % 3]]["grpc"], ch) for k in (0, 1)]
+            producers.append(Producer(name, at + 1, c[name].grpc, mine))
+        followers = {ch: [Follower(c[everyone[(i + k) % 3]].grpc, ch) for k in (0, 1)]
                      for i, ch in enumerate(channels)}
         for p in producers:
             p.start()
@@ -166,12 +161,12 @@ def main() -> int:
 
         while live < wanted:
             name = everyone[(1 + rounds) % 3]
-            drained = c.posthouse("n2", "node", "drain", name)
+            drained = c.run("n2", "node", "drain", name)
             r.check(f"node drain {name}", drained.returncode == 0, drained.stderr)
             if not after(f"{name} hands its slots over"):
                 break
             r.check(f"{name} owns nothing", name not in before)
-            joined = c.posthouse("n3", "node", "join", name)
+            joined = c.run("n3", "node", "join", name)
             r.check(f"node join {name}", joined.returncode == 0, joined.stderr)
             if not after(f"{name} has slots again"):
                 break
@@ -180,19 +175,19 @@ def main() -> int:
         r.number(f"{live} moves of slots in use, {moved} in all; the longest round took {longest:.1f} s")
 
         # A fourth joins, gets a share with all that is in it, hands it over again and is forgotten.
-        r.check("a fourth node starts", c.run("start", "n4").returncode == 0)
+        c.add("n4")
         after("it has slots", everyone + ["n4"])
         r.check("a quarter of them", before.count("n4") == 1024, before.count("n4"))
-        drained = c.posthouse("n1", "node", "drain", "n4")
+        drained = c.run("n1", "node", "drain", "n4")
         r.check("node drain n4", drained.returncode == 0, drained.stderr)
         after("it hands them over", everyone + ["n4"])
-        forgotten = c.posthouse("n1", "node", "forget", "n4", "--yes")
+        forgotten = c.run("n1", "node", "forget", "n4", "--yes")
         r.check("an empty node is forgotten without a loss", forgotten.returncode == 0
                 and "n4" not in owners(c), forgotten.stderr)
-        c.run("kill", "n4")
+        c["n4"].kill9()
 
         # A plan says what it would copy; two who apply at once: test_cluster.py.
-        c.posthouse("n1", "ring", "stage", "n2", "--weight", "300")
+        c.run("n1", "ring", "stage", "n2", "--weight", "300")
         plan = c.json("n1", "ring", "plan")
         r.check("a plan says how many slots move, and how many bytes",
                 plan["moves"] > 0 and plan["bytes_to_copy"] > 0, plan)
@@ -209,20 +204,18 @@ def main() -> int:
 
         # The target of moves is killed in the middle of them, then their source.
         broken = set()
-        c.posthouse("n1", "ring", "apply", "--version", str(plan["version"]))
+        c.run("n1", "ring", "apply", "--version", str(plan["version"]))
         for name in ("n2", "n3"):
             time.sleep(0.3)
-            c.run("kill", name)
+            c[name].kill9()
             broken.add(name)
-            # On a busy machine what was killed holds its directory for another moment.
-            r.check(f"{name} is killed while slots move, and starts again",
-                    poll(20, lambda: c.run("start", name).returncode == 0, 0.5))
+            c[name].start()
         after("all moves end")
 
         for p in producers:
             p.finish()
         time.sleep(1)
-        good = sum(check(r, c.nodes[everyone[i % 3]]["grpc"], ch,
+        good = sum(check(r, c[everyone[i % 3]].grpc, ch,
                          [p for p in producers if ch in p.channels], followers[ch], broken)
                    for i, ch in enumerate(channels))
         r.check("every channel: no gap, nothing twice, lost, or out of order; followers agree",
@@ -230,20 +223,11 @@ def main() -> int:
         answered = sum(len(m.acked) for p in producers for m in p.publishers.values())
         r.number(f"{answered} messages acknowledged")
         waited(", nodes killed")
-        shown = [c.posthouse(everyone[i % 3], "tenant", "show", org).returncode
+        shown = [c.run(everyone[i % 3], "tenant", "show", org).returncode
                  for i, org in enumerate(orgs)]
         r.check("every tenant is known on any node", not any(shown), shown)
         for f in sum(followers.values(), []):
             f.close()
-        r.check("down", c.run("down").returncode == 0)
-    finally:
-        if c.process.poll() is None:
-            c.process.terminate()
-            c.process.wait(60)
-        if a.keep:
-            print(f"     kept: {home}")
-        else:
-            shutil.rmtree(home, ignore_errors=True)
     return r.finish()
 
 

@@ -24,9 +24,9 @@ import sys
 import tempfile
 import time
 
+from harness.cluster import Cluster
 from harness.disks import Burst, Volume, payload
-from harness.fleet import Fleet
-from harness.node import Node, Report, arguments, poll, read_channel
+from harness.node import Report, arguments, poll, read_channel
 
 NAMES = ("n1", "n2", "n3")
 
@@ -34,7 +34,7 @@ NAMES = ("n1", "n2", "n3")
 class Site:
     """Three nodes, each with its data directory on a volume of its own."""
 
-    def __init__(self, fleet: Fleet, base: str) -> None:
+    def __init__(self, fleet: Cluster, base: str) -> None:
         self.fleet, self.base = fleet, base
         self.volumes: dict[str, Volume] = {}
         self.images = 0
@@ -50,14 +50,7 @@ class Site:
 
     def add(self, name: str) -> None:
         Volume.make(image := self.image())
-        place = self.mount(name, image)
-
-        def make(programs: str, *, data: str, keep: bool, extra: list[str]) -> Node:
-            del data
-            extra += ["--set", "disk.min_free=16MiB"]
-            return Node(programs, data=place, auth="open", keep=keep, extra=extra)
-
-        self.fleet.add(name, make=make)
+        self.fleet.add(name, data=self.mount(name, image))
 
     def cut(self, lost: str) -> None:
         """Starts all nodes on what their disks had at one moment; the node `lost` on an empty disk."""
@@ -75,8 +68,7 @@ class Site:
             node.data = self.mount(name, image)
             old.drop()
         # A founder that has lost its disk finds the others by its seeds.
-        if "--seeds" not in nodes["n1"].extra:
-            nodes["n1"].extra += ["--seeds", self.fleet.addresses["n2"]]
+        nodes["n1"].configure(f"cluster.seeds={nodes['n2'].cluster_address}")
         for node in nodes.values():
             node.begin()
         for node in nodes.values():
@@ -131,7 +123,7 @@ def main() -> int:
     if os.geteuid() != 0 or not os.path.exists("/dev/loop-control"):
         return r.skip("NOT RUN: needs root and loop devices")
     base = tempfile.mkdtemp(prefix="ph-power-")
-    with Fleet(a, r) as fleet:
+    with Cluster(a, r, "auth=open", "disk.min_free=16MiB", nodes=0, own_ca=True) as fleet:
         site = Site(fleet, base)
         try:
             run(r, a, site)

@@ -12,9 +12,9 @@ it is until an operator has decided by the command that `posthouse check` names.
 import shutil
 import sys
 
-from harness.fleet import Fleet
+from harness.cluster import NO_FAILOVER, NODES, Cluster
 from harness.node import Report, arguments, poll
-from harness.restores import NO_FAILOVER, THREE, Restores
+from harness.restores import Restores
 
 
 def whole(t: Restores) -> None:
@@ -23,7 +23,7 @@ def whole(t: Restores) -> None:
     t.send("between")
     t.back_up("n2", "n3")
     t.send("lost")
-    t.restore(*THREE)
+    t.restore(*NODES)
     t.calm("all replicas are in sync without a command")
     t.send("new")
     t.f.nodes["n2"].kill9()
@@ -52,7 +52,7 @@ def one(t: Restores) -> None:
         return sum(t.f.json("n1", "ring", "owner", name)["owner"] == "n2" for name in (t.channels["n2"], "acme"))
 
     t.f.expect("all other slots leave", lambda: t.f.json("n1", "ring", "show")["moving"] == count_written() > 0, 180)
-    t.f.restart("n2", NO_FAILOVER)
+    t.f["n2"].restart(NO_FAILOVER)
     t.expect_decision()
     mistyped = t.f.run("n1", "backup", "resolve", "n2", "--keep", "both", "--yes")
     t.r.check("a mistyped choice is refused", mistyped.returncode == 2, mistyped.stderr)
@@ -102,7 +102,7 @@ def empty(t: Restores) -> None:
     for node in f.nodes.values():
         shutil.rmtree(node.data)
     f.tool("backup", "restore", "--from", f"{f.home}/n2-backup", "--data", f.nodes["n2"].data)
-    f.configure("n1", f"cluster.seeds={f.addresses['n2']}")
+    f["n1"].configure(f"cluster.seeds={f['n2'].cluster_address}")
     for node in f.nodes.values():
         node.begin()
     f.nodes["n2"].finish_start()
@@ -113,7 +113,7 @@ def empty(t: Restores) -> None:
         f.nodes[name].finish_start()
     t.calm("all replicas are in sync")
     t.r.check("check asks to repeat revocations", t.line("restore").get("result") == "warning")
-    for name in THREE:
+    for name in NODES:
         t.expect(name, "old")
 
 
@@ -125,7 +125,7 @@ def main() -> int:
     for case in (whole, one, absent, empty):
         settings = () if case in (whole, empty) else (NO_FAILOVER,)
         if a.only in ("", case.__name__):
-            with Fleet(a, r, *settings) as f:
+            with Cluster(a, r, *settings, own_ca=True) as f:
                 case(Restores(r, f))
     return r.finish()
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A rolling restart of three nodes (ops/dev/cluster): each is told to end and started again on the same ports, while
+"""A rolling restart of three nodes: each is told to end and started again on the same ports, while
 ChannelService publishers and readers go on through whichever node is there, and published agents on the two others
 talk over channels that the one restarting owns. Nothing acknowledged is lost, doubled or moved; readers miss nothing;
 the agents' conversations go on. In every second round the node is killed instead, and stays away until its slots have
@@ -22,9 +22,9 @@ import threading
 import time
 
 import grpc
-
-from harness.cluster import Cluster, agree
-from harness.cluster_talks import FAMILIES, Talks, begin, cluster, drawn, skytale_chat
+from harness.cluster import Cluster
+from harness.cluster_talks import FAMILIES, Talks, begin, drawn, skytale_chat
+from harness.cluster_views import agree
 from harness.node import Publisher, Report, Stubs, arguments, dial, poll, read_channel
 from harness.slim_pair import NotInstalled, slim_python
 
@@ -48,7 +48,7 @@ class Producer(threading.Thread):
 
     def run(self) -> None:
         while not (self.over.is_set() and len(self.acked) == self.sent):
-            self.visit(self.c.nodes[NODES[self.at % len(NODES)]]["grpc"])
+            self.visit(self.c[NODES[self.at % len(NODES)]].grpc)
             if not self.over.is_set() or len(self.acked) < self.sent:
                 self.at += 1
                 self.moves += 1
@@ -101,7 +101,7 @@ class Reader(threading.Thread):
     def run(self) -> None:
         pb, services = Stubs.channel()
         while not self.over.is_set():
-            connection = dial(self.c.nodes[NODES[self.at % len(NODES)]]["grpc"])
+            connection = dial(self.c[NODES[self.at % len(NODES)]].grpc)
             try:
                 self.call = services.ChannelServiceStub(connection).Read(
                     pb.ReadRequest(channel=self.channel, from_sequence=self.next, follow=True), timeout=300)
@@ -162,7 +162,7 @@ class Load:
         last = dict.fromkeys(mine, 0)
         seen: dict[tuple[int, int], int] = {}
         expected = 1
-        for message in read_channel(self.c.nodes["n1"]["grpc"], None, channel):
+        for message in read_channel(self.c["n1"].grpc, None, channel):
             if message.sequence != expected:
                 wrong.append(f"sequence {message.sequence} where {expected} was due")
             expected = message.sequence + 1
@@ -199,13 +199,11 @@ def restart(r: Report, t: Talks, versions: list[str], name: str, kills: bool) ->
                                       for version in versions for scenario in ("p2p-mls", "grp-mls")],
                       count=t.a.n or 30, gap=0.5)
         began = time.monotonic()
-        ended = c.run("kill", name, *([] if kills else ["--term"]))
-        r.check(f"{name} ends when told", ended.returncode == 0, ended.stderr)
+        c[name].kill9() if kills else c[name].stop()
         if kills:
             r.check("its slots fail over", poll(20, lambda: owned(c, first, name) == 0))
         gone = time.monotonic()
-        started = c.run("start", name)
-        r.check(f"{name} serves again", started.returncode == 0, started.stderr)
+        c[name].start()
         r.number(f"{name} drained in {gone - began:.1f} s, was back {time.monotonic() - gone:.1f} s later")
         r.check("the conversations were in the middle", not any(talk.done() for talk in talks))
         for talk in talks:
@@ -225,7 +223,7 @@ def main() -> int:
                 slim_python(version)
         except NotInstalled as error:
             return r.absent(str(error))
-        c = stack.enter_context(cluster(r, a, "open"))
+        c = stack.enter_context(Cluster(a, r, "auth=open"))
         t = Talks(r, c, a, "keyless")
         load = Load(c)
         rounds = a.rounds or (4 if a.counts == "proof" else 0)

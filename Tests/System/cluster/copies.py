@@ -13,18 +13,17 @@ publishes go on."""
 
 import json
 import pathlib
-import shutil
 import sys
-import tempfile
 import time
 
-from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster, channel_of, token, whole
+from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster
+from harness.cluster_views import whole
 from harness.node import Publisher, Report, arguments, poll, read_channel
 
 
 def publish(c: Cluster, jwt: str, channel: str, words: list[str]) -> list[str]:
     """Returns what was refused, or the fault."""
-    publisher = Publisher(c.nodes["n1"]["grpc"], jwt)
+    publisher = Publisher(c["n1"].grpc, jwt)
     for word in words:
         publisher.publish(channel, word.encode())
     publisher.finish()
@@ -33,32 +32,27 @@ def publish(c: Cluster, jwt: str, channel: str, words: list[str]) -> list[str]:
 
 def read(c: Cluster, node: str, jwt: str, channel: str) -> list[str]:
     try:
-        return [one.payload.decode() for one in read_channel(c.nodes[node]["grpc"], jwt, channel)]
+        return [one.payload.decode() for one in read_channel(c[node].grpc, jwt, channel)]
     except Exception as error:  # noqa: BLE001
         return [repr(error)]
 
 
 def lose_disk(r: Report, c: Cluster, victim: str) -> None:
-    c.run("kill", victim)
-    shutil.rmtree(pathlib.Path(c.home) / victim / "data")
-    r.check(f"{victim} is killed, and its disk deleted", not (pathlib.Path(c.home) / victim / "data").exists())
+    c[victim].wipe()
+    r.check(f"{victim} is killed, and its disk deleted", not pathlib.Path(c[victim].data).exists())
 
 
 def main() -> int:
     a = arguments(__doc__ or "", messages=0)
     count = a.messages or (300 if a.counts == "ci" else 20_000)
     r = Report("copies")
-    home = tempfile.mkdtemp(prefix="ph-copies-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
-    try:
-        if not r.check("three nodes serve", c.ready.wait(90), c.lines):
-            return r.finish()
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER, own_ca=True) as c:
         tenants = {}
         for name in ("acme", "globex", "initech", "hooli", "umbrella"):
             made = c.json("n1", "tenant", "create", name)
             tenants[name] = made["api_key"] if made else ""
-        jwt = token(c, "n1", tenants["acme"])
-        channels = {node: channel_of(c, node) for node in NODES}
+        jwt = c["n1"].token(tenants["acme"])
+        channels = {node: c.name_of(node) for node in NODES}
         said = {channel: [f"{node} {number}" for number in range(count)] for node, channel in channels.items()}
         refused = [one for channel, words in said.items() for one in publish(c, jwt, channel, words)]
         r.check(f"{count} messages go into a channel of each node", not refused, refused)
@@ -66,9 +60,9 @@ def main() -> int:
 
         # Its disk is gone: it goes on from the copies, and gets its share of slots back.
         lose_disk(r, c, "n2")
-        c.run("start", "n2")
+        c["n2"].start()
         began = time.monotonic()
-        done = c.posthouse("n1", "node", "replace", "n2", "--allow-loss", "--yes", "-o", "json")
+        done = c.run("n1", "node", "replace", "n2", "--allow-loss", "--yes", "-o", "json")
         answer = json.loads(done.stdout or "{}")
         r.check(
             "node replace: all its slots go on from replicas",
@@ -88,7 +82,7 @@ def main() -> int:
             )
         r.number(f"all messages were there {time.monotonic() - began:.1f} s after the command")
         for name, key in tenants.items():
-            r.check(f"the key of {name} is good", poll(20, lambda key=key: bool(token(c, "n3", key))))
+            r.check(f"the key of {name} is good", poll(20, lambda key=key: bool(c["n3"].token(key))))
         for node, channel in channels.items():
             more = [f"{node} more {number}" for number in range(20)]
             refused = publish(c, jwt, channel, more)
@@ -103,13 +97,13 @@ def main() -> int:
 
         # A node is gone for good.
         lose_disk(r, c, "n3")
-        unsaid = c.posthouse("n1", "node", "forget", "n3", "--yes")
+        unsaid = c.run("n1", "node", "forget", "n3", "--yes")
         r.check(
             "node forget wants --allow-loss",
             unsaid.returncode != 0 and "go on from replicas" in unsaid.stderr,
             unsaid.stderr,
         )
-        done = c.posthouse("n1", "node", "forget", "n3", "--allow-loss", "--yes", "-o", "json")
+        done = c.run("n1", "node", "forget", "n3", "--allow-loss", "--yes", "-o", "json")
         answer = json.loads(done.stdout or "{}")
         r.check(
             "node forget: its slots go on from replicas",
@@ -125,11 +119,6 @@ def main() -> int:
             )
         verified = c.json("n1", "channel", "verify")
         r.check("channel verify finds nothing wrong", verified and verified["ok"], verified)
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
     return r.finish()
 
 

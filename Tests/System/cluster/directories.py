@@ -26,8 +26,8 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable
 
-from harness.fleet import free_port
 from harness.node import Report, Stubs, _die_with_parent, arguments, dial, poll
+from harness.ports import free_port
 
 # What `check` says of each.
 CAUSES = {
@@ -36,18 +36,6 @@ CAUSES = {
     "copied": "identity",
     "other": "another node's data directory",
 }
-taken: set[int] = set()
-lock = threading.Lock()
-
-
-def port() -> int:
-    """A free one that no other case has."""
-    while True:
-        number = free_port()
-        with lock:
-            if number not in taken:
-                taken.add(number)
-                return number
 
 
 class Member:
@@ -58,7 +46,7 @@ class Member:
         self.folder = pathlib.Path(home, name)
         self.folder.mkdir()
         self.seeds = [f"127.0.0.1:{one.cluster}" for one in seeds]
-        self.grpc, self.http, self.cluster = port(), port(), port()
+        self.grpc, self.http, self.cluster = free_port(), free_port(), free_port()
         self.weight = 100
         self.more: list[str] = []
         self.process: subprocess.Popen[str] | None = None

@@ -20,8 +20,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import grpc
-from harness.fleet import Fleet, free_port
+from harness import etcd
+from harness.cluster import Cluster
 from harness.node import Report, arguments
+from harness.ports import free_port
 
 
 class Learner(grpc.GenericRpcHandler):
@@ -45,7 +47,7 @@ def learner() -> Iterator[str]:
 
 
 @contextlib.contextmanager
-def small_etcd(f: Fleet) -> Iterator[str]:
+def small_etcd(f: Cluster) -> Iterator[str]:
     client, peer = f"127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
     command = [
         "etcd",
@@ -73,20 +75,20 @@ def ask(etcd: str, method: str, **request: object) -> dict[str, Any]:
         return {}
 
 
-def space(r: Report, f: Fleet, etcd: str) -> None:
+def space(r: Report, f: Cluster, address: str) -> None:
     key, value = base64.b64encode(b"filler").decode(), base64.b64encode(bytes(500_000)).decode()
-    f.expect("another client fills etcd", lambda: not ask(etcd, "kv/put", key=key, value=value))
-    f.expect("check names the alarm", lambda: "NOSPACE" in f.finding("n1")["found"], 15)
-    r.check("and is bad", f.finding("n1")["result"] == "bad" and f.run("n1", "check").returncode == 1)
+    f.expect("another client fills etcd", lambda: not ask(address, "kv/put", key=key, value=value))
+    f.expect("check names the alarm", lambda: "NOSPACE" in etcd.finding(f, "n1")["found"], 15)
+    r.check("and is bad", etcd.finding(f, "n1")["result"] == "bad" and f.run("n1", "check").returncode == 1)
     r.check("a metric counts it", "posthouse_cluster_etcd_alarms 1" in f.nodes["n1"].metrics())
-    r.check("metadata show lists it", f.metadata("n1")["alarms"] == ["NOSPACE"])
+    r.check("metadata show lists it", etcd.metadata(f, "n1")["alarms"] == ["NOSPACE"])
     # The remedy that check prints.
-    ask(etcd, "kv/compaction", revision=ask(etcd, "maintenance/status")["header"]["revision"], physical=True)
-    ask(etcd, "maintenance/defragment")
-    for alarm in ask(etcd, "maintenance/alarm", action="GET")["alarms"]:
-        ask(etcd, "maintenance/alarm", action="DEACTIVATE", **alarm)
-    f.expect("compacted, defragmented and disarmed, etcd is ok", lambda: f.finding("n1")["result"] == "ok")
-    f.expect("and the ring changes", lambda: f.ring_changes("n1"))
+    ask(address, "kv/compaction", revision=ask(address, "maintenance/status")["header"]["revision"], physical=True)
+    ask(address, "maintenance/defragment")
+    for alarm in ask(address, "maintenance/alarm", action="GET")["alarms"]:
+        ask(address, "maintenance/alarm", action="DEACTIVATE", **alarm)
+    f.expect("compacted, defragmented and disarmed, etcd is ok", lambda: etcd.finding(f, "n1")["result"] == "ok")
+    f.expect("and the ring changes", lambda: etcd.ring_changes(f, "n1"))
 
 
 def main() -> int:
@@ -94,12 +96,11 @@ def main() -> int:
     r = Report("external etcd")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    with Fleet(a, r) as f, learner() as first, small_etcd(f) as etcd:
-        f.settings = (f"cluster.metadata=etcd://{first},{etcd}",)
-        f.add("n1")
-        f.expect("the learner is skipped", lambda: f.finding("n1")["found"] == "in an external etcd", 30)
-        f.expect("the ring changes", lambda: f.ring_changes("n1"))
-        space(r, f, etcd)
+    with Cluster(a, r, nodes=0) as f, learner() as first, small_etcd(f) as second:
+        f.add("n1", f"cluster.metadata=etcd://{first},{second}")
+        f.expect("the learner is skipped", lambda: etcd.finding(f, "n1")["found"] == "in an external etcd", 30)
+        f.expect("the ring changes", lambda: etcd.ring_changes(f, "n1"))
+        space(r, f, second)
     return r.finish()
 
 

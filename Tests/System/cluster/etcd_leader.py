@@ -13,23 +13,22 @@ the metadata at once, in one try: within 1.5 s at the median of 10 rounds (proof
 # ///
 
 import contextlib
-import functools
 import shutil
 import statistics
 import sys
 import time
 from collections.abc import Iterator
 
-from harness.cluster import stopped
-from harness.fleet import THREE, Fleet
-from harness.lan import Lan, Relay
+from harness import etcd
+from harness.cluster import NODES, Cluster, stopped
+from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments
 
 
 @contextlib.contextmanager
-def fault(kind: str, f: Fleet, net: Lan, name: str) -> Iterator[None]:
-    node, place = f.nodes[name], THREE.index(name)
+def fault(kind: str, f: Cluster, net: Lan, name: str) -> Iterator[None]:
+    node, place = f.nodes[name], NODES.index(name)
     if kind == "killed":
         node.kill9()
         yield
@@ -51,19 +50,17 @@ def main() -> int:
         return r.absent("no etcd")
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
-    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as f:
-        for place, name in enumerate(THREE):
-            f.add(name, net.addresses[place], functools.partial(Relay, place, net))
+    with contextlib.closing(Lan(3)) as net, Cluster(a, r, lan=net) as f:
         for kind in ("killed", "paused", "cut off"):
             times = []
             for _ in range(10 if is_proof else 1):
                 # Nodes learn the members' roles once a second.
                 time.sleep(2.5)
-                f.expect("three members vote", lambda: f.votes(*THREE))
-                leader = f.leader()
+                f.expect("three members vote", lambda: etcd.votes(f, *NODES))
+                leader = etcd.leader(f)
                 with fault(kind, f, net, leader):
                     began = time.monotonic()
-                    done = f.stage(next(name for name in THREE if name != leader))
+                    done = etcd.stage(f, next(name for name in NODES if name != leader))
                     times.append(time.monotonic() - began)
                 r.check(f"a change succeeds with the leader's node {kind}", done.returncode == 0, done.stderr)
             r.number(f"{kind}: median {statistics.median(times):.2f} s, longest {max(times):.2f} s")

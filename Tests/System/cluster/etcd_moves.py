@@ -18,34 +18,35 @@ import sys
 import time
 from collections.abc import Iterator
 
-from harness.fleet import THREE, Fleet, Traffic, free_port
+from harness import etcd
+from harness.cluster import EMBEDDED, NODES, Cluster
 from harness.node import Node, Report, _die_with_parent, arguments, poll
+from harness.ports import free_port
+from harness.steady_use import Traffic
 
-EMBEDDED = "cluster.metadata=embedded"
+AUTO = "cluster.metadata=auto"
 
 
 def command(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r, EMBEDDED) as f:
-        for name in THREE:
-            f.add(name)
+    with Cluster(a, r, EMBEDDED, own_ca=True) as f:
         key = f.nodes["n1"].create_tenant("acme")
         f.nodes["n1"].posthouse("backup", "create", f"{f.home}/backup")
-        r.check("check accepts an embedded store that was asked for", f.finding("n1")["result"] == "ok")
-        f.restart("n1")
-        f.restart("n2")
+        r.check("check accepts an embedded store that was asked for", etcd.finding(f, "n1")["result"] == "ok")
+        f["n1"].restart(AUTO)
+        f["n2"].restart(AUTO)
         f.expect("the move waits for all nodes", lambda: "n3 has another" in f.run("n2", "metadata", "move").stderr)
-        f.restart("n3", "cluster.etcd_program=no-such-etcd")
+        f["n3"].restart(AUTO, "cluster.etcd_program=no-such-etcd")
         f.expect("and for three with etcd", lambda: "cluster has 2" in f.run("n2", "metadata", "move").stderr)
-        row = f.finding("n3")
+        row = etcd.finding(f, "n3")
         r.check("check says why, and the cost", "no-such-etcd" in row["found"] and "failover" in row["found"], row)
-        f.restart("n3")
-        f.expect("a change is staged", lambda: f.stage("n3").returncode == 0)
-        r.check("an existing cluster does not move by itself", f.metadata("n1")["store"] == "embedded")
+        f["n3"].restart(AUTO)
+        f.expect("a change is staged", lambda: etcd.stage(f, "n3").returncode == 0)
+        r.check("an existing cluster does not move by itself", etcd.metadata(f, "n1")["store"] == "embedded")
         history = [row["version"] for row in f.json("n1", "ring", "history")]
         with Traffic(f, key):
             moved = f.run("n2", "metadata", "move")
             r.check("one command moves it", moved.returncode == 0, moved.stderr)
-            f.expect("etcd gets three voters", lambda: f.votes(*THREE))
+            f.expect("etcd gets three voters", lambda: etcd.votes(f, *NODES))
         r.check("the staged change has moved", f.json("n3", "ring", "show")["staged"])
         r.check("and the history", [row["version"] for row in f.json("n3", "ring", "history")] == history)
         r.check("the command may be repeated", f.json("n3", "metadata", "move")["generation"] == 1)
@@ -53,28 +54,30 @@ def command(a: argparse.Namespace, r: Report) -> None:
         shutil.rmtree(f.nodes["n1"].data)
         f.tool("backup", "restore", "--from", f"{f.home}/backup", "--data", f.nodes["n1"].data)
         f.nodes["n1"].start()
-        r.check("the host's backup from before the move hosts nothing", f.metadata("n1")["store"] == "etcd")
-        f.expect("and gets a member", lambda: f.votes(*THREE) and f.ring_changes(*THREE))
+        r.check("the host's backup from before the move hosts nothing", etcd.metadata(f, "n1")["store"] == "etcd")
+        f.expect("and gets a member", lambda: etcd.votes(f, *NODES) and etcd.ring_changes(f, *NODES))
 
 
 def crashes(a: argparse.Namespace, r: Report) -> None:
     """The host dies later and later after it has started etcd, until the third member votes."""
-    with Fleet(a, r) as f:
-        for name in THREE:
+    with Cluster(a, r, nodes=0, own_ca=True) as f:
+        for name in NODES:
             f.add(name)
         host, stores = f.nodes["n1"], []
         for turn in range(60):
-            poll(30, lambda: f.member("n1"), 0.005)
+            poll(30, lambda: etcd.member(f, "n1"), 0.005)
             time.sleep(0.02 * turn)
             host.kill9()
             host.start()
-            stores.append((shown := f.metadata("n1"))["store"])
+            stores.append((shown := etcd.metadata(f, "n1"))["store"])
             if len(shown["members"]) == 3:
                 break
         r.check("the host died before and after the commit", set(stores) == {"embedded", "etcd"}, len(stores))
         r.check("the embedded store never came back", stores == sorted(stores))
-        f.expect("the move ends in one etcd", lambda: f.votes(*THREE) and f.metadata("n3")["generation"] == 1)
-        f.expect("the ring changes", lambda: f.ring_changes(*THREE))
+        f.expect(
+            "the move ends in one etcd", lambda: etcd.votes(f, *NODES) and etcd.metadata(f, "n3")["generation"] == 1
+        )
+        f.expect("the ring changes", lambda: etcd.ring_changes(f, *NODES))
         r.check("no data of interrupted moves is left", len(list(pathlib.Path(host.data).glob("etcd/*/member"))) == 1)
 
 
@@ -103,36 +106,40 @@ def own_etcd(folder: pathlib.Path, data: str, port: int) -> Iterator[None]:
 
 
 def external(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r) as f:
+    with Cluster(a, r, nodes=0, own_ca=True) as f:
         certificates(f.home)
         port = free_port()
         plain = (f"cluster.metadata=etcd://127.0.0.1:{port}", f"cluster.etcd_ca={f.home}/authority.pem")
         with own_etcd(f.home, "first", port):
-            f.settings = plain
-            f.add("n1")
-            f.expect("without a client certificate, check says why not", lambda: "TLS" in f.finding("n1")["found"])
+            f.add("n1", *plain)
+            f.expect(
+                "without a client certificate, check says why not", lambda: "TLS" in etcd.finding(f, "n1")["found"]
+            )
             f.settings = (*plain, f"cluster.etcd_cert={f.home}/client.pem", f"cluster.etcd_key={f.home}/client.key")
-            f.restart("n1", *f.settings)
-            f.expect("with one, the metadata moves", lambda: f.finding("n1")["found"] == "in an external etcd")
+            f["n1"].restart(*f.settings)
+            f.expect("with one, the metadata moves", lambda: etcd.finding(f, "n1")["found"] == "in an external etcd")
             f.add("n2")
             f.add("n3")
-            r.check("no node runs a member", not any(f.member(name) for name in THREE))
+            r.check("no node runs a member", not any(etcd.member(f, name) for name in NODES))
             f.nodes["n1"].kill9()
-            f.expect("the ring changes without the founder", lambda: f.ring_changes("n2", "n3"))
+            f.expect("the ring changes without the founder", lambda: etcd.ring_changes(f, "n2", "n3"))
             f.nodes["n1"].start()
         with own_etcd(f.home, "second", port):
-            f.expect("an etcd that lost its data is noticed", lambda: "has lost" in f.finding("n2")["found"])
+            f.expect("an etcd that lost its data is noticed", lambda: "has lost" in etcd.finding(f, "n2")["found"])
             r.check("and filled again by command", f.succeeds("n2", "metadata", "recover", "--yes"))
-            f.expect("the ring changes", lambda: f.ring_changes(*THREE))
-        for name in THREE:
-            f.restart(name)
+            f.expect("the ring changes", lambda: etcd.ring_changes(f, *NODES))
+        for name in NODES:
+            f[name].restart(AUTO, "cluster.etcd_ca=", "cluster.etcd_cert=", "cluster.etcd_key=")
         r.check("set to auto, the nodes recover into their own", f.succeeds("n3", "metadata", "recover", "--yes"))
-        f.expect("which gets three voters", lambda: f.votes(*THREE))
+        f.expect("which gets three voters", lambda: etcd.votes(f, *NODES))
         with own_etcd(f.home, "third", port):
-            for name in THREE:
-                f.restart(name, *f.settings)
+            for name in NODES:
+                f[name].restart(*f.settings)
             r.check("from there a command moves to an external one", f.succeeds("n1", "metadata", "move"))
-            f.expect("the members end", lambda: not any(f.member(name) for name in THREE) and f.ring_changes(*THREE))
+            f.expect(
+                "the members end",
+                lambda: not any(etcd.member(f, name) for name in NODES) and etcd.ring_changes(f, *NODES),
+            )
 
 
 def settings(a: argparse.Namespace, r: Report) -> None:

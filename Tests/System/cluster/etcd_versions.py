@@ -11,8 +11,10 @@ import pathlib
 import shutil
 import sys
 
+from harness import etcd
+from harness.cluster import NODES, Cluster
+from harness.cluster_views import line
 from harness.debian import run
-from harness.fleet import THREE, Fleet, line
 from harness.node import Report, arguments
 
 
@@ -26,18 +28,17 @@ def main() -> int:
     if not bundled.exists():
         return report.absent(f"the pinned etcd at {bundled}")
     pinned = run(bundled, "--version").stdout.split()[2]
-    with Fleet(a, report) as f:
-        f.form()
+    with Cluster(a, report) as f:
         f.expect(
             "all report the pinned version",
-            lambda: [p["version"] for p in f.metadata("n1")["programs"]] == [pinned] * 3,
+            lambda: [p["version"] for p in etcd.metadata(f, "n1")["programs"]] == [pinned] * 3,
         )
         report.check("check has no line about it", not line(f, "n1", "etcd"))
-        f.restart("n3", f"cluster.etcd_program={older}")
+        f["n3"].restart(f"cluster.etcd_program={older}")
         f.expect("check names both versions", lambda: f" on n3; {pinned} on n1, n2" in line(f, "n1", "etcd"))
         report.check("as a warning", line(f, "n1", "etcd").startswith("warning"), line(f, "n1", "etcd"))
-        f.restart("n3")
-        f.expect("its advice repairs the cluster", lambda: f.votes(*THREE) and not line(f, "n1", "etcd"))
+        f["n3"].restart()
+        f.expect("its advice repairs the cluster", lambda: etcd.votes(f, *NODES) and not line(f, "n1", "etcd"))
     return report.finish()
 
 

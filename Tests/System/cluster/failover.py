@@ -18,21 +18,20 @@ Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,...""
 
 import argparse
 import contextlib
-import functools
 import itertools
 import sys
 import time
 from collections.abc import Generator, Iterator
 
+from harness.cluster import Cluster
 from harness.cluster_talks import FAMILIES
 from harness.failover_agents import Agents
 from harness.failover_traffic import NAMES, PERIOD, SLOW_PERIOD, Producer, go_on, wrongs
-from harness.fleet import Fleet
 from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments, poll
 from harness.slim_pair import NotInstalled, slim_python
-from harness.strikes import Reachable, strike
+from harness.strikes import add_target, readiness, strike
 from harness.traffic import Follower
 
 FAULTS = ("kill", "stop", "pause", "cut", "cut-out", "cut-in", "cut-some", "disk", "backup", "hang")
@@ -46,7 +45,7 @@ DURATIONS = {"pause": (2, 5, 30), "cut": (PATIENCE + 1,)}
 SERIES = {"ci": 2, "proof": 4}
 
 
-def await_return(nodes: Fleet, title: str, asked: str, producers: list[Producer]) -> None:
+def await_return(nodes: Cluster, title: str, asked: str, producers: list[Producer]) -> None:
     """Waits until the cluster is whole again. Looks start processes, so the cheap one comes first."""
     for p in producers:
         p.period = SLOW_PERIOD
@@ -56,7 +55,7 @@ def await_return(nodes: Fleet, title: str, asked: str, producers: list[Producer]
         p.period = PERIOD
 
 
-def one_round(r: Report, nodes: Fleet, agents: Agents, fault: str, pause: float) -> tuple[float, float]:
+def one_round(r: Report, nodes: Cluster, agents: Agents, fault: str, pause: float) -> tuple[float, float]:
     """Returns the longest waits of the victim's channels and of another node's."""
     victim, near, far = agents.places
     at = {name: node.grpc for name, node in nodes.nodes.items()}
@@ -75,7 +74,7 @@ def one_round(r: Report, nodes: Fleet, agents: Agents, fault: str, pause: float)
     r.check(f"{title}: ten producers publish", go_on(producers) and nodes.succeeds(near, "tenant", "create", org))
 
     began = time.monotonic()
-    mend = strike(nodes.nodes[victim], fault)
+    mend = strike(nodes, victim, fault)
     try:
         r.check(f"{title}: its channels accept again", go_on(outside))
         waits = max(p.longest_wait(began) for p in outside), max(p.longest_wait(began) for p in bystanders)
@@ -99,7 +98,7 @@ def one_round(r: Report, nodes: Fleet, agents: Agents, fault: str, pause: float)
                 codes = {reader.error and reader.error.code().name for reader in readers[4:]}
                 r.check(f"{title}: its readers are told to go elsewhere", codes == {"UNAVAILABLE"}, codes)
         elif fault == "hang":
-            said = nodes.nodes[victim].log(), nodes.nodes[victim].readiness()
+            said = nodes.nodes[victim].log(), readiness(nodes[victim])
             r.check(f"{title}: its log and /readyz say so", all("the disk hangs" in text for text in said), said[1])
     finally:
         mend()
@@ -127,7 +126,7 @@ def one_round(r: Report, nodes: Fleet, agents: Agents, fault: str, pause: float)
     return waits
 
 
-def agents_by_round(r: Report, nodes: Fleet) -> Generator[Agents, None, None]:
+def agents_by_round(r: Report, nodes: Cluster) -> Generator[Agents, None, None]:
     """Yields the agents of each round. Each series has the next victim, and the other family of SLIM."""
     key = nodes.json("n1", "tenant", "create", "acme")["api_key"]
     for turn, version in enumerate(itertools.cycle(FAMILIES)):
@@ -138,7 +137,7 @@ def agents_by_round(r: Report, nodes: Fleet) -> Generator[Agents, None, None]:
             agents.end()
 
 
-def run(r: Report, a: argparse.Namespace, nodes: Fleet, agents: Iterator[Agents]) -> None:
+def run(r: Report, a: argparse.Namespace, nodes: Cluster, agents: Iterator[Agents]) -> None:
     nodes.expect("three nodes have their copies", lambda: not nodes.troubles(), 90)
     is_proof = a.counts == "proof"
     faults = a.faults.split(",") if a.faults else FAULTS if is_proof else ("pause", "disk", "cut", "cut-some")
@@ -168,11 +167,11 @@ def main() -> int:
         return r.absent(str(error))
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
-    with contextlib.closing(Lan(3)) as net, Fleet(a, r) as nodes:
-        for place, name in enumerate(NAMES):
-            nodes.add(name, net.addresses[place], functools.partial(Reachable, place, net, auth="open"))
+    with contextlib.closing(Lan(3)) as net, Cluster(a, r, "auth=open", nodes=0, own_ca=True, lan=net) as nodes:
+        for name in NAMES:
+            add_target(nodes, name)
         # The first node has no seeds. On an empty disk it must hear from the others before it founds a cluster.
-        nodes.configure(NAMES[0], "cluster.found_after=30s")
+        nodes[NAMES[0]].configure("cluster.found_after=30s")
         with contextlib.closing(agents_by_round(r, nodes)) as agents:
             run(r, a, nodes, agents)
     return r.finish()

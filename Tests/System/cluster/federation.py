@@ -17,13 +17,13 @@ import glob
 import os
 import pathlib
 import shutil
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-from harness.lan import Lan, Relay
+from harness.cluster import Cluster
+from harness.lan import Lan
 from harness.network import enter_own_network
 from harness.node import Report, arguments, poll
 from harness.registry_client import C, Client, certificates, failure, fed, grpc, skill
@@ -35,39 +35,22 @@ FAKETIME = next(iter(glob.glob("/usr/lib/*/faketime/libfaketime.so.1")), "")
 class Side:
     """A cluster of its own: its nodes know each other by it. `others`: the relays that it names as its peers."""
 
-    def __init__(self, a, net: Lan, folder: str, places: list[int], others: list[int], settings: list[str]):
+    def __init__(self, a, report: Report, net: Lan, folder: str, places: list[int], others: list[int], settings: list[str]):
+        self.cluster = Cluster(a, report, *settings, nodes=0, own_ca=True, lan=net)
         self.nodes = []
-
-        def posthouse(*words: str) -> None:
-            subprocess.run([str(pathlib.Path(a.bin) / "posthouse"), *words], check=True, capture_output=True,
-                           text=True, timeout=60)
-
+        peers = ",".join(f"{net.addresses[place]}:50053" for place in others)
         # Certificates of nodes hold from an hour before they are made: on the clocks that are behind, too.
-        authority = f"{folder}/cluster-{places[0]}"
-        posthouse("tls", "init", "--dir", authority, "--name", f"side-{places[0]}")
         for place in places:
-            peers = [net.addresses[p] for p in others]
             name = f"relay-{place}"
-            certificates = f"{authority}/{name}"
-            posthouse("tls", "issue", "--dir", authority, "--node", name, "--out", certificates)
-            extra = ["--node-name", name, "--cluster", f"{net.addresses[place]}:7400", "--cert-dir", certificates,
-                     "--set", "cluster.profile=local",
-                     # The first one founds the cluster.
-                     *(["--seeds", f"{net.addresses[places[0]]}:7400"] if place != places[0] else []),
-                     "--insecure", "--registry", f"{net.addresses[place]}:50052", "--federation",
-                     f"{net.addresses[place]}:50053", "--relay-id", name, "--federation-ca",
-                     f"{folder}/ca.pem", "--federation-cert", f"{folder}/{name}.pem",
-                     "--federation-key", f"{folder}/{name}.key"]
-            if peers:
-                extra += ["--federation-peers", ",".join(f"{peer}:50053" for peer in peers)]
-            for text in settings:
-                extra += ["--set", text]
-            self.nodes.append(Relay(place, net, a.bin, keep=a.keep, extra=extra))
+            federation = {"listen": f"{net.addresses[place]}:50053", "relay_id": name, "peers": peers,
+                          "ca": f"{folder}/ca.pem", "cert": f"{folder}/{name}.pem", "key": f"{folder}/{name}.key"}
+            self.nodes.append(self.cluster.add(name, *(f"federation.{key}={text}" for key, text in federation.items())))
+        self.clients = [Client(node.registry) for node in self.nodes]
 
     def start(self) -> "Side":
         for node in self.nodes:
             node.start()
-        self.clients = [node.client() for node in self.nodes]
+        self.clients = [Client(node.registry) for node in self.nodes]
         return self
 
     def restart(self, at: int, environment: dict[str, str] | None = None) -> None:
@@ -76,15 +59,14 @@ class Side:
         if environment is not None:
             node.environment = environment
         node.start()
-        self.clients[at] = node.client()
+        self.clients[at] = Client(node.registry)
 
     def kill(self) -> None:
         for node in self.nodes:
             node.kill9()
 
     def close(self) -> None:
-        for node in self.nodes:
-            node.close()
+        self.cluster.close()
 
 
 class World:
@@ -98,18 +80,12 @@ class World:
         settings = ["registry.ttl=" + ("20s" if proof else "12s"), "federation.interval=" + ("1s" if proof else "200ms")]
         if not proof:
             settings.append(f"federation.origin_timeout={self.timeout}s")
-        self.left = Side(a, net, folder, [0, 1], [2, 3], settings)
-        self.right = Side(a, net, folder, [2, 3], [], settings)
+        self.left = Side(a, report, net, folder, [0, 1], [2, 3], settings)
+        self.right = Side(a, report, net, folder, [2, 3], [], settings)
         self.alive: dict[str, tuple[Side, int, list]] = {}
         self.stop = threading.Event()
 
     def __enter__(self) -> "World":
-        try:
-            self.right.start()
-            self.left.start()
-        except BaseException:
-            self.__exit__()
-            raise
         threading.Thread(target=self._beat, daemon=True).start()
         return self
 

@@ -21,7 +21,7 @@ import subprocess
 import sys
 import urllib.request
 
-from harness.managed import ManagedCluster
+from harness.cluster import LAN, Cluster
 from harness.node import Report, arguments, poll
 
 PREFIX = "phjoin1_"
@@ -37,7 +37,7 @@ def altered(token, start, end, part):
 
 
 def join(c, node, token, stdin=""):
-    return c.run("cluster", "join", token, "--no-start", *node.options(), check=False, stdin=stdin)
+    return c.tool("cluster", "join", token, "--no-start", *node.options(), check=False, stdin=stdin)
 
 
 def refuses(c, what, token, status, words, name="n9"):
@@ -57,7 +57,7 @@ def refusals(c):
     refuses(c, "a name that exists", token, 6, "--replace n1", name="n1")
     node = c.node("n9")
     node.edge_port = c["n1"].edge_port
-    done = c.run("cluster", "join", token, *node.options(), check=False)
+    done = c.tool("cluster", "join", token, *node.options(), check=False)
     report.check("a port in use is refused", done.returncode == 6 and "--edge-port" in done.stderr, done.stderr)
     report.check("no refusal consumes the token", c["n1"].json("cluster", "tokens")[-1]["state"] == "open")
     c["n1"].posthouse("cluster", "revoke", token)
@@ -66,10 +66,10 @@ def refusals(c):
     poll(60, lambda: c["n1"].json("cluster", "tokens")[-1]["state"] == "expired", 0.5)
     refuses(c, "an expired token", token, 4, "expired")
     reader = ["--address", c["n1"].grpc, "--admin-token", c["n1"].json("admin", "token", "--read-only")["token"]]
-    statuses = [c.run("cluster", "token", *words, check=False).returncode for words in (reader, reader[:2])]
+    statuses = [c.tool("cluster", "token", *words, check=False).returncode for words in (reader, reader[:2])]
     report.check("neither a read-only token nor loopback makes a join token", statuses == [4, 4], statuses)
     brief = c["n1"].json("admin", "token", "--ttl", "10m")["token"]
-    made = json.loads(c.run("cluster", "token", "--life=24h", *reader[:3], brief, "-o", "json").stdout)
+    made = json.loads(c.tool("cluster", "token", "--life=24h", *reader[:3], brief, "-o", "json").stdout)
     report.check("a token expires with its admin token", made["expires"] < c["n1"].json("cluster", "token")["expires"])
 
 
@@ -161,19 +161,19 @@ def one_use(c):
 def settings(c):
     node = c["n3"]
     pathlib.Path(c.home, "own.toml").write_text('cluster.zone = "z"')
-    shown = c.run("config", "show", "--data", node.data, "--config", "own.toml", "-o", "json").stdout
+    shown = c.tool("config", "show", "--data", node.data, "--config", "own.toml", "-o", "json").stdout
     origins = {row["key"]: row["origin"] for row in json.loads(shown)}
     is_layered = origins["cluster.zone"] == "own.toml:1" and "/cluster.toml:" in origins["edge_tls"]
     report.check("the configuration file overrides cluster.toml", is_layered)
-    done = c.run("cluster", "create", *node.options(), "--region=eu", check=False)
+    done = c.tool("cluster", "create", *node.options(), "--region=eu", check=False)
     report.check("a repeated command with other options is refused", done.returncode == 6, done.stderr)
-    context = ssl.create_default_context(cafile=node.ca)
+    context = ssl.create_default_context(cafile=node.authority)
     headers = {"Authorization": f"Bearer {node.create_tenant('acme')}"}
     request = urllib.request.Request(f"{node.url}/v1/relays", headers=headers)
     with urllib.request.urlopen(request, context=context, timeout=60) as answer:
         listed = [f"https://{relay['grpc_tls']}" for relay in json.load(answer)["relays"]]
-    report.check("the edge lists all nodes", listed == [one.url for one in c.running()], listed)
-    with ManagedCluster(c.programs, 1) as other:
+    report.check("the edge lists all nodes", listed == [one.url for one in c.nodes.values()], listed)
+    with Cluster(c.a, report, nodes=1) as other:
         done = join(c, other["n1"], c.token())
         report.check("a node of another cluster is refused", done.returncode == 6, done.stderr)
         ends = {"a.example": node, "b.example": other["n1"]}
@@ -190,14 +190,14 @@ def lost_disks(c):
 
     before = identities()
     words = ["cluster", "join", c.token("--replace", "n3"), "--no-start", "--timeout=10s", *c.node("n3").options()]
-    report.check("a node that is up is not replaced", "still up" in c.run(*words, check=False).stderr)
+    report.check("a node that is up is not replaced", "still up" in c.tool(*words, check=False).stderr)
     c["n3"].wipe()
     del c["n3"].settings["cluster.zone"]
     c.rejoin("n3")
     c.settle()
     report.check("a node without its disk returns with its id and zone", identities() == before)
 
-    for node in c.running():
+    for node in c.nodes.values():
         node.kill9()
     first = c["n1"]
     old = pathlib.Path(first.data).rename(f"{first.home}/old")
@@ -209,14 +209,14 @@ def lost_disks(c):
     report.check("the first node bootstraps no second cluster", is_waiting and done.returncode == 6, done.stderr)
     for name in ("n2", "n3"):
         c[name].begin()
-    for node in c.running():
+    for node in c.nodes.values():
         node.finish_start(120)
     report.check("it returns with the other nodes", len(first.json("node", "ls")) == 3)
 
 
 def main():
     a = arguments(__doc__)
-    with ManagedCluster(a.bin, 1, keep=a.keep) as c:
+    with Cluster(a, report, LAN, nodes=1) as c:
         for part in (refusals, impostor, bounds, one_use, settings, lost_disks):
             part(c)
     return report.finish()

@@ -13,14 +13,12 @@ delivered message and no key is lost, and retries double nothing.  2 lost disks 
 # http3 = true
 # ///
 
-import pathlib
-import shutil
 import sys
-import tempfile
 import time
 
 import grpc
-from harness.cluster import NO_FAILOVER, Cluster, channel_of, stopped, whole
+from harness.cluster import NO_FAILOVER, Cluster, stopped
+from harness.cluster_views import whole
 from harness.node import Publisher, Report, arguments, poll, read_channel
 from harness.traffic import Follower, Producer, faults, go_on
 
@@ -29,15 +27,15 @@ PATIENCE = 10
 
 
 def followers_stop(r: Report, c: Cluster, until_the_fault: bool) -> None:
-    channel, address, pids = channel_of(c, "n1"), c.nodes["n1"]["grpc"], c.pids()
+    channel, address = c.name_of("n1"), c["n1"].grpc
     reader = Follower(address, channel)
     reader.start()
     publisher = Publisher(address, None)
     for number, name in enumerate(("n2", "n3"), 1):
-        with stopped(pids[name]):
+        with stopped(c[name].pid):
             publisher.publish(channel, b"one", producer=1, number=number, synced=True)
             r.check(f"a publish is answered while {name} stands still", poll(8, lambda n=number: n in publisher.acked))
-    with stopped(pids["n2"], pids["n3"]):
+    with stopped(c["n2"].pid, c["n3"].pid):
         time.sleep(0.2)
         publisher.publish(channel, b"both", producer=1, number=3)
         if until_the_fault:
@@ -54,20 +52,20 @@ def lose_disk(r: Report, c: Cluster, turn: int) -> int:
     """Returns the number of acknowledged messages."""
     victim, other = ("n2", "n3") if turn % 4 < 2 else ("n3", "n2")
     lagging, entry = (other, "n1") if turn % 2 else ("n1", other)
-    channels, pids, address = [channel_of(c, victim) for _ in range(3)], c.pids(), c.nodes[entry]["grpc"]
+    channels, address = [c.name_of(victim) for _ in range(3)], c[entry].grpc
     org = next(o for i in range(200) if c.json("n1", "ring", "owner", o := f"org{turn}-{i}")["owner"] == victim)
     readers = [Follower(address, channel) for channel in channels]
     for reader in readers:
         reader.start()
     producers = [Producer(address, channels[i % 3], i + 1) for i in range(10)]
     r.check(f"ten producers publish to channels of {victim}", go_on(producers))
-    with stopped(pids[lagging]):
+    with stopped(c[lagging].pid):
         r.check(f"they go on while {lagging} stands still", go_on(producers))
         made = c.json(entry, "tenant", "create", org)
         killed = time.monotonic()
-        c.run("kill", victim)
-    shutil.rmtree(pathlib.Path(c.home) / victim / "data")
-    c.run("start", victim)
+        c[victim].kill9()
+    c[victim].wipe()
+    c[victim].start()
     replaced = poll(20, lambda: c.json("n1", "node", "replace", victim, "--allow-loss", "--yes"), 0.2)
     r.check(f"they go on after the loss of {victim}'s disk", replaced and go_on(producers))
     outage = time.monotonic() - killed
@@ -100,17 +98,9 @@ def main() -> int:
     a = arguments(__doc__ or "", rounds=0)
     rounds = a.rounds or (2 if a.counts == "ci" else 100)
     r = Report("majority")
-    home = tempfile.mkdtemp(prefix="ph-majority-")
-    c = Cluster(a, 3, home, "open", *NO_FAILOVER)
-    try:
-        if r.check("three nodes have their copies", c.ready.wait(90) and poll(60, lambda: whole(c), 0.2), c.lines):
-            followers_stop(r, c, until_the_fault=a.counts == "proof")
-            r.number(f"{rounds} disks lost, {sum(lose_disk(r, c, turn) for turn in range(rounds))} acknowledged")
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, r, "auth=open", NO_FAILOVER, own_ca=True) as c:
+        followers_stop(r, c, until_the_fault=a.counts == "proof")
+        r.number(f"{rounds} disks lost, {sum(lose_disk(r, c, turn) for turn in range(rounds))} acknowledged")
     return r.finish()
 
 

@@ -12,14 +12,13 @@ again, and gets its slots back after a failover. No channel pauses longer than 2
 # seconds = 1500
 # ///
 
-import functools
 import sys
 import time
 from collections.abc import Callable
 
+from harness.cluster import Cluster
 from harness.failover_traffic import NAMES, Producer, go_on, wrongs
-from harness.fleet import Fleet
-from harness.node import Node, Report, arguments, poll
+from harness.node import Report, arguments, poll
 
 STALL = 0.2
 PRODUCERS = 10
@@ -27,13 +26,13 @@ PRODUCERS = 10
 PERIOD = 0.04
 
 
-def owns(nodes: Fleet, asked: str, name: str) -> int | None:
+def owns(nodes: Cluster, asked: str, name: str) -> int | None:
     """The number of the node's slots; None while slots move."""
     ring = nodes.json(asked, "ring", "show", "--here")
     return None if ring["moving"] else next(node["slots"] for node in ring["nodes"] if node["name"] == name)
 
 
-def one_round(r: Report, nodes: Fleet, turn: int, stalls: dict[str, list[float]]) -> None:
+def one_round(r: Report, nodes: Cluster, turn: int, stalls: dict[str, list[float]]) -> None:
     moved, near, far = (NAMES[(turn + i) % 3] for i in range(3))
     channels = [nodes.name_of(moved, "acme/stall/") for _ in range(PRODUCERS)]
     at = [nodes.nodes[name].grpc for name in (near, far)]
@@ -67,9 +66,7 @@ def main() -> int:
     a = arguments(__doc__ or "", rounds=0)
     r = Report("move-stall")
     stalls: dict[str, list[float]] = {}
-    with Fleet(a, r) as nodes:
-        for name in NAMES:
-            nodes.add(name, make=functools.partial(Node, auth="open"))
+    with Cluster(a, r, "auth=open") as nodes:
         for turn in range(a.rounds or (10 if a.counts == "proof" else 1)):
             nodes.expect("three nodes have their copies", lambda: not nodes.troubles(), 90)
             one_round(r, nodes, turn, stalls)

@@ -26,10 +26,10 @@ import sys
 import time
 import uuid
 
-from harness.fleet import Fleet
+from harness.cluster import NO_FAILOVER, Cluster
 from harness.history import build_release
 from harness.node import Node, Publisher, Report, arguments, read_channel
-from harness.restores import NO_FAILOVER, Restores
+from harness.restores import Restores
 
 RELEASE = "d2d7aae"
 # No slot fails over while a case takes its nodes down.
@@ -149,8 +149,7 @@ def upgrade(t: Restores, programs: pathlib.Path) -> None:
     t.restore("n2")
     t.expect_decision()
     t.send("dropped", "n2")
-    t.f.nodes["n2"].programs = programs
-    t.f.restart("n2", NO_FAILOVER)
+    t.f["n2"].restart(programs=programs)
     t.expect_decision()
     t.r.check("keep replicas", t.f.succeeds("n1", "backup", "resolve", "n2", "--keep", "replicas", "--yes"))
     t.send("new", "n2")
@@ -166,12 +165,12 @@ def main() -> int:
     if a.old:
         programs = pathlib.Path(a.bin).resolve()
         a.bin = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
-        with Fleet(a, r, NO_FAILOVER) as f:
+        with Cluster(a, r, NO_FAILOVER, own_ca=True) as f:
             upgrade(Restores(r, f), programs)
         return r.finish()
     for case in (lower_durability, crash, power_cut, snapshot, dropped_follower, restore):
         if a.only in ("", case.__name__):
-            with Fleet(a, r, *SETTINGS) as f:
+            with Cluster(a, r, *SETTINGS, own_ca=True) as f:
                 case(Restores(r, f))
     return r.finish()
 

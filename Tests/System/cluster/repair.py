@@ -16,12 +16,11 @@ import pathlib
 import random
 import shutil
 import sys
-import tempfile
-import urllib.request
 from collections.abc import Callable
 
 import grpc
-from harness.cluster import NO_FAILOVER, NODES, Cluster, channel_of, whole
+from harness.cluster import NO_FAILOVER, NODES, Cluster
+from harness.cluster_views import whole
 from harness.disks import IDLE_NAMES, used
 from harness.node import Publisher, Report, arguments, poll, read_channel
 
@@ -43,7 +42,7 @@ class Trial:
     def __init__(self, r: Report, c: Cluster, seed: int) -> None:
         self.r, self.c = r, c
         self.dice = random.Random(seed)
-        self.channels = {node: channel_of(c, node) for node in NODES}
+        self.channels = {node: c.name_of(node) for node in NODES}
         self.said = {name: [self.dice.randbytes(2_000) for _ in range(MESSAGES)] for name in self.channels.values()}
         self.wrong: list[str] = []
         self.refused: list[str] = []
@@ -51,26 +50,28 @@ class Trial:
         self.flips = 0
 
     def data(self, node: str = VICTIM) -> pathlib.Path:
-        return pathlib.Path(self.c.home) / node / "data"
+        return pathlib.Path(self.c[node].data)
 
     def runs(self, node: str = VICTIM) -> list[pathlib.Path]:
         return sorted(self.data(node).glob("runs/*.run"))
 
     def metric(self, name: str) -> float:
-        with urllib.request.urlopen(f"http://{self.c.nodes[VICTIM]['http']}/metrics", timeout=30) as answer:
-            lines = answer.read().decode().splitlines()
+        lines = self.c[VICTIM].metrics().splitlines()
         return next(float(line.split()[1]) for line in lines if line.startswith(f"posthouse_{name} "))
 
     def check_text(self) -> str:
-        return " ".join(self.c.posthouse("n1", "check").stdout.split())
+        return " ".join(self.c.run("n1", "check").stdout.split())
 
     def stop(self, node: str = VICTIM) -> None:
         """A clean end moves the log's rows into files."""
-        self.c.run("kill", node, "--term")
+        self.c[node].stop()
 
     def start(self, node: str = VICTIM, scrub: str = "200ms") -> bool:
-        os.environ["POSTHOUSE_CLUSTER_SCRUB_INTERVAL"] = scrub
-        return self.c.run("start", node).returncode == 0
+        try:
+            self.c[node].restart(f"cluster.scrub_interval={scrub}")
+        except RuntimeError:
+            return False
+        return True
 
     def expect(self, what: str, condition: Callable[[], object]) -> None:
         met = poll(PATIENCE, condition, 0.2)
@@ -88,7 +89,7 @@ class Trial:
         got: list[bytes] = []
         expected = self.said[channel]
         try:
-            for message in read_channel(self.c.nodes[VICTIM]["grpc"], None, channel, timeout=30):
+            for message in read_channel(self.c[VICTIM].grpc, None, channel, timeout=30):
                 got.append(message.payload)
             self.last_reads[channel] = f"{len(got)} messages"
         except grpc.RpcError as error:
@@ -110,7 +111,7 @@ class Trial:
         self.expect("each slot has its copies", lambda: whole(self.c))
         for producer, (channel, messages) in enumerate(self.said.items(), 1):
             # A small window makes many records, so that slot and producer rows fill runs too.
-            publisher = Publisher(self.c.nodes["n1"]["grpc"], None, window=2)
+            publisher = Publisher(self.c["n1"].grpc, None, window=2)
             for number, message in enumerate(messages, 1):
                 publisher.publish(channel, message, producer=producer, number=number)
             publisher.finish()
@@ -127,7 +128,7 @@ class Trial:
         self.r.check("the metrics count one run", self.metric("repair_runs_total") == 1)
 
     def by_scrub(self, flips: int) -> None:
-        self.c.run("kill", VICTIM)
+        self.c[VICTIM].kill9()
         self.start()
         while self.flips < flips:
             hit: set[pathlib.Path] = set()
@@ -211,7 +212,7 @@ class Trial:
             shutil.rmtree(self.data())
             self.start()
             if not poll(5, self.all_read):
-                self.c.posthouse("n1", "node", "replace", VICTIM, "--allow-loss", "--yes")
+                self.c.run("n1", "node", "replace", VICTIM, "--allow-loss", "--yes")
         self.expect(f"{path.name}: all is served{' after an empty start' * needs_cure}", self.all_read)
 
 
@@ -219,28 +220,20 @@ def main() -> int:
     a = arguments(__doc__ or "", flips=0, others=0, seed=1)
     is_proof = a.counts == "proof"
     r = Report("repair")
-    home = tempfile.mkdtemp(prefix="ph-repair-")
-    c = Cluster(a, 3, home, "open", *NO_FAILOVER)
-    try:
-        if not r.check("three nodes serve", c.ready.wait(PATIENCE), c.lines):
-            return r.finish()
-        trial = Trial(r, c, a.seed)
-        trial.publish()
-        trial.on_read()
-        trial.by_scrub(a.flips or (10_000 if is_proof else 200))
-        trial.cannot_open()
-        trial.no_good_copy()
-        trial.damaged_table()
-        for turn in range(a.others or (25 if is_proof else 0)):
-            trial.other_file(turn)
-        r.check("no message was served wrong, and no channel short", not trial.wrong, trial.wrong[:3])
-    except TimeoutError as error:
-        r.check("every step ends in time", False, error)
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, r, "auth=open", NO_FAILOVER, own_ca=True) as c:
+        try:
+            trial = Trial(r, c, a.seed)
+            trial.publish()
+            trial.on_read()
+            trial.by_scrub(a.flips or (10_000 if is_proof else 200))
+            trial.cannot_open()
+            trial.no_good_copy()
+            trial.damaged_table()
+            for turn in range(a.others or (25 if is_proof else 0)):
+                trial.other_file(turn)
+            r.check("no message was served wrong, and no channel short", not trial.wrong, trial.wrong[:3])
+        except TimeoutError as error:
+            r.check("every step ends in time", False, error)
     return r.finish()
 
 

@@ -20,7 +20,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 from collections.abc import Callable
 
@@ -151,43 +150,38 @@ def alone(a: argparse.Namespace, r: Report) -> None:
 
 def cluster(a: argparse.Namespace, r: Report) -> None:
     """One of three nodes, which owns a tenant and its channel, is put back; the other two know what ended since."""
-    home = tempfile.mkdtemp(prefix="phr-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
-    try:
-        if not r.check("three nodes serve", c.ready.wait(60), c.lines):
-            return
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER, own_ca=True) as c:
         org = next(f"acme{i}" for i in range(500) if c.json("n1", "ring", "owner", f"acme{i}")["owner"] == "n2")
         names = (f"{org}/x/c{i}" for i in range(500))
         channel = next(name for name in names if c.json("n1", "ring", "owner", name)["owner"] == "n2")
         key = c.json("n1", "tenant", "create", org)["api_key"]
         bad = c.json("n1", "key", "create", org)
         c.json("n1", "tenant", "create", "globex")
-        r.check("a grant", c.posthouse("n1", "channel", "grant", channel, "globex").returncode == 0)
+        r.check("a grant", c.run("n1", "channel", "grant", channel, "globex").returncode == 0)
         token = account(c, "n1", key, "POST", "/v1/tokens")["token"]
-        publish_texts(c.nodes["n1"]["grpc"], token, channel, words("m", 10))
-        r.check("a backup", c.posthouse("n2", "backup", "create", f"{home}/bk").returncode == 0)
-        publish_texts(c.nodes["n1"]["grpc"], token, channel, words("lost", 10))
+        publish_texts(c["n1"].grpc, token, channel, words("m", 10))
+        r.check("a backup", c.run("n2", "backup", "create", f"{c.home}/bk").returncode == 0)
+        publish_texts(c["n1"].grpc, token, channel, words("lost", 10))
         kid = bad.get("key_id") or bad["key"]["key_id"]
         ended = [["key", "revoke", kid, "--yes"], ["channel", "revoke", channel, "globex"]]
-        r.check("a key and a grant end", all(c.posthouse("n1", *line).returncode == 0 for line in ended))
-        reader = Reader(c.nodes["n1"]["grpc"], token, channel, 1)
+        r.check("a key and a grant end", all(c.run("n1", *line).returncode == 0 for line in ended))
+        reader = Reader(c["n1"].grpc, token, channel, 1)
         reader.start()
         poll(5, reader.has(words("lost", 10)))
-        c.run("kill", "n2")
-        shutil.rmtree(f"{home}/n2/data")
-        restore = ["backup", "restore", "--from", f"{home}/bk", "--data", f"{home}/n2/data"]
+        c["n2"].wipe()
+        restore = ["backup", "restore", "--from", f"{c.home}/bk", "--data", c["n2"].data]
         done = subprocess.run([f"{a.bin}/posthouse", *restore], capture_output=True, text=True, timeout=60)
         r.check("a restore", done.returncode == 0, done.stderr)
-        r.check("it starts", c.run("start", "n2").returncode == 0)
+        c["n2"].start()
         decision = ("backup", "resolve", "n2", "--keep", "backup", "--yes")
         poll(20, lambda: "backup resolve" in str(c.json("n2", "check")))
-        r.check("the operator keeps the backup", c.posthouse("n1", *decision).returncode == 0)
+        r.check("the operator keeps the backup", c.run("n1", *decision).returncode == 0)
         good = [n for n in c.nodes if isinstance(account(c, n, bad["api_key"]), dict)]
         r.check("a key that was revoked after the backup is good nowhere", not good, good)
         r.check("others are", all(isinstance(account(c, n, key), dict) for n in c.nodes))
         grants = c.json("n3", "channel", "show", channel) or c.json("n2", "channel", "show", channel)
         r.check("a grant that was withdrawn after it stays withdrawn", grants["grants"] == [], grants)
-        new = poll(10, lambda: publish_texts(c.nodes["n1"]["grpc"], token, channel, words("n", 20)))
+        new = poll(10, lambda: publish_texts(c["n1"].grpc, token, channel, words("n", 20)))
         r.check("new numbers", all(isinstance(n, int) and n >= BASE for n in new), new)
         got = poll(5, reader.has(words("n", 20)))
         r.check(
@@ -200,10 +194,6 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
             "check asks to repeat the other revocations", [x for x in checked or [] if x["check"] == "restore"], checked
         )
         reader.stop()
-    finally:
-        c.process.terminate()
-        c.process.wait(30)
-        shutil.rmtree(home, ignore_errors=True)
 
 
 def account(c: Cluster, node: str, key: str, method: str = "GET", path: str = "/v1/account") -> dict[str, str] | int:
@@ -211,9 +201,7 @@ def account(c: Cluster, node: str, key: str, method: str = "GET", path: str = "/
     from urllib.error import HTTPError
     from urllib.request import Request, urlopen
 
-    request = Request(
-        f"http://{c.nodes[node]['http']}{path}", method=method, headers={"Authorization": "Bearer " + key}
-    )
+    request = Request(f"http://{c[node].http}{path}", method=method, headers={"Authorization": "Bearer " + key})
     try:
         with urlopen(request, timeout=10) as answer:
             return json.load(answer)

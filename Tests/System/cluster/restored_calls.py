@@ -166,7 +166,7 @@ async def one_node(a: argparse.Namespace, r: Report, node: FixedNode, part: str)
 
 async def in_lanes(a: argparse.Namespace, r: Report) -> None:
     h = Handlers()
-    with deployed(a, regions="eu,us,ap") as d:
+    with deployed(a, regions=("eu", "us", "ap"), own_ca=True) as d:
         async with d.agent("worker") as worker, d.agent("caller") as caller:
             worker.skill("work")(h.work)
             worker.skill("once", attempts=1)(h.work)
@@ -177,13 +177,13 @@ async def in_lanes(a: argparse.Namespace, r: Report) -> None:
                     if await asyncio.to_thread(lanes, d, skill, "completed"):
                         break
             for name in NODES:
-                await asyncio.to_thread(d.cluster.posthouse, name, "backup", "create", f"{d.folder}/{name}-backup")
+                await asyncio.to_thread(d.cluster.run, name, "backup", "create", f"{d.folder}/{name}-backup")
             calls = {skill: await h.hold(skill, caller.call(skill, skill, timeout=200)) for skill in ("work", "once")}
             r.check("lanes: they have the calls", all(lanes(d, skill, "running") for skill in calls))
-            await asyncio.gather(*(asyncio.to_thread(d.cluster.run, "kill", name) for name in NODES))
+            await asyncio.gather(*(asyncio.to_thread(d.cluster[name].kill9) for name in NODES))
             for name in NODES:
-                restore(a, f"{d.folder}/{name}-backup", f"{d.cluster.home}/{name}/data")
-            await asyncio.gather(*(asyncio.to_thread(d.cluster.run, "start", name) for name in NODES))
+                restore(a, f"{d.folder}/{name}-backup", d.cluster[name].data)
+            await asyncio.gather(*(asyncio.to_thread(d.cluster[name].start) for name in NODES))
             await until(lambda: len(h.attempts["work"]) > 1, 80)
             h.release()
             found = (await calls["work"], h.attempts["work"])

@@ -17,10 +17,10 @@ of what kill -9 does (checked with --counts proof), and nothing is lost.
 import sys
 import time
 
+from harness.cluster import Cluster
 from harness.failover_traffic import NAMES, go_on
-from harness.fleet import Fleet
 from harness.node import Publisher, Report, arguments
-from harness.stalls import await_rest, finish, form, start_producers
+from harness.stalls import await_rest, finish, start_producers
 
 RATIO = 5
 
@@ -30,8 +30,8 @@ def main() -> int:
     r = Report("stop-stall")
     stalls: dict[str, list[float]] = {"kill -9": [], "SIGTERM": []}
     stops = []
-    with Fleet(a, r) as nodes:
-        form(nodes)
+    with Cluster(a, r, "auth=open") as nodes:
+        await_rest(nodes)
         filler = Publisher(nodes.nodes[NAMES[0]].grpc, None)
         for number in range(a.used):
             filler.publish(f"acme/used/c{number}", b"x", producer=99, number=number + 1)

@@ -16,16 +16,12 @@ cannot prove that there is none, and `ring owner` shows the cause.
 # seconds = 3600
 # ///
 
-import argparse
-import contextlib
 import pathlib
-import shutil
 import sys
-import tempfile
-from collections.abc import Iterator
 
 import grpc
-from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster, channel_of, checks, whole
+from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster
+from harness.cluster_views import checks, whole
 from harness.history import build_release
 from harness.node import Publisher, Report, arguments, poll, read_channel
 
@@ -33,22 +29,9 @@ RELEASE = "d2d7aae"
 ALLOW = ("--allow-loss", "--yes")
 
 
-@contextlib.contextmanager
-def cluster(programs: str, *settings: str) -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory(prefix="ph-successors-") as home:
-        c = Cluster(argparse.Namespace(bin=programs), 3, home, "open", *settings)
-        try:
-            if not c.ready.wait(90):
-                raise RuntimeError(f"the cluster does not start: {c.lines}")
-            yield c
-        finally:
-            c.process.terminate()
-            c.process.wait(60)
-
-
 def publish(c: Cluster, channel: str) -> int:
     """Returns the sequence of a new message, or 0."""
-    publisher = Publisher(c.nodes["n1"]["grpc"], None)
+    publisher = Publisher(c["n1"].grpc, None)
     publisher.publish(channel, b"hello")
     publisher.finish()
     return max(publisher.acked.values(), default=0)
@@ -56,7 +39,7 @@ def publish(c: Cluster, channel: str) -> int:
 
 def used_channel(r: Report, c: Cluster, owner: str) -> str:
     r.check("all replicas are in sync", poll(120, lambda: whole(c), 0.2))
-    channel = channel_of(c, owner)
+    channel = c.name_of(owner)
     r.check(f"a channel of {owner} takes its first message", publish(c, channel) == 1)
     return channel
 
@@ -64,7 +47,7 @@ def used_channel(r: Report, c: Cluster, owner: str) -> str:
 def losses(c: Cluster, channel: str) -> list[int]:
     """Returns `lost_from` of each message."""
     try:
-        return [one.lost_from for one in read_channel(c.nodes["n1"]["grpc"], None, channel, timeout=20)]
+        return [one.lost_from for one in read_channel(c["n1"].grpc, None, channel, timeout=20)]
     except grpc.RpcError:
         return []
 
@@ -86,20 +69,19 @@ def give_up(r: Report, c: Cluster, *, is_clean: bool, by_plan: bool) -> None:
     channel = used_channel(r, c, "n2")
     last = used_channel(r, c, "n3")
     version = c.json("n1", "ring", "stage", "n3", "--weight", "50")["version"]
-    c.run("kill", "n2")
-    shutil.rmtree(pathlib.Path(c.home) / "n2" / "data")
-    refused = poll(30, lambda: "Nothing was changed" in c.posthouse("n1", "node", "replace", "n2").stdout, 0.2)
+    c["n2"].wipe()
+    refused = poll(30, lambda: "Nothing was changed" in c.run("n1", "node", "replace", "n2").stdout, 0.2)
     r.check("without --allow-loss no slot moves", refused and c.json("n1", "ring", "owner", channel)["owner"] == "n2")
     check_election(r, c, channel, c.json("n1", "node", "replace", "n2", *ALLOW), is_clean=is_clean)
     ring = c.json("n1", "ring", "show")
     r.check("the staged change is as it was", ring["staged"] and ring["version"] == version, ring)
-    c.run("start", "n2")
+    c["n2"].start()
     r.check("the node gets its slots back", poll(120, lambda: whole(c), 0.2))
     slot = c.json("n1", "ring", "owner", channel)
     r.check("by a hand-over", (slot["owner"], slot["cause"]) == ("n2", "hand_over"), slot)
     r.check("with both messages", len(losses(c, channel)) == 2)
-    c.posthouse("n1", "ring", "revert")
-    c.run("kill", "n3")
+    c.run("n1", "ring", "revert")
+    c["n3"].kill9()
     if by_plan:
         version = c.json("n1", "ring", "stage", "n3", "--state", "gone")["version"]
         answer = c.json("n1", "ring", "apply", "--version", str(version), "--allow-loss")
@@ -110,14 +92,11 @@ def give_up(r: Report, c: Cluster, *, is_clean: bool, by_plan: bool) -> None:
 
 def versions(r: Report, c: Cluster, old: str, new: str) -> None:
     channels = [used_channel(r, c, node) for node in NODES]
-    c.a.bin = new
     steps = [("n2", new), ("n3", new), ("n1", new), ("n3", old), ("n1", old), ("n1", new), ("n3", new)]
     running = dict.fromkeys(NODES, old)
     for sequence, (node, programs) in enumerate(steps, 2):
-        c.run("kill", node, "--term")
-        started = c.run("start", node, programs=programs)
+        c[node].restart(programs=programs)
         running[node] = programs
-        r.check(f"{node} starts on {'0.2.0' if programs == old else 'this version'}", started.returncode == 0)
         r.check("all replicas are in sync", poll(120, lambda: whole(c), 0.2))
 
         def follows() -> bool:
@@ -141,15 +120,15 @@ def main() -> int:
     if a.old:
         built = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
         old = str(pathlib.Path(built).resolve())
-        with cluster(old, *EMBEDDED) as c:
+        with Cluster(a, r, "auth=open", EMBEDDED, own_ca=True, programs=old) as c:
             versions(r, c, old, a.bin)
-        with cluster(old) as c:
+        with Cluster(a, r, "auth=open", own_ca=True, programs=old) as c:
             r.check("the metadata is in etcd", poll(90, lambda: checks(c, "n1")["metadata"]["result"] == "ok", 0.5))
             versions(r, c, old, a.bin)
         return r.finish()
     # An owner that acknowledges alone leaves its followers without a proof.
     for majority, by_plan in (("true", False), ("true", True), ("false", False)):
-        with cluster(a.bin, *EMBEDDED, *NO_FAILOVER, "--set", f"cluster.majority={majority}") as c:
+        with Cluster(a, r, "auth=open", EMBEDDED, NO_FAILOVER, f"cluster.majority={majority}", own_ca=True) as c:
             give_up(r, c, is_clean=majority == "true", by_plan=by_plan)
     return r.finish()
 

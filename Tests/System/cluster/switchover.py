@@ -20,16 +20,18 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
+from harness import etcd
+from harness.cluster import Cluster
+from harness.cluster_views import line
 from harness.failover_traffic import NAMES, go_on
-from harness.fleet import Fleet, line
 from harness.node import Report, arguments, poll
-from harness.stalls import await_rest, finish, form, start_producers
+from harness.stalls import await_rest, finish, start_producers
 
 NO_SILENT_FAILOVER = "cluster.failover_after=60s"
 CUT_SHORT = "the hand-over of slots is cut short"
 
 
-def owned(f: Fleet, asked: str) -> dict[str, int]:
+def owned(f: Cluster, asked: str) -> dict[str, int]:
     return {node["name"]: node["slots"] for node in f.json(asked, "ring", "show", "--here")["nodes"]}
 
 
@@ -38,12 +40,12 @@ def other(name: str) -> str:
 
 
 def stops(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r, NO_SILENT_FAILOVER, "drain=50s") as f:
-        form(f)
+    with Cluster(a, r, NO_SILENT_FAILOVER, "drain=50s", "auth=open") as f:
+        await_rest(f)
         shares, producers = owned(f, "n1"), start_producers(f)
         roles = {
-            "etcd's leader": f.leader,
-            "the coordinator": lambda: poll(30, lambda: f.metadata("n1")["coordinator"]),
+            "etcd's leader": lambda: etcd.leader(f),
+            "the coordinator": lambda: poll(30, lambda: etcd.metadata(f, "n1")["coordinator"]),
         }
         for role, find in roles.items():
             name = find()
@@ -66,7 +68,7 @@ def stops(a: argparse.Namespace, r: Report) -> None:
         hopeless(r, f, shares)
 
 
-def hopeless(r: Report, f: Fleet, shares: dict[str, int]) -> None:
+def hopeless(r: Report, f: Cluster, shares: dict[str, int]) -> None:
     n1, n2, n3 = (f.nodes[name] for name in NAMES)
     os.kill(n2.pid, signal.SIGSTOP)
     os.kill(n1.pid, signal.SIGTERM)
@@ -112,7 +114,7 @@ def volume(path: pathlib.Path) -> Iterator[None]:
         subprocess.run(["umount", "--lazy", path], check=False)
 
 
-def leave_free(f: Fleet, name: str, mebibytes: int) -> None:
+def leave_free(f: Cluster, name: str, mebibytes: int) -> None:
     """Shrinks or grows the node's volume."""
     used = shutil.disk_usage(f.nodes[name].data).used
     subprocess.run(["mount", "-o", f"remount,size={used + (mebibytes << 20)}", f.nodes[name].data], check=True)
@@ -121,10 +123,12 @@ def leave_free(f: Fleet, name: str, mebibytes: int) -> None:
 def disks(a: argparse.Namespace, r: Report) -> None:
     if os.geteuid() != 0:
         return r.skip_part("full disks: mounting a small volume requires root")
-    with Fleet(a, r, NO_SILENT_FAILOVER, "disk.min_free=64MiB") as f, contextlib.ExitStack() as volumes:
+    settings = (NO_SILENT_FAILOVER, "disk.min_free=64MiB", "auth=open")
+    with Cluster(a, r, *settings, nodes=0, own_ca=True) as f, contextlib.ExitStack() as volumes:
         for name in NAMES:
             volumes.enter_context(volume(f.home / name))
-        form(f)
+            f.add(name, data=str(f.home / name))
+        await_rest(f)
         shares = owned(f, "n1")
         for name in NAMES:
             leave_free(f, name, 70)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Three real nodes by ops/dev/cluster: they agree on a map, outlive kill -9 of each in turn (the founder
-too), a fourth joins, an unknown certificate does not get in, `down` leaves nothing behind. Operators' commands see the
+"""Three real nodes: they agree on a map, outlive kill -9 of each in turn (the founder
+too), a fourth joins, an unknown certificate does not get in. Operators' commands see the
 whole cluster, whichever node they ask; `check` says what is wrong with any node."""
 
 # /// rows
@@ -12,19 +12,19 @@ whole cluster, whichever node they ask; `check` says what is wrong with any node
 import glob
 import json
 import pathlib
-import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import urllib.request
 
-from harness.cluster import NO_FAILOVER, Cluster, agree, channel_of, checks, lives, members, skills, token
+from harness.cluster import NO_FAILOVER, Cluster
+from harness.cluster_views import agree, checks, members
 from harness.node import Publisher, Report, _die_with_parent, arguments, poll
+from harness.steady_use import skills
 
 
 def agents(c: Cluster, node: str, skill: str) -> list[str]:
-    return sorted(line.split()[0] for line in skills(c, node, "discover", skill).splitlines())
+    return sorted(line.split()[0] for line in skills(c[node], "discover", skill).splitlines())
 
 
 FAKETIME = next(iter(glob.glob("/usr/lib/*/faketime/libfaketime.so.1")), "")
@@ -46,8 +46,8 @@ def ahead(c: Cluster) -> str:
 def operators(r: Report, c: Cluster, key: str) -> dict[str, str]:
     """A channel on each node; each command finds each of them, whichever node it asks. Returns them by their owners."""
     names = list(c.nodes)
-    channels = {n: channel_of(c, n) for n in names}
-    publisher = Publisher(c.nodes["n1"]["grpc"], token(c, "n1", key))
+    channels = {n: c.name_of(n) for n in names}
+    publisher = Publisher(c["n1"].grpc, c["n1"].token(key))
     for channel in channels.values():
         for number in range(3):
             publisher.publish(channel, f"message {number}".encode())
@@ -62,7 +62,7 @@ def operators(r: Report, c: Cluster, key: str) -> dict[str, str]:
     r.check("channel ls lists the channels of all nodes, on each", all(listed(n) == everything for n in names),
             [listed(n) for n in names])
     paged: list[str] = []
-    while page := c.posthouse("n2", "channel", "ls", "--limit", "1", "-o", "name",
+    while page := c.run("n2", "channel", "ls", "--limit", "1", "-o", "name",
                               *(["--after", paged[-1]] if paged else [])).stdout.split():
         paged += page
     r.check("page by page, too", sorted(paged) == sorted(everything), paged)
@@ -81,19 +81,19 @@ def operators(r: Report, c: Cluster, key: str) -> dict[str, str]:
     one = c.json("n3", "channel", "verify", channels["n1"])
     r.check("or that of one channel at its owner", one and one["channels"] == 1 and one["messages"] == 3, one)
 
-    c.posthouse("n1", "tenant", "create", "globex")
-    granted = c.posthouse("n2", "channel", "grant", channels["n1"], "globex")
+    c.run("n1", "tenant", "create", "globex")
+    granted = c.run("n2", "channel", "grant", channels["n1"], "globex")
     r.check("channel grant, asked elsewhere, finds the channel", granted.returncode == 0
             and "No message was stored" not in granted.stdout, granted.stdout + granted.stderr)
-    extra = channel_of(c, "n3")
-    publisher = Publisher(c.nodes["n3"]["grpc"], token(c, "n3", key))
+    extra = c.name_of("n3")
+    publisher = Publisher(c["n3"].grpc, c["n3"].token(key))
     publisher.publish(extra, b"to be deleted")
     publisher.finish()
-    gone = c.posthouse("n1", "channel", "delete", extra, "--yes", "-o", "json")
+    gone = c.run("n1", "channel", "delete", extra, "--yes", "-o", "json")
     r.check("channel delete, asked elsewhere, erases it at the owner", gone.returncode == 0
             and json.loads(gone.stdout)["messages"] == 1 and not any(extra in listed(n) for n in names),
             gone.stdout + gone.stderr)
-    audits = [n for n in names for line in (pathlib.Path(c.home) / n / "data/audit.log").read_text().splitlines()
+    audits = [n for n in names for line in pathlib.Path(c[n].data, "audit.log").read_text().splitlines()
               if "channel.delete" in line and extra in line]
     r.check("once, and in the owner's audit log", audits == ["n3"], audits)
     return channels
@@ -103,7 +103,7 @@ def with_one_away(r: Report, c: Cluster, away: str, channels: dict[str, str]) ->
     """Lists have what the others have, and say what is missing."""
     asked = next(n for n in channels if n != away)
     for words, what in (("channel", "ls", "acme/"), "channels"), (("tenant", "ls"), "tenants"), (("usage",), "tenants"):
-        done = c.posthouse(asked, *words, "-o", "json")
+        done = c.run(asked, *words, "-o", "json")
         rows = json.loads(done.stdout or "null")
         told = json.loads(done.stderr.splitlines()[-1]) if done.stderr else {}
         r.check(f"without {away} {' '.join(words)} lists what it reaches and says what is missing",
@@ -112,7 +112,7 @@ def with_one_away(r: Report, c: Cluster, away: str, channels: dict[str, str]) ->
                 and (what == "tenants" or sorted(row["channel"] for row in rows)
                      == sorted(name for n, name in channels.items() if n != away)),
                 done.stdout + done.stderr)
-    shown = c.posthouse(asked, "channel", "show", channels[away])
+    shown = c.run(asked, "channel", "show", channels[away])
     r.check(f"a channel of {away} is not called missing: its owner is", shown.returncode == 5 and away in shown.stderr,
             shown.stderr)
 
@@ -122,14 +122,8 @@ def main() -> int:
     r = Report("cluster")
     if not FAKETIME:
         return r.absent("there is no libfaketime")
-    home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *NO_FAILOVER)
-    try:
-        if not r.check("three nodes serve", c.ready.wait(90), c.lines):
-            return r.finish()
+    with Cluster(a, r, NO_FAILOVER, regions=["local"], own_ca=True) as c:
         everyone = ["n1", "n2", "n3"]
-        r.check("a NODE line for each, then READY", list(c.nodes) == everyone
-                and c.lines[-1] == "READY", c.lines)
         r.check("they agree on a map in which each owns slots", poll(20, lambda: agree(c, everyone)))
         ring = c.json("n2", "ring", "show")
         r.check("each owns a third", sorted(n["slots"] for n in ring["nodes"]) == [1365, 1365, 1366],
@@ -140,11 +134,11 @@ def main() -> int:
             for n in everyone)), [members(c, n) for n in everyone])
 
         # Two who apply at once.
-        c.posthouse("n1", "ring", "stage", "n2", "--weight", "200")
+        c.run("n1", "ring", "stage", "n2", "--weight", "200")
         version = str(c.json("n1", "ring", "plan")["version"])
         both = [subprocess.Popen(
             [str(pathlib.Path(a.bin) / "posthouse"), "ring", "apply", "--version", version,
-             "--admin-socket", c.nodes[n]["admin"]], stdout=subprocess.PIPE,
+             "--admin-socket", c[n].admin], stdout=subprocess.PIPE,
             stderr=subprocess.PIPE) for n in ("n2", "n3")]
         codes = sorted(p.wait(30) for p in both)
         r.check("of two `ring apply` one wins, the other gets a conflict", codes == [0, 6], codes)
@@ -153,25 +147,25 @@ def main() -> int:
                 and sorted(n["slots"] for n in c.json("n1", "ring", "show")["nodes"])
                 == [1024, 1024, 2048], c.json("n1", "ring", "show"))
 
-        tenant = json.loads(c.posthouse("n1", "tenant", "create", "acme", "-o", "json").stdout)
-        request = urllib.request.Request(f"http://{c.nodes['n1']['http']}/v1/relays")
+        tenant = json.loads(c.run("n1", "tenant", "create", "acme", "-o", "json").stdout)
+        request = urllib.request.Request(f"http://{c['n1'].http}/v1/relays")
         request.add_header("Authorization", "Bearer " + tenant["api_key"])
         relays = json.loads(urllib.request.urlopen(request, timeout=10).read())["relays"]
         r.check("GET /v1/relays lists the nodes with region, zone and addresses",
                 [n["name"] for n in relays] == everyone and all(
-                    n["region"] == "local" and n["grpc"] == c.nodes[n["name"]]["grpc"]
+                    n["region"] == "local" and n["grpc"] == c[n["name"]].grpc
                     and n["available"] for n in relays), relays)
 
         # One agent at each node; found at every node, under its own name and no other.
         for n in everyone:
-            skills(c, n, "register", f"agent-{n}", "translate", f"only-{n}")
+            skills(c[n], "register", f"agent-{n}", "translate", f"only-{n}")
         found = poll(20, lambda: all(agents(c, n, "translate") == [f"agent-{m}" for m in everyone]
                                      for n in everyone))
         r.check("an agent's skills, made known at one node, are found at every node", found,
                 [agents(c, n, "translate") for n in everyone])
         r.check("the exchanges are with the other nodes", sorted(
             p["name"] for p in c.json("n2", "gossip", "peer", "ls") or []) == ["n1", "n3"],
-            c.posthouse("n2", "gossip", "peer", "ls", "-o", "json").stdout[:300])
+            c.run("n2", "gossip", "peer", "ls", "-o", "json").stdout[:300])
 
         channels = operators(r, c, tenant["api_key"])
         found = poll(20, lambda: all(
@@ -184,22 +178,19 @@ def main() -> int:
         # Each in turn, the founder (n1) too.
         for name in ("n2", "n3", "n1"):
             others = [n for n in everyone if n != name]
-            before = c.nodes[name]
-            r.check(f"kill {name}", c.run("kill", name).returncode == 0)
+            c[name].kill9()
             r.check(f"the others see that {name} is gone", poll(30, lambda: all(
                 members(c, n).get(name) == "dead" for n in others)),
                 [members(c, n) for n in others])
             if name == "n2":
                 with_one_away(r, c, name, channels)
             if name == "n1":
-                down = c.posthouse("n2", "ring", "history")
+                down = c.run("n2", "ring", "history")
                 r.check("the metadata answers without the founder", down.returncode == 0, down.stderr)
-                again = c.run("kill", "n3"), c.run("start", "n3")
-                r.check("a node starts while etcd has no majority",
-                        all(done.returncode == 0 for done in again), again[1].stderr)
-            started = c.run("start", name, programs=ahead(c) if name == "n2" else "")
-            r.check(f"start {name}: the same addresses", started.returncode == 0
-                    and c.nodes[name] == before, started.stderr or started.stdout)
+                # A node starts while etcd has no majority.
+                c["n3"].kill9()
+                c["n3"].start()
+            c[name].restart(programs=ahead(c) if name == "n2" else "")
             r.check(f"{name} is back", poll(30, lambda: all(
                 members(c, n).get(name) == "alive" for n in others)),
                 [members(c, n) for n in others])
@@ -210,20 +201,19 @@ def main() -> int:
         r.check("they agree again", poll(20, lambda: agree(c, everyone)))
 
         # A fourth; the tenant of n1 has it wait for its slots' hand-over, or get them at once.
-        r.check("a fourth node joins", c.run("start", "n4").returncode == 0)
+        c.add("n4")
         r.check("it is in the ring", poll(20, lambda: any(
             n["name"] == "n4" for n in (c.json("n2", "ring", "show") or {"nodes": []})["nodes"])))
 
         # Somebody with a certificate of another authority of the same name.
-        other = pathlib.Path(home) / "other"
+        other = c.home / "other"
         other.mkdir()
         tool = str(pathlib.Path(a.bin) / "posthouse")
-        subprocess.run([tool, "tls", "init", "--dir", str(other / "ca"), "--name", "local"],
+        subprocess.run([tool, "tls", "init", "--dir", str(other / "ca"), "--name", "prod"],
                        check=True, capture_output=True)
         subprocess.run([tool, "tls", "issue", "--dir", str(other / "ca"), "--node", "n9", "--out",
                         str(other / "certs")], check=True, capture_output=True)
-        state = json.loads((pathlib.Path(home) / "cluster.json").read_text())
-        seed = f"127.0.0.1:{state['nodes']['n1']['ports']['cluster']}"
+        seed = c["n1"].cluster_address
         with open(other / "log", "wb") as log:
             stranger = subprocess.Popen(
                 [str(pathlib.Path(a.bin) / "posthoused"), "--data", str(other / "data"), "--grpc",
@@ -232,26 +222,12 @@ def main() -> int:
                 stdout=subprocess.PIPE, stderr=log, preexec_fn=_die_with_parent)
         # The one that calls looks at the other's certificate first.
         said = poll(20, lambda: b"other_authority" in (other / "log").read_bytes()
-                    and b"refused_by_peer" in (pathlib.Path(home) / "n1/log").read_bytes())
+                    and "refused_by_peer" in c["n1"].log())
         r.check("a node of another authority gets nowhere, and both logs say why", said)
         r.check("it says itself that it is not in", poll(
             20, lambda: b"not in the cluster yet" in (other / "log").read_bytes()))
         stranger.send_signal(signal.SIGTERM)
         r.check("and ends when told", stranger.wait(20) is not None)
-
-        pids = c.pids()
-        r.check("four nodes run", len(pids) == 4, pids)
-        r.check("down", c.run("down").returncode == 0)
-        r.check("nothing is left", c.process.wait(60) == 0
-                and not any(lives(p) for p in pids.values()), pids)
-    finally:
-        if c.process.poll() is None:
-            c.process.terminate()
-            c.process.wait(60)
-        if a.keep:
-            print(f"     kept: {home}")
-        else:
-            shutil.rmtree(home, ignore_errors=True)
     return r.finish()
 
 

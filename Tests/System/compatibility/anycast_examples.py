@@ -21,14 +21,12 @@ import json
 import os
 import pathlib
 import re
-import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 
-from harness.cluster import EMBEDDED, Cluster, token
+from harness.cluster import EMBEDDED, Cluster
 from harness.node import ROOT, Report, _die_with_parent, arguments, poll
 from harness.slim_pair import slim_python
 
@@ -110,7 +108,7 @@ class Scene:
 
     def __init__(self, a: argparse.Namespace, report: Report, cluster: Cluster, home: str) -> None:
         self.a, self.report, self.cluster, self.home = a, report, cluster, pathlib.Path(home)
-        self.key = json.loads(cluster.posthouse("n1", "tenant", "create", "acme", "-o", "json").stdout)["api_key"]
+        self.key = json.loads(cluster.run("n1", "tenant", "create", "acme", "-o", "json").stdout)["api_key"]
         self.running = contextlib.ExitStack()
 
     def check(self, what: str, good: object, said: object) -> bool:
@@ -127,19 +125,18 @@ class Scene:
             "HOME": str(home),
             "PYTHONPATH": str(ROOT / "python"),
             "POSTHOUSE_AGENT_LIBRARY": str(pathlib.Path(self.a.bin) / "libposthouse_agent.so"),
-            "AGENTANYCAST_REGISTRY_ADDRS": addresses["registry"],
+            "AGENTANYCAST_REGISTRY_ADDRS": addresses.registry,
             "AGENTANYCAST_ENABLE_MDNS": "false",
             "AGENTANYCAST_LISTEN_ADDRS": "/ip4/127.0.0.1/tcp/0",
-            "SKYTALE_RELAY": f"http://{addresses['grpc']}",
-            "SKYTALE_API_URL": f"http://{addresses['http']}",
-            "SKYTALE_REGISTRY": f"http://{addresses['registry']}",
+            "SKYTALE_RELAY": f"http://{addresses.grpc}",
+            "SKYTALE_API_URL": f"http://{addresses.http}",
+            "SKYTALE_REGISTRY": f"http://{addresses.registry}",
             "SKYTALE_API_KEY": self.key,
         }
 
     def p2p(self, node: str) -> str:
         """The node's address as a relay for libp2p peers."""
-        ready = pathlib.Path(self.cluster.home, node, "ready").read_text()
-        return re.search(r" p2p=(\S+)", ready)[1]
+        return self.cluster[node].p2p
 
     def start(self, words: list[object], environment: dict[str, str]) -> Program:
         program = Program(words, environment)
@@ -240,14 +237,14 @@ def one_world(scene: Scene) -> None:
     slim, python = slim_python("3.3.8"), sys.executable
     jwt = scene.home / "token.jwt"
     jwt.touch(0o600)
-    jwt.write_text(token(scene.cluster, "n2", scene.key))
+    jwt.write_text(scene.cluster["n2"].token(scene.key))
     app = "acme/team/dolmetscher"
 
     def at_registry(node: str, name: str) -> list[object]:
-        return [python, EXAMPLES / name, "--registry", scene.cluster.nodes[node]["registry"]]
+        return [python, EXAMPLES / name, "--registry", scene.cluster[node].registry]
 
     def slim_app(node: str, name: str) -> list[object]:
-        return [slim, EXAMPLES / "slim_hello.py", f"http://{scene.cluster.nodes[node]['grpc']}", name, "--token", jwt]
+        return [slim, EXAMPLES / "slim_hello.py", f"http://{scene.cluster[node].grpc}", name, "--token", jwt]
 
     scene.start([*at_registry("n1", "translator.py"), "offer"], scene.at("n1", "peer"))
     scene.start([python, EXAMPLES / "skytale_by_skill.py", "offer"], scene.at("n2", "member"))
@@ -277,19 +274,11 @@ def main() -> int:
         # The package would fetch another one.
         return report.absent(f"{a.bin}/agentanycastd is not built")
     chosen = a.parts.split(",") if a.parts else list(PARTS)
-    home = tempfile.mkdtemp(prefix="aac-", dir="/tmp")  # short: a socket's path has 107 bytes
-    cluster = Cluster(a, 3, f"{home}/c", "required", *EMBEDDED, "--set", "p2p.listen=127.0.0.1:0")
-    try:
-        if not report.check("three relays serve", cluster.ready.wait(60)):
-            return report.finish()
-        scene = Scene(a, report, cluster, home)
+    with Cluster(a, report, EMBEDDED, "p2p.listen=127.0.0.1:0") as cluster:
+        scene = Scene(a, report, cluster, str(cluster.home))
         with scene.running:
             for part in chosen:
                 PARTS[part](scene)
-    finally:
-        cluster.run("down")
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
     return report.finish()
 
 

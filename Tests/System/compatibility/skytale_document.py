@@ -15,9 +15,7 @@ import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 
-from harness.certificates import certificates
 from harness.cluster import EMBEDDED, Cluster
 from harness.node import ROOT, Report, arguments
 
@@ -65,8 +63,8 @@ def run(report: Report, cluster: Cluster, relay: str, number: int, environment: 
             if said[-1] == "members":
                 break
         report.check(f"run {number}: Bob joins with Alice's token", said[-1:] == ["members"], said)
-        cluster.run("kill", relay)
-        cluster.run("start", relay)
+        cluster[relay].kill9()
+        cluster[relay].start()
         out, errors = agents.communicate("\n", timeout=60)
         report.check(
             f"run {number}: Bob reads what Alice sends after the restart",
@@ -82,33 +80,25 @@ def main() -> int:
     a: argparse.Namespace = arguments(__doc__)
     library = pathlib.Path(a.bin).resolve() / "libposthouse_agent.so"
     report = Report("the Skytale page's quickstart on posthouse")
-    with tempfile.TemporaryDirectory(prefix="doc-") as home:
-        authority, certificate, key = certificates(home)
-        cluster = Cluster(a, 3, home, "required", *EMBEDDED, "--tls", certificate, key)
-        try:
-            assert cluster.ready.wait(90), cluster.lines
-            made = cluster.posthouse("n1", "tenant", "create", "myorg", "-o", "json")
-            # Invitations need the node that has the tenant's accounts.
-            channel, accounts = (cluster.json("n1", "ring", "owner", name)["owner"] for name in (CHANNEL, "myorg"))
-            dead = next(name for name in cluster.nodes if name not in (channel, accounts))
-            relay = next(name for name in cluster.nodes if name not in (channel, dead))
-            ports = json.loads((pathlib.Path(home) / "cluster.json").read_text())["nodes"][relay]["ports"]
-            environment = {
-                **os.environ,
-                "PYTHONPATH": str(ROOT / "python"),
-                "XDG_STATE_HOME": home + "/state",
-                "SSL_CERT_FILE": authority,
-                "SKYTALE_RELAY": f"https://127.0.0.1:{ports['grpc-tls']}",
-                "SKYTALE_API_URL": f"https://127.0.0.1:{ports['http-tls']}",
-                "SKYTALE_API_KEY": json.loads(made.stdout)["api_key"],
-            }
-            environment.setdefault("POSTHOUSE_AGENT_LIBRARY", str(library))
-            cluster.run("kill", dead)
-            for number in (1, 2):
-                run(report, cluster, relay, number, environment)
-        finally:
-            cluster.process.terminate()
-            cluster.process.wait(60)
+    with Cluster(a, report, EMBEDDED, tls=True) as cluster:
+        made = cluster.run("n1", "tenant", "create", "myorg", "-o", "json")
+        # Invitations need the node that has the tenant's accounts.
+        channel, accounts = (cluster.json("n1", "ring", "owner", name)["owner"] for name in (CHANNEL, "myorg"))
+        dead = next(name for name in cluster.nodes if name not in (channel, accounts))
+        relay = next(name for name in cluster.nodes if name not in (channel, dead))
+        environment = {
+            **os.environ,
+            "PYTHONPATH": str(ROOT / "python"),
+            "XDG_STATE_HOME": f"{cluster.home}/state",
+            "SSL_CERT_FILE": cluster[relay].authority,
+            "SKYTALE_RELAY": f"https://{cluster[relay].grpc_tls}",
+            "SKYTALE_API_URL": cluster[relay].url,
+            "SKYTALE_API_KEY": json.loads(made.stdout)["api_key"],
+        }
+        environment.setdefault("POSTHOUSE_AGENT_LIBRARY", str(library))
+        cluster[dead].kill9()
+        for number in (1, 2):
+            run(report, cluster, relay, number, environment)
     return report.finish()
 
 

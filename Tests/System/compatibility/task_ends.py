@@ -30,7 +30,7 @@ import agentanycast as aa
 import httpx
 from agentanycast import AgentCard, Node, Skill
 from harness.anycast import Daemon
-from harness.fleet import free_port
+from harness.ports import free_port
 
 AUTH_REQUIRED = 110
 # A program that prints the id of each task it gets. `hangs` never reports, and `idle` never subscribes.

@@ -1,6 +1,5 @@
 """Calls of the token API, at one node or at the nodes of a cluster."""
 
-import subprocess
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -50,27 +49,6 @@ def pending(node: Node, key: str, channel: str) -> list[dict]:
 
 def put_welcome(node: Node, key: str, request: str, welcome: bytes = WELCOME) -> tuple[int, Any]:
     return node.call("POST", "/v1/channels/welcome", {"request_id": request, "welcome": base64_text(welcome)}, key)
-
-
-class Member:
-    """One node of the cluster, asked as a node alone is."""
-
-    call, get, token, usage_messages = Node.call, Node.get, Node.token, Node.usage_messages
-
-    def __init__(self, c: Cluster, name: str) -> None:
-        self.name, self.c = name, c
-        self.http, self.grpc = c.nodes[name]["http"], c.nodes[name]["grpc"]
-
-    def posthouse(self, *words: str) -> subprocess.CompletedProcess:
-        return self.c.posthouse(self.name, *words)
-
-    def json(self, *words: str) -> Any:  # noqa: ANN401 (JSON of any shape)
-        return self.c.json(self.name, *words)
-
-    def code(self, key: str) -> str:
-        """How an account is answered: "200", or the code of the error."""
-        status, answer = self.get("/v1/account", key)
-        return str(status) if status == 200 else answer.get("code", str(status))
 
 
 class Places:

@@ -1,168 +1,240 @@
-"""A cluster of real nodes by ops/dev/cluster, and what tests ask about it."""
+"""A cluster of real nodes, which are processes of the test.
+
+    with Cluster(arguments, report, "cluster.failover_after=0s") as cluster:
+        key = cluster["n1"].create_tenant("acme")
+        cluster["n2"].kill9()
+
+By default, `posthouse cluster create` and `join` form it, as in docs/operating/cluster.md.
+"""
 
 import argparse
 import contextlib
-import json
 import os
 import pathlib
-import re
 import shutil
 import signal
 import subprocess
-import sys
-import threading
-import urllib.request
+import tempfile
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from harness.node import ROOT, _die_with_parent
+from harness.certificates import certificates
+from harness.cluster_node import LOOPBACK, ClusterNode, parse_settings
+from harness.cluster_views import checks, settled, whole
+from harness.lan import Lan
+from harness.node import Report, poll
 
-SENT_SERIES = re.compile(r'^posthouse_cluster_sent_bytes_total\{from_region="(\w+)",to_region="(\w+)"\} (\S+)$', re.M)
-
-CLUSTER = ROOT / "ops/dev/cluster"
+NODES = ("n1", "n2", "n3")
 # For tests that are not about the metadata, or are about its embedded store: no etcd is started.
-EMBEDDED = ("--set", "cluster.metadata=embedded")
+EMBEDDED = "cluster.metadata=embedded"
 # For tests of a node that is away with its slots, and of the commands that give such a node up.
-NO_FAILOVER = ("--set", "cluster.failover_after=0s")
-LINE = re.compile(r"^NODE (n\d+) grpc=(\S+) http=(\S+) registry=(\S+) admin=(\S+)$")
-NODES = ["n1", "n2", "n3"]
-
-
-def etcd_of(programs: str | pathlib.Path) -> str:
-    """Returns the etcd that a new cluster of these programs runs."""
-    bundled = pathlib.Path(programs).resolve().parent / "lib/posthouse/etcd"
-    return str(shutil.which(bundled) or shutil.which("etcd"))
+NO_FAILOVER = "cluster.failover_after=0s"
+# The few connections of a test meet on different loops, so what crosses loops is tested too.
+DEFAULTS = ("cluster.profile=local", "loop_block=1")
+# The default of users. It has longer timeouts than the profile of the tests.
+LAN = "cluster.profile=lan"
+# For measurements: connections that come together share a loop, as they do for users.
+SHARED_LOOPS = "loop_block="
 
 
 class Cluster:
-    """`ops/dev/cluster up N` and its NODE lines."""
+    """Use it as a context manager, which begins with the nodes n1 to nNODES at rest.
 
-    def __init__(self, a: argparse.Namespace, count: int, home: str, auth: str = "required", *words: str) -> None:
-        self.a, self.home = a, home
-        self.nodes: dict[str, dict[str, str]] = {}
-        self.process = subprocess.Popen(
-            [sys.executable, str(CLUSTER), "up", str(count), "--data", home, "--auth", auth, "--bin", a.bin, *words],
-            stdout=subprocess.PIPE,
-            text=True,
-            preexec_fn=_die_with_parent,
-        )
-        self.lines: list[str] = []
-        self.ready = threading.Event()
-        threading.Thread(target=self.read, daemon=True).start()
+    `settings` are KEY=VALUE texts for every node that is added. The nodes take turns in `regions`.
+    `own_ca` sets the cluster up by hand, with `posthouse tls issue` and seeds. Earlier releases know no other way.
+    `tls` gives agents listeners with a certificate of the test's own. A managed cluster has its edge in any case.
+    `programs` is the version that nodes begin with; by default that of --bin.
+    `lan` puts each node into a network namespace of its own.
+    """
 
-    def read(self) -> None:
-        for line in self.process.stdout:
-            self.lines.append(line.strip())
-            self.note(line)
-            if line.strip() == "READY":
-                self.ready.set()
+    def __init__(
+        self,
+        a: argparse.Namespace,
+        report: Report,
+        *settings: str,
+        nodes: int = 3,
+        regions: Sequence[str] = (),
+        own_ca: bool = False,
+        tls: bool = False,
+        programs: str | pathlib.Path = "",
+        lan: Lan | None = None,
+        certificate_life: str = "30d",
+    ) -> None:
+        self.a = a
+        self.report = report
+        self.settings = settings
+        self.programs = pathlib.Path(programs or a.bin).resolve()
+        self.lan = lan
+        self.home = pathlib.Path(tempfile.mkdtemp(prefix="ph-cluster-"))
+        # The file of the tenant's root, once `credential` has made it.
+        self.root = f"{self.home}/acme.root"
+        self.nodes: dict[str, ClusterNode] = {}
+        self._first_count = nodes
+        self._regions = regions
+        self._own_ca = own_ca
+        self._certificate_life = certificate_life
+        self._client_files = certificates(str(self.home)) if tls else None
+        self._made: list[ClusterNode] = []
 
-    def note(self, line: str) -> None:
-        if match := LINE.match(line.strip()):
-            name, grpc, http, registry, admin = match.groups()
-            self.nodes[name] = {"grpc": grpc, "http": http, "registry": registry, "admin": admin}
+    def __enter__(self) -> "Cluster":
+        try:
+            for number in range(1, self._first_count + 1):
+                self.add(f"n{number}")
+            if self.nodes:
+                self.settle()
+        except BaseException:
+            self.close()
+            raise
+        return self
 
-    def run(self, action: str, *words: str, programs: str = "") -> subprocess.CompletedProcess:
-        done = subprocess.run(
-            [sys.executable, str(CLUSTER), action, *words, "--data", self.home, "--bin", programs or self.a.bin],
-            capture_output=True,
-            text=True,
-            timeout=120,
-        )
-        for line in done.stdout.splitlines():
-            self.note(line)
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __getitem__(self, name: str) -> ClusterNode:
+        return self.nodes[name]
+
+    def close(self) -> None:
+        for node in self._made:
+            node.close()
+        if not self.a.keep:
+            shutil.rmtree(self.home, ignore_errors=True)
+
+    def node(self, name: str, *settings: str, programs: str | pathlib.Path = "", data: str = "") -> ClusterNode:
+        """Returns a node that has not joined. `settings` override those of the cluster."""
+        place = len(self.nodes)
+        host, prefix = self.lan.next_place() if self.lan else (LOOPBACK, [])
+        node = ClusterNode(programs or self.programs, name, data, host, self.a.keep)
+        node.prefix = prefix
+        if self._regions:
+            node.settings["cluster.region"] = self._regions[place % len(self._regions)]
+        if self._own_ca:
+            seeds = ",".join(other.cluster_address for other in self.nodes.values())
+            node.settings |= {"cluster.listen": node.cluster_address, "cluster.seeds": seeds}
+        else:
+            node.manage()
+        if self._client_files:
+            node.serve_tls(*self._client_files)
+        node.settings |= parse_settings((*DEFAULTS, *self.settings, *settings))
+        self._made.append(node)
+        return node
+
+    def _issue_certificate(self, name: str) -> str:
+        """Returns its folder."""
+        if not (self.home / "ca").exists():
+            self.tool("tls", "init", "--dir", "ca", "--name", "prod")
+        self.tool("tls", "issue", "--dir", "ca", "--node", name, "--out", f"{name}-certs")
+        return f"{self.home}/{name}-certs"
+
+    def join(self, node: ClusterNode, token: str = "") -> ClusterNode:
+        """Starts a node as a member. The first one founds the cluster."""
+        if node.is_managed:
+            founding = ["create", "--name=prod", "--certificate-life", self._certificate_life]
+            words = ["join", token or self.token(), "--timeout=120s"] if self.nodes else founding
+            self.tool("cluster", *words, "--no-start", *node.options(), prefix=node.prefix)
+        elif "cluster.cert_dir" not in node.settings:
+            node.settings["cluster.cert_dir"] = self._issue_certificate(node.name)
+        self.nodes[node.name] = node
+        return node.start()
+
+    def add(self, name: str, *settings: str, programs: str | pathlib.Path = "", data: str = "") -> ClusterNode:
+        return self.join(self.node(name, *settings, programs=programs, data=data))
+
+    def rejoin(self, name: str) -> ClusterNode:
+        """Brings back a managed node whose directory is empty or restored."""
+        return self.join(self[name], self.token("--replace", name))
+
+    def token(self, *options: str, at: str = "") -> str:
+        """Returns a join token of this node, or of the first one that runs."""
+        return self[at or self.running()[0]].posthouse("cluster", "token", *options, "-o", "name").stdout.strip()
+
+    def credential(self, agent: str, *options: str) -> str:
+        """Returns the path of a new credential of the tenant acme."""
+        node = self[self.running()[0]]
+        if not os.path.exists(self.root):
+            node.posthouse("tenant", "create", "acme", "--root", self.root)
+        path = f"{self.home}/{agent}.cred"
+        node.posthouse("credential", "create", agent, "--root", self.root, "--out", path, *options)
+        return path
+
+    def restart_all(self) -> None:
+        """Stops all running nodes, and then starts them."""
+        nodes = [self[name] for name in self.running()]
+        for node in nodes:
+            node.process.terminate()
+        for node in nodes:
+            node.process.wait(120)
+            node.kill9()
+        for node in nodes:
+            node.begin()
+        for node in nodes:
+            node.finish_start(120)
+        self.settle()
+
+    def running(self) -> list[str]:
+        return [name for name, node in self.nodes.items() if node.running()]
+
+    def tool(
+        self, *words: str, check: bool = True, stdin: str = "", prefix: Sequence[str] = ()
+    ) -> subprocess.CompletedProcess[str]:
+        """Runs `posthouse` in `home`, without naming a node."""
+        command = [*prefix, str(self.programs / "posthouse"), *words]
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, cwd=self.home, timeout=300)
+        if check and done.returncode != 0:
+            raise RuntimeError(f"posthouse {' '.join(words[:2])}: exit {done.returncode}: {done.stderr[-800:]}")
         return done
 
-    def posthouse(self, name: str, *words: str) -> subprocess.CompletedProcess:
-        return subprocess.run(
-            [str(pathlib.Path(self.a.bin) / "posthouse"), *words, "--admin-socket", self.nodes[name]["admin"]],
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
+    def run(self, name: str, *words: str) -> subprocess.CompletedProcess[str]:
+        return self[name].run(*words)
 
-    def json(self, name: str, *words: str) -> Any:  # noqa: ANN401 (JSON of any shape)
-        done = self.posthouse(name, *words, "-o", "json")
-        return json.loads(done.stdout) if done.returncode == 0 else None
+    def json(self, name: str, *words: str) -> Any:
+        return self[name].json(*words)
 
-    def pids(self) -> dict[str, int]:
-        found = {}
-        for line in self.run("status").stdout.splitlines():
-            if " pid=" in line:
-                found[line.split()[1]] = int(line.rpartition("=")[2])
-        return found
+    def succeeds(self, name: str, *words: str) -> bool:
+        """Repeats a command until it succeeds."""
+        return bool(poll(60, lambda: self.run(name, *words).returncode == 0, 0.3))
 
+    def name_of(self, owner: str, prefix: str = "acme/rooms/") -> str:
+        """Draws a channel or tenant that belongs to a node, and is not on its way to another one."""
+        asked = owner if self[owner].running() else self.running()[0]
+        for _ in range(200):
+            name = prefix + uuid.uuid4().hex[:8]
+            slot = self.json(asked, "ring", "owner", name)
+            if slot["owner"] == owner and not slot.get("moving_to"):
+                return name
+        raise RuntimeError(f"{owner} owns none of 200 names")
 
-def agree(c: Cluster, names: Iterable[str]) -> bool:
-    """Each of these nodes tells the same map, and that each has slots."""
-    rings = [c.json(n, "ring", "show", "--here") for n in names]
-    if not all(rings):
-        return False
-    return (
-        len({(r["version"], r["revision"]) for r in rings}) == 1
-        and all(node["slots"] > 0 for node in rings[0]["nodes"])
-        and rings[0]["moving"] == 0
-    )
+    def troubles(self) -> list[str]:
+        """The findings of `posthouse check` that keep the cluster from outliving the loss of a node."""
+        wanted = ("members", "slots", "copies", "metadata", "data", "links")
+        silent = {"data": {"result": "bad", "found": "no answer"}}
+        return [
+            f"{name}: {row['found']}"
+            for name in self.nodes
+            for check, row in (checks(self, name) or silent).items()
+            if check in wanted and row["result"] != "ok"
+        ]
 
+    def is_at_rest(self) -> bool:
+        """Whether the running nodes agree on the ring, all replicas are in sync, and the metadata is sound."""
+        names = self.running()
+        if not settled(self, names):
+            return False
+        first = self[names[0]]
+        if len(names) > 1 and first.settings.get("cluster.copies") != "false" and not whole(self, first.name):
+            return False
+        return len(names) < 3 or all(checks(self, name).get("metadata", {}).get("result") == "ok" for name in names)
 
-def lives(pid: int) -> bool:
-    try:
-        return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
-    except OSError:
-        return False
+    def settle(self, seconds: float = 240) -> None:
+        if not poll(seconds, self.is_at_rest, 0.3):
+            raise RuntimeError(f"the cluster is not at rest: {self.run(self.running()[0], 'check').stdout}")
 
-
-def skills(c: Cluster, node: str, *words: str) -> str:
-    example = ROOT / "examples/compatibility/skills.py"
-    done = subprocess.run(
-        [sys.executable, str(example), "--registry", c.nodes[node]["registry"], *words],
-        capture_output=True,
-        text=True,
-        timeout=30,
-    )
-    return done.stdout
-
-
-def members(c: Cluster, asked: str) -> dict[str, str]:
-    return {n["name"]: n["member"] for n in c.json(asked, "node", "ls") or []}
-
-
-def token(c: Cluster, node: str, key: str) -> str:
-    request = urllib.request.Request(f"http://{c.nodes[node]['http']}/v1/tokens", data=b"{}", method="POST")
-    request.add_header("Authorization", f"Bearer {key}")
-    request.add_header("Content-Type", "application/json")
-    with urllib.request.urlopen(request, timeout=10) as answer:
-        return json.loads(answer.read())["token"]
-
-
-def channel_of(c: Cluster, owner: str) -> str:
-    """A channel's name that belongs to a node."""
-    for _ in range(200):
-        name = f"acme/rooms/{uuid.uuid4().hex[:8]}"
-        if c.json("n1", "ring", "owner", name)["owner"] == owner:
-            return name
-    raise RuntimeError(f"{owner} owns none of 200 channels")
-
-
-def checks(c: Cluster, asked: str) -> dict[str, dict]:
-    return {row["check"]: row for row in json.loads(c.posthouse(asked, "check", "-o", "json").stdout)}
-
-
-def settled(c: Cluster, names: Iterable[str]) -> bool:
-    rings = [c.json(n, "ring", "show", "--here") for n in names]
-    return all(rings) and len({r["revision"] for r in rings}) == 1 and rings[0]["moving"] == 0
-
-
-def whole(c: Cluster, asked: str = "n1") -> bool:
-    """Every copy that is wanted is there."""
-    ring = c.json(asked, "ring", "show")
-    nodes = ring["nodes"] if ring else []
-    return (
-        bool(nodes)
-        and ring["moving"] == 0
-        and all(node["copies_whole"] == node["copies_wanted"] > 0 for node in nodes if node["slots"])
-    )
+    def expect(self, claim: str, condition: Callable[[], object], seconds: float = 60) -> None:
+        """Polls for a condition. Later steps depend on it, so a failure ends the test."""
+        holds = poll(seconds, condition, 0.2)
+        found = "" if holds else (self.troubles(), [self.json(name, "metadata", "show") for name in self.running()])
+        if not self.report.check(claim, holds, found):
+            raise SystemExit(self.report.finish())
 
 
 @contextlib.contextmanager
@@ -174,13 +246,3 @@ def stopped(*pids: int) -> Iterator[None]:
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
-
-
-def sent(c: Cluster) -> dict[tuple[str, str], float]:
-    """The bytes so far from each region to each other one."""
-    found = {}
-    for node in c.nodes.values():
-        with urllib.request.urlopen(f"http://{node['http']}/metrics", timeout=10) as answer:
-            series = SENT_SERIES.findall(answer.read().decode())
-        found |= {(source, target): float(value) for source, target, value in series if source != target}
-    return found

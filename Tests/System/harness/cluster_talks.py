@@ -2,15 +2,11 @@
 
 import argparse
 import concurrent.futures
-import contextlib
 import json
-import shutil
-import tempfile
 import uuid
-from collections.abc import Iterator
 
 from harness.chat import Chat
-from harness.cluster import Cluster, agree
+from harness.cluster import Cluster
 from harness.node import Report, poll
 from harness.skytale_pair import Peer
 from harness.skytale_pair import converse as skytale_converse
@@ -51,16 +47,16 @@ class Talks:
         self.key = self.tenant("acme")
 
     def tenant(self, org: str) -> str:
-        made = self.c.posthouse("n1", "tenant", "create", org, "-o", "json")
+        made = self.c.run("n1", "tenant", "create", org, "-o", "json")
         return json.loads(made.stdout)["api_key"]
 
     def slim(self, what: str, version: str, scenario: str, place: tuple[str, str, str], **changes: object) -> str:
         """Returns the owner of a group's channel, when it is known."""
         first, second, third = place
         setup = Setup(
-            f"http://{self.c.nodes[first]['grpc']}",
+            f"http://{self.c[first].grpc}",
             (version, version),
-            second_url=f"http://{self.c.nodes[second]['grpc']}",
+            second_url=f"http://{self.c[second].grpc}",
             settle=SETTLE_SECONDS,
             **changes,
         )
@@ -113,13 +109,13 @@ class Talks:
         skytale_converse(
             check,
             mode=self.mode,
-            grpc=one["grpc"],
-            http=one["http"],
+            grpc=one.grpc,
+            http=one.http,
             key=self.key,
             channel=channel,
             extended=True,
-            grpc_of_others=other["grpc"],
-            http_of_others=other["http"],
+            grpc_of_others=other.grpc,
+            http_of_others=other.http,
             key_of_others=key_of_others or None,
         )
         found = [n for n in place if self.holds(n, channel)]
@@ -134,8 +130,8 @@ def skytale_chat(t: Talks, place: tuple[str, str, str]) -> Chat:
             Peer(
                 role,
                 mode="keyless",
-                grpc=t.c.nodes[name]["grpc"],
-                http=t.c.nodes[name]["http"],
+                grpc=t.c[name].grpc,
+                http=t.c[name].http,
                 key=t.key,
                 channel=channel,
             )
@@ -160,25 +156,3 @@ def begin(t: Talks, chat: Chat, pool: concurrent.futures.Executor, talks: list[t
         ),
     )
     return started
-
-
-@contextlib.contextmanager
-def cluster(r: Report, a: argparse.Namespace, auth: str) -> Iterator[Cluster]:
-    """Three nodes that agree on a map."""
-    home = tempfile.mkdtemp(prefix="ph-agents-")
-    c = Cluster(a, 3, home, auth=auth)
-    try:
-        r.check(
-            f"three nodes serve, --auth {auth}",
-            c.ready.wait(90) and poll(20, lambda: agree(c, ["n1", "n2", "n3"])),
-            c.lines,
-        )
-        yield c
-    finally:
-        if c.process.poll() is None:
-            c.process.terminate()
-            c.process.wait(60)
-        if a.keep:
-            print(f"     kept: {home}")
-        else:
-            shutil.rmtree(home, ignore_errors=True)

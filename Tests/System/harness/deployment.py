@@ -11,17 +11,14 @@ import logging
 import os
 import pathlib
 import secrets
-import shutil
 import subprocess
 import sys
-import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from harness.certificates import certificates
-from harness.cluster import NODES, Cluster, whole
+from harness.cluster import NODES, Cluster
 from harness.lazy_package import posthouse
-from harness.node import ROOT, _die_with_parent, poll
+from harness.node import ROOT, Report, _die_with_parent, poll
 
 PEER = pathlib.Path(__file__).with_name("skill_peer.py")
 
@@ -77,18 +74,17 @@ class Peer:
 class Deployment:
     """A cluster that serves, with the tenant acme."""
 
-    def __init__(self, cluster: Cluster, folder: pathlib.Path, authority: str, version: Version) -> None:
+    def __init__(self, cluster: Cluster, version: Version) -> None:
         self.cluster = cluster
-        self.folder = folder
+        self.folder = cluster.home
         self.peers: list[Peer] = []
-        self.authority = authority
+        self.authority = cluster["n1"].authority
         self.version = version
         # Further variables of all peers.
         self.variables: dict[str, str] = {}
         self._secret = secrets.token_hex(32)
         self.key = self.create_tenant("acme")
-        nodes = json.loads(pathlib.Path(cluster.home, "cluster.json").read_text())["nodes"]
-        self.urls = [f"https://127.0.0.1:{nodes[name]['ports']['http-tls']}" for name in NODES]
+        self.urls = [node.url for node in cluster.nodes.values()]
 
     def create_tenant(self, name: str) -> str:
         return self.cluster.json("n1", "tenant", "create", name)["api_key"]
@@ -125,8 +121,13 @@ class Deployment:
         return sorted((line for peer in self.peers for line in peer.events(*kinds)), key=lambda line: line["time"])
 
     def ask(self, *words: str) -> Any:
-        """Runs a `posthouse` command at the first node that answers."""
-        return poll(60, lambda: next(filter(None, (self.cluster.json(node, *words) for node in NODES)), None), 0.3)
+        """Repeats a `posthouse` command at each node in turn, until it succeeds."""
+
+        def answers() -> Iterator[Any]:
+            runs = (self.cluster.run(node, *words, "-o", "json") for node in NODES)
+            return (json.loads(done.stdout) for done in runs if done.returncode == 0)
+
+        return poll(60, lambda: next(filter(None, answers()), None), 0.3)
 
     def owner(self, skill: str) -> str:
         return self.ask("ring", "owner", f"acme//{skill}")["owner"]
@@ -138,28 +139,20 @@ async def until(condition: Callable[[], object], seconds: float = 120) -> bool:
 
 
 @contextlib.contextmanager
-def deployed(a: argparse.Namespace, nodes: Version | None = None, regions: str = "local") -> Iterator[Deployment]:
-    """`nodes` is the version that the nodes start with; by default that of --bin."""
+def deployed(
+    a: argparse.Namespace, nodes: Version | None = None, regions: Sequence[str] = (), own_ca: bool = False
+) -> Iterator[Deployment]:
+    """`nodes` is an earlier version that the nodes start with; by default they have that of --bin."""
     version = Version(pathlib.Path(a.bin).resolve(), ROOT / "python")
     os.environ["POSTHOUSE_AGENT_LIBRARY"] = version.library
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="ph-deploy-"))
-    logging.basicConfig(filename=folder / "log", force=True)
-    authority, certificate, key = certificates(str(folder))
-    programs = argparse.Namespace(bin=str((nodes or version).programs))
-    cluster = Cluster(programs, len(NODES), f"{folder}/c", "required", "--tls", certificate, key, "--regions", regions)
-    deployment = None
-    try:
-        if not (cluster.ready.wait(120) and poll(120, lambda: whole(cluster), 0.3)):
-            raise RuntimeError(f"the nodes do not get their replicas: {cluster.lines}")
-        deployment = Deployment(cluster, folder, authority, version)
-        yield deployment
-    finally:
-        for peer in deployment.peers if deployment else ():
-            peer.process.kill()
-            peer.process.wait()
-        cluster.process.terminate()
-        cluster.process.wait(60)
-        if a.keep:
-            print(f"     kept: {folder}", flush=True)
-        else:
-            shutil.rmtree(folder, ignore_errors=True)
+    own_ca = own_ca or nodes is not None
+    programs = (nodes or version).programs
+    with Cluster(a, Report("cluster"), regions=regions, own_ca=own_ca, tls=own_ca, programs=programs) as cluster:
+        logging.basicConfig(filename=cluster.home / "log", force=True)
+        deployment = Deployment(cluster, version)
+        try:
+            yield deployment
+        finally:
+            for peer in deployment.peers:
+                peer.process.kill()
+                peer.process.wait()

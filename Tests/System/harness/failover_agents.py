@@ -4,8 +4,8 @@ import os
 import pathlib
 
 from harness.chat import Chat
+from harness.cluster import Cluster
 from harness.cluster_talks import FAMILIES, drawn, slim_channels
-from harness.fleet import Fleet
 from harness.node import ROOT, Report, poll
 from harness.skytale_pair import Peer
 from harness.slim_pair import App, Setup
@@ -18,7 +18,7 @@ class Agents:
     """A Skytale pair and a SLIM group at the two other nodes, and a pair of our SDK whose first agent begins at the
     victim."""
 
-    def __init__(self, r: Report, nodes: Fleet, key: str, places: list[str], slim_version: str) -> None:
+    def __init__(self, r: Report, nodes: Cluster, key: str, places: list[str], slim_version: str) -> None:
         self.r, self.nodes, self.key, self.places = r, nodes, key, places
         self.victim, near, far = places
         os.environ["PYTHONPATH"] = str(ROOT / "python")

@@ -7,8 +7,8 @@ import shutil
 import subprocess
 from collections.abc import Awaitable
 
-from harness.fleet import free_port
 from harness.node import Node
+from harness.ports import free_port
 from harness.source_sdk import Agent, SkytaleError
 
 

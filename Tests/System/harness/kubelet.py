@@ -13,8 +13,8 @@ import threading
 import time
 import urllib.parse
 
-from harness.cluster import etcd_of
 from harness.containers import ENTRYPOINT, GATEWAY, Bridge, Image
+from harness.etcd import etcd_of
 from harness.kubernetes import PROGRAMS, ApiServer
 from harness.pod import Object, Pod
 

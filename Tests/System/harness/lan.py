@@ -1,12 +1,9 @@
-"""Nodes in network namespaces on one bridge, with cuts between them."""
+"""Network namespaces on one bridge, with cuts between them."""
 
-import os
-import subprocess
-import sys
+import itertools
+import uuid
 
 from harness.network import ip
-from harness.node import Node
-from harness.registry_client import Client
 
 
 class Lan:
@@ -14,8 +11,9 @@ class Lan:
     address: what is sent there is lost without a word, one way."""
 
     def __init__(self, count: int) -> None:
-        self.names = [f"ph{os.getpid()}-{i}" for i in range(count)]
+        self.names = [f"ph-{uuid.uuid4().hex[:8]}" for _ in range(count)]
         self.addresses = [f"10.77.0.{i + 1}" for i in range(count)]
+        self._places = itertools.cycle(range(count))
         ip("link", "set", "lo", "up")
         ip("link", "add", "hub", "type", "bridge")
         ip("addr", "add", "10.77.0.254/24", "dev", "hub")
@@ -30,6 +28,11 @@ class Lan:
                 ("addr", "add", f"{self.addresses[i]}/24", "dev", "eth0"),
             ):
                 ip("-n", name, *words)
+
+    def next_place(self) -> tuple[str, list[str]]:
+        """Returns the address of the next namespace in turn, and the prefix that runs a command there."""
+        place = next(self._places)
+        return self.addresses[place], ["ip", "netns", "exec", self.names[place]]
 
     def cut(self, source: int, target: int) -> None:
         ip(
@@ -54,35 +57,3 @@ class Lan:
     def close(self) -> None:
         for name in self.names:
             ip("netns", "del", name, check=False)
-
-
-class Relay(Node):
-    """A node in its own network namespace."""
-
-    def __init__(self, place: int, net: Lan, *words: object, **named: object) -> None:
-        super().__init__(*words, **named)
-        self.place, self.net = place, net
-
-    def command(self) -> list[str]:
-        return ["ip", "netns", "exec", self.net.names[self.place], *super().command()]
-
-    def metrics(self) -> str:
-        """Figures are for callers on the same machine: asked from within its namespace."""
-        code = f"import urllib.request as r; print(r.urlopen('http://{self.http}/metrics').read().decode())"
-        return subprocess.run(
-            ["ip", "netns", "exec", self.net.names[self.place], sys.executable, "-c", code],
-            capture_output=True,
-            text=True,
-            timeout=20,
-            check=True,
-        ).stdout
-
-    def gauge(self, name: str) -> int:
-        return int(
-            float(
-                next(line.split()[1] for line in self.metrics().splitlines() if line.startswith(f"posthouse_{name} "))
-            )
-        )
-
-    def client(self) -> Client:
-        return Client(self.registry)

@@ -8,10 +8,11 @@ import traceback
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from typing import Any
 
+from harness.cluster_node import ClusterNode
 from harness.node import Report
 from harness.program import Program
 from harness.prometheus import Scrape
-from harness.relay import RelayNode, Tenant
+from harness.relay import Tenant
 from harness.usage import cpu_seconds
 
 LONGEST_WAIT_MS = 50
@@ -67,7 +68,7 @@ class LoadReport(Report):
         else:
             self.note(f"{what}: {value:.2f} {unit}")
 
-    def memory(self, when: str, node: RelayNode) -> None:
+    def memory(self, when: str, node: ClusterNode) -> None:
         usage = node.usage()
         figures = f"memory {usage.own_mib} MiB, peak {usage.own_peak_mib} MiB, disk {node.disk_mib()} MiB"
         self.note(f"{when}: {figures}")
@@ -75,7 +76,7 @@ class LoadReport(Report):
             self.check(f"{when}: the node has stayed within {node.limit_mib} MiB", usage.own_peak_mib <= node.limit_mib)
 
     @contextlib.contextmanager
-    def phase(self, name: str, node: RelayNode, other: Tenant, count: int) -> Iterator[None]:
+    def phase(self, name: str, node: ClusterNode, other: Tenant, count: int) -> Iterator[None]:
         """Measures the work on `count` items. The other tenant calls meanwhile, and a failed call is an error."""
         with Program(bystander, other, node.pid) as calls:
             calls.step()

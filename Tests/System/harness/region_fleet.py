@@ -1,9 +1,6 @@
-"""Channels on a `Fleet` in regions, whose nodes change their version."""
+"""Channels on a `Cluster` in regions, whose nodes change their version."""
 
-import pathlib
-from typing import Any
-
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Publisher, poll, read_channel
 
 CHANNELS = [f"acme/rooms/r{number}" for number in range(20)]
@@ -11,12 +8,13 @@ CHANNELS = [f"acme/rooms/r{number}" for number in range(20)]
 HIGHEST = ["acme/rooms/p79", "acme/rooms/p501", "acme/rooms/p117"]
 
 
-def make_node(programs: str, name: str, _: str, extra: list[str], **options: Any) -> Node:  # noqa: ANN401
-    extra = [word.replace("profile=local", "profile=wan") for word in extra]
-    return Node(programs, extra=[*extra, "--region", name[:2], "--zone", name], **options)
+def add_in_region(f: Cluster, name: str, *settings: str, programs: str = "") -> Node:
+    """Starts a node in the region that its name begins with, and in a zone of its own."""
+    place = (f"cluster.region={name[:2]}", f"cluster.zone={name}", "cluster.profile=wan")
+    return f.add(name, *place, *settings, programs=programs)
 
 
-def settle(f: Fleet) -> None:
+def settle(f: Cluster) -> None:
     def is_settled() -> bool:
         rows = f.json("eu1", "check")
         return all(row["result"] == "ok" for row in rows if row["check"] in ("members", "slots", "copies"))
@@ -24,7 +22,7 @@ def settle(f: Fleet) -> None:
     f.expect("all replicas are in sync", lambda: poll(180, is_settled, 1), 0)
 
 
-def publish(f: Fleet, key: str, channels: list[str]) -> None:
+def publish(f: Cluster, key: str, channels: list[str]) -> None:
     publisher = Publisher(f.nodes["eu1"].grpc, f.nodes["eu1"].token(key))
     for channel in channels:
         publisher.publish(channel, b"stored")
@@ -32,14 +30,13 @@ def publish(f: Fleet, key: str, channels: list[str]) -> None:
     f.report.check("messages are acknowledged", not publisher.refused and not publisher.error, publisher.error)
 
 
-def check_messages(f: Fleet, key: str, channels: list[str], at: str = "eu1") -> None:
+def check_messages(f: Cluster, key: str, channels: list[str], at: str = "eu1") -> None:
     node = f.nodes[at]
     token = node.token(key)
     lost = [name for name in channels if [one.payload for one in read_channel(node.grpc, token, name)] != [b"stored"]]
     f.report.check("no message is lost", not lost, lost)
 
 
-def switch(f: Fleet, name: str, programs: str) -> None:
-    f.nodes[name].programs = pathlib.Path(programs).resolve()
-    f.restart(name, *f.settings)
+def switch(f: Cluster, name: str, programs: str) -> None:
+    f[name].restart(programs=programs)
     settle(f)

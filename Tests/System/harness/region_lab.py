@@ -32,8 +32,8 @@ import time
 import traceback
 
 from harness.certificates import certificates
-from harness.cluster import etcd_of
 from harness.credentials import Root
+from harness.etcd import etcd_of
 from harness.slow_processor import SlowProcessor
 from harness.source_sdk import Agent
 from harness.wan import ISOLATED, REGIONS, Wan, host, network_obstacle, shell

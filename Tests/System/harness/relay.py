@@ -1,69 +1,25 @@
-"""One node or three that keep their addresses through restarts and can have a memory limit, and their tenants."""
+"""One node or a `Cluster` for tests of load, and tenants whose agents run in the test's process."""
 
 import argparse
 import contextlib
 import dataclasses
-import functools
 import json
 import os
 import pathlib
-import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from harness.certificates import certificates
+from harness.cluster import SHARED_LOOPS, Cluster
+from harness.cluster_node import ClusterNode, parse_settings
 from harness.credentials import Root
-from harness.fleet import Fleet, free_port
-from harness.node import ROOT, Node, Report, poll
+from harness.node import ROOT, Report, poll
 from harness.usage import Usage
 
 if TYPE_CHECKING:
     from posthouse import Agent
-
-
-def _limited(mib: int) -> list[str]:
-    """Returns a command prefix that shows a control group's limit in a private mount. Nothing enforces the limit."""
-    script = f'mount -t tmpfs limits /sys/fs/cgroup; echo {mib << 20} >/sys/fs/cgroup/memory.max; exec "$@"'
-    return ["unshare", "--mount", "sh", "-ec", script, "sh"]
-
-
-@functools.cache
-def _may_mount() -> bool:
-    return subprocess.run([*_limited(1), "true"], capture_output=True).returncode == 0
-
-
-class RelayNode(Node):
-    """A change of `programs` or `limit_mib` takes effect at the next start. A limit of 0 is none."""
-
-    def __init__(self, programs: str, flags: Sequence[str], limit_mib: int, **options: Any) -> None:
-        super().__init__(programs, together=True, **options)
-        self.limit_mib = limit_mib
-        self._addresses = {flag: f"127.0.0.1:{free_port()}" for flag in ("--grpc", "--http")}
-        self.url = f"http://{self._addresses['--http']}"
-        self.extra += flags
-        if "--cert" in flags:
-            address = f"127.0.0.1:{free_port()}"
-            self.extra += ["--http-tls", address, "--grpc-tls", f"127.0.0.1:{free_port()}"]
-            self.url = f"https://{address}"
-
-    def command(self) -> list[str]:
-        words = super().command()
-        for flag, address in self._addresses.items():
-            words[words.index(flag) + 1] = address
-        if not self.limit_mib:
-            return words
-        if _may_mount():
-            return _limited(self.limit_mib) + words
-        return [*words, "--set", f"memory.limit={self.limit_mib}MiB"]
-
-    def usage(self) -> Usage:
-        return Usage.of([self.pid])
-
-    def disk_mib(self) -> int:
-        # du fails if a file vanishes meanwhile, but still prints the total.
-        return int(subprocess.run(["du", "-sm", self.data], capture_output=True).stdout.split()[0])
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,35 +60,32 @@ class Relay:
         keep: bool = False,
     ) -> None:
         self.programs = pathlib.Path(programs).resolve()
-        self.nodes: dict[str, RelayNode] = {}
         self._folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="ph-relay-"))
-        self._trust: list[str] = []
-        self._fleet: Fleet | None = None
-        flags = [word for setting in settings for word in ("--set", setting)]
-        if tls:
-            authority, certificate, key = certificates(self._folder)
-            flags += ["--cert", certificate, "--key", key]
-            self._trust = ["--ca", authority]
-
-        def make(folder: str, **options: Any) -> RelayNode:
-            node = RelayNode(folder, flags, limit_mib, **options)
-            self.nodes[f"n{len(self.nodes) + 1}"] = node
-            return node
-
+        self._has_tls = tls
+        self._cluster: Cluster | None = None
         if count == 1:
-            stack.enter_context(make(old or programs, keep=keep))
+            node = ClusterNode(old or programs, "n1", keep=keep)
+            node.settings |= parse_settings(settings)
+            node.limit_mib = limit_mib
+            if tls:
+                node.serve_tls(*certificates(self._folder))
+            self.nodes = {"n1": stack.enter_context(node)}
             return
-        self._fleet = stack.enter_context(Fleet(argparse.Namespace(bin=old or programs, keep=keep), Report("relay")))
-        for number in range(count):
-            self._fleet.add(f"n{number + 1}", make=make)
+        a = argparse.Namespace(bin=old or programs, keep=keep)
+        cluster = stack.enter_context(Cluster(a, Report("relay"), SHARED_LOOPS, *settings, nodes=0, own_ca=bool(old)))
+        for number in range(1, count + 1):
+            node = cluster.node(f"n{number}")
+            node.limit_mib = limit_mib
+            cluster.join(node)
+        self._cluster, self.nodes = cluster, cluster.nodes
         self.wait_for_replicas()
 
     def wait_for_replicas(self) -> None:
-        fleet = self._fleet
-        if fleet and not poll(300, lambda: not fleet.troubles(), 1):
-            raise TimeoutError(f"the cluster cannot lose a node: {fleet.troubles()}")
+        cluster = self._cluster
+        if cluster and not poll(300, lambda: not cluster.troubles(), 1):
+            raise TimeoutError(f"the cluster cannot lose a node: {cluster.troubles()}")
 
-    def running(self) -> list[RelayNode]:
+    def running(self) -> list[ClusterNode]:
         return [node for node in self.nodes.values() if node.running()]
 
     def usage(self) -> Usage:
@@ -142,14 +95,15 @@ class Relay:
         """Runs a `posthouse` command at the first running node."""
         return json.loads(self.running()[0].posthouse(*words, "-o", "json", seconds=1800).stdout or "null")
 
-    def owner(self, queue: str) -> RelayNode:
-        if not self._fleet:
+    def owner(self, queue: str) -> ClusterNode:
+        if not self._cluster:
             return self.nodes["n1"]
         return self.nodes[self.ask("ring", "owner", queue.replace("/", "//"))["owner"]]
 
     def create_tenant(self, name: str) -> Tenant:
         node = self.running()[0]
         node.create_tenant(name)
-        root = Root(str(node.programs), self._folder, node.admin, node.url, name)
-        credential = root.create("agent-*", "--serve", "*", *self._trust)
-        return Tenant(name, [one.url for one in self.nodes.values()], credential, self.programs)
+        urls = {one: one.url if self._has_tls else f"http://{one.http}" for one in self.nodes.values()}
+        trust = ["--ca", node.authority] if self._has_tls else []
+        root = Root(str(node.programs), self._folder, node.admin, urls[node], name)
+        return Tenant(name, list(urls.values()), root.create("agent-*", "--serve", "*", *trust), self.programs)

@@ -4,13 +4,11 @@ import re
 import shutil
 
 import grpc
-from harness.fleet import Fleet
+from harness.cluster import NODES, Cluster
 from harness.node import ROOT, Report, Stubs, bearer, dial
 from harness.traffic import publish_texts
 
 BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
-THREE = ("n1", "n2", "n3")
-NO_FAILOVER = "cluster.failover_after=0s"
 
 
 def manual() -> dict[str, str]:
@@ -19,12 +17,11 @@ def manual() -> dict[str, str]:
 
 
 class Restores:
-    def __init__(self, r: Report, f: Fleet) -> None:
+    def __init__(self, r: Report, f: Cluster) -> None:
         self.r, self.f = r, f
-        f.form()
         self.calm("the cluster is at rest")
         self.token = f.nodes["n1"].token(f.nodes["n1"].create_tenant("acme"))
-        self.channels = {name: f.name_of(name, "acme/x/") for name in THREE}
+        self.channels = {name: f.name_of(name, "acme/x/") for name in NODES}
         self.send("old")
 
     def calm(self, claim: str) -> None:
@@ -41,7 +38,7 @@ class Restores:
             except grpc.RpcError:
                 return False
 
-        for name in owners or THREE:
+        for name in owners or NODES:
             self.f.expect(f"{name}'s channel accepts '{text}'", lambda n=name: is_taken(self.channels[n]))
 
     def expect(self, owner: str, *texts: str) -> None:

@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Awaitable
 
-from harness.cluster import whole
+from harness.cluster_views import whole
 from harness.deployment import Deployment, Peer, until
 from harness.lazy_package import posthouse
 from harness.node import ROOT
@@ -45,11 +45,9 @@ async def calls_go_on(callers: list[Peer], workers: list[Peer], count: int) -> b
     return await until(lambda: all(map(has_enough, callers)), 120 + count)
 
 
-async def upgrade(deployment: Deployment, node: str, programs: str) -> bool:
-    cluster = deployment.cluster
-    await asyncio.to_thread(cluster.run, "kill", node, "--term")
-    started = await asyncio.to_thread(cluster.run, "start", node, programs=programs)
-    return started.returncode == 0 and await until(lambda: whole(cluster))
+async def upgrade(deployment: Deployment, node: str, programs: str, *settings: str) -> bool:
+    await asyncio.to_thread(deployment.cluster[node].restart, *settings, programs=programs)
+    return await until(lambda: whole(deployment.cluster))
 
 
 async def stop(*workers: Peer) -> None:

@@ -1,11 +1,10 @@
 """Timed publishes to a fleet, for tests that measure how long a stop delays them."""
 
-import functools
 import time
 
+from harness.cluster import Cluster
 from harness.failover_traffic import NAMES, Producer, wrongs
-from harness.fleet import Fleet, free_port
-from harness.node import Node, Report, poll
+from harness.node import Report, poll
 
 PRODUCERS = 12
 # Seconds between a producer's messages.
@@ -31,38 +30,20 @@ class Timed(Producer):
         return max([*gaps, *waits], default=float("inf"))
 
 
-class SamePort(Node):
-    """A node that agents find at the same port after a restart."""
-
-    port = 0
-
-    def command(self) -> list[str]:
-        words = super().command()
-        self.port = self.port or free_port()
-        words[words.index("--grpc") + 1] = f"127.0.0.1:{self.port}"
-        return words
-
-
-def form(nodes: Fleet) -> None:
-    for name in NAMES:
-        nodes.add(name, make=functools.partial(SamePort, auth="open"))
-    await_rest(nodes)
-
-
-def await_rest(nodes: Fleet) -> None:
+def await_rest(nodes: Cluster) -> None:
     """Looks start processes beside the nodes that are being timed, so the cheap one comes first."""
     poll(300, lambda: not nodes.json(NAMES[0], "ring", "show", "--here")["moving"], 1)
     nodes.expect("the cluster is at rest", lambda: not nodes.troubles(), 120)
 
 
-def start_producers(nodes: Fleet) -> list[Timed]:
+def start_producers(nodes: Cluster) -> list[Timed]:
     """Producers at each node, for channels of each node. One whose stream ends goes on at the next node."""
     addresses = [nodes.nodes[name].grpc for name in NAMES] * 2
     channels = [nodes.name_of(NAMES[i % 3], "acme/stop/") for i in range(PRODUCERS)]
     return [Timed(addresses[i // 4 : i // 4 + 3], channel, i + 1) for i, channel in enumerate(channels)]
 
 
-def finish(r: Report, nodes: Fleet, producers: list[Timed]) -> None:
+def finish(r: Report, nodes: Cluster, producers: list[Timed]) -> None:
     for p in producers:
         p.over.set()
     for p in producers:

@@ -8,31 +8,27 @@ import subprocess
 from collections.abc import Callable
 
 from harness import hung_disk
-from harness.lan import Relay
+from harness.cluster import Cluster
+from harness.cluster_node import ClusterNode
 
 
-class Reachable(Relay):
-    """A node that agents reach from outside its namespace, at the same port after a restart."""
-
-    def command(self) -> list[str]:
-        words = super().command()
-        for flag, port in (("--grpc", 5000), ("--http", 5080)):
-            words[words.index(flag) + 1] = f"{self.net.addresses[self.place]}:{port}"
-        return [*words, "--insecure"]
-
-    def begin(self) -> None:
-        home = pathlib.Path(self.home)
-        self.environment |= hung_disk.environment(home, home / "hang", writes=self.place != 1)
-        super().begin()
-
-    def readiness(self) -> str:
-        """Asks /readyz from within the node's namespace."""
-        words = ["ip", "netns", "exec", self.net.names[self.place], "curl", "-s", f"http://{self.http}/readyz"]
-        return subprocess.run(words, capture_output=True, text=True, timeout=20, check=False).stdout
+def add_target(cluster: Cluster, name: str, *settings: str) -> None:
+    """Adds a node whose disk can hang. At the second node only the syncs hang, and at the others the writes too."""
+    node = cluster.node(name, *settings)
+    home = pathlib.Path(node.home)
+    node.environment |= hung_disk.environment(home, home / "hang", writes=len(cluster.nodes) != 1)
+    cluster.join(node)
 
 
-def strike(node: Relay, fault: str) -> Callable[[], None]:
+def readiness(node: ClusterNode) -> str:
+    """Asks /readyz from within the node's namespace."""
+    words = [*node.prefix, "curl", "-s", f"http://{node.http}/readyz"]
+    return subprocess.run(words, capture_output=True, text=True, timeout=20, check=False).stdout
+
+
+def strike(cluster: Cluster, name: str, fault: str) -> Callable[[], None]:
     """Brings the fault about, and returns the function that ends it."""
+    node, net, place = cluster[name], cluster.lan, list(cluster.nodes).index(name)
     if fault == "pause":
         os.kill(node.pid, signal.SIGSTOP)
         return lambda: os.kill(node.pid, signal.SIGCONT)
@@ -42,17 +38,17 @@ def strike(node: Relay, fault: str) -> Callable[[], None]:
         return trigger.unlink
     if fault == "cut-some":
         # In turn both ways, outwards and inwards.
-        ends = (node.place, (node.place + 1) % 3)
-        for source, target in ((ends, ends[::-1]), (ends,), (ends[::-1],))[node.place]:
-            node.net.cut(source, target)
-        return node.net.heal
+        ends = (place, (place + 1) % 3)
+        for source, target in ((ends, ends[::-1]), (ends,), (ends[::-1],))[place]:
+            net.cut(source, target)
+        return net.heal
     if fault.startswith("cut"):
-        for other in {0, 1, 2} - {node.place}:
+        for other in {0, 1, 2} - {place}:
             if fault != "cut-in":
-                node.net.cut(node.place, other)
+                net.cut(place, other)
             if fault != "cut-out":
-                node.net.cut(other, node.place)
-        return node.net.heal
+                net.cut(other, place)
+        return net.heal
     if fault == "stop":
         node.terminate(30)
     node.kill9()

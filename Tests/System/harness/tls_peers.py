@@ -1,7 +1,6 @@
 """Two peer clusters over TLS, `host` and `away`, with tenants and a worker."""
 
 import contextlib
-import functools
 import json
 import subprocess
 import sys
@@ -9,8 +8,9 @@ import tempfile
 import time
 
 from harness.certificates import certificates
-from harness.fleet import THREE, Fleet, free_port
-from harness.node import Node, poll
+from harness.cluster import Cluster
+from harness.cluster_node import ClusterNode
+from harness.node import poll
 from harness.package import raised
 
 SKILL, IMPORTED = "acme/translate", "acme/translate@host"
@@ -25,22 +25,19 @@ with posthouse.BlockingAgent(**settings) as agent:
 """
 
 
-class TlsNode(Node):
-    def __init__(self, files, programs, extra=(), **more):
-        self.authority, certificate, key = files
-        address = f"127.0.0.1:{free_port()}"
-        self.url = f"https://{address}"
-        tls = ["--cert", certificate, "--key", key, "--http-tls", address, "--grpc-tls", "127.0.0.1:0"]
-        super().__init__(programs, extra=[*extra, *tls], **more)
+def tls_node(programs, folder, keep=False):
+    """Returns a single node with a CA of its own, whose files go into the folder."""
+    node = ClusterNode(programs, "single", keep=keep)
+    node.serve_tls(*certificates(folder))
+    return node
 
 
 class Peers(contextlib.ExitStack):
     def open(self, a, report, is_cluster, away_programs=None):
         self.a, self.check = a, report.check
         self.home = self.enter_context(tempfile.TemporaryDirectory())
-        self.away = self.enter_context(TlsNode(certificates(self.folder()), away_programs or a.bin, keep=a.keep))
-        make = functools.partial(TlsNode, certificates(self.folder()))
-        nodes = self.form(report, make) if is_cluster else [self.enter_context(make(a.bin, keep=a.keep))]
+        self.away = self.enter_context(tls_node(away_programs or a.bin, self.folder(), a.keep))
+        nodes = self.form(report) if is_cluster else [self.enter_context(tls_node(a.bin, self.folder(), a.keep))]
         self.host = nodes[0]
         self.cards = {"host": card("host", nodes), "away": card("away", [self.away])}
         self.host.posthouse("federation", "add", self.cards["away"])
@@ -53,14 +50,12 @@ class Peers(contextlib.ExitStack):
         self.keys = {name: new_key(self.away, tenant, "--agent", name) for name, tenant in tenants.items()}
         self.worker = self.serve(self.host, self.acme, "translate", description="Translates letters")
 
-    def form(self, report, make):
+    def form(self, report):
         """The node with the peers' accounts comes last, so polls and searches reach another one."""
-        self.fleet = self.enter_context(Fleet(self.a, report))
-        nodes = [self.fleet.add(name, make=make) for name in THREE]
-        self.fleet.expect("the host has three voters", lambda: self.fleet.votes(*THREE), 180)
+        self.fleet = self.enter_context(Cluster(self.a, report))
         self.fleet.expect("the host can lose a node", lambda: not self.fleet.troubles(), 240)
         self.owner = self.fleet.nodes[self.fleet.json("n1", "ring", "owner", "@away")["owner"]]
-        return sorted(nodes, key=lambda node: node is self.owner)
+        return sorted(self.fleet.nodes.values(), key=lambda node: node is self.owner)
 
     def folder(self):
         return tempfile.mkdtemp(dir=self.home)

@@ -13,6 +13,13 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def lives(pid: int) -> bool:
+    try:
+        return pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
+    except OSError:
+        return False
+
+
 @dataclasses.dataclass(frozen=True)
 class Usage:
     """The totals of some processes at one moment, or their growth. Sizes are bytes, and times are seconds."""

@@ -14,7 +14,7 @@ import resource
 import socket
 import sys
 
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.http2 import PREFACE, SETTINGS, frame
 from harness.node import Publisher, Report, arguments, poll
 
@@ -31,7 +31,7 @@ def flood(stack: contextlib.ExitStack, address: str) -> None:
             client.sendall(PREFACE + frame(SETTINGS, 0, 0))
 
 
-def replicates(f: Fleet, name: str) -> bool:
+def replicates(f: Cluster, name: str) -> bool:
     """Whether another node has replicas of this one's slots."""
     return any(node["name"] == name and node["copies_whole"] for node in f.json(name, "ring", "show")["nodes"])
 
@@ -41,8 +41,8 @@ def main() -> int:
     r = Report("file limit")
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    with Fleet(a, r) as f, contextlib.ExitStack() as clients:
-        node = f.add("n1")
+    with Cluster(a, r, nodes=1) as f, contextlib.ExitStack() as clients:
+        node = f["n1"]
         resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (LIMIT, LIMIT))
         token = node.token(node.create_tenant("acme"))
         publisher = Publisher(node.grpc, token, window=4)

@@ -16,7 +16,7 @@ import subprocess
 import sys
 
 import grpc
-from harness.fleet import Fleet
+from harness.cluster import NO_FAILOVER, Cluster
 from harness.node import Node, Report, Stubs, arguments, bearer, dial, poll
 from harness.slim_raw import group
 from harness.slim_wire import Name, SlimStream
@@ -80,7 +80,7 @@ def alone(report: Report, node: Node) -> None:
     successor(report, node, "acme", channels)
 
 
-def erasure(fleet: Fleet, org: str) -> str:
+def erasure(fleet: Cluster, org: str) -> str:
     rows = fleet.json("n1", "tenant", "ls")
     return next((row.get("erasure", "") for row in rows or [] if row["tenant"] == org), "")
 
@@ -90,7 +90,7 @@ def on_disk(node: Node, org: str) -> set[str]:
     return {name for name in node.posthouse("channel", "ls", "--here", "-o", "name").stdout.split() if org in name}
 
 
-def cluster(report: Report, fleet: Fleet) -> None:
+def cluster(report: Report, fleet: Cluster) -> None:
     n1, n2, n3 = fleet.nodes.values()
     org = fleet.name_of("n2", "t")
     channels = fill(n1, org, 30)
@@ -127,7 +127,7 @@ def inherited(node: Node, channels: list[str]) -> bool:
     return listed.returncode == 0 and not set(listed.stdout.split()) & set(channels)
 
 
-def without_quorum(report: Report, fleet: Fleet) -> None:
+def without_quorum(report: Report, fleet: Cluster) -> None:
     n1, n2, n3 = fleet.nodes.values()
     org = fleet.name_of("n2", "t")
     fill(n1, org, 30)
@@ -143,7 +143,7 @@ def without_quorum(report: Report, fleet: Fleet) -> None:
     fleet.expect("the cluster recovers", lambda: not fleet.troubles(), 300)
 
 
-def restored(report: Report, fleet: Fleet) -> None:
+def restored(report: Report, fleet: Cluster) -> None:
     n1, n2, n3 = fleet.nodes.values()
     org, backup = fleet.name_of("n2", "t"), f"{fleet.home}/backup"
     channels = fill(n1, org, 30)
@@ -187,12 +187,10 @@ def main() -> int:
     report = Report("tenant-delete")
     with Node(a.bin, keep=a.keep) as node:
         alone(report, node)
-    with Fleet(a, report) as fleet:
-        fleet.form()
+    with Cluster(a, report) as fleet:
         fleet.expect("all slots are in place", lambda: not fleet.troubles(), 120)
         cluster(report, fleet)
-    with Fleet(a, report, "cluster.failover_after=0s") as fleet:
-        fleet.form()
+    with Cluster(a, report, NO_FAILOVER, own_ca=True) as fleet:
         fleet.expect("all slots are in place", lambda: not fleet.troubles(), 120)
         without_quorum(report, fleet)
         restored(report, fleet)

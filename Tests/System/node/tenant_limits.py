@@ -12,18 +12,18 @@ import sys
 import time
 
 import grpc
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, SkytaleStream, arguments, dial, poll
 from harness.slim_raw import group
 from harness.slim_wire import Name, SlimStream
 from harness.traffic import publish_sizes
 
 
-def stored(fleet: Fleet, prefix: str) -> int:
+def stored(fleet: Cluster, prefix: str) -> int:
     return sum(row["last_sequence"] for row in fleet.json("n1", "channel", "ls") if row["channel"].startswith(prefix))
 
 
-def quota(report: Report, fleet: Fleet) -> None:
+def quota(report: Report, fleet: Cluster) -> None:
     n1, org = fleet.nodes["n1"], fleet.name_of("n2", "t")
     token, neighbour = n1.token(n1.create_tenant(org)), n1.token(n1.create_tenant("neighbour"))
     n1.posthouse("tenant", "quota", org, "--bytes", "1MiB")
@@ -92,8 +92,7 @@ def registry(report: Report, node: Node) -> None:
 def main() -> int:
     a = arguments(__doc__)
     report = Report("tenant-limits")
-    with Fleet(a, report, "registry.capacity=1000") as fleet:
-        fleet.form()
+    with Cluster(a, report, "registry.capacity=1000") as fleet:
         fleet.expect("all slots are in place", lambda: not fleet.troubles(), 120)
         quota(report, fleet)
         for family in "AB":

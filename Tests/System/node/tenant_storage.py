@@ -13,7 +13,7 @@ import shutil
 import sys
 import time
 
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, SkytaleStream, arguments, poll
 from harness.slim_raw import group
 from harness.slim_wire import Name, SlimStream
@@ -101,7 +101,7 @@ def restored(report: Report, node: Node) -> None:
     report.check("until it is resumed", poll(10, lambda: not finding(node, "retention")))
 
 
-def calls(report: Report, fleet: Fleet) -> None:
+def calls(report: Report, fleet: Cluster) -> None:
     nodes, org = list(fleet.nodes.values()), fleet.name_of("n2", "t")
     token = nodes[0].token(nodes[0].create_tenant(org))
     keys = [fleet.json("n1", "key", "create", org)["api_key"] for _ in range(19)]
@@ -115,7 +115,7 @@ def calls(report: Report, fleet: Fleet) -> None:
     report.check("check says so", f"{org} is over its limit of 1 calls" in finding(nodes[2]), finding(nodes[2]))
 
 
-def cluster(report: Report, fleet: Fleet) -> None:
+def cluster(report: Report, fleet: Cluster) -> None:
     n1, n2, n3 = fleet.nodes.values()
     org = fleet.name_of("n2", "t")
     token, guest = n1.token(n1.create_tenant(org)), n1.token(n1.create_tenant("guest"))
@@ -163,8 +163,7 @@ def main() -> int:
     with Node(a.bin, keep=a.keep, config='[quota]\nstored = "1MiB"\n') as node:
         alone(report, node)
         restored(report, node)
-    with Fleet(a, report) as fleet:
-        fleet.form()
+    with Cluster(a, report) as fleet:
         fleet.expect("all slots are in place", lambda: not fleet.troubles(), 120)
         calls(report, fleet)
         cluster(report, fleet)

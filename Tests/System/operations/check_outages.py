@@ -13,11 +13,12 @@ import shutil
 import signal
 import sys
 
-from harness.fleet import Fleet, line
+from harness.cluster import NO_FAILOVER, Cluster
+from harness.cluster_views import line
 from harness.node import Report, arguments
 
 
-def quorum(r: Report, f: Fleet) -> None:
+def quorum(r: Report, f: Cluster) -> None:
     for name in ("n2", "n3"):
         os.kill(f.nodes[name].pid, signal.SIGSTOP)
     f.expect("with both followers paused, slots have no quorum", lambda: "no quorum" in line(f, "n1", "slots"), 30)
@@ -33,7 +34,7 @@ def quorum(r: Report, f: Fleet) -> None:
     f.expect("one follower makes a quorum", lambda: (text := line(f, "n1", "slots")) and "no quorum" not in text)
 
 
-def node_down(r: Report, f: Fleet) -> None:
+def node_down(r: Report, f: Cluster) -> None:
     def says(check: str, result: str, remedy: str) -> bool:
         text = line(f, "n1", check)
         return text.startswith(result) and text.endswith(remedy)
@@ -52,7 +53,7 @@ def node_down(r: Report, f: Fleet) -> None:
     f.expect("then all is well", lambda: not f.troubles(), 120)
 
 
-def restore(r: Report, f: Fleet) -> None:
+def restore(r: Report, f: Cluster) -> None:
     f.nodes["n2"].create_tenant("acme")
     f.nodes["n2"].posthouse("backup", "create", f"{f.home}/backup")
     for node in f.nodes.values():
@@ -60,7 +61,7 @@ def restore(r: Report, f: Fleet) -> None:
     for node in f.nodes.values():
         shutil.rmtree(node.data)
     f.tool("backup", "restore", "--from", f"{f.home}/backup", "--data", f.nodes["n2"].data)
-    f.configure("n1", f"cluster.seeds={f.addresses['n2']}")
+    f["n1"].configure(f"cluster.seeds={f['n2'].cluster_address}")
     for node in f.nodes.values():
         node.begin()
     f.nodes["n2"].finish_start()
@@ -71,9 +72,9 @@ def restore(r: Report, f: Fleet) -> None:
     r.check("check says to repeat revocations", line(f, "n2", "restore").startswith("warning"))
 
 
-def drained_disk(r: Report, f: Fleet) -> None:
+def drained_disk(r: Report, f: Cluster) -> None:
     for name in ("n1", "n2", "n3"):
-        f.restart(name, "cluster.failover_after=0s")
+        f[name].restart(NO_FAILOVER)
     f.expect("without failover the cluster is at rest", lambda: not f.troubles(), 120)
     r.check("n3 is drained", f.succeeds("n1", "ring", "stage", "n3", "--state", "draining"))
     f.succeeds("n1", "ring", "apply", "--version", str(f.json("n1", "ring", "plan")["version"]))
@@ -95,8 +96,7 @@ def main() -> int:
         return r.absent("no etcd")
     for case in (quorum, node_down, restore, drained_disk):
         if a.only in ("", case.__name__):
-            with Fleet(a, r) as f:
-                f.form()
+            with Cluster(a, r, own_ca=True) as f:
                 f.expect("the cluster is at rest", lambda: not f.troubles())
                 case(r, f)
     return r.finish()

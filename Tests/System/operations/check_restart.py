@@ -18,8 +18,8 @@ import sys
 import tempfile
 import time
 
-from harness.fleet import Fleet, line
-from harness.managed import ManagedCluster
+from harness.cluster import Cluster
+from harness.cluster_views import line
 from harness.node import Node, Report, arguments, poll
 from harness.prometheus import Scrape
 
@@ -150,7 +150,7 @@ def own_ca(r, f):
     r.check("no scrape waits for the 3 s of a report", max(times) < 3, f"{max(times):.2f} s")
     r.check("the metrics show the loss", has_status(n3, "members", 2) and has_status(n3, "failover", 1))
     os.kill(n1.pid, signal.SIGCONT)
-    f.restart("n3", *f.settings, "cluster.majority=false")
+    f["n3"].restart("cluster.majority=false")
     expect(r, n2, "a setting against failover is named", "failover", "warning", "n3: failover is off")
 
 
@@ -193,9 +193,9 @@ def main():
         return r.absent("etcd is not on PATH")
     with InstalledNode(a.bin, config="drain = '1s'\n") as node:
         one_node(r, node)
-    with Fleet(a, r) as fleet:
+    with Cluster(a, r, nodes=0, own_ca=True) as fleet:
         own_ca(r, fleet)
-    with ManagedCluster(a.bin, count=1) as cluster, tempfile.TemporaryDirectory() as folder:
+    with Cluster(a, r, nodes=1) as cluster, tempfile.TemporaryDirectory() as folder:
         managed(r, cluster["n1"])
         default_configuration(r, cluster["n1"], pathlib.Path(folder))
     return r.finish()

@@ -20,16 +20,16 @@ import os
 import pathlib
 import signal
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from typing import Any
 
 from harness.browser import CHROMIUM, Tab, ask, chromium, schema
-from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, skills
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Node, Publisher, Report, SkytaleStream, arguments, mls_application, poll
+from harness.steady_use import skills
 from playwright.sync_api import Browser
 
 SCHEMA = schema("Overview")
@@ -73,16 +73,15 @@ def screenshot(a: argparse.Namespace, tab: Tab, name: str) -> None:
 
 
 def routes(report: Report, c: Cluster, token: str, key: str) -> None:
-    address = c.nodes["n1"]["http"]
+    address = c["n1"].http
     for file in sorted((ROOT / "Node/Console/page").iterdir()):
         _, headers, body = ask(address, f"/console/{file.name}".removesuffix("/index.html"))
         strict = headers["content-security-policy"].startswith("default-src 'none'")
         report.check(f"{file.name} is served as in the tree, under the policy", strict and body == file.read_bytes())
     statuses = [ask(address, "/console/state", one)[0] for one in ("", key, token[:-4], token)]
     report.check("only an admin token opens the data, also on loopback", statuses == [403, 403, 403, 200], statuses)
-    log = pathlib.Path(c.home, "n1/log")
-    logged = poll(20, lambda: log.read_text().count("refused: operator") == 3)
-    report.check("refusals are logged without the token", logged and token[:-4] not in log.read_text())
+    logged = poll(20, lambda: c["n1"].log().count("refused: operator") == 3)
+    report.check("refusals are logged without the token", logged and token[:-4] not in c["n1"].log())
     statuses = [ask(address, path, token)[0] for path in ("/console/", "/console/../metrics")]
     statuses.append(ask(address, "/console/state", token, "POST")[0])
     report.check("a trailing slash redirects; other paths and methods fail", statuses == [308, 404, 405], statuses)
@@ -103,7 +102,7 @@ def signing_in(report: Report, tab: Tab, token: str) -> None:
 
 
 def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
-    settings = {"url": f"http://{c.nodes['n1']['http']}", "api_key": key, "data_dir": f"{c.home}/agent"}
+    settings = {"url": f"http://{c['n1'].http}", "api_key": key, "data_dir": f"{c.home}/agent"}
     with posthouse.BlockingAgent("worker", **settings) as worker:
         for skill in ("review", "translate"):
             worker.skill(skill)(lambda call: None)
@@ -127,18 +126,18 @@ def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
 
 
 def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key: str) -> None:
-    jwt = json.loads(ask(c.nodes["n1"]["http"], "/v1/tokens", key, "POST")[2])["token"]
-    c.posthouse("n1", "tenant", "quota", "acme", "--messages", "20000")
+    jwt = json.loads(ask(c["n1"].http, "/v1/tokens", key, "POST")[2])["token"]
+    c.run("n1", "tenant", "quota", "acme", "--messages", "20000")
     rates = {"acme/support/triage": 80, "acme/research/papers": 40, "acme/build/results": 10}
     tab.open("Traffic")
     owner = c.json("n1", "ring", "owner", "acme/build/results")["owner"]
     other = min(set(c.nodes) - {owner})
-    reader = SkytaleStream(c.nodes[other]["grpc"], jwt, keep_payloads=False)
-    with contextlib.closing(reader), traffic(c.nodes["n2"]["grpc"], jwt, rates):
+    reader = SkytaleStream(c[other].grpc, jwt, keep_payloads=False)
+    with contextlib.closing(reader), traffic(c["n2"].grpc, jwt, rates):
         reader.subscribe("acme/build/results")
         poll(30, lambda: reader.sequences)
         reader.stall()
-        burst = Publisher(c.nodes["n2"]["grpc"], jwt)
+        burst = Publisher(c["n2"].grpc, jwt)
         for _ in range(200):
             burst.publish("acme/build/results", mls_application(bytes(100_000)))
         burst.finish()
@@ -166,7 +165,7 @@ def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab
     tab.page.emulate_media(color_scheme="light")
     tab.open("Cluster")
     tab.page.locator("#health summary").press("Enter")
-    c.run("kill", "n3")
+    c["n3"].kill9()
     report.check("a node dies", tab.shows("#nodes", "n3 dead") and tab.shows("#events", "n3 stopped answering"))
     kept = "document.activeElement.matches('details[open] > summary')"
     report.check("updates keep the focus and an opened list", tab.page.evaluate(kept))
@@ -174,11 +173,9 @@ def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab
     commands = tab.page.locator("#health code")
     wanted = {"systemctl start posthoused", "posthouse node forget NODE --allow-loss"}
     report.check("the advice has the commands", tab.until(lambda: wanted <= set(commands.all_inner_texts())))
-    report.check(
-        "the overview has no report of it", overview(c.nodes["n1"]["http"], token)["nodes"][2]["report"] is None
-    )
+    report.check("the overview has no report of it", overview(c["n1"].http, token)["nodes"][2]["report"] is None)
     if a.counts == "proof":
-        lines = [line for line in json.loads(c.posthouse("n1", "check", "-o", "json").stdout) if line["result"] != "ok"]
+        lines = [line for line in json.loads(c.run("n1", "check", "-o", "json").stdout) if line["result"] != "ok"]
         texts = [f"{line['result']} {line['check']} {line['found']} {line['do']}" for line in lines]
         same = tab.until(lambda: all(text in tab.text("#health").replace("Copy", "") for text in texts))
         report.check("every trouble of posthouse check, word for word", len(texts) > 1 and same)
@@ -188,18 +185,18 @@ def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab
     report.check(
         "a finding links to its card", tab.until(lambda: "/nodes" in tab.page.url and tab.page.evaluate(is_in_view))
     )
-    c.run("start", "n3")
+    c["n3"].start()
     report.check("the node comes back", tab.shows("#nodes", "n3 up") and tab.shows("#figures", "3 of 3"))
     report.check("and the advice goes", tab.until(lambda: "node forget" not in tab.text("#health")))
 
 
 def upheavals(report: Report, c: Cluster, tab: Tab, token: str) -> None:
-    frozen, waits = c.pids()["n2"], []
+    frozen, waits = c["n2"].pid, []
     os.kill(frozen, signal.SIGSTOP)
     try:
         for _ in range(8):
             began = time.monotonic()
-            overview(c.nodes["n1"]["http"], token)
+            overview(c["n1"].http, token)
             waits.append(time.monotonic() - began)
             time.sleep(1.1)
         report.check("a frozen node delays no answer by 1 s", max(waits) < 1, f"{max(waits):.2f} s")
@@ -207,89 +204,74 @@ def upheavals(report: Report, c: Cluster, tab: Tab, token: str) -> None:
     finally:
         os.kill(frozen, signal.SIGCONT)
     tab.shows("#nodes", "n2 up")
-    c.run("start", "n4")
+    c.add("n4")
     report.check("slots move to a new node", tab.shows("#events", "slots from", "to n4"))
     report.check("until it has its share", tab.until(lambda: "n4 up local/z1 1,024" in tab.text("#nodes"), 300))
     tab.until(lambda: "moving" not in tab.text("#events"))
-    events = [(event["kind"], event["node"]) for event in overview(c.nodes["n1"]["http"], token)["events"]]
+    events = [(event["kind"], event["node"]) for event in overview(c["n1"].http, token)["events"]]
     report.check("which is no failover", all(kind != "failover" for kind, _ in events), events)
-    c.run("kill", "n3")
+    c["n3"].kill9()
     tab.shows("#nodes", "n3 dead")
-    c.posthouse("n1", "node", "forget", "n3", "--allow-loss", "--yes")
+    c.run("n1", "node", "forget", "n3", "--allow-loss", "--yes")
     report.check("the advised command causes a failover", tab.shows("#events", "failover 1,024 slots from n3 to"))
-    c.run("kill", "n1")
+    c["n1"].kill9()
     report.check("the page marks its figures when its own node dies", tab.shows("#alert", "The figures below are from"))
-    c.run("start", "n1")
+    c["n1"].start()
     report.check("and resumes by itself", tab.until(lambda: not tab.text("#alert")))
 
 
 def three_nodes(report: Report, a: argparse.Namespace, browser: Browser) -> None:
-    with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
-        c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
-        try:
-            report.check("a cluster of three", c.ready.wait(90))
-            key = poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"]
-            poll(30, lambda: c.json("n1", "tenant", "create", "abacus"))
-            token = c.json("n1", "admin", "token")["token"]
-            routes(report, c, token, key)
-            tab = Tab(browser, c.nodes["n1"]["http"])
-            signing_in(report, tab, token)
-            under_load(report, a, c, tab, key)
-            death_and_return(report, a, c, tab, token)
-            if a.counts == "proof":
-                upheavals(report, c, tab, token)
-            report.check("no script error, violation or outside request", not tab.faults(), tab.faults())
-            tab.page.get_by_role("button", name="Sign out").press("Enter")
-            left = tab.page.evaluate("JSON.stringify([sessionStorage, localStorage, document.cookie])")
-            report.check("signing out forgets token and figures", token not in left and not tab.text("#view"))
-            tab.page.close()
-        finally:
-            c.run("down")
-            c.process.wait(60)
+    with Cluster(a, report, EMBEDDED, NO_FAILOVER, "cluster.zone=z1", nodes=1, regions=["local"]) as c:
+        for number in (2, 3):
+            c.add(f"n{number}", f"cluster.zone=z{number}")
+        c.settle()
+        key = poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"]
+        poll(30, lambda: c.json("n1", "tenant", "create", "abacus"))
+        token = c.json("n1", "admin", "token")["token"]
+        routes(report, c, token, key)
+        tab = Tab(browser, c["n1"].http)
+        signing_in(report, tab, token)
+        under_load(report, a, c, tab, key)
+        death_and_return(report, a, c, tab, token)
+        if a.counts == "proof":
+            upheavals(report, c, tab, token)
+        report.check("no script error, violation or outside request", not tab.faults(), tab.faults())
+        tab.page.get_by_role("button", name="Sign out").press("Enter")
+        left = tab.page.evaluate("JSON.stringify([sessionStorage, localStorage, document.cookie])")
+        report.check("signing out forgets token and figures", token not in left and not tab.text("#view"))
+        tab.page.close()
 
 
 def three_regions(report: Report, a: argparse.Namespace, browser: Browser) -> None:
-    with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
-        c = Cluster(a, 3, home, "open", "--regions", "eu,us,ap", *EMBEDDED, *NO_FAILOVER)
-        try:
-            report.check("three regions", c.ready.wait(90))
-            token = c.json("n1", "admin", "token")["token"]
-            tab = Tab(browser, c.nodes["n1"]["http"])
-            tab.sign_in(token)
-            tab.open("Regions")
-            report.check("each with its nodes", tab.shows("#region-list", "ap 1 of 1", "eu 1 of 1", "us 1 of 1"))
-            first = "#region-list tbody tr:nth-child(2)"
-            report.check("what a loss would stop", tab.shows(first, "eu", "affects other regions", "the metadata"))
-            measured = tab.until(lambda: all(tab.text("#region-pairs").count(unit) == 6 for unit in (" ms", "B/s")))
-            report.check("round trips and traffic of six pairs", measured)
-            regions = overview(c.nodes["n1"]["http"], token)["regions"]
-            report.check("the regions' slots add up", sum(region["slots"] - 4 for region in regions) == 4096, regions)
-            c.run("kill", "n3")
-            report.check("a region dies", tab.shows("#region-list", "ap 0 of 1"))
-            report.check("and has no figures", tab.shows("#region-pairs", "ap eu – –", "eu ap –"))
-            report.check("no script error, violation or outside request", not tab.faults(), tab.faults())
-            tab.page.close()
-        finally:
-            c.run("down")
-            c.process.wait(60)
+    with Cluster(a, report, "auth=open", EMBEDDED, NO_FAILOVER, regions=("eu", "us", "ap")) as c:
+        token = c.json("n1", "admin", "token")["token"]
+        tab = Tab(browser, c["n1"].http)
+        tab.sign_in(token)
+        tab.open("Regions")
+        report.check("each with its nodes", tab.shows("#region-list", "ap 1 of 1", "eu 1 of 1", "us 1 of 1"))
+        first = "#region-list tbody tr:nth-child(2)"
+        report.check("what a loss would stop", tab.shows(first, "eu", "affects other regions", "the metadata"))
+        measured = tab.until(lambda: all(tab.text("#region-pairs").count(unit) == 6 for unit in (" ms", "B/s")))
+        report.check("round trips and traffic of six pairs", measured)
+        regions = overview(c["n1"].http, token)["regions"]
+        report.check("the regions' slots add up", sum(region["slots"] - 4 for region in regions) == 4096, regions)
+        c["n3"].kill9()
+        report.check("a region dies", tab.shows("#region-list", "ap 0 of 1"))
+        report.check("and has no figures", tab.shows("#region-pairs", "ap eu – –", "eu ap –"))
+        report.check("no script error, violation or outside request", not tab.faults(), tab.faults())
+        tab.page.close()
 
 
 def slow_gossip(report: Report, a: argparse.Namespace, browser: Browser) -> None:
-    with tempfile.TemporaryDirectory(prefix="posthouse-console-") as home:
-        c = Cluster(a, 2, home, "open", "--set", "federation.interval=60s")
-        try:
-            report.check("two nodes that gossip once a minute", c.ready.wait(90))
-            tab = Tab(browser, c.nodes["n2"]["http"])
-            tab.sign_in(c.json("n1", "admin", "token")["token"])
-            tab.open("Network")
-            skills(c, "n1", "register", "agent-7", "translate")
-            report.check("a registry lags", tab.shows("#gossip", "1 of 2", "n2 differs – 0 1 relay"))
-            c.posthouse("n1", "gossip", "sync")
-            report.check("and converges", tab.shows("#gossip", "2 of 2", "n2 converged – 1 0 relays"))
-            tab.page.close()
-        finally:
-            c.run("down")
-            c.process.wait(60)
+    with Cluster(a, report, "auth=open", "federation.interval=60s", nodes=2) as c:
+        tab = Tab(browser, c["n2"].http)
+        tab.sign_in(c.json("n1", "admin", "token")["token"])
+        tab.open("Network")
+        skills(c["n1"], "register", "agent-7", "translate")
+        report.check("a registry lags", tab.shows("#gossip", "1 of 2", "n2 differs – 0 1 relay"))
+        c.run("n1", "gossip", "sync")
+        report.check("and converges", tab.shows("#gossip", "2 of 2", "n2 converged – 1 0 relays"))
+        tab.page.close()
 
 
 def as_fifty_nodes(real: dict[str, Any]) -> dict[str, Any]:

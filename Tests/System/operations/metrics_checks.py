@@ -14,9 +14,10 @@ import struct
 import sys
 import urllib.request
 
-from harness.fleet import Fleet, free_port
+from harness.cluster import Cluster
 from harness.many_skills import publish_skills
 from harness.node import Node, Publisher, Report, arguments, poll
+from harness.ports import free_port
 from harness.prometheus import Scrape, promtool
 from harness.source_sdk import Agent, Call, Retry
 
@@ -26,7 +27,7 @@ CHANNEL = "acme/ops/group"
 class Site:
     """A cluster with one tenant."""
 
-    def __init__(self, fleet: Fleet) -> None:
+    def __init__(self, fleet: Cluster) -> None:
         self.fleet = fleet
         self.check = fleet.report.check
         self.node = fleet.nodes["n1"]
@@ -153,10 +154,7 @@ def main() -> int:
     report = Report("metrics-checks")
     if not shutil.which("promtool"):
         return report.absent("promtool is not on PATH")
-    with Fleet(a, report) as fleet:
-        for number in range(1, a.nodes + 1):
-            fleet.add(f"n{number}")
-        fleet.expect("etcd has its voters", lambda: a.nodes != 3 or fleet.votes(*fleet.nodes))
+    with Cluster(a, report, nodes=a.nodes) as fleet:
         fleet.expect("the cluster is at rest", lambda: not fleet.troubles(), 180)
         site = Site(fleet)
         for part in (failing, backlog_and_dead_letter, stuck_channel):

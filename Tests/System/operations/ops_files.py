@@ -20,7 +20,6 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-import urllib.request
 
 from harness.cluster import Cluster
 from harness.node import ROOT, Node, Report, arguments, poll
@@ -105,30 +104,23 @@ def one_node(report: Report, programs: str) -> dict:
 
 
 def a_cluster(report: Report, a) -> dict:
-    with tempfile.TemporaryDirectory(prefix="posthouse-ops-") as home:
-        cluster = Cluster(a, 2, home)
-        try:
-            report.check("a cluster of two", cluster.ready.wait(90))
-            done = cluster.posthouse("n1", "check", "-o", "json")
-            found = {row["check"]: row for row in json.loads(done.stdout)}
-            report.check("check: members, metadata, slots and versions are well", done.returncode == 0 and all(
-                found[name]["result"] == "ok" for name in ("members", "metadata", "slots", "versions")), found)
-            said = subprocess.run([f"{a.bin}/posthoused", "--version"], capture_output=True, text=True).stdout
-            build = said.strip().removeprefix("posthoused ")
-            report.check("check: the nodes' version and commit are those of --version, the version that of VERSION",
-                         build in found["versions"].values()
-                         and build.split()[0] == (ROOT / "VERSION").read_text().strip(), (said, found["versions"]))
-            with urllib.request.urlopen(f"http://{cluster.nodes['n1']['http']}/metrics", timeout=30) as answer:
-                metrics = described(answer.read().decode())
-            cluster.run("kill", "n2")
-            def missed():
-                rows = json.loads(cluster.posthouse("n1", "check", "-o", "json").stdout)
-                return next(row for row in rows if row["check"] == "members")["result"] == "bad"
-            report.check("check: a node that is gone is missed", poll(60, missed, 1))
-            return metrics
-        finally:
-            cluster.run("down")
-            cluster.process.wait(60)
+    with Cluster(a, report, nodes=2) as cluster:
+        done = cluster.run("n1", "check", "-o", "json")
+        found = {row["check"]: row for row in json.loads(done.stdout)}
+        report.check("check: members, metadata, slots and versions are well", done.returncode == 0 and all(
+            found[name]["result"] == "ok" for name in ("members", "metadata", "slots", "versions")), found)
+        said = subprocess.run([f"{a.bin}/posthoused", "--version"], capture_output=True, text=True).stdout
+        build = said.strip().removeprefix("posthoused ")
+        report.check("check: the nodes' version and commit are those of --version, the version that of VERSION",
+                     build in found["versions"].values()
+                     and build.split()[0] == (ROOT / "VERSION").read_text().strip(), (said, found["versions"]))
+        metrics = described(cluster['n1'].metrics())
+        cluster["n2"].kill9()
+        def missed():
+            rows = json.loads(cluster.run("n1", "check", "-o", "json").stdout)
+            return next(row for row in rows if row["check"] == "members")["result"] == "bad"
+        report.check("check: a node that is gone is missed", poll(60, missed, 1))
+        return metrics
 
 
 def dashboard(report: Report, metrics: dict[str, tuple[str, set[str], str]]) -> None:

@@ -18,7 +18,6 @@ MCP client also calls a skill through posthouse-mcp.exe."""
 
 import contextlib
 import itertools
-import json
 import os
 import pathlib
 import re
@@ -46,7 +45,7 @@ class Stage:
         self.deployment = deployment
         self.gate = deployment.folder / "gate"
         self.stop = deployment.folder / "stop"
-        admin = deployment.cluster.nodes[SURVIVOR]["admin"]
+        admin = deployment.cluster[SURVIVOR].admin
         self._root = Root(programs, deployment.folder, admin, ",".join(deployment.urls))
         self.native = beds.Bed("", [sys.executable], variables=deployment.version.variables)
         self.skill = self.skill_of_victim("native")
@@ -69,8 +68,8 @@ class Stage:
 
     def nodes_of(self, peer: Peer) -> set[str]:
         """The nodes to whose TLS ports the peer is connected. On Windows, a child of its process has the sockets."""
-        nodes = json.loads(pathlib.Path(self.deployment.cluster.home, "cluster.json").read_text())["nodes"]
-        names = {str(node["ports"][kind]): name for name, node in nodes.items() for kind in ("http-tls", "grpc-tls")}
+
+        names = {str(node.edge_port): name for name, node in self.deployment.cluster.nodes.items()}
         journal = str(peer.process.args[-2])
         processes = beds.run("ps", "-eww", "-o", "pid=,args=").splitlines()
         pids = {line.split()[0] for line in processes if journal in line}
@@ -159,7 +158,7 @@ def check_failover(report: Report, stage: Stage, installed: dict[str, beds.Bed])
     report.check("the native worker holds a call of each bed", is_holding)
     report.check("queue workers tells it from the module", stage.backends(stage.skill) == {"native"})
 
-    os.kill(stage.deployment.cluster.pids()[VICTIM], signal.SIGKILL)
+    os.kill(stage.deployment.cluster[VICTIM].pid, signal.SIGKILL)
     stage.gate.touch()
     for trial in trials:
         trial.check_calls("after")

@@ -17,9 +17,9 @@ import json
 import sys
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any
 
-from harness.fleet import Fleet
+from harness.cluster import EMBEDDED, Cluster
+from harness.cluster_node import ClusterNode
 from harness.network import enter_own_network, ip
 from harness.node import Node, Report, arguments, poll
 from harness.source_sdk import Agent, Call
@@ -33,18 +33,12 @@ def address(region: str, service: int) -> str:
     return f"127.0.0.1:{PORTS[region] + service}"
 
 
-class RegionNode(Node):
+def settings_of(region: str) -> list[str]:
     """Agents are in eu. They reach the gRPC ports of the other regions through a delay."""
-
-    def __init__(self, region: str, *given: Any, **named: Any) -> None:  # noqa: ANN401
-        super().__init__(*given, **named)
-        self.region = region
-
-    def command(self) -> list[str]:
-        line = [*super().command(), "--insecure", "--region", self.region]
-        for flag, service in (("--grpc", GRPC), ("--http", HTTP), ("--registry", REGISTRY)):
-            line[line.index(flag) + 1] = f"0.0.0.0:{PORTS[self.region] + service}"
-        return line if self.region == "eu" else [*line, "--set", f"public.grpc={address(self.region, DELAYED)}"]
+    listeners = {"grpc": GRPC, "http": HTTP, "registry.listen": REGISTRY}
+    settings = [f"{key}=0.0.0.0:{PORTS[region] + service}" for key, service in listeners.items()]
+    delayed = "" if region == "eu" else address(region, DELAYED)
+    return [*settings, "insecure=true", f"cluster.region={region}", f"public.grpc={delayed}"]
 
 
 async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -83,7 +77,7 @@ async def is_in(region: str, agent: Agent) -> bool:
     return bool(relay == "http://" + address(region, GRPC if region == "eu" else DELAYED))
 
 
-def make_agent(nodes: Fleet, name: str, key: str, *regions: str) -> Agent:
+def make_agent(nodes: Cluster, name: str, key: str, *regions: str) -> Agent:
     urls = ",".join("http://" + address(region, HTTP) for region in regions)
     return Agent(name, urls, key, data_dir=nodes.home / name)
 
@@ -93,7 +87,7 @@ async def succeeds(work: Awaitable[object]) -> bool:
     return not isinstance(outcome, Exception)
 
 
-async def scenario(r: Report, nodes: Fleet, key: str) -> None:
+async def scenario(r: Report, nodes: Cluster, key: str) -> None:
     for region in ("us", "ap"):
         await asyncio.start_server(functools.partial(delay, region), "127.0.0.1", PORTS[region] + DELAYED)
     async with make_agent(nodes, "worker", key, "eu") as worker, make_agent(nodes, "caller", key, "us", "eu") as caller:
@@ -127,7 +121,7 @@ def hosts(node: Node, key: str) -> set[str]:
     return {relay[service].rpartition(":")[0] for relay in relays for service in ("grpc", "http", "registry")}
 
 
-def create_tenant(nodes: Fleet, name: str, region: str) -> str:
+def create_tenant(nodes: Cluster, name: str, region: str) -> str:
     """Returns its key. A cluster that has just formed may refuse at first."""
 
     def attempt() -> str:
@@ -144,13 +138,15 @@ def main() -> int:
     if reason := enter_own_network():
         return r.skip(f"NOT RUN: {reason}")
     ip("link", "set", "lo", "up")
-    with RegionNode("eu", a.bin) as lone:
+    lone = ClusterNode(a.bin, "lone")
+    lone.configure(*settings_of("eu"))
+    with lone:
         lone.http = address("eu", HTTP)
         listed = hosts(lone, lone.create_tenant("acme"))
         r.check("a node outside a cluster lists the host at which it was asked", listed == {"127.0.0.1"}, listed)
-    with Fleet(a, r, "cluster.metadata=embedded", "loops=1") as nodes:
+    with Cluster(a, r, EMBEDDED, "loops=1", nodes=0, own_ca=True) as nodes:
         for region in ("us", "eu", "ap"):
-            nodes.add(region, make=functools.partial(RegionNode, region)).http = address(region, HTTP)
+            nodes.add(region, *settings_of(region)).http = address(region, HTTP)
 
         def is_settled() -> bool:
             ring = nodes.json("us", "ring", "show")

@@ -19,36 +19,36 @@ silent, and its nodes can be forgotten.
 # seconds = 3600
 # ///
 
-import functools
 import os
 import signal
 import sys
 import time
 
-from harness.fleet import Fleet, line
+from harness.cluster import EMBEDDED, Cluster
+from harness.cluster_views import line
 from harness.history import build_release
 from harness.node import Report, arguments
-from harness.region_fleet import CHANNELS, HIGHEST, check_messages, make_node, publish, settle, switch
+from harness.region_fleet import CHANNELS, HIGHEST, add_in_region, check_messages, publish, settle, switch
 
 RELEASE = "d2d7aae"
 NODES = ("eu1", "us1", "ap1", "ap2")
 
 
-def grow(f: Fleet, programs: str) -> str:
+def grow(f: Cluster, programs: str) -> str:
     """Starts the nodes, and returns the key of a tenant with messages."""
     for name in NODES:
-        f.add(name, make=functools.partial(make_node, programs, name))
+        add_in_region(f, name, programs=programs)
         settle(f)
     key = f.json("eu1", "tenant", "create", "acme")["api_key"]
     publish(f, key, CHANNELS + HIGHEST)
     return key
 
 
-def lanes(f: Fleet, name: str = "eu1") -> list[str]:
+def lanes(f: Cluster, name: str = "eu1") -> list[str]:
     return [region["name"] for region in f.json(name, "ring", "show")["regions"] if region["has_lanes"]]
 
 
-def check_layout(f: Fleet) -> None:
+def check_layout(f: Cluster) -> None:
     slots = f.json("eu1", "ring", "show", "--slots")
     wrong = [
         slot
@@ -62,11 +62,11 @@ def check_layout(f: Fleet) -> None:
     f.report.check("check says what each loss would stop", "or us would stop its lanes" in found, found)
 
 
-def owned(f: Fleet, *names: str) -> int:
+def owned(f: Cluster, *names: str) -> int:
     return sum(node["slots"] for node in f.json("eu1", "ring", "show")["nodes"] if node["name"] in names)
 
 
-def lose_region(f: Fleet) -> None:
+def lose_region(f: Cluster) -> None:
     key = grow(f, f.a.bin)
     check_layout(f)
     lost = [f.nodes["ap1"], f.nodes["ap2"]]
@@ -92,7 +92,7 @@ def lose_region(f: Fleet) -> None:
     check_messages(f, key, CHANNELS + HIGHEST)
 
 
-def upgrade(f: Fleet, old: str) -> None:
+def upgrade(f: Cluster, old: str) -> None:
     key = grow(f, old)
     before = f.json("eu1", "ring", "show")["revision"]
     for name in reversed(NODES):
@@ -114,7 +114,8 @@ def main() -> int:
     report = Report("region-layout")
     # Without failover, a restart changes nothing in the map.
     failover = "0s" if a.old else "4s"
-    with Fleet(a, report, "cluster.metadata=embedded", f"cluster.failover_after={failover}", "loops=1") as f:
+    settings = (EMBEDDED, f"cluster.failover_after={failover}", "loops=1")
+    with Cluster(a, report, *settings, nodes=0, own_ca=bool(a.old)) as f:
         if a.old:
             upgrade(f, build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old)
         else:

@@ -14,31 +14,28 @@ import signal
 import sys
 import time
 
-from harness.fleet import Fleet
+from harness import etcd
+from harness.cluster import Cluster
 from harness.node import Node, Publisher, Report, arguments, poll
+from harness.region_fleet import add_in_region
 
 # A node waits this many seconds for a silent owner.
 OWNER_TIMEOUT = 2
 
 
-def wan_node(programs: str, data: str, keep: bool, extra: list[str]) -> Node:
-    return Node(programs, data=data, keep=keep, extra=[word.replace("profile=local", "profile=wan") for word in extra])
-
-
-def add(f: Fleet, name: str, *settings: str) -> Node:
+def add(f: Cluster, name: str, *settings: str) -> Node:
     """Starts a node in the region that its name begins with."""
-    f.settings = (f"cluster.region={name[:2]}", f"cluster.zone={name[:2]}", "loops=2", *settings)
-    return f.add(name, make=wan_node)
+    return add_in_region(f, name, *settings)
 
 
-def votes(r: Report, f: Fleet) -> None:
+def votes(r: Report, f: Cluster) -> None:
     first = ("eu1", "eu2", "eu3")
     for name in first:
         add(f, name)
-    f.expect("the first region has all votes", lambda: f.votes(*first))
+    f.expect("the first region has all votes", lambda: etcd.votes(f, *first))
     for name in ("us1", "ap1"):
         add(f, name)
-    f.expect("each region gets one vote", lambda: any(f.votes("us1", "ap1", name) for name in first))
+    f.expect("each region gets one vote", lambda: any(etcd.votes(f, "us1", "ap1", name) for name in first))
     f.expect("the cluster comes to rest", lambda: not f.troubles(), 180)
     # A few slots are kept within the region.
     slots = f.json("us1", "ring", "show", "--slots")
@@ -63,7 +60,7 @@ def publish(node: Node, token: str, channel: str) -> str:
     return "at once" if took < OWNER_TIMEOUT else "late"
 
 
-def streams(r: Report, f: Fleet) -> None:
+def streams(r: Report, f: Cluster) -> None:
     near, far = add(f, "eu1", "token.ttl=2h"), add(f, "us1", "token.ttl=2h")
     f.expect("two regions come to rest", lambda: not f.troubles(), 180)
     tenants = {fate: f.name_of("us1", "t") for fate in ("active", "revoked", "suspended")}
@@ -102,7 +99,7 @@ def main() -> int:
         return r.absent("no etcd")
     for step in (streams, votes):
         if a.only in ("", step.__name__):
-            with Fleet(a, r) as f:
+            with Cluster(a, r, nodes=0) as f:
                 step(r, f)
     return r.finish()
 

@@ -9,11 +9,12 @@ still reaches every region: a registration, and a tenant's limit and stored byte
 # ///
 
 import sys
-import tempfile
 import time
 
-from harness.cluster import NODES, Cluster, channel_of, sent, skills, token, whole
+from harness.cluster import NODES, Cluster
+from harness.cluster_views import sent
 from harness.node import Publisher, Report, arguments, poll
+from harness.steady_use import skills
 
 # For each of the six directed pairs, with etcd's heartbeats. Nodes that skip no poll send over 3,000.
 RESTING_BYTES_PER_SECOND = 1_500
@@ -34,20 +35,20 @@ def rests(report: Report, c: Cluster, what: str) -> None:
 
 
 def is_stored(c: Cluster, jwt: str, channel: str, size: int) -> bool:
-    publisher = Publisher(c.nodes["n1"]["grpc"], jwt)
+    publisher = Publisher(c["n1"].grpc, jwt)
     publisher.publish(channel, bytes(size))
     publisher.finish()
     return not publisher.refused and not publisher.error
 
 
 def changes(report: Report, c: Cluster, jwt: str) -> None:
-    skills(c, "n2", "register", "agent-7", "translate")
-    found = poll(20, lambda: all("agent-7" in skills(c, node, "discover", "translate") for node in NODES))
+    skills(c["n2"], "register", "agent-7", "translate")
+    found = poll(20, lambda: all("agent-7" in skills(c[node], "discover", "translate") for node in NODES))
     report.check("a registration reaches every region", found)
-    channels = {node: channel_of(c, node) for node in NODES}
+    channels = {node: c.name_of(node) for node in NODES}
     # A slot of a region's pool has no replica elsewhere.
     while not c.json("n1", "ring", "owner", channels["n2"])["followers"]:
-        channels["n2"] = channel_of(c, "n2")
+        channels["n2"] = c.name_of("n2")
     before = sent(c)
     report.check("a large message is stored", is_stored(c, jwt, channels["n2"], 500_000))
     route = [("eu", "us"), ("us", "eu"), ("us", "ap")]
@@ -55,7 +56,7 @@ def changes(report: Report, c: Cluster, jwt: str) -> None:
     report.check("its way to the owner and the replicas is counted", counted)
     report.check("and no other way", sent(c)["ap", "eu"] - before["ap", "eu"] < 250_000)
     rests(report, c, "the regions come to rest again")
-    c.posthouse("n1", "tenant", "quota", "acme", "--stored", "400KiB")
+    c.run("n1", "tenant", "quota", "acme", "--stored", "400KiB")
     full = poll(20, lambda: not any(is_stored(c, jwt, channel, 1) for channel in channels.values()), 0.5)
     report.check("a new limit and the stored bytes reach every region", full)
 
@@ -63,17 +64,11 @@ def changes(report: Report, c: Cluster, jwt: str) -> None:
 def main() -> int:
     a = arguments(__doc__)
     report = Report("region-traffic")
-    with tempfile.TemporaryDirectory(prefix="posthouse-traffic-") as home:
-        c = Cluster(a, 3, home, "required", "--regions", "eu,us,ap", "--set", "cluster.profile=wan")
-        try:
-            report.check("three regions with all replicas", c.ready.wait(90) and poll(90, lambda: whole(c), 0.5))
-            jwt = token(c, "n1", poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"])
-            report.check("each pair of regions has a series", len(sent(c)) == 6, sent(c))
-            rests(report, c, "the regions come to rest")
-            changes(report, c, jwt)
-        finally:
-            c.run("down")
-            c.process.wait(60)
+    with Cluster(a, report, "cluster.profile=wan", regions=("eu", "us", "ap")) as c:
+        jwt = c["n1"].token(poll(30, lambda: c.json("n1", "tenant", "create", "acme"))["api_key"])
+        report.check("each pair of regions has a series", len(sent(c)) == 6, sent(c))
+        rests(report, c, "the regions come to rest")
+        changes(report, c, jwt)
     return report.finish()
 
 

@@ -15,13 +15,11 @@ restart, and refusals say why."""
 import argparse
 import json
 import pathlib
-import shutil
 import sys
-import tempfile
 import threading
 import uuid
 
-from harness.cluster import EMBEDDED, Cluster, agree, token
+from harness.cluster import EMBEDDED, Cluster
 from harness.node import Publisher, Report, arguments, poll, read_channel
 from harness.slim_raw import group
 from harness.slim_wire import Name, SlimStream
@@ -32,7 +30,7 @@ US, EU = ["n1", "n2"], ["n3", "n4"]
 
 def publish(c: Cluster, node: str, jwt: str, words: dict[str, str]) -> bool:
     """Publishes one word to each channel; true when all are acknowledged."""
-    publisher = Publisher(c.nodes[node]["grpc"], jwt)
+    publisher = Publisher(c[node].grpc, jwt)
     for channel, word in words.items():
         publisher.publish(channel, word.encode())
     publisher.finish()
@@ -40,7 +38,7 @@ def publish(c: Cluster, node: str, jwt: str, words: dict[str, str]) -> bool:
 
 
 def read(c: Cluster, node: str, jwt: str, channel: str) -> list[str]:
-    return [one.payload.decode() for one in read_channel(c.nodes[node]["grpc"], jwt, channel)]
+    return [one.payload.decode() for one in read_channel(c[node].grpc, jwt, channel)]
 
 
 def unread(c: Cluster, node: str, jwt: str, words: dict[str, str]) -> list[str]:
@@ -54,7 +52,7 @@ def markers(org: str, count: int) -> dict[str, str]:
 
 def publish_to_groups(c: Cluster, node: str, org: str, jwt: str) -> list[str]:
     """Has an app publish a word to each of four SLIM groups. Returns the words."""
-    with SlimStream(c.nodes[node]["grpc"], "A", jwt) as app, SlimStream(c.nodes["n3"]["grpc"], "A", jwt) as member:
+    with SlimStream(c[node].grpc, "A", jwt) as app, SlimStream(c["n3"].grpc, "A", jwt) as member:
         app.own, member.own = Name.of(f"{org}/apps/one", 1), Name.of(f"{org}/apps/two", 2)
         words = markers(org, 4)
         for name, word in words.items():
@@ -68,7 +66,7 @@ def holders(c: Cluster, words: list[str]) -> dict[str, int]:
     """How many of the words are in the files of each node's data directory; nodes without any are left out."""
     found: dict[str, set[str]] = {}
     for node in REGIONS:
-        for path in (pathlib.Path(c.home) / node / "data").rglob("*"):
+        for path in pathlib.Path(c[node].data).rglob("*"):
             try:
                 data = path.read_bytes().rstrip(b"\0") if path.is_file() else b""
             except FileNotFoundError:
@@ -89,7 +87,7 @@ def refusals(r: Report, c: Cluster) -> None:
         (["nobody", "eu"], 3, "no tenant nobody"),
         (["globex", "eu", "--unbind"], 2, "not both"),
     ]:
-        done = c.posthouse("n2", "tenant", "region", *words)
+        done = c.run("n2", "tenant", "region", *words)
         r.check(
             f"tenant region {' '.join(words)}: {text}", done.returncode == code and text in done.stderr, done.stderr
         )
@@ -112,7 +110,7 @@ def bind_under_load(r: Report, c: Cluster, jwt: str) -> dict[str, str]:
     agents = [threading.Thread(target=open_channels, args=(node,)) for node in ("n1", "n4")]
     for agent in agents:
         agent.start()
-    bound = c.posthouse("n4", "tenant", "region", "globex", "us", "-o", "json")
+    bound = c.run("n4", "tenant", "region", "globex", "us", "-o", "json")
     done.set()
     for agent in agents:
         agent.join()
@@ -125,7 +123,7 @@ def bind_under_load(r: Report, c: Cluster, jwt: str) -> dict[str, str]:
 
 
 def scenario(r: Report, c: Cluster, count: int) -> None:
-    jwts = {"globex": token(c, "n1", c.json("n1", "tenant", "create", "globex")["api_key"])}
+    jwts = {"globex": c["n1"].token(c.json("n1", "tenant", "create", "globex")["api_key"])}
     refusals(r, c)
     old = bind_under_load(r, c, jwts["globex"])
     new = markers("globex", count)
@@ -137,16 +135,16 @@ def scenario(r: Report, c: Cluster, count: int) -> None:
     org = next(
         one for one in ("acme", "acme2", "acme3", "acme4") if c.json("n1", "ring", "owner", one)["slot"] not in taken
     )
-    made = c.posthouse("n2", "tenant", "create", org, "--region", "eu", "-o", "json")
+    made = c.run("n2", "tenant", "create", org, "--region", "eu", "-o", "json")
     if not r.check("acme is made in eu", json.loads(made.stdout or "{}").get("region") == "eu", made.stderr):
         return
     label = uuid.uuid4().hex
-    jwt = token(c, "n1", c.json("n1", "key", "create", org, "--label", label)["api_key"])
+    jwt = c["n1"].token(c.json("n1", "key", "create", org, "--label", label)["api_key"])
     said = markers(org, count)
     r.check("acme publishes at a node in us", publish(c, "n1", jwt, said))
     check_only_on(r, c, "its messages, channel names and key", [*said.values(), *said, label], EU)
     channel = next(iter(said))
-    granted = c.posthouse("n1", "channel", "grant", channel, "globex")
+    granted = c.run("n1", "channel", "grant", channel, "globex")
     r.check(
         "a grant opens its channel to globex", read(c, "n2", jwts["globex"], channel) == [said[channel]], granted.stderr
     )
@@ -159,8 +157,8 @@ def scenario(r: Report, c: Cluster, count: int) -> None:
     lines = grades(c, "n3")
     r.check("and so does check", lines.get("regions") == "warning", lines)
 
-    c.run("kill", "n1")
-    c.run("start", "n1")
+    c["n1"].kill9()
+    c["n1"].start()
     kept = {one["tenant"]: one["state"] for one in c.json("n1", "ring", "show")["bindings"]}
     r.check("the bindings outlive kill -9 of the founder", kept == {org: "kept", "globex": "kept"}, kept)
     r.check("acme's channels are read there", not (lost := unread(c, "n1", jwt, said)), lost)
@@ -170,32 +168,12 @@ def scenario(r: Report, c: Cluster, count: int) -> None:
 
 
 def grades(c: Cluster, node: str) -> dict[str, str]:
-    return {one["check"]: one["result"] for one in json.loads(c.posthouse(node, "check", "-o", "json").stdout or "[]")}
+    return {one["check"]: one["result"] for one in json.loads(c.run(node, "check", "-o", "json").stdout or "[]")}
 
 
-def grow(c: Cluster) -> bool:
-    """Lets the nodes join one by one: a busy owner would hand its empty slots over singly, ahead of a binding's."""
-    if not c.ready.wait(90):
-        print(f"     n1 does not serve: {c.lines}")
-        return False
-    for node in list(REGIONS)[1:]:
-        if (started := c.run("start", node)).returncode:
-            print(f"     {node} does not start: {started.stderr}")
-            return False
-    return bool(poll(90, lambda: agree(c, REGIONS) and grades(c, "n1").get("metadata") == "ok", 0.2))
-
-
-def run(r: Report, a: argparse.Namespace, words: tuple[str, ...]) -> None:
-    home = tempfile.mkdtemp(prefix="ph-regions-")
-    c = Cluster(a, 1, home, "required", "--regions", ",".join(REGIONS.values()), *words)
-    try:
-        if r.check(f"four nodes serve, the metadata {'embedded' if words else 'in etcd'}", grow(c)):
-            scenario(r, c, 12 if a.counts == "ci" else 200)
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+def run(r: Report, a: argparse.Namespace, *settings: str) -> None:
+    with Cluster(a, r, *settings, nodes=len(REGIONS), regions=list(REGIONS.values())) as c:
+        scenario(r, c, 12 if a.counts == "ci" else 200)
 
 
 def main() -> int:
@@ -203,7 +181,7 @@ def main() -> int:
     r = Report("regions")
     run(r, a, EMBEDDED)
     if a.counts != "ci":
-        run(r, a, ())
+        run(r, a)
     return r.finish()
 
 

@@ -32,7 +32,8 @@ import sys
 import time
 
 from harness.backend import use_backend
-from harness.cluster import NODES, stopped, whole
+from harness.cluster import NODES, stopped
+from harness.cluster_views import whole
 from harness.deployment import Deployment, deployed, until
 from harness.node import Report, arguments
 from harness.serving import echo
@@ -61,7 +62,7 @@ async def freeze(report: Report, deployment: Deployment, region: str, most_delay
     url = ",".join(deployment.urls[index:] + deployment.urls[:index])
     report.check(f"the replicas are in sync before {region} freezes", await until(lambda: whole(deployment.cluster)))
     usual = await median_time(deployment, url)
-    with stopped(deployment.cluster.pids()[NODES[index]]):
+    with stopped(deployment.cluster[NODES[index]].pid):
         (first,) = await asyncio.gather(first_result(deployment, url), return_exceptions=True)
         if not report.check(f"an agent gets past the silent {region}", type(first) is float, first):
             return
@@ -83,7 +84,7 @@ def main() -> int:
     a = arguments(__doc__ or "", silent=",".join(REGIONS), most_delay=0.0, backend="")
     use_backend(a.backend)
     report = Report("silent-region")
-    with deployed(a, regions=",".join(REGIONS)) as deployment:
+    with deployed(a, regions=list(REGIONS)) as deployment:
         asyncio.run(run(a, report, deployment))
     return report.finish()
 

@@ -27,7 +27,8 @@ import pathlib
 import sys
 from collections.abc import AsyncIterator
 
-from harness.cluster import NODES, stopped, whole
+from harness.cluster import NODES, stopped
+from harness.cluster_views import whole
 from harness.deployment import Deployment, Version, deployed, until
 from harness.history import build_release, source_of
 from harness.lazy_package import posthouse
@@ -116,11 +117,11 @@ class Scene:
     async def disturb(self, node: str, once: asyncio.Task[str]) -> None:
         cluster = self.deployment.cluster
         if self.skill == "kill":
-            await asyncio.to_thread(cluster.run, "kill", node)
+            await asyncio.to_thread(cluster[node].kill9)
             await self.await_move(once)
-            await asyncio.to_thread(cluster.run, "start", node)
+            await asyncio.to_thread(cluster[node].start)
             return
-        with stopped(cluster.pids()[node]):
+        with stopped(cluster[node].pid):
             # The stall is long enough for the lane to count as silent, and shorter than any lease.
             await (asyncio.sleep(4.5) if self.skill == "stall" else self.await_move(once))
 
@@ -170,7 +171,7 @@ def main() -> int:
         sys.exit(f"unknown parts: {sorted(unknown)}")
     if "versions" in parts:
         a.old = a.old or build_release(RELEASE, "posthouse_agent")
-    with deployed(a, regions=",".join(NODE_OF)) as deployment:
+    with deployed(a, regions=list(NODE_OF)) as deployment:
         for part in parts:
             if part == "versions":
                 old = Version(pathlib.Path(a.old).resolve(), source_of(RELEASE) / "python")

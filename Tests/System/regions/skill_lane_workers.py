@@ -218,8 +218,8 @@ def main() -> int:
     if unknown := set(chosen) - set(PARTS):
         sys.exit(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
     report = Report("skill-lane-workers")
-    with deployed(a, regions=",".join(REGIONS)) as deployment:
-        root = Root(a.bin, deployment.folder, deployment.cluster.nodes["n1"]["admin"], deployment.urls[0])
+    with deployed(a, regions=list(REGIONS)) as deployment:
+        root = Root(a.bin, deployment.folder, deployment.cluster["n1"].admin, deployment.urls[0])
         for part in chosen:
             asyncio.run(run(report, deployment, root, part))
     return report.finish()

@@ -26,19 +26,13 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import grpc
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, Stubs, arguments, bearer, dial, poll
 from harness.session_frames import kind_of
 from harness.source_sdk import Agent, Call, CallError, Retry
 
 # Each node has the name of its region.
 REGIONS = ("eu", "us", "ap")
-
-
-class RegionalNode(Node):
-    def command(self) -> list[str]:
-        words = super().command()
-        return [*words, "--region", words[words.index("--node-name") + 1]]
 
 
 async def soon(condition: Callable[[], object]) -> bool:
@@ -48,7 +42,7 @@ async def soon(condition: Callable[[], object]) -> bool:
 class Skill:
     """A skill of a new tenant, with its main queue in `us`. Its handlers return their region."""
 
-    def __init__(self, nodes: Fleet, stack: contextlib.AsyncExitStack) -> None:
+    def __init__(self, nodes: Cluster, stack: contextlib.AsyncExitStack) -> None:
         self.nodes = nodes
         self.stack = stack
         self.tenant = nodes.name_of("eu", "t")
@@ -287,7 +281,7 @@ async def outage(r: Report, skill: Skill) -> None:
             r.check(f"a lone region answers calls, and queue {words[0]} names the others", is_named, done.stderr)
     r.check("a far caller is answered after the outage", await far.call(skill.name, "back") == "eu")
     # A new worker learns of the lane only if the lane follows the main queue's new process.
-    await asyncio.to_thread(nodes.restart, "us")
+    await asyncio.to_thread(nodes["us"].restart)
     await skill.worker("us")
     await caller.call(skill.name, "busy")
     r.check("a lane follows its restarted main queue", await soon(lambda: skill.lanes("workers").get("eu") == 2))
@@ -296,7 +290,7 @@ async def outage(r: Report, skill: Skill) -> None:
 PARTS = {part.__name__: part for part in (streams, locality, commands, pause, binding, outage)}
 
 
-async def run(r: Report, nodes: Fleet, part: str) -> None:
+async def run(r: Report, nodes: Cluster, part: str) -> None:
     async with contextlib.AsyncExitStack() as stack:
         await PARTS[part](r, Skill(nodes, stack))
 
@@ -305,9 +299,9 @@ def main() -> int:
     a = arguments(__doc__ or "", parts=",".join(PARTS))
     r = Report("skill-lanes")
     os.environ["POSTHOUSE_SKILL_SECRET"] = os.urandom(32).hex()
-    with Fleet(a, r) as nodes:
+    with Cluster(a, r, nodes=0) as nodes:
         for region in REGIONS:
-            nodes.add(region, make=RegionalNode)
+            nodes.add(region, f"cluster.region={region}")
         nodes.expect("three nodes have their replicas", lambda: not nodes.troubles(), 240)
         for part in a.parts.split(","):
             asyncio.run(run(r, nodes, part))

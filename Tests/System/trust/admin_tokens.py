@@ -13,7 +13,7 @@ import pathlib
 import subprocess
 import sys
 
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, SkytaleStream, arguments, poll
 
 
@@ -26,17 +26,17 @@ def opens(node: Node, token: str) -> bool:
     return node.get("/metrics", token)[0] == 200
 
 
-def entries_of(fleet: Fleet, action: str) -> list[dict]:
+def entries_of(fleet: Cluster, action: str) -> list[dict]:
     texts = (pathlib.Path(node.data, "audit.log").read_text() for node in fleet.nodes.values())
     entries = (json.loads(line) for text in texts for line in text.splitlines())
     return [entry for entry in entries if entry["action"] == action]
 
 
-def audited(fleet: Fleet, action: str) -> list[tuple[str, str]]:
+def audited(fleet: Cluster, action: str) -> list[tuple[str, str]]:
     return [(entry["actor"], entry["subject"]) for entry in entries_of(fleet, action)]
 
 
-def details(report: Report, fleet: Fleet) -> None:
+def details(report: Report, fleet: Cluster) -> None:
     by = entries_of(fleet, "channel.delete")[0]["by"]
     report.check("a forwarded change names its origin", by["node"] == "n1" and by["address"].startswith("127."), by)
     report.check("a ring change is staged", fleet.succeeds("n2", "ring", "stage", "n1", "--weight", "7"))
@@ -48,7 +48,7 @@ def details(report: Report, fleet: Fleet) -> None:
     report.check("a ring change has its values", poll(5, weights) and weights()[0]["new"] == "7", weights())
 
 
-def read_only(report: Report, fleet: Fleet) -> None:
+def read_only(report: Report, fleet: Cluster) -> None:
     n2 = fleet.nodes["n2"]
     token = fleet.json("n1", "admin", "token", "--name", "prometheus", "--read-only", "--ttl", "365d")["token"]
     report.check(
@@ -75,7 +75,7 @@ def read_only(report: Report, fleet: Fleet) -> None:
     report.check("it changes nothing", not passed, passed)
 
 
-def auditing(report: Report, fleet: Fleet, key: str) -> None:
+def auditing(report: Report, fleet: Cluster, key: str) -> None:
     n1 = fleet.nodes["n1"]
     made = fleet.json("n1", "admin", "token", "--name", "alice")
     actor, channel = f"admin-token:{made['id']}:alice", fleet.name_of("n2", "acme/a/")
@@ -103,7 +103,7 @@ def auditing(report: Report, fleet: Fleet, key: str) -> None:
     )
 
 
-def revoking(report: Report, fleet: Fleet) -> None:
+def revoking(report: Report, fleet: Cluster) -> None:
     n1, n2, n3 = fleet.nodes.values()
     first, other = (fleet.json("n1", "admin", "token", "--ttl", "10m") for _ in range(2))
     second = json.loads(remote(n2, first["token"], "admin", "token", "--ttl", "30d").stdout)
@@ -145,8 +145,7 @@ def main() -> int:
     a = arguments(__doc__)
     report = Report("admin-tokens")
     redacted(report, a.bin)
-    with Fleet(a, report) as fleet:
-        fleet.form()
+    with Cluster(a, report) as fleet:
         fleet.expect("all slots are in place", lambda: not fleet.troubles(), 120)
         key = fleet.nodes["n1"].create_tenant("acme")
         read_only(report, fleet)

@@ -12,15 +12,14 @@ The row authz-bound-http3 runs it over HTTP/3."""
 
 import contextlib
 import json
-import shutil
 import struct
 import sys
-import tempfile
 import urllib.parse
 
 import grpc
-from harness.api_calls import EVERYONE, LIMIT, WELCOME, Member, Places, invite, join, path_of, pending, put_welcome
-from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
+from harness.api_calls import EVERYONE, LIMIT, WELCOME, Places, invite, join, path_of, pending, put_welcome
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
+from harness.cluster_node import ClusterNode
 from harness.node import (
     Publisher,
     Report,
@@ -53,7 +52,7 @@ class World:
     """A tenant at n1, its guest at n2, its channel at n3, and a key and a JWT for each agent of `RIGHTS`."""
 
     def __init__(self, r: Report, c: Cluster) -> None:
-        self.nodes, places = [Member(c, name) for name in EVERYONE], Places(c)
+        self.nodes, places = [c[name] for name in EVERYONE], Places(c)
         self.org, self.guest = places.org("n1", "acme"), places.org("n2", "guest")
         self.channel = places.channel("n3", self.org)
         self.owner, self.host = (
@@ -161,7 +160,7 @@ def joins(r: Report, w: World) -> None:
     r.check("a revoked key's invite is revoked", join(second, w.host, w.channel, token)[0] == 404)
 
 
-def read(node: Member, token: str, channel: str) -> grpc.StatusCode | None:
+def read(node: ClusterNode, token: str, channel: str) -> grpc.StatusCode | None:
     """The status that ChannelService.Read fails with; None: it does not."""
     try:
         list(read_channel(node.grpc, token, channel, timeout=10))
@@ -170,7 +169,7 @@ def read(node: Member, token: str, channel: str) -> grpc.StatusCode | None:
     return None
 
 
-def publish(node: Member, token: str, channel: str, *payloads: bytes) -> list[str]:
+def publish(node: ClusterNode, token: str, channel: str, *payloads: bytes) -> list[str]:
     """The codes of the refusals; all payloads are sent before the first answer."""
     one = Publisher(node.grpc, token)
     for payload in payloads:
@@ -218,7 +217,7 @@ def channel_service(r: Report, w: World) -> None:
 def skytale(r: Report, w: World, stack: contextlib.ExitStack) -> dict:
     """Returns the streams, which stay open."""
 
-    def opened(node: Member, token: str) -> SkytaleStream:
+    def opened(node: ClusterNode, token: str) -> SkytaleStream:
         stream = stack.enter_context(contextlib.closing(SkytaleStream(node.grpc, token)))
         stream.subscribe(w.channel)
         return stream
@@ -309,23 +308,13 @@ def taken_back(r: Report, w: World, streams: list[dict]) -> None:
 def main() -> int:
     a = arguments(__doc__)
     r = Report("authz-bound")
-    home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
-    try:
-        if not r.check(
-            "three nodes serve and agree", c.ready.wait(90) and poll(20, lambda: agree(c, EVERYONE)), c.lines
-        ):
-            return r.finish()
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER) as c:
         w = World(r, c)
         token_api(r, w)
         channel_service(r, w)
         joins(r, w)
         with contextlib.ExitStack() as stack:
             taken_back(r, w, [skytale(r, w, stack), slim(r, w, "A", stack), slim(r, w, "B", stack)])
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        shutil.rmtree(home, ignore_errors=True)
     return r.finish()
 
 

@@ -20,7 +20,7 @@ import threading
 import time
 
 from cryptography import x509
-from harness.managed import ManagedCluster
+from harness.cluster import LAN, Cluster
 from harness.node import Node, Report, poll
 from harness.package import package_variables, use_package
 from harness.workload import Workload, clock_ahead
@@ -114,7 +114,7 @@ def certificate_warnings(node):
 
 
 def keep_ca(c):
-    return shutil.copy(c["n1"].ca, f"{c.home}/ca{status(c['n1'])['generation']}.pem")
+    return shutil.copy(c["n1"].authority, f"{c.home}/ca{status(c['n1'])['generation']}.pem")
 
 
 def audited(node):
@@ -123,7 +123,7 @@ def audited(node):
 
 
 def renewal(a, r):
-    with ManagedCluster(a.bin, life="3m") as c, Load(c) as load:
+    with Cluster(a, r, LAN, certificate_life="3m") as c, Load(c) as load:
         first = keep_ca(c)
         seen = {name: set() for name in c.nodes}
         warnings = []
@@ -152,7 +152,7 @@ def renewal(a, r):
 
 
 def interrupted(a, r):
-    with ManagedCluster(a.bin, settings={"public.host": "{node}.example.org"}) as c:
+    with Cluster(a, r, LAN, "public.host={node}.example.org") as c:
         n1, n2, n3 = c.nodes.values()
         cas = [keep_ca(c)]
         r.check("an edge has the other nodes' hosts", poll(60, lambda: served(n3, cas[0], "n1.example.org"), 1))
@@ -188,12 +188,12 @@ def interrupted(a, r):
             r.check(f"{', '.join(found)} verify with {os.path.basename(ca)}", all(found.values()), found)
         for name in {"openssl", "wget", "node"} - set(found):
             r.skip_part(f"the chain with {name}")
-        c.run("tls", "init", "--dir", "other")
+        c.tool("tls", "init", "--dir", "other")
         r.check("none verifies with another CA", not any(verdicts(n2, f"{c.home}/other/ca.pem").values()))
 
 
 def eviction(a, r):
-    with ManagedCluster(a.bin) as c:
+    with Cluster(a, r, LAN) as c:
         n1, n2, n3 = c.nodes.values()
         codes = [
             n2.posthouse("node", "evict", *words.split(), check=False).returncode for words in ("n2 -y", "n9 -y", "n1")
@@ -207,7 +207,7 @@ def eviction(a, r):
             )
             r.check("the command can be repeated elsewhere", n3.json("node", "evict", "n1", "--yes") == done)
             n1.posthouse("admin", "token", "--name", "late", check=False)
-            joined = c.run("cluster", "join", token, "--no-start", *c.node("n9").options(), check=False)
+            joined = c.tool("cluster", "join", token, "--no-start", *c.node("n9").options(), check=False)
             r.check("an open join token is refused", joined.returncode == 4, joined)
             del c.nodes["n1"]
             r.check("check asks for a new CA", poll(60, lambda: "tls replace-ca" in str(n2.json("check")), 1))
@@ -219,15 +219,15 @@ def eviction(a, r):
         r.check("its admin token has not spread", "late" not in n2.posthouse("admin", "ls").stdout)
         r.check("the audit logs have it", ("node.evict", "n1") in audited(n2) and ("roster.key", "n1") in audited(n3))
         n1.close()
-        c.add("n4", at="n2")
+        c.add("n4")
         c.settle()
         c.restart_all()
 
 
 def absence(a, r):
-    with ManagedCluster(a.bin) as c:
+    with Cluster(a, r, LAN) as c:
         n1, _, n3 = c.nodes.values()
-        c.run("cluster", "join", c.token(), "--no-start", *c.node("n9").options())
+        c.tool("cluster", "join", c.token(), "--no-start", *c.node("n9").options())
         poll(60, lambda: "n9" in status(n3)["nodes"], 1)
         n3.kill9()
         done = n1.posthouse("node", "evict", "n9", "--yes", "--wait", "5s", check=False)

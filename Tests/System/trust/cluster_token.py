@@ -17,26 +17,31 @@ import json
 import os
 import random
 import re
-import shutil
 import signal
 import sys
-import tempfile
 import threading
 import time
 import urllib.error
 import urllib.request
 
 import grpc
-
-from harness.api_calls import EVERYONE, LIMIT, Member, Places, invite, join, path_of, pending, put_welcome
-from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree, settled
+from harness.api_calls import EVERYONE, LIMIT, Places, invite, join, path_of, pending, put_welcome
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
+from harness.cluster_node import ClusterNode
+from harness.cluster_views import settled
 from harness.node import Publisher, Report, SkytaleStream, arguments, poll, read_channel
 from harness.skytale_pair import converse
 from harness.slim_raw import RawSlim, framed, group
 from harness.slim_wire import Name, xxh64
 
 
-def stream_code(member: Member, token: str, channel: str):
+def account_code(node: ClusterNode, key: str) -> str:
+    """How an account is answered: "200", or the code of the error."""
+    status, answer = node.get("/v1/account", key)
+    return str(status) if status == 200 else answer.get("code", str(status))
+
+
+def stream_code(member: ClusterNode, token: str, channel: str):
     """How ChannelService takes a publish: OK when it is acknowledged."""
     one = Publisher(member.grpc, token)
     try:
@@ -52,7 +57,7 @@ def stream_code(member: Member, token: str, channel: str):
 class Streams:
     """At every node a stream that publishes and one that reads, all held open."""
 
-    def __init__(self, nodes: list[Member], token: str, channel: str):
+    def __init__(self, nodes: list[ClusterNode], token: str, channel: str):
         self.channel = channel
         self.readers = [SkytaleStream(n.grpc, token) for n in nodes]
         self.publishers = [Publisher(n.grpc, token) for n in nodes]
@@ -83,7 +88,7 @@ class Streams:
 # --- the parts -----------------------------------------------------------------------------------
 
 
-def accounts(r: Report, nodes: list[Member], places: Places) -> dict[str, str]:
+def accounts(r: Report, nodes: list[ClusterNode], places: Places) -> dict[str, str]:
     """A tenant of each node, made at another one. Their keys by org."""
     n1, n2, n3 = nodes
     keys: dict[str, str] = {}
@@ -91,15 +96,15 @@ def accounts(r: Report, nodes: list[Member], places: Places) -> dict[str, str]:
         org = places.org(home, "acme")
         keys[org] = maker.json("tenant", "create", org)["api_key"]
         r.check(f"{org}, made at {maker.name}: the key is good at all nodes",
-                [n.code(keys[org]) for n in nodes] == ["200"] * 3)
-        r.check("and a wrong one at none", [n.code(keys[org][:-3] + "aaa") for n in nodes]
+                [account_code(n, keys[org]) for n in nodes] == ["200"] * 3)
+        r.check("and a wrong one at none", [account_code(n, keys[org][:-3] + "aaa") for n in nodes]
                 == ["unauthorized"] * 3)
-        made = json.loads(n2.posthouse("key", "create", org, "--label", "x", "-o", "json").stdout)
+        made = json.loads(n2.run("key", "create", org, "--label", "x", "-o", "json").stdout)
         rows = [n.json("key", "ls", org) for n in nodes]
         r.check("a key more, made by the command at n2, stands in every list", all(
             sorted(k["key_id"] for k in row) == sorted(k["key_id"] for k in rows[0]) and len(row) == 2
             for row in rows), [len(row) for row in rows])
-        r.check("and is good", n3.code(made["api_key"]) == "200")
+        r.check("and is good", account_code(n3, made["api_key"]) == "200")
         channel = f"{org}/team/general"
         token = maker.token(made["api_key"])
         r.check("a JWT made at one opens streams at all", [stream_code(n, token, channel) for n in nodes]
@@ -110,13 +115,13 @@ def accounts(r: Report, nodes: list[Member], places: Places) -> dict[str, str]:
                                             == [3, 3, 3]), [n.usage_messages(keys[org]) for n in nodes])
     lists = [[t["tenant"] for t in n.json("tenant", "ls")] for n in nodes]
     r.check("every node lists all tenants", all(one == sorted(keys) for one in lists), lists)
-    tell = [n.posthouse("tenant", "create", next(iter(keys))) for n in nodes]
+    tell = [n.run("tenant", "create", next(iter(keys))) for n in nodes]
     r.check("a tenant that is there is there at all nodes", all(
         t.returncode == 6 and "(conflict)" in t.stderr for t in tell), [t.stderr for t in tell])
     return keys
 
 
-def invites(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -> None:
+def invites(r: Report, nodes: list[ClusterNode], keys: dict[str, str], places: Places) -> None:
     n1, n2, n3 = nodes
     owner, other = (next(o for o in keys if places.of(o) == home) for home in ("n3", "n1"))
     channel = f"{owner}/team/joint"
@@ -155,7 +160,7 @@ def invites(r: Report, nodes: list[Member], keys: dict[str, str], places: Places
              http_of_others=n2.http)
 
 
-def revocations(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -> None:
+def revocations(r: Report, nodes: list[ClusterNode], keys: dict[str, str], places: Places) -> None:
     n1, n2, n3 = nodes
     org = next(o for o in keys if places.of(o) == "n3")
     worst = 0.0
@@ -169,9 +174,9 @@ def revocations(r: Report, nodes: list[Member], keys: dict[str, str], places: Pl
         token = n1.token(made["api_key"])
         began = time.monotonic()
         by_operator = home == "n2"
-        done = (n1.posthouse("key", "revoke", made["id"], "--yes").returncode == 0 if by_operator
+        done = (n1.run("key", "revoke", made["id"], "--yes").returncode == 0 if by_operator
                 else n1.call("DELETE", f"/v1/keys/{made['id']}", key=keys[org])[0] == 200)
-        answered = [n.code(made["api_key"]) for n in nodes] + [n.code(token) for n in nodes]
+        answered = [account_code(n, made["api_key"]) for n in nodes] + [account_code(n, token) for n in nodes]
         r.check("its key is revoked at n1, and with the answer refused by all", done
                 and answered == ["key_revoked"] * 6, answered)
         ended = streams.ended(LIMIT)
@@ -183,22 +188,22 @@ def revocations(r: Report, nodes: list[Member], keys: dict[str, str], places: Pl
         r.check("the tenant's other streams stand", left.codes() == [None] * 6, left.codes())
         if home == "n3":
             began = time.monotonic()
-            n2.posthouse("tenant", "suspend", org)
+            n2.run("tenant", "suspend", org)
             ended = left.ended(LIMIT)
             worst = max(worst, time.monotonic() - began)
             r.check("a tenant suspended at n2: all its streams end", ended
                     and left.codes() == ["PERMISSION_DENIED"] * 6, left.codes())
-            answered = [n.code(keys[org]) for n in nodes]
+            answered = [account_code(n, keys[org]) for n in nodes]
             r.check("and its keys are refused", answered == ["tenant_suspended"] * 3, answered)
-            n3.posthouse("tenant", "resume", org)
-            answered = [n.code(keys[org]) for n in nodes]
+            n3.run("tenant", "resume", org)
+            answered = [account_code(n, keys[org]) for n in nodes]
             r.check("until it is let back", answered == ["200"] * 3, answered)
         streams.close()
         left.close()
     r.number(f"the last of 6 streams on 3 nodes ended {worst:.2f} s after the call at most")
 
 
-def slim(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -> None:
+def slim(r: Report, nodes: list[ClusterNode], keys: dict[str, str], places: Places) -> None:
     """SLIM streams of both families at all nodes, of a tenant and of a guest."""
     n1, n2, n3 = nodes
     owner, other = (next(o for o in keys if places.of(o) == home) for home in ("n3", "n1"))
@@ -206,7 +211,7 @@ def slim(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -
     for family in "AB":
         name = group(channel, family)
         made = n2.call("POST", "/v1/keys", {"label": "short"}, keys[owner])[1]
-        granted = n1.posthouse("channel", "grant", channel, other)
+        granted = n1.run("channel", "grant", channel, other)
         r.check(f"{family}: an operator grants a channel at n1", granted.returncode == 0, granted.stderr)
         sender = RawSlim(n1.grpc, family, token=n1.token(keys[owner]))
         sender.own = Name.of(f"{owner}/team/agent", 4)
@@ -224,7 +229,7 @@ def slim(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -
         others = [one.ended.is_set() for one in [sender, *guests]]
         r.check(f"{family}: a key revoked at n1 ends its streams at all nodes", ended and others == [False] * 4,
                 others)
-        n3.posthouse("channel", "revoke", channel, other)
+        n3.run("channel", "revoke", channel, other)
         ended = poll(LIMIT, lambda: all(one.ended.is_set() for one in guests))
         r.check(f"{family}: a grant taken back at n3 ends the guest's", ended and not sender.ended.is_set(),
                 [one.ended.is_set() for one in guests])
@@ -235,7 +240,7 @@ def slim(r: Report, nodes: list[Member], keys: dict[str, str], places: Places) -
 class Traffic:
     """Tokens made at one node and used at another over HTTP and on a stream, one after the other, until `stop`."""
 
-    def __init__(self, nodes: list[Member], key: str, channel: str):
+    def __init__(self, nodes: list[ClusterNode], key: str, channel: str):
         self.nodes, self.key, self.channel = nodes, key, channel
         self.refused: list[str] = []
         self.used = 0
@@ -250,7 +255,7 @@ class Traffic:
             at, to = choose.choice(self.nodes), choose.choice(self.nodes)
             try:
                 token = at.token(self.key)
-                answer = to.code(token)
+                answer = account_code(to, token)
                 on_stream = stream_code(to, token, self.channel)
             except Exception as error:  # a refusal of the exchange, with its text
                 self.refused.append(f"{at.name}: {error}")
@@ -265,7 +270,7 @@ class Traffic:
             one.join(30)
 
 
-def held_rotation(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str], places: Places) -> None:
+def held_rotation(r: Report, c: Cluster, nodes: list[ClusterNode], keys: dict[str, str], places: Places) -> None:
     """A node that stands still for a moment does not have the new key: it must not sign meanwhile."""
     n1, n2, n3 = nodes
     key = keys[next(o for o in keys if places.of(o) == "n1")]
@@ -276,7 +281,7 @@ def held_rotation(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, st
 
     before = kid()
     done: list = []
-    pid = c.pids()["n3"]
+    pid = c["n3"].pid
     os.kill(pid, signal.SIGSTOP)
     try:
         waits = threading.Thread(target=lambda: done.append(n1.json("signing-key", "rotate", "--yes")))
@@ -288,10 +293,10 @@ def held_rotation(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, st
     waits.join(20)
     r.check("a new signing key waits for a node that stands still", during == before and not early, early)
     r.check("and signs when that has it", done and done[0] and done[0]["kid"] == kid() != before, done)
-    r.check("to which it is good at once", [n.code(n1.token(key)) for n in (n3, n2)] == ["200"] * 2)
+    r.check("to which it is good at once", [account_code(n, n1.token(key)) for n in (n3, n2)] == ["200"] * 2)
 
 
-def rotations(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str], places: Places) -> None:
+def rotations(r: Report, c: Cluster, nodes: list[ClusterNode], keys: dict[str, str], places: Places) -> None:
     held_rotation(r, c, nodes, keys, places)
     org = next(o for o in keys if places.of(o) == "n3")
     traffic = Traffic(nodes, keys[org], f"{org}/team/general")
@@ -302,14 +307,14 @@ def rotations(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str], 
             time.sleep(1)
             began = time.monotonic()
             if len(kids) == 1:
-                told = member.posthouse("signing-key", "rotate")
+                told = member.run("signing-key", "rotate")
                 r.check("a rotation that ends live tokens wants --yes, and says how many", told.returncode == 4
                         and re.search(r"revoke \d+ tokens? that (is|are) still good", told.stderr), told.stderr)
             done = member.json("signing-key", "rotate", "--yes") or {}
             worst = max(worst, time.monotonic() - began)
             kids.append(done.get("kid"))
             if len(kids) == 1:
-                answered = [n.code(before) for n in nodes]
+                answered = [account_code(n, before) for n in nodes]
                 r.check("what was signed before a change of the signing key is good at all nodes",
                         answered == ["200"] * 3, answered)
         time.sleep(1)
@@ -319,18 +324,19 @@ def rotations(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str], 
             and len(set(kids)) == 2, kids)
     r.check("no token was refused meanwhile, made and used on whichever node",
             not traffic.refused and traffic.used > 20, traffic.refused[:5])
-    r.check("two keys back is over", [n.code(before) for n in nodes] == ["unauthorized"] * 3)
+    r.check("two keys back is over", [account_code(n, before) for n in nodes] == ["unauthorized"] * 3)
     r.number(f"{traffic.used} JWTs over two changes of the signing key, none refused; a change took "
              f"{worst:.2f} s at most")
 
 
-def without_nodes(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str],
+def without_nodes(r: Report, c: Cluster, nodes: list[ClusterNode], keys: dict[str, str],
                   places: Places) -> None:
     n1, n2, _ = nodes
     gone, stays, kept = (next(o for o in keys if places.of(o) == home) for home in ("n3", "n2", "n1"))
     fresh = n1.token(keys[gone])
     talk = Streams([n1, n2], n1.token(keys[stays]), places.channel("n1", stays))
-    r.check("kill n3", talk.stand and c.run("kill", "n3").returncode == 0)
+    r.check("the streams stand", talk.stand)
+    c["n3"].kill9()
     for member in (n1, n2):
         request = urllib.request.Request(f"http://{member.http}/v1/tokens", method="POST",
                                          headers={"Authorization": "Bearer " + keys[gone]})
@@ -342,63 +348,63 @@ def without_nodes(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, st
             r.check(f"its tenant's call at {member.name} is a 503 that says why", error.code == 503
                     and error.headers.get("Retry-After") and answer["code"] == "unavailable"
                     and "n3" in answer["error"], answer)
-    told = n1.posthouse("tenant", "show", gone)
+    told = n1.run("tenant", "show", gone)
     r.check("and so for an operator", told.returncode == 5
             and "node n3, which has this tenant, does not answer (unavailable)" in told.stderr, told.stderr)
     codes = [stream_code(n, fresh, places.channel("n1", gone)) for n in (n1, n2)]
     r.check("its JWT of a moment ago opens streams", codes == [grpc.StatusCode.OK] * 2, codes)
-    answered = [n.code(keys[o]) for n in (n1, n2) for o in (stays, kept)]
+    answered = [account_code(n, keys[o]) for n in (n1, n2) for o in (stays, kept)]
     r.check("other tenants go on", answered == ["200"] * 4, answered)
     r.check("and their streams", poll(10, talk.heard) and talk.codes() == [None] * 4, talk.codes())
     # Revoked while a node is away: it must not come back with it.
     made = n2.call("POST", "/v1/keys", {"label": "short"}, keys[stays])[1]
     token = n2.token(made["api_key"])
     n1.call("DELETE", f"/v1/keys/{made['id']}", key=keys[stays])
-    n1.posthouse("tenant", "suspend", kept)
-    r.check("start n3", c.run("start", "n3").returncode == 0)
-    back = Member(c, "n3")
+    n1.run("tenant", "suspend", kept)
+    c["n3"].start()
+    back = c["n3"]
     began = time.monotonic()
-    r.check("its tenant is back", poll(10, lambda: all(n.code(keys[gone]) == "200" for n in (n1, n2, back))),
+    r.check("its tenant is back", poll(10, lambda: all(account_code(n, keys[gone]) == "200" for n in (n1, n2, back))),
             f"{time.monotonic() - began:.1f} s")
-    answered = [back.code(made["api_key"]), back.code(token), back.code(keys[kept])]
+    answered = [account_code(back, made["api_key"]), account_code(back, token), account_code(back, keys[kept])]
     r.check("what was revoked while it was away is refused there, too",
             answered == ["key_revoked", "key_revoked", "tenant_suspended"], answered)
     r.check("on streams as well", stream_code(back, token, talk.channel)
             == grpc.StatusCode.UNAUTHENTICATED)
     talk.close()
-    n2.posthouse("tenant", "resume", kept)
+    n2.run("tenant", "resume", kept)
 
     # The host of the metadata has the signing keys.
-    r.check("kill n1", c.run("kill", "n1").returncode == 0)
-    told = n2.posthouse("signing-key", "rotate")
+    c["n1"].kill9()
+    told = n2.run("signing-key", "rotate")
     r.check("without the host of the metadata no signing key changes, and that is said",
             told.returncode == 5 and "n1, which hosts the signing keys, does not answer" in told.stderr, told.stderr)
     token = n2.token(keys[gone])
-    answered = [back.code(token), stream_code(back, token, places.channel("n2", gone))]
+    answered = [account_code(back, token), stream_code(back, token, places.channel("n2", gone))]
     r.check("JWTs are made and taken all the same", answered == ["200", grpc.StatusCode.OK], answered)
-    again = c.run("kill", "n3"), c.run("start", "n3")
-    r.check("a node starts, with the keys that it kept", all(a.returncode == 0 for a in again)
-            and Member(c, "n3").code(token) == "200", again[1].stderr)
-    r.check("start n1", c.run("start", "n1").returncode == 0)
+    c["n3"].kill9()
+    c["n3"].start()
+    r.check("a node starts, with the keys that it kept", account_code(c["n3"], token) == "200")
+    c["n1"].start()
     again = poll(15, lambda: (n2.json("signing-key", "rotate", "--yes") or {}).get("kid"))
-    fresh = Member(c, "n1").token(keys[kept])
+    fresh = c["n1"].token(keys[kept])
     r.check("and the signing key changes again", again
-            and [n.code(fresh) for n in (n1, n2, back)] == ["200"] * 3)
+            and [account_code(n, fresh) for n in (n1, n2, back)] == ["200"] * 3)
 
 
 def weigh(c: Cluster, name: str, weight: int) -> tuple[str, set[int]]:
     """Stages a node's share: the version it was planned from, and the slots that would move."""
-    c.posthouse("n1", "ring", "stage", name, "--weight", str(weight))
+    c.run("n1", "ring", "stage", name, "--weight", str(weight))
     version = str(c.json("n2", "ring", "plan")["version"])
     return version, {int(row["slot"]) for row in c.json("n3", "ring", "diff", "--slots")}
 
 
 def apply(c: Cluster, version: str) -> bool:
-    done = c.posthouse("n2", "ring", "apply", "--version", version)
+    done = c.run("n2", "ring", "apply", "--version", version)
     return done.returncode == 0 and bool(poll(60, lambda: settled(c, EVERYONE), interval=0.1))
 
 
-def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> None:
+def moves(r: Report, c: Cluster, nodes: list[ClusterNode], keys: dict[str, str]) -> None:
     """A tenant's slot goes to another node while it is used, with a channel of its own, and slots come back."""
     n1, n2, n3 = nodes
     places = Places(c)
@@ -419,7 +425,7 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
         stream_code(member, member.token(quiet_key), f"{quiet}/team/general")
     counted = (3, 3)
 
-    def usage(member: Member) -> tuple[int, int]:
+    def usage(member: ClusterNode) -> tuple[int, int]:
         total = member.get("/v1/usage", quiet_key)[1]["total"]
         return total["messages"], total["tokens"]
 
@@ -452,7 +458,7 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
         traffic.stop()
     r.check("no call, JWT or stream of the tenant was refused meanwhile",
             not traffic.refused and traffic.used > 10, traffic.refused[:5])
-    answered = [n.code(keys[org]) for n in nodes] + [n.code(ended["api_key"]) for n in nodes]
+    answered = [account_code(n, keys[org]) for n in nodes] + [account_code(n, ended["api_key"]) for n in nodes]
     r.check("keys are good, and those that ended have ended", answered
             == ["200"] * 3 + ["key_revoked"] * 3, answered)
     r.check("a join that waited is answered", put_welcome(n3, keys[org], request)[0] == 200
@@ -467,7 +473,7 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
     guests.close()
     version, _ = weigh(c, "n3", 100)
     r.check("n3 has its share again", apply(c, version))
-    answered = [n.code(key) for n in nodes for key in keys.values()]
+    answered = [account_code(n, key) for n in nodes for key in keys.values()]
     r.check("all tenants are good at all nodes", answered == ["200"] * len(answered), answered)
     r.check("and counted as before", all(usage(n) == counted for n in nodes), [usage(n) for n in nodes])
 
@@ -475,13 +481,8 @@ def moves(r: Report, c: Cluster, nodes: list[Member], keys: dict[str, str]) -> N
 def main() -> int:
     a = arguments(__doc__)
     r = Report("cluster-token")
-    home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER)
-    try:
-        if not r.check("three nodes serve and agree", c.ready.wait(90)
-                       and poll(20, lambda: agree(c, EVERYONE)), c.lines):
-            return r.finish()
-        nodes, places = [Member(c, name) for name in EVERYONE], Places(c)
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER) as c:
+        nodes, places = [c[name] for name in EVERYONE], Places(c)
         keys = accounts(r, nodes, places)
         invites(r, nodes, keys, places)
         revocations(r, nodes, keys, places)
@@ -489,14 +490,6 @@ def main() -> int:
         rotations(r, c, nodes, keys, places)
         without_nodes(r, c, nodes, keys, places)
         moves(r, c, nodes, keys)
-    finally:
-        if c.process.poll() is None:
-            c.process.terminate()
-            c.process.wait(60)
-        if a.keep:
-            print(f"     kept: {home}")
-        else:
-            shutil.rmtree(home, ignore_errors=True)
     return r.finish()
 
 

@@ -23,8 +23,8 @@ import sys
 import threading
 import time
 
+from harness.cluster import LAN, NODES, Cluster
 from harness.credentials import decode
-from harness.managed import ManagedCluster
 from harness.node import ROOT, poll
 from harness.package import run_cases, use_package
 
@@ -37,27 +37,17 @@ CLOSED = "closed a connection whose certificate is no longer trusted"
 RELOADED = "certificate of the cluster reloaded"
 
 
-class OwnCluster(ManagedCluster):
+class OwnCluster(Cluster):
     """Three nodes with certificates of `tls issue`. Each has a folder of its name in `home` as its cert_dir."""
 
-    def __enter__(self):
-        return self
-
     def start(self):
-        self.run("tls", "init", "--name=prod")
-        for name in ("n1", "n2", "n3"):
-            self.run("tls", "issue", f"--node={name}", f"--out=certs-{name}", f"--host={name}.example.org", "--days=90")
+        self.tool("tls", "init", "--name=prod")
+        for name in NODES:
+            self.tool(
+                "tls", "issue", f"--node={name}", f"--out=certs-{name}", f"--host={name}.example.org", "--days=90"
+            )
             shutil.copytree(f"{self.home}/certs-{name}", f"{self.home}/{name}")
-            node = self.nodes[name] = self.node(name)
-            node.extra = [
-                f"--node-name={name}",
-                f"--cert-dir={self.home}/{name}",
-                f"--cluster=127.0.0.1:{node.cluster_port}",
-            ]
-            node.extra += [f"--set={key}={value}" for key, value in node.settings.items()]
-            if name != "n1":
-                node.extra.append(f"--seeds=127.0.0.1:{self['n1'].cluster_port}")
-            node.start(120)
+            self.add(name, f"cluster.cert_dir={self.home}/{name}")
         self.settle()
 
     def follow(self, procedure, names, after_step=lambda: None):
@@ -78,7 +68,7 @@ class OwnCluster(ManagedCluster):
             after_step()
 
     def terms(self):
-        shown = [json.loads(self.run("tls", "show", f"{name}/node.pem", "-o", "json").stdout) for name in self.nodes]
+        shown = [json.loads(self.tool("tls", "show", f"{name}/node.pem", "-o", "json").stdout) for name in self.nodes]
         return [
             (one["node_id"], one["subject"], one["cluster"], one["hosts"], round(one["days_left"], -1)) for one in shown
         ]
@@ -143,7 +133,9 @@ def connections(cluster, name):
                 sockets.add(os.readlink(descriptor))
         return {(row[1], row[2]) for row in rows if row[3] == "01" and f"socket:[{row[9]}]" in sockets}
 
-    return of(cluster[name]) & {pair[::-1] for node in cluster.running() if node.name != name for pair in of(node)}
+    return of(cluster[name]) & {
+        pair[::-1] for other in cluster.running() if other != name for pair in of(cluster[other])
+    }
 
 
 def check_cut_off(case, cluster, before, reason):
@@ -156,12 +148,12 @@ def check_cut_off(case, cluster, before, reason):
 
 
 def own_ca(case):
-    cluster = case.enter_context(OwnCluster(ARGUMENTS.bin, keep=ARGUMENTS.keep))
+    cluster = case.enter_context(OwnCluster(ARGUMENTS, case.report, LAN, nodes=0, own_ca=True))
     cluster.start()
     terms = cluster.terms()
     with calling(case, cluster) as go_on:
         cluster.follow("renew-own", ["n1"], go_on)
-        case.check("a renewal closes no link", not any(CLOSED in node.log() for node in cluster.running()))
+        case.check("a renewal closes no link", not any(CLOSED in node.log() for node in cluster.nodes.values()))
         before = connections(cluster, "n1")
         cluster.follow("replace-own-ca", list(cluster.nodes), go_on)
         case.check(
@@ -176,8 +168,8 @@ def own_ca(case):
 
 
 def managed(case):
-    cluster = case.enter_context(ManagedCluster(ARGUMENTS.bin, keep=ARGUMENTS.keep))
-    partner = case.enter_context(ManagedCluster(ARGUMENTS.bin, count=1))
+    cluster = case.enter_context(Cluster(ARGUMENTS, case.report, LAN))
+    partner = case.enter_context(Cluster(ARGUMENTS, case.report, nodes=1))
     n1 = cluster["n1"]
     card = n1.json("federation", "card", "acme.example")["card"]
     n1.posthouse("federation", "add", partner["n1"].json("federation", "card", "globex.example")["card"])
@@ -193,7 +185,7 @@ def managed(case):
             "credential", "renew", str(file), "--root", cluster.root, "--out", str(file), "--timeout=60s", *words
         )
         return "".join(decode(file.read_text()).authority_pem.split()) == "".join(
-            pathlib.Path(n1.ca).read_text().split()
+            pathlib.Path(n1.authority).read_text().split()
         )
 
     def adopted(count):
@@ -209,7 +201,7 @@ def managed(case):
         named = ["acme/caller", "acme/idle", "acme/worker"]
         case.same("replace-ca names the holders of the old CA", holders(), (named, 0, ["globex.example"]))
         go_on()
-        case.check("a new CA closes no link", not any(CLOSED in node.log() for node in cluster.running()))
+        case.check("a new CA closes no link", not any(CLOSED in node.log() for node in cluster.nodes.values()))
         case.check("an offline renewal keeps the CA", not renew("caller", "--offline"))
         case.check("and counts as unknown", poll(60, lambda: holders("--status")[1] == 1, 1), holders("--status"))
         case.check("a renewal embeds the present CA", renew("caller") and renew("worker"))

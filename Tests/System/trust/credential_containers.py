@@ -139,7 +139,7 @@ def main() -> int:
     if os.geteuid() or subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode:
         return report.skip("a mount namespace requires root")
     with deployed(a) as deployment, Service(report, deployment, 100 if a.counts == "proof" else 10) as service:
-        run(service, Root(a.bin, deployment.folder, deployment.cluster.nodes["n1"]["admin"], ",".join(deployment.urls)))
+        run(service, Root(a.bin, deployment.folder, deployment.cluster["n1"].admin, ",".join(deployment.urls)))
     return report.finish()
 
 

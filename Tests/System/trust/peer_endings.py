@@ -12,7 +12,7 @@ accounts: guests' tokens, exports, and the grants of a tenant whose name is give
 import contextlib
 import sys
 
-from harness.fleet import Fleet
+from harness.cluster import Cluster
 from harness.node import Node, Report, arguments, poll
 from harness.sign_in import Watch, exchange
 
@@ -108,8 +108,7 @@ def exports(p):
 def main():
     a, report = arguments(__doc__), Report("peer-endings")
     with contextlib.ExitStack() as stack:
-        fleet = stack.enter_context(Fleet(a, report))
-        fleet.form()
+        fleet = stack.enter_context(Cluster(a, report))
         fleet.expect("the cluster can lose a node", lambda: not fleet.troubles(), 180)
         peers = Peers(fleet, stack.enter_context(Node(a.bin)))
         for part in (tokens, successors, skills, exports):

@@ -18,9 +18,9 @@ import sys
 import tempfile
 from typing import Any
 
-from harness.cluster import settled
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
+from harness.cluster_views import line, settled
 from harness.credentials import Root, decode
-from harness.fleet import THREE, Fleet, line
 from harness.node import Node, Report, Successive, arguments, poll
 
 
@@ -104,9 +104,8 @@ def single(a: argparse.Namespace, r: Report) -> None:
 def cluster(a: argparse.Namespace, r: Report) -> None:
     if not shutil.which("etcd"):
         return r.skip_part("the failover: no etcd")
-    with Fleet(a, r) as f:
-        n1, n2, n3 = (f.add(name) for name in THREE)
-        f.expect("the cluster is at rest", lambda: f.votes(*THREE) and settled(f, THREE), 300)
+    with Cluster(a, r) as f:
+        n1, n2, n3 = f.nodes.values()
         t = Tenant(n1, f.name_of("n1", "t"))
         r.check("all nodes confirm a policy", t.policy(n2, "revoke", "job-*")["unconfirmed"] == [])
         r.check("and have it at once", [t.serial(node) for node in (n1, n2, n3)] == [1, 1, 1])
@@ -129,9 +128,8 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
 
 
 def rollback(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r, "cluster.metadata=embedded", "cluster.failover_after=0s") as f:
-        n1, n2 = f.add("n1"), f.add("n2")
-        f.expect("the pair is at rest", lambda: settled(f, ("n1", "n2")), 300)
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER, nodes=2, own_ca=True) as f:
+        n1, n2 = f.nodes.values()
         t = Tenant(n1, f.name_of("n2", "t"))
         n2.posthouse("backup", "create", f"{n2.home}/backup")
         t.policy(n1, "revoke", "ada")
@@ -150,17 +148,17 @@ def rollback(a: argparse.Namespace, r: Report) -> None:
 def mixed(a: argparse.Namespace, r: Report) -> None:
     if not a.old:
         return r.skip_part("a node of 0.3.0: no --old")
-    with Fleet(a, r, "cluster.metadata=embedded", "cluster.failover_after=0s") as f:
-        n1 = f.add("n1", make=lambda _, **options: Node(a.old, **options))
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER, nodes=0, own_ca=True) as f:
+        n1 = f.add("n1", programs=a.old)
         n2 = f.add("n2")
         t = Tenant(n2, poll(120, lambda: settled(f, ("n1", "n2")), 1) and f.name_of("n2", "t"))
         r.check("an older node does not confirm", t.policy(n2, "revoke", "ada")["unconfirmed"] == ["n1"])
         r.check("but refuses the revoked key", t.is_revoked(n1, "ada"))
         r.check("check names it", poll(20, lambda: "older version on n1" in line(f, "n2", "policies"), 1))
-        f.restart("n1", *f.settings)
+        f["n1"].restart()
         r.check("it starts with a replica of the policy's row", poll(30, lambda: t.is_revoked(n1, "ada")))
         n1.programs = n2.programs
-        f.restart("n1", *f.settings)
+        f["n1"].restart()
         r.check("and has the policy once upgraded", poll(30, lambda: t.serial(n1) and not line(f, "n2", "policies"), 1))
 
 

@@ -11,11 +11,10 @@ import asyncio
 import contextlib
 import os
 import sys
-import tempfile
-import urllib.request
 from collections.abc import Awaitable, Callable
 
-from harness.cluster import Cluster, whole
+from harness.cluster import Cluster
+from harness.cluster_node import ClusterNode
 from harness.credentials import Root
 from harness.node import Report, arguments, poll
 from harness.source_sdk import Agent, Call, SkytaleError
@@ -32,10 +31,6 @@ async def outcome(call: Awaitable[object]) -> object:
         return error.code
 
 
-def url_of(node: dict[str, str]) -> str:
-    return "http://" + node["http"].removeprefix("http://")
-
-
 class Stage:
     def __init__(self, report: Report, cluster: Cluster) -> None:
         self.report = report
@@ -47,11 +42,11 @@ class Stage:
     def new_root(self, tenant: str) -> Root:
         self.cluster.json("n1", "tenant", "create", tenant)
         node = self.cluster.nodes["n1"]
-        return Root(self.cluster.a.bin, self.cluster.home, node["admin"], url_of(node), tenant)
+        return Root(self.cluster.a.bin, self.cluster.home, node.admin, f"http://{node.http}", tenant)
 
     async def policy(self, tenant: str, *words: str) -> None:
         line = ["policy", *words, "--root", str(self.roots[tenant].file)]
-        done = await asyncio.to_thread(self.cluster.posthouse, "n1", *line)
+        done = await asyncio.to_thread(self.cluster.run, "n1", *line)
         if done.returncode:
             raise RuntimeError(done.stderr)
 
@@ -84,9 +79,8 @@ class Stage:
         """Asks in a way that loads no queue."""
         return sum(row["waiting"] for row in self.cluster.json("n1", "queue", "ls"))
 
-    def is_unloaded(self, node: dict[str, str]) -> bool:
-        with urllib.request.urlopen(f"{url_of(node)}/metrics", timeout=30) as answer:
-            return b"\nposthouse_queues_loaded 0\n" in answer.read()
+    def is_unloaded(self, node: ClusterNode) -> bool:
+        return "\nposthouse_queues_loaded 0\n" in node.metrics()
 
     async def partner(self) -> None:
         bob = await self.agent("globex", "bob")
@@ -134,15 +128,9 @@ class Stage:
 def main() -> int:
     a = arguments(__doc__ or "")
     report = Report("queue-rights")
-    with tempfile.TemporaryDirectory() as home:
-        os.environ["XDG_CONFIG_HOME"] = home
-        cluster = Cluster(a, 3, home, "required", "--seconds", "150")
-        try:
-            if report.check("the cluster is up", cluster.ready.wait(180) and poll(180, lambda: whole(cluster), 1)):
-                asyncio.run(Stage(report, cluster).run())
-        finally:
-            cluster.process.terminate()
-            cluster.process.wait(120)
+    with Cluster(a, report) as cluster:
+        os.environ["XDG_CONFIG_HOME"] = str(cluster.home)
+        asyncio.run(Stage(report, cluster).run())
     return report.finish()
 
 

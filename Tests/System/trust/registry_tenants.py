@@ -8,13 +8,11 @@ tenant only and to no other relay, and both hold over a restart. A tenant inheri
 # seconds = 180
 # ///
 
-import shutil
 import sys
-import tempfile
 
 import grpc
-from harness.api_calls import EVERYONE, Member
-from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster, agree
+from harness.api_calls import EVERYONE
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
 from harness.node import Report, arguments, bearer, dial, poll
 from harness.slim_wire import data, number, parse
 
@@ -25,7 +23,7 @@ def call(
     c: Cluster, node: str, method: str, request: bytes, token: str | None = None, service: str = "RegistryService"
 ) -> bytes | grpc.StatusCode:
     """The answer's bytes, or the status of the failure."""
-    with dial(c.nodes[node]["registry"]) as connection:
+    with dial(c[node].registry) as connection:
         try:
             return connection.unary_unary(f"/agentanycast.v1.{service}/{method}")(
                 request, metadata=bearer(token), timeout=10
@@ -48,7 +46,7 @@ def found(c: Cluster, node: str, token: str | None, limit: int = 0) -> list[str]
 
 
 def check(r: Report, c: Cluster) -> None:
-    node = Member(c, "n1")
+    node = c["n1"]
     keys = [node.json("tenant", "create", org)["api_key"] for org in ("acme", "other")]
     acme, other = (node.token(key) for key in keys)
     eve = node.json("key", "create", "acme", "--agent", "eve")
@@ -95,8 +93,8 @@ def check(r: Report, c: Cluster) -> None:
             isinstance(page, bytes) and b"owned" in page and b"private" not in page and b"acme" not in page,
             page,
         )
-    c.run("kill", "n1", "--term")
-    c.run("start", "n1")
+    c["n1"].stop()
+    c["n1"].start()
     look("after a restart, ", "n1")
     r.check(
         "one without a token is replaced by anybody",
@@ -112,7 +110,7 @@ def check(r: Report, c: Cluster) -> None:
 
 
 def check_reused_name(r: Report, c: Cluster) -> None:
-    node = Member(c, "n1")
+    node = c["n1"]
     first = node.token(node.json("tenant", "create", "reused")["api_key"])
     call(c, "n1", "RegisterPrivateSkills", entry("orphan"), first)
 
@@ -133,16 +131,9 @@ def check_reused_name(r: Report, c: Cluster) -> None:
 def main() -> int:
     a = arguments(__doc__)
     r = Report("registry-tenants")
-    home = tempfile.mkdtemp(prefix="ph-cluster-")
-    c = Cluster(a, 3, home, "required", *EMBEDDED, *NO_FAILOVER, "--set", "registry.ttl=300s")
-    try:
-        if r.check("three nodes serve and agree", c.ready.wait(90) and poll(20, lambda: agree(c, EVERYONE)), c.lines):
-            check(r, c)
-            check_reused_name(r, c)
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, r, EMBEDDED, NO_FAILOVER, "registry.ttl=300s") as c:
+        check(r, c)
+        check_reused_name(r, c)
     return r.finish()
 
 

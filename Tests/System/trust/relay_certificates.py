@@ -18,12 +18,12 @@ import time
 from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from harness.cluster import settled
+from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
+from harness.cluster_views import settled
 from harness.credentials import Root, decode
-from harness.fleet import Fleet
 from harness.node import Node, Report, SkytaleStream, Stubs, arguments, base64_text, poll
 
-PAIR = ("cluster.metadata=embedded", "cluster.failover_after=0s")
+PAIR = (EMBEDDED, NO_FAILOVER)
 
 
 def sign_in(node: Node, credential: str, key: str = "", skew: int = 0) -> dict[str, Any]:
@@ -107,17 +107,16 @@ def single(a: argparse.Namespace, r: Report) -> None:
 
 
 def cluster(a: argparse.Namespace, r: Report) -> None:
-    with Fleet(a, r, *PAIR) as f:
-        n1, n2 = f.add("n1"), f.add("n2")
-        f.expect("the cluster is at rest", lambda: settled(f, ("n1", "n2")), 300)
+    with Cluster(a, r, *PAIR, nodes=2) as f:
+        n1, n2 = f.nodes.values()
         life(r, n2, n1, f.name_of("n1", "t"))
 
 
 def mixed(a: argparse.Namespace, r: Report) -> None:
     if not a.old:
         return r.skip_part("a node of 0.3.0: no --old")
-    with Fleet(a, r, *PAIR) as f:
-        old = f.add("n1", make=lambda _, **options: Node(a.old, **options))
+    with Cluster(a, r, *PAIR, nodes=0, own_ca=True) as f:
+        old = f.add("n1", programs=a.old)
         new = f.add("n2")
         f.expect("the cluster is at rest", lambda: settled(f, ("n1", "n2")), 300)
         for owner in ("n1", "n2"):
@@ -127,7 +126,7 @@ def mixed(a: argparse.Namespace, r: Report) -> None:
             tokens = [sign_in(node, ada)["token"] for node in (old, new)]
             statuses = [node.get("/v1/skills", token)[0] for node in (old, new) for token in tokens]
             r.check(f"a tenant of {owner} signs in at either version, for both", statuses == [200] * 4, statuses)
-        f.restart("n1", *f.settings)
+        f["n1"].restart()
         r.check("the older node starts with replicas of the rows", poll(30, lambda: "token" in sign_in(old, ada), 1))
 
 

@@ -13,24 +13,22 @@ import pathlib
 import shutil
 import sys
 
-from harness.fleet import THREE, Fleet, line
+from harness import etcd
+from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster
+from harness.cluster_views import line
 from harness.issuer import AUDIENCE, Issuer
 from harness.node import Node, Report, arguments, poll
 from harness.traffic import publish_texts
-
-EMBEDDED = "cluster.metadata=embedded"
 
 
 class Scene:
     """Three nodes. `owner` has the peers' accounts and those of three tenants, with one of each revocable thing."""
 
-    def __init__(self, r: Report, f: Fleet, case: str) -> None:
+    def __init__(self, r: Report, f: Cluster, case: str) -> None:
         self.r, self.f, self.case = r, f, case
-        for name in THREE:
-            f.add(name)
         self.calm()
         self.owner = f.json("n1", "ring", "owner", "@away")["owner"]
-        self.other, self.third = (name for name in THREE if name != self.owner)
+        self.other, self.third = (name for name in NODES if name != self.owner)
         self.node = f.nodes[self.owner]
         self.tenant, self.suspended, self.deleted = (f.name_of(self.owner, "t") for _ in range(3))
         self.keys = {org: self.node.create_tenant(org) for org in (self.tenant, self.suspended, self.deleted)}
@@ -125,7 +123,7 @@ class Scene:
 
 def clean(s: Scene) -> None:
     """A restored node beside two current replicas."""
-    s.f.expect("etcd has three voters", lambda: s.f.votes(*THREE))
+    s.f.expect("etcd has three voters", lambda: etcd.votes(s.f, *NODES))
     s.restore()
     s.expect_revoked()
     s.check("check does not warn", line(s.f, s.other, "node") and not s.warning(), s.warning())
@@ -155,7 +153,7 @@ def snapshot(s: Scene) -> None:
     s.do(f"node replace {s.owner} --allow-loss --yes")
     s.expect_revoked()
     s.check("check warns", "admin confirm" in s.warning(), s.warning())
-    s.f.restart(s.owner, *s.f.settings)
+    s.f[s.owner].restart()
     s.check("also after a restart", poll(10, s.warning))
     s.apply(f"{s.owner} --state draining")
     s.f.expect("the slots move", lambda: s.f.json(s.other, "ring", "show")["moving"] == 0, 180)
@@ -165,13 +163,13 @@ def snapshot(s: Scene) -> None:
     s.check(
         "a confirmation names the node that is down", partial.returncode == 5 and s.owner in partial.stderr, partial
     )
-    s.f.restart(s.other, *s.f.settings)
+    s.f[s.other].restart()
     s.check("and ends the warning at the others", line(s.f, s.other, "node") and not s.warning(), s.warning())
 
 
 def survivor(s: Scene) -> None:
     """Two disks are lost, and the third node was down at the revocation."""
-    s.f.expect("etcd has three voters", lambda: s.f.votes(*THREE))
+    s.f.expect("etcd has three voters", lambda: etcd.votes(s.f, *NODES))
     s.f.nodes[s.other].kill9()
     s.do(f"key revoke {s.stolen['key_id']} --yes")
     for name in (s.owner, s.third):
@@ -247,9 +245,9 @@ def main() -> int:
         with Node(a.bin) as node:
             torn_tail(r, node)
     for case in (clean, rollback, snapshot, survivor, node_state):
-        settings = () if case in (clean, survivor) else (EMBEDDED, "cluster.failover_after=0s")
+        settings = () if case in (clean, survivor) else (EMBEDDED, NO_FAILOVER)
         if case.__name__ in wanted:
-            with Fleet(a, r, *settings) as f:
+            with Cluster(a, r, *settings, own_ca=True) as f:
                 case(Scene(r, f, case.__name__))
     return r.finish()
 

@@ -28,15 +28,9 @@ RELEASE = "3eed38b"
 
 
 def change_queue(deployment, *words):
-    """The cluster's own `posthouse` is the old one."""
-    target = ["--admin-socket", deployment.cluster.nodes["n1"]["admin"], "-o", "json"]
+    """Runs the present `posthouse`, whatever version n1 has."""
+    target = ["--admin-socket", deployment.cluster["n1"].admin, "-o", "json"]
     return json.loads(subprocess.check_output([deployment.version.programs / "posthouse", "queue", *words, *target]))
-
-
-def configure(deployment, settings):
-    """Gives the nodes these settings from their next start on."""
-    path = pathlib.Path(deployment.cluster.home, "cluster.json")
-    path.write_text(json.dumps(json.loads(path.read_text()) | {"set": settings}))
 
 
 async def check_differing_workers(report, deployment, agent, version, skill):
@@ -56,9 +50,8 @@ async def run(report, deployment, old):
     callers = [deployment.start("caller", version, skills=SKILLS, stop_file=str(stop_file)) for version in (old, None)]
 
     async def roll(version, what, *settings):
-        configure(deployment, settings)
         for node in NODES:
-            is_up = await upgrade(deployment, node, str(version.programs))
+            is_up = await upgrade(deployment, node, str(version.programs), *settings)
             # A lane prefers the worker of its own region, so not every worker answers every caller.
             report.check(f"all calls go on after the {what} of {node}", is_up and await calls_go_on(callers, [], 3))
 
@@ -99,7 +92,7 @@ def main():
     report = Report("dispatch-versions")
     programs = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
     old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
-    with deployed(a, nodes=old, regions=",".join(REGIONS)) as deployment:
+    with deployed(a, nodes=old, regions=list(REGIONS)) as deployment:
         asyncio.run(run(report, deployment, old))
     return report.finish()
 

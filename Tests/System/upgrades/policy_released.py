@@ -15,9 +15,10 @@ import os
 import pathlib
 import sys
 
+from harness.cluster_node import ClusterNode
 from harness.credentials import Root
 from harness.history import build_release, source_of
-from harness.node import Node, poll
+from harness.node import poll
 from harness.package import SOON, package_variables, run_cases, use_package
 from harness.workload import Workload, WorkloadError
 
@@ -25,16 +26,6 @@ ARGUMENTS = use_package(__doc__, old="")
 RELEASE = "3eed38b"
 # The versions of an agent's SDK, and of the command that has made its credential.
 KINDS = ["old-old", "old-new", "new-old", "new-new"]
-
-
-class RestartingNode(Node):
-    """A restart keeps the ports, as the credentials name one."""
-
-    def command(self):
-        line = super().command()
-        for flag, address in [("--grpc", self.grpc), ("--http", self.http)]:
-            line[line.index(flag) + 1] = address or "127.0.0.1:0"
-        return line
 
 
 def outcome(caller, skill, timeout=SOON):
@@ -47,7 +38,7 @@ def outcome(caller, skill, timeout=SOON):
 
 def released(case):
     old = pathlib.Path(ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")).resolve()
-    node = case.enter_context(RestartingNode(str(old)))
+    node = case.enter_context(ClusterNode(old, "n1"))
     node.create_tenant("acme")
     os.environ["XDG_CONFIG_HOME"] = node.home
     roots = {"old": Root(str(old), node.home, node.admin, f"http://{node.http}")}

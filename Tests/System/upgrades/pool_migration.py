@@ -16,17 +16,17 @@ letter and a running call. After a rolling upgrade all are whole, and no name de
 
 import asyncio
 import contextlib
-import functools
 import logging
 import os
 import signal
 import sys
 
+from harness.cluster import Cluster
+from harness.cluster_views import line
 from harness.deployment import until
-from harness.fleet import Fleet, line
 from harness.history import build_release
 from harness.node import Report, arguments
-from harness.region_fleet import CHANNELS, HIGHEST, check_messages, make_node, publish, settle, switch
+from harness.region_fleet import CHANNELS, HIGHEST, add_in_region, check_messages, publish, settle, switch
 from harness.source_sdk import Agent, CallError, Retry
 
 RELEASE = "3eed38b"
@@ -123,7 +123,7 @@ def freeze(f, key, region):
 async def upgrade(f, old):
     *others, last = names = f.a.nodes.split(",")
     for name in names:
-        f.add(name, make=functools.partial(make_node, old, name))
+        add_in_region(f, name, programs=old)
         settle(f)
     f.expect("etcd holds the metadata", lambda: not f.troubles() and "in etcd" in line(f, "eu1", "metadata"), 120)
     key, *_ = (f.json("eu1", "tenant", "create", name)["api_key"] for name in ["acme", *TENANTS])
@@ -143,7 +143,7 @@ async def upgrade(f, old):
 def main():
     logging.disable(logging.ERROR)
     a, report = arguments(__doc__, old="", nodes="eu1,us1,ap1"), Report("pool-migration")
-    with Fleet(a, report, "loops=1") as f:
+    with Cluster(a, report, "loops=1", nodes=0, own_ca=True) as f:
         asyncio.run(upgrade(f, a.old or build_release(RELEASE, "posthoused", "posthouse")))
     return report.finish()
 

@@ -21,7 +21,8 @@ import sys
 import time
 
 from harness.artifacts import artifact
-from harness.cluster import NODES, channel_of, checks, token, whole
+from harness.cluster import NODES
+from harness.cluster_views import checks, whole
 from harness.debian import run
 from harness.deployment import Deployment, Version, deployed, until
 from harness.history import build_release, source_of
@@ -43,23 +44,25 @@ class Operator:
         self.callers = [
             deployment.start("caller", one, skills=SKILLS, stop_file=str(self.stop_file)) for one in (old, None)
         ]
-        self.address = self.cluster.nodes["n1"]["grpc"]
+        self.address = self.cluster["n1"].grpc
         self.producers = [
-            Producer(self.address, channel_of(self.cluster, node), number, self.token)
+            Producer(self.address, self.cluster.name_of(node), number, self.token)
             for number, node in enumerate(NODES, 1)
         ]
 
     def token(self) -> str:
         for node in NODES:
             try:
-                return token(self.cluster, node, self.deployment.key)
-            except OSError:
+                return self.cluster[node].token(self.deployment.key)
+            except (OSError, RuntimeError):
                 continue
         return ""
 
     def etcd_versions(self) -> list[str]:
         """The minor versions of the members' running programs."""
-        children = run("pgrep", "-f", "-P", ",".join(map(str, self.cluster.pids().values())), "data-dir").stdout.split()
+        children = run(
+            "pgrep", "-f", "-P", ",".join(str(node.pid) for node in self.cluster.nodes.values()), "data-dir"
+        ).stdout.split()
         return [run(f"/proc/{pid}/exe", "--version").stdout.split()[2][:3] for pid in children]
 
     def is_whole(self) -> bool:
@@ -77,21 +80,20 @@ class Operator:
         if not self.report.check(
             f"agents go on {when}", is_whole and poll(90, have_results, 1) and go_on(self.producers)
         ):
-            raise RuntimeError(self.cluster.posthouse("n1", "check").stdout)
+            raise RuntimeError(self.cluster.run("n1", "check").stdout)
 
     def restart(self, node: str, programs: pathlib.Path, name: str) -> None:
-        self.cluster.run("kill", node, "--term")
-        self.cluster.run("start", node, programs=str(programs)).check_returncode()
+        self.cluster[node].restart(programs=programs)
         self.check_serving(f"after {node} has changed to {name}")
 
     def check_refusal(self, reason: str, node: str, *words: str) -> None:
-        done = self.cluster.posthouse(node, "metadata", "upgrade", *words)
+        done = self.cluster.tool("metadata", "upgrade", *words, "--admin-socket", self.cluster[node].admin, check=False)
         self.report.check(
             f"etcd's upgrade is refused: {reason}", done.returncode and reason in done.stderr, done.stderr
         )
 
     def upgrade_nodes(self, old: pathlib.Path, new: pathlib.Path) -> None:
-        self.cluster.a.bin = str(new)
+        self.cluster.programs = new
         self.restart("n1", new, "the tarball")
         self.check_refusal("n2 runs a Posthouse older", "n1", "--yes")
         self.check_refusal("the node runs a Posthouse older", "n2", "--yes")
@@ -106,14 +108,14 @@ class Operator:
             for node in NODES:
                 self.restart(node, programs, name)
 
-    def upgrade_etcd(self, new: pathlib.Path) -> None:
+    def upgrade_etcd(self) -> None:
         self.check_refusal("cannot roll back", "n1")
-        self.cluster.run("kill", "n3", "--term")
+        self.cluster["n3"].stop()
         self.check_refusal("n3 does not answer", "n1", "--yes")
-        self.cluster.run("start", "n3", programs=str(new))
+        self.cluster["n3"].start()
         self.check_serving("after the refusals")
         for turn in ("once", "again"):
-            done = self.cluster.posthouse("n2", "metadata", "upgrade", "--yes")
+            done = self.cluster.run("n2", "metadata", "upgrade", "--yes")
             is_done = done.returncode == 0 and self.etcd_versions() == ["3.5"] * 3
             self.report.check(f"metadata upgrade, run {turn}, ends with three members of 3.5", is_done, done.stderr)
         self.check_serving("after etcd's upgrade")
@@ -121,9 +123,9 @@ class Operator:
         self.report.check(
             "check has nothing left to say", poll(30, lambda: "etcd" not in checks(self.cluster, "n1"), 1)
         )
-        self.cluster.run("kill", "n3")
+        self.cluster["n3"].kill9()
         self.check_serving("after kill -9 of n3", all_up=False)
-        self.cluster.run("start", "n3", programs=str(new))
+        self.cluster["n3"].start()
         self.check_serving("after its return")
 
     def roll_back_late(self, old: pathlib.Path, new: pathlib.Path) -> None:
@@ -134,8 +136,8 @@ class Operator:
         for node in NODES:
             self.restart(node, old, "0.3.0 with a copy of the bundled etcd")
         # The new member makes 0.3.0 rewrite the record, without the flag that it does not know.
-        self.cluster.run("kill", "n3", "--term")
-        shutil.rmtree(next(pathlib.Path(self.cluster.home).glob("n3/**/etcd")))
+        self.cluster["n3"].stop()
+        shutil.rmtree(pathlib.Path(self.cluster["n3"].data, "etcd"))
         self.restart("n3", old, "a new member")
         for node in NODES:
             self.restart(node, new, "the tarball once more")
@@ -171,7 +173,7 @@ async def upgrade(report: Report, deployment: Deployment, old: Version, new: pat
     operator = Operator(report, deployment, old)
     operator.check_serving("at nodes of 0.3.0")
     operator.upgrade_nodes(old.programs, new)
-    operator.upgrade_etcd(new)
+    operator.upgrade_etcd()
     await deployment.serve(skills=["later"])
     async with deployment.agent("director") as agent:
         results = [(await agent.handle("later", key).result(wait=60))[0] for key in keys]

@@ -71,7 +71,7 @@ class Features:
                 "calls",
                 "acme/new",
                 "--admin-socket",
-                self.deployment.cluster.nodes[node]["admin"],
+                self.deployment.cluster[node].admin,
             ]
             done = subprocess.run(line, capture_output=True, text=True, timeout=60)
             is_clear = "upgrade" in done.stderr if done.returncode else len(done.stdout.splitlines()) > 1

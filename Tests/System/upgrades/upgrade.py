@@ -12,13 +12,10 @@ copies, and the loss of a disk loses no message of either version.
 # seconds = 1800
 # ///
 
-import argparse
-import pathlib
-import shutil
 import sys
-import tempfile
 
-from harness.cluster import NODES, Cluster, channel_of, checks, whole
+from harness.cluster import NODES, Cluster
+from harness.cluster_views import agree, checks, whole
 from harness.history import build_release
 from harness.node import Publisher, Report, arguments, poll
 from harness.traffic import Producer, faults, go_on
@@ -27,8 +24,8 @@ RELEASE = "56d3926"
 
 
 def upgrade(r: Report, c: Cluster, new: str) -> None:
-    address = c.nodes["n1"]["grpc"]
-    channels = [channel_of(c, node) for node in NODES]
+    address = c["n1"].grpc
+    channels = [c.name_of(node) for node in NODES]
     # Several pages in each slot, so that followers are learners for a while.
     bulk = Publisher(address, None)
     for channel in channels * 40:
@@ -38,24 +35,22 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
     producers = [Producer(address, channel, number) for number, channel in enumerate(channels * 2, 1)]
     r.check("and take more", go_on(producers))
     # A release that knows etcd has moved its metadata there by itself.
-    is_embedded = c.posthouse("n1", "metadata", "move", "--help").returncode != 0
-    knows_peers = c.posthouse("n1", "federation", "card", "--help").returncode == 0
+    is_embedded = c.run("n1", "metadata", "move", "--help").returncode != 0
+    knows_peers = c.run("n1", "federation", "card", "--help").returncode == 0
     for node in ("n2", "n1", "n3"):
-        c.run("kill", node, "--term")
-        started = c.run("start", node, programs=new)
-        r.check(f"all channels go on after the upgrade of {node}", started.returncode == 0 and go_on(producers))
-        c.a.bin = new
+        c[node].restart(programs=new)
+        r.check(f"all channels go on after the upgrade of {node}", go_on(producers))
         if node == "n1":
-            card = c.posthouse("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
+            card = c.run("n1", "federation", "card", "relay.example.org", "--url", "https://relay.example.org")
             is_right = card.returncode == 0 if knows_peers else "n3 runs an older version" in card.stderr
             r.check("peering works only if the old node knows peers", is_right, card.stderr)
         if node == "n1" and is_embedded:
-            refused = c.posthouse("n1", "metadata", "move")
+            refused = c.run("n1", "metadata", "move")
             r.check("the metadata stays while a node is old", refused.returncode == 5 and "n3" in refused.stderr)
     r.check("one command moves the metadata to etcd", c.json("n2", "metadata", "move") and go_on(producers))
     r.check("which gets three members", poll(60, lambda: checks(c, "n1")["metadata"]["result"] == "ok", 0.5))
     r.check("every slot has its copies, without a command", poll(120, lambda: whole(c), 0.5))
-    c.run("kill", "n3")
+    c["n3"].kill9()
     forgotten = c.json("n1", "node", "forget", "n3", "--allow-loss", "--yes")
     r.check("all channels go on without n3", forgotten and go_on(producers))
     for p in producers:
@@ -71,17 +66,11 @@ def main() -> int:
     a = arguments(__doc__ or "", old="")
     r = Report("upgrade")
     programs = a.old or build_release(RELEASE, "posthoused", "posthouse")
-    old = argparse.Namespace(bin=str(pathlib.Path(programs).resolve()))
-    home = tempfile.mkdtemp(prefix="ph-upgrade-")
-    c = Cluster(old, 3, home, "open")
-    try:
-        if r.check("three released nodes serve", c.ready.wait(90), c.lines):
-            upgrade(r, c, a.bin)
-    finally:
-        c.process.terminate()
-        c.process.wait(60)
-        if not a.keep:
-            shutil.rmtree(home, ignore_errors=True)
+    with Cluster(a, r, "auth=open", nodes=0, own_ca=True, programs=programs) as c:
+        for name in NODES:
+            c.add(name)
+        c.expect("three released nodes agree", lambda: agree(c, NODES), 120)
+        upgrade(r, c, a.bin)
     return r.finish()
 
 

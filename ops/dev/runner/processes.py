@@ -18,6 +18,8 @@ from runner.rows import Row
 from runner.steps import Step
 
 NAMESPACES = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
+# Programs such as faketime name their semaphores by process ids, which repeat in each row.
+OWN_SHARED_MEMORY = "mount -t tmpfs shm /dev/shm"
 # The variables by which ops/dev/lib.sh chooses a build.
 BUILD_VARIABLES = {
     "unoptimised": {"POSTHOUSE_UNOPTIMISED": "1"},
@@ -119,6 +121,7 @@ class Processes:
         if not self._is_isolated:
             return ["bash", "-c", script]
         isolated = ["setpriv", "--pdeathsig", "KILL", *NAMESPACES]
+        script = f"{OWN_SHARED_MEMORY}; {script}"
         if "network" in job.needs:
             return [*isolated, "bash", "-c", script]
         return [*isolated, "--net", "bash", "-c", f"ip link set lo up; {script}"]

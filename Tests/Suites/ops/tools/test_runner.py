@@ -62,7 +62,7 @@ class Repository(unittest.TestCase):
         return output
 
     def states(self, status):
-        lines = re.findall(r"^(\w+) +(\w+) +\w+ +(?:test|proof)\b", self.expect(status, "--verdict"), re.M)
+        lines = re.findall(r"^(\w+) +(\w+) +\w+ +(?:test|proof) ", self.expect(status, "--verdict"), re.M)
         return {row: state for state, row in lines}
 
     def ran(self):
@@ -147,6 +147,12 @@ class Interruptions(Repository):
         self.row("one", "flock build/held sleep 50 & sleep 50", seconds=1)
         self.assertIn("the time limit has passed", self.expect(1))
         subprocess.run(["flock", "--wait=20", self.root / "build/held", "true"], check=True)
+
+    @unittest.skipUnless(has_namespaces(), "NOT RUN: namespaces require root")
+    def test_rows_with_equal_process_ids_do_not_share_their_semaphores(self):
+        for name in ("one", "two"):
+            self.row(name, f"mkdir /dev/shm/{self.root.name}")
+        self.expect(0)
 
     def test_a_failed_build_stops_only_the_rows_that_require_it(self):
         self.write("ops/dev/build", '#!/bin/sh\n[ -n "$POSTHOUSE_UNOPTIMISED" ] || { echo "A: error: no"; exit 1; }\n')
