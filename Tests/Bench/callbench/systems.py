@@ -16,7 +16,7 @@ import sys
 import tempfile
 
 from harness.certificates import certificates
-from harness.cluster import SHARED_LOOPS, Cluster
+from harness.cluster import MEASURED, Cluster
 from harness.credentials import Root
 from harness.node import ROOT, Report, _die_with_parent, poll
 
@@ -124,9 +124,7 @@ class Posthouse(System):
 
     def start_cluster(self, count, settings):
         a = argparse.Namespace(bin=str(self.programs), keep=False)
-        cluster = self.stack.enter_context(
-            Cluster(a, Report("callbench"), SHARED_LOOPS, *settings, nodes=0, own_ca=True)
-        )
+        cluster = self.stack.enter_context(Cluster(a, Report("callbench"), *MEASURED, *settings, nodes=0, own_ca=True))
         for number in range(1, count + 1):
             node = cluster.node(f"n{number}")
             node.serve_tls(self.ca, self.certificate, self.key)

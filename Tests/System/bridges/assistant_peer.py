@@ -62,7 +62,7 @@ def things_of(p):
 
 
 def root_of(p, node, tenant):
-    return Root(p.a.bin, p.home, f"{node.home}/admin.sock", node.url, tenant)
+    return Root(p.a.bin, p.home, node.admin, node.url, tenant)
 
 
 def export(p, key, skill):

@@ -127,6 +127,7 @@ async def run(nodes: Nodes, old: str) -> None:
 
     for node in NODES:
         nodes.cluster[node].kill9()
+    nodes.cluster[victim].programs = nodes.deployment.version.programs
     await asyncio.gather(*(asyncio.to_thread(nodes.cluster[node].start) for node in NODES))
     await nodes.check_listed("after a restart of all nodes, the logs give the catalogue again", SKILLS, NODES)
     nodes.cluster.run("n1", "tenant", "delete", TENANT, "--yes")
@@ -137,7 +138,7 @@ def main() -> int:
     a = arguments(__doc__, old="")
     report = Report("catalogue-nodes")
     old = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    with deployed(a) as deployment:
+    with deployed(a, own_ca=True) as deployment:
         asyncio.run(run(Nodes(report, deployment), str(old)))
     return report.finish()
 

@@ -195,9 +195,11 @@ def main():
             storm = Storm(cluster, home, calls)
             try:
                 storm.run(rounds)
-                queues = [cluster.json(node, "queue", "ls") for node in NODES]
-                report.check("each node lists the queue", all(found and len(found) == 1 for found in queues))
-                report.check("and shows it", all(cluster.json(node, "queue", "show", "acme/storm") for node in NODES))
+                lists = [cluster.run(node, "queue", "ls", "-o", "name") for node in NODES]
+                is_listed = all(done.returncode == 0 and len(done.stdout.split()) == 1 for done in lists)
+                report.check("each node lists the queue", is_listed)
+                shown = [cluster.run(node, "queue", "show", "acme/storm").returncode for node in NODES]
+                report.check("and shows it", shown == [0] * len(NODES), shown)
             finally:
                 for place in range(len(storm.children)):
                     storm.kill(place)

@@ -93,6 +93,7 @@ def race(
     if killer:
         killer.end()
         report.check("nodes were killed meanwhile", killer.kills > 0, f"{killer.kills} kills")
+        report.check("and have all started again", len(cluster.running()) == len(NODES))
     done = lines[-1] if lines else "nothing was said"
     found = sum(line.startswith("ROUND") for line in lines)
     report.check(f"{what}: {agents} agents, one group after each round", status == 0 and found == rounds, done)

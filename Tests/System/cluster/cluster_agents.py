@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Published agents on three real nodes (ops/dev/cluster): a Skytale pair and slim-bindings 1.4.1 and 3.3.8 in all four
+"""Published agents on three real nodes: a Skytale pair and slim-bindings 1.4.1 and 3.3.8 in all four
 scenarios, the ends of each on different nodes and the owner of the channel on the third, by the same drivers as on one
 node: each alone (with --counts proof), all at once, and while a fourth node joins and one hands its slots over and
 leaves.

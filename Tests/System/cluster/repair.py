@@ -83,7 +83,7 @@ class Trial:
         for channel, outcome in self.last_reads.items():
             print(f"     the last read of {channel}: {outcome}; {self.c.json('n1', 'ring', 'owner', channel)}")
         for node in NODES:
-            print(*(self.data(node).parent / "log").read_text().splitlines()[-20:], sep="\n")
+            print(*self.c[node].log().splitlines()[-20:], sep="\n")
 
     def is_read(self, channel: str) -> bool:
         got: list[bytes] = []
@@ -147,7 +147,7 @@ class Trial:
         self.r.number(f"{self.flips} flips in files of runs: {self.metric('repair_runs_total'):.0f} runs fetched")
         self.r.check("no reader was told of damage", not self.refused, self.refused[:1])
         self.r.check("no chain differs", self.metric("scrub_different_chains") == 0)
-        self.expect("channel verify finds nothing", lambda: self.c.json("n1", "channel", "verify"))
+        self.expect("channel verify finds nothing", lambda: self.c.run("n1", "channel", "verify").returncode == 0)
         self.expect("each slot has its copies", lambda: whole(self.c))
         self.stop()
         # A copy whose last record is damaged when its owner claims it is sent anew, into RocksDB's tables.
@@ -162,7 +162,7 @@ class Trial:
         flip(current, 0)
 
     def has_said_cure(self) -> bool:
-        return CURE in (self.data().parent / "log").read_text()[-1_000:]
+        return CURE in self.c[VICTIM].log()[-1_000:]
 
     def no_good_copy(self) -> None:
         channel = self.channels[VICTIM]

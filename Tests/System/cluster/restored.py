@@ -190,6 +190,7 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
             reader.lost_from,
         )
         checked = c.json("n2", "check")
+        r.check("check finds nothing bad", all(row["result"] != "bad" for row in checked), checked)
         r.check(
             "check asks to repeat the other revocations", [x for x in checked or [] if x["check"] == "restore"], checked
         )

@@ -16,6 +16,7 @@ cannot prove that there is none, and `ring owner` shows the cause.
 # seconds = 3600
 # ///
 
+import json
 import pathlib
 import sys
 
@@ -94,13 +95,20 @@ def versions(r: Report, c: Cluster, old: str, new: str) -> None:
     channels = [used_channel(r, c, node) for node in NODES]
     steps = [("n2", new), ("n3", new), ("n1", new), ("n3", old), ("n1", old), ("n1", new), ("n3", new)]
     running = dict.fromkeys(NODES, old)
+    c.programs = pathlib.Path(new).resolve()
+
+    def cluster_version(name: str) -> object:
+        """Only the present `posthouse` prints it."""
+        done = c.tool("ring", "show", "--here", "-o", "json", "--admin-socket", c[name].admin)
+        return json.loads(done.stdout)["cluster_version"]
+
     for sequence, (node, programs) in enumerate(steps, 2):
         c[node].restart(programs=programs)
         running[node] = programs
         r.check("all replicas are in sync", poll(120, lambda: whole(c), 0.2))
 
         def follows() -> bool:
-            shown = [c.json(name, "ring", "show", "--here")["cluster_version"] for name in NODES]
+            shown = [cluster_version(name) for name in NODES]
             return not any(shown) if old in running.values() else all(shown)
 
         r.check("there is a cluster version only while no node is old", poll(30, follows, 0.2))

@@ -151,7 +151,7 @@ def main() -> int:
         request = urllib.request.Request(f"http://{c['n1'].http}/v1/relays")
         request.add_header("Authorization", "Bearer " + tenant["api_key"])
         relays = json.loads(urllib.request.urlopen(request, timeout=10).read())["relays"]
-        r.check("GET /v1/relays lists the nodes with region, zone and addresses",
+        r.check("GET /v1/relays lists the nodes with region and addresses",
                 [n["name"] for n in relays] == everyone and all(
                     n["region"] == "local" and n["grpc"] == c[n["name"]].grpc
                     and n["available"] for n in relays), relays)

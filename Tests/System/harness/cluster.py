@@ -31,11 +31,11 @@ EMBEDDED = "cluster.metadata=embedded"
 # For tests of a node that is away with its slots, and of the commands that give such a node up.
 NO_FAILOVER = "cluster.failover_after=0s"
 # The few connections of a test meet on different loops, so what crosses loops is tested too.
-DEFAULTS = ("cluster.profile=local", "loop_block=1")
+DEFAULTS = ("cluster.profile=local", "loop_block=1", "loops=2")
 # The default of users. It has longer timeouts than the profile of the tests.
 LAN = "cluster.profile=lan"
-# For measurements: connections that come together share a loop, as they do for users.
-SHARED_LOOPS = "loop_block="
+# Measurements have the loops that users have.
+MEASURED = ("loop_block=", "loops=")
 
 
 class Cluster:
@@ -72,7 +72,8 @@ class Cluster:
         self.nodes: dict[str, ClusterNode] = {}
         self._first_count = nodes
         self._regions = regions
-        self._own_ca = own_ca
+        # h3_node.py changes command lines, and a managed node has no settings there.
+        self._own_ca = own_ca or "POSTHOUSE_TEST_HTTP3" in os.environ
         self._certificate_life = certificate_life
         self._client_files = certificates(str(self.home)) if tls else None
         self._made: list[ClusterNode] = []

@@ -113,7 +113,7 @@ class ClusterNode(Node):
 
     def stop(self) -> None:
         """Sends SIGTERM to a node that runs, and waits for the end of its drain."""
-        if self.running() and self.terminate(120) is None:
+        if self.running() and self.terminate(30) is None:
             raise TimeoutError(f"{self.name} does not stop; its log ends: {self.log()[-2000:]}")
         self.kill9()
 

@@ -36,6 +36,9 @@ def start_bridge(programs: str, folder: str, place: str) -> None:
 
 def main() -> None:
     programs, folder, *words = sys.argv[1:]
+    for key, flag in (("grpc", "--grpc"), ("tls.cert", "--cert")):
+        for at in [at for at, word in enumerate(words) if word.startswith(f"{key}=")]:
+            words[at - 1 : at + 1] = [flag, words[at].removeprefix(f"{key}=")]
     # A node with its own certificate or with a predecessor's sockets stays as it is.
     if "--grpc" in words and not {"--cert", "--quic", "--takeover"} & set(words) and "LISTEN_FDS" not in os.environ:
         at = len(words) - words[::-1].index("--grpc")

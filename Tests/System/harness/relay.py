@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from harness.certificates import certificates
-from harness.cluster import SHARED_LOOPS, Cluster
+from harness.cluster import MEASURED, Cluster
 from harness.cluster_node import ClusterNode, parse_settings
 from harness.credentials import Root
 from harness.node import ROOT, Report, poll
@@ -65,14 +65,16 @@ class Relay:
         self._cluster: Cluster | None = None
         if count == 1:
             node = ClusterNode(old or programs, "n1", keep=keep)
-            node.settings |= parse_settings(settings)
+            node.settings |= parse_settings(["registry.listen=off", *settings])
             node.limit_mib = limit_mib
             if tls:
                 node.serve_tls(*certificates(self._folder))
             self.nodes = {"n1": stack.enter_context(node)}
             return
         a = argparse.Namespace(bin=old or programs, keep=keep)
-        cluster = stack.enter_context(Cluster(a, Report("relay"), SHARED_LOOPS, *settings, nodes=0, own_ca=bool(old)))
+        cluster = stack.enter_context(
+            Cluster(a, Report("relay"), *MEASURED, *settings, nodes=0, tls=tls, own_ca=bool(old))
+        )
         for number in range(1, count + 1):
             node = cluster.node(f"n{number}")
             node.limit_mib = limit_mib

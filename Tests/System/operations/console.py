@@ -141,7 +141,7 @@ def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key:
         for _ in range(200):
             burst.publish("acme/build/results", mls_application(bytes(100_000)))
         burst.finish()
-        registering = threading.Thread(target=skills, args=(c, "n2", "register", "agent-7", "translate"))
+        registering = threading.Thread(target=skills, args=(c["n2"], "register", "agent-7", "translate"))
         registering.start()
         names = tab.page.locator("#channels td:first-child")
         report.check("channels in the order of their rates", tab.until(lambda: names.all_inner_texts() == list(rates)))
@@ -221,7 +221,9 @@ def upheavals(report: Report, c: Cluster, tab: Tab, token: str) -> None:
 
 
 def three_nodes(report: Report, a: argparse.Namespace, browser: Browser) -> None:
-    with Cluster(a, report, EMBEDDED, NO_FAILOVER, "cluster.zone=z1", nodes=1, regions=["local"]) as c:
+    # The console requires a token even where the node trusts loopback.
+    settings = (EMBEDDED, NO_FAILOVER, "admin_loopback=trusted", "cluster.zone=z1")
+    with Cluster(a, report, *settings, nodes=1, regions=["local"]) as c:
         for number in (2, 3):
             c.add(f"n{number}", f"cluster.zone=z{number}")
         c.settle()

@@ -7,6 +7,7 @@
 # seconds = 300
 # ///
 
+import json
 import re
 import subprocess
 import sys
@@ -32,6 +33,9 @@ def main():
                 *lines, last = (up.stdout.readline() for _ in range(4))
                 names = tuple(re.findall(r"NODE (\w+) grpc=\S+ http=\S+ registry=\S+ admin=", "".join(lines)))
                 report.check("a line for each node, and then READY", (names, last) == (NODES, "READY\n"), lines)
+                asked = [f"{a.bin}/posthouse", "ring", "show", "-o", "json", "--admin-socket", f"{home}/n1/admin.sock"]
+                shares = sorted(node["slots"] for node in json.loads(subprocess.check_output(asked))["nodes"])
+                report.check("nodes that join at once get equal shares", shares == [1365, 1365, 1366], shares)
                 run("kill", "n2")
                 report.check("status shows a killed node", lines[1].strip() + " down" in run("status"))
                 report.check("it starts again at the same addresses", run("start", "n2") == lines[1])

@@ -25,7 +25,7 @@ OWNER_TIMEOUT = 2
 
 def add(f: Cluster, name: str, *settings: str) -> Node:
     """Starts a node in the region that its name begins with."""
-    return add_in_region(f, name, *settings)
+    return add_in_region(f, name, f"cluster.zone={name[:2]}", *settings)
 
 
 def votes(r: Report, f: Cluster) -> None:

@@ -69,7 +69,7 @@ def records(p):
 
 
 def verification(p):
-    root = Root(p.a.bin, p.home, f"{p.host.home}/admin.sock", p.host.url)
+    root = Root(p.a.bin, p.home, p.host.admin, p.host.url)
     p.serve(p.host, None, "sign", root.create("worker", "--serve", "sign"), description="Signs contracts")
     p.host.posthouse("federation", "export", "acme/sign", "away", "--description", "Unsigned")
     p.within(5, "a certified worker's skill is imported", lambda: "acme/sign@host" in listed(p.away, p.globex))
