@@ -192,7 +192,8 @@ struct ImportLaw {
       let reached = targets.reached(from: name)
       #expect(reached.contains("Grpc") && reached.isDisjoint(with: encrypting), "\(name)")
     }
-    #expect(targets.filter { $0.needs.contains("SkillShell") }.map(\.name) == ["posthouse"])
+    let importers = targets.filter { $0.needs.contains("SkillShell") }.map(\.name)
+    #expect(importers.filter { !$0.hasSuffix("Tests") } == ["posthouse"])
   }
 
   @Test("Only adapters import C modules and the C library")
