@@ -50,11 +50,17 @@ jobs:
           path: build/release
           if-no-files-found: error
           overwrite: true
-      - run: make test-all POSTHOUSE_RELEASE="$PWD/build/release"
+      - run: echo "POSTHOUSE_RELEASE=$PWD/build/release" >>"$GITHUB_ENV"
+      - run: make test-all
       # On x86-64 this includes Windows in Wine, and the other beds of ops/dev/beds.
       - run: ops/dev/test 'helm-*' compose gateway-image release-roots soak platforms wheel-choice windows-python
-        env:
-          POSTHOUSE_RELEASE: build/release
+      - run: make --silent verdict >"build/VERDICT-$(uname -m).txt"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: verdict-${{ matrix.runner }}
+          path: build/VERDICT-*.txt
+          if-no-files-found: error
+          overwrite: true
 
   platforms:
     needs: build
@@ -96,7 +102,12 @@ jobs:
       - uses: actions/download-artifact@v8
         with:
           name: publication
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "$GITHUB_REF_NAME" --notes-file notes.md files/*
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: verdict-*
+          merge-multiple: true
+          path: verdicts
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "$GITHUB_REF_NAME" --notes-file notes.md files/* verdicts/VERDICT-*.txt
         env:
           GH_REPO: ${{ github.repository }}
           GH_TOKEN: ${{ github.token }}
