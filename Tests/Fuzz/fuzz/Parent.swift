@@ -136,7 +136,9 @@ final class Parent {
   // MARK: what is shown
 
   private func finish(_ name: String, _ passed: Bool, _ facts: String) {
-    let line = "\(passed ? "PASS" : "FAIL") \(name): \(facts)"
+    // A line that begins with FAIL fails its row, but the self-check must find its faults.
+    let failure = options.selfCheck ? "FOUND" : "FAIL"
+    let line = "\(passed ? "PASS" : failure) \(name): \(facts)"
     verdicts.append(Verdict(name: name, passed: passed, line: line))
     print(line)
     fflush(nil)
