@@ -14,6 +14,11 @@ With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a fail
 # cores = 1.5
 # [queue-backlog]
 # shows = "a backlog within a memory limit: restart, work, purge, failover"
+# args = "--jobs 200000 --limit-mib 128"
+# seconds = 900
+# [queue-backlog-full]
+# shows = "two million jobs within 512 MiB"
+# tier = "proof"
 # seconds = 3600
 # [queue-backlog-short]
 # shows = "a short form of queue-backlog"
