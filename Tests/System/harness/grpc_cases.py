@@ -13,7 +13,7 @@ import time
 import grpc
 from grpc_tools import protoc
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+HERE = os.path.dirname(os.path.realpath(__file__))
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(HERE)))
 CASES = []
 

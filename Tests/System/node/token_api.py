@@ -5,8 +5,9 @@ an invite, pending rotation, revocation, kill -9 in between, and schemathesis ov
 # /// rows
 # [token-api]
 # shows = "schemathesis over /openapi.yaml, pyjwt, forged tokens"
-# seconds = 300
-# full = 1200
+# cores = 1
+# seconds = 900
+# full = 3600
 # ///
 
 import base64

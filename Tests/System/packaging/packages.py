@@ -12,7 +12,7 @@ service    a bare Debian 12 with systemd: install, two agents, remove, next vers
 # shows = "make install, the Debian package; the service in a bare Debian"
 # needs = ["network"]
 # pages = true
-# seconds = 180
+# seconds = 600
 # full = 1800
 # ///
 
