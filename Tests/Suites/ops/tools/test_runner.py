@@ -62,7 +62,7 @@ class Repository(unittest.TestCase):
         return output
 
     def states(self, status):
-        lines = re.findall(r"^(\w+) +(\w+) +\w+ +(?:test|proof) ", self.expect(status, "--verdict"), re.M)
+        lines = re.findall(r"^(\w+) +(\w+) +\w+ +(?:test|proof)(?: |$)", self.expect(status, "--verdict"), re.M)
         return {row: state for state, row in lines}
 
     def ran(self):
