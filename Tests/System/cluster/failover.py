@@ -74,7 +74,7 @@ def one_round(r: Report, nodes: Cluster, agents: Agents, fault: str, pause: floa
     r.check(f"{title}: ten producers publish", go_on(producers) and nodes.succeeds(near, "tenant", "create", org))
 
     began = time.monotonic()
-    mend = strike(nodes, victim, fault)
+    repair = strike(nodes, victim, fault)
     try:
         r.check(f"{title}: its channels accept again", go_on(outside))
         waits = max(p.longest_wait(began) for p in outside), max(p.longest_wait(began) for p in bystanders)
@@ -101,7 +101,7 @@ def one_round(r: Report, nodes: Cluster, agents: Agents, fault: str, pause: floa
             said = nodes.nodes[victim].log(), readiness(nodes[victim])
             r.check(f"{title}: its log and /readyz say so", all("the disk hangs" in text for text in said), said[1])
     finally:
-        mend()
+        repair()
     await_return(nodes, title, near, producers)
     r.check(f"{title}: all producers go on", go_on(producers))
     if fault == "pause":

@@ -32,9 +32,9 @@ EMBEDDED = "cluster.metadata=embedded"
 NO_FAILOVER = "cluster.failover_after=0s"
 # The few connections of a test meet on different loops, so what crosses loops is tested too.
 DEFAULTS = ("cluster.profile=local", "loop_block=1", "loops=2")
-# The default of users. It has longer timeouts than the profile of the tests.
+# The profile that users get by default. Its timeouts are longer than those of the profile `local`.
 LAN = "cluster.profile=lan"
-# Measurements have the loops that users have.
+# A benchmark or a test of load resets the two settings of loops in `DEFAULTS` to what users get.
 MEASURED = ("loop_block=", "loops=")
 
 
@@ -42,7 +42,7 @@ class Cluster:
     """Use it as a context manager, which begins with the nodes n1 to nNODES at rest.
 
     `settings` are KEY=VALUE texts for every node that is added. The nodes take turns in `regions`.
-    `own_ca` sets the cluster up by hand, with `posthouse tls issue` and seeds. Earlier releases know no other way.
+    `own_ca` sets the cluster up by hand, with `posthouse tls issue` and seeds. Releases before 0.4.0 require that.
     `tls` gives agents listeners with a certificate of the test's own. A managed cluster has its edge in any case.
     `programs` is the version that nodes begin with; by default that of --bin.
     `lan` puts each node into a network namespace of its own.
@@ -221,8 +221,7 @@ class Cluster:
         names = self.running()
         if not settled(self, names):
             return False
-        first = self[names[0]]
-        if len(names) > 1 and first.settings.get("cluster.copies") != "false" and not whole(self, first.name):
+        if len(names) > 1 and not whole(self, names[0]):
             return False
         return len(names) < 3 or all(checks(self, name).get("metadata", {}).get("result") == "ok" for name in names)
 

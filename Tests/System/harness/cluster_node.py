@@ -55,7 +55,7 @@ class ClusterNode(Node):
         self.settings = {"node_name": name} | {key: self.new_address() for key in ("grpc", "http", "registry.listen")}
         if host != LOOPBACK:
             self.settings["insecure"] = "true"
-        # These win over `settings`, also on a managed node.
+        # These win over `settings`. On a managed node, an empty override leaves the stored value in force.
         self.overrides: dict[str, str] = {}
         # A command that runs the node's command, for example in a namespace.
         self.prefix: list[str] = []
