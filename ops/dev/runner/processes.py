@@ -20,6 +20,8 @@ from runner.steps import Step
 NAMESPACES = ("unshare", "--pid", "--fork", "--mount-proc", "--kill-child")
 # Programs such as faketime name their semaphores by process ids, which repeat in each row.
 OWN_SHARED_MEMORY = "mount -t tmpfs shm /dev/shm"
+# Where Linux shares the processor among sessions, only the session's own priority counts against other sessions.
+LOWEST_PRIORITY = ("nice", "-n", "19", "bash", "-c", 'echo 19 2>/dev/null >/proc/self/autogroup; exec "$@"', "bash")
 # The variables by which ops/dev/lib.sh chooses a build.
 BUILD_VARIABLES = {
     "unoptimised": {"POSTHOUSE_UNOPTIMISED": "1"},
@@ -113,16 +115,18 @@ class Processes:
 
     def _command(self, job: Step | Row) -> list[str]:
         if isinstance(job, Step):
-            # Where Linux shares the processor among sessions, only the session's own priority counts against rows.
-            return ["nice", "-n", "19", "bash", "-c", f"echo 19 2>/dev/null >/proc/self/autogroup; exec {job.run}"]
+            return [*LOWEST_PRIORITY, "bash", "-c", f"exec {job.run}"]
+        return [*(LOWEST_PRIORITY if job.patient else ()), *self._row_command(job)]
+
+    def _row_command(self, row: Row) -> list[str]:
         # At SIGABRT, Python prints where each of its threads stands. The shell stays, to reap orphans as process 1.
-        limit = f"timeout --foreground --signal=ABRT --kill-after=2 {job.seconds}"
-        script = f". ops/dev/lib.sh; {limit} {job.run}; exit $?"
+        limit = f"timeout --foreground --signal=ABRT --kill-after=2 {row.seconds}"
+        script = f". ops/dev/lib.sh; {limit} {row.run}; exit $?"
         if not self._is_isolated:
             return ["bash", "-c", script]
         isolated = ["setpriv", "--pdeathsig", "KILL", *NAMESPACES]
         script = f"{OWN_SHARED_MEMORY}; {script}"
-        if "network" in job.needs:
+        if "network" in row.needs:
             return [*isolated, "bash", "-c", script]
         return [*isolated, "--net", "bash", "-c", f"ip link set lo up; {script}"]
 

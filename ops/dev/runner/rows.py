@@ -57,8 +57,10 @@ class Row:
     pages: bool = False
     # Its share of the processor. Most rows mostly wait.
     cores: float = 0.5
-    # Whether it measures time, so that nothing may run beside it.
+    # Whether it measures time, so that only work at the lowest priority may run beside it.
     alone: bool = False
+    # Whether it only computes, so that no delay changes its result. It runs at the lowest priority, as builds do.
+    patient: bool = False
 
     def __post_init__(self) -> None:
         if self.tier not in TIERS:
@@ -67,6 +69,8 @@ class Row:
             raise ValueError(f"the build {self.build!r} is none of {', '.join(BUILDS)}")
         if unknown := [need for need in self.needs if not NEEDS.fullmatch(need)]:
             raise ValueError(f"the need {unknown[0]!r} is unknown")
+        if self.alone and self.patient:
+            raise ValueError("a row that measures time cannot be patient")
         if self.seconds <= 0 or self.cores <= 0:
             raise ValueError("seconds and cores must be above 0")
 

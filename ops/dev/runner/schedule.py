@@ -1,6 +1,7 @@
 """Decides which steps and rows start next.
 
 Steps run at the lowest priority, on whatever the rows leave of the processor, so only rows count against the cores.
+Patient rows have that priority too. They come last, and use the time in which the rows that run alone wait.
 """
 
 from collections.abc import Mapping
@@ -32,8 +33,7 @@ class Schedule:
             self._steps.remove(step)
             self._running.append(step)
             return step
-        # A row that runs alone leaves most of the processor idle, so it waits until no other row can start.
-        for row in sorted(self._rows, key=lambda row: row.alone):
+        for row in sorted(self._rows, key=lambda row: (row.patient, row.alone)):
             if self._admits_row(row):
                 self._rows.remove(row)
                 self._running.append(row)
@@ -59,9 +59,10 @@ class Schedule:
     def _admits_row(self, row: Row) -> bool:
         if steps_before(row) & self._unfinished:
             return False
-        if row.alone:
-            return not self._running
         beside = [job for job in self._running if isinstance(job, Row)]
-        if any(other.alone for other in beside):
+        if row.alone:
+            return all(other.patient for other in beside)
+        if any(other.alone for other in beside) and not row.patient:
             return False
+        beside = [other for other in beside if not other.alone]
         return not beside or sum(max(one.cores, self._least_cores) for one in (row, *beside)) <= self._cores

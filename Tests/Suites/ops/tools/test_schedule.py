@@ -12,6 +12,7 @@ from runner.steps import Step, steps_before, steps_for  # noqa: E402
 
 
 def random_row(draw, name):
+    kind = draw.choices(["plain", "alone", "patient"], [6, 1, 2])[0]
     return Row(
         name,
         "area",
@@ -22,7 +23,8 @@ def random_row(draw, name):
         programs=draw.choice([(), ("A",)]),
         needs=draw.choice([(), ("root", "network"), ("module",), ("release 3eed38b",)]),
         cores=draw.choice([0.5, 1, 1.5, 4]),
-        alone=draw.random() < 0.1,
+        alone=kind == "alone",
+        patient=kind == "patient",
     )
 
 
@@ -31,6 +33,15 @@ class Schedules(unittest.TestCase):
         for seed in range(300):
             with self.subTest(seed):
                 self.run_seed(random.Random(seed))
+
+    def test_patient_rows_wait_for_the_row_that_runs_alone_and_fill_the_cores_beside_it(self):
+        kinds = {"p1": {"patient": True}, "p2": {"patient": True}, "timed": {"alone": True}, "x": {}, "y": {}}
+        rows = {name: Row(name, "area", "shows", "true", 9, build="none", cores=1, **kinds[name]) for name in kinds}
+        schedule = Schedule([], list(rows.values()), cores=2, least_cores=0, durations={})
+        self.assertEqual([row.name for row in iter(schedule.start_next, None)], ["x", "y"])
+        schedule.finish(rows["x"])
+        schedule.finish(rows["y"])
+        self.assertEqual([row.name for row in iter(schedule.start_next, None)], ["timed", "p1", "p2"])
 
     def run_seed(self, draw):
         rows = [random_row(draw, f"r{number}") for number in range(draw.randint(1, 20))]
@@ -41,9 +52,10 @@ class Schedules(unittest.TestCase):
                 if isinstance(job, Row):
                     self.assertLessEqual(steps_before(job), set(done))
                 running.append(job)
-            beside = [job for job in running if isinstance(job, Row)]
-            self.assertTrue(len(beside) <= 1 or sum(row.cores for row in beside) <= 2)
-            self.assertTrue(len(running) == 1 or not any(row.alone for row in beside))
+            sharing = [job for job in running if isinstance(job, Row) and not job.alone]
+            self.assertTrue(len(sharing) <= 1 or sum(row.cores for row in sharing) <= 2)
+            hurried = [job for job in running if isinstance(job, Row) and not job.patient]
+            self.assertTrue(len(hurried) == 1 or not any(row.alone for row in hurried))
             self.assertLessEqual(sum(isinstance(job, Step) and job.compiles for job in running), 1)
             job = running.pop(draw.randrange(len(running)))
             if isinstance(job, Step) and draw.random() < 0.1:
