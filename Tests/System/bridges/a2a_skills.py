@@ -40,7 +40,6 @@ from posthouse.integrations._a2a_bridge.backend import A2aBackend  # noqa: E402
 from posthouse.integrations._a2a_bridge.parts import to_parts  # noqa: E402
 from posthouse.integrations._bridge import server as bridge_server  # noqa: E402
 
-RELEASE = "d2d7aae"
 COMPLETED = types.TaskState.TASK_STATE_COMPLETED
 PICTURE = File(b"\x89PNG\r\n", "map.png")
 
@@ -510,7 +509,7 @@ async def plain_callers_tasks(case, stage):
 @functools.cache
 def released():
     """The adapter of version 0.2.0, on this version's agent. skill_versions.py tests the agents."""
-    path = source_of(RELEASE) / "python/posthouse/integrations/a2a_skill.py"
+    path = source_of("0.2.0") / "python/posthouse/integrations/a2a_skill.py"
     spec = importlib.util.spec_from_file_location("posthouse.integrations.released", path)
     module = importlib.util.module_from_spec(spec)
     exec(path.read_text().replace(".._worker import", "..call import"), vars(module))

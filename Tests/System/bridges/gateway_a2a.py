@@ -1,7 +1,5 @@
 #!/usr/bin/env python3
-"""The client of a2a-sdk at two gateways in turn: jobs as tasks, bridged agents, cards, and users who stay apart.
-
---old DIR  the programs and the library of 0.3.0; without it they are built from the repository's history"""
+"""The client of a2a-sdk at two gateways in turn: jobs as tasks, bridged agents, cards, and users who stay apart."""
 
 # /// rows
 # [defaults]
@@ -14,7 +12,7 @@
 # shows = "no front reaches a bridge of 0.3.0"
 # args = "--only older_bridges"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
@@ -25,7 +23,6 @@ import contextlib
 import itertools
 import json
 import logging
-import pathlib
 import shutil
 import sys
 import traceback
@@ -40,11 +37,11 @@ from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.utils import errors, signing
 from harness.assistant import Program
 from harness.gateway import Gateway, Replicas, bearer
-from harness.history import build_release, source_of
+from harness.history import released
 from harness.node import ROOT, Report, poll
 from harness.package import run_cases, use_package
 
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__)
 
 
 from posthouse import Agent, Ask, BlockingAgent, Caller  # noqa: E402
@@ -52,7 +49,6 @@ from posthouse.integrations import a2a_skill  # noqa: E402
 from posthouse.integrations._a2a_bridge import owners, wire  # noqa: E402
 from posthouse.testing import Relay  # noqa: E402
 
-RELEASE = "3eed38b"
 STATE = types.TaskState
 CARD = "/.well-known/agent-card.json"
 # The agents store push configurations but have no sender, so no request goes to these addresses.
@@ -356,13 +352,10 @@ def older_bridges(case):
         found = replies(skill, value)
         case.check(title, all("form of a bridge's request" in one for one in found), found)
 
-    programs = ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
     relay = case.enter_context(Relay())
     credential = relay.credential("worker", "*")
     line = [sys.executable, "-P", ROOT / "Tests/System/harness/bridge_peer.py", "a"]
-    library = pathlib.Path(programs, "libposthouse_agent.so").resolve()
-    package = {"PYTHONPATH": str(source_of(RELEASE) / "python"), "POSTHOUSE_AGENT_LIBRARY": str(library)}
-    bridges = Program(case, line, {"CREDENTIAL": credential}, **package)
+    bridges = Program(case, line, {"CREDENTIAL": credential}, **released("0.3.0").variables)
     worker = case.enter_context(BlockingAgent(credential=credential))
     worker.skill("mail")(lambda call: "delivered")
     worker.start()

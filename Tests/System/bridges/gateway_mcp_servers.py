@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
-"""Bridged MCP servers through two gateways that take turns, for the official client and for plain HTTP.
-
---old DIR  the released library; without it, it is built from the repository's history"""
+"""Bridged MCP servers through two gateways that take turns, for the official client and for plain HTTP."""
 
 # /// rows
 # [gateway-mcp-servers]
 # shows = "bridged MCP servers at two gateways; 0.3.0 refuses"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # pages = true
 # cores = 1.5
 # seconds = 3600
@@ -26,15 +24,14 @@ import warnings
 from typing import Annotated
 from unittest import mock
 
-from harness.deployment import Version
 from harness.gateway import Gateway, bearer
-from harness.history import build_release, source_of
+from harness.history import released
 from harness.mcp_sdk import use_sdk
 from harness.node import ROOT, Report
 from harness.package import use_package
 
 TITLE = "gateway-mcp-servers"
-ARGUMENTS = use_package(__doc__, sdk="gateway", old="")
+ARGUMENTS = use_package(__doc__, sdk="gateway")
 use_sdk(ARGUMENTS.sdk, TITLE)
 
 import httpx2  # noqa: E402
@@ -47,7 +44,6 @@ from posthouse.integrations._mcp_bridge import detached  # noqa: E402
 from posthouse.testing import Relay  # noqa: E402
 from pydantic import Field  # noqa: E402
 
-RELEASE = "3eed38b"
 MODERN = "2026-07-28"
 META = {"io.modelcontextprotocol/protocolVersion": MODERN, "io.modelcontextprotocol/clientCapabilities": {}}
 GREETING = {"protocolVersion": "2025-11-25", "capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
@@ -308,9 +304,8 @@ async def sdk1(s):
     s.same("its session is lost", await s.pings(session), [404])
 
 
-async def released(s):
-    old = Version(pathlib.Path(ARGUMENTS.old).resolve(), source_of(RELEASE) / "python")
-    _, journal = await s.spawn(sys.executable, old.variables)
+async def old_worker(s):
+    _, journal = await s.spawn(sys.executable, released("0.3.0").variables)
     tried = [await s.pay(MODERN, "lamp"), await s.post(None, "initialize", **GREETING)]
     s.same("0.3.0 refuses a user", {one.last["error"]["data"]["posthouse"]["code"] for one in tried}, {"unimplemented"})
     s.same("the tool has not run", "lamp" in journal.read_text(), False)
@@ -332,7 +327,7 @@ async def killed(s):
 
 
 async def run(report, relay, gateways):
-    for scene in (official, users, mistakes, cancellations, bounds, sdk1, released, killed):
+    for scene in (official, users, mistakes, cancellations, bounds, sdk1, old_worker, killed):
         async with asyncio.timeout(180), Stage(report, relay, gateways, scene.__name__) as stage:
             await scene(stage)
 
@@ -341,7 +336,6 @@ def main():
     report = Report(TITLE)
     warnings.filterwarnings("ignore", ".*(deprecated|is removed)")
     logging.disable(logging.INFO)
-    ARGUMENTS.old = ARGUMENTS.old or build_release(RELEASE, "posthouse_agent")
     with Relay() as relay, contextlib.ExitStack() as stack:
         options = (relay.credential("gateway"), "--skill", "acme/*", "--protocols", "mcp", "--max-result-mib", "2")
         gateways = [stack.enter_context(Gateway(*options)) for _ in range(2)]

@@ -1,11 +1,15 @@
 #!/usr/bin/env python3
-"""Partners pay for their calls. Usage by skill and caller, and the access log, outlast restarts and failovers.
-
-With --old, the folder of the programs of 0.3.0, a cluster also has a node of that version."""
+"""Partners pay for their calls. Usage by skill and caller, and the access log, outlast restarts and failovers."""
 
 # /// rows
 # [call-usage]
 # shows = "partners pay for their calls; usage by skill and caller; the access log"
+# seconds = 420
+# [usage-versions]
+# shows = "usage is counted beside a node of 0.3.0"
+# args = "--only upgrade"
+# area = "upgrades"
+# needs = ["release 0.3.0"]
 # seconds = 420
 # ///
 
@@ -19,11 +23,12 @@ import tempfile
 
 from harness.cluster import Cluster
 from harness.credentials import Root
+from harness.history import released
 from harness.node import Node, poll
 from harness.package import SOON, code_of, raised, run_cases, use_package
 from harness.prometheus import Scrape
 
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__)
 
 from posthouse import BlockingAgent  # noqa: E402
 
@@ -207,7 +212,8 @@ def failover(case):
 
 
 def upgrade(case):
-    fleet = case.enter_context(Cluster(ARGUMENTS, case.report, nodes=2, own_ca=True, programs=ARGUMENTS.old))
+    old = released("0.3.0").programs
+    fleet = case.enter_context(Cluster(ARGUMENTS, case.report, nodes=2, own_ca=True, programs=old))
 
     def run(name, programs):
         fleet[name].restart(programs=programs)
@@ -218,11 +224,11 @@ def upgrade(case):
     counts = call_everywhere(case, fleet, fleet.name_of("n1", "h"), partner)
     case.check("the new node counts its queues", poll(SOON, lambda: counts()[0], 0.5))
     case.check("an old owner is named", "upgraded" in fleet.run("n1", "usage", partner, "--calls").stderr)
-    run("n2", ARGUMENTS.old)
+    run("n2", old)
     run("n2", ARGUMENTS.bin)
     case.check("its rows have waited for the upgrade", poll(60, lambda: 0 < counts()[0] == counts()[1], 1), counts())
 
 
 if __name__ == "__main__":
-    CASES = [partners, guests, access_log, stalled_reader, failover] + [upgrade] * bool(ARGUMENTS.old)
+    CASES = [partners, guests, access_log, stalled_reader, failover] + [upgrade] * (ARGUMENTS.only == "upgrade")
     sys.exit(run_cases("call-usage", ARGUMENTS, CASES))

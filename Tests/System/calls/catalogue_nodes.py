@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
-"""The catalogue at three nodes: large schemas, no idle traffic, restarts, a failover, and a node of version 0.2.0.
-
---old DIR  the released programs; without it they are built from the repository's history"""
+"""The catalogue at three nodes: large schemas, no idle traffic, restarts, a failover, and a node of version 0.2.0."""
 
 # /// rows
 # [catalogue-nodes]
 # shows = "the catalogue through restarts, a failover and a rollback"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
@@ -25,11 +23,10 @@ from harness.cluster import NODES
 from harness.cluster_views import whole
 from harness.deployment import Deployment, deployed, until
 from harness.etcd import etcd_of
-from harness.history import build_release
+from harness.history import released
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
 
-RELEASE = "d2d7aae"
 TENANT = "shop"
 SKILLS = [f"skill{number}" for number in range(12)]
 LARGE_SCHEMA = {"type": "object", "description": "long " * 10_000}
@@ -135,9 +132,9 @@ async def run(nodes: Nodes, old: str) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__, old="")
+    a = arguments(__doc__)
     report = Report("catalogue-nodes")
-    old = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
+    old = str(released("0.2.0").programs)
     with deployed(a, own_ca=True) as deployment:
         asyncio.run(run(Nodes(report, deployment), str(old)))
     return report.finish()

@@ -28,7 +28,8 @@ from collections.abc import Callable, Iterator
 
 from harness.cluster_views import sent
 from harness.counting_proxy import CountingProxy, counting
-from harness.deployment import Deployment, Peer, Version, deployed, until
+from harness.deployment import Deployment, Peer, deployed, until
+from harness.history import Version
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Node, Report, arguments, poll
 

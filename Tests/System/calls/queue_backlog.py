@@ -5,7 +5,7 @@ work      after kill -9 the backlog is worked off; the queue then stores half as
 purge     after kill -9 the backlog is purged, and its memory and disk space come back
 both      work and purge, each on a copy of one backlog
 failover  the queue's owner, one of three nodes, is killed
-upgrade   version 0.3.0 (--old DIR) stores the backlog, which goes through an upgrade, a rollback and an upgrade
+upgrade   version 0.3.0 stores the backlog, which goes through an upgrade, a rollback and an upgrade
 
 With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a failure."""
 
@@ -29,7 +29,7 @@ With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a fail
 # shows = "a backlog of 0.3.0 opens within 128 MiB, and survives a rollback"
 # args = "--parts upgrade --jobs 200000 --limit-mib 128"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -44,7 +44,7 @@ import sys
 import time
 
 from harness.bulk_jobs import PAYLOAD_BYTES, BulkJobs
-from harness.history import build_release
+from harness.history import released
 from harness.load_meter import LoadReport, echo
 from harness.node import arguments, poll
 from harness.relay import Relay
@@ -238,7 +238,7 @@ def failover(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitSt
 
 
 def upgrade(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitStack) -> None:
-    old = a.old or build_release("3eed38b", "posthoused", "posthouse")
+    old = str(released("0.3.0").programs)
     backlog = Backlog(report, a, stack, old=old)
     asyncio.run(backlog.submit(a.jobs))
     report.memory("version 0.3.0", backlog.node)
@@ -255,7 +255,7 @@ def upgrade(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitSta
 
 
 def main() -> int:
-    a = arguments(__doc__, parts="both,failover", jobs=2_000_000, limit_mib=512, old="", timed=0)
+    a = arguments(__doc__, parts="both,failover", jobs=2_000_000, limit_mib=512, timed=0)
     if a.jobs < 1_000 or a.limit_mib < 1:
         sys.exit("--jobs must be at least 1000, and --limit-mib positive")
     logging.getLogger("posthouse").setLevel(logging.CRITICAL)

@@ -4,7 +4,7 @@ cancelling, status, dead letters, retries and listings. The largest set has --jo
 
 restart   one node is killed twice
 failover  the queue's owner, one of three nodes with TLS, is killed twice
-versions  version 0.3.0 (--old DIR) stores the jobs; an upgrade, a rollback and an upgrade follow, each with changes"""
+versions  version 0.3.0 stores the jobs; an upgrade, a rollback and an upgrade follow, each with changes"""
 
 # /// rows
 # [queue-paging]
@@ -21,7 +21,7 @@ versions  version 0.3.0 (--old DIR) stores the jobs; an upgrade, a rollback and 
 # shows = "jobs of 0.3.0: upgrade, rollback, upgrade"
 # args = "--parts versions"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -39,7 +39,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from harness.history import build_release
+from harness.history import released
 from harness.load_meter import LoadReport
 from harness.node import arguments, poll
 from harness.program import in_parallel
@@ -283,7 +283,7 @@ def failover(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitSt
 
 
 def versions(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitStack) -> None:
-    old = a.old or build_release("3eed38b", "posthoused", "posthouse")
+    old = str(released("0.3.0").programs)
     relay = Relay(stack, a.bin, old=old, keep=a.keep)
     steps = {"upgrade": a.bin, "rollback": old, "second upgrade": a.bin}
     # A purge selects only jobs that still have their requests, and 0.3.0 drops the request of a job that fails.
@@ -292,7 +292,7 @@ def versions(report: LoadReport, a: argparse.Namespace, stack: contextlib.ExitSt
 
 
 def main() -> int:
-    a = arguments(__doc__, parts="restart,failover", jobs=6_000, old="")
+    a = arguments(__doc__, parts="restart,failover", jobs=6_000)
     if a.jobs < 1_000:
         sys.exit("--jobs must be at least 1000")
     logging.getLogger("posthouse").setLevel(logging.CRITICAL)

@@ -2,9 +2,7 @@
 """Parked calls on three nodes with TLS.
 
 parked    10,000 calls ask, and their worker's only slot stays free. All processes are killed before the answers
-versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state"""
 
 # /// rows
 # [queue-questions]
@@ -14,7 +12,7 @@ versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state
 # shows = "saved states meet version 0.3.0"
 # args = "--parts versions"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -30,12 +28,11 @@ import time
 from harness.cluster import NODES
 from harness.cluster_node import ClusterNode
 from harness.cluster_views import whole
-from harness.deployment import Version, deployed, until
-from harness.history import build_release, source_of
+from harness.deployment import deployed, until
+from harness.history import released
 from harness.node import ROOT, Report, arguments
 from harness.rollouts import outcome, stop, upgrade
 
-RELEASE = "3eed38b"
 PROGRAM = [sys.executable, ROOT / "Tests/System/harness/asking_peer.py"]
 SKILL = "approve"
 QUEUE = f"acme/{SKILL}"
@@ -171,14 +168,13 @@ async def versions(report, deployment, old):
 
 
 def main():
-    a = arguments(__doc__, parts="parked", calls=10_000, old="")
+    a = arguments(__doc__, parts="parked", calls=10_000)
     report = Report("queue-questions")
     if "parked" in a.parts.split(","):
         with deployed(a) as deployment:
             asyncio.run(parked(report, deployment, a.calls))
     if "versions" in a.parts.split(","):
-        programs = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-        old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
+        old = released("0.3.0")
         with deployed(a, nodes=old) as deployment:
             asyncio.run(versions(report, deployment, old))
     return report.finish()

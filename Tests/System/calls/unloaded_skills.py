@@ -23,7 +23,8 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from harness.deployment import Deployment, Version, deployed, until
+from harness.deployment import Deployment, deployed, until
+from harness.history import Version
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Node, Report, arguments
 

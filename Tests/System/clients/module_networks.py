@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The module, in Python and in Node.js, treats CA files, forward proxies and wrong ports as the native library does.
 
---old DIR   instead, the node is of version 0.3.0, which has no WebSocket; `--old build` builds it"""
+--only old_node   instead, the node is of version 0.3.0, which has no WebSocket"""
 
 # /// rows
 # [module-networks]
@@ -10,9 +10,9 @@
 # seconds = 400
 # [module-old-node]
 # shows = "the module says that 0.3.0 has no WebSocket"
-# args = "--old build"
+# args = "--only old_node"
 # area = "upgrades"
-# needs = ["module", "release 3eed38b"]
+# needs = ["module", "release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -27,15 +27,14 @@ import threading
 
 from harness.backend import use_backend
 from harness.forward_proxy import ForwardProxy
-from harness.history import build_release
+from harness.history import released
 from harness.node import ROOT
 from harness.package import Case, run_cases, use_package
 from harness.secure_node import SecureNode
 
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__)
 SCRATCH = tempfile.TemporaryDirectory()
 PACKAGE = pathlib.Path(SCRATCH.name, "posthouse")
-RELEASE = "3eed38b"
 HIDDEN = "relay.hidden"
 WORKS = "the call works"
 # Both programs open an agent with each set of variables, and print the result of a call or the error.
@@ -201,7 +200,8 @@ def old_node(case: Case) -> None:
 if __name__ == "__main__":
     use_backend("wasm")
     subprocess.run([ROOT / "ops/dev/node", "--folder", PACKAGE, pathlib.Path(ARGUMENTS.bin).resolve()], check=True)
-    if ARGUMENTS.old:
-        ARGUMENTS.bin = build_release(RELEASE, "posthoused", "posthouse") if ARGUMENTS.old == "build" else ARGUMENTS.old
-    CASES = [old_node] if ARGUMENTS.old else [proxies, ca_files, ports]
+    CASES = [proxies, ca_files, ports]
+    if ARGUMENTS.only == "old_node":
+        ARGUMENTS.bin = str(released("0.3.0").programs)
+        CASES = [old_node]
     sys.exit(run_cases("module-networks", ARGUMENTS, CASES, lanes=2))

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A backup with a file that is cut short, changed or missing is refused by that file's name, and leaves nothing behind.
 
---old DIR|build  tests a backup and a node of version 0.3.0 instead"""
+--only versions  tests a backup and a node of version 0.3.0 instead"""
 
 # /// rows
 # [backup-damage]
@@ -9,9 +9,9 @@
 # seconds = 900
 # [backup-versions]
 # shows = "backups and nodes of 0.3.0"
-# args = "--old build"
+# args = "--only versions"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -23,10 +23,9 @@ import subprocess
 import sys
 
 from harness.cluster import Cluster
-from harness.history import build_release
+from harness.history import released
 from harness.node import Node, Publisher, Report, arguments, poll, read_channel
 
-RELEASE = "3eed38b"
 CHANNEL = "acme/ops/saved"
 MESSAGES = 300
 DAMAGES = {
@@ -47,7 +46,7 @@ def content(folder: pathlib.Path) -> dict[pathlib.Path, bytes]:
     return {path: path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file() and path.name != "LOCK"}
 
 
-def damage(a: argparse.Namespace, r: Report, backup: pathlib.Path) -> None:
+def damage(a: argparse.Namespace, r: Report, backup: pathlib.Path, has_manifest: bool = True) -> None:
     files = content(backup)
     done = run(a.bin, "backup", "verify", backup)
     r.check(
@@ -58,7 +57,7 @@ def damage(a: argparse.Namespace, r: Report, backup: pathlib.Path) -> None:
     wrong = []
     for path, data in files.items():
         for kind, change in DAMAGES.items():
-            if (not data and kind != "missing") or (a.old and UNNOTICED.search(f"{path.name} {kind}")):
+            if (not data and kind != "missing") or (not has_manifest and UNNOTICED.search(f"{path.name} {kind}")):
                 continue
             path.unlink()
             if (changed := change(data)) is not None:
@@ -112,12 +111,13 @@ def current(a: argparse.Namespace, r: Report) -> None:
         r.check("damage on the node's disk fails the backup", done.returncode == 1 and rotten.name in done.stderr, done)
 
 
-def released(a: argparse.Namespace, r: Report, old: str) -> None:
+def versions(a: argparse.Namespace, r: Report) -> None:
+    old = str(released("0.3.0").programs)
     with Node(old) as node:
         key = fill(node)
         backup = pathlib.Path(node.home, "old")
         node.posthouse("backup", "create", str(backup))
-        damage(a, r, backup)
+        damage(a, r, backup, has_manifest=False)
         restore(r, a.bin, backup, key)
     with Cluster(a, r, nodes=1, own_ca=True) as f:
         f.add("n2", programs=old)
@@ -129,10 +129,10 @@ def released(a: argparse.Namespace, r: Report, old: str) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__, old="")
+    a = arguments(__doc__, only="")
     r = Report("damaged backups")
-    if a.old:
-        released(a, r, build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old)
+    if a.only == "versions":
+        versions(a, r)
     else:
         current(a, r)
     return r.finish()

@@ -10,9 +10,9 @@ decide, and old history is never served beside a node that has more."""
 # seconds = 900
 # [recovery-versions]
 # shows = "a restore that 0.2.0 left undecided"
-# args = "--old build"
+# args = "--only upgrade"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # seconds = 3600
 # ///
 
@@ -27,11 +27,10 @@ import time
 import uuid
 
 from harness.cluster import NO_FAILOVER, Cluster
-from harness.history import build_release
+from harness.history import released
 from harness.node import Node, Publisher, Report, arguments, read_channel
 from harness.restores import Restores
 
-RELEASE = "d2d7aae"
 # No slot fails over while a case takes its nodes down.
 SETTINGS = ("archive.durability=synced", "cluster.failover_after=10s")
 
@@ -158,13 +157,13 @@ def upgrade(t: Restores, programs: pathlib.Path) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__, only="", old="")
+    a = arguments(__doc__, only="")
     r = Report("recovery")
     if not shutil.which("etcd"):
         return r.absent("no etcd")
-    if a.old:
+    if a.only == "upgrade":
         programs = pathlib.Path(a.bin).resolve()
-        a.bin = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
+        a.bin = str(released("0.2.0").programs)
         with Cluster(a, r, NO_FAILOVER, own_ca=True) as f:
             upgrade(Restores(r, f), programs)
         return r.finish()

@@ -2,7 +2,7 @@
 """`node replace`, `node forget` and `ring apply` with failovers off: readers hear of a loss only where the followers
 cannot prove that there is none, and `ring owner` shows the cause.
 
---old DIR|build  instead, a cluster of 0.2.0 is upgraded and rolled back, and its cluster version follows"""
+--only versions  instead, a cluster of 0.2.0 is upgraded and rolled back, and its cluster version follows"""
 
 # /// rows
 # [successors]
@@ -10,9 +10,9 @@ cannot prove that there is none, and `ring owner` shows the cause.
 # seconds = 600
 # [cluster-version]
 # shows = "the cluster's version follows upgrades and rollbacks"
-# args = "--old build"
+# args = "--only versions"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # seconds = 3600
 # ///
 
@@ -23,10 +23,9 @@ import sys
 import grpc
 from harness.cluster import EMBEDDED, NO_FAILOVER, NODES, Cluster
 from harness.cluster_views import checks, whole
-from harness.history import build_release
+from harness.history import released
 from harness.node import Publisher, Report, arguments, poll, read_channel
 
-RELEASE = "d2d7aae"
 ALLOW = ("--allow-loss", "--yes")
 
 
@@ -123,11 +122,10 @@ def versions(r: Report, c: Cluster, old: str, new: str) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__ or "", old="")
+    a = arguments(__doc__ or "", only="")
     r = Report("successors")
-    if a.old:
-        built = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
-        old = str(pathlib.Path(built).resolve())
+    if a.only == "versions":
+        old = str(released("0.2.0").programs)
         with Cluster(a, r, "auth=open", EMBEDDED, own_ca=True, programs=old) as c:
             versions(r, c, old, a.bin)
         with Cluster(a, r, "auth=open", own_ca=True, programs=old) as c:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
-import dataclasses
 import json
 import logging
 import os
@@ -17,26 +16,11 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from harness.cluster import NODES, Cluster
+from harness.history import Version
 from harness.lazy_package import posthouse
 from harness.node import ROOT, Report, _die_with_parent, poll
 
 PEER = pathlib.Path(__file__).with_name("skill_peer.py")
-
-
-@dataclasses.dataclass(frozen=True)
-class Version:
-    """The folders of a version's built programs and of its Python package."""
-
-    programs: pathlib.Path
-    package: pathlib.Path
-
-    @property
-    def library(self) -> str:
-        return str(self.programs / "libposthouse_agent.so")
-
-    @property
-    def variables(self) -> dict[str, str]:
-        return {"PYTHONPATH": str(self.package), "POSTHOUSE_AGENT_LIBRARY": self.library}
 
 
 class Peer:

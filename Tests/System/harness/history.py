@@ -1,7 +1,8 @@
 """Released versions from the repository's history. They lie in the user's cache, so all checkouts share them.
 
-`python -m harness.history COMMIT` builds one."""
+`python -m harness.history VERSION` builds one."""
 
+import dataclasses
 import fcntl
 import os
 import pathlib
@@ -12,6 +13,24 @@ from collections.abc import Callable
 from harness.node import ROOT
 
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "posthouse/releases"
+# Two builds call themselves 0.1.0. This is the one with data format 1.
+COMMITS = {"0.1.0": "56d3926", "0.2.0": "d2d7aae", "0.3.0": "3eed38b"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Version:
+    """The folders of a version's built programs and of its Python package."""
+
+    programs: pathlib.Path
+    package: pathlib.Path
+
+    @property
+    def library(self) -> str:
+        return str(self.programs / "libposthouse_agent.so")
+
+    @property
+    def variables(self) -> dict[str, str]:
+        return {"PYTHONPATH": str(self.package), "POSTHOUSE_AGENT_LIBRARY": self.library}
 
 
 def do_once(marker: pathlib.Path, work: Callable[[], None]) -> None:
@@ -24,7 +43,8 @@ def do_once(marker: pathlib.Path, work: Callable[[], None]) -> None:
             marker.touch()
 
 
-def source_of(commit: str) -> pathlib.Path:
+def source_of(version: str) -> pathlib.Path:
+    commit = COMMITS[version]
     source = CACHE / commit
 
     def extract() -> None:
@@ -35,21 +55,21 @@ def source_of(commit: str) -> pathlib.Path:
     return source
 
 
-def build_release(commit: str, *products: str) -> str:
-    """Returns the folder of the built programs. They are optimised, like the programs that users upgrade from."""
-    source = source_of(commit)
+def released(version: str) -> Version:
+    """Builds a version unless the cache has it. It is optimised, like the programs that users upgrade from."""
+    source = source_of(version)
     command = ["swift", "build", "-q", "-c", "release", "-debug-info-format", "none", "--product"]
-    for product in products:
+    # The first release has no agent library.
+    has_library = "posthouse_agent" in (source / "Package.swift").read_text()
+    for product in ("posthoused", "posthouse", *["posthouse_agent"] * has_library):
 
         def build(product: str = product) -> None:
-            print(f"     building {product} of {commit}", flush=True)
+            print(f"     building {product} of {version}", flush=True)
             subprocess.run([*command, product], cwd=source, check=True)
 
         do_once(source / ".build" / f"{product}.built", build)
-    return str(source / ".build/release")
+    return Version((source / ".build/release").resolve(), source / "python")
 
 
 if __name__ == "__main__":
-    # The first release has no agent library.
-    has_library = "posthouse_agent" in (source_of(sys.argv[1]) / "Package.swift").read_text()
-    build_release(sys.argv[1], "posthoused", "posthouse", *["posthouse_agent"] * has_library)
+    released(sys.argv[1])

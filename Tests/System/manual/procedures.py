@@ -6,7 +6,6 @@ describes the markers in the pages, and harness/scenarios.py has the situation o
 
 --layouts A,B  of own-ca, managed, embedded and released
 --only A,B     scenarios such as disk-is-lost, or procedures such as failures/disk
---old DIR      the programs of 0.3.0 for the layout `released`; by default they are built from the repository's history
 --keep         saves the logs of a scenario that fails"""
 
 # /// rows
@@ -27,7 +26,7 @@ describes the markers in the pages, and harness/scenarios.py has the situation o
 # shows = "the manual's upgrade from 0.3.0"
 # args = "--layouts released"
 # area = "upgrades"
-# needs = ["root", "release 3eed38b"]
+# needs = ["root", "release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -39,13 +38,11 @@ import tempfile
 import time
 import traceback
 
-from harness.history import build_release
+from harness.history import released
 from harness.hosts import Site, StepError, enter_own_machine
 from harness.node import Report, arguments
 from harness.operated_cluster import OperatedCluster, require
 from harness.scenarios import LAYOUTS, SCENARIOS, Scenario
-
-RELEASE = "3eed38b"
 
 
 def play(cluster: OperatedCluster, scenario: Scenario) -> str:
@@ -94,7 +91,7 @@ def play_in_turn(site: Site, layout: str, scenarios: list[Scenario], a: argparse
 
 
 def main() -> int:
-    a = arguments(__doc__, layouts="own-ca,managed,embedded", only="", old="")
+    a = arguments(__doc__, layouts="own-ca,managed,embedded", only="")
     report = Report("procedures")
     layouts = a.layouts.split(",")
     only = set(filter(None, a.only.split(",")))
@@ -102,13 +99,11 @@ def main() -> int:
     unknown = (set(layouts) - set(LAYOUTS)) | (only - {name for one in offered for name in (one.name, *one.procedures)})
     if unknown:
         sys.exit(f"not found with --layouts {a.layouts}: {', '.join(sorted(unknown))}")
-    if "released" in layouts and not a.old:
-        # The build needs the network, which the test then leaves.
-        sys.argv += ["--old", str(build_release(RELEASE, "posthoused", "posthouse"))]
+    programs = {"current": a.bin} | ({"released": str(released("0.3.0").programs)} if "released" in layouts else {})
     if reason := enter_own_machine():
         return report.skip(reason)
     chosen = [one for one in offered if not only or only & {one.name, *one.procedures}]
-    site = Site({"current": a.bin} | ({"released": a.old} if a.old else {}))
+    site = Site(programs)
     try:
         for layout in layouts:
             scenarios = [one for one in chosen if one.layout == LAYOUTS[layout]]

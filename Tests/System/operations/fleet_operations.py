@@ -4,7 +4,7 @@
 quota    the limit of skills, on three nodes
 lists    lists, scrapes, check, the console and the erasure of --skills unused skills, on --nodes nodes
 changes  purge and retry of --jobs jobs through another node: progress, Ctrl-C, a second run and a failover
-older    the limit of skills beside nodes of 0.3.0, whose programs are in --old or are built from the history"""
+older    the limit of skills beside nodes of 0.3.0"""
 
 # /// rows
 # [fleet-lists]
@@ -20,7 +20,7 @@ older    the limit of skills beside nodes of 0.3.0, whose programs are in --old 
 # shows = "the skill quota beside nodes of 0.3.0"
 # args = "--parts older"
 # area = "upgrades"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
@@ -39,7 +39,7 @@ import time
 
 from harness.bulk_jobs import BulkJobs
 from harness.cluster import stopped
-from harness.history import build_release
+from harness.history import released
 from harness.load_meter import LoadReport
 from harness.node import Stubs, arguments, dial, poll
 from harness.prometheus import Scrape
@@ -48,7 +48,6 @@ from harness.skill_crowds import SKILLS_OF_AGENT, serve
 from harness.usage import cpu_seconds
 
 QUEUE = "acme/s0"
-RELEASE = "3eed38b"
 UNREACHABLE = 5
 
 
@@ -117,7 +116,7 @@ def quota(report, a, stack):
 
 
 def older(report, a, stack):
-    old = a.old or build_release(RELEASE, "posthoused", "posthouse")
+    old = str(released("0.3.0").programs)
     relay = Relay(stack, a.bin, 3, old=old, keep=a.keep)
     names = [f"team{number}" for number in range(12)]
     for name in names:
@@ -282,7 +281,7 @@ def changes(report, a, stack):
 
 
 def main():
-    a = arguments(__doc__, parts="quota,lists,changes", skills=1_100, nodes=1, jobs=30_000, old="")
+    a = arguments(__doc__, parts="quota,lists,changes", skills=1_100, nodes=1, jobs=30_000)
     logging.getLogger("posthouse").setLevel(logging.CRITICAL)
     parts = {"quota": quota, "lists": lists, "changes": changes, "older": older}
     return LoadReport("fleet-operations").run_parts(a, parts)

@@ -29,7 +29,6 @@ from harness.history import source_of
 from harness.node import Publisher, poll, read_channel
 from harness.release import CHART, FIRST, NAMESPACE, Release
 
-RELEASE = "d2d7aae"
 CHANNEL = "acme/backups/one"
 BACKUPS = "backup.enabled=true,backup.size=1Gi,backup.keep=2"
 NAMES = ("posthouse-0", "posthouse-1", "posthouse-2")
@@ -73,7 +72,7 @@ def has_tenant(r: Release, name: str) -> bool:
 
 
 def turn_on(r: Release) -> None:
-    released = str(source_of(RELEASE) / "ops/helm/posthouse")
+    released = str(source_of("0.2.0") / "ops/helm/posthouse")
     r.helm("install", "replicas=1,service.plaintext=true,settings.auth=open,shutdown.delaySeconds=0", chart=released)
     r.require("the released chart serves", lambda: r.is_ready(1))
     r.posthouse("tenant", "create", "early")

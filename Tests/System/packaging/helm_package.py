@@ -27,7 +27,6 @@ from harness.history import source_of
 from harness.pod import Object
 from harness.release import FIRST, NAMESPACE, Release
 
-RELEASE = "3eed38b"
 EVERY_FILE = "backup.enabled=true,backup.size=1Gi,serviceMonitor.enabled=true,alerts.enabled=true"
 QUICK = "shutdown.delaySeconds=0,advertise=ip"
 
@@ -159,7 +158,7 @@ def from_release(r: Release) -> None:
     def has_tenant() -> bool:
         return r.is_ready(1) and bool(r.posthouse("tenant", "show", "early"))
 
-    r.helm("install", QUICK, "replicas=1", chart=str(source_of(RELEASE) / "ops/helm/posthouse"))
+    r.helm("install", QUICK, "replicas=1", chart=str(source_of("0.3.0") / "ops/helm/posthouse"))
     r.require("the released chart serves", lambda: r.is_settled(1))
     r.posthouse("tenant", "create", "early")
     r.helm("upgrade", chart=package(r))

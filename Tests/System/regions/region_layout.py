@@ -2,8 +2,7 @@
 """Four nodes in three regions get pools and spread their replicas as they join. `check` names a region that falls
 silent, and its nodes can be forgotten.
 
---old DIR   instead, a cluster of version 0.2.0 is upgraded and planned; `--old build` builds that version
-"""
+--only upgrade   instead, a cluster of version 0.2.0 is upgraded and planned"""
 
 # /// rows
 # [defaults]
@@ -13,9 +12,9 @@ silent, and its nodes can be forgotten.
 # seconds = 400
 # [region-versions]
 # shows = "regions of 0.2.0: upgrade and plan"
-# args = "--old build"
+# args = "--only upgrade"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # seconds = 3600
 # ///
 
@@ -26,11 +25,10 @@ import time
 
 from harness.cluster import EMBEDDED, Cluster
 from harness.cluster_views import line
-from harness.history import build_release
+from harness.history import released
 from harness.node import Report, arguments
 from harness.region_fleet import CHANNELS, HIGHEST, add_in_region, check_messages, publish, settle, switch
 
-RELEASE = "d2d7aae"
 NODES = ("eu1", "us1", "ap1", "ap2")
 
 
@@ -110,14 +108,15 @@ def upgrade(f: Cluster, old: str) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__ or "", old="")
+    a = arguments(__doc__ or "", only="")
     report = Report("region-layout")
+    upgrades = a.only == "upgrade"
     # Without failover, a restart changes nothing in the map.
-    failover = "0s" if a.old else "4s"
+    failover = "0s" if upgrades else "4s"
     settings = (EMBEDDED, f"cluster.failover_after={failover}", "loops=1")
-    with Cluster(a, report, *settings, nodes=0, own_ca=bool(a.old)) as f:
-        if a.old:
-            upgrade(f, build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old)
+    with Cluster(a, report, *settings, nodes=0, own_ca=upgrades) as f:
+        if upgrades:
+            upgrade(f, str(released("0.2.0").programs))
         else:
             lose_region(f)
     return report.finish()

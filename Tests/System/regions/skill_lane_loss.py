@@ -2,8 +2,7 @@
 """Three nodes with TLS, one in each region. The node of a caller's lane stalls, freezes for long, or dies in mid-call.
 No two handlers of a call overlap, and each call has one outcome.
 
---only PARTS  of stall, freeze, kill and versions. The last runs agents of 0.2.0, and is not run by default
---old DIR     the released library; without it, it is built from the repository's history"""
+--only PARTS  of stall, freeze, kill and versions. The last runs agents of 0.2.0, and is not run by default"""
 
 # /// rows
 # [defaults]
@@ -15,7 +14,7 @@ No two handlers of a call overlap, and each call has one outcome.
 # shows = "agents of 0.2.0 in a cluster with lanes"
 # args = "--only versions"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # seconds = 3600
 # ///
 
@@ -23,19 +22,17 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import pathlib
 import sys
 from collections.abc import AsyncIterator
 
 from harness.cluster import NODES, stopped
 from harness.cluster_views import whole
-from harness.deployment import Deployment, Version, deployed, until
-from harness.history import build_release, source_of
+from harness.deployment import Deployment, deployed, until
+from harness.history import Version, released
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
 from harness.rollouts import SKILLS, calls_go_on, lanes, outcome
 
-RELEASE = "d2d7aae"
 NODE_OF = dict(zip(("eu", "us", "ap"), NODES, strict=True))
 REPEATABLE = ("plain", "stream", "pieces")
 PADDING = "x" * 1_500_000
@@ -164,18 +161,15 @@ async def mix_versions(report: Report, deployment: Deployment, old: Version) -> 
 
 
 def main() -> int:
-    a = arguments(__doc__, old="", only="stall,freeze,kill")
+    a = arguments(__doc__, only="stall,freeze,kill")
     report = Report("lane-versions" if a.only == "versions" else "lane-loss")
     parts = a.only.split(",")
     if unknown := set(parts) - {"stall", "freeze", "kill", "versions"}:
         sys.exit(f"unknown parts: {sorted(unknown)}")
-    if "versions" in parts:
-        a.old = a.old or build_release(RELEASE, "posthouse_agent")
     with deployed(a, regions=list(NODE_OF)) as deployment:
         for part in parts:
             if part == "versions":
-                old = Version(pathlib.Path(a.old).resolve(), source_of(RELEASE) / "python")
-                asyncio.run(mix_versions(report, deployment, old))
+                asyncio.run(mix_versions(report, deployment, released("0.2.0")))
             else:
                 asyncio.run(lose_lane(report, deployment, part))
     return report.finish()

@@ -2,32 +2,36 @@
 """The life of credentials on one node: a served skill moves to them, rotation, other tenants here and at a peer,
 withdrawal, expiry, an issuer's token, and a dead letter.
 
---old DIR  the library of version 0.2.0, for the agents that have plain API keys in the move"""
+With --version 0.2.0, the agents that have plain API keys in the move are of that release."""
 
 # /// rows
 # [credential-life]
 # shows = "moving to credentials, rotation, other tenants, withdrawal"
 # seconds = 240
+# [credential-versions]
+# shows = "a skill that agents of 0.2.0 serve and call moves to credentials"
+# args = "--version 0.2.0 --only move"
+# area = "upgrades"
+# needs = ["release 0.2.0"]
+# seconds = 240
 # ///
 
 import json
-import pathlib
 import sys
 import threading
 import uuid
 
 from harness.credentials import Root
-from harness.history import source_of
+from harness.history import released
 from harness.issuer import AUDIENCE, Issuer
 from harness.node import Node, poll
 from harness.package import SOON, code_of, package_variables, raised, run_cases, use_package
 from harness.workload import Workload, clock_ahead
 
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__, version="")
 
 from posthouse import BlockingAgent, Retry  # noqa: E402
 
-RELEASE = "d2d7aae"
 SKILL = "acme/who"
 
 
@@ -56,10 +60,7 @@ class Site(Node):
 
     def plain(self, name):
         """An agent with an API key and a lasting directory."""
-        variables = package_variables()
-        if ARGUMENTS.old:
-            variables["PYTHONPATH"] = str(source_of(RELEASE) / "python")
-            variables["POSTHOUSE_AGENT_LIBRARY"] = str(pathlib.Path(ARGUMENTS.old, "libposthouse_agent.so").resolve())
+        variables = package_variables() | (released(ARGUMENTS.version).variables if ARGUMENTS.version else {})
         settings = {"name": name, "url": self.url, "api_key": self.key, "data_dir": f"{self.home}/{name}"}
         return self.case.enter_context(Workload(variables, **settings))
 

@@ -2,8 +2,7 @@
 """Two peers over TLS, `host` of three nodes and `away` of one: an export carries its skill's record, and after each
 change exactly the agents that may call the skill find it.
 
---old DIR   instead, `away` runs the programs of version 0.2.0; `--old build` builds them from the repository's history
---only A,B  some of the parts; without `failover`, `host` has one node"""
+--only A,B  some of the parts. Without `failover`, `host` has one node. With `older_peer`, `away` runs version 0.2.0"""
 
 # /// rows
 # [peer-catalogue]
@@ -11,9 +10,9 @@ change exactly the agents that may call the skill find it.
 # seconds = 600
 # [peer-versions]
 # shows = "exports to and from a peer of 0.2.0"
-# args = "--old build"
+# args = "--only older_peer"
 # area = "upgrades"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # seconds = 3600
 # [peers-wasm]
 # shows = "the module is a guest"
@@ -27,12 +26,11 @@ import sys
 import time
 
 from harness.credentials import Root
-from harness.history import build_release
+from harness.history import released
 from harness.node import Report, poll
 from harness.package import use_package
 from harness.tls_peers import SKILL, Peers, listed, new_key
 
-RELEASE = "d2d7aae"
 EVERYBODY = {"bob", "eve", "ida"}
 # Too large for gossip.
 SCHEMA = {"type": "string", "description": "long " * 20_000}
@@ -172,12 +170,12 @@ def older_peer(p):
 
 
 def main():
-    a, report = use_package(__doc__, old=""), Report("peer-catalogue")
-    parts = [older_peer] if a.old else [records, verification, rights, suspension, failover]
+    a, report = use_package(__doc__), Report("peer-catalogue")
+    parts = [records, verification, rights, suspension, failover]
     if a.only:
-        named = {part.__name__: part for part in parts}
+        named = {part.__name__: part for part in (*parts, older_peer)}
         parts = [named[name] for name in a.only.split(",")]
-    old = build_release(RELEASE, "posthoused", "posthouse") if a.old == "build" else a.old
+    old = str(released("0.2.0").programs) if older_peer in parts else None
     with Peers() as peers:
         peers.open(a, report, is_cluster=failover in parts, away_programs=old)
         for part in parts:

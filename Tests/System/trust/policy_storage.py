@@ -1,10 +1,16 @@
 #!/usr/bin/env python3
-"""A policy reaches every node, and outlasts restarts, failovers and restores.  --only CASES  --old PROGRAMS_OF_0.3.0"""
+"""A policy reaches every node, and outlasts restarts, failovers and restores.  --only CASES"""
 
 # /// rows
 # [policy-storage]
 # shows = "policies reach all nodes, and outlast failovers and restores"
 # seconds = 900
+# [policy-versions]
+# shows = "a policy reaches a node of 0.3.0 with its upgrade"
+# args = "--only mixed"
+# area = "upgrades"
+# needs = ["release 0.3.0"]
+# seconds = 600
 # ///
 
 import argparse
@@ -21,6 +27,7 @@ from typing import Any
 from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
 from harness.cluster_views import line, settled
 from harness.credentials import Root, decode
+from harness.history import released
 from harness.node import Node, Report, Successive, arguments, poll
 
 
@@ -146,10 +153,8 @@ def rollback(a: argparse.Namespace, r: Report) -> None:
 
 
 def mixed(a: argparse.Namespace, r: Report) -> None:
-    if not a.old:
-        return r.skip_part("a node of 0.3.0: no --old")
     with Cluster(a, r, EMBEDDED, NO_FAILOVER, nodes=0, own_ca=True) as f:
-        n1 = f.add("n1", programs=a.old)
+        n1 = f.add("n1", programs=released("0.3.0").programs)
         n2 = f.add("n2")
         t = Tenant(n2, poll(120, lambda: settled(f, ("n1", "n2")), 1) and f.name_of("n2", "t"))
         r.check("an older node does not confirm", t.policy(n2, "revoke", "ada")["unconfirmed"] == ["n1"])
@@ -163,7 +168,7 @@ def mixed(a: argparse.Namespace, r: Report) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__, only="single,cluster,rollback,mixed", old="")
+    a = arguments(__doc__, only="single,cluster,rollback")
     r = Report("storage of policies")
     with tempfile.TemporaryDirectory() as os.environ["XDG_CONFIG_HOME"]:
         for case in (single, cluster, rollback, mixed):

@@ -1,9 +1,15 @@
 #!/usr/bin/env python3
-"""The relay checks and lists certificates, also across nodes.  --only CASES  --old PROGRAMS_OF_0.3.0"""
+"""The relay checks and lists certificates, also across nodes.  --only CASES"""
 
 # /// rows
 # [relay-certificates]
 # shows = "the relay checks certificates, and shows their expiry"
+# seconds = 600
+# [certificate-versions]
+# shows = "credentials sign in at nodes of 0.3.0 and of this version"
+# args = "--only mixed"
+# area = "upgrades"
+# needs = ["release 0.3.0"]
 # seconds = 600
 # ///
 
@@ -21,6 +27,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from harness.cluster import EMBEDDED, NO_FAILOVER, Cluster
 from harness.cluster_views import settled
 from harness.credentials import Root, decode
+from harness.history import released
 from harness.node import Node, Report, SkytaleStream, Stubs, arguments, base64_text, poll
 
 PAIR = (EMBEDDED, NO_FAILOVER)
@@ -113,10 +120,8 @@ def cluster(a: argparse.Namespace, r: Report) -> None:
 
 
 def mixed(a: argparse.Namespace, r: Report) -> None:
-    if not a.old:
-        return r.skip_part("a node of 0.3.0: no --old")
     with Cluster(a, r, *PAIR, nodes=0, own_ca=True) as f:
-        old = f.add("n1", programs=a.old)
+        old = f.add("n1", programs=released("0.3.0").programs)
         new = f.add("n2")
         f.expect("the cluster is at rest", lambda: settled(f, ("n1", "n2")), 300)
         for owner in ("n1", "n2"):
@@ -131,7 +136,7 @@ def mixed(a: argparse.Namespace, r: Report) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__, only="single,cluster,mixed", old="")
+    a = arguments(__doc__, only="single,cluster")
     r = Report("certificates at the relay")
     with tempfile.TemporaryDirectory() as os.environ["XDG_CONFIG_HOME"]:
         for case in (single, cluster, mixed):

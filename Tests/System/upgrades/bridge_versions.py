@@ -1,12 +1,10 @@
 #!/usr/bin/env python3
-"""The bridges of MCP and A2A during a rollout: the relay, the client or the first worker runs version 0.3.0.
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+"""The bridges of MCP and A2A during a rollout: the relay, the client or the first worker runs version 0.3.0."""
 
 # /// rows
 # [bridge-versions]
 # shows = "MCP and A2A with a client, a worker or a relay of 0.3.0"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
@@ -18,16 +16,14 @@ import subprocess
 import sys
 import tempfile
 
-from harness.deployment import Version
-from harness.history import build_release, source_of
+from harness.history import Version, released
 from harness.node import ROOT, Report
 from harness.package import use_package
 
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__)
 
 from posthouse.testing import Relay  # noqa: E402
 
-RELEASE = "3eed38b"
 PEER = ROOT / "Tests/System/harness/bridge_peer.py"
 
 
@@ -69,8 +65,7 @@ def roll_out(report, stack, title, versions):
 
 def main():
     report = Report("bridge-versions")
-    programs = ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
+    old = released("0.3.0")
     new = Version(pathlib.Path(ARGUMENTS.bin).resolve(), ROOT / "python")
     for older in (["client"], ["worker"], ["relay"], ["relay", "client", "worker"]):
         versions = {role: old if role in older else new for role in ("relay", "client", "worker", "successor")}

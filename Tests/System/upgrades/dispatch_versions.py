@@ -1,30 +1,25 @@
 #!/usr/bin/env python3
 """Callers and workers of version 0.3.0 and of this one call each other in three regions, while the nodes are upgraded,
-rolled back and upgraded again. Old workers gain the rule for starting a call, and failed jobs survive the rollback.
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+rolled back and upgraded again. Old workers gain the rule for starting a call, and failed jobs survive the rollback."""
 
 # /// rows
 # [dispatch-versions]
 # shows = "agents of 0.3.0 and failed jobs: upgrade and rollback"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
 
 import asyncio
 import json
-import pathlib
 import subprocess
 import sys
 
 from harness.cluster import NODES
-from harness.deployment import Version, deployed
-from harness.history import build_release, source_of
+from harness.deployment import deployed
+from harness.history import released
 from harness.node import Report, arguments
 from harness.rollouts import PROGRAMS, REGIONS, SKILLS, calls_go_on, outcome, stop, upgrade
-
-RELEASE = "3eed38b"
 
 
 def change_queue(deployment, *words):
@@ -88,10 +83,9 @@ async def run(report, deployment, old):
 
 
 def main():
-    a = arguments(__doc__, old="")
+    a = arguments(__doc__)
     report = Report("dispatch-versions")
-    programs = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
+    old = released("0.3.0")
     with deployed(a, nodes=old, regions=list(REGIONS)) as deployment:
         asyncio.run(run(report, deployment, old))
     return report.finish()

@@ -1,35 +1,27 @@
 #!/usr/bin/env python3
-"""An admin of version 0.2.0 shares a channel that requires verified members with agents that have credentials.
-
---old DIR  the released library; without it, it is built from the repository's history"""
+"""An admin of version 0.2.0 shares a channel that requires verified members with agents that have credentials."""
 
 # /// rows
 # [member-versions]
 # shows = "an admin of 0.2.0 among members with credentials"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
 
 import os
-import pathlib
 import subprocess
 import sys
 
 from harness.certified import certified, new_root, verified
-from harness.history import build_release, source_of
+from harness.history import released
 from harness.package import SOON, Case, run_cases, use_package
 
-RELEASE = "d2d7aae"
-ARGUMENTS = use_package(__doc__, old="")
+ARGUMENTS = use_package(__doc__)
 
 
 def mixed(case: Case) -> None:
-    programs = pathlib.Path(ARGUMENTS.old or build_release(RELEASE, "posthouse_agent")).resolve()
-    variables = os.environ | {
-        "PYTHONPATH": str(source_of(RELEASE) / "python"),
-        "POSTHOUSE_AGENT_LIBRARY": str(programs / "libposthouse_agent.so"),
-    }
+    variables = os.environ | released("0.2.0").variables
 
     def old(expression: str) -> str:
         """Starts the old agent, and returns what it prints for the expression."""

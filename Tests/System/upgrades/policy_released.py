@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
 """The credentials and agents of version 0.3.0 work beside new ones: at a node of that version, after its upgrade, and
-under a policy, which can name them as callers and revoke them.
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+under a policy, which can name them as callers and revoke them."""
 
 # /// rows
 # [policy-released]
 # shows = "credentials and agents of 0.3.0, with and without a policy"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # seconds = 3600
 # ///
 
@@ -17,13 +15,12 @@ import sys
 
 from harness.cluster_node import ClusterNode
 from harness.credentials import Root
-from harness.history import build_release, source_of
+from harness.history import released
 from harness.node import poll
 from harness.package import SOON, package_variables, run_cases, use_package
 from harness.workload import Workload, WorkloadError
 
-ARGUMENTS = use_package(__doc__, old="")
-RELEASE = "3eed38b"
+ARGUMENTS = use_package(__doc__)
 # The versions of an agent's SDK, and of the command that has made its credential.
 KINDS = ["old-old", "old-new", "new-old", "new-new"]
 
@@ -36,18 +33,14 @@ def outcome(caller, skill, timeout=SOON):
         return error.code
 
 
-def released(case):
-    old = pathlib.Path(ARGUMENTS.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")).resolve()
-    node = case.enter_context(ClusterNode(old, "n1"))
+def mixed(case):
+    old = released("0.3.0")
+    node = case.enter_context(ClusterNode(old.programs, "n1"))
     node.create_tenant("acme")
     os.environ["XDG_CONFIG_HOME"] = node.home
-    roots = {"old": Root(str(old), node.home, node.admin, f"http://{node.http}")}
+    roots = {"old": Root(str(old.programs), node.home, node.admin, f"http://{node.http}")}
     roots["new"] = roots["old"].with_programs(ARGUMENTS.bin)
-    library = str(old / "libposthouse_agent.so")
-    variables = {
-        "old": {"PYTHONPATH": str(source_of(RELEASE) / "python"), "POSTHOUSE_AGENT_LIBRARY": library},
-        "new": package_variables(),
-    }
+    variables = {"old": old.variables, "new": package_variables()}
 
     def start(kind, name, *options):
         sdk, maker = kind.split("-")
@@ -93,4 +86,4 @@ def released(case):
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("policy-released", ARGUMENTS, [released]))
+    sys.exit(run_cases("policy-released", ARGUMENTS, [mixed]))

@@ -2,14 +2,13 @@
 """Three regions of version 0.3.0 store tenants, channels and jobs whose names hash into pools, and lanes with a dead
 letter and a running call. After a rolling upgrade all are whole, and no name depends on one region.
 
---old DIR     the released programs; without it they are built from the repository's history
 --nodes LIST  the nodes, each named after its region
 """
 
 # /// rows
 # [pool-migration]
 # shows = "names leave the pools of 0.3.0, and survive a region"
-# needs = ["release 3eed38b"]
+# needs = ["release 0.3.0"]
 # cores = 1.5
 # seconds = 3600
 # ///
@@ -24,12 +23,11 @@ import sys
 from harness.cluster import Cluster
 from harness.cluster_views import line
 from harness.deployment import until
-from harness.history import build_release
+from harness.history import released
 from harness.node import Report, arguments
 from harness.region_fleet import CHANNELS, HIGHEST, add_in_region, check_messages, publish, settle, switch
 from harness.source_sdk import Agent, CallError, Retry
 
-RELEASE = "3eed38b"
 SKILLS = ["report-444", "report-930"]
 TENANTS = ["customer-535", "customer-694"]
 AT_RISK = [*HIGHEST, *TENANTS, *(f"acme//{skill}" for skill in SKILLS)]
@@ -142,9 +140,9 @@ async def upgrade(f, old):
 
 def main():
     logging.disable(logging.ERROR)
-    a, report = arguments(__doc__, old="", nodes="eu1,us1,ap1"), Report("pool-migration")
+    a, report = arguments(__doc__, nodes="eu1,us1,ap1"), Report("pool-migration")
     with Cluster(a, report, "loops=1", nodes=0, own_ca=True) as f:
-        asyncio.run(upgrade(f, a.old or build_release(RELEASE, "posthoused", "posthouse")))
+        asyncio.run(upgrade(f, str(released("0.3.0").programs)))
     return report.finish()
 
 

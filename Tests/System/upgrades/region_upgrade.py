@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
 """Nine nodes of 0.2.0 in three regions are upgraded one by one under load. `ring plan` and `ring apply` then spread
-the replicas over the regions, and the calls of running agents become local. Needs root.
-
---old DIR  the released programs; without it they are built from the repository's history"""
+the replicas over the regions, and the calls of running agents become local. Needs root."""
 
 # /// rows
 # [region-upgrade]
 # shows = "three regions are upgraded from 0.2.0 under load"
-# needs = ["root", "release d2d7aae"]
+# needs = ["root", "release 0.2.0"]
 # alone = true
 # seconds = 3600
 # ///
@@ -20,11 +18,9 @@ import sys
 
 from harness import region_lab, wan
 from harness import region_workload as workload
-from harness.history import build_release
+from harness.history import released
 from harness.node import Report, arguments
 from harness.region_timing import now
-
-RELEASE = "d2d7aae"
 
 
 async def far_probes(lab):
@@ -62,10 +58,10 @@ async def upgrade(r, programs, lab):
 
 
 def main():
-    a, r = arguments(__doc__, old=""), Report("region-upgrade")
+    a, r = arguments(__doc__), Report("region-upgrade")
     if reason := region_lab.obstacle():
         return r.skip(f"NOT RUN: {reason}")
-    region_lab.run(functools.partial(upgrade, r, a.bin), a.old or build_release(RELEASE, "posthoused", "posthouse"))
+    region_lab.run(functools.partial(upgrade, r, a.bin), str(released("0.2.0").programs))
     return r.finish()
 
 

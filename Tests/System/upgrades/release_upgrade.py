@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
 """Three nodes of 0.3.0 on Debian 12's etcd 3.4 change to the tarball, back and forward, and then upgrade etcd.
-Agents make calls over TLS all the time, and jobs and messages from before must be there at the end.
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+Agents make calls over TLS all the time, and jobs and messages from before must be there at the end."""
 
 # /// rows
 # [release-upgrade]
 # shows = "0.3.0 on etcd 3.4 to the tarball and back, under load"
-# needs = ["network", "module", "release 3eed38b"]
+# needs = ["network", "module", "release 0.3.0"]
 # pages = true
 # cores = 1.5
 # seconds = 3600
@@ -24,12 +22,11 @@ from harness.artifacts import artifact
 from harness.cluster import NODES
 from harness.cluster_views import checks, whole
 from harness.debian import run
-from harness.deployment import Deployment, Version, deployed, until
-from harness.history import build_release, source_of
+from harness.deployment import Deployment, deployed, until
+from harness.history import Version, released
 from harness.node import Report, arguments, poll
 from harness.traffic import Producer, faults, go_on
 
-RELEASE = "3eed38b"
 SKILLS = ["first", "second", "third"]
 
 
@@ -183,13 +180,12 @@ async def upgrade(report: Report, deployment: Deployment, old: Version, new: pat
 
 
 def main() -> int:
-    a = arguments(__doc__, old="")
+    a = arguments(__doc__)
     report = Report("release-upgrade")
     if not shutil.which("etcd") or "Version: 3.4." not in run("etcd", "--version", check=False).stdout:
         return report.skip("the etcd on PATH is not 3.4")
     tarball = artifact(a.bin, "tarball")
-    programs = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
+    old = released("0.3.0")
     with deployed(a, nodes=old) as deployment:
         run("tar", "-C", deployment.folder, "--strip-components=1", "-xf", tarball)
         asyncio.run(upgrade(report, deployment, old, deployment.folder / "bin"))

@@ -1,13 +1,11 @@
 #!/usr/bin/env python3
 """Callers and workers of version 0.2.0 and of this one call each other, while three nodes are upgraded one by one.
-Each feature that an old node lacks gives a clear error, and works after the upgrade.
-
---old DIR  the released programs and library; without it they are built from the repository's history"""
+Each feature that an old node lacks gives a clear error, and works after the upgrade."""
 
 # /// rows
 # [skill-versions]
 # shows = "agents of 0.2.0 with new ones, through a rolling upgrade"
-# needs = ["release d2d7aae"]
+# needs = ["release 0.2.0"]
 # cores = 1.5
 # seconds = 3600
 # full = 3600
@@ -16,19 +14,17 @@ Each feature that an old node lacks gives a clear error, and works after the upg
 from __future__ import annotations
 
 import asyncio
-import pathlib
 import subprocess
 import sys
 import uuid
 
 from harness.cluster import NODES
-from harness.deployment import Deployment, Version, deployed, until
-from harness.history import build_release, source_of
+from harness.deployment import Deployment, deployed, until
+from harness.history import Version, released
 from harness.lazy_package import posthouse
 from harness.node import Report, arguments
 from harness.rollouts import SKILLS, calls_go_on, outcome, upgrade
 
-RELEASE = "d2d7aae"
 FEATURES = {"delay": 0.1, "affinity": "a", "group": "g", "strict_key": True}
 
 
@@ -144,10 +140,9 @@ async def run(report: Report, deployment: Deployment, old: Version, programs: st
 
 
 def main() -> int:
-    a = arguments(__doc__, old="")
+    a = arguments(__doc__)
     report = Report("skill-versions")
-    programs = a.old or build_release(RELEASE, "posthoused", "posthouse", "posthouse_agent")
-    old = Version(pathlib.Path(programs).resolve(), source_of(RELEASE) / "python")
+    old = released("0.2.0")
     with deployed(a, nodes=old) as deployment:
         asyncio.run(run(report, deployment, old, a.bin, 100 if a.counts == "proof" else 3))
     return report.finish()

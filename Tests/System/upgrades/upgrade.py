@@ -1,14 +1,12 @@
 #!/usr/bin/env python3
 """Three nodes of the released version are upgraded one by one while agents publish. Afterwards every slot has its
-copies, and the loss of a disk loses no message of either version.
-
---old DIR  the released programs; without it they are built from the repository's history"""
+copies, and the loss of a disk loses no message of either version."""
 
 # /// rows
 # [upgrade]
 # shows = "a cluster of the released version is upgraded under load, and has copies"
 # tier = "proof"
-# needs = ["release 56d3926"]
+# needs = ["release 0.1.0"]
 # seconds = 1800
 # ///
 
@@ -16,11 +14,9 @@ import sys
 
 from harness.cluster import NODES, Cluster
 from harness.cluster_views import agree, checks, whole
-from harness.history import build_release
+from harness.history import released
 from harness.node import Publisher, Report, arguments, poll
 from harness.traffic import Producer, faults, go_on
-
-RELEASE = "56d3926"
 
 
 def upgrade(r: Report, c: Cluster, new: str) -> None:
@@ -63,9 +59,9 @@ def upgrade(r: Report, c: Cluster, new: str) -> None:
 
 
 def main() -> int:
-    a = arguments(__doc__ or "", old="")
+    a = arguments(__doc__ or "")
     r = Report("upgrade")
-    programs = a.old or build_release(RELEASE, "posthoused", "posthouse")
+    programs = str(released("0.1.0").programs)
     with Cluster(a, r, "auth=open", nodes=0, own_ca=True, programs=programs) as c:
         for name in NODES:
             c.add(name)

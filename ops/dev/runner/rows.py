@@ -23,7 +23,7 @@ from typing import Any
 # Each tier includes those before it.
 TIERS = ("test", "ci", "all", "proof")
 BUILDS = ("none", "unoptimised", "optimised", "thread", "address")
-NEEDS = re.compile(r"root|network|module|beds|release [0-9a-f]{7}")
+NEEDS = re.compile(r"root|network|module|beds|release \d+\.\d+\.\d+")
 BLOCK = re.compile(r"^# /// rows\n((?:#.*\n)*?)# ///$", re.MULTILINE)
 PYTHON = '"$python" -u -X faulthandler'
 
@@ -49,7 +49,7 @@ class Row:
     build: str = "optimised"
     # Further targets of Package.swift that the build must have. Their sources count as the row's own.
     programs: tuple[str, ...] = ()
-    # `network` keeps the machine's network, for downloads. `release COMMIT` is an earlier release, built.
+    # `network` keeps the machine's network, for downloads. `release VERSION` is an earlier release, built.
     needs: tuple[str, ...] = ()
     # The row's other files and folders, which a script's own file is always among. "." is every file.
     reads: tuple[str, ...] = ()

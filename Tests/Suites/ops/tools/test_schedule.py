@@ -21,7 +21,7 @@ def random_row(draw, name):
         seconds=draw.randint(1, 99),
         build=draw.choice(BUILDS),
         programs=draw.choice([(), ("A",)]),
-        needs=draw.choice([(), ("root", "network"), ("module",), ("release 3eed38b",)]),
+        needs=draw.choice([(), ("root", "network"), ("module",), ("release 0.3.0",)]),
         cores=draw.choice([0.5, 1, 1.5, 4]),
         alone=kind == "alone",
         patient=kind == "patient",
