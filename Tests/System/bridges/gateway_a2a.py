@@ -13,7 +13,7 @@
 # args = "--only older_bridges"
 # area = "upgrades"
 # needs = ["release 0.3.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -6,7 +6,7 @@
 # shows = "bridged MCP servers at two gateways; 0.3.0 refuses"
 # needs = ["release 0.3.0"]
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

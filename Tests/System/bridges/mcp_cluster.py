@@ -7,7 +7,7 @@ is killed, and while the queue's node dies."""
 # /// rows
 # [mcp-cluster]
 # shows = "MCP clients of three tenants go on as replicas freeze and die, over TLS"
-# cores = 1.5
+# cores = 1
 # seconds = 600
 # ///
 

@@ -5,7 +5,7 @@
 
 # /// rows
 # [defaults]
-# cores = 1.5
+# cores = 1
 # [call-causes]
 # shows = "posthouse queue tells five causes apart, also for a tenant"
 # seconds = 300

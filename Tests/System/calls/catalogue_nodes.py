@@ -6,7 +6,7 @@
 # shows = "the catalogue through restarts, a failover and a rollback"
 # area = "upgrades"
 # needs = ["release 0.2.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

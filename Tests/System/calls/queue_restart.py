@@ -5,7 +5,7 @@ the rate limit of streams, and the backlog's queue answers without reading its p
 # /// rows
 # [queue-restart]
 # shows = "a restart under 1,000 skills of one key, and with a backlog"
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # ///
 

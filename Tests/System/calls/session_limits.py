@@ -6,7 +6,7 @@ the new attachment, a killed owner only its own attachments, and a suspension th
 # [session-limits]
 # shows = "65,536 attachments of one session; a key's budget; a dead owner"
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # ///
 

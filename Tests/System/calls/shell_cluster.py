@@ -6,7 +6,7 @@ Calls are answered while one of two replicas is frozen, and a job outlasts both 
 # /// rows
 # [shell-cluster]
 # shows = "posthouse skill over TLS: a frozen replica and a failover"
-# cores = 1.5
+# cores = 1
 # seconds = 420
 # ///
 

@@ -13,7 +13,7 @@ provider   400 calls from three regions make at most 440 requests to a provider 
 # /// rows
 # [skill-dispatch]
 # shows = "workers that differ, a canary, overload and a rate limit"
-# cores = 1.5
+# cores = 1
 # seconds = 1200
 # ///
 

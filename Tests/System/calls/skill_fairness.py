@@ -7,7 +7,7 @@ groups    groups (100; as a proof 1,000) keep their order while the queue's owne
 # /// rows
 # [skill-fairness]
 # shows = "a flood starves no other tenant; groups keep order in a failover"
-# cores = 1.5
+# cores = 1
 # seconds = 480
 # full = 1800
 # ///

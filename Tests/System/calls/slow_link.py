@@ -5,7 +5,7 @@ pass, small calls of the same skill stay quick and short leases hold. So they do
 # /// rows
 # [defaults]
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # [slow-link]
 # shows = "at 1 Mbit/s, a large payload holds up neither small calls nor renewals"

@@ -7,7 +7,7 @@ between, never get the same package but for the last resort."""
 # [agents-directory]
 # shows = "skytale-sdk 0.5.2 registers agents; key packages are given out once, at three nodes, over kill -9"
 # needs = ["network"]
-# cores = 1.5
+# cores = 1
 # seconds = 180
 # full = 600
 # http3 = true

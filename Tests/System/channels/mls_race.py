@@ -7,7 +7,7 @@ are killed with -9 and come back. 20 agents and 3 rounds (ci), 50 agents and 200
 # [mls-race]
 # shows = "agents commit all at once over three nodes, also while nodes are killed"
 # programs = ["agentproof"]
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # full = 7200
 # http3 = true

@@ -5,7 +5,7 @@ that does not own the channel stays dead, and another one stops without a word. 
 # /// rows
 # [agent-failover]
 # shows = "agents with three nodes' addresses: one killed, one stopped"
-# cores = 1.5
+# cores = 1
 # seconds = 180
 # http3 = true
 # ///

@@ -4,7 +4,7 @@
 # /// rows
 # [join-tokens]
 # shows = "refused tokens, interrupted joins, a lost disk"
-# cores = 1.5
+# cores = 1
 # seconds = 900
 # ///
 

@@ -6,7 +6,7 @@ change of owner is a hand-over.  --only stops|disks"""
 # /// rows
 # [switchover]
 # shows = "SIGTERM and a full disk hand slots to followers, and they return"
-# cores = 1.5
+# cores = 1
 # seconds = 900
 # ///
 

@@ -6,7 +6,7 @@
 # /// rows
 # [chat-example]
 # shows = "examples/chat in Chromium: reload, redeployments, a file, an approval"
-# cores = 1.5
+# cores = 1
 # seconds = 420
 # ///
 

@@ -11,7 +11,7 @@ describes the markers in the pages, and harness/scenarios.py has the situation o
 # /// rows
 # [defaults]
 # pages = true
-# cores = 1.5
+# cores = 1
 # [procedures]
 # shows = "the operating manual under calls"
 # args = "--layouts own-ca,embedded"

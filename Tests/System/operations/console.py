@@ -8,7 +8,7 @@ hostile names, speed. On three regions: their figures, and the loss of one.
 # /// rows
 # [console]
 # shows = "the page in Chromium: sign-in, a node dies and returns, advice, 50 nodes"
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # full = 900
 # ///

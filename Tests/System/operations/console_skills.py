@@ -6,7 +6,7 @@
 
 # /// rows
 # [defaults]
-# cores = 1.5
+# cores = 1
 # [console-skills]
 # shows = "a skill's page: five causes, hostile texts, 360 px"
 # seconds = 420

@@ -14,14 +14,14 @@ older    the limit of skills beside nodes of 0.3.0"""
 # [fleet-operations]
 # shows = "the skill quota; long purges"
 # args = "--parts quota,changes"
-# cores = 1.5
+# cores = 1
 # seconds = 420
 # [fleet-versions]
 # shows = "the skill quota beside nodes of 0.3.0"
 # args = "--parts older"
 # area = "upgrades"
 # needs = ["release 0.3.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -7,7 +7,7 @@ laid out as by the Debian package, with a stand-in for systemctl."""
 # shows = "ten commands from the tarball to a call; the service"
 # needs = ["root", "network", "module"]
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 1200
 # ///
 

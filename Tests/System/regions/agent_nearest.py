@@ -5,7 +5,7 @@ falls silent or drains, and return. Each message arrives once, in order. Needs r
 # /// rows
 # [agent-nearest]
 # shows = "agents find the nearest of three regions, fail over, return"
-# cores = 1.5
+# cores = 1
 # seconds = 180
 # full = 900
 # ///

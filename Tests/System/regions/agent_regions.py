@@ -6,7 +6,7 @@ another region is down, and take sign-in and the registry along when their own n
 # [agent-regions]
 # shows = "agents stay near, and take sign-in and the registry along"
 # needs = ["root"]
-# cores = 1.5
+# cores = 1
 # seconds = 360
 # ///
 

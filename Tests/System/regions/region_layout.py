@@ -6,7 +6,7 @@ silent, and its nodes can be forgotten.
 
 # /// rows
 # [defaults]
-# cores = 1.5
+# cores = 1
 # [region-layout]
 # shows = "three regions get pools; a lost one is named and forgotten"
 # seconds = 400

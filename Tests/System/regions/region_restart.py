@@ -6,7 +6,7 @@ fails, and no handler starts again. `--layout 3` is the same in one region. Need
 # /// rows
 # [defaults]
 # needs = ["root"]
-# cores = 1.5
+# cores = 1
 # [region-restart]
 # shows = "a rolling restart of 1+1+1 interrupts no call"
 # seconds = 900

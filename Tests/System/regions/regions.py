@@ -6,7 +6,7 @@ restart, and refusals say why."""
 # /// rows
 # [regions]
 # shows = "a bound tenant's messages and keys are on its region's disks alone"
-# cores = 1.5
+# cores = 1
 # seconds = 240
 # full = 600
 # http3 = true

@@ -6,7 +6,7 @@ No two handlers of a call overlap, and each call has one outcome.
 
 # /// rows
 # [defaults]
-# cores = 1.5
+# cores = 1
 # [lane-loss]
 # shows = "a lane's node freezes or dies in mid-call: no overlap, one result"
 # seconds = 600

@@ -10,7 +10,7 @@ nested     a deadlock of a skill with itself is found across queues"""
 # /// rows
 # [skill-lane-workers]
 # shows = "replicas share their slots among three regions"
-# cores = 1.5
+# cores = 1
 # seconds = 480
 # ///
 

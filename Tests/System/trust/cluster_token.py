@@ -6,7 +6,7 @@ whose slots move."""
 # /// rows
 # [cluster-token]
 # shows = "tenants, keys, JWTs, invites and their ends on three nodes"
-# cores = 1.5
+# cores = 1
 # seconds = 180
 # http3 = true
 # ///

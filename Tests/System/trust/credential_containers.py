@@ -9,7 +9,7 @@ installed wheel. Needs root."""
 # [credential-containers]
 # shows = "read-only replicas: each key runs once"
 # needs = ["root"]
-# cores = 1.5
+# cores = 1
 # seconds = 420
 # full = 900
 # ///

@@ -8,7 +8,7 @@ failover and partitions; revocations reach every node. Needs root."""
 # shows = "three clusters in one channel, with failover and partitions"
 # needs = ["root"]
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 600
 # full = 600
 # ///

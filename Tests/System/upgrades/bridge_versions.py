@@ -5,7 +5,7 @@
 # [bridge-versions]
 # shows = "MCP and A2A with a client, a worker or a relay of 0.3.0"
 # needs = ["release 0.3.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

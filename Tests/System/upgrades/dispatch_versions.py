@@ -6,7 +6,7 @@ rolled back and upgraded again. Old workers gain the rule for starting a call, a
 # [dispatch-versions]
 # shows = "agents of 0.3.0 and failed jobs: upgrade and rollback"
 # needs = ["release 0.3.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -5,7 +5,7 @@
 # [member-versions]
 # shows = "an admin of 0.2.0 among members with credentials"
 # needs = ["release 0.2.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -9,7 +9,7 @@ letter and a running call. After a rolling upgrade all are whole, and no name de
 # [pool-migration]
 # shows = "names leave the pools of 0.3.0, and survive a region"
 # needs = ["release 0.3.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -7,7 +7,7 @@ Agents make calls over TLS all the time, and jobs and messages from before must 
 # shows = "0.3.0 on etcd 3.4 to the tarball and back, under load"
 # needs = ["network", "module", "release 0.3.0"]
 # pages = true
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # ///
 

@@ -6,7 +6,7 @@ Each feature that an old node lacks gives a clear error, and works after the upg
 # [skill-versions]
 # shows = "agents of 0.2.0 with new ones, through a rolling upgrade"
 # needs = ["release 0.2.0"]
-# cores = 1.5
+# cores = 1
 # seconds = 3600
 # full = 3600
 # ///
