@@ -7,7 +7,12 @@ tokens, a new CA and a new URL follow a renewal too.
 
 # /// rows
 # [credential-renewal]
+# shows = "credentials of half a minute are renewed under load, over TLS"
+# args = "--life 30"
+# seconds = 900
+# [credential-renewal-full]
 # shows = "credentials of two minutes are renewed under load, over TLS"
+# tier = "proof"
 # seconds = 900
 # ///
 
