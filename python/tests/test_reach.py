@@ -41,6 +41,16 @@ def test_the_carrier_follows_the_argument_and_then_the_variable(skill, new_agent
     assert [code_of(new_agent, "careless", carrier=one) for one in ("pigeon", 2)] == ["bad_request", "TypeError"]
 
 
+@pytest.mark.channels
+@pytest.mark.parametrize("kind", ["client", "manager"])
+def test_the_clients_of_channels_take_a_carrier_too(sandbox, kind):
+    start = getattr(sandbox, kind)
+    client = start("alice", carrier="websocket")
+    (client.create if kind == "manager" else client.create_channel)(sandbox.room)
+    assert poll(SOON, lambda: client.connection_state().carrier) == "websocket"
+    assert code_of(start, "careless", carrier="pigeon") == "bad_request"
+
+
 @pytest.mark.quick
 def test_calls_pass_a_hop_that_speaks_only_http_1(relay, sandbox, skill, new_agent, serving, log):
     behind = {"url": sandbox.enter_context(Http1Hop(relay.api_url)).url, "carrier": "auto", "nearest": False}

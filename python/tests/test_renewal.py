@@ -148,6 +148,15 @@ def test_trust_follows_a_renewal(root, new_root, file, start, deploy, skill, san
     assert code_of(caller.call, f"acme/{skill}") == "unverified_caller"
 
 
+def test_verified_only_applies_to_a_skill_that_is_being_served(root, file, start, deploy, skill, new_agent):
+    secret = root.save(new_agent("former-worker").skill_secret)
+    worker = start(mount(file.parent, root.create("worker", "--serve", skill, "--import-secret-file", secret)))
+    caller = new_agent("plain")
+    assert caller.call(skill, timeout=SOON) == "plain"
+    deploy(worker, root.renew(file.read_text(), "--verified-only"))
+    assert code_of(caller.call, skill) == "unverified_caller"
+
+
 @pytest.mark.slow
 def test_an_agent_with_a_wrong_clock_signs_in(file, skill):
     with Workload(package_variables() | clock_ahead(3600), credential=file.read_text()) as agent:

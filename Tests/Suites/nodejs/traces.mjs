@@ -69,3 +69,16 @@ test("spans have their parents, the call's id and the baggage, and a question is
     { ...common, kind: 1, parent: 1, error: "Error: user=ann" },
   ]);
 });
+
+test("an empty baggage keeps the active one from the worker", async () => {
+  const api = registration([]);
+  const { caller, skill } = await served(({ baggage }) => baggage || "none");
+  Reflect.set(globalThis, API, api);
+  const found = [];
+  for (const baggage of [undefined, ""]) {
+    const call = () => caller.call(skill, true, { baggage });
+    found.push(await api.context.with(contextOf({ [BAGGAGE]: "user=ann" }), call));
+  }
+  Reflect.deleteProperty(globalThis, API);
+  assert.deepEqual(found, ["user=ann", "none"]);
+});

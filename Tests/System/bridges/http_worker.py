@@ -4,6 +4,7 @@
 # /// rows
 # [http-worker]
 # shows = "a plain HTTP service as a skill: cut responses, outages, TLS"
+# tier = "ci"
 # seconds = 400
 # ///
 

@@ -315,15 +315,17 @@ final class CertifiedMemberTests {
     #expect(try view(alice).events.last?.kind == .refused)
   }
 
-  @Test("A certificate verifies until it expires, and a renewed one reaches the others by a commit")
-  func renewal() throws {
+  @Test(
+    "A certificate verifies until it expires, and a renewed one reaches the others by a commit",
+    arguments: [true, false])
+  func renewal(byRestart: Bool) throws {
     let alice = try creator(requiresVerified: false)
     let bob = try bring(agent("bob"), by: alice)
     try world.pass(.seconds(3_661))
     try keepUp(alice)
     #expect(try verified(alice) == ["alice"])
     bob.settings.credential = try issue("bob")
-    try restart(bob)
+    if byRestart { try restart(bob) } else { bob.engine?.adopt(bob.settings.credential) }
     try keepUp(bob)
     #expect(try verified(alice) == ["alice", "bob"])
     #expect(bob.engine?.group.hasStaleProof == false)

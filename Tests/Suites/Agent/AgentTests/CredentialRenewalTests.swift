@@ -1,3 +1,4 @@
+import AgentTesting
 import Base
 import ChannelMessages
 import FoundationEssentials
@@ -70,6 +71,27 @@ final class CredentialRenewalTests {
     settings = try settings.cleaned()
     #expect(settings.apiKey == (hasOwn ? "own" : "new"))
     #expect(settings.api == "https://\(hasOwn ? "own" : "new").invalid")
+  }
+
+  @Test("The warning of expiry follows the renewed credential")
+  func warning() async throws {
+    try await SkillScene.run { scene in
+      func save(age: Int64, life: Int64) throws -> AgentCredential {
+        try self.save(age: age) { terms in
+          terms.url = scene.relay.settings("shop").api
+          terms.apiKey = scene.relay.apiKey
+          terms.lifeSeconds = life
+        }
+      }
+      var settings = scene.relay.settings(credential: try save(age: 3_000, life: 86_400))
+      settings.log = { scene.note($0.text) }
+      let agent = try Agent(settings)
+      let expiry = try save(age: 2_900, life: 3_600).certificate.expiryText
+      try await scene.until {
+        scene.notes.contains { $0.includes("the credential expires at \(expiry)") }
+      }
+      await agent.close()
+    }
   }
 
   @Test(

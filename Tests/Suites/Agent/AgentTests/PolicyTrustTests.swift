@@ -45,7 +45,9 @@ struct PolicyTrustTests {
     let settings: CallSettings = try CallParty(acme).settings.forCalls
     let store = try AgentStore()
     defer { store.end() }
-    #expect(try TrustedRoots(settings, store).receive(policy(acme, 2), of: "acme") == .accepted)
+    let before = TrustedRoots(settings, store)
+    #expect(try before.receive(policy(acme, 1), of: "acme") == .accepted)
+    #expect(try before.receive(policy(acme, 2), of: "acme") == .accepted)
     let roots = TrustedRoots(settings, store)
     for name in ["acme", "acme@east", "globex"] {
       #expect(try roots.receive(policy(acme, 1), of: name) == .outdated)

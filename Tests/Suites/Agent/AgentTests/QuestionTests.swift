@@ -45,6 +45,9 @@ struct QuestionTests {
           await scene.failure { try await job.answer(question.id, with: JSONText(misfit)) }?.code
             == code)
       }
+      #expect(
+        await scene.failure { try await job.answer(question.id + "0", with: false) }?.code
+          == "question_closed")
       try await scene.caller.handle("work", key: job.key).answer(question.id, with: true)
       #expect(
         await scene.failure { try await job.answer(question, with: false) }?.code
