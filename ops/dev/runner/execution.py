@@ -16,6 +16,7 @@ from runner.verdict import State, describe
 
 PROGRESS_SECONDS = 60
 SHOWN_LINES = 40
+SHOWN_FILES = 5
 
 
 class Execution:
@@ -89,8 +90,9 @@ class Execution:
     def _finish_row(self, row: Row, ended: Exit) -> None:
         output = ended.log.read_text(errors="replace")
         outcome = judge(ended.status, output, is_late=ended.status != 0 and ended.seconds >= row.seconds)
-        if not self._programs and self._table.has_changed(row):
-            print(f"test: {row.name} has {outcome.result}, but its sources have changed since the start")
+        if not self._programs and (changed := self._table.changed_files(row)):
+            files = ", ".join(changed[:SHOWN_FILES])
+            print(f"test: {row.name} has {outcome.result}, but its sources have changed since the start: {files}")
             return
         self._store(row, ended.seconds, ended.cpu_seconds, outcome)
         if self._table.standing(row).state == State.FAILED:

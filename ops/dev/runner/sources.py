@@ -49,6 +49,10 @@ class Snapshot:
         prefixes = tuple(f"{place.rstrip('/')}/" for place in places)
         return [path for path in self._tests if f"{path}/".startswith(prefixes)]
 
+    def differences(self, other: "Snapshot") -> list[str]:
+        """The files that only one of the two has, or that they have with different contents."""
+        return sorted({path for path, _ in self._files.items() ^ other._files.items()})
+
     def _folders(self, targets: tuple[str, ...]) -> set[str]:
         """The folders in Tests of these targets, and of all that they import."""
         folders = set()

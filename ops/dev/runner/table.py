@@ -25,8 +25,10 @@ class Table:
         """The key of the row's sources as they were when the table was opened."""
         return self._sources.key(row)
 
-    def has_changed(self, row: Row) -> bool:
-        return self.checkout.snapshot().key(row) != self.key(row)
+    def changed_files(self, row: Row) -> list[str]:
+        """The files that have changed since the table was opened, or none if the row's key is still the same."""
+        now = self.checkout.snapshot()
+        return [] if now.key(row) == self.key(row) else now.differences(self._sources)
 
     def standing(self, row: Row) -> Standing:
         return standing(row, self.key(row), self.results.of(row.name), self._known)

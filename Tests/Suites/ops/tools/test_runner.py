@@ -110,9 +110,16 @@ class Keys(Repository):
 
     def test_a_result_does_not_count_if_the_sources_changed_during_the_run(self):
         self.row("one", "echo changed >Node/Queue/A.swift")
-        self.assertIn("its sources have changed", self.expect(1))
+        self.assertIn("its sources have changed since the start: Node/Queue/A.swift", self.expect(1))
         self.git("checkout", "Node")
         self.assertEqual(self.states(1), {"one": "missing"})
+
+    def test_a_cache_that_a_tool_has_only_begun_to_write_is_no_source(self):
+        # These tools put a .gitignore into their caches, but mypy does so only when it has checked everything.
+        self.write(".gitignore", (ROOT / ".gitignore").read_text())
+        caches = ".mypy_cache python/.mypy_cache .ruff_cache .pytest_cache"
+        self.row("one", f"for cache in {caches}; do mkdir -p $cache; echo >$cache/data; done")
+        self.expect(0)
 
     def test_a_result_does_not_count_for_other_variables_or_programs(self):
         self.row("one", 'echo "$POSTHOUSE_BACKEND"')
