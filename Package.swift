@@ -77,7 +77,7 @@ func loader(_ name: String, _ libraries: [String]) -> Target {
 let simulatedCalls = """
   RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_clockwait sem_wait sys_thread_id
   pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
-  pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
+  pthread_detach pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
   close fdatasync flock poll pwrite statvfs SSL_do_handshake
   access getrusage stat sysconf
   rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families

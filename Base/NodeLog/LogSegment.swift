@@ -59,7 +59,9 @@ public final class LogSegment: @unchecked Sendable {
     private let guarding = Lock(())
     private var rows: Rows
     init(over memory: UnsafeRawPointer) { rows = Rows(index: RowIndex(over: memory)) }
-    func with<R>(_ body: (inout Rows) -> R) -> R { guarding.withLock { _ in body(&rows) } }
+    func change(_ body: (inout Rows) -> Void) { guarding.withLock { _ in body(&rows) } }
+    /// It only borrows the rows, because `forEachRow` may be reading them.
+    func read<R>(_ body: (borrowing Rows) -> R) -> R { guarding.withLock { _ in body(rows) } }
     /// Without the lock: only once the segment does not grow any more.
     func forEachRow(_ body: (LogOperation) throws(Fault) -> Void) throws(Fault) {
       var node = rows.index.next(0)
@@ -166,7 +168,7 @@ public final class LogSegment: @unchecked Sendable {
     // Operations on one table mostly stand together: its lock is taken once for them.
     while at < end {
       let table = LogOperation(memory.base + at).table
-      tables[Int(table.rawValue)].with { rows in
+      tables[Int(table.rawValue)].change { rows in
         while at < end {
           let operation = LogOperation(memory.base + at)
           guard operation.table == table else { break }
@@ -230,7 +232,7 @@ public final class LogSegment: @unchecked Sendable {
 
   public func look(_ table: Table, _ key: [UInt8]) -> Finding {
     key.withUnsafeBytes { key in
-      tables[Int(table.rawValue)].with { rows in
+      tables[Int(table.rawValue)].read { rows in
         let node = rows.index.first(atOrAfter: key)
         if node != 0 {
           let operation = rows.index.operation(node)
@@ -267,7 +269,7 @@ public final class LogSegment: @unchecked Sendable {
     _ table: Table, _ from: UnsafeRawBufferPointer, _ to: UnsafeRawBufferPointer?, _ count: Int,
     _ isReverse: Bool
   ) -> Part {
-    tables[Int(table.rawValue)].with { rows in
+    tables[Int(table.rawValue)].read { rows in
       var part = Part()
       part.deleted = rows.deleted.meeting(from, to)
       var node = isReverse ? rows.index.last(before: to) : rows.index.first(atOrAfter: from)
@@ -291,7 +293,7 @@ public final class LogSegment: @unchecked Sendable {
 
   /// Ranges of a table whose older rows are deleted.
   public func deletedRanges(_ table: Table) -> [KeyRanges.Range] {
-    tables[Int(table.rawValue)].with { $0.deleted.all }
+    tables[Int(table.rawValue)].read { $0.deleted.all }
   }
 
   /// Calls `body` with the last operation on each key, in the order of keys. Readers are not held up.

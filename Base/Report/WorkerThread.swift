@@ -25,6 +25,9 @@ public struct WorkerThread: Sendable {
 
   /// Waits for the end of the thread. Call it once, from another thread.
   public func join() { pthread_join(handle, nil) }
+
+  /// Replaces `join` for a thread that nobody waits for any more: its stack is freed when it ends.
+  public func abandon() { pthread_detach(handle) }
 }
 
 private final class ThreadStart {

@@ -49,8 +49,8 @@ public final class RunFiles: Sendable {
   /// Bytes of runs in memory.
   public var cachedBytes: Int { state.withLock { $0.cache.bytes } }
 
-  /// Files in which a read has met damage.
-  public var damaged: Set<UInt64> { state.withLock { $0.damaged } }
+  /// Files in which a read has met damage, in ascending order.
+  public var damaged: [UInt64] { state.withLock { $0.damaged.sorted() } }
 
   /// Makes sure that a file is there with all its bytes.
   public func check(_ file: UInt64, size: Int) throws(Fault) {

@@ -257,6 +257,7 @@ struct WatchedWork {
       }
       // Its thread stays behind, until the library lets go of it or the process ends.
       if isGivenUp {
+        thread.abandon()
         throw Fault(
           .deadlineExceeded,
           "\(name) has made no progress for \(still / 1_000) s and was given up; the node serves on. Try again, and "

@@ -32,7 +32,7 @@ public struct DamagedRun: Sendable {
 extension Store {
   /// Names of the run files in which any read has met damage, and which are still in use.
   public var damagedRunFiles: [String] {
-    runs.damaged.filter(logFlusher.isInUse).sorted().map(RunFiles.name)
+    runs.damaged.filter(logFlusher.isInUse).map(RunFiles.name)
   }
 
   public static func isRunFile(_ name: String) -> Bool { RunFiles.number(name) != nil }

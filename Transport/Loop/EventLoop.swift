@@ -38,7 +38,7 @@ open class EventSource: @unchecked Sendable {
 public final class EventLoop: @unchecked Sendable {
   public let index: Int
   private let threadName: String
-  /// Both clocks, read once per turn.
+  /// Both clocks, read once per turn. Other threads use `readClocks`.
   public private(set) var now: Now
   /// Called after everything of a turn is handled and before sources are flushed, and again when a flush
   /// has made new work. May itself make sources dirty; must be cheap when there is nothing to do.
@@ -129,7 +129,7 @@ public final class EventLoop: @unchecked Sendable {
     }
   }
 
-  private static func readClocks() -> Now {
+  public static func readClocks() -> Now {
     Now(
       monotonic: Instant(nanoseconds: sys_monotonic_ns()), wall: Instant(nanoseconds: sys_wall_ns())
     )

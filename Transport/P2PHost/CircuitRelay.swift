@@ -30,7 +30,8 @@ public final class CircuitRelay: @unchecked Sendable {
     host.lost = { [self] link in
       if let peer = link.peer { engine.receiveLost(link.number, of: peer) }
     }
-    tick()
+    // The caller may be on another thread, and only the loop may touch its timers.
+    host.loop.post { [weak self] in self?.tick() }
   }
 
   private func tick() {

@@ -45,6 +45,6 @@ final class RefusalCounts: Sendable {
   }
 
   var all: [(reason: LinkRefusal.Reason, count: Int)] {
-    Array(zip(LinkRefusal.Reason.allCases, counts.withLock { $0 })).map { ($0, $1) }
+    counts.withLock { zip(LinkRefusal.Reason.allCases, $0).map { ($0, $1) } }
   }
 }

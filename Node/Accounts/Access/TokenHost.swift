@@ -67,7 +67,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       return true
     }
     let settings = node.settings.tokenSettings
-    engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: loop.now)
+    engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: EventLoop.readClocks())
     engine.receiveChannelSlots(node.regions.value.channelSlots)
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
@@ -190,12 +190,13 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     }
   }
 
-  private func run(_ request: TokenRequest, _ reply: @escaping Reply) {
+  /// A caller that is not on the loop must give the time, because only the loop may read `loop.now`.
+  private func run(_ request: TokenRequest, at now: Now? = nil, _ reply: @escaping Reply) {
     let token = nextToken
     nextToken += 1
     waiting[token] = (request, bans.following(request.action, reply))
     engine.receive(
-      request, token: token, entropy: Random.bytes(64), at: loop.now, into: &effects)
+      request, token: token, entropy: Random.bytes(64), at: now ?? loop.now, into: &effects)
     runEffects()
   }
 
@@ -276,7 +277,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   /// A read that the engine answers at once.
   private func ask(_ action: TokenAction) -> TokenReply? {
     var answer: TokenReply?
-    run(TokenRequest(.admin(actor: "node"), action)) { result in
+    run(TokenRequest(.admin(actor: "node"), action), at: EventLoop.readClocks()) { result in
       if case .success(let reply) = result { answer = reply }
     }
     return answer

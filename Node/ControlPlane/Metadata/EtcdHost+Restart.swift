@@ -12,9 +12,9 @@ extension EtcdHost {
       throw Fault(.badSetting, "cluster.metadata does not name the cluster's etcd")
     }
     guard record.members.contains(where: { $0.node == local.own.value }) else { return nil }
-    guard let path = EtcdPrograms(name: next.program, loop: loop, log: log).path(for: record) else {
-      throw Fault(.notFound, "there is no program \(next.program)")
-    }
+    let programs = EtcdPrograms(name: next.program, loop: loop, log: log)
+    guard let found = loop.call({ programs.path(for: record) }) else { return nil }
+    guard let path = found else { throw Fault(.notFound, "there is no program \(next.program)") }
     return (path, EtcdPrograms.launcher(in: "/") + [path, "--version"])
   }
 }

@@ -270,6 +270,9 @@ int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *attributes, m
   return 0;
 }
 
+int __real_pthread_detach(pthread_t);
+int __wrap_pthread_detach(pthread_t thread) { return running ? 0 : __real_pthread_detach(thread); }
+
 int __real_pthread_join(pthread_t, void **);
 int __wrap_pthread_join(pthread_t thread, void **result) {
   if (!running) return __real_pthread_join(thread, result);

@@ -229,7 +229,9 @@ struct Impostor: Sendable, CustomTestStringConvertible {
 
   private func expect(_ side: ClusterTlsContext, _ refusals: Refusals, _ impostor: Impostor) throws
   {
-    #expect(poll { side.count(of: impostor.reason) == 1 })
+    // A refusal is counted first, and then told.
+    #expect(poll { refusals.list.withLock { !$0.isEmpty } })
+    #expect(side.count(of: impostor.reason) == 1)
     #expect(side.refusals.reduce(0) { $0 + $1.count } == 1)
     let told = refusals.list.withLock { $0 }
     let refusal = try #require(told.first)
