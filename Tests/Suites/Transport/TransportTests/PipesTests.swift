@@ -29,18 +29,25 @@ import Testing
 
   @Test("are read by threads that free their stacks without a join")
   func detachedThreads() throws {
-    let answer = Lock<Int32>(0)
+    // The C header hides this function behind _GNU_SOURCE.
+    let readAttributes = unsafeBitCast(
+      try #require(dlsym(nil, "pthread_getattr_np")),
+      to: (@convention(c) (pthread_t, UnsafeMutablePointer<pthread_attr_t>) -> Int32).self)
+    let state = Lock<Int32>(-1)
     let ended = Signal()
     let events = ChildProgram.Events(
       line: { _ in }, complaint: { _ in },
       end: { _ in
-        // glibc refuses to detach a thread twice.
-        answer.withLock { $0 = pthread_detach(pthread_self()) }
+        var attributes = pthread_attr_t()
+        if readAttributes(pthread_self(), &attributes) == 0 {
+          state.withLock { _ = pthread_attr_getdetachstate(&attributes, &$0) }
+          pthread_attr_destroy(&attributes)
+        }
         ended.raise()
       })
     try ChildProgram(["true"], longest: 1_000, events).end(milliseconds: 10_000)
     #expect(ended.wait(milliseconds: 10_000))
-    #expect(answer.withLock { $0 } == EINVAL)
+    #expect(state.withLock { $0 } == Int32(PTHREAD_CREATE_DETACHED))
   }
 
   @Test("speak in lines, and end when their input does")
