@@ -57,12 +57,25 @@ class Schedule:
         return not (step.compiles and any(isinstance(job, Step) and job.compiles for job in self._running))
 
     def _admits_row(self, row: Row) -> bool:
-        if steps_before(row) & self._unfinished:
+        if not self._is_ready(row):
             return False
         beside = [job for job in self._running if isinstance(job, Row)]
         if row.alone:
             return all(other.patient for other in beside)
         if any(other.alone for other in beside) and not row.patient:
             return False
-        beside = [other for other in beside if not other.alone]
-        return not beside or sum(max(one.cores, self._least_cores) for one in (row, *beside)) <= self._cores
+        sharing = [row, *(other for other in beside if not other.alone)]
+        return len(sharing) == 1 or (self._share(sharing) <= self._cores and self._leaves_room(row, sharing))
+
+    def _leaves_room(self, row: Row, sharing: list[Row]) -> bool:
+        """If small rows took every gap, the large ones would run last, with nothing left to run beside them."""
+        waiting = [other for other in self._rows if self._is_ready(other) and not (other.alone or other.patient)]
+        largest = max((other.cores for other in waiting), default=0)
+        smaller = [other for other in sharing if other.cores < largest]
+        return row.cores >= largest or self._share(smaller) + largest <= self._cores
+
+    def _is_ready(self, row: Row) -> bool:
+        return not steps_before(row) & self._unfinished
+
+    def _share(self, rows: list[Row]) -> float:
+        return sum(max(row.cores, self._least_cores) for row in rows)

@@ -43,6 +43,18 @@ class Schedules(unittest.TestCase):
         schedule.finish(rows["y"])
         self.assertEqual([row.name for row in iter(schedule.start_next, None)], ["timed", "p1", "p2"])
 
+    def test_small_rows_leave_room_for_a_large_row_that_became_ready_after_them(self):
+        small = [Row(f"small{number}", "area", "shows", "true", 9, build="none") for number in range(20)]
+        large = Row("large", "area", "shows", "true", 9, cores=1.5)
+        build = Step("the optimised build", "true")
+        schedule = Schedule([build], [*small, large], cores=2, least_cores=0, durations={})
+        self.assertEqual(list(iter(schedule.start_next, None)), [build, *small[:4]])
+        started = []
+        for job in (build, *small[:4]):
+            schedule.finish(job)
+            started += iter(schedule.start_next, None)
+        self.assertEqual(started, [large, small[4]])
+
     def run_seed(self, draw):
         rows = [random_row(draw, f"r{number}") for number in range(draw.randint(1, 20))]
         schedule = Schedule(steps_for(rows), rows, cores=2, least_cores=0, durations={})
