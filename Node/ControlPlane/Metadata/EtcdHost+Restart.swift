@@ -13,8 +13,9 @@ extension EtcdHost {
     }
     guard record.members.contains(where: { $0.node == local.own.value }) else { return nil }
     let programs = EtcdPrograms(name: next.program, loop: loop, log: log)
-    guard let found = loop.call({ programs.path(for: record) }) else { return nil }
-    guard let path = found else { throw Fault(.notFound, "there is no program \(next.program)") }
+    guard let path = programs.pathOffLoop(for: record) else {
+      throw Fault(.notFound, "there is no program \(next.program)")
+    }
     return (path, EtcdPrograms.launcher(in: "/") + [path, "--version"])
   }
 }

@@ -54,17 +54,23 @@ final class EtcdPrograms: @unchecked Sendable {
     bundledPath = prefix.map { $0 + "/lib/posthouse/etcd" }
   }
 
-  /// The files are looked up once in a turn of the loop. PATH is searched only if the program is not where it was found last.
+  /// The files are looked up once in a turn of the loop.
   private var paths: Paths {
     if lastPaths.foundAt == loop.now.monotonic { return lastPaths }
+    lastPaths = lookUp()
+    lastPaths.foundAt = loop.now.monotonic
+    return lastPaths
+  }
+
+  /// PATH is searched only if the program is not where it was found last.
+  private func lookUp() -> Paths {
     let found: String? =
       lastPaths.named.flatMap { ChildProgram.path(of: $0) } ?? ChildProgram.path(of: name)
-    lastPaths = Paths(
+    return Paths(
       shipped: bundledPath.flatMap { ChildProgram.path(of: $0) },
       named: found.map {
         $0.hasPrefix("/") ? $0 : FileManager.default.currentDirectoryPath + "/" + $0
-      }, foundAt: loop.now.monotonic)
-    return lastPaths
+      })
   }
 
   /// The release's program, unless the settings name another.
@@ -75,8 +81,14 @@ final class EtcdPrograms: @unchecked Sendable {
   var hasOnlyBundled: Bool { bundled != nil && named == nil }
 
   /// Returns the absolute path of the program for a member of this etcd. A node that has only one program runs that one.
-  func path(for etcd: ClusterEtcd) -> String? {
-    etcd.bundled ? bundled ?? named : named ?? bundled
+  func path(for etcd: ClusterEtcd) -> String? { path(for: etcd, among: paths) }
+
+  /// The same as `path(for:)`, for a thread that has an instance of its own. A file system that hangs then holds up no loop.
+  func pathOffLoop(for etcd: ClusterEtcd) -> String? { path(for: etcd, among: lookUp()) }
+
+  private func path(for etcd: ClusterEtcd, among paths: Paths) -> String? {
+    let bundled = name == Self.defaultName ? paths.shipped : nil
+    return etcd.bundled ? bundled ?? paths.named : paths.named ?? bundled
   }
 
   /// Describes the programs to other nodes. `running` is the program of this node's member, if one runs.
