@@ -3,11 +3,19 @@ internal import CLibssl
 
 // A managed cluster's CA signs keys that exist already, and its own successor.
 extension ClusterCA {
+  /// The start of every CA's validity, 2020-01-01. It does not follow the clock: a CA that was made while the clock was ahead
+  /// would keep its cluster from starting once the clock is set right.
+  static let managedStart = Instant.zero + .seconds(1_577_836_800)
+
   /// Makes a CA. The `bridge` is the same name and key signed by the predecessor, for clients that trust only that one.
   public static func makeManaged(
     cluster: String, after predecessor: ClusterCA?, at wall: Instant
   ) throws(Fault) -> (ca: ClusterCA, bridge: Certificate?) {
     try check(cluster: cluster)
+    guard wall >= managedStart else {
+      throw Fault(
+        .badCertificate, "this machine's clock is before 2020: set the clock before a CA is made")
+    }
     let fresh: CertificateKey = try CertificateKey()
     let key: KeyHandle = try KeyHandle(pem: fresh.pem)
     func certify(by signer: ClusterCA?) throws(Fault) -> CertifiedKey {
@@ -15,7 +23,7 @@ extension ClusterCA {
       let draft: CertificateDraft = try CertificateDraft(
         key, commonName: cluster,
         organisation: "Posthouse cluster CA",
-        from: wall + .seconds(-Limits.certificateBackdateSeconds),
+        from: managedStart,
         until: try end(wall, Limits.caDays))
       let issuer: CertificateDraft = try signer?.asIssuer() ?? draft
       try draft.setIssuer(issuer)

@@ -39,6 +39,27 @@ final class CertificateDirectoryTests {
     }
   }
 
+  @Test(
+    "A cluster that was made while the clock was ahead starts once the clock is set right",
+    arguments: [8 * 3_600, 5 * 365 * 86_400] as [Int64])
+  func clockSetBack(seconds: Int64) throws {
+    let wall = start + .seconds(-seconds)
+    try directory.verify(at: wall)
+    try directory.renew(at: wall)
+    #expect(try leaf().age(at: wall) == .valid)
+    #expect(try CertificateFile.certificates(directory.caFile)[0].age(at: wall) == .valid)
+  }
+
+  @Test("A clock that was never set makes no cluster, whose CA would have expired")
+  func clockNeverSet() throws {
+    let other = CertificateDirectory(data: data + "/other")
+    let fault = #expect(throws: Fault.self) {
+      try other.create(
+        cluster: "prod", node: NodeID(7), name: "n1", hosts: [], at: Instant.zero + .seconds(60))
+    }
+    #expect(fault?.code == .badCertificate && !other.hasRoster)
+  }
+
   @Test("The CA's signature alone admits nobody")
   func admission() throws {
     let edge: Certificate = try CertificateFile.certificates(directory.edgeCertificate)[0]
