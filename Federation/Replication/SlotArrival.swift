@@ -11,7 +11,8 @@ public enum SlotArrival {
     if isUnclean(slot, in: map) { return true }
     if replica.isHandedOver(for: epoch) || replica.isElected(slot, in: map) { return false }
     if map.lastChange(of: slot) == .cleanElection { return replica.state == .partial }
-    // A plan gives vacant slots away without a hand-over. Version 0.2.0 records no cause, but a promise shows an election.
+    // A node before version 0.5.0 gives vacant slots away without a hand-over. Version 0.2.0 records no cause, but a promise
+    // shows an election.
     let promised = replica.standing.promisedEpoch
     return hasRows || promised > 0 && epoch > promised + OwnerChange.handOver.epochIncrement
   }

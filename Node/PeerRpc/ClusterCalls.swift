@@ -19,8 +19,7 @@ package final class ClusterCalls: @unchecked Sendable {
     BinaryCall.slotMove.name, ClusterService.repair.name, ClusterService.chains.name,
     ClusterService.backup.name,
   ]
-  /// The methods that are repeated after a timeout, and so get more time on a starved loop. The deadline of another method may
-  /// bound the age of its answer, as that of `Vacant` does.
+  /// The methods that are repeated after a timeout, and so get more time on a starved loop.
   static let stretched: Set<String> = [
     streamed, BinaryCall.slotMove.name, BinaryCall.packet.name, ClusterService.sync.name,
     ClusterService.push.name,

@@ -43,7 +43,7 @@ package final class ClusterHost: @unchecked Sendable {
     maps = MapReceiver(local, metadata: metadata, roster: roster, members: members)
     removal = Removal(local, metadata: metadata, members: members, maps: maps)
     inquiry = SlotInquiry(local, roster: roster)
-    admission = Admission(local, metadata: metadata, roster: roster, maps: maps, inquiry: inquiry)
+    admission = Admission(local, metadata: metadata, roster: roster, maps: maps)
     keepers = KeeperHost(
       local, metadata: metadata, roster: roster, members: members, maps: maps, removal: removal,
       admission: admission)
@@ -65,7 +65,7 @@ package final class ClusterHost: @unchecked Sendable {
     startup = StartupWatch(local, metadata: metadata, roster: roster, etcd: etcd, poll: poll)
     admin = RingAdmin(
       local: local, metadata: metadata, roster: roster, members: members, inquiry: inquiry,
-      admission: admission, witness: witness, etcd: etcd)
+      witness: witness, etcd: etcd)
     rosterExchange = try RosterExchange(local)
     try witness.recall()
     if let state = try local.rows.state() { roster.recall(state) }

@@ -9,8 +9,6 @@ struct EmbeddedBackend: MetadataBackend {
 
   func shownPlace(host: String) -> String { host }
 
-  func trustsVacancy(ofAge age: Interval) -> Bool { true }
-
   func movesWithGrowth(_ settings: NodeSettings.MetadataStorage) -> Bool { settings.mode == .auto }
 
   func ownsCluster(isHost: Bool, nodeCount: Int) -> Bool { isHost }

@@ -13,9 +13,6 @@ struct EtcdBackend: MetadataBackend {
 
   func shownPlace(host: String) -> String { "etcd" }
 
-  /// A conflict with another node's change may have delayed the report.
-  func trustsVacancy(ofAge age: Interval) -> Bool { age <= .seconds(1) }
-
   func movesWithGrowth(_ settings: NodeSettings.MetadataStorage) -> Bool { false }
 
   func ownsCluster(isHost: Bool, nodeCount: Int) -> Bool { nodeCount == 1 }

@@ -13,8 +13,6 @@ package protocol MetadataBackend: Sendable {
   func lastingHost(_ named: NodeID) -> NodeID
   /// The place of the metadata, as operators are shown it.
   func shownPlace(host: String) -> String
-  /// Whether a report of vacant slots still counts at this age.
-  func trustsVacancy(ofAge age: Interval) -> Bool
   /// Whether the metadata moves to another store once the cluster has enough nodes.
   func movesWithGrowth(_ settings: NodeSettings.MetadataStorage) -> Bool
 

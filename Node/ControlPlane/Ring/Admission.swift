@@ -15,21 +15,15 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   private unowned let metadata: MetadataState
   private unowned let roster: Roster
   private unowned let maps: MapReceiver
-  private unowned let inquiry: SlotInquiry
 
-  init(
-    _ local: LocalNode, metadata: MetadataState, roster: Roster, maps: MapReceiver,
-    inquiry: SlotInquiry
-  ) {
+  init(_ local: LocalNode, metadata: MetadataState, roster: Roster, maps: MapReceiver) {
     self.metadata = metadata
     self.roster = roster
     self.maps = maps
-    self.inquiry = inquiry
     super.init(local)
   }
 
-  /// One after the other: where nothing was ever stored in a slot it changes its owner at once, and for that its owner is
-  /// asked first.
+  /// Admits the node after the joins that wait. Its share of the slots then comes by hand-overs, the empty slots too.
   func enqueue(_ join: PendingJoin) {
     loop.assertCurrent()
     // A node asks again when its call has timed out. Behind its earlier calls, the new one would time out too.
@@ -48,29 +42,26 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     guard !isJoining, !joins.isEmpty, let keeper = metadata.keeper else { return }
     isJoining = true
     let join = joins.removeFirst()
-    vacancies(for: join.relay) { [self] vacant in
-      let relay = join.relay
-      let movesToEtcd = metadata.backend.movesWithGrowth(settings.metadata)
-      let asked = loop.now.monotonic
-      keeper.change({ [self] draft throws(Fault) in
-        if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
-          throw Fault(.conflict, "the cluster keeps slots in regions: upgrade this node")
-        }
-        let isNew = draft.relays[NodeID(relay.nodeID)] == nil
-        try Self.admit(relay, stillVacant(vacant, since: asked), &draft)
-        let count = draft.relays.values.filter { !$0.forgotten }.count
-        if movesToEtcd, isNew, count == Limits.etcdMembers { draft.needsEtcd = true }
-      }) { [self] result in
-        isJoining = false
-        switch result {
-        case .success(let draft): receiveAdmitted(join, draft)
-        case .failure(let fault):
-          node.log.warn(
-            "a node may not join", ["peer": .of(relay.name), "why": .of(fault)])
-          join.reply(.failure(fault))
-        }
-        advanceJoins()
+    let relay = join.relay
+    let movesToEtcd = metadata.backend.movesWithGrowth(settings.metadata)
+    keeper.change({ draft throws(Fault) in
+      if join.request?.knowsRegions == false, !draft.ledger.current.regions.isEmpty {
+        throw Fault(.conflict, "the cluster keeps slots in regions: upgrade this node")
       }
+      let isNew = draft.relays[NodeID(relay.nodeID)] == nil
+      try Self.admit(relay, &draft)
+      let count = draft.relays.values.filter { !$0.forgotten }.count
+      if movesToEtcd, isNew, count == Limits.etcdMembers { draft.needsEtcd = true }
+    }) { [self] result in
+      isJoining = false
+      switch result {
+      case .success(let draft): receiveAdmitted(join, draft)
+      case .failure(let fault):
+        node.log.warn(
+          "a node may not join", ["peer": .of(relay.name), "why": .of(fault)])
+        join.reply(.failure(fault))
+      }
+      advanceJoins()
     }
   }
 
@@ -91,9 +82,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   }
 
   /// The node into the directory, and into the map when it is new or tells other facts than before.
-  private static func admit(
-    _ relay: ClusterRelay, _ vacant: Set<UInt16>, _ draft: inout RingKeeper.Draft
-  ) throws(Fault) {
+  private static func admit(_ relay: ClusterRelay, _ draft: inout RingKeeper.Draft) throws(Fault) {
     let id = NodeID(relay.nodeID)
     let known = draft.relays[id]
     if known?.forgotten == true {
@@ -129,7 +118,6 @@ package final class Admission: ClusterPart, @unchecked Sendable {
       let version = draft.ledger.current.version
       try draft.ledger.apply(version: version)
     }
-    if isFree { try finish(vacant, &draft.ledger) }
   }
 
   /// The node as it should stand in the ring; nil: it does already.
@@ -147,17 +135,6 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     // Forgotten, taken in again, and still named in some move.
     if known.state == .gone { known.state = .serving }
     return known == before ? nil : known
-  }
-
-  /// Slots with nothing in them need no hand-over.
-  static func finish(_ vacant: Set<UInt16>, _ ledger: inout RingLedger) throws(Fault) {
-    let map = ledger.current
-    let tries = map.movingSlots.filter(vacant.contains).compactMap { slot in
-      map.move(of: slot).map { (slot: slot, attempt: $0.attempt) }
-    }
-    if tries.isEmpty { return }
-    let next = try asFault { () throws(RingError) in try map.finishing(tries) }
-    ledger.receive(next)
   }
 
   /// Raises the cluster version after the last node's upgrade, and lowers it when a node of 0.2.0 has written its own return.
@@ -192,30 +169,6 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     let members: [NodeID: MemberState] = standing.value.members
     return map.movingSlots.isEmpty && local.slots?.awaitsWitness != true
       && map.nodes.allSatisfy { $0.id == own || !$0.acceptsSlots || members[$0.id] == .alive }
-  }
-
-  // MARK: vacancy
-
-  /// Drops a report of vacant slots that a conflict in etcd has delayed: the slots are then handed over like used ones.
-  func stillVacant(_ slots: Set<UInt16>, since reported: Instant) -> Set<UInt16> {
-    // A starved node's change may reach the owners many seconds after their report.
-    guard loop.slowdown == 1 else { return [] }
-    return metadata.backend.trustsVacancy(ofAge: loop.now.monotonic - reported) ? slots : []
-  }
-
-  /// The slots that would move for this node, and have never held anything.
-  private func vacancies(
-    for relay: ClusterRelay, _ done: @escaping (Set<UInt16>) -> Void
-  ) {
-    guard let keeper = metadata.keeper, let node = Self.wanted(relay, in: keeper.now.ledger),
-      keeper.now.ledger.staged == nil, keeper.now.ledger.current.version > 0
-    else { return done([]) }
-    var ledger = keeper.now.ledger
-    guard (try? ledger.stage(node)) != nil, let plan = try? ledger.plan() else { return done([]) }
-    // The read waits out an election, which would else lie between the owners' answers and the change.
-    keeper.refresh { [self] fault in
-      fault == nil ? inquiry.vacancies(of: plan, done) : done([])
-    }
   }
 
   // MARK: hand-overs

@@ -15,7 +15,6 @@ package struct RingAdmin: Sendable {
   unowned let roster: Roster
   unowned let members: MembershipHost
   unowned let inquiry: SlotInquiry
-  unowned let admission: Admission
   unowned let witness: DirectoryWitness
   unowned let etcd: EtcdHost
 
@@ -195,22 +194,12 @@ package struct RingAdmin: Sendable {
   private func stage(
     _ keeper: RingKeeper, _ request: AdminStageRingRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
-    guard request.apply else {
-      return change(keeper, reply) { ledger throws(Fault) in
-        try RingAdmin.stage(request, &ledger)
-        return nil
+    change(keeper, reply) { ledger throws(Fault) in
+      if request.apply, ledger.staged != nil {
+        throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
       }
-    }
-    var ledger = keeper.now.ledger
-    try? RingAdmin.stage(request, &ledger)
-    vacancies(ledger) { vacant in
-      change(keeper, reply) { ledger throws(Fault) in
-        if ledger.staged != nil {
-          throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
-        }
-        try RingAdmin.stage(request, &ledger)
-        return try RingAdmin.apply(ledger.current.version, false, vacant(), &ledger)
-      }
+      try RingAdmin.stage(request, &ledger)
+      return request.apply ? try RingAdmin.apply(ledger.current.version, false, &ledger) : nil
     }
   }
 
@@ -254,13 +243,9 @@ package struct RingAdmin: Sendable {
   ) {
     let commits = request.allowLoss && request.version == keeper.now.ledger.current.version
     successors(keeper, keeper.now.ledger, commits: commits, reply) { successors in
-      vacancies(keeper.now.ledger) { vacant in
-        change(keeper, reply, successors: successors) { ledger throws(Fault) in
-          try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-          // A new owner cannot tell whether a slot is vacant before it has loaded the slot's tenants.
-          let vacant = vacant().subtracting(successors.slots)
-          return try RingAdmin.apply(request.version, request.allowLoss, vacant, &ledger)
-        }
+      change(keeper, reply, successors: successors) { ledger throws(Fault) in
+        try RingAdmin.inherit(successors, request.allowLoss, &ledger)
+        return try RingAdmin.apply(request.version, request.allowLoss, &ledger)
       }
     }
   }
@@ -302,26 +287,13 @@ package struct RingAdmin: Sendable {
 
   /// The ledger as it was, for its plan.
   private static func apply(
-    _ version: UInt64, _ allowLoss: Bool, _ vacant: Set<UInt16>, _ ledger: inout RingLedger
+    _ version: UInt64, _ allowLoss: Bool, _ ledger: inout RingLedger
   ) throws(Fault) -> RingLedger {
     let before = ledger
     try asFault { () throws(RingError) in
       try ledger.apply(version: version, allowingLoss: allowLoss)
     }
-    try Admission.finish(vacant, &ledger)
     return before
-  }
-
-  /// `done` gets a function that returns the slots which still count as vacant.
-  private func vacancies(
-    _ ledger: RingLedger, _ done: @escaping (@escaping () -> Set<UInt16>) -> Void
-  ) {
-    // The change itself reports why it is refused.
-    guard ledger.staged != nil, let plan = try? ledger.plan() else { return done { [] } }
-    inquiry.vacancies(of: plan) { slots in
-      let reported = local.loop.now.monotonic
-      done { admission.stillVacant(slots, since: reported) }
-    }
   }
 
   /// Answers with the plan of the ledger that `work` returns, which was applied; nil: with what is staged now.
@@ -405,7 +377,7 @@ package struct RingAdmin: Sendable {
       try asFault { () throws(RingError) in try ledger.stage(gone) }
       ledger.postponeFirstPools()
       try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-      return try RingAdmin.apply(ledger.current.version, request.allowLoss, [], &ledger)
+      return try RingAdmin.apply(ledger.current.version, request.allowLoss, &ledger)
     }
   }
 

@@ -21,11 +21,6 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
     local.serve(ClusterService.names) { [unowned self] request, _, reply throws(Fault) in
       names(in: Set(try SlotList.read(request.slots))) { reply(.success($0)) }
     }
-    local.serve(ClusterService.vacant) { [unowned self] request, _, reply throws(Fault) in
-      vacant(try SlotList.read(request.slots)) {
-        reply(.success(ClusterVacantResponse(slots: SlotList.write($0))))
-      }
-    }
   }
 
   /// Names that this node knows in these slots, without those of lanes. `done` from any thread.
@@ -75,49 +70,6 @@ final class SlotInquiry: ClusterPart, @unchecked Sendable {
       }
     } then: { (answers: [(NodeID, UInt64?)]) in
       done(answers.reduce(0) { $0 &+ ($1.1 ?? 0) }, answers.filter { $1 == nil }.map(\.0).sorted())
-    }
-  }
-
-  /// Asks the owners of the slots that the plan moves which are vacant; an owner that does not
-  /// answer soon has no vacant ones.
-  func vacancies(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
-    // Deadlines count from the start of a turn, and planning has used up part of this one.
-    loop.schedule(after: .milliseconds(1)) { [self] in askOwners(of: plan, done) }
-  }
-
-  private func askOwners(of plan: RingPlan, _ done: @escaping (Set<UInt16>) -> Void) {
-    gather(Dictionary(grouping: plan.moves, by: \.from)) { source, end in
-      let asked = source.value.map(\.slot)
-      calls.ask(
-        source.key, ClusterService.vacant, ClusterVacantRequest(slots: SlotList.write(asked)),
-        timeout: .seconds(1)
-      ) {
-        end(Set(asked).intersection((try? SlotList.read($0.get().slots)) ?? []))
-      }
-    } then: { (vacant: [Set<UInt16>]) in
-      done(Set(vacant.joined()))
-    }
-  }
-
-  /// Which of this node's slots have never held anything. While any agent is connected here, or any channel is in
-  /// memory, none: it might be about to.
-  private func vacant(
-    _ slots: [UInt16], _ done: @escaping @Sendable ([UInt16]) -> Void
-  ) {
-    // Slots that this disk does not have may be on the right one.
-    guard status.phase == .proved else { return done([]) }
-    let node = node
-    // Until its election, a slot that is empty on a doubted disk may have messages on its replicas.
-    let doubted = plane.awaitingElection.value
-    plane.gatherFacts { facts in
-      guard facts.sessions == 0, facts.channels == 0, facts.tenants == 0 else { return done([]) }
-      node.store.read { store in
-        guard let heads = try? store.slotHeads(below: Int(slots.max() ?? 0) + 1),
-          let lost = try? SlotLossRows(store: store).bases()
-        else { return done([]) }
-        let used = Set(heads.map(\.slot)).union(lost.keys).union(doubted)
-        done(slots.filter { !used.contains($0) })
-      }
     }
   }
 }
