@@ -3,7 +3,12 @@ public import Base
 /// The settings of `posthoused`, typed and checked.
 public struct NodeSettings: Sendable {
   public enum Auth: String, Sendable { case required, open }
-  public enum Durability: String, Sendable { case written, synced }
+  public enum Durability: String, Sendable {
+    case auto, written, synced
+
+    /// Whether all that nobody would send again is synced before it is acknowledged.
+    public var survivesPowerCut: Bool { self != .written }
+  }
   public enum ReplayWindow: Sendable, Equatable {
     case off
     case all
@@ -166,7 +171,7 @@ public struct NodeSettings: Sendable {
       allowedIssuers = urls.filter { !$0.isEmpty }
     }
     archiveEnabled = s.flag("archive.enabled")
-    durability = Durability(rawValue: s.text("archive.durability")) ?? .written
+    durability = Durability(rawValue: s.text("archive.durability")) ?? .auto
     acceptTornTail = s.flag("archive.accept_torn_tail")
     replayWindow =
       switch s["replay.window"].value {

@@ -143,8 +143,9 @@ extension SettingSchema {
   private static let archiveKeys = [
     SettingKey("archive.enabled", .boolean, "true", "Keep messages; false relays them only."),
     SettingKey(
-      "archive.durability", .choice(["written", "synced"]), "written",
-      "When a publish counts as persisted: written survives kill -9, synced a power cut."),
+      "archive.durability", .choice(["auto", "written", "synced"]), "auto",
+      "When data counts as stored: written survives kill -9, synced a power cut; auto syncs all but plain calls."
+    ),
     SettingKey(
       "archive.accept_torn_tail", .boolean, "false",
       "Open an archive whose unsynced end was lost; the loss is logged."),

@@ -16,6 +16,11 @@ extension ReplicaLeader.Plan {
     mayFailOver && layout > 0 && followerCounts.values.allSatisfy { $0 > 1 }
   }
 
+  /// Whether a power cut that takes the owner's unsynced writes leaves its elections clean.
+  public func toleratesUnsyncedWrites(mayFailOver: Bool) -> Bool {
+    sendsBeforeSync(mayFailOver: mayFailOver) || followerCounts.values.allSatisfy { $0 == 0 }
+  }
+
   /// Plans the replication of the slots that `own` has by the map.
   public init(
     _ map: RingMap, own: NodeID, waitsForQuorum: Bool, restriction: (UInt16) -> Restriction?

@@ -6,7 +6,8 @@ public enum ReplicaTrust: UInt8, Comparable, CaseIterable, Sendable {
   case replaced = 2
   /// The disk may lack acknowledged writes.
   case unproven = 3
-  /// The disk has every write that it has acknowledged, and may lack later ones.
+  /// The disk has every write that it has acknowledged, except those of calls that their callers can submit again. It may lack
+  /// later ones.
   case synced = 4
   /// The disk has every write.
   case intact = 5

@@ -38,7 +38,11 @@ extension NodeEngine {
       taken += 1
       c.inDirty = false
       if c.deleteToken != nil, c.pending.isEmpty {
-        if c.partsInFlight == 0 { write.parts.append(sealDelete(c, into: &set, at: now)) }
+        if c.partsInFlight == 0 {
+          write.parts.append(sealDelete(c, into: &set, at: now))
+          // A power cut must not bring back the jobs of a deleted queue.
+          synced = true
+        }
         continue
       }
       for at in c.pending.indices where c.pending[at].publication.durability == .synced {

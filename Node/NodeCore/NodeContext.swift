@@ -144,6 +144,9 @@ package final class NodeContext: @unchecked Sendable {
         path: settings.data + "/" + SigningKeys.fileName, now: startedWall))
   }
 
+  /// False while a replica that is newer than this node's disk would make the node report a loss, as in a cluster of two.
+  package let toleratesUnsyncedWrites = Guarded(true)
+
   /// The replicas that writes of this node wait for; nil: writes wait for none. From any thread.
   package var awaitedQuorum: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
 

@@ -50,7 +50,9 @@ extension NodeSettings {
     return out
   }
 
-  package var engineDurability: Engine.Durability { durability == .synced ? .synced : .written }
+  package var engineDurability: Engine.Durability {
+    durability.survivesPowerCut ? .synced : .written
+  }
 
   package var tokenSettings: TokenSettings {
     var out = TokenSettings(writer: Random.uint64())

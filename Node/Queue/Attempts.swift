@@ -39,8 +39,12 @@ extension QueueCall {
 
   /// The budget during the attempt that runs, or else during the next one.
   func attempt(under config: QueueConfig) -> AttemptBudget {
-    let budget = budget(under: config)
-    return state == .leased ? budget.lowered(to: holderLimit) : budget.started()
+    state == .leased ? latestAttempt(under: config) : budget(under: config).started()
+  }
+
+  /// The budget during the attempt that runs, or that has given the result.
+  func latestAttempt(under config: QueueConfig) -> AttemptBudget {
+    budget(under: config).lowered(to: holderLimit)
   }
 
   mutating func beginAttempt(on worker: WorkerTerms, under config: QueueConfig) {

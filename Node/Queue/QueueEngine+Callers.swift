@@ -108,6 +108,8 @@ extension QueueEngine {
 
   /// A job that has already failed keeps its error, but nobody may retry it against its caller's will.
   private mutating func cancel(_ call: Call, at now: Now) {
+    // The result may not be synced yet. If a power cut took it, the cancelled call would run again.
+    if call.row.state == .done, !call.row.keyed { write(QueueEntry(), at: now) }
     guard call.row.state.isOpen else { return dropRequest(of: call, at: now) }
     fail(call, "cancelled", "the caller has cancelled the call", isRetryable: false, at: now)
   }

@@ -210,7 +210,7 @@ public struct QueueEngine {
   /// Appends an entry, and applies it.
   @discardableResult
   mutating func write(_ entry: QueueEntry, at now: Now) -> Call? {
-    let encoded: EncodedEntry = EncodedEntry(entry)
+    let encoded: EncodedEntry = EncodedEntry(entry, isExpendable: isExpendable(entry))
     effects.append(.append(encoded))
     return table.apply(entry, at: table.log.append(bytes: encoded.count), writtenAt: now.monotonic)
   }
@@ -249,7 +249,8 @@ public struct QueueEngine {
       write(row, holding: holding, at: now)
       return
     }
-    let encoded: EncodedEntry = EncodedEntry(QueueEntry(call: row, input: request))
+    let entry = QueueEntry(call: row, input: request)
+    let encoded: EncodedEntry = EncodedEntry(entry, isExpendable: isExpendable(entry))
     effects[effect] = .append(encoded)
     table.amend(call, to: row, bytes: encoded.count)
     noteChange(of: call, holding: holding, at: now)

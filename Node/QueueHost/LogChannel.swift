@@ -45,8 +45,12 @@ struct LogChannel {
   func hold() -> Range<UInt64>? { shard.engine.holdLog(channel.id) }
 
   func append(_ entry: EncodedEntry) {
+    let skipsSync =
+      entry.isExpendable && shard.node.settings.durability == .auto
+      && shard.node.toleratesUnsyncedWrites.value
     let publication: Publication = Publication(
-      frame: entry.frame, hasSuffix: false, type: 0, durability: shard.durability, token: 1)
+      frame: entry.frame, hasSuffix: false, type: 0,
+      durability: skipsSync ? .written : shard.durability, token: 1)
     shard.engine.receivePublish(
       session, kind: .router, principal: .anyone, channel: channel, publication, at: shard.loop.now)
     shard.runEffects()

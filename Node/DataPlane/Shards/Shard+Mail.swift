@@ -17,10 +17,7 @@ extension Shard {
   private func receive(_ mail: Mail, from sender: Int) {
     switch mail {
     case .request(let session, let principal, let kind, let channel, .publish(let publication)):
-      meter(principal.payer(in: channel.tenant))
-      if channel.family != .skytale { slim.attach(channel) }
-      engine.receivePublish(
-        session, kind: kind, principal: principal, channel: channel, publication, at: loop.now)
+      receivePublish(session, principal, kind, channel, publication)
     case .request(let session, let principal, let kind, let channel, .subscribe(let wanted)):
       receiveSubscribe(session, principal, kind, channel, wanted)
     case .request(let session, _, _, let channel, .unsubscribe):

@@ -11,6 +11,9 @@ package final class Shard: @unchecked Sendable {
   package let loop: EventLoop
   /// The level of publishes that name none.
   package let durability: Engine.Durability
+  /// The least level of a publish. After a power cut, elections rely on a node having kept to its own setting, whatever a
+  /// publisher or an entry node has asked for.
+  let leastDurability: Engine.Durability
   package let node: NodeContext
   /// The data plane holds the shards, and outlives their loops.
   @safe unowned(unsafe) let plane: DataPlaneHost
@@ -95,6 +98,7 @@ package final class Shard: @unchecked Sendable {
     self.plane = plane
     node = plane.node
     durability = node.settings.engineDurability
+    leastDurability = node.settings.cluster == nil ? .written : durability
     boundEngine = LoopBound(engine, on: loop)
     regions = node.regions.value
     let rate = node.settings.streamRate
@@ -237,17 +241,25 @@ package final class Shard: @unchecked Sendable {
     let to = owner(of: channel.id)
     session.knownTo(to)
     if to == index {
-      let principal = session.principal
-      if channel.family != .skytale { slim.attach(channel) }
-      meter(principal.payer(in: channel.tenant))
-      engine.receivePublish(
-        session.id, kind: session.kind, principal: principal, channel: channel, publication,
-        at: loop.now)
+      receivePublish(session.id, session.principal, session.kind, channel, publication)
       runEffects()
     } else {
       outbox[to].append(
         .request(session.id, session.principal, session.kind, channel, .publish(publication)))
     }
+  }
+
+  /// Gives the engine a publish for one of this shard's channels.
+  @inline(__always) func receivePublish(
+    _ session: SessionID, _ principal: Principal, _ kind: SessionKind, _ channel: ChannelRef,
+    _ publication: Publication
+  ) {
+    if channel.family != .skytale { slim.attach(channel) }
+    meter(principal.payer(in: channel.tenant))
+    var publication = publication
+    publication.durability = max(publication.durability, leastDurability)
+    engine.receivePublish(
+      session, kind: kind, principal: principal, channel: channel, publication, at: loop.now)
   }
 
   func subscribe(_ session: Session, _ channel: ChannelRef, _ wanted: SubscribeRequest) {

@@ -132,8 +132,7 @@ package final class PublishSession: Session, GrpcHandler {
   private func durability(_ request: PublishRequest) -> Engine.Durability {
     switch request.durability {
     case .synced: .synced
-    // After a power cut, elections rely on a `synced` node having synced all that it acknowledged.
-    case .written where shard.node.settings.cluster == nil: .written
+    case .written: shard.leastDurability
     default: shard.durability
     }
   }

@@ -74,7 +74,9 @@ package final class GroupCallSession: Session, GrpcHandler {
   private func ask() {
     guard let asked, call.isOpen else { return }
     token += 1
-    shard.publish(self, asked.channel, GroupRequest.publication(asked.kind, token: token))
+    var publication = GroupRequest.publication(asked.kind, token: token)
+    publication.durability = shard.durability
+    shard.publish(self, asked.channel, publication)
   }
 
   private func limitWait() {

@@ -5,8 +5,13 @@ import Codec
 public struct EncodedEntry: Sendable {
   /// The entry behind a gRPC prefix.
   public let frame: Bytes
+  /// A power cut may take the entry: its call's caller can submit the call again.
+  public let isExpendable: Bool
 
-  init(_ message: some ProtoMessage) { frame = message.framed() }
+  init(_ message: some ProtoMessage, isExpendable: Bool = false) {
+    frame = message.framed()
+    self.isExpendable = isExpendable
+  }
 
   public var count: Int { frame.count - GrpcFrame.prefixBytes }
   /// A copy of the entry, as a read of the log returns it.

@@ -20,8 +20,8 @@ package enum DiskStart {
     var row: RecoveryRow?
     if try ClusterRows(store: store).identity() != nil || node.settings.cluster != nil {
       row = try RecoveryRow(
-        beginningIn: store, isBackup: mark != nil, isSynced: node.settings.durability == .synced,
-        bootID: bootID)
+        beginningIn: store, isBackup: mark != nil,
+        isSynced: node.settings.durability.survivesPowerCut, bootID: bootID)
     }
     node.restoration.value = try Restoration(in: store)
     guard mark != nil || !store.openingNotes.isEmpty else { return row }

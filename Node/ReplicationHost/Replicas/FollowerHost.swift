@@ -58,6 +58,7 @@ package final class FollowerHost: @unchecked Sendable {
       clamping: (timeout > 0 ? timeout : Limits.failoverWanMilliseconds) / 3)
     shared = Lock(Shared(follower: ReplicaFollower(own: cluster.own, run: Random.uint64() | 1)))
     cluster.calls.onArriving = { [self] owner in noteBytes(of: owner) }
+    let syncs = cluster.node.settings.durability.survivesPowerCut
     cluster.calls.serve(BinaryCall(ClusterService.copy)) { [self] owner, bytes, reply in
       guard var message = try? ClusterCopyRequest(decoding: bytes) else {
         return reply(.failure(Fault(.badRequest, "a replication request that cannot be read")))
@@ -66,6 +67,8 @@ package final class FollowerHost: @unchecked Sendable {
       do throws(Fault) {
         try message.unpack { parcels.withLock { $0[owner] ?? ParcelStore() } }
       } catch { return reply(.failure(error)) }
+      // After a power cut this node votes as one that has synced, also on the slots of an owner with another setting.
+      if syncs, !message.ownerSyncs { message.synced = true }
       let request = ReplicaRequest(message)
       let isFar = news.receiveRequest(from: owner)
       // A near owner gets news only for heartbeats, so that its writes do not pay for them.

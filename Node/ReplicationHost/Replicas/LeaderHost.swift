@@ -134,6 +134,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     }
     let mayFailOver = cluster.settings.failoverAfter.nanoseconds > 0
     node.store.observeBeforeSync(plan.sendsBeforeSync(mayFailOver: mayFailOver))
+    node.toleratesUnsyncedWrites.value = plan.toleratesUnsyncedWrites(mayFailOver: mayFailOver)
     feed.setUrgent(isAwaited.value || !plan.slots.isEmpty)
     nextPlan.withLock { $0 = plan }
     update { _ in }
@@ -291,7 +292,9 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   }
 
   private func send(_ request: ReplicaRequest, _ call: ReplicaLeader.CallID) {
-    let frame: Bytes = ClusterCopyRequest(request).framed()
+    var message = ClusterCopyRequest(request)
+    message.ownerSyncs = node.settings.durability.survivesPowerCut
+    let frame: Bytes = message.framed()
     // A request without steps is a heartbeat.
     let sent = request.steps.isEmpty ? nil : now
     calls.ask(

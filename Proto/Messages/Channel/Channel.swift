@@ -823,7 +823,7 @@ public struct RepairEpochResponse: ProtoMessage {
 public struct ChannelDurability: ProtoEnum {
   public var rawValue: Int32
   @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
-  /// `DURABILITY_UNSPECIFIED`. The node's default: written.
+  /// `DURABILITY_UNSPECIFIED`. The node's setting; by default synced.
   @inlinable public static var unspecified: Self { Self(rawValue: 0) }
   /// `DURABILITY_WRITTEN`. In the write-ahead log: survives kill -9.
   @inlinable public static var written: Self { Self(rawValue: 1) }

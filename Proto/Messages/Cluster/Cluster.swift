@@ -2247,6 +2247,8 @@ public struct ClusterCopyRequest: ProtoMessage {
   /// `parcels`, field 7. In place of steps, with run 0 and `after` 1, which a follower of 0.3.0
   /// refuses.
   public var parcels: ClusterCopyParcels?
+  /// `owner_syncs`, field 8. The owner sets `synced` for all that must survive a power cut.
+  public var ownerSyncs: Bool = false
 
   public static var fullName: String { "posthouse.cluster.v1.CopyRequest" }
 
@@ -2258,7 +2260,8 @@ public struct ClusterCopyRequest: ProtoMessage {
     synced: Bool = false,
     incarnation: UInt64 = 0,
     after: UInt64 = 0,
-    parcels: ClusterCopyParcels? = nil
+    parcels: ClusterCopyParcels? = nil,
+    ownerSyncs: Bool = false
   ) {
     self.run = run
     self.number = number
@@ -2267,6 +2270,7 @@ public struct ClusterCopyRequest: ProtoMessage {
     self.incarnation = incarnation
     self.after = after
     self.parcels = parcels
+    self.ownerSyncs = ownerSyncs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2285,6 +2289,7 @@ public struct ClusterCopyRequest: ProtoMessage {
         var value = parcels ?? ClusterCopyParcels()
         try r.merge(into: &value)
         parcels = value
+      case 64: ownerSyncs = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -2299,6 +2304,7 @@ public struct ClusterCopyRequest: ProtoMessage {
     if incarnation != 0 { n &+= 1 &+ WireSize.uint64(incarnation) }
     if after != 0 { n &+= 1 &+ WireSize.uint64(after) }
     if let value = parcels { n &+= 1 &+ WireSize.message(value) }
+    if ownerSyncs { n &+= 1 &+ WireSize.bool(ownerSyncs) }
     return n
   }
 
@@ -2330,6 +2336,10 @@ public struct ClusterCopyRequest: ProtoMessage {
     if let value = parcels {
       w.tag(58)
       w.message(value)
+    }
+    if ownerSyncs {
+      w.tag(64)
+      w.bool(ownerSyncs)
     }
   }
 }
@@ -5222,8 +5232,8 @@ public enum ClusterService {
   /// `ClusterProveRequest -> ClusterProveResponse`. Every node to its witnesses: the data directory
   /// that it runs on.
   public static let prove = Method<ClusterProveRequest, ClusterProveResponse>("Prove")
-  /// `ClusterVacantRequest -> ClusterVacantResponse`. The metadata's host to an owner: which slots
-  /// have never held anything.
+  /// `ClusterVacantRequest -> ClusterVacantResponse`. Only a node before version 0.5.0 calls this,
+  /// to move slots without a hand-over. A refusal makes it hand them over.
   public static let vacant = Method<ClusterVacantRequest, ClusterVacantResponse>("Vacant")
   /// `ClusterNamesRequest -> ClusterNamesResponse`. The metadata's host to every node: names of
   /// channels and tenants in slots that are to be given up.

@@ -78,18 +78,26 @@ def lose_last_write(t: Restores, keeps_files: bool, drops_followers: bool = Fals
 
 
 def lower_durability(t: Restores) -> None:
-    n1 = t.f.nodes["n1"]
+    n1, n2, n3 = t.f.nodes.values()
 
-    def syncs() -> int:
-        return int(re.search(r"^posthouse_store_syncs_total (\d+)", n1.metrics(), re.M)[1])
+    def syncs(node: Node) -> int:
+        return int(re.search(r"^posthouse_store_syncs_total (\d+)", node.metrics(), re.M)[1])
 
-    before = syncs()
-    publisher = Publisher(n1.grpc, t.token, window=1)
-    for _ in range(200):
-        publisher.publish(t.channels["n1"], b"message", synced=False)
-    publisher.finish()
-    count = syncs() - before
-    t.r.check("a publish that asks for `written` is synced too", count >= 200, count)
+    def expect_syncs(claim: str, entry: Node, owner: str, node: Node) -> None:
+        before = syncs(node)
+        publisher = Publisher(entry.grpc, t.token, window=1)
+        for _ in range(200):
+            publisher.publish(t.channels[owner], b"message", synced=False)
+        publisher.finish()
+        count = syncs(node) - before
+        t.r.check(claim, count >= 200, count)
+
+    expect_syncs("a publish that asks for `written` is synced too", n1, "n1", n1)
+    n2.restart("archive.durability=written")
+    t.calm("n2 runs with `written`")
+    expect_syncs("an owner syncs what an entry node with `written` forwards", n2, "n1", n1)
+    n3.kill9()
+    expect_syncs("a follower syncs what it confirms to an owner with `written`", n2, "n2", n1)
 
 
 def crash(t: Restores) -> None:

@@ -50,10 +50,12 @@ class Volume:
 
 
 class Burst:
-    """One publisher on one channel, until the node dies."""
+    """One publisher on one channel, until the node dies. `synced` None names no durability, which must mean synced."""
 
-    def __init__(self, address: str, token: str, channel: str, identity: int, synced: bool) -> None:
-        self.channel, self.identity, self.synced = channel, identity, synced
+    def __init__(self, address: str, token: str, channel: str, identity: int, synced: bool | None) -> None:
+        self.channel, self.identity = channel, identity
+        self.level = synced
+        self.synced = synced is not False
         self.publisher = Publisher(address, token, window=64)
         self.thread = threading.Thread(target=self._run, daemon=True)
         self.thread.start()
@@ -66,7 +68,7 @@ class Burst:
         while not self.publisher.ended.is_set():
             number += 1
             if not self.publisher.publish(
-                self.channel, self.payload(number), producer=self.identity, number=number, synced=self.synced
+                self.channel, self.payload(number), producer=self.identity, number=number, synced=self.level
             ):
                 break
 

@@ -524,17 +524,18 @@ class Publisher:
         self.ended.set()
 
     def publish(self, channel: str, payload: bytes, *, producer: int = 0, number: int = 0,
-                synced: bool = False, timeout: float = 30) -> bool:
-        """False when the stream has ended or no answer makes room in time."""
+                synced: bool | None = False, timeout: float = 30) -> bool:
+        """False when the stream has ended or no answer makes room in time. `synced` None leaves that to the node."""
         deadline = time.monotonic() + timeout
         while not self.room.acquire(timeout=0.2):
             if self.ended.is_set() or time.monotonic() > deadline:
                 return False
         if self.ended.is_set():
             return False
+        levels = {True: "DURABILITY_SYNCED", False: "DURABILITY_WRITTEN", None: "DURABILITY_UNSPECIFIED"}
         self.outbox.put(self.pb.PublishRequest(
             channel=channel, payload=payload, producer_id=producer, producer_sequence=number,
-            durability=self.pb.DURABILITY_SYNCED if synced else self.pb.DURABILITY_WRITTEN))
+            durability=levels[synced]))
         return True
 
     def finish(self, seconds: float = 60) -> None:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Simulated power cuts: the data directory lies on an ext4 image with rare journal commits; in the middle
 of a burst the node is killed and the image's backing file is copied before the kernel writes back what was
-not synced. The node starts on the copy and must serve everything it acknowledged as `synced`, gapless and
-byte for byte; then the next cycle goes on from there.  50 cycles (proof), 3 (ci). Needs root."""
+not synced. The node starts on the copy and must serve everything it acknowledged as `synced` or by default,
+gapless and byte for byte; then the next cycle goes on from there.  50 cycles (proof), 3 (ci). Needs root."""
 
 # /// rows
 # [powercut]
@@ -158,7 +158,9 @@ class Cycles:
 
     def burst(self, node: Node, cycle: int, synced: int = 3) -> list[Burst]:
         token = node.token(self.key)
-        bursts = [Burst(node.grpc, token, CHANNELS[i % 2], cycle * 10 + i, synced=i < synced)
+        # In odd cycles no publisher asks for a sync, which would cover the others' messages too.
+        level = None if cycle % 2 else True
+        bursts = [Burst(node.grpc, token, CHANNELS[i % 2], cycle * 10 + i, synced=i < synced and level)
                   for i in range(4)]
         poll(10, lambda: all(b.publisher.acked for b in bursts))
         time.sleep(self.dice.uniform(0.1, 1.2))  # how far into the burst the cut comes

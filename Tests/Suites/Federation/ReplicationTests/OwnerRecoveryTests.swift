@@ -77,6 +77,15 @@ import Testing
   }
 
   @Test(
+    "It skips no sync where a newer replica would make it report a loss",
+    arguments: [(0, false, true), (1, true, false), (2, false, false), (2, true, true)])
+  func unsyncedWrites(followers: Int, mayFailOver: Bool, isTolerated: Bool) {
+    let map = RingMap.simple(owner: a, followers: Array([b, c].prefix(followers)), slots: 1)
+    let plan = ReplicaLeader.Plan(map, own: a, waitsForQuorum: true) { _ in nil }
+    #expect(plan.toleratesUnsyncedWrites(mayFailOver: mayFailOver) == isTolerated)
+  }
+
+  @Test(
     "Two trustworthy followers prove any disk, and no answer proves none",
     arguments: ReplicaTrust.allCases)
   mutating func proven(trust: ReplicaTrust) {

@@ -51,6 +51,15 @@ struct RetentionTests {
     #expect(records(rig) == [])
   }
 
+  @Test("A deletion is synced, whatever the durability of the messages")
+  func syncedDeletion() {
+    let rig = rig(Retention())
+    rig.publish(1, ref, "written", token: 0)
+    rig.writes = false
+    rig.turn { $0.receiveDelete(ref, token: 1, at: $1) }
+    #expect(rig.heldWrites.map(\.synced) == [true])
+  }
+
   @Test("Age drops everything in the end, and the sequence and the chain go on")
   func everything() {
     let rig = rig(Retention(age: .seconds(30)))

@@ -26,6 +26,8 @@ struct Rig {
   private(set) var reports: [SkillReport] = []
   /// Trimming deletes nothing here.
   var log: [(sequence: UInt64, bytes: [UInt8])] = []
+  /// The entries up to this sequence survive a power cut.
+  private(set) var syncedSequence: UInt64 = 0
   private var nextSequence: UInt64 = 1
   private var loads: UInt64 = 0
   /// The sizes for the next engine.
@@ -226,6 +228,7 @@ struct Rig {
       case .read(let read): answer(read)
       case .append(let entry):
         log.append((nextSequence, entry.bytes))
+        if !entry.isExpendable { syncedSequence = nextSequence }
         engine.receiveCommit(sequence: nextSequence)
         nextSequence += 1
       case .changed(_, let count): changed = count
