@@ -111,6 +111,17 @@ package final class CallLedger {
     }
   }
 
+  /// A power cut may take the calls that their callers can submit again, or their latest steps. Saved states stay.
+  package func allowLossOfPlainCalls() {
+    for call in calls
+    where !call.choices.isKeyed && !call.choices.isGrouped && call.request.count == 1
+      && call.choices.attempts != 1 && excuses.attempts.upperBound > 1
+    {
+      call.mayBeRolledBack = true
+      call.mayBeLost = true
+    }
+  }
+
   func note(_ call: SimCall, _ event: @autoclosure () -> String, at now: Instant) {
     totals.digest =
       (totals.digest ^ UInt64(call.number) ^ UInt64(now.nanoseconds)) &* 0x100_0000_01b3

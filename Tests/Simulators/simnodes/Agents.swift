@@ -96,8 +96,7 @@ final class Publisher {
         PublishRequest(
           channel: ledger.name, payload: message.payload + ledger.padding,
           producerID: hasProducerID ? identity : 0,
-          producerSequence: hasProducerID ? message.number : 0,
-          durability: world.isSynced ? .synced : .written))
+          producerSequence: hasProducerID ? message.number : 0))
     }
     var isRefused = false
     let began = elapsed

@@ -73,6 +73,8 @@ final class CallLoad {
   /// The queue may return to any state since `time`.
   func allowRollback(to time: Instant) { ledger.allowRollback(to: time) }
 
+  func allowLossOfPlainCalls() { ledger.allowLossOfPlainCalls() }
+
   /// A caller may be cut off from the main queue for longer than its lease.
   func allowLapses() { ledger.excuses.callersMayLapse = true }
 

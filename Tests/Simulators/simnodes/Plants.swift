@@ -6,6 +6,7 @@ import Engine
 import Ownership
 import Replication
 import Ring
+import Settings
 import Store
 import machine
 
@@ -24,6 +25,7 @@ enum Plant: String, CaseIterable {
   case answerBeforeQuorum = "answer-before-majority"
   case deliverBeforeAppend = "deliver-before-append"
   case diskNotSynced = "disk-not-synced"
+  case writtenByDefault = "written-by-default"
   // Changes at the follower.
   case answerBeforeWrite = "answer-before-write"
   case followerSkipsSync = "follower-skips-sync"
@@ -68,11 +70,15 @@ enum Plant: String, CaseIterable {
   // An invariant of the node itself.
   case engineUsedOffLoop = "engine-used-off-loop"
 
+  /// The level of nodes whose operator has set none.
+  var defaultDurability: NodeSettings.Durability? { self == .writtenByDefault ? .written : nil }
+
   func apply(to seams: inout NodeSeams, of node: SimulatedNode, in world: World) {
     switch self {
     case .answerBeforeQuorum: seams.engineFaults = .answerBeforeQuorum
     case .deliverBeforeAppend: seams.engineFaults = .deliverBeforeAppend
     case .diskNotSynced: machine_skip_syncs(node.number)
+    case .writtenByDefault: break
     case .powerCutUnnoticed: seams.bootID = "0"
     case .crashTakenForPowerCut: seams.bootID = "\(node.starts)"
     default:

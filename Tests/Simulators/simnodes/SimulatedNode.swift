@@ -77,9 +77,11 @@ final class SimulatedNode: @unchecked Sendable {
         "loops=\(loops)", "loop_block=1", "disk.min_free=1MiB",
         "cluster.scrub_interval=0s",
         "cluster.detours=\(world.hasDetours)", "registry.ttl=10s",
-        "archive.durability=\(world.isSynced ? "synced" : "written")",
       ] + (world.isPair ? [] : ["cluster.metadata=etcd://\(SimulatedEtcd.endpoint)"])
       + (world.isManualPair ? ["cluster.failover_after=0s"] : [])
+    if let level = world.durability ?? world.plant?.defaultDurability {
+      settings.append("archive.durability=\(level)")
+    }
     if let region { settings += ["cluster.region=\(region)", "cluster.profile=wan"] }
     return [
       "--data", data, "--node-name", name, "--grpc", "\(agentEndpoint)", "--http",
@@ -151,6 +153,7 @@ final class SimulatedNode: @unchecked Sendable {
     host = nil
     powerCuts += 1
     if !world.isSynced { world.mayReportLoss = true }
+    if world.durability == nil, !keepingWrites { world.calls.allowLossOfPlainCalls() }
     machine_power_off(number, keepingWrites)
   }
 

@@ -7,6 +7,7 @@ import Ownership
 import Replication
 import Report
 import Ring
+import Settings
 import Store
 import TestKit
 import Token
@@ -33,8 +34,10 @@ final class World: @unchecked Sendable {
   private(set) var nodes: [SimulatedNode] = []
   private(set) var channels: [ChannelLedger] = []
   let hasDetours: Bool
-  /// Every publish asks for a sync, so a power cut may take unsynced writes.
-  let isSynced: Bool
+  /// The nodes' `archive.durability`; nil: they have the default.
+  let durability: NodeSettings.Durability?
+  /// Messages and jobs must survive a power cut, so every power cut may take unsynced writes.
+  var isSynced: Bool { durability != .written }
   let hasRegistry: Bool
   /// The nodes' clocks are up to an hour off, and are set during the run.
   let hasWildClocks: Bool
@@ -81,7 +84,7 @@ final class World: @unchecked Sendable {
     self.isVerbose = isVerbose
     random = SimRandom(seed: seed)
     hasDetours = random.oneIn(2)
-    isSynced = random.oneIn(2)
+    durability = random.oneIn(2) ? (seed % 3 == 0 ? .synced : nil) : .written
     hasRegistry = random.oneIn(4)
     // The time limits on calls need clocks that agree.
     hasWildClocks = random.oneIn(4) && scenario != .regions
@@ -95,7 +98,9 @@ final class World: @unchecked Sendable {
   }
 
   func run() {
-    form()
+    let firstTenants = FirstTenants(in: self)
+    form(beside: firstTenants)
+    firstTenants.check()
     let organisation = name("org-") { TenantID(org: $0).slot }
     note("world", "the tenant has slot \(TenantID(org: organisation).slot)")
     channels = (0..<5).map { _ in
@@ -131,6 +136,7 @@ final class World: @unchecked Sendable {
     for reader in readers { reader.checkComplete() }
     keys.check()
     policies.check()
+    firstTenants.check()
     if hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
     plan?.checkPlacement(in: self)
@@ -138,11 +144,12 @@ final class World: @unchecked Sendable {
     outcome.digest = machine_digest()
   }
 
-  private func form() {
+  private func form(beside firstTenants: FirstTenants) {
     try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+    let level = durability?.rawValue ?? "default"
     note(
       "world",
-      "\(nodes.count) nodes, synced: \(isSynced), detours: \(hasDetours), wild clocks: \(hasWildClocks)"
+      "\(nodes.count) nodes, durability: \(level), detours: \(hasDetours), wild clocks: \(hasWildClocks)"
     )
     spawn(on: etcdMachine) { [self] in
       do { _ = try SimulatedEtcd(ignoresCompares: plant == .mapWithoutCompare) } catch {
@@ -156,6 +163,7 @@ final class World: @unchecked Sendable {
         machine_set_latency(node.number, other.number, random.pick([100_000, 300_000, 2_000_000]))
       }
       node.start()
+      firstTenants.receiveStart(of: node)
       expect("\(node.name) joins") { node.host != nil }
     }
     spawn { [self] in while true { watch() } }
