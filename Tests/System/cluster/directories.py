@@ -178,9 +178,16 @@ class Case:
     def owner(self, name: str) -> str:
         return json.loads(self.well.posthouse("ring", "owner", name, "-o", "json").stdout)["owner"]
 
+    def is_settled(self) -> bool:
+        """Both nodes go by a map that has them both, and in which no slot moves."""
+        answers = [node.posthouse("ring", "show", "--here", "-o", "json") for node in self.nodes]
+        rings = [json.loads(answer.stdout) for answer in answers if answer.returncode == 0]
+        return len(rings) == 2 and all(len(ring["nodes"]) == 2 and ring["moving"] == 0 for ring in rings)
+
     def begin(self) -> None:
         """Two nodes; the victim has a tenant and a channel."""
         assert self.first.start() and self.second.start()
+        assert poll(90, self.is_settled, 0.3), "the second node does not get its slots"
         poll(10, lambda: not self.first.found() and not self.second.found(), 0.2)
         org = next(f"org{i}" for i in range(100) if self.owner(f"org{i}") == self.victim.name)
         self.channel = next(f"x/y/c{i}" for i in range(100) if self.owner(f"x/y/c{i}") == self.victim.name)

@@ -20,6 +20,8 @@ from harness.region_timing import now
 # Each map takes two entries. Together they exceed the sum of Limits.etcdCatchUpEntries and etcdSnapshotEntries.
 MISSED_MAPS = 90
 CATCH_UP_SECONDS = 120
+# A member may get a snapshot when it joins. For so long afterwards, the leader does not cut its log back.
+RETAINED_SECONDS = 30
 
 
 async def stage(node, zone):
@@ -37,6 +39,7 @@ async def check_catch_up(r, lab):
     lab.wan.set_round_trip(0)
     first, second, absent = lab.nodes
     await absent.stop()
+    await asyncio.sleep(RETAINED_SECONDS)
     for number in range(MISSED_MAPS):
         assert await stage(first, f"zone{number}"), "two of three nodes cannot write to etcd"
         plan = await first.ask("ring", "plan")
