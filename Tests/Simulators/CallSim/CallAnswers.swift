@@ -60,14 +60,19 @@ final class CallAnswers: @unchecked Sendable {
     case .stored: break
     case .accepted:
       ledger.note(call, "accepts the answer \(answer)", at: agent.time)
-      if let violation = call.journal.noteWinner(answer, to: target.state, at: agent.time) {
+      if let violation = call.journal.noteWinner(
+        answer, to: target.state, at: agent.time, &ledger.excused)
+      {
         ledger.violate("\(call) \(violation)")
       }
     case .failed(let error):
       ledger.note(call, "refuses the answer \(answer) with \(error.code)", at: agent.time)
       // If the question is in truth open, its call never ends, which the simulators notice.
-      if error.code == "question_closed" || error.code == "not_found" { return }
-      guard ledger.excuses.explain(error.code, of: call, at: agent.time) else {
+      if error.code == "question_closed" || error.code == "not_found" {
+        return ledger.excused.count("an answer fails with \(error.code): it may be late")
+      }
+      let cause = ledger.excuses.explain(error.code, of: call, at: agent.time)
+      guard ledger.isExcused("an answer fails with \(error.code)", by: cause) else {
         return ledger.violate("an answer of \(call) fails with \(error.code): \(error.text)")
       }
       if target.reader != nil { plan(target, after: .seconds(1)) }

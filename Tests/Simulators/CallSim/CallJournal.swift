@@ -28,6 +28,8 @@ struct CallJournal {
   var durableBefore: Instant = .distantFuture
   private var states: [State] = []
 
+  var hasConfirmedState: Bool { states.contains { $0.confirmedAt != nil } }
+
   /// Records a state, and makes it the handler's newest.
   mutating func add(_ progress: inout SimProgress, isQuestion: Bool, padding: Int) -> Payload {
     let payload: Payload = Payload(
@@ -56,18 +58,25 @@ struct CallJournal {
   }
 
   /// The queue has accepted the answer, or a handler has got it.
-  mutating func noteWinner(_ answer: String, to state: Int, at now: Instant) -> String? {
+  mutating func noteWinner(
+    _ answer: String, to state: Int, at now: Instant, _ excused: inout ExcuseCounts
+  ) -> String? {
     guard states[state].answers.contains(answer) else {
       return "gets an answer that nobody has given to its question"
     }
     let first: (answer: String, at: Instant) = states[state].winner ?? (answer, now)
     states[state].winner = first
-    return first.answer != answer && first.at < durableBefore
-      ? "accepts two answers to one question" : nil
+    if first.answer == answer { return nil }
+    let finding = "accepts two answers to one question"
+    return excused.allows("a call \(finding): a restore", if: first.at >= durableBefore)
+      ? nil : finding
   }
 
   /// Fills in the progress of a handler that starts.
-  mutating func resume(_ progress: inout SimProgress, from resumption: Resumption, at now: Instant)
+  mutating func resume(
+    _ progress: inout SimProgress, from resumption: Resumption, at now: Instant,
+    _ excused: inout ExcuseCounts
+  )
     -> String?
   {
     if resumption == Resumption() { return nil }
@@ -82,15 +91,17 @@ struct CallJournal {
     }
     progress.questions += 1
     progress.answer = resumption.answer
-    return noteWinner(resumption.answer ?? "", to: state, at: now)
+    return noteWinner(resumption.answer ?? "", to: state, at: now, &excused)
   }
 
-  /// Returns a confirmed state that has not led to this progress.
-  func lostState(before progress: SimProgress) -> Int? {
+  /// Returns a confirmed state that has not led to this progress, by preference one that no restore can have lost.
+  func lostState(before progress: SimProgress) -> (state: Int, isDurable: Bool)? {
     let line: [Int] =
       progress.state.map { Array(sequence(first: $0) { states[$0].progress.state }) } ?? []
-    return states.indices.first {
-      states[$0].confirmedAt ?? .distantFuture < durableBefore && !line.contains($0)
+    let lost = states.indices.filter { states[$0].confirmedAt != nil && !line.contains($0) }
+    if let durable = lost.first(where: { states[$0].confirmedAt! < durableBefore }) {
+      return (durable, true)
     }
+    return lost.first.map { ($0, false) }
   }
 }

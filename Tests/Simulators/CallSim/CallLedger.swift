@@ -20,6 +20,7 @@ package final class CallLedger {
   package let mix: OptionMix
   package let releases: [Release]
   package var excuses: Excuses
+  package var excused = ExcuseCounts()
   package private(set) var totals = Totals()
   /// The first one.
   package private(set) var violation: String?
@@ -80,6 +81,7 @@ package final class CallLedger {
     note(call, isRetry ? "is retried" : "is purged", at: now)
     if isRetry {
       call.wasRetried = true
+      call.resultAt = nil
     } else {
       call.mayBeLost = true
       call.cancelledAt = call.cancelledAt ?? now
@@ -87,6 +89,25 @@ package final class CallLedger {
   }
 
   package func violate(_ text: String) { violation = violation ?? text }
+
+  /// Returns whether the finding has a cause, and counts it then. `finding` names no particular call.
+  package func isExcused(_ finding: String, by cause: Excuses.Cause?) -> Bool {
+    guard let cause else { return false }
+    excused.count("\(finding): \(cause.rawValue)")
+    return true
+  }
+
+  /// Reports a finding that only a new start of the call can excuse.
+  func violate(_ call: SimCall, unlessStartedAnew finding: String, at now: Instant) {
+    if !isExcused("a call \(finding)", by: excuses.newStart(of: call, at: now)) {
+      violate("\(call) \(finding)")
+    }
+  }
+
+  /// Returns whether the call's options or the faults explain the error, and counts it then.
+  func isExcused(error code: String, of call: SimCall, at now: Instant) -> Bool {
+    isExcused("a call fails with \(code)", by: excuses.explain(code, of: call, at: now))
+  }
 
   package func makeCall(_ choices: CallChoices, isErratic: Bool = false, at now: Instant) -> SimCall
   {
@@ -103,23 +124,31 @@ package final class CallLedger {
 
   /// The queue may return to any state since `time`. A call that it had stored before may run again, but must not be lost.
   package func allowRollback(to time: Instant) {
-    excuses.keysMayBeLost = true
-    for call in calls {
+    for call in calls where call.resultAt ?? .distantFuture >= time {
       call.mayBeRolledBack = true
       call.journal.durableBefore = min(call.journal.durableBefore, time)
       if call.acceptedAt ?? .distantFuture >= time { call.mayBeLost = true }
     }
   }
 
-  /// A power cut may take the calls that their callers can submit again, or their latest steps. Saved states stay.
+  /// A power cut may take the unsynced entries of plain calls. A job's entries are synced before it is accepted, and so are all
+  /// that the main queue had written before the job was made.
   package func allowLossOfPlainCalls() {
-    for call in calls
-    where !call.choices.isKeyed && !call.choices.isGrouped && call.request.count == 1
-      && call.choices.attempts != 1 && excuses.attempts.upperBound > 1
-    {
-      call.mayBeRolledBack = true
-      call.mayBeLost = true
+    let syncedBefore = calls.last { $0.choices.isKeyed && $0.acceptedAt != nil }?.madeAt ?? .zero
+    for call in calls where isPlain(call) && call.resultAt ?? .distantFuture >= syncedBefore {
+      call.mayLoseUnsyncedSteps = true
+      if call.hasMoved || call.acceptedAt ?? .distantFuture >= syncedBefore {
+        call.mayBeUnsynced = true
+      }
     }
+  }
+
+  /// Whether the call has been sent to the main queue, which need not sync it. A lane syncs all its calls.
+  private func isPlain(_ call: SimCall) -> Bool {
+    let isInMainQueue = !call.id.isEmpty && (!call.hasEnteredLane || call.hasMoved)
+    let hasSpareAttempt = call.choices.attempts != 1 && excuses.attempts.upperBound > 1
+    return isInMainQueue && hasSpareAttempt && !call.choices.isKeyed && !call.choices.isGrouped
+      && call.request.count == 1 && !call.journal.hasConfirmedState
   }
 
   func note(_ call: SimCall, _ event: @autoclosure () -> String, at now: Instant) {
@@ -158,77 +187,116 @@ package final class CallLedger {
     if !worker.release.config.admits(call.tenant) {
       violate("\(call) starts at a worker that does not admit its tenant")
     }
-    if now + excuses.clockError < call.madeAt + call.choices.delay {
-      violate("\(call) starts before the end of its delay")
-    }
-    if !call.wasRetried,
-      call.madeAt + facts.timeout.boundedInterval > call.deadline + excuses.clockError
-    {
-      violate("a handler of \(call) gets more time than the call has")
-    }
-    if !excuses.mayStartAnew(call, at: now) {
-      checkAttempt(attempt, uncounted: uncounted, of: call, at: worker)
-    }
-    if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
-      call.number < newestOfGroup.updateValue(call.number, forKey: call.choices.affinity) ?? 0
-    {
-      violate("\(call) runs out of its group's order")
-    }
+    checkTimes(of: call, timeout: facts.timeout.boundedInterval, at: now)
+    checkAttempt(attempt, uncounted: uncounted, of: call, by: worker, at: now)
+    if call.choices.isGrouped { checkOrder(of: call, at: now) }
     if !worker.release.refuses(call) {
       call.strictestAttempts = min(call.strictestAttempts, worker.release.config.maxAttempts)
     }
     call.attempt = attempt
+    call.resultAt = nil
     call.starts.append(worker.region)
     totals.attempts += 1
     running.append((call, worker))
-    checkHolders(at: now)
+    checkHolder(running.count - 1, at: now)
     return progress
   }
 
   private func resume(_ call: SimCall, from resumption: Resumption, at now: Instant) -> SimProgress
   {
     var progress: SimProgress = SimProgress()
-    if let violation = call.journal.resume(&progress, from: resumption, at: now) {
+    if let violation = call.journal.resume(&progress, from: resumption, at: now, &excused) {
       violate("\(call) \(violation)")
     }
+    guard let lost = call.journal.lostState(before: progress) else { return progress }
     // A state stays in the lane that has stored it.
-    if let lost = call.journal.lostState(before: progress), !call.hasMoved,
-      !excuses.mayBeReplaced(call, at: now)
-    {
-      violate("\(call) starts without its confirmed state \(lost)")
+    let cause: Excuses.Cause? =
+      !lost.isDurable ? .restore : call.hasMoved ? .lane : excuses.replacement(of: call, at: now)
+    if !isExcused("a call starts without a confirmed state", by: cause) {
+      violate("\(call) starts without its confirmed state \(lost.state)")
     }
     return progress
   }
 
+  private func checkTimes(of call: SimCall, timeout: Interval, at now: Instant) {
+    let due = call.madeAt + call.choices.delay
+    if now + Excuses.rounding < due,
+      !isExcused("a call starts early", by: .clocks.when(now + excuses.clockError >= due))
+    {
+      violate("\(call) starts before the end of its delay")
+    }
+    let end = call.madeAt + timeout
+    guard end > call.deadline + Excuses.rounding else { return }
+    let cause: Excuses.Cause? =
+      call.wasRetried ? .retry : .clocks.when(end <= call.deadline + excuses.clockError)
+    if !isExcused("a handler gets more time than its call has", by: cause) {
+      violate("a handler of \(call) gets more time than the call has")
+    }
+  }
+
   private func checkAttempt(
-    _ attempt: UInt32, uncounted: UInt32, of call: SimCall, at worker: WorkerProgram
+    _ attempt: UInt32, uncounted: UInt32, of call: SimCall, by worker: WorkerProgram,
+    at now: Instant
   ) {
-    if call.result != nil { violate("\(call) starts after its result") }
+    if call.result != nil {
+      return violate(call, unlessStartedAnew: "starts after its result", at: now)
+    }
     if call.starts.count == call.refusals { return }
     // A caller cannot know how many attempts a lost lane has made.
-    if attempt <= (call.hasMoved ? 1 : call.attempt) {
+    if attempt <= call.attempt,
+      !isExcused(
+        "a call repeats an attempt's number",
+        by: call.hasMoved && attempt > 1 ? .lane : excuses.newStart(of: call, at: now))
+    {
       violate("\(call) starts again as attempt \(attempt)")
     }
     let limit = min(
       worker.release.config.maxAttempts, call.choices.attempts ?? .max, call.strictestAttempts)
-    if limit == 1 && call.starts.count > call.refusals + call.freeRetries
+    let isBeyondLimit =
+      limit == 1 && call.starts.count > call.refusals + call.freeRetries
       || attempt - uncounted > limit
-      || !call.hasMoved && call.spentAttempts >= limit
-    {
+    guard isBeyondLimit || call.spentAttempts >= limit else { return }
+    let cause = call.hasMoved && !isBeyondLimit ? .lane : excuses.newStart(of: call, at: now)
+    if !isExcused("a call exceeds its attempts", by: cause) {
       violate("\(call) starts again beyond its limit of \(limit) attempts")
     }
   }
 
+  private func checkOrder(of call: SimCall, at now: Instant) {
+    let cause = excuses.lostPlace(of: call, at: now)
+    if call.number < newestOfGroup[call.choices.affinity] ?? 0,
+      !isExcused("a call runs out of its group's order", by: cause)
+    {
+      violate("\(call) runs out of its group's order")
+    }
+    if cause == nil { newestOfGroup[call.choices.affinity] = call.number }
+  }
+
+  func checkHolders(afterThawOf worker: WorkerProgram, at now: Instant) {
+    for index in running.indices where running[index].worker === worker {
+      checkHolder(index, at: now)
+    }
+  }
+
   /// A frozen worker holds nothing, provided that it stops its handlers as soon as it thaws.
-  func checkHolders(at now: Instant) {
-    var held: Set<Int> = []
-    var groups: Set<UInt64> = []
-    for (call, worker) in running where !worker.isFrozen && !excuses.mayStartAnew(call, at: now) {
-      if !held.insert(call.number).inserted { violate("two workers hold \(call)") }
-      if call.choices.isGrouped, excuses.keepsPlace(call, at: now),
-        !groups.insert(call.choices.affinity).inserted
+  private func checkHolder(_ index: Int, at now: Instant) {
+    let (call, worker) = running[index]
+    for (place, other) in running.enumerated() where place != index {
+      let frozen = Excuses.Cause.frozenWorker.when(worker.isFrozen || other.worker.isFrozen)
+      if other.call === call {
+        if !isExcused("two workers hold a call", by: frozen ?? excuses.newStart(of: call, at: now))
+        {
+          violate("two workers hold \(call)")
+        }
+      } else if call.choices.isGrouped, other.call.choices.isGrouped,
+        call.choices.affinity == other.call.choices.affinity
       {
-        violate("\(call) runs beside another call of its group")
+        let cause =
+          frozen ?? excuses.lostPlace(of: other.call, at: now)
+          ?? excuses.lostPlace(of: call, at: now)
+        if !isExcused("two calls of a group run", by: cause) {
+          violate("\(call) runs beside another call of its group")
+        }
       }
     }
   }
@@ -269,28 +337,25 @@ package final class CallLedger {
       return violate(
         "the result of \(call) is not that of one of its attempts, with its parts and its worker")
     }
-    if exchange(&call.result, with: result) ?? result != result,
-      !excuses.mayStartAnew(call, at: now)
-    {
-      violate("\(call) has two different results")
+    call.resultAt = call.resultAt ?? now
+    if exchange(&call.result, with: result) ?? result != result {
+      violate(call, unlessStartedAnew: "has two different results", at: now)
     }
   }
 
   func noteFailure(_ code: String, _ reason: String, of call: SimCall, at now: Instant) {
     note(call, "fails with \(code): \(reason)", at: now)
-    if !excuses.explain(code, of: call, at: now) {
+    if !isExcused(error: code, of: call, at: now) {
       violate("\(call) fails with \(code): \(reason)")
-    } else if call.result != nil, ["cancelled", "dead_letter"].contains(code),
-      call.submissions == 1, !excuses.mayStartAnew(call, at: now)
+    } else if call.result != nil, ["cancelled", "dead_letter"].contains(code), call.submissions == 1
     {
-      violate("\(call) has a result, and fails with \(code)")
+      violate(call, unlessStartedAnew: "has a result, and fails with \(code)", at: now)
     }
   }
 
   /// `wasOver`: the caller had a result, or a confirmed cancellation, when it asked.
   func noteStatus(_ status: CallStatus, of call: SimCall, wasOver: Bool, at now: Instant) {
     note(call, "has the state \(status.state)", at: now)
-    if excuses.mayStartAnew(call, at: now) { return }
     let outcomes = (call.result.map { [$0] } ?? call.returned).map(\.outcome)
     let isTrue =
       switch status.state {
@@ -299,8 +364,10 @@ package final class CallLedger {
       case .succeeded: outcomes.contains(.unspecified)
       case .failed where status.code == "call_failed": outcomes.contains(.error)
       case .failed where status.code == "invalid_request": outcomes.contains(.refusal)
-      default: call.result == nil && excuses.explain(status.code, of: call, at: now)
+      default: call.result == nil && isExcused(error: status.code, of: call, at: now)
       }
-    if !isTrue { violate("\(call) has the wrong status: \(status.detail)") }
+    if !isTrue, !isExcused("a call has another status", by: excuses.newStart(of: call, at: now)) {
+      violate("\(call) has the wrong status: \(status.detail)")
+    }
   }
 }

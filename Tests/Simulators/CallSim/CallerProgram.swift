@@ -240,7 +240,6 @@ package final class CallerProgram: @unchecked Sendable {
   private func receive(_ question: Question, for request: Request) {
     let call: SimCall = request.call
     let settled: [[UInt8]] = answers.receive(question, of: call, reader: request.handle)
-    if ledger.excuses.explain("damaged", of: call, at: now) { return }
     if request.reading.parts != settled {
       ledger.violate(
         "a question of \(call) follows other parts than its \(settled.count) settled ones")
@@ -266,10 +265,8 @@ package final class CallerProgram: @unchecked Sendable {
     if error.code == "overloaded", error.retryAfter == nil {
       ledger.violate("`overloaded` states no time")
     }
-    if error.reason == .callUnstarted, call.starts.count > call.refusals,
-      !ledger.excuses.mayStartAnew(call, at: now)
-    {
-      ledger.violate("\(call) is reported as unstarted after its start")
+    if error.reason == .callUnstarted, call.starts.count > call.refusals {
+      ledger.violate(call, unlessStartedAnew: "is reported as unstarted after its start", at: now)
     }
     // A nested call may hear of its parent's end before the handler does.
     if call.parent?.isLost == true { call.giveUp(at: now) }
@@ -325,8 +322,9 @@ extension CallerProgram: WireObserver {
     let call = request.call
     ledger.note(call, "is stored", at: now)
     call.acceptedAt = call.acceptedAt ?? now
-    if request.step == .reuseKey, !ledger.excuses.mayStartAnew(call, at: now) {
-      ledger.violate("the strict key of \(call) accepts another request")
+    if request.step == .reuseKey {
+      ledger.violate(
+        call, unlessStartedAnew: "accepts another request under its strict key", at: now)
     }
     guard request.step == .start else { return }
     func planSoon(_ step: Step) {

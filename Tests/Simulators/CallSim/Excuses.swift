@@ -1,17 +1,49 @@
 package import Base
 import ChannelMessages
 
-/// The errors and repetitions that a call's options, the releases and a simulator's faults can cause.
+/// The errors and repetitions that a call's options, the releases and a simulator's faults can cause. The manual must promise
+/// each of them. A method returns the first cause that applies, or nil if none does. `CallLedger.isExcused` counts the causes.
 package struct Excuses {
-  /// The most by which the clocks of two owners differ. Stored times are rounded to milliseconds.
-  package var clockError = Interval.milliseconds(2)
+  package enum Cause: String {
+    // The call's options and its program.
+    case deadline = "its deadline"
+    case retention = "the end of its retention"
+    case cancellation = "its cancellation"
+    case nesting = "it is nested"
+    case poison = "it crashes its workers"
+    case spentAttempts = "its handlers have used up its attempts"
+    case refusal = "a worker has refused it"
+    case rivalUpload = "another submission has replaced its upload"
+    case question = "a later attempt has asked"
+    // The skill's terms, and its operator.
+    case maxWaiting = "max_waiting"
+    case maxInput = "max_input"
+    case callers = "a release excludes its tenant"
+    case retry = "an operator has retried it"
+    // Faults.
+    case clocks = "the owners' clocks differ"
+    case restore = "a restore"
+    case loss = "a restore or a purge has removed it"
+    case powerCut = "a power cut"
+    case fullDisk = "a full disk"
+    case lostAttempts = "faults may have used up its attempts"
+    case lapsedCaller = "its caller may have been cut off"
+    case lapsedWorker = "its worker may have been cut off"
+    case stoppedWorker = "its worker has stopped"
+    case frozenWorker = "a worker is frozen"
+    case lane = "it has left a lane"
+  }
+
+  /// Stored times are rounded to milliseconds.
+  static let rounding = Interval.milliseconds(2)
+
+  /// The most by which the clocks of two owners differ.
+  package var clockError = rounding
   /// A caller may be cut off from a queue for longer than its lease.
   package var callersMayLapse = false
   /// A running worker may be cut off from a queue until its address counts as gone.
   package var workersMayLapse: Bool = true
   package var disksMayFill = false
-  /// A restore may have dropped the queue key to which a caller still seals its calls.
-  var keysMayBeLost: Bool = false
   /// Whether faults may have used up the attempts of a call, if it has few.
   package var mayLoseAttempts: (SimCall) -> Bool = { _ in true }
   /// From the lower limit of the releases to the higher.
@@ -26,86 +58,113 @@ package struct Excuses {
     shortestKeep = .seconds(Int64(releases.map(\.config.keepSeconds).min()!))
   }
 
-  func explain(_ code: String, of call: SimCall, at now: Instant) -> Bool {
+  func explain(_ code: String, of call: SimCall, at now: Instant) -> Cause? {
     switch code {
-    case "timeout": mayBeOverdue(call, at: now)
-    case "cancelled": mayBeCancelled(call)
-    case "dead_letter": mayBeDead(call)
-    case "no_free_slot": call.parent != nil
-    case "overloaded": configs.contains { $0.maxWaiting > 0 }
-    case "forbidden": mayBeForbidden(call)
-    case "too_large": configs.contains(where: call.exceedsLimit)
-    case "worker_gone": call.addressee.map { $0.isGone || workersMayLapse } ?? false
+    case "timeout": overdue(call, at: now)
+    case "cancelled": cancellation(of: call)
+    case "dead_letter": death(of: call)
+    case "no_free_slot": Cause.nesting.when(call.isNested)
+    case "overloaded": overload
+    case "forbidden": exclusion(of: call)
+    case "too_large": oversize(of: call)
+    case "worker_gone": goneWorker(of: call)
     case "stream_diverged":
-      call.choices.usesCursors && call.mayBeRolledBack
-        || call.isReadAsStream && call.choices.questions > 0
-    // A result keeps its name in a restore, so a reader may have pieces that the new ones do not continue.
-    case "damaged": call.mayBeRolledBack && (call.choices.saves || call.choices.questions > 0)
-    case "disk_full": disksMayFill
-    case "not_found": mayBeForgotten(call, at: now)
-    case "key_reused": call.choices.isStrict && mayStartAnew(call, at: now)
-    case "conflict":
-      mayBeReplacedInUpload(call) || keysMayBeLost && (call.acceptedAt == nil || call.mayBeLost)
+      Cause.restore.when(call.choices.usesCursors && call.mayBeRolledBack)
+        ?? Cause.question.when(
+          call.isReadAsStream && call.choices.questions > 0 && call.starts.count > 1)
+    case "disk_full": Cause.fullDisk.when(disksMayFill)
+    case "not_found": removal(of: call, at: now)
+    case "key_reused": call.choices.isStrict ? newStart(of: call, at: now) : nil
+    case "conflict": rivalUpload(of: call)
     case "call_lost":
-      mayBeForgotten(call, at: now) || mayBeReplacedInUpload(call) || mayLapse(call)
-        || call.hasEnteredLane && mayBeDead(call)
-        || call.hasMoved && explain("overloaded", of: call, at: now)
-    default: false
+      loss(of: call, at: now) ?? rivalUpload(of: call) ?? lapse(of: call) ?? lossInLane(of: call)
+    default: nil
     }
   }
 
-  /// Whether the queue may take the call for a new one, or run it again after its end.
-  func mayStartAnew(_ call: SimCall, at now: Instant) -> Bool {
-    call.mayBeRolledBack || call.wasRetried || mayBeReplaced(call, at: now)
+  /// Why the queue may take the call for a new one, or run it again after its end.
+  func newStart(of call: SimCall, at now: Instant) -> Cause? {
+    Cause.restore.when(call.mayBeRolledBack) ?? Cause.powerCut.when(call.mayLoseUnsyncedSteps)
+      ?? Cause.retry.when(call.wasRetried) ?? replacement(of: call, at: now)
   }
 
-  /// Whether a new call may have taken the call's id. A key starts a new call after a failure or a refusal.
-  func mayBeReplaced(_ call: SimCall, at now: Instant) -> Bool {
-    if mayBeForgotten(call, at: now) { return true }
-    guard call.submissions > 1 else { return false }
-    return mayBeCancelled(call) || mayBeOverdue(call, at: now) || mayBeDead(call)
-      || explain("worker_gone", of: call, at: now)
-      || call.returned.contains { $0.outcome == .refusal }
-      || configs.contains(where: call.exceedsLimit)
+  /// Why a new call may have taken the call's id. A key starts a new call after a failure or a refusal.
+  func replacement(of call: SimCall, at now: Instant) -> Cause? {
+    if let cause = removal(of: call, at: now) { return cause }
+    guard call.submissions > 1 else { return nil }
+    if let cause = cancellation(of: call) ?? overdue(call, at: now) ?? death(of: call) {
+      return cause
+    }
+    return goneWorker(of: call) ?? oversize(of: call)
+      ?? Cause.refusal.when(call.returned.contains { $0.outcome == .refusal })
   }
 
-  /// Whether the call surely holds its first place in its group. The group goes on as soon as the queue has ended a call, which
+  /// Why the call may not hold its first place in its group. The group goes on as soon as the queue has ended a call, which
   /// its worker hears later.
-  func keepsPlace(_ call: SimCall, at now: Instant) -> Bool {
-    !mayStartAnew(call, at: now) && !mayBeReplacedInUpload(call) && !mayBeCancelled(call)
-      && !mayBeOverdue(call, at: now)
+  func lostPlace(of call: SimCall, at now: Instant) -> Cause? {
+    cancellation(of: call) ?? overdue(call, at: now) ?? rivalUpload(of: call)
+      ?? newStart(of: call, at: now)
   }
 
-  /// Whether the queue may have lost the call, or have removed it at the end of its retention.
-  package func mayBeForgotten(_ call: SimCall, at now: Instant) -> Bool {
-    if call.mayBeLost { return true }
+  /// Why the queue may no longer have the call.
+  package func loss(of call: SimCall, at now: Instant) -> Cause? {
+    removal(of: call, at: now) ?? Cause.powerCut.when(call.mayBeUnsynced)
+  }
+
+  /// Why the queue may no longer have a call that was on its disk.
+  private func removal(of call: SimCall, at now: Instant) -> Cause? {
+    if call.mayBeLost { return .loss }
     guard call.choices.isKeyed else {
-      return now + clockError >= call.deadline + .seconds(Limits.queueGraceSeconds)
+      return passing(call.deadline + .seconds(Limits.queueGraceSeconds), .retention, at: now)
     }
     let end = min(
       call.deadline, call.returnedAt ?? call.deadline, call.cancelledAt ?? call.deadline)
     // The queue fails an oversized request while it arrives, and at once a call whose worker is gone.
-    let failsEarly: Bool =
-      configs.contains(where: call.exceedsLimit) || explain("worker_gone", of: call, at: now)
-    let earliestEnd = failsEarly ? call.madeAt : end
-    return now + clockError >= earliestEnd + shortestKeep
+    let failsEarly = oversize(of: call) != nil || goneWorker(of: call) != nil
+    return passing((failsEarly ? call.madeAt : end) + shortestKeep, .retention, at: now)
   }
 
-  private func mayBeOverdue(_ call: SimCall, at now: Instant) -> Bool {
-    now + clockError >= call.deadline
+  /// Returns `cause` from `time` on, and the clocks while only an owner that is ahead can have reached that time.
+  private func passing(_ time: Instant, _ cause: Cause, at now: Instant) -> Cause? {
+    cause.when(now + Self.rounding >= time) ?? Cause.clocks.when(now + clockError >= time)
   }
 
-  private func mayBeCancelled(_ call: SimCall) -> Bool { call.cancelledAt != nil || mayLapse(call) }
+  private func overdue(_ call: SimCall, at now: Instant) -> Cause? {
+    passing(call.deadline, .deadline, at: now)
+  }
+
+  private func cancellation(of call: SimCall) -> Cause? {
+    Cause.cancellation.when(call.cancelledAt != nil) ?? lapse(of: call)
+  }
 
   /// A keyed call depends on its caller only while its request is incomplete, which a restore can make it again.
-  private func mayLapse(_ call: SimCall) -> Bool {
-    if call.mayBeLost, call.request.count > 1 { return true }
-    return (callersMayLapse || mayBeForbidden(call))
-      && (!call.choices.isKeyed || call.request.count > 1 && call.acceptedAt == nil)
+  private func lapse(of call: SimCall) -> Cause? {
+    if call.mayBeLost, call.request.count > 1 { return .loss }
+    guard !call.choices.isKeyed || call.request.count > 1 && call.acceptedAt == nil else {
+      return nil
+    }
+    return Cause.lapsedCaller.when(callersMayLapse) ?? exclusion(of: call)
   }
 
-  private func mayBeForbidden(_ call: SimCall) -> Bool {
-    configs.contains { !$0.admits(call.tenant) }
+  /// A call that leaves a lane has no attempt left, or the main queue is too full to take it back.
+  private func lossInLane(of call: SimCall) -> Cause? {
+    Cause.lane.when(
+      call.hasEnteredLane && death(of: call) != nil || call.hasMoved && overload != nil)
+  }
+
+  private var overload: Cause? { Cause.maxWaiting.when(configs.contains { $0.maxWaiting > 0 }) }
+
+  private func exclusion(of call: SimCall) -> Cause? {
+    Cause.callers.when(configs.contains { !$0.admits(call.tenant) })
+  }
+
+  private func oversize(of call: SimCall) -> Cause? {
+    Cause.maxInput.when(configs.contains(where: call.exceedsLimit))
+  }
+
+  private func goneWorker(of call: SimCall) -> Cause? {
+    guard let addressee = call.addressee else { return nil }
+    return Cause.stoppedWorker.when(addressee.isGone) ?? Cause.lapsedWorker.when(workersMayLapse)
   }
 
   /// The lowest limit that the call can get.
@@ -113,14 +172,19 @@ package struct Excuses {
     min(attempts.lowerBound, call.choices.attempts ?? .max)
   }
 
-  private func mayBeDead(_ call: SimCall) -> Bool {
+  private func death(of call: SimCall) -> Cause? {
     let limit = fewestAttempts(of: call)
-    return call.isPoison || call.spentAttempts >= limit
-      || limit < Release.ampleAttempts && mayLoseAttempts(call)
+    return Cause.poison.when(call.isPoison)
+      ?? Cause.spentAttempts.when(call.spentAttempts >= limit)
+      ?? Cause.lostAttempts.when(limit < Release.ampleAttempts && mayLoseAttempts(call))
   }
 
   /// A submission replaces an incomplete one with its key, even if it is the late request of a dead process.
-  private func mayBeReplacedInUpload(_ call: SimCall) -> Bool {
-    call.submissions > 1 && call.request.count > 1
+  private func rivalUpload(of call: SimCall) -> Cause? {
+    Cause.rivalUpload.when(call.submissions > 1 && call.request.count > 1)
   }
+}
+
+extension Excuses.Cause {
+  func when(_ applies: Bool) -> Self? { applies ? self : nil }
 }

@@ -36,6 +36,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   var isCancellationConfirmed = false
   /// The result that its first reader got.
   var result: CallResult?
+  /// When a reader first got a result since the call's last start.
+  var resultAt: Instant?
   /// A caller has got an outcome, or has given the call up.
   package internal(set) var hasEnded = false
 
@@ -56,8 +58,12 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   var returnedAt: Instant?
 
   // These fields record the possible effects of faults.
+  /// A restore may have taken its latest steps, or the whole call.
   var mayBeRolledBack = false
   var mayBeLost = false
+  /// A power cut may have taken its latest steps, or the whole call.
+  var mayLoseUnsyncedSteps = false
+  var mayBeUnsynced = false
   /// An operator has retried the call.
   var wasRetried = false
 
@@ -69,6 +75,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   }
 
   package var description: String { "call \(number)" }
+  package var isNested: Bool { parent != nil }
   package var hasResult: Bool { result != nil }
   /// That of its first submission.
   var deadline: Instant { madeAt + choices.delay + choices.timeout }

@@ -111,7 +111,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
 
   /// The loop has had its first turn after a freeze.
   package func noteThaw() {
-    if exchange(&isFrozen, with: false) { ledger.checkHolders(at: now) }
+    if exchange(&isFrozen, with: false) { ledger.checkHolders(afterThawOf: self, at: now) }
   }
 
   private func exit() {

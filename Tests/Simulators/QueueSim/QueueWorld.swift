@@ -1,5 +1,5 @@
 import Base
-import CallSim
+package import CallSim
 import ChannelMessages
 package import Queue
 import Seeded
@@ -22,6 +22,7 @@ package final class QueueWorld {
     /// The names of the options that were drawn.
     package var options: Set<String> = []
     package var marks: Set<PagingMark> = []
+    package var excuses = ExcuseCounts()
     package var violation: String?
 
     mutating func add(_ ledger: CallLedger, failovers: Int) {
@@ -31,6 +32,7 @@ package final class QueueWorld {
       self.failovers += failovers
       digest ^= ledger.totals.digest
       options = ledger.mix.drawn
+      excuses.add(ledger.excused)
       violation = violation ?? ledger.violation
     }
   }
@@ -97,6 +99,7 @@ package final class QueueWorld {
       run(world)
       world.endProcesses()
       outcome.add(world.ledger, failovers: world.failovers)
+      outcome.violation = outcome.violation.map { "\(title): \($0)" }
     }
     episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
     setup.sizes = fairSizes
@@ -142,6 +145,7 @@ package final class QueueWorld {
     setWorkTimes(slowOneIn: 12, upTo: 3_000)
     let guest = ledger.releases.allSatisfy(\.config.callers.isEmpty) ? "acme" : "globex"
     run(calls: 30, workers: workers, tenants: ["acme", "acme", guest])
+    if let violation = audit.unfairTurn { violate(violation) }
   }
 
   /// A worker renews a long job's lease at an owner that is cut off, while the new owner has a free worker.
@@ -194,16 +198,20 @@ package final class QueueWorld {
       }
       advance()
       guard isCalm else { continue }
-      // Some calls may fit none of the workers that are left. A nested call may wait minutes for the probe of a broken one.
-      if now.monotonic - calmSince > .seconds(20),
-        ledger.releasesDisagree || ledger.releases.contains(where: \.isBroken),
+      // Some calls may fit none of the workers that are left, so the rollout is completed.
+      if now.monotonic - calmSince > .seconds(20), ledger.releasesDisagree,
         !exchange(&isRolloutOver, with: true)
       {
+        ledger.excused.count("calls are open after 20 calm seconds: the releases disagree")
         startWorker()
       }
       if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
-        violate("\(callers.flatMap(\.program.openCalls)) are open after three calm minutes")
+        let open = callers.flatMap(\.program.openCalls)
+        let awaitsProbe =
+          open.contains(where: \.isNested) && ledger.releases.contains(where: \.isBroken)
+        let suffix = awaitsProbe ? ", with a nested call beside a broken release" : ""
+        violate("\(open) are open after three calm minutes\(suffix)")
       }
     }
   }
@@ -366,7 +374,11 @@ package final class QueueWorld {
   }
 
   private func disturbProduction() {
-    if random.oneIn(100) { disconnect(random.pick(workers).process) }
+    if random.oneIn(100) {
+      let worker = random.pick(workers)
+      disconnect(worker.process)
+      worker.cutOffAt = now.monotonic
+    }
     if random.oneIn(500) { afflict(random.pick([.hung, .draining, .draining])) }
     if random.oneIn(800), !exchange(&hasFrozen, with: true) { afflict(.frozen) }
     if random.oneIn(1_500) { network.now.wall = now.wall + .minutes(60) }

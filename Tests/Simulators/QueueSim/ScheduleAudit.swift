@@ -10,9 +10,13 @@ final class ScheduleAudit {
     var row = QueueCall()
     /// Since when it could have run.
     var neglectedAt: Instant?
+    /// Since when it could have run, but for the skill's limits and for workers that may be held back.
+    var passedOverAt: Instant?
     /// The other tenants that got a slot since its tenant did, and the same for the callers of its tenant.
     var tenantsAhead: Set<String> = []
     var callersAhead: Set<UInt64> = []
+    /// It has waited while a worker may have been held back, which the text of a violation says.
+    var hasMetFailingWorker = false
 
     init(number: Int) { self.number = number }
 
@@ -28,6 +32,8 @@ final class ScheduleAudit {
   /// Every process that has run.
   var workers: [UInt64: SimWorker] = [:]
   private(set) var violation: String?
+  /// A violation after which the episode can go on, and so still show the others.
+  private(set) var unfairTurn: String?
   private var open: [[UInt8]: OpenCall] = [:]
   private var lastNumber = 0
   private var holders: [[UInt8]: [SimWorker]] = [:]
@@ -38,6 +44,7 @@ final class ScheduleAudit {
   private var failures: [UInt64: Int] = [:]
   /// By call: the leases that have ended with the call, so that the queue cannot know whether a handler had started.
   private var cutOffLeases: [[UInt8]: Int] = [:]
+  private var callsWithUnseenAttempts: Set<Int> = []
   private var time = Instant.zero
   private let limits: LimitAudit
   private unowned let ledger: CallLedger
@@ -68,6 +75,7 @@ final class ScheduleAudit {
     }
     holders[row.id, default: []].append(worker)
     call.neglectedAt = nil
+    call.passedOverAt = nil
     if worker.condition != .healthy, now.monotonic - worker.since > worker.program.release.lease {
       violation = "a worker that has been \(worker.condition) for a whole lease gets a call"
     }
@@ -125,23 +133,25 @@ final class ScheduleAudit {
 
   /// An attempt is a start of a handler, unless its worker has vanished or its lease was cut off.
   func checkAttempts(at worker: SimWorker) {
-    for call in worker.program.runningCalls
-    where call.attempt > call.starts.count + holders(of: call).count(where: \.hasVanished)
-      + cutOffLeases[call.id, default: 0]
-    {
-      violation = "start \(call.starts.count) of \(call) is attempt \(call.attempt)"
+    for call in worker.program.runningCalls where call.attempt > call.starts.count {
+      let unseen = holders(of: call).count(where: \.hasVanished) + cutOffLeases[call.id, default: 0]
+      if call.attempt > call.starts.count + unseen {
+        violation = "start \(call.starts.count) of \(call) is attempt \(call.attempt)"
+      } else if callsWithUnseenAttempts.insert(call.number).inserted {
+        ledger.excused.count("a call counts an attempt without a start: a lease has ended unseen")
+      }
     }
   }
 
   /// While a call waits that any worker could take, no other tenant, and no other caller of its tenant, has two turns. A nested
   /// call goes ahead of the others.
   private func checkTurns(after granted: QueueCall, at worker: SimWorker) {
-    // A caller passes its turn at a worker that is held back from it.
-    let mayPass = workers.values.contains(where: mayBeHeldBack)
     // The slots of a retiring worker are of no use to calls without its address.
     let isContested: Bool = granted.address == 0 || !worker.program.isRetiring
+    let hasFailingWorker = workers.values.contains(where: mayBeHeldBack)
     for call in open.values {
-      guard !mayPass, !call.hasTightDeadline, limits.config.admits(call.row.tenant) else {
+      if hasFailingWorker { call.hasMetFailingWorker = true }
+      guard limits.config.admits(call.row.tenant) else {
         call.tenantsAhead = []
         call.callersAhead = []
         continue
@@ -153,13 +163,34 @@ final class ScheduleAudit {
       } else if isContested, call.fitsAnyWorker, granted.parent == 0,
         isEligible(worker, for: call.row)
       {
-        let isFirstTurn =
-          isSameTenant
-          ? call.callersAhead.insert(granted.share).inserted
-          : call.tenantsAhead.insert(granted.tenant).inserted
-        if !isFirstTurn {
-          violation = "a tenant or a caller gets two slots while \(ledger.call(call.row.id)) waits"
-        }
+        checkTurn(of: granted, at: worker, before: call)
+      }
+    }
+  }
+
+  private func checkTurn(of granted: QueueCall, at worker: SimWorker, before call: OpenCall) {
+    let isSameTenant = call.row.tenant == granted.tenant
+    let isSecondTurn =
+      isSameTenant
+      ? call.callersAhead.contains(granted.share) : call.tenantsAhead.contains(granted.tenant)
+    let finding = "a tenant or a caller gets two slots"
+    if mayBeHeldBack(worker) {
+      // The waiting call may not run at this worker, so the slot is no turn that it has missed.
+      if isSecondTurn {
+        ledger.excused.count("\(finding): one is at a worker that may be held back")
+      }
+    } else if !isSecondTurn {
+      if isSameTenant {
+        call.callersAhead.insert(granted.share)
+      } else {
+        call.tenantsAhead.insert(granted.tenant)
+      }
+    } else if !ledger.excused.allows("\(finding): a tight deadline", if: call.hasTightDeadline) {
+      let text = "\(finding) while \(ledger.call(call.row.id)) waits"
+      if call.hasMetFailingWorker {
+        unfairTurn = unfairTurn ?? "\(text) beside a failing worker"
+      } else {
+        violation = text
       }
     }
   }
@@ -173,19 +204,23 @@ final class ScheduleAudit {
     }
     let isLimited = limits.mayHoldCallsBack(lingering: lingering, at: now.monotonic)
     let free = workers.values.filter { worker in
-      !isLimited && worker.condition == .healthy && !mayBeHeldBack(worker)
+      worker.condition == .healthy
         && leased.count { $0.worker == worker.id && $0.holdsOrdinarySlot }
           + worker.program.lingeringCount
           < worker.program.release.slots
     }
     for call in open.values where call.row.state == .waiting {
-      guard free.contains(where: { mayRun(call, on: $0, beside: leased, at: now) }) else {
-        call.neglectedAt = nil
-        continue
-      }
-      call.neglectedAt = call.neglectedAt ?? now.monotonic
-      if now.monotonic - call.neglectedAt! > lease {
-        violation = "\(ledger.call(call.row.id)) waits for a whole lease beside a free slot"
+      let fitting = free.filter { mayRun(call, on: $0, beside: leased, at: now) }
+      let isNeglected = !isLimited && !fitting.allSatisfy(mayBeHeldBack)
+      call.neglectedAt = isNeglected ? call.neglectedAt ?? time : nil
+      call.passedOverAt = fitting.isEmpty ? nil : call.passedOverAt ?? time
+      let finding = "waits for a whole lease beside a free slot"
+      if time - (call.neglectedAt ?? time) > lease {
+        violation = "\(ledger.call(call.row.id)) \(finding)"
+      } else if !isNeglected, time - (call.passedOverAt ?? time) > lease {
+        call.passedOverAt = time
+        let cause = isLimited ? "a limit of the skill" : "the worker may be held back"
+        ledger.excused.count("a call \(finding): \(cause)")
       }
     }
   }

@@ -24,8 +24,10 @@ final class SimWorker {
   private(set) var since = Instant.zero
   private(set) var until = Instant.distantFuture
   private(set) var wasAlwaysHealthy = true
-  /// It has been frozen or has crashed, so nobody can know which of its calls have begun.
+  /// It has been frozen, has crashed, or has stopped while it was cut off. So nobody can know which of its calls have begun.
   private(set) var hasVanished = false
+  /// The last time at which it has lost its connection.
+  var cutOffAt: Instant?
 
   init(_ program: WorkerProgram, in process: SimProcess) {
     self.program = program
@@ -41,6 +43,7 @@ final class SimWorker {
     until = next == .healthy ? .distantFuture : now + .milliseconds(Int64(milliseconds))
     wasAlwaysHealthy = false
     if next == .frozen || next == .crashed { hasVanished = true }
+    if next == .stopped, let cutOffAt, now - cutOffAt < program.release.lease { hasVanished = true }
     process.isFrozen = next == .frozen
     process.agent?.setHung(next == .hung)
     switch next {

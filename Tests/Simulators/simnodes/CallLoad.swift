@@ -66,6 +66,7 @@ final class CallLoad {
     world.outcome.results = ledger.totals.results
     world.outcome.movedCalls = ledger.totals.moved
     world.outcome.options = ledger.mix.drawn
+    world.outcome.excuses.add(ledger.excused)
   }
 
   func check() { if let violation = ledger.violation { world.fail(violation) } }
@@ -91,9 +92,11 @@ final class CallLoad {
 
   /// The call has its result, and no handler of it was interrupted, unless the options of a release have caused that.
   func expectUndisturbed(_ call: SimCall, by fault: String) {
-    if ledger.excuses.mayBeForgotten(call, at: elapsed) { return }
-    if call.starts.count > call.spentAttempts + 1 { world.fail("\(fault) restarts \(call)") }
-    if !call.hasResult, call.spentAttempts == 0 { world.fail("\(fault) fails \(call)") }
+    let isRestarted = call.starts.count > call.spentAttempts + 1
+    guard isRestarted || !call.hasResult && call.spentAttempts == 0,
+      !ledger.isExcused("a fault disturbs a call", by: ledger.excuses.loss(of: call, at: elapsed))
+    else { return }
+    world.fail("\(fault) \(isRestarted ? "restarts" : "fails") \(call)")
   }
 
   private func callWithOptions(from caller: CallerProgram) {

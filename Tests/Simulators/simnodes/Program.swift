@@ -5,7 +5,8 @@ import Glibc
 import machine
 
 /// `simnodes [--seed N] [--seeds M] [--jobs J] [--plant NAME] [--restores | --regions | --reach MARK] [--verbose]`:
-/// whole nodes on simulated machines, a process for each seed. Exit status 1: a promise was broken.
+/// whole nodes on simulated machines, a process for each seed. Exit status 1: some seeds have broken a promise.
+/// 2: anything else has gone wrong.
 /// `simnodes --plants` lists the planted bugs, and `simnodes --marks` the coverage marks.
 @main struct Program {
   var first: UInt64 = 1
@@ -54,7 +55,7 @@ import machine
     exit(2)
   }
 
-  /// Runs the seeds until one fails, and returns the exit status.
+  /// Runs all seeds, or those up to the first that finds a planted bug. Returns the exit status.
   private func run() throws -> Int32 {
     let scratch = FileManager.default.temporaryDirectory.path + "/simnodes-\(getpid())"
     try FileManager.default.createDirectory(atPath: scratch, withIntermediateDirectories: true)
@@ -67,19 +68,25 @@ import machine
     var running: [pid_t: UInt64] = [:]
     var total = Outcome()
     var exitStatus: Int32 = 0
-    while !running.isEmpty || !waiting.isEmpty && exitStatus == 0 {
-      while running.count < jobs, exitStatus == 0, let seed = waiting.popFirst() {
+    while !running.isEmpty || !waiting.isEmpty {
+      while running.count < jobs, let seed = waiting.popFirst() {
         running[begin(seed, in: home)] = seed
       }
       var status: Int32 = 0
       guard let seed = running.removeValue(forKey: wait(&status)) else { continue }
       let folder = "\(home)/\(seed)"
+      let errors = (try? String(contentsOfFile: folder + ".errors", encoding: .utf8)) ?? ""
       if status == 0 {
+        print(errors, terminator: "")
         let data = try Data(contentsOf: URL(filePath: folder + "/outcome"))
         total.add(try JSONDecoder().decode(Outcome.self, from: data))
       } else {
         let signal = status & 0x7f
-        if signal != 0 { print("seed \(seed): ended by signal \(signal)") }
+        // The text of a trap belongs to the line that names its seed.
+        print(signal == 0 ? "" : "seed \(seed): ended by signal \(signal): ", terminator: errors)
+        if signal != 0, !errors.hasSuffix("\n") { print() }
+        total.violations += 1
+        if plant != nil { waiting = 0..<0 }
         // A trap in a node is a violation. Other signals tell of the simulator's own limits.
         exitStatus = max(exitStatus, [0, SIGILL, SIGTRAP].contains(signal) ? 1 : 2)
         let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
@@ -90,16 +97,16 @@ import machine
       }
       try? FileManager.default.removeItem(atPath: folder)
     }
-    if exitStatus != 0 { return exitStatus }
-    // A planted bug counts as found only by its own violation.
-    if plant == nil,
-      let violation = SimOption.checkAll(SimOption.basic, areIn: total.options, seeds: count)
+    for line in total.excuses.lines { print(line) }
+    if total.violations == 0 || plant == nil { print("\(count) seeds: \(total)") }
+    // Seeds that begin elsewhere could miss an option by chance.
+    if plant == nil, first == 1,
+      let gap = SimOption.checkAll(SimOption.basic, areIn: total.options, seeds: count)
     {
-      print(violation)
-      return 1
+      print(gap)
+      return 2
     }
-    print("\(count) seeds: \(total)")
-    return 0
+    return exitStatus
   }
 
   private func begin(_ seed: UInt64, in home: String) -> pid_t {
@@ -108,6 +115,9 @@ import machine
     if child > 0 { return child }
     // A fiber that never waits would keep the run from ending.
     alarm(600)
+    let errors = creat("\(home)/\(seed).errors", 0o600)
+    precondition(dup2(errors, STDERR_FILENO) >= 0, "no file for the errors of seed \(seed)")
+    close(errors)
     let world = World(
       seed: seed, home: home, scenario: scenario, goal: goal, plant: plant, isVerbose: isVerbose)
     guard machine_run(seed, runFiber, FiberWork { world.run() }.pointer),
@@ -127,7 +137,7 @@ enum Scenario {
   case regions
 }
 
-/// The figures of runs without a violation.
+/// The figures of the runs without a violation, and the number of the others.
 struct Outcome: Codable, CustomStringConvertible {
   var acknowledged = 0
   var delivered = 0
@@ -151,6 +161,8 @@ struct Outcome: Codable, CustomStringConvertible {
   var longestWaitMilliseconds: Int64 = 0
   /// A publisher's longest wait in a planned move.
   var longestStallMilliseconds: Int64 = 0
+  var excuses = ExcuseCounts()
+  var violations = 0
   var digest: UInt64 = 0
 
   mutating func add(_ other: Outcome) {
@@ -170,6 +182,7 @@ struct Outcome: Codable, CustomStringConvertible {
     handOvers += other.handOvers
     longestWaitMilliseconds = max(longestWaitMilliseconds, other.longestWaitMilliseconds)
     longestStallMilliseconds = max(longestStallMilliseconds, other.longestStallMilliseconds)
+    excuses.add(other.excuses)
     digest ^= other.digest
   }
 
@@ -178,6 +191,6 @@ struct Outcome: Codable, CustomStringConvertible {
       + "\(calls) calls, \(movedCalls) of them moved, \(results) results, "
       + "\(restores) restores, \(decisions) decisions, \(newBases) new bases, \(removals) removals, "
       + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
-      + "longest stall \(longestStallMilliseconds) ms, 0 violations; digest \(String(digest, radix: 16))"
+      + "longest stall \(longestStallMilliseconds) ms, \(violations) violations; digest \(String(digest, radix: 16))"
   }
 }

@@ -37,27 +37,25 @@ struct AgentRuns {
     var acknowledged = 0
     var faults = 0
     var errors: [String: Int] = [:]
+    var violations = Violations(["agents"], plant: plant)
     for n in seed..<seed + seeds {
       let report = AgentSchedule.run(seed: n, plant: plant, trace: traces ? { print($0) } : nil)
-      if let violation = report.violation {
-        print("agents seed \(n): \(violation)")
-        let planted = plant.map { " --plant \($0)" } ?? ""
-        print(
-          "replay: swift run -c release simulate agents --seed \(n) --seeds 1 --trace\(planted)")
-        exit(1)
+      if let violation = report.violation { violations.report(violation, seed: n) }
+      if let goal, report.marks.contains(goal) {
+        print("agents seed \(n) reaches \(goal)")
+        return violations.exitIfAny()
       }
-      if let goal, report.marks.contains(goal) { return print("agents seed \(n) reaches \(goal)") }
       acknowledged += report.acknowledged
       faults += report.faults
       for code in report.errors.keys { errors[code, default: 0] += 1 }
     }
     if let goal {
       print("agents: none of \(seeds) seeds from \(seed) on reaches the mark \(goal)")
-      print("find another seed: simulate agents --seeds 10000 --reach \(goal)")
-      exit(1)
+      Main.stop("find another seed: simulate agents --seeds 10000 --reach \(goal)")
     }
     let told = errors.sorted { $0.key < $1.key }.map { "\($0) \($1)" }.joined(separator: ", ")
-    print("agents, \(seeds) seeds: \(acknowledged) acknowledged, \(faults) faults, 0 violations")
+    print("agents, \(seeds) seeds: \(acknowledged) acknowledged, \(faults) faults, \(violations)")
     print("seeds in which programs got an error: \(told)")
+    violations.exitIfAny()
   }
 }

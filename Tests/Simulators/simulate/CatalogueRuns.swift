@@ -28,16 +28,15 @@ struct CatalogueRuns {
   }
 
   func run() {
+    var violations = Violations(["catalogue"], plant: plant?.rawValue)
     for seed in seed..<seed + seeds {
       do {
         try CatalogueRun(seed: seed, plant: plant).check()
       } catch {
-        let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
-        print("catalogue seed \(seed): \(error)")
-        print("replay: swift run -c release simulate catalogue --seed \(seed) --seeds 1\(planted)")
-        exit(1)
+        violations.report("\(error)", seed: seed)
       }
     }
-    print("catalogue: \(seeds) histories, 0 violations")
+    print("catalogue: \(seeds) histories, \(violations)")
+    violations.exitIfAny()
   }
 }

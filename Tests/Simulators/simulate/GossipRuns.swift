@@ -1,4 +1,3 @@
-import Glibc
 import Registry
 import TestKit
 
@@ -40,17 +39,23 @@ struct GossipRuns {
       }
       faults = found.fault
     }
-    for check in checks {
-      let count = max(1, seeds ?? check.fullCount)
-      let outcome = check.run(seeds: seed...seed + count - 1, faults: faults)
-      if let violation = outcome.violation {
-        print("gossip \(check) seed \(outcome.seed): \(violation)")
-        let planted = plant.map { " --plant \($0)" } ?? ""
-        let which = outcome.seed > 0 ? " --seed \(outcome.seed) --seeds 1" : ""
-        print("replay: swift run -c release simulate gossip --check \(check)\(which)\(planted)")
-        exit(1)
+    for violations in checks.map({ run($0, faults: faults) }) { violations.exitIfAny() }
+  }
+
+  private func run(_ check: GossipCheck, faults: RegistryFaults) -> Violations {
+    var violations = Violations(["gossip", "--check", check.rawValue], plant: plant)
+    var rest = seed..<seed + max(1, seeds ?? check.fullCount)
+    while !rest.isEmpty {
+      let outcome = check.run(seeds: ClosedRange(rest), faults: faults)
+      guard let violation = outcome.violation else {
+        print("gossip \(check): \(outcome.figures), \(violations)")
+        break
       }
-      print("gossip \(check): \(outcome.figures), 0 violations")
+      // A figure of all seeds together belongs to none of them.
+      if outcome.seed == 0 { Main.stop("gossip \(check): \(violation)") }
+      violations.report(violation, seed: outcome.seed)
+      rest = outcome.seed + 1..<rest.upperBound
     }
+    return violations
   }
 }

@@ -12,6 +12,7 @@ import TestKit
 /// `simulate questions [--seed N] [--seeds M] [--plant NAME]`: jobs that save states and ask.
 /// `simulate rights [--seed N] [--seeds M] [--plant NAME] [--trace]`: a queue under changing policies.
 /// `simulate options`: checks that the simulators know every option of calls and skills.
+/// Exit status 1: some seeds have broken a promise. 2: anything else has gone wrong.
 @main struct Main {
   static func main() {
     let words = Array(CommandLine.arguments.dropFirst())
@@ -69,6 +70,7 @@ import TestKit
     var delivered = 0
     var appended = 0
     var crashes = 0
+    var violations = Violations(["--seconds", "\(seconds)"], plant: plant?.rawValue)
     for n in seed..<seed + seeds {
       let report = Simulation(seed: n, plant: plant, trace: trace).run(seconds: seconds)
       digest = digest &* 0x0000_0100_0000_01b3 ^ report.digest
@@ -77,19 +79,17 @@ import TestKit
       crashes += report.crashes
       if loud {
         print(
-          "seed \(n): \(report.appended) appended, \(report.acknowledged) acknowledged,",
+          "seed \(n) has \(report.appended) appended, \(report.acknowledged) acknowledged,",
           "\(report.delivered) delivered, \(report.crashes) crashes; \(report.summary)")
       }
-      guard report.violations.isEmpty else {
-        for violation in report.violations { print("seed \(n): \(violation)") }
-        let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
-        print("replay: swift run -c release simulate --seed \(n) --seconds \(seconds)\(planted)")
-        exit(1)
+      if !report.violations.isEmpty {
+        violations.report(report.violations.joined(separator: "; "), seed: n)
       }
     }
     print(
-      "\(seeds) seeds: \(appended) appended, \(delivered) delivered, \(crashes) crashes, 0 violations;",
+      "\(seeds) seeds: \(appended) appended, \(delivered) delivered, \(crashes) crashes, \(violations);",
       "digest \(String(digest, radix: 16))")
+    violations.exitIfAny()
   }
 
   static func number<T: FixedWidthInteger>(_ text: String, _ name: String) -> T {

@@ -1,5 +1,4 @@
 import CallSim
-import Glibc
 import Queue
 import QueueSim
 
@@ -40,6 +39,8 @@ struct QueueRuns {
     var digest: UInt64 = 0
     var options: Set<String> = []
     var marks: Set<PagingMark> = []
+    var excuses = ExcuseCounts()
+    var violations = Violations([world], plant: plant?.rawValue)
     let trace: ((String) -> Void)? = traces ? { print($0) } : nil
     for n in seed..<seed + seeds {
       let outcome =
@@ -50,30 +51,25 @@ struct QueueRuns {
         case "rights": RightsWorld.run(seed: n, fault: plant, trace: trace)
         default: QueueWorld.run(seed: n, fault: plant, trace: trace)
         }
-      if let violation = outcome.violation {
-        print("\(world) seed \(n): \(violation)")
-        let planted = plant.map { " --plant \($0.rawValue)" } ?? ""
-        print(
-          "replay: swift run -c release simulate \(world) --seed \(n) --seeds 1 --trace\(planted)"
-        )
-        exit(1)
-      }
+      if let violation = outcome.violation { violations.report(violation, seed: n) }
       calls += outcome.calls
       attempts += outcome.attempts
       failovers += outcome.failovers
       digest ^= outcome.digest
       options.formUnion(outcome.options)
       marks.formUnion(outcome.marks)
+      excuses.add(outcome.excuses)
     }
-    // A planted bug counts as found only by its own violation.
-    if plant == nil, let violation = checkCoverage(options, marks) {
-      print("\(world): \(violation)")
-      exit(1)
+    for line in excuses.lines { print(line) }
+    // Seeds that begin elsewhere could miss a mark or an option by chance.
+    if plant == nil, seed == 1, let gap = checkCoverage(options, marks) {
+      Main.stop("\(world): \(gap)")
     }
     print(
-      "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, 0 violations;",
+      "\(world), \(seeds) seeds: \(calls) calls, \(attempts) attempts, \(failovers) failovers, \(violations);",
       "digest \(String(digest, radix: 16))"
     )
+    violations.exitIfAny()
   }
 
   /// A backlog has no options of the SDK, and few calls of `lanes` can be paged. The loads of `questions` are short.

@@ -1,4 +1,3 @@
-import Glibc
 import Tasks
 import TestKit
 
@@ -45,15 +44,11 @@ struct TaskRuns {
     var addressChanges = 0
     var raises = 0
     var moves = 0
+    let size = daemons.map { ["--daemons", "\($0)"] } ?? []
+    var violations = Violations(["tasks"] + size, plant: plant)
     for n in seed..<seed + seeds {
       let outcome = TaskWorld.run(seed: n, daemons: daemons, faults: faults)
-      if let violation = outcome.violation {
-        print("tasks seed \(n): \(violation)")
-        let more =
-          (daemons.map { " --daemons \($0)" } ?? "") + (plant.map { " --plant \($0)" } ?? "")
-        print("replay: swift run -c release simulate tasks --seed \(n) --seeds 1\(more)")
-        exit(1)
-      }
+      if let violation = outcome.violation { violations.report(violation, seed: n) }
       tasks += outcome.tasks
       crashes += outcome.crashes
       mails += outcome.mails
@@ -65,6 +60,7 @@ struct TaskRuns {
     print(
       "tasks, \(seeds) seeds: \(tasks) tasks, \(crashes) crashes, \(exits) exits, "
         + "\(addressChanges) new addresses, \(raises) raising handlers, \(moves) tasks moved, "
-        + "\(mails) mails, 0 violations")
+        + "\(mails) mails, \(violations)")
+    violations.exitIfAny()
   }
 }
