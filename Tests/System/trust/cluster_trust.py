@@ -6,6 +6,7 @@ tls.md says, and in a managed cluster, whose credentials and cards get the new C
 # [cluster-trust]
 # shows = "a change of trust closes open links, and fails no call"
 # pages = true
+# alone = true  # A forwarded sign-in has 5 s, which a starved machine can exceed.
 # seconds = 1200
 # ///
 
@@ -91,13 +92,7 @@ def calling(case, cluster):
             try:
                 assert caller.call(name, "hello", timeout=60) == "hello" if name in SKILLS else cluster[name].token(key)
             except Exception as error:
-                seconds = time.monotonic() - began
-                text = f"{name} at {time.strftime('%T')} after {seconds:.1f} s: {error!r}"
-                # A forwarded sign-in has 5 s, which a starved machine can exceed. A closed connection fails it sooner.
-                if name not in SKILLS and seconds >= 5 and os.getloadavg()[0] > 4 * os.cpu_count():
-                    case.report.number(f"a timeout on a starved machine: {text}")
-                else:
-                    failures.append(text)
+                failures.append(f"{name} at {time.strftime('%T')} after {time.monotonic() - began:.1f} s: {error!r}")
             times.append((time.monotonic() - began, time.strftime("%T")))
             counts[name] += 1
 
