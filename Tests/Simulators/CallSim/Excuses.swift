@@ -63,7 +63,7 @@ package struct Excuses {
     case "timeout": overdue(call, at: now)
     case "cancelled": cancellation(of: call)
     case "dead_letter": death(of: call)
-    case "no_free_slot": Cause.nesting.when(call.isNested)
+    case "no_free_slot": Cause.nesting.when(call.parent != nil)
     case "overloaded": overload
     case "forbidden": exclusion(of: call)
     case "too_large": oversize(of: call)

@@ -75,7 +75,6 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   }
 
   package var description: String { "call \(number)" }
-  package var isNested: Bool { parent != nil }
   package var hasResult: Bool { result != nil }
   /// That of its first submission.
   var deadline: Instant { madeAt + choices.delay + choices.timeout }

@@ -48,6 +48,9 @@ package final class QueueWorld {
   private var log = SimLog()
   /// The storm may restore it.
   private var backup: (log: SimLog, time: Instant)?
+  private var hasRestored = false
+  /// The mean number of steps between a backup and its restore.
+  private var stepsPerRestore = 1_500
   private var admin = SimOperator()
   /// All further workers have the ledger's `finalRelease`.
   private var isRolloutOver = false
@@ -125,6 +128,8 @@ package final class QueueWorld {
   private func runStorm(seed: UInt64) {
     failOver()
     sparesFormerOwners = seed % 4 == 1
+    // Only a recent backup has the calls that are still open.
+    if seed % 4 == 2 { stepsPerRestore = 200 }
     setWorkTimes(slowOneIn: sparesFormerOwners ? 1 : 3, upTo: 8_000)
     // An owner that is cut off goes unnoticed for longest when calls are rare.
     run(calls: seed % 2 == 0 ? 40 : 6, workers: 4, tenants: ["acme", "acme", "acme"])
@@ -171,7 +176,9 @@ package final class QueueWorld {
     ledger.workTime = { [mix = ledger.mix] call in
       let own = Int(call.work.nanoseconds / 1_000_000)
       let longest = own > 0 ? own : mix.random.oneIn(chance) ? milliseconds : 100
-      return .milliseconds(Int64(mix.random.below(longest)))
+      let time = mix.random.below(longest)
+      // Late attempts stay within any attempt timeout, or chance could have a call retried for minutes.
+      return .milliseconds(Int64(call.starts.count > 8 ? min(time, 1_000) : time))
     }
   }
 
@@ -208,9 +215,9 @@ package final class QueueWorld {
       if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
         let open = callers.flatMap(\.program.openCalls)
-        let awaitsProbe =
-          open.contains(where: \.isNested) && ledger.releases.contains(where: \.isBroken)
-        let suffix = awaitsProbe ? ", with a nested call beside a broken release" : ""
+        let isUploading = open.allSatisfy { owners.last!.limits.rows[$0.id]?.state == .uploading }
+        let suffix =
+          isUploading && hasRestored ? ", as a restore has left their uploads incomplete" : ""
         violate("\(open) are open after three calm minutes\(suffix)")
       }
     }
@@ -340,7 +347,7 @@ package final class QueueWorld {
     if random.oneIn(50) {
       owners.last!.engine.defaultLeaseMilliseconds = random.pick([0, 2_500, 5_000])
     }
-    if random.oneIn(1_500), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
+    if random.oneIn(stepsPerRestore), ledger.mix.draws(.reportsLoss) { backUpOrRestore() }
     if random.oneIn(100) { disconnect(random.pick(workers).process) }
     if random.oneIn(100) { disconnect(random.pick(callers).process) }
     if random.oneIn(200) { stall(random.pick(workers).process) }
@@ -370,6 +377,7 @@ package final class QueueWorld {
     guard let (stored, time) = backup.take() else { return backup = (log.copy(), now.monotonic) }
     ledger.allowRollback(to: time)
     log = stored
+    hasRestored = true
     failOver()
   }
 
