@@ -8,6 +8,8 @@ SKIPPED_STATUS = 77
 FAILED_CHECK = re.compile(r"FAIL (?![^:]*: \d+ of \d+ checks)|(FAILED|ERROR) \S+\.py|✘ Test .* recorded an issue")
 # A part that was left out, in the same three forms.
 NOT_RUN = re.compile(r"(?:SKIP [^:]*: (?:NOT RUN: )?|SKIPPED |\s*NOT RUN: )(.*)")
+# A remark for the table. One that begins with "known: " names a known failure that has occurred.
+NOTE = re.compile(r"NOTE (.*)")
 FRAME = re.compile(r'File "(.*?)([^/"]*)", line (\d+) in ')
 LINE_LIMIT = 600
 
@@ -20,6 +22,7 @@ class Outcome:
     failures: tuple[str, ...] = ()
     # The parts that were left out, or why the whole row was.
     not_run: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 def judge(status: int, output: str, is_late: bool) -> Outcome:
@@ -34,7 +37,8 @@ def judge(status: int, output: str, is_late: bool) -> Outcome:
     elif status != 0 and (status != 1 or not failures or ends_with_exception(lines)):
         # A known failure must not hide that the test has stopped afterwards.
         failures.append(f"exit status {status}: {last}")
-    return Outcome("failed" if failures else "passed", tuple(failures), not_run)
+    notes = tuple(dict.fromkeys(match[1] for line in lines if (match := NOTE.match(line))))
+    return Outcome("failed" if failures else "passed", tuple(failures), not_run, notes)
 
 
 def ends_with_exception(lines: list[str]) -> bool:

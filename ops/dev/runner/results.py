@@ -41,6 +41,7 @@ def parse(line: bytes) -> Run | None:
     try:
         fields = json.loads(line)
         stored = fields.pop("outcome")
-        return Run(**fields, outcome=Outcome(stored["result"], tuple(stored["failures"]), tuple(stored["not_run"])))
+        result = stored.pop("result")
+        return Run(**fields, outcome=Outcome(result, **{name: tuple(lines) for name, lines in stored.items()}))
     except (ValueError, KeyError, TypeError, AttributeError):
         return None

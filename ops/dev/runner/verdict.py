@@ -53,7 +53,9 @@ class Standing:
 def load_known_failures(root: Path, rows: list[Row]) -> list[KnownFailure]:
     try:
         entries = tomllib.loads((root / KNOWN_FAILURES).read_text(encoding="utf-8")).get("failure", [])
-        known = [KnownFailure(entry["row"], re.compile(entry["pattern"]), entry["bug"]) for entry in entries]
+        # ops/dev/simulate judges the entries of worlds.
+        of_rows = [entry for entry in entries if "world" not in entry]
+        known = [KnownFailure(entry["row"], re.compile(entry["pattern"]), entry["bug"]) for entry in of_rows]
     except KeyError as error:
         raise DeclarationError(f"{KNOWN_FAILURES}: an entry lacks the key {error}") from error
     except (ValueError, re.error) as error:
@@ -75,10 +77,12 @@ def standing(row: Row, key: str, runs: list[Run], known: list[KnownFailure]) -> 
     expected = [entry for entry in known if entry.row == row.name]
     if found := problems(latest.outcome, expected):
         return Standing(row, State.FAILED, latest, tuple(found))
-    notes = [f"known: {entry.bug}" for entry in expected] + [f"NOT RUN: {part}" for part in latest.outcome.not_run]
+    notes = [f"known: {entry.bug}" for entry in expected] + list(latest.outcome.notes)
+    notes += [f"NOT RUN: {part}" for part in latest.outcome.not_run]
     if before := [problem for run in earlier for problem in problems(run.outcome, expected)]:
         return Standing(row, State.FLAKY, latest, (f"failed before: {before[0]}", *notes))
-    return Standing(row, State.KNOWN if expected else State.PASSED, latest, tuple(notes))
+    is_known = any(note.startswith("known: ") for note in notes)
+    return Standing(row, State.KNOWN if is_known else State.PASSED, latest, tuple(notes))
 
 
 def problems(outcome: Outcome, expected: list[KnownFailure]) -> list[str]:
