@@ -5,8 +5,8 @@ final class Session {
   let id: SessionID
   let kind: SessionKind
   var closed = false
-  /// The session's held publishes are dropped: the stream was ended because of them.
-  var dropsHeld = false
+  /// The engine has ended the session, and orders no more of its publishes.
+  var isEnded = false
 
   // Publishing.
   var pendingBytes = 0

@@ -141,12 +141,6 @@ extension NodeEngine {
       end(item.session, fault)
     }
     drain(c, at: now)
-    // A Skytale stream cannot be told that its publish was lost, other than by its end.
-    for i in 0..<waiting.count {
-      if case .publish(let item, _) = waiting[i], item.session.kind == .skytale {
-        end(item.session, Fault(.unavailable))
-      }
-    }
     // The next touch tries again.
     forget(c)
   }

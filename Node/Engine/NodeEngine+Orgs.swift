@@ -91,10 +91,7 @@ extension NodeEngine {
   mutating func refuseFull(_ item: Item, _ c: Channel, at now: Now) {
     var fault: Fault = orgsOverDiskShare.contains(c.org) ? Self.overDiskShare : Self.storageReserved
     if fullOrgs.contains(c.org) { fault = Self.storageFull }
-    if item.session.kind == .skytale {
-      item.session.dropsHeld = true
-      end(item.session, fault)
-    }
+    if item.session.kind == .skytale { end(item.session, fault) }
     refuseForNow(item, c, fault, at: now)
   }
 

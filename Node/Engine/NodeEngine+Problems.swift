@@ -43,9 +43,7 @@ extension NodeEngine {
       counters.heldMessages -= held.count
       while !held.isEmpty {
         let item = held.removeFirst()
-        if item.session.dropsHeld {
-          leave(item, c)
-        } else if c.blocked || !c.waiting.isEmpty {
+        if c.blocked || !c.waiting.isEmpty {
           c.waiting.append(.admitted(item))
         } else {
           accept(item, c, at: now)
@@ -61,10 +59,9 @@ extension NodeEngine {
     var retained = Ring<Item>()
     while !rest.isEmpty {
       let item = rest.removeFirst()
-      if item.session.dropsHeld {
+      if item.session.isEnded {
         leave(item, c)
       } else if let since = item.heldSince, since + settings.holdTime <= now.monotonic {
-        item.session.dropsHeld = true
         leave(item, c)
         end(item.session, Fault(.unavailable))
       } else {

@@ -7,7 +7,7 @@ extension NodeEngine {
     _ id: SessionID, kind: SessionKind, principal: Principal, channel ref: ChannelRef,
     _ publication: Publication, at now: Now
   ) {
-    let session = session(id) ?? open(id, kind: kind, at: now)
+    guard let session = open(id, kind: kind, at: now) else { return }
     var item = Item(
       publication: publication, session: session,
       author: Author(
@@ -165,6 +165,7 @@ extension NodeEngine {
   /// Takes a publish that has the right: it is ordered now, or held, or refused, by the state of
   /// the disk.
   mutating func accept(_ item: Item, _ c: Channel, at now: Now) {
+    if item.session.isEnded { return leave(item, c) }
     if let request = item.publication.request, serve(request, item, c, at: now) { return }
     if !overdueSlots.isEmpty, c.ref.archived, overdueSlots.contains(c.slot) {
       awaitRetry(of: item, c, NodeEngine.noQuorum, at: now)
@@ -439,7 +440,7 @@ extension NodeEngine {
       unblock(c, at: now) { engine, item in
         if damaged {
           engine.effects.append(.note(.damagedState(c.ref, kind: StateKind.producer)))
-          engine.refuse(item, c, Fault(.damaged))
+          engine.failLookup(item, c, Fault(.damaged), at: now)
         } else {
           c.producers.learn(item.publication.producer, runs)
           // Trouble may have come meanwhile: the publish goes the whole way again.

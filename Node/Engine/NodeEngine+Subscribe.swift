@@ -11,7 +11,7 @@ extension NodeEngine {
     _ id: SessionID, kind: SessionKind, principal: Principal, channel ref: ChannelRef, start: Start,
     follow: Bool = true, limit: UInt64 = 0, token: UInt64 = 0, at now: Now
   ) {
-    let session = session(id) ?? open(id, kind: kind, at: now)
+    guard let session = open(id, kind: kind, at: now) else { return }
     guard let c = touch(ref) else {
       effects.append(.event(id, .subscribed(ref, token: token, head: 0, Fault(.nameCollision))))
       return

@@ -208,7 +208,10 @@ public struct NodeEngine {
 
   // MARK: sessions
 
-  func session(_ id: SessionID) -> Session? {
+  /// nil: the session is unknown, closed or ended.
+  func session(_ id: SessionID) -> Session? { entry(id).flatMap { $0.isEnded ? nil : $0 } }
+
+  private func entry(_ id: SessionID) -> Session? {
     let loop = id.loop
     guard loop < sessions.count, id.index < sessions[loop].count,
       let found = sessions[loop][id.index], found.id == id
@@ -216,8 +219,9 @@ public struct NodeEngine {
     return found
   }
 
-  mutating func open(_ id: SessionID, kind: SessionKind, at now: Now) -> Session {
-    if let known = session(id) { return known }
+  /// Returns the session of a request; nil: this engine has ended it, and the request was on its way meanwhile.
+  mutating func open(_ id: SessionID, kind: SessionKind, at now: Now) -> Session? {
+    if let known = entry(id) { return known.isEnded ? nil : known }
     while sessions.count <= id.loop { sessions.append([]) }
     invariant(id.index < 1 << 24, "session table index \(id.index)")
     while sessions[id.loop].count <= id.index { sessions[id.loop].append(nil) }
@@ -232,13 +236,14 @@ public struct NodeEngine {
 
   /// Closes a session whose stream is gone. Its publishes go on their way; its subscriptions end.
   public mutating func receiveClose(_ id: SessionID, at now: Now) {
-    if let known = session(id) { close(known) }
+    guard let known = entry(id) else { return }
+    close(known)
+    sessions[id.loop][id.index] = nil
   }
 
-  mutating func close(_ s: Session) {
+  private mutating func close(_ s: Session) {
     guard !s.closed else { return }
     s.closed = true
-    sessions[s.id.loop][s.id.index] = nil
     counters.sessions -= 1
     while let subscription = s.subscriptions.last { remove(subscription) }
     s.waiting.removeAll()
@@ -250,8 +255,10 @@ public struct NodeEngine {
     }
   }
 
-  /// Ends a session's stream.
+  /// Ends a session's stream. Its publishes that have no sequence yet are dropped, and so are all its requests until the host
+  /// closes it: they could follow a gap.
   mutating func end(_ s: Session, _ fault: Fault) {
+    s.isEnded = true
     guard !s.closed else { return }
     effects.append(.event(s.id, .end(fault)))
     close(s)

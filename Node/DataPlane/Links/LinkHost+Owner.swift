@@ -114,11 +114,11 @@ extension LinkHost {
     hasInput = true
   }
 
-  /// A proxy has gone: the shards hear of it, but for one.
-  private func end(_ proxy: SessionID, on link: NodeLink, sparing spared: Int = -1) {
+  /// A proxy has gone: the shards hear of it.
+  private func end(_ proxy: SessionID, on link: NodeLink) {
     if link.isOwn { slim.note(proxy, is: nil) }
     let known = link.forget(proxy)
-    for shard in inbox.indices where shard != spared && known & (1 << UInt64(shard)) != 0 {
+    for shard in inbox.indices where known & (1 << UInt64(shard)) != 0 {
       inbox[shard].append(.closed(proxy))
       hasInput = true
     }
@@ -167,7 +167,7 @@ extension LinkHost {
     _ = enqueue(.event(session, numbered), on: link)
     guard case .end = event else { return }
     link.near.close(session, of: link.peer)
-    end(proxy, on: link, sparing: source)
+    end(proxy, on: link)
   }
 
   /// Adds an answer to the link's run of answers. Returns false for an answer that needs a mail of its own.

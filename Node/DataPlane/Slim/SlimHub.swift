@@ -370,6 +370,7 @@ package final class SlimHub {
   /// The engine ended the hub's own session: it follows on at once, for what is written next.
   func receiveEnd(_ fault: Fault) {
     shard.node.log.error("cannot archive SLIM messages", ["why": .of(fault)])
+    shard.engine.receiveClose(Self.session, at: shard.loop.now)
     let channels = attached.values.map(\.channel)
     attached.removeAll()
     for channel in channels where isOwn(channel) { attach(channel) }

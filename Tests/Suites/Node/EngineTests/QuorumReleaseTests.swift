@@ -84,6 +84,22 @@ struct QuorumReleaseTests {
     #expect(rig.heldWrites.isEmpty && rig.engine.counters.pendingBytes == 0)
   }
 
+  @Test("A stream that has lost a publish gets no later one into the channel")
+  func gap() {
+    rig.publish(1, ref, "a", kind: .skytale, token: 0)
+    let ticket = rig.writeLocally()
+    rig.pass(.seconds(11))
+    // The stream's host has yet to hear of the end.
+    rig.publish(1, ref, "lost", kind: .skytale, token: 0)
+    copied(ref, ticket)
+    rig.publish(1, ref, "behind the gap", kind: .skytale, token: 0)
+    #expect(rig.hear() == ["end 1 unavailable", "deliver 9 1 a"])
+    #expect(rig.heldWrites.isEmpty && rig.engine.counters.pendingBytes == 0)
+    rig.close(1)
+    rig.publish(1, ref, "of the next stream", kind: .skytale, token: 0)
+    #expect(rig.heldWrites.count == 1)
+  }
+
   @Test("The hold time counts from the last progress of a slow quorum")
   func slowQuorum() {
     rig.publish(1, ref, "a")
