@@ -68,6 +68,8 @@ public struct FollowerLink: Sendable {
   public func isSilent(at now: Instant) -> Bool {
     FollowerHealth.isSilent(at: now, called: waitingSince)
   }
+  /// The time for which a call has made no progress.
+  public func silence(at now: Instant) -> Interval { now - (waitingSince ?? now) }
   public func isStalled(at now: Instant) -> Bool { health.isStalled(at: now, called: waitingSince) }
 
   /// The link's bytes per second, if it has limited replication in the last minute.
@@ -226,9 +228,16 @@ public struct FollowerLink: Sendable {
     updateWindow()
   }
 
+  /// Whether the follower works, and would make the slot wait if a quorum needed it.
+  func lags(in slot: UInt16, at now: Instant) -> Bool {
+    sender.queue.lags && sender.queue.hasBacklog(slot) && sender.isInSync(slot)
+      && health.problem.isEmpty && !isStalled(at: now)
+  }
+
   /// Whether the write of a value would reach the follower quickly; nil: waiting would not change that.
   func isReady(for token: UInt64, in slot: UInt16, at now: Instant) -> Bool? {
     guard health.problem.isEmpty else { return nil }
+    if lags(in: slot, at: now) { return false }
     guard let parcel = sender.queue.ahead.parcel(of: token) else {
       return link.isAmple && sender.isInSync(slot) && !isStalled(at: now) ? true : nil
     }

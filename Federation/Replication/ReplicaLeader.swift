@@ -207,11 +207,24 @@ public struct ReplicaLeader: Sendable {
     return least
   }
 
+  /// The slots whose writers must wait, as a working follower could not take the other follower's place in time.
+  public func laggingSlots(at now: Instant) -> Set<UInt16> {
+    var slots: Set<UInt16> = []
+    for at in followers.indices where followers[at].sender.queue.lags {
+      for slot in followers[at].sender.queue.backloggedSlots
+      where listeners[slot]?.count ?? 0 > 1 && followers[at].lags(in: slot, at: now) {
+        slots.insert(slot)
+      }
+    }
+    return slots
+  }
+
   /// Sends bytes to the slot's followers before they are written, so that their write commits as fast as a small one.
-  /// `sentAhead` follows once a quorum has them, or no further follower will get them.
+  /// `sentAhead` follows once every working follower has them and does not lag, and a quorum has them or will not get them.
   public mutating func sendAhead(_ value: ValueAhead) {
     for at in listeners[value.slot] ?? []
-    where followers[at].sender.queue.window != nil && followers[at].health.problem.isEmpty
+    where value.data.count >= Limits.aheadLeastBytes
+      && followers[at].sender.queue.window != nil && followers[at].health.problem.isEmpty
       && followers[at].sender.slots[value.slot]?.phase == .inSync
     {
       followers[at].sender.queue.sendAhead(value)
@@ -231,11 +244,13 @@ public struct ReplicaLeader: Sendable {
       let following: [Int] = listeners[slot] ?? []
       var missing: Int = following.count > 1 ? ReplicaVote.needed(of: following.count) : 0
       var isUnderWay: Bool = false
+      var isAwaited: Bool = false
       for at in following {
         guard let isReady = followers[at].isReady(for: token, in: slot, at: now) else { continue }
         if isReady { missing -= 1 } else { isUnderWay = true }
+        if !isReady, following.count > 1, !followers[at].isStalled(at: now) { isAwaited = true }
       }
-      if missing > 0, isUnderWay {
+      if isAwaited || missing > 0 && isUnderWay {
         valuesAhead.append((token, slot))
         continue
       }

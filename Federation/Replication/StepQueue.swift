@@ -40,6 +40,9 @@ struct StepQueue: Sendable {
   /// A share may add this fraction of the least window to a full stream between two answers.
   private static let allowanceDivisor: Int = 16
 
+  /// A link carries about three windows in a second, so a backlog of this many is gone well within a lease.
+  private static let lagWindows: Int = 4
+
   /// The bytes that the stream may have; nil: any number.
   var window: Int?
   /// Fewer bytes are not worth a parcel.
@@ -87,6 +90,9 @@ struct StepQueue: Sendable {
   }
   /// The slots with a backlog, the largest first.
   var backloggedSlots: [UInt16] { backlogs.sorted { $0.value.bytes > $1.value.bytes }.map(\.key) }
+
+  /// Whether the writes in the backlogs would take the link longer than a failover does.
+  var lags: Bool { window.map { backlogBytes - catchUpBytes > Self.lagWindows * $0 } ?? false }
 
   func hasBacklog(_ slot: UInt16) -> Bool { backlogs[slot] != nil }
 

@@ -237,6 +237,7 @@ final class Channel {
   var partsInFlight = 0
   /// Duplicates and losers that wait for writes in flight only.
   var latecomers: [Item] = []
+  var paced = PacedPublishes()
   var held = Ring<Item>()
   var inHeld = false
 
@@ -276,7 +277,7 @@ final class Channel {
     guard case .loading = phase else {
       return subscriptions.isEmpty && pending.isEmpty && latecomers.isEmpty && partsInFlight == 0
         && held.isEmpty && waiting.isEmpty && !blocked && trim == nil && lookups == 0
-        && deleteToken == nil && !inDirty && waiters.isEmpty
+        && deleteToken == nil && !inDirty && waiters.isEmpty && paced.items.isEmpty
     }
     return false
   }

@@ -24,6 +24,8 @@ public enum Effect: Sendable {
   /// Read the last row of table `state` at or before `key` with the first `prefix` bytes equal; then
   /// `receiveRow(ticket, row)`.
   case seekBefore(ticket: UInt64, key: [UInt8], prefix: Int)
+  /// Send the bytes of a session's frame to the followers of the channel's slot; then `receiveSentAhead(ticket)`.
+  case sendAhead(ticket: UInt64, ChannelRef, SessionID, frame: Bytes)
   /// A delete is done, or failed.
   case deleted(ChannelRef, token: UInt64, Fault?)
   /// Call `receiveTick` at this (monotonic) time at the latest.

@@ -167,8 +167,12 @@ extension NodeEngine {
 
   /// Runs what waited, until the channel is blocked again.
   mutating func drain(_ c: Channel, at now: Now) {
-    while !c.blocked, !c.waiting.isEmpty {
-      run(c.waiting.removeFirst(), on: c, at: now)
+    while !c.blocked {
+      if c.waiting.isEmpty {
+        guard admitPaced(c, at: now) else { return }
+      } else {
+        run(c.waiting.removeFirst(), on: c, at: now)
+      }
     }
   }
 

@@ -150,16 +150,22 @@ extension NodeEngine {
 
   /// Asks for the right, then goes on.
   mutating func admit(_ item: Item, _ principal: Principal, _ c: Channel, at now: Now) {
+    guard hasRight(item, principal, c, at: now), !pace(item, principal, c) else { return }
+    accept(item, c, at: now)
+  }
+
+  /// Refuses the publish unless its sender may use the channel.
+  mutating func hasRight(_ item: Item, _ principal: Principal, _ c: Channel, at now: Now) -> Bool {
     if case .broken(let fault) = c.phase {
-      refuseForNow(item, c, fault, at: now)
-      return
+      failLookup(item, c, fault, at: now)
+      return false
     }
     guard mayUse(principal, c) else {
       effects.append(.note(.publishWithoutRight(c.ref, item.session.id)))
       refuse(item, c, Fault(.forbidden))
-      return
+      return false
     }
-    accept(item, c, at: now)
+    return true
   }
 
   /// Takes a publish that has the right: it is ordered now, or held, or refused, by the state of

@@ -207,7 +207,7 @@ extension NodeEngine {
       effects.append(.deleted(c.ref, token: token, problem))
       return
     }
-    if let lastRecord, c.sealed.hash != lastRecord || !c.pending.isEmpty {
+    if let lastRecord, c.sealed.hash != lastRecord || !c.pending.isEmpty || !c.paced.items.isEmpty {
       effects.append(.deleted(c.ref, token: token, Fault(.conflict, "the channel has changed")))
       return
     }
@@ -220,6 +220,9 @@ extension NodeEngine {
     }
     let deleted = Fault(.notFound, "the channel was deleted")
     for s in c.subscriptions { end(s.session, deleted) }
+    for at in 0..<c.paced.items.count {
+      end(c.paced.items[at].item.session, Fault(.unavailable, "the channel is being deleted"))
+    }
     endWaits(c, deleted)
     mark(c)
   }

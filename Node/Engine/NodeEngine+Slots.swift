@@ -136,6 +136,7 @@ extension Channel {
     if case .loading = phase { return false }
     return pending.isEmpty && latecomers.isEmpty && partsInFlight == 0 && held.isEmpty
       && waiting.isEmpty && !blocked && trim == nil && deleteToken == nil && !inDirty
+      && paced.items.isEmpty
   }
 }
 

@@ -121,6 +121,11 @@ public struct NodeEngine {
   /// Reads and seeks in flight.
   var lookups: [UInt64: Lookup] = [:]
 
+  /// The host keeps it current.
+  public var linkPace = LinkPace()
+  /// The channel of each `.sendAhead` that has no answer.
+  var sentAhead: [UInt64: Channel] = [:]
+
   var diskFull = false
   var failing = false
   var heldChannels: [Channel] = []

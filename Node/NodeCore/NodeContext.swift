@@ -214,8 +214,6 @@ package protocol QuorumWaiter: AnyObject, Sendable {
   var isAwaited: Guarded<Bool> { get }
   /// Calls `done` once all of these slots have reached the position, or with a fault after the hold time.
   func confirm(_ slots: [UInt16], at position: UInt64, _ done: @escaping @Sendable (Fault?) -> Void)
-  /// The bytes that the links to the followers carry without delaying later writes; nil: any number.
-  var window: Guarded<Int?> { get }
   /// Has the slot's writes use this tenant's share of a slow link.
   func noteTenant(_ tenant: TenantID, of slot: UInt16)
   /// Sends a client's bytes to the slot's followers ahead of their write. Returns a token, which `done` gets once the write

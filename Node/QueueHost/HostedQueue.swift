@@ -261,7 +261,7 @@ final class HostedQueue: @unchecked Sendable {
   /// Returns whether the request waits at the `PieceGate`.
   private func holdForFollowers(_ request: QueueRequest, from id: UInt64) -> Bool {
     let bytes: Int = request.piece?.data.count ?? 0
-    let window: Int? = bytes < Limits.aheadLeastBytes ? nil : shard.node.quorum?.window.value
+    let window: Int? = log.linkPace.limit(forBytes: bytes, in: log.channel.id.slot)
     guard window != nil || !pieceGate.isEmpty, let quorum = shard.node.awaitedQuorum,
       let session = inPlace(&engine, { $0.identity(of: id)?.session })
     else { return false }
@@ -359,7 +359,7 @@ final class HostedQueue: @unchecked Sendable {
       isWorkPlanned = false
       if isDropped { return }
       updateSurroundings()
-      engine.linkWindow = shard.node.quorum?.window.value
+      engine.linkWindow = log.linkPace.window
       engine.work(at: now)
       host.loaded.wake(self)
       advance()

@@ -26,6 +26,7 @@ struct LogChannel {
   var storageLimit: (bytes: UInt64, isNear: Bool)? {
     inPlace(&shard.engine) { $0.storageLimit(of: channel) }
   }
+  var linkPace: LinkPace { inPlace(&shard.engine) { $0.linkPace } }
   var diskSpace: DiskSpace {
     let space = DiskSpace(of: shard)
     return space == .enough && inPlace(&shard.engine) { $0.isOverDiskShare(channel) }

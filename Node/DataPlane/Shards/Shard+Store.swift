@@ -42,6 +42,24 @@ extension Shard {
     engine.receiveWrittenLocally(ticket: ticket, position: position, at: loop.now)
   }
 
+  func sendAhead(_ ticket: UInt64, _ frame: Bytes, of session: SessionID, to channel: ChannelRef) {
+    let arrive: @Sendable (UInt64) -> Void = { [self] _ in
+      loop.post { [self] in
+        sendJoined()
+        // A message must not enter a channel that has been erased meanwhile.
+        let isEnded = ended.tenants.contains(channel.tenant)
+        engine.receiveSentAhead(ticket: ticket, isEnded ? Fault(.unavailable) : nil, at: loop.now)
+        runEffects()
+      }
+    }
+    guard let quorum = node.awaitedQuorum else { return arrive(0) }
+    // A record lacks the frame's prefix, and has the sequence in place of its suffix.
+    let start = RecordHeader.framePrefix
+    let data = frame.array(start..<max(start, frame.count - Limits.suffixBytes))
+    _ = quorum.sendAhead(
+      data, to: channel.id.slot, tenant: channel.tenant, client: session.value, arrive)
+  }
+
   /// Loads a channel once a quorum has its slot: the disk may hold messages of an earlier run that no other node got.
   func load(_ channel: ChannelRef) {
     guard channel.archived, !engine.isSealed(channel.id.slot), let quorum = node.awaitedQuorum

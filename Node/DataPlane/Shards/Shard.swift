@@ -457,6 +457,8 @@ package final class Shard: @unchecked Sendable {
       read(ticket, channel, from: from, limitBytes: limitBytes)
     case .seekBefore(let ticket, let key, let prefix):
       seek(ticket, key: key, prefix: prefix)
+    case .sendAhead(let ticket, let channel, let session, let frame):
+      sendAhead(ticket, frame, of: session, to: channel)
     case .deleted(let channel, let token, let fault):
       if fault == nil, let name = QueueName(log: channel.name) {
         queues.receiveDeletion(of: name)

@@ -42,7 +42,6 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   let calls: ClusterCalls
   /// The calls with parcels. Their connections are separate, so that no heartbeat or small write waits behind their bytes.
   let bulkCalls: ClusterCalls
-  package let window = Guarded<Int?>(nil)
   package let isAwaited: Guarded<Bool>
   /// The most followers that a slot of this node has had in this run.
   let mostFollowers = Guarded(0)
@@ -71,8 +70,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
   private var waiters: [UInt64: (timer: TimerID, done: @Sendable (Fault?) -> Void)] = [:]
   private var lastWaiter: UInt64 = 0
   private var valuesAhead: [UInt64: @Sendable (UInt64) -> Void] = [:]
-  /// The value of `window`, without its lock.
-  private var lastWindow: Int?
+  /// The pace that the shards have.
+  private var pace = LinkPace()
   private var bulkUsedAt: [NodeID: Instant] = [:]
   /// The followers whose parcels share the ordered stream's connection, which may work while no new one can be opened.
   private var failedBulk: Set<NodeID> = []
@@ -256,7 +255,7 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     drain()
     leader.advance(at: now)
     for effect in exchange(&leader.effects, with: []) { carry(effect) }
-    if exchange(&lastWindow, with: leader.window) != lastWindow { window.value = lastWindow }
+    reportPace()
     let due = leader.wake
     guard due < wakeAt else { return }
     wakeAt = due
@@ -265,6 +264,19 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
       wakeAt = .distantFuture
       turnEnd.request()
     }
+  }
+
+  private func reportPace() {
+    var next = LinkPace()
+    if let window = leader.window, isAwaited.value {
+      // The window changes with each answer, so it is rounded down to its three highest bits.
+      let shift = max(Int.bitWidth - window.leadingZeroBitCount - 3, 0)
+      next = LinkPace(
+        window: (window >> shift) << shift, leastBytes: Limits.aheadLeastBytes,
+        lagging: leader.laggingSlots(at: now))
+    }
+    if exchange(&pace, with: next) == next { return }
+    plane.eachShard { [next] in $0.engine.linkPace = next }
   }
 
   private func carry(_ effect: ReplicaLeader.Effect) {

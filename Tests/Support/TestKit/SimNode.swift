@@ -189,6 +189,8 @@ final class SimNode {
         let row = node.world.disk.seekBefore(.state, key, prefix: prefix)
         node.input(shard) { $0.receiveRow(ticket: ticket, row: row, at: $1) }
       }
+    case .sendAhead(let ticket, _, _, _):
+      later { node in node.input(shard) { $0.receiveSentAhead(ticket: ticket, at: $1) } }
     case .event(let id, .end(let fault)):
       world.note(6, id.value)
       world.ended(fault)

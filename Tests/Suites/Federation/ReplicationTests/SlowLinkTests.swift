@@ -201,15 +201,44 @@ private final class SlowWorld {
     let value = value(1, bytes: 600_000)
     world.leader.sendAhead(value)
     #expect(world.commit(500, to: 1) < quick && world.sentAhead.isEmpty)
-    #expect(
-      world.wait { world.sentAhead == [1] } < .seconds(3),
-      "the quorum needs only the faster follower")
+    world.wait { world.sentAhead == [1] }
     let position = world.write([1, 200, 2] + value.data + [3], to: 1)
     #expect(world.wait { world.watermarks[1] == position } < quick)
     world.pass(.seconds(6))
     #expect(
       world.followers.allSatisfy { (600_000..<610_000).contains($0.bytes) && $0.parcels.bytes == 0 }
     )
+  }
+
+  @Test("The slower follower sets the pace, so that it can take the other's place at once")
+  func pace() {
+    let world = SlowWorld(30_000_000, 100_000)
+    for token: UInt64 in 1...3 {
+      let value = value(token, bytes: 600_000)
+      world.leader.sendAhead(value)
+      world.wait { world.sentAhead.contains(token) }
+      let position = world.write([1] + value.data, to: 1)
+      world.wait { world.watermarks[1] == position }
+    }
+    world.followers[0].isUp = false
+    #expect(world.commit(500, to: 1) < quick)
+  }
+
+  @Test("A follower that has fallen silent sets no pace") func silentFollower() {
+    let world = SlowWorld(30_000_000, 100_000)
+    world.followers[1].isUp = false
+    world.leader.sendAhead(value(1, bytes: 600_000))
+    #expect(world.wait { world.sentAhead == [1] } < .seconds(3))
+  }
+
+  @Test("Small writes that pile up at a follower make their slot wait, and no other") func lag() {
+    let world = SlowWorld(30_000_000, 100_000)
+    for _ in 0..<1_000 { world.write(600, to: 1) }
+    world.commit(500, to: 0)
+    #expect(world.leader.laggingSlots(at: world.now) == [1])
+    world.leader.sendAhead(value(1, bytes: 600))
+    #expect(world.wait { world.sentAhead == [1] } > .seconds(2))
+    #expect(world.leader.laggingSlots(at: world.now).isEmpty)
   }
 
   @Test("A value that is recalled, or that no write contains, is freed") func unused() {
