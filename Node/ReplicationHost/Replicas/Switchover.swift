@@ -143,9 +143,11 @@ package final class Switchover: @unchecked Sendable {
     guard host.isFit, timeout.nanoseconds > 0, cluster.metadata.outage == nil,
       host.leader.needsQuorum
     else { return end(run) }
+    // On a lossy link between regions, an answer can take a second.
+    let longest = Interval(nanoseconds: timeout.nanoseconds / 2)
     host.leader.update { [self] leader in
-      let silent = Set(
-        leader.followers.filter { $0.isSilent(at: host.leader.loop.now.monotonic) }.map(\.id))
+      let now = host.leader.loop.now.monotonic
+      let silent = Set(leader.followers.filter { $0.silence(at: now) > longest }.map(\.id))
       loop.post { [self] in poll(run, without: silent) }
     }
   }
@@ -154,7 +156,9 @@ package final class Switchover: @unchecked Sendable {
     guard self.run === run else { return }
     let slots = SwitchoverRounds.candidates(of: cluster.own, in: cluster.map.value, silent: silent)
       .filter { !host.isPinned($0) }
-    if slots.isEmpty { return end(run) }
+    if slots.isEmpty {
+      return end(run, silent.isEmpty ? nil : Fault(.unavailable, "a follower does not answer"))
+    }
     ask(slots, commits: false, run) { [self] result in
       switch result {
       case .success(let answer): receivePoll(answer, run)
