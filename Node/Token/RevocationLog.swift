@@ -260,6 +260,10 @@ public struct RevocationLogs: Sendable {
   public var own: RevocationLog
   private var readings: [NodeID: RemoteRevocationLog] = [:]
   private var everWhole: Set<NodeID> = []
+  /// The nodes whose books yield to all others until they answer again.
+  private var superseded: Set<NodeID> = []
+  /// The grants that one node has withdrawn while another still gave them.
+  private var contested: Set<RevocationEntry.Subject> = []
 
   /// `epoch`: random.
   public init(epoch: UInt64) { own = RevocationLog(epoch: epoch) }
@@ -278,17 +282,22 @@ public struct RevocationLogs: Sendable {
   /// Takes in a page; the changes are for the host to carry out, in order. A notice that one node
   /// takes back and another still gives stands. nil: the page does not fit, ask again from `place`.
   public mutating func receive(_ page: RevocationPage, from node: NodeID) -> [RevocationLine]? {
-    guard let changes = readings[node, default: RemoteRevocationLog()].receive(page) else {
+    superseded.remove(node)
+    // A book that is read from its beginning may have withdrawals that are older than another book's grants.
+    let isNews = isWhole(node) && place(node) == (page.epoch, page.from)
+    guard var changes = readings[node, default: RemoteRevocationLog()].receive(page) else {
       readings[node] = nil
       return nil
     }
     if isWhole(node) { everWhole.insert(node) }
+    for line in page.lines where line.stands || isNews { changes += overrule(by: line) }
     return changes.filter { $0.stands || !stands($0.revocation.subject) }
   }
 
   /// Writes a notice into this node's book. False: the book says so already.
   public mutating func say(_ revocation: RevocationEntry, stands: Bool = true) -> Bool {
-    own.say(revocation, stands: stands)
+    defer { _ = overrule(by: RevocationLine(revocation, stands: stands)) }
+    return own.say(revocation, stands: stands)
   }
 
   /// Forgets the book of a node that has left the cluster. Other nodes own its tenants now, and say
@@ -300,11 +309,34 @@ public struct RevocationLogs: Sendable {
     }
   }
 
-  /// Drops a node's notices that another book gives too, so that the other book alone can take them back.
-  public mutating func dropShared(of node: NodeID) {
-    guard var reading = readings.removeValue(forKey: node) else { return }
-    reading.known = reading.known.filter { !stands($0.key) }
+  /// Lets the other books decide each notice that they give or withdraw, now or later, as a silent node has lost some of its
+  /// slots to them. Returns the notices that no longer stand.
+  public mutating func supersede(_ node: NodeID) -> [RevocationLine] {
+    guard var reading = readings.removeValue(forKey: node) else { return [] }
+    let alone = reading.known.filter { !stands($0.key) }
+    reading.known = alone.filter { contested.remove($0.key) == nil }
     readings[node] = reading
+    superseded.insert(node)
+    return alone.filter { reading.known[$0.key] == nil }.map {
+      RevocationLine($0.value, stands: false)
+    }
+  }
+
+  /// Applies a new line to the other books. Returns the grants that it takes from the superseded ones.
+  private mutating func overrule(by line: RevocationLine) -> [RevocationLine] {
+    let subject = line.revocation.subject
+    var isWithdrawal = false
+    if case .grant = subject { isWithdrawal = line.isReversal }
+    var dropped: [RevocationEntry] = []
+    if line.stands || isWithdrawal {
+      dropped = superseded.compactMap { readings[$0]?.known.removeValue(forKey: subject) }
+    }
+    if line.stands || !stands(subject) {
+      contested.remove(subject)
+    } else if isWithdrawal {
+      contested.insert(subject)
+    }
+    return line.stands ? [] : dropped.map { RevocationLine($0, stands: false) }
   }
 
   /// Nodes whose books were begun.

@@ -379,11 +379,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       loop.schedule(after: Self.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
         guard logReadAt[node] ?? .zero <= since + .seconds(1) else { return }
-        if fenced.contains(node) {
-          carry(out: forget(node))
-        } else {
-          board.dropShared(of: node)
-        }
+        carry(out: fenced.contains(node) ? forget(node) : board.supersede(node))
       }
     }
   }
