@@ -155,6 +155,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   private func tick() {
     if plane.isSealed { return }
     for peer in others { revocations.pollLog(of: peer) }
+    grantRows.retryWrites()
     grantRows.compareGrants()
     recovery.askUnheard()
     review.advance(retrying: map.nodes.map(\.id))

@@ -8,6 +8,8 @@ import Token
 final class GrantReplicas: AccountsPart, @unchecked Sendable {
   /// Rows of grants in the store here: of this node's tenants, and copies of the others'.
   private var grants: Set<GrantKey> = []
+  /// The grants whose last write has failed, with their guests' names.
+  private var unwritten: [GrantKey: String] = [:]
   /// For each write of a grant row that is under way, oldest first, the work that waits for it.
   private var grantWrites: [[() -> Void]] = []
   /// The revision of the map for which the copies were last compared.
@@ -19,6 +21,7 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
   /// Takes note of a row that the accounts have written or deleted.
   func note(_ key: GrantKey, granted: Bool) {
     if granted { grants.insert(key) } else { grants.remove(key) }
+    unwritten[key] = nil
   }
 
   /// Reads the grants in the store from before this start. All of them, or none: a right that is
@@ -34,13 +37,24 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
 
   /// The channel's shard and the streams of this node look grants up in rows here, whoever's the channel is.
   func keep(_ key: GrantKey, _ org: String, granted: Bool) {
+    if grants.contains(key) == granted { return }
+    note(key, granted: granted)
+    write(key, org, granted: granted)
+  }
+
+  /// Repeats the writes that have failed, as on a full disk.
+  func retryWrites() {
+    for (key, org) in exchange(&unwritten, with: [:]) {
+      write(key, org, granted: grants.contains(key), isRetry: true)
+    }
+  }
+
+  private func write(_ key: GrantKey, _ org: String, granted: Bool, isRetry: Bool = false) {
     let row = GrantRow.key(channel: key.channel, tenant: key.tenant)
     var set = WriteSet()
     if granted {
-      guard grants.insert(key).inserted else { return }
       set.put(.state, key: row, value: Array(org.utf8))
     } else {
-      guard grants.remove(key) != nil else { return }
       set.delete(.state, key: row)
       // Loaded channels hear of the end at once, even if the disk is slow.
       tokenHost.changeGrant(key.channel, key.tenant, granted: false)
@@ -49,8 +63,11 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
     // A disk below `disk.min_free` must not keep a grant alive.
     node.store.submit(set, synced: false, reclaims: !granted) { [self] result in
       loop.post { [self] in
-        if case .failure(let fault) = result {
-          node.log.error("cannot persist a grant of another node's channel", ["why": .of(fault)])
+        if let fault = result.fault, grants.contains(key) == granted {
+          unwritten[key] = org
+          if !isRetry {
+            node.log.error("cannot persist a grant of another node's channel", ["why": .of(fault)])
+          }
         }
         tokenHost.changeGrant(key.channel, key.tenant, granted: granted)
         for waiting in grantWrites.removeFirst() { waiting() }
