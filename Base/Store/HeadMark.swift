@@ -146,6 +146,8 @@ final class MarkFile: @unchecked Sendable {
     mark.withUnsafeBytes { bytes in
       var n = pwrite(fd, bytes.baseAddress, bytes.count, place)
       while n < 0 && errno == EINTR { n = pwrite(fd, bytes.baseAddress, bytes.count, place) }
+      // A short write leaves `errno` as it was.
+      if (0..<bytes.count).contains(n) { errno = EIO }
       return n == bytes.count
     }
   }
