@@ -70,7 +70,7 @@ package final class CatalogueHost: SkillSink, @unchecked Sendable {
     self.index = SkillSearch(stem: Stemmer.stem, seed: Random.uint64())
     settings = CatalogueSettings(budgetBytes: node.memory.report().budgetBytes)
     do {
-      loop = try EventLoop.start(index: index, name: "catalogue")
+      loop = try EventLoop.start(index: index, name: "catalogue", clock: node.clock)
     } catch {
       throw Fault(.unavailable, "\(error)")
     }

@@ -51,7 +51,8 @@ extension NodeEngine {
   private func exceeds(
     _ p: Retention, _ record: OldestRecord, messages: UInt64, bytes: UInt64, at now: Now
   ) -> Bool {
-    if p.age.nanoseconds > 0, record.wall.nanoseconds < now.wall.nanoseconds &- p.age.nanoseconds {
+    let wall = retentionClock.wall(for: p.age, at: now)
+    if p.age.nanoseconds > 0, record.wall.nanoseconds < wall.nanoseconds &- p.age.nanoseconds {
       return true
     }
     if p.messages > 0, messages >= p.messages &+ record.count { return true }
@@ -60,8 +61,10 @@ extension NodeEngine {
 
   /// Starts retention in a channel that has too much.
   mutating func examine(_ c: Channel, at now: Now) {
+    retentionClock.observe(now)
     let p = policy(c)
-    if c.shelf.hasExpired(at: now.wall), case .ready = c.phase, !c.blocked,
+    if c.shelf.hasExpired(at: retentionClock.wallForWelcomes(at: now)), case .ready = c.phase,
+      !c.blocked,
       currentProblem == nil, !sealedSlots.contains(c.slot)
     {
       mark(c)
@@ -95,6 +98,7 @@ extension NodeEngine {
 
   /// Takes the oldest records of a channel, as the store has read them.
   mutating func decide(_ rows: [Row], _ c: Channel, at now: Now) {
+    retentionClock.observe(now)
     c.retentionBusy = false
     guard c.deleteToken == nil, problem(of: c) == nil, !sealedSlots.contains(c.slot) else { return }
     planTrim(c, among: rows.lazy.map { try? RecordSummary($0, of: c) }, at: now)

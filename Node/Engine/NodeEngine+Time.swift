@@ -5,6 +5,7 @@ extension NodeEngine {
   /// At the time of the last `.wake` at the latest.
   public mutating func receiveTick(at now: Now) {
     if now.monotonic >= wakeAt { wakeAt = .distantFuture }
+    retentionClock.observe(now)
     while let due = timers.take(now.monotonic) {
       switch due {
       case .pace(let s): receivePace(s, at: now)

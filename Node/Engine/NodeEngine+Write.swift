@@ -114,7 +114,8 @@ extension NodeEngine {
       putLosses(c, into: &set)
     }
     if c.shelf.hasExpired(at: now.wall) {
-      c.shelf.expire(at: now.wall, of: c.ref.id, from: &set)
+      retentionClock.observe(now)
+      c.shelf.expire(at: retentionClock.wallForWelcomes(at: now), of: c.ref.id, from: &set)
     }
     c.sealed = part.mark
     return part

@@ -133,6 +133,7 @@ public struct NodeEngine {
 
   var timers = DueHeap<Due>()
   var wakeAt = Instant.distantFuture
+  var retentionClock = RetentionClock()
   var retentionHand = 0
   var retentionTimer = false
   let scratch = Scratch()

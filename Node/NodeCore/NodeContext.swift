@@ -59,6 +59,8 @@ package final class NodeContext: @unchecked Sendable {
   package let log: Log
   /// The ring has only the first `1 << slotBits` slots.
   package let slotBits: Int
+  /// The time of day for all that the node stores for its users, and for every expiry outside TLS.
+  package let clock: WallClock
   /// One for each shard.
   package let loops: [EventLoop]
   package let shardCount: Int
@@ -107,8 +109,11 @@ package final class NodeContext: @unchecked Sendable {
     refusals = CallerRefusals(log)
     publicAddresses = Guarded(NodeAddresses(plannedBy: settings).shown(as: settings.public))
     shardCount = settings.loopCount
+    let clock = WallClock()
+    if settings.cluster != nil { clock.pin(lead: clock.read().lead, isTrusted: false) }
+    self.clock = clock
     do {
-      loops = try (0..<shardCount).map { try EventLoop.start(index: $0) }
+      loops = try (0..<shardCount).map { try EventLoop.start(index: $0, clock: clock) }
     } catch {
       throw Fault(.unavailable, "\(error)")
     }
@@ -149,6 +154,12 @@ package final class NodeContext: @unchecked Sendable {
 
   /// The replicas that writes of this node wait for; nil: writes wait for none. From any thread.
   package var awaitedQuorum: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
+
+  /// Makes a refusal of credentials temporary while the node's clock may be wrong, if the node cannot serve alone anyway.
+  package func softened(_ refusal: Fault) -> Fault {
+    guard refusal.code.http == 401, !clock.isTrusted, awaitedQuorum != nil else { return refusal }
+    return Fault(.unavailable, "this node has yet to compare its clock with another node's")
+  }
 
   /// The transport refuses by itself what is too large or breaks its protocol: the log says it as of any other refusal.
   package var onRejected: RejectionHandler {

@@ -427,7 +427,7 @@ final class AdminCalls: @unchecked Sendable {
       out.draining = node.readiness.isDraining
       out.formatVersion = UInt32(Store.format)
       out.revocationsSinceUnixNs =
-        node.tokenHost.losses.repeatSince(at: Timestamp.now())?.nanoseconds ?? 0
+        node.tokenHost.losses.repeatSince(at: node.context.clock.now)?.nanoseconds ?? 0
       let answer = out
       home.post { reply(answer) }
     }

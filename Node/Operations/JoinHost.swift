@@ -99,14 +99,15 @@ package final class JoinHost: @unchecked Sendable {
     var request: AdminCreateJoinTokenRequest = asked
     if let end = caller.token?.expires {
       request.lifeSeconds = min(
-        asked.lifeSeconds, max(1, end - Timestamp.now().nanoseconds / 1_000_000_000))
+        asked.lifeSeconds, max(1, end - cluster.node.clock.now.nanoseconds / 1_000_000_000))
     }
     let roster: KeyRoster = store.roster
     let token: JoinToken = JoinToken(
       address: try requireMembership(), nodeKey: store.ownKey, caFingerprint: roster.caFingerprint,
       secret: Random.bytes(JoinToken.secretBytes))
     var next: JoinLedger = ledger
-    let record: AdminJoinTokenRecord = try next.add(token, request, in: roster, at: Timestamp.now())
+    let record: AdminJoinTokenRecord = try next.add(
+      token, request, in: roster, at: cluster.node.clock.now)
     try persist(next)
     var values: [AuditValue] = [
       .text("expires", Timestamp.text(Instant(nanoseconds: record.expiresUnixNs)))
@@ -136,7 +137,7 @@ package final class JoinHost: @unchecked Sendable {
   private func shown(_ record: AdminJoinTokenRecord) -> AdminJoinToken {
     AdminJoinToken(
       id: record.id,
-      state: JoinLedger.state(of: record, in: store.roster, at: Timestamp.now()).rawValue,
+      state: JoinLedger.state(of: record, in: store.roster, at: cluster.node.clock.now).rawValue,
       expiresUnixNs: record.expiresUnixNs, node: record.node)
   }
 
@@ -178,7 +179,8 @@ package final class JoinHost: @unchecked Sendable {
     _ reply: @escaping @Sendable (Result<AdminJoinResponse, Fault>) -> Void
   ) throws(Fault) {
     var next: JoinLedger = ledger
-    let grant: JoinLedger.Grant = try next.consume(request, in: store.roster, at: Timestamp.now())
+    let grant: JoinLedger.Grant = try next.consume(
+      request, in: store.roster, at: cluster.node.clock.now)
     let answer: AdminJoinResponse = try terms(of: grant, from: peer)
     if request.isTrial { return reply(.success(answer)) }
     try persist(next)

@@ -157,7 +157,7 @@ extension AdminCalls {
           peer.lacksBbr = cluster.tls.flow(to: link.node).lacksBbr
           peer.rttMedianNs = roundTrips[link.node]?.median ?? 0
           peer.sinceNs = (now - link.since).nanoseconds
-          if let clock = cluster.members.clocks.reading(
+          if let clock = cluster.clocks.machines.reading(
             of: link.node, at: cluster.loop.now.monotonic)
           {
             peer.clockAheadNs = clock.ahead.nanoseconds

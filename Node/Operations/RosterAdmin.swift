@@ -24,7 +24,7 @@ struct RosterAdmin: Sendable {
   func replaceCA(_ request: AdminReplaceCaRequest, by actor: String, _ reply: @escaping Reply) {
     change("tls.replace_ca", "generation \(request.generation)", by: actor, reply) {
       roster throws(Fault) in
-      try roster.replaceCA(generation: request.generation, at: Timestamp.now())
+      try roster.replaceCA(generation: request.generation, at: node.context.clock.now)
     }
   }
 

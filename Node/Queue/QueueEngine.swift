@@ -107,7 +107,7 @@ public struct QueueEngine {
   var earlyCallers = EarlyCallers()
   var fences: Fences
   var timers: TickTimers<Call>
-  private var clock: ClockSteps
+  var clock: ClockSteps
   var clients: [UInt64: Client] = [:]
   var lastLease: UInt64
   public internal(set) var totals = QueueFacts.Totals()
@@ -322,7 +322,7 @@ public struct QueueEngine {
     for call in deadlocks.victims(in: table, scheduler, at: now.monotonic) {
       fail(call, "no_free_slot", SlotDeadlocks.reason, at: now)
     }
-    if clock.hasSteppedForward(at: now), !table.isEmpty { addWalk(.restamp) }
+    if clock.hasStepped(at: now), !table.isEmpty { addWalk(.restamp) }
     reviewCheckpoint()
     guard now.monotonic >= compactAt else { return }
     compactAt = now.monotonic + .seconds(1)

@@ -66,7 +66,7 @@ package final class RegistryHost: @unchecked Sendable {
     settings.relayID = try node.relayName()
     self.settings = settings
     do {
-      loop = try EventLoop.start(index: index, name: "registry")
+      loop = try EventLoop.start(index: index, name: "registry", clock: node.clock)
     } catch {
       throw Fault(.unavailable, "\(error)")
     }

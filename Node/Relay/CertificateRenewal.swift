@@ -41,7 +41,7 @@ struct CertificateRenewal {
     tried = roster
     nextAttempt = now + Self.pause
     do {
-      let written: [String] = try store.directory.renew(by: roster, at: Timestamp.now())
+      let written: [String] = try store.directory.renew(by: roster, at: cluster.node.clock.now)
       Self.report(written, log)
       if !written.isEmpty { reload() }
       // Other nodes rely on the acknowledgement, and `reload` only logs a failure.

@@ -74,7 +74,11 @@ struct Accounts {
   private(set) var erasing: Set<TenantID> = []
   /// Counts the changes of any tenant's limits.
   private(set) var limitsRevision: UInt64 = 0
-  /// Due times of keys, invites, joins and agents' key packages. One entry per record, pushed when it is first seen.
+  /// The keys that have yet to expire, by the wall clock.
+  var keyExpiries = DueHeap<RecordAddress>()
+  /// The latest wall clock by which a key was found to have expired.
+  private var keysJudgedAt = Instant.zero
+  /// Due times of invites, joins and agents' key packages. One entry per record, pushed when it is first seen.
   var due = DueQueue()
 
   /// Reads and changes memory-only fields in place.
@@ -256,8 +260,9 @@ struct Accounts {
       // A guest's key is the only one whose role changes.
       if old.guest != nil { unlist(old, of: tenant) }
     } else if let expires = record.expires, record.isActive(now.wall) {
-      pushDue(expires, .key, tenant, record.id, at: now)
+      keyExpiries.set(expires, RecordAddress(tenant: tenant, record: record.id))
     }
+    keysJudgedAt = max(keysJudgedAt, now.wall)
     byID[tenant]!.keys[record.id] = record
     guard !record.isApiKey else { return }
     byID[tenant]!.issuers.put(record)
@@ -356,6 +361,18 @@ struct Accounts {
       let oldest = byID[tenant]!.usage.keys.min()
     {
       byID[tenant]!.usage[oldest] = nil
+    }
+  }
+
+  /// Awaits the expiry of the keys that a step back of the wall clock has made valid again.
+  mutating func reviewKeyExpiries(at wall: Instant) {
+    let judged = exchange(&keysJudgedAt, with: wall)
+    guard wall < judged else { return }
+    for (tenant, account) in byID {
+      for key in account.keys.values {
+        guard let expires = key.expires, wall < expires, expires <= judged else { continue }
+        keyExpiries.set(expires, RecordAddress(tenant: tenant, record: key.id))
+      }
     }
   }
 

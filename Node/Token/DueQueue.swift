@@ -4,7 +4,6 @@ internal import Base
 /// the record.
 struct DueQueue {
   enum Kind {
-    case key
     case invite
     case join
     /// An agent whose key packages may have expired.

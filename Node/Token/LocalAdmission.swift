@@ -24,6 +24,9 @@ public struct LocalAdmission: Sendable {
 
   public init(startedAt wall: Instant) { since = wall }
 
+  /// Corrects a start that was noted by a clock that was behind.
+  public mutating func advanceStart(to wall: Instant) { since = max(since, wall) }
+
   // MARK: the logs
 
   /// Takes the owner of each slot.

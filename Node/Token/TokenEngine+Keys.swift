@@ -159,24 +159,21 @@ extension TokenEngine {
     return wall - written >= .minutes(60)
   }
 
-  /// A key's time has come: its streams end as if it were revoked.
-  mutating func expireKey(
-    _ entry: DueQueue.Entry, at now: Now, into effects: inout [TokenEffect]
-  ) {
-    guard let key = accounts[entry.tenant]?.keys[entry.record], key.revoked == nil,
-      let expires = key.expires
-    else { return }
-    if now.wall < expires {
-      // The wall clock went back, or the entry is early.
-      var later = entry
-      later.at = now.monotonic + max(expires - now.wall, .seconds(1))
-      accounts.due.push(later)
-      return
+  /// Ends the streams of the keys whose time has come, as if they were revoked.
+  mutating func expireKeys(at now: Now, into effects: inout [TokenEffect]) {
+    accounts.reviewKeyExpiries(at: now.wall)
+    for _ in 0..<1_024 {
+      guard let address = accounts.keyExpiries.take(now.wall) else { return }
+      guard let key = accounts[address.tenant]?.keys[address.record], key.revoked == nil,
+        let expires = key.expires
+      else { continue }
+      // A guest's key has been renewed.
+      if now.wall < expires {
+        accounts.keyExpiries.set(expires, address)
+        continue
+      }
+      effects.append(.keyEnded(address.tenant, address.record))
+      effects.append(.audit(action: "key.expire", actor: "node", subject: "\(address)"))
     }
-    effects.append(.keyEnded(entry.tenant, entry.record))
-    effects.append(
-      .audit(
-        action: "key.expire", actor: "node",
-        subject: "\(RecordAddress(tenant: entry.tenant, record: entry.record))"))
   }
 }

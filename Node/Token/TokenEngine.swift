@@ -89,18 +89,18 @@ public struct TokenEngine {
     release(failed.lock, at: now, into: &effects)
   }
 
-  /// Call about once a second: expires keys, invites, join requests and parked calls.
-  public mutating func receiveTick(at now: Now, into effects: inout [TokenEffect]) {
+  /// Call about once a second: expires keys, invites, join requests and parked calls. `sweeps` false: the wall clock may be
+  /// wrong, so no record is deleted.
+  public mutating func receiveTick(
+    at now: Now, sweeps: Bool = true, into effects: inout [TokenEffect]
+  ) {
     wakeDueParked(at: now, into: &effects)
+    expireKeys(at: now, into: &effects)
     var due: [TenantID: [DueQueue.Entry]] = [:]
     var order: [TenantID] = []
     var taken = 0
-    while taken < 1_024, let entry = accounts.due.pop(at: now.monotonic) {
+    while sweeps, taken < 1_024, let entry = accounts.due.pop(at: now.monotonic) {
       taken += 1
-      if entry.kind == .key {
-        expireKey(entry, at: now, into: &effects)
-        continue
-      }
       if due[entry.tenant] == nil { order.append(entry.tenant) }
       due[entry.tenant, default: []].append(entry)
     }

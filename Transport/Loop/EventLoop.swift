@@ -38,7 +38,8 @@ open class EventSource: @unchecked Sendable {
 public final class EventLoop: @unchecked Sendable {
   public let index: Int
   private let threadName: String
-  /// Both clocks, read once per turn. Other threads use `readClocks`.
+  private let clock: WallClock
+  /// Both clocks, read once per turn. Other threads read the `WallClock`.
   public private(set) var now: Now
   /// Called after everything of a turn is handled and before sources are flushed, and again when a flush
   /// has made new work. May itself make sources dirty; must be cheap when there is nothing to do.
@@ -92,12 +93,13 @@ public final class EventLoop: @unchecked Sendable {
   let readBuffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 256 << 10, alignment: 64)
   var spareOutput = OutputBuffer()
 
-  private init(index: Int, name: String) throws(SocketError) {
+  private init(index: Int, name: String, clock: WallClock) throws(SocketError) {
     self.index = index
+    self.clock = clock
     threadName = "\(name)-\(index)"
     epoll = sys_epoll_create()
     wakeup = sys_eventfd()
-    now = EventLoop.readClocks()
+    now = clock.read()
     if epoll < 0 || wakeup < 0 { throw SocketError("no descriptor left for an event loop") }
     // 0 names the wake-up; sources are their place + 1. Each write to an eventfd is an edge, so its counter is never read.
     _ = sys_epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup, EPOLLIN.rawValue | EPOLLET.rawValue, 0)
@@ -110,8 +112,10 @@ public final class EventLoop: @unchecked Sendable {
   }
 
   /// Makes a loop and runs it on a thread of its own.
-  public static func start(index: Int, name: String = "loop") throws(SocketError) -> EventLoop {
-    let loop = try EventLoop(index: index, name: name)
+  public static func start(index: Int, name: String = "loop", clock: WallClock = WallClock())
+    throws(SocketError) -> EventLoop
+  {
+    let loop = try EventLoop(index: index, name: name, clock: clock)
     try loop.startThread { argument in
       Unmanaged<EventLoop>.fromOpaque(argument!).takeRetainedValue().run()
       return nil
@@ -129,11 +133,8 @@ public final class EventLoop: @unchecked Sendable {
     }
   }
 
-  public static func readClocks() -> Now {
-    Now(
-      monotonic: Instant(nanoseconds: sys_monotonic_ns()), wall: Instant(nanoseconds: sys_wall_ns())
-    )
-  }
+  /// Reads the machine's clocks.
+  public static func readClocks() -> Now { WallClock.readMachine() }
 
   /// True on the loop's own thread.
   public var isCurrent: Bool { threadID.load(ordering: .relaxed) == sys_thread_id() }
@@ -284,7 +285,7 @@ public final class EventLoop: @unchecked Sendable {
       let n = waitForEvents(events, maxEvents)
       invariant(n >= 0, "epoll_wait failed with \(n)")
       eventsInTurn = (0..<Int(n)).count { sys_event_data(events + $0) != 0 }
-      now = EventLoop.readClocks()
+      now = clock.read()
       // Before the events: a client may have sent its bytes after it heard of a change that a post brings.
       runPosts()
       readOnPending()

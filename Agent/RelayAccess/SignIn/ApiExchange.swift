@@ -128,9 +128,9 @@ final class ApiExchange<Answer> {
 
   private func receive(_ refusal: AgentError, _ bearer: String?) {
     let time: Int64 = loop.now.wallSeconds
-    if keeper.prover?.adoptTime(of: refusal, at: time) == true, exchange(&mayAdoptTime, with: false)
-    {
-      return authorize()
+    if keeper.prover?.adoptTime(of: refusal, at: time) == true {
+      // A second refusal means that the nodes disagree on the time, as they do while one starts with a wrong clock.
+      return exchange(&mayAdoptTime, with: false) ? authorize() : waitOut(refusal)
     }
     let error: AgentError = keeper.prover?.explain(refusal, at: time) ?? refusal
     guard call.bearer == nil, error.kind == .auth, exchange(&mayRenew, with: false) else {

@@ -74,8 +74,10 @@ package struct StreamGate {
     guard let text = bearer(header) else {
       throw Fault(.unauthorized, "authorization must be `Bearer ` and a JWT")
     }
-    return try JWT.verify(
-      text, keys: keys, wall: call.loop.now.wall, allowance: node.settings.clockAllowance)
+    do {
+      return try JWT.verify(
+        text, keys: keys, wall: call.loop.now.wall, allowance: node.settings.clockAllowance)
+    } catch { throw node.softened(error) }
   }
 
   /// While the node's store opens: looks at what can be looked at without it (`keys` nil: not even at a signature).

@@ -33,7 +33,7 @@ extension TokenHost {
     var keys = node.signing.value
     try keys.rotate(
       path: node.settings.data + "/" + SigningKeys.fileName,
-      now: Instant(nanoseconds: Timestamp.now().nanoseconds))
+      now: node.clock.now)
     node.signing.value = keys
     rotateSigningKey(keys.set)
     return keys.current.kid

@@ -67,7 +67,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       return true
     }
     let settings = node.settings.tokenSettings
-    engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: EventLoop.readClocks())
+    engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: node.clock.read())
     engine.receiveChannelSlots(node.regions.value.channelSlots)
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
@@ -194,7 +194,8 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   private func run(_ request: TokenRequest, at now: Now? = nil, _ reply: @escaping Reply) {
     let token = nextToken
     nextToken += 1
-    waiting[token] = (request, bans.following(request.action, reply))
+    let answer: Reply = { [node] in reply($0.mapError(node.softened)) }
+    waiting[token] = (request, bans.following(request.action, answer))
     engine.receive(
       request, token: token, entropy: Random.bytes(64), at: now ?? loop.now, into: &effects)
     runEffects()
@@ -277,7 +278,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   /// A read that the engine answers at once.
   private func ask(_ action: TokenAction) -> TokenReply? {
     var answer: TokenReply?
-    run(TokenRequest(.admin(actor: "node"), action), at: EventLoop.readClocks()) { result in
+    run(TokenRequest(.admin(actor: "node"), action), at: node.clock.read()) { result in
       if case .success(let reply) = result { answer = reply }
     }
     return answer
@@ -294,7 +295,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   }
 
   package func tick() {
-    engine.receiveTick(at: loop.now, into: &effects)
+    // The trust comes first, as another thread may correct the clock at any moment.
+    let sweeps = node.clock.isTrusted
+    engine.receiveTick(at: node.clock.read(), sweeps: sweeps, into: &effects)
     engine.revokeOrphanedExports(
       isLogged: cluster?.revocations.hasEnded, at: loop.now, into: &effects)
     runEffects()
@@ -540,12 +543,12 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// The notices that the other nodes need of these tenants.
   func revocationEntries(where isAsked: (TenantID) -> Bool) -> [RevocationEntry] {
-    engine.revocationEntries(wall: loop.now.wall, where: isAsked)
+    engine.revocationEntries(wall: node.clock.now, where: isAsked)
       + slow.filter(isAsked).map { RevocationEntry.slow($0) }
   }
 
   package func receiveLoss(of slots: [UInt16], base: UInt64) {
-    let loss = SlotLossRow(base: base, wall: Timestamp.now(), why: "")
+    let loss = SlotLossRow(base: base, wall: node.clock.now, why: "")
     loop.post { [self] in losses.receiveNew(loss, of: slots) }
   }
 

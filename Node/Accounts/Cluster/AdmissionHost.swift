@@ -5,6 +5,7 @@ import Token
 /// Hosts `LocalAdmission`. In a cluster of one region it covers no token, so every stream waits for its tenant's owner.
 final class AdmissionHost: AccountsPart, @unchecked Sendable {
   private var admission = LocalAdmission(startedAt: Timestamp.now())
+  private let startedAt = Timestamp.monotonic()
   /// The nodes of other regions. A node without a region is far from none.
   private var far: Set<NodeID> = []
 
@@ -26,6 +27,8 @@ final class AdmissionHost: AccountsPart, @unchecked Sendable {
   }
 
   func receiveLog(of peer: NodeID, askedAt asked: Instant) {
+    // No token is covered before the first log, and by then the node goes by the cluster's time.
+    admission.advanceStart(to: loop.now.wall + (startedAt - loop.now.monotonic))
     admission.receiveLog(of: peer, askedAt: asked)
   }
 

@@ -85,15 +85,17 @@ final class RevocationHistory: AccountsPart, @unchecked Sendable {
 
   /// Drops what is too old, or too much; once a day.
   private func dropRevoked() {
-    let wall = Timestamp.now()
+    let isTrusted = node.clock.isTrusted
+    let wall = node.clock.now
     node.store.upkeep { [node] store in
+      guard isTrusted else { return }
       do throws(Fault) {
         try Self.dropRevoked(in: store, at: wall)
       } catch {
         node.log.error("cannot delete expired revocations", ["why": .of(error)])
       }
     }
-    loop.schedule(after: .seconds(86_400)) { [weak self] in
+    loop.schedule(after: .seconds(isTrusted ? 86_400 : 1)) { [weak self] in
       guard let self, !plane.isSealed else { return }
       dropRevoked()
     }

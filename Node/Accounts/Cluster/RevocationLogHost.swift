@@ -77,9 +77,11 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Blocked accounts keep the log closed, unless a change of another tenant must go out (`isUrgent`). Their grants are then left
-  /// out, as they may have been withdrawn.
+  /// out, as they may have been withdrawn. The log lists expired keys, so it also waits for a trusted clock.
   func openLogIfDue(isUrgent: Bool = false) {
-    guard isOpeningDue, isUrgent || !tokens.review.blocksAccounts else { return }
+    guard isOpeningDue, node.clock.isTrusted, isUrgent || !tokens.review.blocksAccounts else {
+      return
+    }
     isOpeningDue = false
     // A tenant or key that is missing on an empty or old disk has not ended.
     if node.readiness.isHeld { return }
@@ -193,6 +195,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     guard let query = wire.query(bytes) else {
       return reply(.failure(Fault(.badRequest)))
     }
+    openLogIfDue()
     guard isOpen(to: peer) else {
       tokens.review.advance(retrying: [peer])
       return reply(.failure(Fault(.unavailable, "this node starts")))
@@ -367,7 +370,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Drops the notices of the nodes from which a map has taken slots, once the new owners have had time to give theirs: the whole
-  /// log of a node without slots, which is not read until it has some again, and else the notices that a new owner repeats.
+  /// log of a node without slots, which is not read until it has some again, and else the notices that a new owner repeats or reverses.
   private func noteFenced(by map: RingMap) {
     defer { lastMap = map }
     fenced = fenced.filter { map.node($0) != nil && map.load(of: $0).owned == 0 }

@@ -33,7 +33,8 @@ package final class RightsHost: @unchecked Sendable {
 
   /// Reads the rows, and adds the policies that a crash has left in accounts only. Before the loops use the host.
   func load() throws(Fault) {
-    let wall: Instant = Timestamp.now()
+    // The first sweep drops the expired entries.
+    let wall: Instant = node.clock.isTrusted ? node.clock.now : .zero
     for row in try node.store.rows(.meta, prefix: Self.prefix) {
       guard let entry = RightsEntry(decoding: row.value) else {
         node.log.error("cannot read a stored policy or ban", ["key": .of(Text.hex(row.key))])
@@ -162,7 +163,8 @@ package final class RightsHost: @unchecked Sendable {
     sweepsAt = loop.now.monotonic + Self.sweepPeriod
     isReviewDue = true
     if !exchange(&hasRefused, with: false) { node.problems.end("bans") }
-    let expired: [RightsEntry.Key] = board.expire(at: loop.now.wall)
+    guard node.clock.isTrusted else { return }
+    let expired: [RightsEntry.Key] = board.expire(at: node.clock.now)
     unwritten.formUnion(expired)
     if !expired.isEmpty { show() }
   }

@@ -14,6 +14,7 @@ package final class ClusterHost: @unchecked Sendable {
   package let metadata: MetadataState
   package let roster: Roster
   private let seeds: Seeds
+  package let clocks: ClockHost
   package let members: MembershipHost
   package let maps: MapReceiver
   private let removal: Removal
@@ -39,7 +40,8 @@ package final class ClusterHost: @unchecked Sendable {
     metadata = MetadataState(record: local.map.value.version > 0 ? try local.rows.etcd() : nil)
     roster = Roster(local, metadata: metadata)
     seeds = Seeds(local, roster: roster)
-    members = MembershipHost(local, metadata: metadata, roster: roster)
+    clocks = ClockHost(local, roster: roster)
+    members = MembershipHost(local, metadata: metadata, roster: roster, clocks: clocks)
     maps = MapReceiver(local, metadata: metadata, roster: roster, members: members)
     removal = Removal(local, metadata: metadata, members: members, maps: maps)
     inquiry = SlotInquiry(local, roster: roster)
@@ -122,6 +124,7 @@ package final class ClusterHost: @unchecked Sendable {
     roster.refreshOwn()
     roster.updatePeers()
     rosterExchange?.start()
+    clocks.review()
     gate.suspend()
     // Requests for other nodes' slots need not wait for the proof.
     if maps.newest.version > 0 {
@@ -209,6 +212,7 @@ package final class ClusterHost: @unchecked Sendable {
         admission.retireSharedPools()
       }
     }
+    clocks.review()
     etcd.everySecond()
     proof.showInTurn()
     proof.findMovedNodes()

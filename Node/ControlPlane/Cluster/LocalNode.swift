@@ -77,7 +77,7 @@ final class LocalNode: @unchecked Sendable {
     name = identity.name.isEmpty ? node.settings.nodeName : identity.name
     incarnation = adopted.incarnation
     do {
-      loop = try EventLoop.start(index: index, name: "cluster")
+      loop = try EventLoop.start(index: index, name: "cluster", clock: node.clock)
     } catch {
       throw Fault(.unavailable, "\(error)")
     }

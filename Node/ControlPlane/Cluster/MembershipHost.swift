@@ -11,15 +11,16 @@ import SlotStore
 package final class MembershipHost: ClusterPart, @unchecked Sendable {
   private(set) var membership: MembershipEngine?
   private var memberTimer = TimerID.none
-  package private(set) var clocks = PeerClocks()
 
   /// A member says that this node was forgotten.
   var onForgotten: () -> Void = {}
 
   private unowned let metadata: MetadataState
   private unowned let roster: Roster
+  private unowned let clocks: ClockHost
 
-  init(_ local: LocalNode, metadata: MetadataState, roster: Roster) {
+  init(_ local: LocalNode, metadata: MetadataState, roster: Roster, clocks: ClockHost) {
+    self.clocks = clocks
     self.metadata = metadata
     self.roster = roster
     super.init(local)
@@ -60,7 +61,7 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
   func serveCalls() {
     calls.serve(.packet) { [unowned self] from, bytes, reply in
       // The answer has only the clock, so it need not wait for the cluster's loop. A probe is acknowledged by another packet.
-      reply(.success(ClusterPacketResponse(unixNs: Timestamp.now().nanoseconds).encoded()))
+      reply(.success(clocks.answer().encoded()))
       loop.post { [self] in receivePacket(bytes, from: from) }
     }
   }
@@ -136,18 +137,12 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     let times = status.removal.timesTaken
     let asked = loop.now.monotonic
     calls.ask(id, .packet, packet.encoded, timeout: .seconds(2)) { [self] result in
-      if case .success(let bytes) = result { noteClock(bytes, of: id, asked: asked) }
+      if case .success(let bytes) = result { clocks.receive(bytes, from: id, asked: asked) }
       guard case .failure(let fault) = result, fault.code == .forbidden, !isSealed else { return }
       // The list of the node that refuses may be behind: the host of the metadata is asked, and
       // only without its answer the refusal counts.
       status.removal.receiveWord("\(roster.name(of: id)): \(fault)", sentAfter: times)
     }
-  }
-
-  /// An older node does not send its clock.
-  private func noteClock(_ answer: [UInt8], of peer: NodeID, asked: Instant) {
-    guard let said = try? ClusterPacketResponse(decoding: answer), said.unixNs > 0 else { return }
-    clocks.receive(Instant(nanoseconds: said.unixNs), from: peer, asked: asked, at: loop.now)
   }
 
   private func receiveChanged(_ member: Member) {
@@ -181,7 +176,7 @@ package final class MembershipHost: ClusterPart, @unchecked Sendable {
     local.links.roundTrips.value = distances
     let relays = roster.relays
     let host = roster.host
-    let difference = clocks.largest(at: loop.now.monotonic)
+    let difference = clocks.machines.largest(at: loop.now.monotonic)
     standing.change {
       $0.nodes = relays
       $0.members = states

@@ -20,6 +20,11 @@ package struct PeerClocks: Sendable {
     let between = Instant(nanoseconds: now.wall.nanoseconds - half.nanoseconds)
     var list = readings[peer] ?? []
     list.removeAll { now.monotonic - $0.at > PeerClocks.life }
+    // A reading that this one contradicts is from before a clock was set.
+    let ahead = (theirs - between).nanoseconds
+    list.removeAll {
+      ($0.ahead.nanoseconds &- ahead).magnitude > $0.error.nanoseconds + half.nanoseconds
+    }
     if list.count >= PeerClocks.most { list.removeFirst() }
     list.append(Reading(ahead: theirs - between, error: half, at: now.monotonic))
     readings[peer] = list

@@ -11,7 +11,7 @@ final class CallWalk {
     case count(JobSelection)
     case retry(JobSelection)
     case purge(JobSelection)
-    /// The wall clock has stepped forward.
+    /// The wall clock has stepped, or is behind a stored call.
     case restamp
     /// These tenants are suspended or being deleted.
     case dismiss(Set<String>)
@@ -68,12 +68,11 @@ final class CallWalk {
     total = table.count
   }
 
-  /// `time`: the present in the terms of the row's times.
-  func concerns(_ row: QueueCall, time: Int64, at now: Now) -> Bool {
+  func concerns(_ row: QueueCall) -> Bool {
     switch purpose {
     case .count(let selection), .retry(let selection), .purge(let selection):
       selection.includes(row)
-    case .restamp: time < now.unixMilliseconds
+    case .restamp: true
     case .dismiss(let tenants): row.state == .waiting && tenants.contains(row.tenant)
     case .withdraw(let withdrawal): withdrawal.concerns(row)
     case .discard(let keys, _): row.keepsInput && keys.contains(row.keyID)

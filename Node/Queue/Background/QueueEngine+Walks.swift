@@ -55,7 +55,7 @@ extension QueueEngine {
     while effort < whole {
       switch walk.nextStep() {
       case .examine(let call):
-        let isMeant = walk.concerns(call.row, time: call.time(now), at: now)
+        let isMeant = walk.concerns(call.row)
         if isMeant, walk.changesCalls { walk.choose(call) } else { visit(call, in: walk, at: now) }
       case .read(let page):
         guard let contents = contents(of: page) else { return effort > 0 }
@@ -74,11 +74,10 @@ extension QueueEngine {
   }
 
   private mutating func visit(_ page: Page, _ contents: QueuePage, in walk: CallWalk, at now: Now) {
-    let time = now.monotonicMilliseconds + page.clockOffset
     table.steps += page.liveCount
     // Paging in reports a slot that cannot be decoded.
     let slots = page.liveSlots.filter { slot in
-      guard let row = contents[slot]?.row, !walk.concerns(row, time: time, at: now) else {
+      guard let row = contents[slot]?.row, !walk.concerns(row) else {
         return true
       }
       table.pages.nextRoster?.add(row)
@@ -94,16 +93,14 @@ extension QueueEngine {
 
   mutating func visit(_ call: Call, in walk: CallWalk, at now: Now) {
     walk.finish(call)
-    guard walk.concerns(call.row, time: call.time(now), at: now) else { return }
+    guard walk.concerns(call.row) else { return }
     if case .retry = walk.purpose, cancelIfWithdrawn(call, at: now) { return }
     walk.matched += 1
     switch walk.purpose {
     case .count: break
     case .retry: retry(call, at: now)
     case .purge: purge(call, at: now)
-    case .restamp:
-      write(QueueEntry(call: call.restamp(at: now)), at: now)
-      lines.update(call)
+    case .restamp: followClock(call, at: now)
     case .dismiss: if scheduler.rights.isClosed(to: call.row.tenant) { forbid(call, at: now) }
     case .withdraw: cancelIfWithdrawn(call, at: now)
     case .discard(_, let reason): discardRequest(of: call, reason, at: now)

@@ -11,6 +11,7 @@ extension QueueEngine {
   public mutating func load(_ sequences: Range<UInt64>, usesCheckpoint: Bool = true, at now: Now) {
     invariant(!hasLog, "queue \(name) is loaded twice")
     table.log = QueueLog(stored: sequences)
+    clock.first.end = sequences.upperBound
     loader = LogLoader(sequences, usesCheckpoint: usesCheckpoint)
     work(at: now)
   }
@@ -96,6 +97,7 @@ extension QueueEngine {
     else { throw unreadable(stored.sequence) }
     if let row = entry.call {
       guard pageIn(row.id, at: now) else { return false }
+      clock.noteStored(row)
       if let call = table.calls[row.id] {
         unschedule(call, at: now)
         // After a step of the clock, a trimmed log has only the corrected times of some calls.
@@ -132,6 +134,7 @@ extension QueueEngine {
     if loader.unscheduled == nil { loader.unscheduled = table.calls.all.reversed() }
     guard let call = loader.unscheduled?.popLast() else { return false }
     guard call.isResident else { return true }
+    clock.noteStored(call.row)
     table.steps += 1
     if !call.isIntact {
       call.pins += 1
@@ -160,6 +163,7 @@ extension QueueEngine {
       call.pins -= 1
       dropMissingPieces(of: call, at: now)
     }
+    if clock.isBehindStoredCalls(at: now), !table.isEmpty { addWalk(.restamp) }
     if isLane { return tickLane(at: now) }
     if exists {
       election.begin(with: table.config)

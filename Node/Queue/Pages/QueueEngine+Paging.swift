@@ -6,7 +6,7 @@ extension QueueEngine {
   /// Bytes at which a page is full, however few calls it has.
   private static let pageBytes = 128 << 10
   /// Milliseconds by which the clock offsets of a page's calls may differ.
-  private static let pageClockTolerance: Int64 = 50
+  static let pageClockTolerance: Int64 = 50
 
   // MARK: the scheduler's view
 

@@ -12,6 +12,7 @@ public struct QueueStub {
     var longestWaitNanoseconds: Int64 = 0
     var limits = SkillLimits()
     var clockOffset: Int64 = 0
+    var firstLoad: ClockSteps.FirstLoad?
     var hasGuests: Bool = false
     var roster: Roster = Roster()
     /// As in `QueueEngine`; empty: the queue stores no request.
@@ -122,6 +123,7 @@ extension QueueEngine {
     details.longestWaitNanoseconds = figures.longestWaitNs
     details.limits = scheduler.limits
     details.clockOffset = now.clockOffset
+    details.firstLoad = clock.first
     details.hasGuests = table.sums.usage.keys.contains { $0 != name.tenant }
     if hasStoredRequests {
       details.roster = table.pages.roster
@@ -141,6 +143,7 @@ extension QueueEngine {
 
   /// Follows the load of a queue that this node has unloaded. Unlike a new owner, it knows for how long the workers are gone.
   public mutating func resume(from stub: QueueStub, at now: Now) {
+    if let first = stub.details?.firstLoad { clock.first = first }
     if let limits = stub.details?.limits {
       scheduler.limits = limits
       scheduler.limits.configure(config)

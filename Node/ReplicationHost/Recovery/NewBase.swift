@@ -27,7 +27,7 @@ struct NewBase: Sendable {
     let base = SlotArrival.base(for: slots, in: map, highest: highest) { slot in
       present.map { $0[slot] ?? 0 }
     }
-    try SlotLossRows.put(slots, reason, base: base, at: Timestamp.now(), into: &set)
+    try SlotLossRows.put(slots, reason, base: base, at: node.clock.now, into: &set)
     SlotLossRows.put(highest: max(highest, base), into: &set)
     node.highestBase.change { $0 = max($0, base) }
     value = base

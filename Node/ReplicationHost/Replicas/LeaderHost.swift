@@ -281,7 +281,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
 
   private func carry(_ effect: ReplicaLeader.Effect) {
     switch effect {
-    case .send(let request, let call): send(request, call)
+    case .send(let request, let call):
+      if node.clock.isTrusted { send(request, call) } else { sendAfterClocks(request, call) }
     case .sendParcels(let batch, let number, let follower):
       send(batch, number: number, to: follower)
     case .sentAhead(let token): valuesAhead.removeValue(forKey: token)?(token)
@@ -300,6 +301,18 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     case .sealed(let slot): seals.removeValue(forKey: slot)?()
     case .refused(let follower, let why):
       node.log.warn("a follower refuses replication", ["node": .of(follower), "why": .of(why)])
+    }
+  }
+
+  /// A quorum lets stored jobs and messages expire. So a node that has started alone first reads a follower's clock.
+  private func sendAfterClocks(_ request: ReplicaRequest, _ call: ReplicaLeader.CallID) {
+    cluster.clocks.compare(with: call.follower) { [self] fault in
+      loop.post { [self] in
+        if isOver { return }
+        guard let fault else { return send(request, call) }
+        leader.receiveFault(Fault(.unreachable, fault.detail), of: call, at: now)
+        turnEnd.request()
+      }
     }
   }
 

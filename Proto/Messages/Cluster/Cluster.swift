@@ -4496,22 +4496,27 @@ public struct ClusterOperatorResponse: ProtoMessage {
 /// `posthouse.cluster.v1.PacketResponse`. Who answers a packet of the membership says what time it
 /// is.
 public struct ClusterPacketResponse: ProtoMessage {
-  /// `unix_ns`, field 1.
+  /// `unix_ns`, field 1. The machine's clock.
   public var unixNs: Int64 = 0
+  /// `settled_unix_ns`, field 2. The cluster's time; 0: the node has heard too few others.
+  public var settledUnixNs: Int64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.PacketResponse" }
 
   public init() {}
   public init(
-    unixNs: Int64 = 0
+    unixNs: Int64 = 0,
+    settledUnixNs: Int64 = 0
   ) {
     self.unixNs = unixNs
+    self.settledUnixNs = settledUnixNs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let _tag = try r.nextTag(), _tag != 0 {
       switch _tag {
       case 8: unixNs = try r.int64()
+      case 16: settledUnixNs = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -4520,6 +4525,7 @@ public struct ClusterPacketResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if unixNs != 0 { n &+= 1 &+ WireSize.int64(unixNs) }
+    if settledUnixNs != 0 { n &+= 1 &+ WireSize.int64(settledUnixNs) }
     return n
   }
 
@@ -4527,6 +4533,10 @@ public struct ClusterPacketResponse: ProtoMessage {
     if unixNs != 0 {
       w.tag(8)
       w.int64(unixNs)
+    }
+    if settledUnixNs != 0 {
+      w.tag(16)
+      w.int64(settledUnixNs)
     }
   }
 }

@@ -38,6 +38,22 @@ struct RetentionTests {
     }
   }
 
+  @Test("A wall clock that is set forward expires no message early", arguments: [false, true])
+  func clockSetForward(isCorrected: Bool) {
+    let rig = rig(Retention(age: .seconds(60)))
+    rig.publish(1, ref, "before", token: 0)
+    rig.pass(.seconds(11))
+    let step = Interval.minutes(480).nanoseconds
+    rig.clock.wallOffset += step
+    rig.pass(.seconds(22))
+    #expect(records(rig) == [1])
+    if isCorrected { rig.clock.wallOffset -= step }
+    rig.pass(.seconds(22))
+    #expect(records(rig) == [1])
+    rig.pass(.seconds(33))
+    #expect(records(rig) == [])
+  }
+
   @Test("A compare-and-delete spares a channel that has taken another message")
   func compareAndDelete() throws {
     let rig = rig(Retention())

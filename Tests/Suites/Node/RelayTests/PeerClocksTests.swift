@@ -50,6 +50,14 @@ struct PeerClocksTests {
     #expect(clocks.reading(of: peer, at: soon) == nil)
   }
 
+  @Test("A clock that has been set right is not reported by its quicker earlier answer")
+  func setRight() {
+    var clocks = PeerClocks()
+    hear(&clocks, asked: 0, heard: 10, theirs: 5_000, read: 5)
+    hear(&clocks, asked: 1_000, heard: 1_100, theirs: 0, read: 50)
+    #expect(clocks.largest(at: Instant(nanoseconds: 2_000_000_000)) == Interval(nanoseconds: 0))
+  }
+
   private func page(_ ids: [Int], next: Bool) -> AdminListChannelsResponse {
     var out = AdminListChannelsResponse()
     out.channels = ids.map { AdminChannel(name: "c\($0)", channelID: "\(100 + $0)") }

@@ -119,6 +119,22 @@ import Testing
     }
   }
 
+  @Test("A key's streams end at its time, however the wall clock has been set since its creation")
+  func expiryAfterSteps() throws {
+    var bench = TokenBench()
+    let acme = try bench.tenant("acme")
+    _ = try bench.ask(acme, .createKey(org: nil, label: "", scopes: [], ttlSeconds: 3_600))
+    func ends(afterStep minutes: Int64) -> Bool {
+      bench.effects = []
+      bench.now.wall = bench.now.wall + .minutes(minutes)
+      bench.live(seconds: 2)
+      return bench.effects.contains { if case .keyEnded = $0 { true } else { false } }
+    }
+    #expect(ends(afterStep: 61))
+    #expect(!ends(afterStep: -61))
+    #expect(ends(afterStep: 60), "the key was valid again, so it may have new streams")
+  }
+
   @Test("A key does what its scopes say, and gives no scope it has not")
   func scopes() throws {
     var bench = TokenBench()
