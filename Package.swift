@@ -75,14 +75,14 @@ func loader(_ name: String, _ libraries: [String]) -> Target {
 
 /// The calls that `Tests/Simulators/machine` takes over in the program that links it.
 let simulatedCalls = """
-  RAND_bytes swift_stdlib_random clock_gettime usleep sem_post sem_clockwait sem_wait sys_thread_id
+  RAND_bytes clock_gettime nanosleep usleep sem_post sem_clockwait sem_wait sys_thread_id
   pthread_cond_broadcast pthread_cond_timedwait pthread_cond_wait pthread_create pthread_join
   pthread_detach pthread_mutex_lock pthread_mutex_unlock pthread_setname_np pthread_sigmask
-  close fdatasync flock poll pwrite statvfs SSL_do_handshake
+  close connect fdatasync flock poll pwrite statvfs SSL_do_handshake
   access getrusage stat sysconf
   rocksdb_close rocksdb_create_iterator_cf rocksdb_iter_destroy rocksdb_open_column_families
-  SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_epoll_create sys_epoll_ctl
-  sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send
+  SSL_set_fd sys_accept sys_close sys_connect_result sys_connect_tcp sys_connect_unix
+  sys_epoll_create sys_epoll_ctl sys_epoll_wait sys_eventfd sys_listen_tcp sys_listen_unix sys_quickack sys_recv sys_send
   sys_limit_unsent sys_read_flow sys_use_bbr sys_shutdown_write sys_unacknowledged sys_wake
   """.split(whereSeparator: \.isWhitespace)
 
@@ -688,8 +688,10 @@ let package = Package(
       "simnodes", "Tests/Simulators/simnodes",
       [
         "Accounts", "AdminMessages", "AgentBase", "AgentHost", "Base", "BaseCrypto", "CallSim",
-        "ChannelMessages", "Checks", "ClusterMessages", "Codec", "ControlPlane", "DataPlane",
-        "Digest", "Engine", "EtcdMessages", "Grpc", "Http", "Loop", "Metadata", "NodeCore",
+        "ChannelMessages", "Checks", "ClusterMessages", "Codec", "Control", "ControlPlane",
+        "Credentials", "DataPlane",
+        "Digest", "Engine", "EtcdMessages", "Grpc", "Http", "Loop", "ManagedTls", "Metadata",
+        "NodeCore",
         "Operations", "Ownership", "PeerRpc", "RegistryMessages", "Relay", "RelayAccess",
         "Replication", "ReplicationHost", "Report", "Rights", "Ring", "Settings", "SlimMessages",
         "SlotStore", "Store", "TestKit", "Token", "TrustMessages", "machine", "CSys",

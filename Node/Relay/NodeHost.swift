@@ -114,6 +114,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     var options = settings.storeOptions
     options.createIfMissing = serving == .all
     options.logSegmentBytes = seams.logSegmentBytes
+    options.onFatal = seams.endProcess
     options.blockCacheBytes = seams.blockCacheBytes
     context.fitToLimits(&options)
     options.onNote = { [log] in log.warn("store: \($0)") }

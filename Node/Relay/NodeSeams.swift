@@ -2,6 +2,7 @@ import Engine
 import FoundationEssentials
 import NodeCore
 import PeerRpc
+import Store
 
 /// The parts of a node that the simulator and tests set from outside. A node in service has the defaults.
 struct NodeSeams: Sendable {
@@ -11,6 +12,7 @@ struct NodeSeams: Sendable {
   var blockCacheBytes = Limits.blockCacheBytes
   /// Names the kernel's boot.
   var bootID = kernelBootID
+  var endProcess: @Sendable (String) -> Void = StoreOptions.endProcess
   var engineFaults: EngineFaults = []
   var tap: ClusterCalls.Tap?
 

@@ -26,10 +26,14 @@ package enum SimOption: String, CaseIterable, Sendable {
     .callAttempts, .unequalAttempts, .unequalCallers, .canary, .pauseSkill, .pauseQueue, .retryJobs,
     .oldNode, .largeState,
   ]
-  /// The cases that need the queue's log, an operator or a model of a node. `simnodes` does not draw them.
-  private static let modelled =
-    [.rate, .maxRunning, .maxWaiting, .maxInput, .checks, .reportsLoss] + modelledSituations
-  package static let basic = allCases.filter { !modelled.contains($0) }
+  /// The cases that hold calls back or end them early. A run that times its calls draws none of them.
+  package static let limits: [SimOption] = [
+    .rate, .maxRunning, .maxWaiting, .maxInput, .checks, .callAttempts, .unequalAttempts,
+  ]
+  /// The cases that need neither the queue's log nor a model of a node, and are no limits.
+  package static let basic = allCases.filter {
+    !(limits + modelledSituations + [.reportsLoss]).contains($0)
+  }
 
   /// The options that no seed varies, each with its reason.
   package static let exemptions = [

@@ -1,8 +1,10 @@
 // Disks: real files whose writes take simulated time, and can be taken back until they are synced. RocksDB's own files count
 // as synced.
 #include "shared.h"
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -23,6 +25,7 @@ static struct disk {
   /// The descriptors that have asked for a lock, each plus one; 0: the place is free.
   int locks[LOCKS];
   bool hangs, is_full, skips_syncs;
+  int error, damaged_writes;
 } disks[MACHINES];
 static uint64_t writes;
 
@@ -32,6 +35,8 @@ int __real_flock(int, int);
 
 void machine_skip_syncs(int machine) { disks[machine].skips_syncs = true; }
 void machine_fill_disk(int machine, bool is_full) { disks[machine].is_full = is_full; }
+void machine_fail_writes(int machine, int error) { disks[machine].error = error; }
+void machine_damage_writes(int machine, int count) { disks[machine].damaged_writes = count; }
 void machine_hang_disk(int machine, bool hangs) {
   disks[machine].hangs = hangs;
   wake(&disks[machine]);
@@ -75,17 +80,34 @@ static struct undo *take_undo(struct disk *disk, int descriptor, off_t offset, s
 ssize_t __wrap_pwrite(int descriptor, const void *bytes, size_t count, off_t offset) {
   if (current_machine() < 0) return __real_pwrite(descriptor, bytes, count, offset);
   struct disk *disk = await_disk(20 * MICROSECONDS);
+  // A disk that fails may take the beginning of a write.
+  if (disk->error && (count < 2 || draw(4))) {
+    errno = disk->error;
+    return -1;
+  }
+  if (disk->error) count = 1 + (size_t)draw((int64_t)count - 1);
   struct undo *undo = take_undo(disk, descriptor, offset, count);
   undo->older = disk->newest;
   undo->number = ++writes;
   disk->newest = undo;
-  return __real_pwrite(descriptor, bytes, count, offset);
+  ssize_t written = __real_pwrite(descriptor, bytes, count, offset);
+  if (written > 0 && disk->damaged_writes > 0) {
+    disk->damaged_writes--;
+    int64_t at = draw(written);
+    char wrong = (char)~((const char *)bytes)[at];
+    if (__real_pwrite(descriptor, &wrong, 1, offset + at) != 1) abort();
+  }
+  return written;
 }
 
 int __wrap_fdatasync(int descriptor) {
   if (current_machine() < 0) return 0;
   uint64_t through = writes;
   struct disk *disk = await_disk(2 * MILLISECONDS);
+  if (disk->error == EIO) {
+    errno = EIO;
+    return -1;
+  }
   if (!disk->skips_syncs) keep(disk, descriptor, through);
   return 0;
 }
@@ -121,7 +143,13 @@ int __wrap_flock(int descriptor, int operation) {
     if (!place) abort();
     *place = descriptor + 1;
   }
-  return __real_flock(descriptor, operation);
+  if (current_machine() < 0 || operation & LOCK_NB) return __real_flock(descriptor, operation);
+  // The holder is another fiber of this thread.
+  while (__real_flock(descriptor, operation | LOCK_NB) != 0) {
+    if (errno != EWOULDBLOCK) return -1;
+    machine_sleep(MILLISECONDS);
+  }
+  return 0;
 }
 
 void disk_close_all(int machine, bool loses_writes) {

@@ -2,12 +2,15 @@
 // The checked longjmp refuses a jump to another stack.
 #undef _FORTIFY_SOURCE
 #include "shared.h"
+#include <dlfcn.h>
 #include <errno.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <setjmp.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <ucontext.h>
 #include <unistd.h>
@@ -73,10 +76,20 @@ int __wrap_RAND_bytes(unsigned char *to, int count) {
   return 1;
 }
 
-void __real_swift_stdlib_random(void *, size_t);
-void __wrap_swift_stdlib_random(void *to, size_t count) {
-  if (running) fill(to, count);
-  else __real_swift_stdlib_random(to, count);
+/// This function replaces the C library's, as Swift's runtime draws its random numbers through it.
+long syscall(long number, ...) {
+  long argument[6];
+  va_list list;
+  va_start(list, number);
+  for (int i = 0; i < 6; i++) argument[i] = va_arg(list, long);
+  va_end(list);
+  if (running && number == SYS_getrandom) {
+    fill((void *)argument[0], (size_t)argument[1]);
+    return argument[1];
+  }
+  static long (*real)(long, ...);
+  if (!real) real = dlsym(RTLD_NEXT, "syscall");
+  return real(number, argument[0], argument[1], argument[2], argument[3], argument[4], argument[5]);
 }
 
 // MARK: slow processors
@@ -252,7 +265,24 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *time) {
   return 0;
 }
 
+/// This function replaces the C library's, so that OpenSSL judges certificates by the machine's clock.
+time_t time(time_t *result) {
+  struct timespec reading;
+  // RocksDB calls it too, more or less often, so it takes no simulated time.
+  if (running) reading.tv_sec = (now + WALL_OFFSET + clock_offsets[running->machine]) / SECOND;
+  else __real_clock_gettime(CLOCK_REALTIME, &reading);
+  if (result) *result = reading.tv_sec;
+  return reading.tv_sec;
+}
+
 static int64_t nanoseconds_of(const struct timespec *time) { return time->tv_sec * SECOND + time->tv_nsec; }
+
+int __real_nanosleep(const struct timespec *, struct timespec *);
+int __wrap_nanosleep(const struct timespec *time, struct timespec *left) {
+  if (!running) return __real_nanosleep(time, left);
+  machine_sleep(nanoseconds_of(time));
+  return 0;
+}
 
 int __real_usleep(useconds_t);
 int __wrap_usleep(useconds_t microseconds) {

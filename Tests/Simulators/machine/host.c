@@ -21,9 +21,9 @@ static int report_no_file(void) {
   return -1;
 }
 
-/// These files have the real process's memory and the limits of its control group.
+/// These files have the real process's memory, the limits of its control group, and an installed node's settings.
 static bool describes_host(const char *path) {
-  static const char *const prefixes[] = {"/proc/self/statm", "/proc/self/cgroup", "/sys/"};
+  static const char *const prefixes[] = {"/proc/self/statm", "/proc/self/cgroup", "/sys/", "/etc/posthouse/"};
   for (size_t at = 0; at < sizeof prefixes / sizeof *prefixes; at++)
     if (strncmp(path, prefixes[at], strlen(prefixes[at])) == 0) return true;
   return false;

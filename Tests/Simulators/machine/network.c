@@ -8,12 +8,15 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 
 /// Simulated descriptors lie above every real one.
 #define FIRST_DESCRIPTOR (1 << 24)
 #define MOST_DESCRIPTORS (1 << 16)
-/// `SYS_PEER_LOOPBACK`.
+/// `SYS_PEER_LOOPBACK` and `SYS_PEER_UNIX`.
 #define PEER_LOOPBACK 1
+#define PEER_UNIX 2
 /// Across a link, a sender stops at so many bytes that its peer has not read.
 #define RECEIVE_WINDOW (3 << 20)
 #define KERNEL_BUFFER_BYTES (32 << 10)
@@ -61,6 +64,9 @@ struct file {
   /// A send has found the buffer full, and no event has reported free space since.
   bool is_blocked;
 };
+
+static bool digests_bytes = true;
+void machine_digest_only_lengths(void) { digests_bytes = false; }
 
 static struct file *files[MOST_DESCRIPTORS];
 static int file_count;
@@ -322,7 +328,11 @@ void __wrap_sys_close(int descriptor) {
   else close_file(file_of(descriptor));
 }
 
-int __wrap_sys_listen_unix(const char *path) { return make_file(LISTENER, current_machine())->descriptor; }
+int __wrap_sys_listen_unix(const char *path) {
+  struct file *made = make_file(LISTENER, current_machine());
+  snprintf(made->address, sizeof made->address, "%s", path);
+  return made->descriptor;
+}
 
 int __wrap_sys_listen_tcp(const char *host, uint16_t port, uint16_t *bound) {
   struct file *made = make_file(LISTENER, current_machine());
@@ -332,9 +342,7 @@ int __wrap_sys_listen_tcp(const char *host, uint16_t port, uint16_t *bound) {
 }
 
 /// Both ends are made at once; the far one opens when the SYN arrives.
-int __wrap_sys_connect_tcp(const char *host, uint16_t port, int *kind) {
-  char address[sizeof files[0]->address];
-  snprintf(address, sizeof address, "%s:%u", host, port);
+static int dial(const char *address) {
   struct file *listener = listener_at(address);
   if (!listener) return -ECONNREFUSED;
   struct file *near = make_file(STREAM, current_machine()), *far = make_file(STREAM, listener->machine);
@@ -345,9 +353,27 @@ int __wrap_sys_connect_tcp(const char *host, uint16_t port, int *kind) {
   int64_t round_trip = distances[near->machine][far->machine] + distances[far->machine][near->machine];
   near->flow = flow_between(near->machine, far->machine, round_trip);
   far->flow = flow_between(far->machine, near->machine, round_trip);
-  *kind = PEER_LOOPBACK;
   transmit(near, SYN, NULL, 0);
   return near->descriptor;
+}
+
+int __wrap_sys_connect_tcp(const char *host, uint16_t port, int *kind) {
+  char address[sizeof files[0]->address];
+  snprintf(address, sizeof address, "%s:%u", host, port);
+  *kind = PEER_LOOPBACK;
+  return dial(address);
+}
+
+/// Any machine reaches a Unix socket, as an operator does who logs in.
+int __wrap_sys_connect_unix(const char *path) { return dial(path); }
+
+/// The command line connects only to see whether a node listens on its admin socket.
+int __real_connect(int, const struct sockaddr *, socklen_t);
+int __wrap_connect(int descriptor, const struct sockaddr *address, socklen_t length) {
+  if (current_machine() < 0) return __real_connect(descriptor, address, length);
+  const struct file *listener = address->sa_family == AF_UNIX ? listener_at(((const struct sockaddr_un *)address)->sun_path) : NULL;
+  errno = ECONNREFUSED;
+  return listener && !listener->is_closed ? 0 : -1;
 }
 
 int __wrap_sys_connect_result(int descriptor) { return -file_of(descriptor)->error; }
@@ -359,7 +385,8 @@ int __wrap_sys_accept(int descriptor, char *text, size_t room, int *kind, uint32
   backlog->first = syn->next;
   int accepted = syn->to->descriptor;
   snprintf(text, room, "127.0.1.%d:%d", syn->from->machine, accepted - FIRST_DESCRIPTOR);
-  *kind = PEER_LOOPBACK;
+  *kind = syn->from->address[0] == '/' ? PEER_UNIX : PEER_LOOPBACK;
+  *user = 0;
   free(syn);
   return accepted;
 }
@@ -373,7 +400,8 @@ ssize_t __wrap_sys_send(int descriptor, const void *bytes, size_t count) {
     if (!count) return -EAGAIN;
   }
   charge(CALL_COST + BYTE_COST * (int64_t)count);
-  for (size_t at = 0; at < count; at++) add_to_digest(((const unsigned char *)bytes)[at]);
+  add_to_digest(count);
+  for (size_t at = 0; at < count && digests_bytes; at++) add_to_digest(((const unsigned char *)bytes)[at]);
   transmit(stream, DATA, bytes, count);
   return (ssize_t)count;
 }

@@ -4,13 +4,14 @@ import AgentHost
 import Base
 import CSys
 import CallSim
+import Credentials
 import Grpc
 import Loop
 import RelayAccess
 import TestKit
 import machine
 
-/// Starts agents of one tenant on the SDK's native host. They get an API key and the URLs of the nodes, and find the rest.
+/// Starts agents of one tenant on the SDK's native host. They get a credential or an API key, and the URLs of the nodes.
 struct AgentSite {
   private final class Platform: SimPlatform {
     private let agentLoop: AgentLoop
@@ -30,24 +31,42 @@ struct AgentSite {
   private static let silentMachine = etcdMachine - 1
   private static let silentHost = "127.0.0.\(silentMachine)"
 
-  private let key: String
+  /// By the beginning of an agent's name. A cluster that is not managed has none, and its agents share `key`.
+  private var credentials: [(name: String, value: AgentCredential)] = []
+  private var key = ""
   private let mix: OptionMix
   private unowned let world: World
 
   init(tenant: String, _ mix: OptionMix, in world: World) {
     self.mix = mix
     self.world = world
-    let made: AdminCreateKeyResponse? = try? NodeClients(in: world).any().unary(
-      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
-    guard let made else { world.fail("a cluster at rest makes no key") }
-    key = made.apiKey
+    if world.deployment.isManaged {
+      credentials = [
+        ("caller", credential("caller*", of: tenant)),
+        ("worker", credential("worker --serve *", of: tenant)),
+      ]
+    } else {
+      let made: AdminCreateKeyResponse? = try? NodeClients(in: world).any().unary(
+        AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
+      guard let made else { world.fail("a cluster at rest makes no key") }
+      key = made.apiKey
+    }
     for machine in 0..<Self.silentMachine { machine_cut(machine, Self.silentMachine, true) }
     spawn(on: Self.silentMachine) {
       var bound: UInt16 = 0
-      for port in [SimulatedNode.agentPort, SimulatedNode.httpPort] {
+      for port in [SimulatedNode.agentPort, SimulatedNode.httpPort, SimulatedNode.edgePort] {
         _ = sys_listen_tcp(Self.silentHost, port, &bound)
       }
     }
+  }
+
+  /// The checks open requests with the skill secret, so the credentials have it in place of their first generation.
+  private func credential(_ agent: String, of tenant: String) -> AgentCredential {
+    let secret = "\(world.folder)/skill.secret"
+    world.save(SimAgent.skillSecret, to: secret)
+    let made = world.shell.require(
+      "credential create \(agent) --root \(world.root(of: tenant)) --import-secret-file \(secret)")
+    do { return try AgentCredential(parsing: made.line) } catch { world.fail("\(error)") }
   }
 
   /// The nodes of the agent's own region come first.
@@ -56,9 +75,15 @@ struct AgentSite {
     var hosts = (nodes.filter { $0.region == region } + nodes.filter { $0.region != region }).map(
       \.address)
     if mix.draws(.silentAddress, oneIn: 2) { hosts.insert(Self.silentHost, at: 0) }
-    var access = AccessSettings(
-      identity: name, apis: hosts.map { "http://\($0):\(SimulatedNode.httpPort)" })
-    access.signIn = .apiKey(key)
+    let credential = credentials.first { name.hasPrefix($0.name) }?.value
+    let urls = hosts.map {
+      credential == nil
+        ? "http://\($0):\(SimulatedNode.httpPort)" : "https://\($0):\(SimulatedNode.edgePort)"
+    }
+    var access = AccessSettings(identity: name, apis: urls)
+    access.signIn = .apiKey(credential?.terms.apiKey ?? key)
+    access.credential = credential
+    access.ca = credential?.terms.authorityPem.map { .pem($0) }
     if mix.draws(.webSocket, oneIn: 2) { access.carrier = .websocket }
     world.note("calls", "\(name) starts with \(hosts) and the carrier \(access.carrier)")
     var agent: SimAgent?

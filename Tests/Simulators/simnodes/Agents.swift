@@ -5,20 +5,33 @@ import Grpc
 import Loop
 import TestKit
 
-/// One agent's connections to the nodes.
+/// One agent's or operator's connections to the nodes.
 final class NodeClients {
   private unowned let world: World
   private var clients: [Int32: GrpcBlockingClient] = [:]
-  private let port: KeyPath<SimulatedNode, Endpoint>
+  private let endpoint: (SimulatedNode) -> Endpoint
+  private var metadata: [(String, String)] = []
 
-  init(in world: World, at port: KeyPath<SimulatedNode, Endpoint> = \.agentEndpoint) {
+  /// By default, an operator's connections to the admin sockets.
+  init(
+    in world: World,
+    at endpoint: @escaping (SimulatedNode) -> Endpoint = { .unix(path: $0.adminSocket) }
+  ) {
     self.world = world
-    self.port = port
+    self.endpoint = endpoint
+  }
+
+  /// An agent's connections, with its tenant's token if the tenant has signed in.
+  convenience init(in world: World, as tenant: String) {
+    self.init(in: world, at: \.agentEndpoint)
+    if let token = world.tokens[tenant] { metadata = [("authorization", "Bearer \(token)")] }
   }
 
   func client(of node: SimulatedNode) -> GrpcBlockingClient {
     if let known = clients[node.number] { return known }
-    guard let made = try? GrpcBlockingClient(node[keyPath: port]) else { world.fail("no client") }
+    guard let made = try? GrpcBlockingClient(endpoint(node), metadata: metadata) else {
+      world.fail("no client")
+    }
     clients[node.number] = made
     return made
   }
@@ -41,7 +54,7 @@ final class Publisher {
     self.ledger = ledger
     self.hasProducerID = hasProducerID
     self.world = world
-    clients = NodeClients(in: world)
+    clients = NodeClients(in: world, as: ledger.tenant)
     identity = UInt64(world.random.within(1...1 << 40))
   }
 
@@ -112,8 +125,7 @@ final class Publisher {
         world.note("agent", "slot \(ledger.slot): \(message) is refused: \(refusal.message)")
         isRefused = true
         if hasProducerID, refusal.retriable { continue }
-        // A later message has overtaken a refused one.
-        guard refusal.retriable || refusal.code == FaultCode.producerStale.rawValue else {
+        guard refusal.retriable else {
           ledger.fail("\(message) is refused for good: \(refusal.message)")
         }
         ledger.recordRefusal(of: message)
@@ -152,7 +164,7 @@ final class Reader {
   }
 
   func run() {
-    let clients = NodeClients(in: world)
+    let clients = NodeClients(in: world, as: ledger.tenant)
     while true {
       let request = ReadRequest(channel: ledger.name, fromSequence: due, follow: true)
       let node = world.random.pick(world.nodes)

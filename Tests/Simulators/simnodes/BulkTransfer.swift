@@ -1,6 +1,5 @@
 import Base
 import CallSim
-import Digest
 import TestKit
 
 /// An episode in which a second tenant sends megabytes across slow links. No node is at fault, so no slot may fail over, and the
@@ -17,7 +16,6 @@ struct BulkTransfer {
   /// Only one small write in a hundred, rounded up, may exceed the first limit, and none the second.
   private static let usualLimit: Interval = .seconds(3)
   private static let hardLimit: Interval = .seconds(5)
-  private static let transferLimit: Interval = .seconds(150)
   let regions: [Region]
   let episodes: Episodes
   unowned let world: World
@@ -25,31 +23,22 @@ struct BulkTransfer {
   func run() {
     var times: [Interval] = []
     var isOver: Bool = false
-    var kind: Kind?
-    var slotOfMessages: UInt16?
-    func record(_ write: String, in slot: UInt16?, _ time: Interval) {
+    func record(_ write: String, _ time: Interval) {
       world.note("world", "\(write) takes \(time)")
-      // A slot's writes keep their order, so none passes a channel's large message (docs/internals/slow-replication.md).
-      if let slot, slot == slotOfMessages { return }
       if time > Self.hardLimit { world.fail("\(write) takes \(time) beside a large transfer") }
       times.append(time)
     }
     let transfer: () -> Void = {
-      let drawn: Kind = world.random.pick([.job, .job, .call, .messages])
-      kind = drawn
-      send(drawn) { slotOfMessages = $0 }
+      send(world.random.pick([.job, .job, .call, .messages, .messages]))
       isOver = true
     }
     let publish: () -> Void = {
-      let publishers: [(UInt16, Publisher)] = world.channels.map {
-        ($0.slot, Publisher($0, in: world))
-      }
+      let publishers: [Publisher] = world.channels.map { Publisher($0, in: world) }
       while !isOver {
         let began: Instant = elapsed
         let entry: SimulatedNode = world.random.pick(world.nodes)
-        let (slot, publisher) = world.random.pick(publishers)
-        publisher.insist(at: entry)
-        record("a publish at \(entry.name)", in: slot, elapsed - began)
+        world.random.pick(publishers).insist(at: entry)
+        record("a publish at \(entry.name)", elapsed - began)
         world.rest(upTo: 300)
       }
     }
@@ -60,21 +49,23 @@ struct BulkTransfer {
     let calls = RegionCalls(regions: regions, includesKeyed: true, world: world)
     calls.run(during: { together([transfer, publish]) }) { call, region, time in
       world.calls.expectUndisturbed(call, by: "a large transfer")
-      let slot: UInt16? = call.choices.isKeyed ? world.calls.slot : nil
-      if call.work == .seconds(0) { record("\(call) from \(region)", in: slot, time) }
+      if call.work == .seconds(0) { record("\(call) from \(region)", time) }
     }
     let slow: Int = times.count { $0 > Self.usualLimit }
     if slow > (times.count + 99) / 100 {
       world.fail("\(slow) of \(times.count) small writes take over \(Self.usualLimit)")
     }
-    // A session's window can keep a lane's call from ever filling the socket, and a node measures only a full one.
-    if kind != .call { ClusterCheck(in: world).expectSlowLink() }
+    ClusterCheck(in: world).expectSlowLink()
   }
 
-  private func send(_ kind: Kind, onMessages: (_ slot: UInt16) -> Void) {
+  private func send(_ kind: Kind) {
     let tenant = SecondTenant(in: world)
     if kind == .messages {
-      publish(as: tenant.name, onStart: onMessages)
+      // Half of the time, the messages share the slot of the first tenant's queue.
+      let slot: UInt16 =
+        world.random.oneIn(2) ? world.calls.slot : world.random.pick(world.channels).slot
+      episodes.announce("large messages")
+      tenant.publish(2_700_000, inMessages: world.random.pick([3, 6, 24]), in: slot)
     } else {
       call(as: tenant, isKeyed: kind == .job)
     }
@@ -92,21 +83,5 @@ struct BulkTransfer {
     let slot: UInt16 = UInt16(world.random.below(Int(World.hashSlotCount)))
     episodes.announce("a large call in slot \(slot) from \(source) to \(target), keyed: \(isKeyed)")
     tenant.call(choices, in: slot, from: source, to: target)
-  }
-
-  private func publish(as tenant: String, onStart: (_ slot: UInt16) -> Void) {
-    let name: String = world.name("\(tenant)/sim/") { ChannelID(family: .skytale, name: $0).slot }
-    let channel = ChannelLedger(name, in: world)
-    let count: Int = world.random.pick([3, 6, 24])
-    channel.padding = [UInt8](repeating: 7, count: 2_700_000 / count)
-    let entry: SimulatedNode = world.random.pick(world.nodes)
-    episodes.announce("\(count) large messages in slot \(channel.slot) at \(entry.name)")
-    onStart(channel.slot)
-    let publishOne: () -> Void = {
-      if Publisher(channel, in: world).publishOnce(at: entry, within: Self.transferLimit) { return }
-      channel.fail("a large message is not acknowledged")
-    }
-    together(Array(repeating: publishOne, count: count))
-    channel.checkArchive()
   }
 }

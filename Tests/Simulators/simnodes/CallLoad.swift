@@ -9,6 +9,7 @@ final class CallLoad {
   private let ledger: CallLedger
   /// The main queue shares its slot with a channel, as episodes aim at the owners of channels.
   let slot: UInt16
+  var skill: String { ledger.skill.skill }
   private unowned let world: World
   private let site: AgentSite
   /// Those of the callers, and of the workers.
@@ -30,7 +31,7 @@ final class CallLoad {
       hasRegions
       ? Release.Ranges(leaseMilliseconds: [10_000, 5_000], slots: [16, 8, 12])
       : Release.Ranges(leaseMilliseconds: [5_000, 2_000, 10_000], slots: [4, 1, 2])
-    let mix = OptionMix(seed: world.seed, among: SimOption.basic)
+    let mix = OptionMix(seed: world.seed, among: world.scenario.options)
     site = AgentSite(tenant: tenant, mix, in: world)
     regions = world.plan?.regions ?? [nil, nil]
     ledger = CallLedger(QueueName(log: log)!, mix: mix, ranges: ranges)
@@ -57,6 +58,11 @@ final class CallLoad {
       if deploysIn == 0, world.scenario != .regions { replaceWorker() }
       sleep(.milliseconds(20))
       world.rest(upTo: world.scenario == .regions ? 400 : 1_200)
+    }
+    // A rollout may have removed the only release that can take some call.
+    if ledger.releasesDisagree {
+      let agent = site.startAgent("worker", in: nil)
+      workers.append(WorkerProgram(ledger.finalRelease, in: agent, caller: callers[0], ledger))
     }
     if !poll(.seconds(150), { callers.allSatisfy(\.isIdle) }) {
       world.fail("\(callers.flatMap(\.openCalls)) have no outcome")
@@ -102,7 +108,7 @@ final class CallLoad {
   private func callWithOptions(from caller: CallerProgram) {
     var choices = CallChoices(drawnFrom: ledger.mix, caller: caller.number)
     // An owner whose clock is behind may hold a stored call back for hours.
-    if world.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
+    if world.deployment.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
     // A large payload may slow its own sender, and this tenant is the one whose small calls are timed.
     if world.plan?.episode == .bulk { choices.pieceBytes = CallChoices().pieceBytes }
     let work = world.random.below(world.random.pick([1, 1, 300, 3_000]))

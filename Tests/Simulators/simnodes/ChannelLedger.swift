@@ -3,6 +3,7 @@ import ChannelMessages
 import Codec
 import Digest
 import Grpc
+import TestKit
 
 /// A message as its payload names it.
 struct MessageID: Hashable, CustomStringConvertible {
@@ -49,6 +50,8 @@ final class ChannelLedger {
     self.world = world
   }
 
+  var tenant: String { String(name.prefix { $0 != "/" }) }
+
   /// Takes an acknowledgement or a delivery.
   func record(_ message: MessageID, at sequence: UInt64) {
     if messages[sequence] != message {
@@ -58,11 +61,11 @@ final class ChannelLedger {
       fail("sequence \(sequence) was \(other), and is \(message)")
     }
     if let other = sequences.updateValue(sequence, forKey: message), other != sequence,
-      !mayBeLost(other), !mayBeLost(sequence)
+      !excuses("a message has two sequences", at: other, sequence)
     {
       fail("\(message) is at \(other) and at \(sequence)")
     }
-    if refused.contains(message), !mayBeLost(sequence) {
+    if refused.contains(message), !excuses("a refused message has a sequence", at: sequence) {
       fail("\(message) was refused, and is at \(sequence)")
     }
     last = max(last, sequence)
@@ -70,7 +73,8 @@ final class ChannelLedger {
 
   /// Takes a refusal that leaves no doubt, of a message that is not sent again.
   func recordRefusal(of message: MessageID) {
-    if let sequence = sequences[message], !mayBeLost(sequence) {
+    if let sequence = sequences[message], !excuses("a refused message has a sequence", at: sequence)
+    {
       fail("\(message) is at \(sequence), and was refused")
     }
     refused.insert(message)
@@ -79,8 +83,10 @@ final class ChannelLedger {
   /// Excuses the loss of the messages above `floor` that any client has heard of so far.
   func allowLoss(above floor: UInt64) { rolledBack.append(min(floor, last) + 1..<last + 1) }
 
-  private func mayBeLost(_ sequence: UInt64) -> Bool {
-    rolledBack.contains { $0.contains(sequence) }
+  /// Whether one of the sequences may have been dropped.
+  private func excuses(_ finding: String, at sequences: UInt64...) -> Bool {
+    let mayBeLost = rolledBack.contains { sequences.contains(where: $0.contains) }
+    return world.excuses("\(finding): a rollback", if: mayBeLost)
   }
 
   func expectNoGap(from publisher: UInt64) { gapless.insert(publisher) }
@@ -93,15 +99,19 @@ final class ChannelLedger {
       (world.outcome.newBases > 0 || world.mayReportLoss) && response.sequence > due
       && response.sequence % Limits.lossStride == 0
       && response.lostFrom != 0
-    guard response.sequence == due || isJump else {
+    guard
+      response.sequence == due
+        || world.excuses("a reader skips sequences: a reported loss", if: isJump)
+    else {
       fail("a reader got \(response.sequence) in place of \(due)")
     }
     record(MessageID(payload: response.payload), at: response.sequence)
   }
 
   /// Reads the whole channel: all that was acknowledged or delivered is there, each publisher's in its order.
-  func checkArchive() {
-    let client = NodeClients(in: world).any()
+  func checkArchive(at node: SimulatedNode? = nil) {
+    let client = NodeClients(in: world, as: tenant).client(
+      of: node ?? world.random.pick(world.nodes))
     let stream = client.serverStream(ChannelService.read.path, ReadRequest(channel: name).encoded())
     var numbers: [UInt64: UInt64] = [:]
     var archived: Set<UInt64> = []
@@ -114,9 +124,9 @@ final class ChannelLedger {
         let message = MessageID(payload: response.payload)
         if !seen.insert(message).inserted { fail("\(message) is in the archive twice") }
         let before = numbers.updateValue(message.number, forKey: message.publisher) ?? 0
+        let hasGap = gapless.contains(message.publisher) && before + 1 < message.number
         if before >= message.number
-          || rolledBack.isEmpty && gapless.contains(message.publisher)
-            && before + 1 < message.number
+          || hasGap && !world.excuses("a stream has a gap: a rollback", if: !rolledBack.isEmpty)
         {
           fail("\(message) follows number \(before)")
         }
@@ -124,7 +134,8 @@ final class ChannelLedger {
     } catch {
       fail("the archive cannot be read: \(error)")
     }
-    if let lost = messages.keys.filter({ !archived.contains($0) && !mayBeLost($0) }).min() {
+    let missing = messages.keys.filter { !archived.contains($0) }.sorted()
+    if let lost = missing.first(where: { !excuses("a message is lost", at: $0) }) {
       let ends = archived.filter { !archived.contains($0 + 1) }.sorted()
       fail(
         "the archive lacks \(messages[lost]!) at \(lost); its runs end at \(ends), and \(rolledBack) may be lost"

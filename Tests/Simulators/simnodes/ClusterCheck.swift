@@ -1,5 +1,6 @@
 import AdminMessages
 import Base
+import CallSim
 import Checks
 import Codec
 import Grpc
@@ -42,18 +43,23 @@ struct ClusterCheck {
 
   /// The cluster is at rest with all its replicas: no line about it finds a problem.
   func expectHealthy() {
-    // These nodes are open, have no backups by the admin API, and may have wrong clocks.
-    var ignored: Set = ["auth", "backups", "restore", "clocks"]
-    // These are about the workload's skills, which the faults make fail.
-    ignored.formUnion(["backlog", "dead-letters", "failing"])
-    if world.isPair { ignored.insert("failover") }
-    if world.outcome.newBases > 0 { ignored.insert("set-aside") }
-    expect("finds no problem") { lines in
-      // Small regions get a warning.
-      lines.allSatisfy {
-        $0.grade == .ok || ignored.contains($0.check) || $0.check == "regions" && $0.grade != .bad
-          || world.plan?.hasSlowLinks == true && Self.namesSlowLink($0)
-      }
+    var causes = ["backups": "the operator has made none", "restore": "a restore"]
+    for check in ["backlog", "dead-letters", "failing"] { causes[check] = "the workload's skills" }
+    if !world.deployment.isManaged { causes["auth"] = "--auth open" }
+    if world.deployment.hasWildClocks { causes["clocks"] = "wild clocks" }
+    if world.isPair { causes["failover"] = "two nodes" }
+    if world.outcome.newBases > 0 { causes["set-aside"] = "a reported loss" }
+    if world.outcome.removals > 0 {
+      for check in ["certificates", "ca"] { causes[check] = "an eviction" }
+    }
+    func cause(_ line: CheckLine) -> String? {
+      if line.check == "regions", line.grade != .bad { return "small regions" }
+      if world.plan?.hasSlowLinks == true, Self.namesSlowLink(line) { return "slow links" }
+      return causes[line.check]
+    }
+    let lines = expect("finds no problem") { $0.allSatisfy { $0.grade == .ok || cause($0) != nil } }
+    for line in lines where line.grade != .ok {
+      world.outcome.excuses.count("check warns of \(line.check): \(cause(line)!)")
     }
   }
 

@@ -18,7 +18,9 @@ import machine
 final class Episodes {
   private enum Kind: CaseIterable {
     case kill, stop, pause, isolate, cutOut, cutIn, powerOff
-    case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, setClock, drain
+    case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, failWrites, setClock,
+      drain
+    case backUp
 
     /// The faults after which a node's channels accept again within `failoverLimit`.
     static let ofOwners: [Kind] = [.kill, .stop, .pause, .isolate, .cutOut, .cutIn, .powerOff]
@@ -27,6 +29,7 @@ final class Episodes {
   private static let stallLimit = Interval.milliseconds(200)
   private unowned let world: World
   private let clients: NodeClients
+  private lazy var machines = MachineFaults(self, in: world)
   private var cuts: [[Int32]: Int] = [:]
   /// The nodes whose drain has ended with an error.
   private var unansweredDrains: [SimulatedNode] = []
@@ -37,15 +40,17 @@ final class Episodes {
   }
 
   func runOne() {
-    switch world.scenario == .restores ? 10 : world.random.below(17) {
+    switch world.scenario == .restores ? 10 : world.random.below(20) {
     case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
     case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
-    case 3...4 where world.isSynced: blackout()
+    case 3...4 where world.deployment.isSynced: blackout()
     case 5 where !world.isPair: deposedOwner()
     case 9 where !world.isPair: PlannedStops(world: world).runOne()
     case 10...11: Restores(self, in: world).runOne()
     case 13...14 where !world.isPair: Snapshots(episodes: self, world: world).runOne()
     case 15...16 where !world.isPair: LateNodes(episodes: self, world: world).runOne()
+    case 17: machines.bootWithWrongClock()
+    case 18 where !world.isPair: machines.damageWrites()
     case 12 where world.nodes.count > 3: removal()
     default: overlappingFaults()
     }
@@ -121,11 +126,14 @@ final class Episodes {
     }
     let lasting = links(owner, rest + [etcdMachine]) + links(voter, [etcdMachine])
     announce("isolate \(owner.name), which reaches only \(voter.name) after the election")
+    // The new map must still be on its way when the voter is cut off.
+    for other in rest { machine_set_latency(other, voter.number, 30_000_000) }
     cut(lasting + links(owner, [voter.number]), true)
     poll(Self.failoverLimit, every: Interval(nanoseconds: 200_000)) {
       world.newestMap.owner(of: channel.slot) != owner.id
     }
     cut(links(voter, rest), true)
+    for other in rest { machine_set_latency(other, voter.number, 300_000) }
     cut(links(owner, [voter.number]), false)
     _ = Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(3))
     cut(lasting + links(voter, rest), false)
@@ -158,21 +166,48 @@ final class Episodes {
     }
   }
 
-  /// A node leaves for good: it is drained and stopped, or is killed and fails over. Then an operator has it forgotten.
+  /// A further node joins among other faults.
+  func grow(by node: SimulatedNode) {
+    let join = { [self] in
+      sleep(duration(upTo: 1_000))
+      announce("\(node.name) joins")
+      world.add(node)
+    }
+    together([join, overlappingFaults])
+    undoLateDrains()
+    world.awaitCalm()
+  }
+
+  /// A node leaves for good: it is drained and stopped, or is killed and fails over. Then an operator has it forgotten, or evicts
+  /// it from a managed cluster.
   private func removal() {
     world.awaitCalm()
     let node = world.random.pick(world.nodes)
+    if world.deployment.isManaged, world.random.oneIn(2) { return evictWhileRunning(node) }
     let isDrained = world.random.oneIn(2)
     announce("remove \(node.name), \(isDrained ? "drained" : "killed")")
     if isDrained { stage(node, as: "draining", insists: true) } else { node.kill() }
     world.expect("\(node.name) has no slots") { world.newestMap.load(of: node.id).owned == 0 }
     if isDrained { node.stop() } else { ClusterCheck(in: world).expectBad("members") }
     world.remove(node)
-    let request = AdminForgetNodeRequest(node: node.name, allowLoss: !isDrained).encoded()
-    world.expect("\(node.name) is forgotten") {
-      (try? clients.any().unary(AdminService.forgetNode.path, request, timeout: .seconds(30)))
-        != nil
+    let verb = world.deployment.isManaged ? "evict" : "forget"
+    world.shell.insist("node \(verb) \(node.name) --yes" + (isDrained ? "" : " --allow-loss"))
+    world.outcome.removals += 1
+    world.awaitCalm()
+  }
+
+  /// An operator shuts a stolen node out. Its slots fail over, and nothing that it has acknowledged meanwhile is lost.
+  private func evictWhileRunning(_ node: SimulatedNode) {
+    announce("evict \(node.name), which goes on running")
+    world.calls.allowLapses()
+    let other = world.random.pick(world.nodes.filter { $0 !== node })
+    world.shell.require("node evict \(node.name) --yes", at: other)
+    for channel in world.channels
+    where Publisher(channel, in: world).publishOnce(at: node, within: .seconds(1)) {
+      channel.fail("the evicted \(node.name) acknowledges a message")
     }
+    node.kill()
+    world.remove(node)
     world.outcome.removals += 1
     world.awaitCalm()
   }
@@ -350,7 +385,7 @@ final class Episodes {
       set(false)
     }
     switch kind {
-    case .kill, .stop, .pause, .powerOff, .hangDisk: strikeProcess(kind, node, during)
+    case .kill, .stop, .pause, .powerOff, .hangDisk, .failWrites: strikeProcess(kind, node, during)
     case .isolate: during { cut(outwards + inwards + withEtcd, $0) }
     case .cutOut: during { cut(outwards, $0) }
     case .cutIn: during { cut(inwards, $0) }
@@ -360,7 +395,13 @@ final class Episodes {
     case .fillDisk:
       world.calls.allowFullDisks()
       during { machine_fill_disk(own, $0) }
-    case .setClock: world.setClock(of: node)
+    case .setClock where world.isPair:
+      // A node of a pair that starts during the other's fault cannot tell that its clock is wrong.
+      if exchange(&node.isStruck, with: true) { return }
+      machines.withWrongClock(of: node) { sleep(time) }
+      node.isStruck = false
+    case .setClock: machines.withWrongClock(of: node) { sleep(time) }
+    case .backUp: backUp(at: node)
     case .resetConnections:
       for peer in others + [etcdMachine] where !world.random.oneIn(3) {
         machine_reset_connections(own, peer)
@@ -378,7 +419,9 @@ final class Episodes {
     switch kind {
     case .pause: during { machine_pause(node.number, $0) }
     case .hangDisk: during { machine_hang_disk(node.number, $0) }
-    case .powerOff: during { $0 ? node.powerOff(keepingWrites: !world.isSynced) : node.start() }
+    case .failWrites: machines.failWrites(of: node, during: during)
+    case .powerOff:
+      during { $0 ? node.powerOff(keepingWrites: !world.deployment.isSynced) : node.start() }
     case .stop:
       // Publishes are under way while the node takes its last steps.
       spawn { [world, cluster = node.host?.cluster] in
@@ -388,6 +431,16 @@ final class Episodes {
       during { $0 ? node.stop() : node.start() }
     default: during { $0 ? node.kill() : node.start() }
     }
+  }
+
+  /// A backup may fail among other faults, but an acknowledged one is whole.
+  private func backUp(at node: SimulatedNode) {
+    let folder = "\(world.folder)/backup-\(elapsed.nanoseconds)"
+    // RocksDB's files have random ids.
+    machine_digest_only_lengths()
+    guard world.shell.ask("cluster backup \(folder)", at: node).isDone else { return }
+    let verdict = world.shell.run("backup verify \(folder)")
+    if !verdict.isDone { world.fail("an acknowledged backup is damaged: \(verdict.errors)") }
   }
 
   /// Lets the owner acknowledge messages that this follower does not get.

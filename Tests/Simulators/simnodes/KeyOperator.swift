@@ -8,9 +8,6 @@ import Loop
 import TestKit
 import Token
 
-@testable import Accounts
-@testable import Relay
-
 /// Makes and revokes a tenant's keys through any node. An acknowledged key stays; an acknowledged revocation stays, and ends the
 /// key's streams.
 final class KeyOperator {
@@ -37,10 +34,7 @@ final class KeyOperator {
     self.tenant = tenant
     self.world = world
     clients = NodeClients(in: world)
-    holders = NodeClients(in: world)
-    let made: AdminCreateTenantResponse? = try? clients.any().unary(
-      AdminService.createTenant, AdminCreateTenantRequest(tenant: tenant, withoutKey: true))
-    if made == nil { world.fail("a cluster at rest makes no tenant") }
+    holders = NodeClients(in: world, at: \.agentEndpoint)
   }
 
   private func ask<Response: ProtoMessage>(
@@ -50,23 +44,13 @@ final class KeyOperator {
     do {
       return try (through ?? clients.any()).unary(method, request, timeout: patience)
     } catch {
+      world.note("operator", "\(method.path): \(error)")
       isNotFound = error.status == .notFound
-      if isNotFound, world.rollbacks.isEmpty { world.fail("\(request) finds nothing: \(error)") }
+      if isNotFound, !world.excuses("a key is not found: a restore", if: !world.rollbacks.isEmpty) {
+        world.fail("\(request) finds nothing: \(error)")
+      }
       return nil
     }
-  }
-
-  /// Asks the node's token engine, as the HTTP API does.
-  private func token(for key: String, at node: SimulatedNode) -> String? {
-    guard let authority = node.host?.tokenHost else { return nil }
-    let answer = Handoff<Result<TokenReply, Fault>>()
-    let request = TokenRequest(
-      .bearer(key, peer: "agent"), .issueToken(ttlSeconds: nil, scope: nil))
-    authority.loop.post { authority.submit(request) { answer.put($0) } }
-    guard case .element(.success(.token(let text, _, _))) = answer.take(timeout: .seconds(1)) else {
-      return nil
-    }
-    return text
   }
 
   private func read(with token: String, at node: SimulatedNode) -> GrpcBlockingStream {
@@ -88,7 +72,7 @@ final class KeyOperator {
     guard let made, let id = made.key?.keyID else { return }
     let node = world.random.pick(world.nodes)
     // These nodes take a token that is out of date by their clock for no token at all.
-    let jwt = world.hasWildClocks ? nil : token(for: made.apiKey, at: node)
+    let jwt = world.deployment.hasWildClocks ? nil : node.token(for: made.apiKey)
     let use = jwt.map { ($0, read(with: $0, at: node)) }
     live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts))
     world.note("operator", "key \(id) is made, and used at \(node.name)")
@@ -112,10 +96,7 @@ final class KeyOperator {
     world.outcome.keyChanges += 1
   }
 
-  /// Whether a restore may have dropped a change of the key.
-  private func isRolledBack(_ key: Key) -> Bool {
-    key.changes.contains { time in world.rollbacks.contains { $0.contains(time) } }
-  }
+  private func isRolledBack(_ key: Key) -> Bool { world.isRolledBack(key.changes) }
 
   /// The slot that has the keys.
   var slot: UInt16 { TenantID(org: tenant).slot }
@@ -144,7 +125,9 @@ final class KeyOperator {
   func checkRolledBack() {
     let keys = revoked.filter(isRolledBack)
     let isRevoked = listKeys()
-    for key in keys where isRevoked[key.id] == false && !world.wasToldToRepeatRevocations {
+    let excuse = "a revoked key is valid: a restore, with a warning"
+    for key in keys where isRevoked[key.id] == false {
+      if world.excuses(excuse, if: world.wasToldToRepeatRevocations) { continue }
       world.fail("the revoked key \(key.id) is valid after a restore, and check has not said so")
     }
   }
@@ -152,10 +135,11 @@ final class KeyOperator {
   func check() {
     checkRolledBack()
     let isRevoked = listKeys()
-    for key in live where isRevoked[key.id] != false && !isRolledBack(key) {
+    for key in live where isRevoked[key.id] != false {
+      if world.excuses("a key is lost: a restore", if: isRolledBack(key)) { continue }
       world.fail("key \(key.id) is lost")
     }
-    for key in revoked where !isRolledBack(key) {
+    for key in revoked where isRevoked[key.id] == true || !isRolledBack(key) {
       if isRevoked[key.id] != true { world.fail("the revocation of key \(key.id) is lost") }
       guard let use = key.use else { continue }
       // A stream to a machine that lost power is silent, and not open.

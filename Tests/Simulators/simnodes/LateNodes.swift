@@ -42,7 +42,7 @@ struct LateNodes {
     episodes.announce("blackout, and \(late.name) boots late")
     for node in world.nodes { node.powerOff() }
     sleep(.milliseconds(50))
-    if !world.isSynced {
+    if !world.deployment.isSynced {
       for (one, end) in zip(world.channels, ends) { one.allowLoss(above: end) }
       world.calls.allowRollback(to: began)
     }

@@ -1,6 +1,5 @@
 import AdminMessages
 import Base
-import BaseCrypto
 import Grpc
 import NodeCore
 import Rights
@@ -9,51 +8,60 @@ import TrustMessages
 
 @testable import Relay
 
-/// Uploads a tenant's policies through any node. In the end all nodes enforce one policy, and no acknowledged one is newer.
+/// Admits and revokes agents in a tenant's policy, through any node. In the end all nodes enforce one policy, which has every
+/// acknowledged change.
 final class PolicyOperator {
   private let tenant: String
+  private let skill: String
   private unowned let world: World
-  private let clients: NodeClients
-  /// The serial and the time of each acknowledged upload.
-  private var acknowledged: [(serial: UInt64, time: Instant)] = []
+  /// The agent that each acknowledged change names, and its time.
+  private var acknowledged: [(agent: String, time: Instant)] = []
+  /// A quarter of the runs have no policy.
+  private let hasPolicy: Bool
 
-  init(_ tenant: String, in world: World) {
+  /// Only in a cluster at rest. Only a credential proves a caller's name.
+  init(_ tenant: String, skill: String, in world: World) {
     self.tenant = tenant
+    self.skill = skill
     self.world = world
-    clients = NodeClients(in: world)
+    hasPolicy = !world.random.oneIn(4)
+    guard hasPolicy else { return }
+    let callers = world.deployment.isManaged ? "caller*" : "*"
+    world.shell.require(
+      "policy admit \(callers) --skill \(skill) --only --yes --root \(world.root(of: tenant))")
   }
 
-  /// Half of the runs have no policy.
   func run() {
-    guard world.random.oneIn(2),
-      let root = Ed25519Key(seed: Secret([UInt8](repeating: 7, count: 32)))
-    else { return }
-    var serial: UInt64 = 0
-    while !world.isEnding {
-      world.rest(upTo: 4_000)
-      serial += 1
-      let policy: TenantPolicy? = try? .sign(
-        PolicyTerms(), of: tenant, serial: serial, at: 1, salt: [1], by: root)
-      let answer: TrustStoredPolicy? = try? clients.any().unary(
-        AdminService.putPolicy, TrustPolicyUpload(policy: policy?.encoded ?? []),
-        timeout: .seconds(3))
-      guard let answer else { continue }
-      acknowledged.append((serial, elapsed))
-      world.note("operator", "policy \(serial) is stored; unconfirmed: \(answer.unconfirmed)")
+    var number = 0
+    while hasPolicy, !world.isEnding {
+      sleep(.milliseconds(20))
+      world.rest(upTo: 5_000)
+      number += 1
+      let agent = "agent-\(number)-of-policy"
+      let change =
+        world.random.oneIn(2) ? "revoke \(agent)" : "admit \(agent) --skill \(skill) --yes"
+      if world.shell.ask("policy \(change) --root \(world.root(of: tenant))").isDone {
+        acknowledged.append((agent, elapsed))
+      }
     }
   }
 
   func check() {
-    let durable = acknowledged.last { upload in
-      !world.wasToldToRepeatRevocations || !world.rollbacks.contains { $0.contains(upload.time) }
-    }
-    let least: UInt64 = durable?.serial ?? 0
-    world.expect("all nodes enforce the owner's policy, with at least the serial \(least)") {
+    let clients = NodeClients(in: world)
+    world.expect("all nodes enforce the owner's policy") {
       let stored: TrustStoredPolicy? = try? clients.any().unary(
         AdminService.getPolicy, TrustPolicyQuery(tenant: tenant), timeout: .seconds(2))
-      guard let stored, stored.serial >= least else { return false }
+      guard let stored else { return false }
       return world.nodes.compactMap { $0.host?.context.rights.snapshot }.allSatisfy {
         $0.isCurrent && $0.table.policies[tenant]?.serial ?? 0 == stored.serial
+      }
+    }
+    guard hasPolicy else { return }
+    let shown = world.shell.require("policy show \(tenant) -o json").output
+    for (agent, time) in acknowledged where !shown.includes(agent) {
+      let isAnnounced = world.wasToldToRepeatRevocations && world.isRolledBack([time])
+      if !world.excuses("a policy's change is lost: a restore, with a warning", if: isAnnounced) {
+        world.fail("the policy has lost its change for \(agent)")
       }
     }
   }

@@ -135,6 +135,8 @@ enum Scenario {
   case restores
   /// Distant regions, with the layout, the links and the episode of a `RegionPlan`.
   case regions
+
+  var options: [SimOption] { SimOption.basic + (self == .regions ? [] : SimOption.limits) }
 }
 
 /// The figures of the runs without a violation, and the number of the others.

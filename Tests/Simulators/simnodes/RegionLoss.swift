@@ -83,7 +83,7 @@ final class RegionLoss {
         node.isStruck = isLost
         switch kind {
         case .pause: machine_pause(node.number, isLost)
-        case .powerOff where isLost: node.powerOff(keepingWrites: !world.isSynced)
+        case .powerOff where isLost: node.powerOff(keepingWrites: !world.deployment.isSynced)
         default: isLost ? node.kill() : node.start()
         }
       }

@@ -6,26 +6,29 @@ import machine
 /// The layout, the links, the processors and the episode that a seed gives a run with `--regions`.
 struct RegionPlan {
   enum Episode {
-    case loss, bulk, restart, starvation
+    case loss, bulk, restart, starvation, slowFollower
   }
 
-  /// The seeds take these in turn, so the first four have each episode. An odd length pairs them with a seed's other traits.
+  /// The seeds take these in turn, so the first five have each episode. An odd length pairs them with a seed's other traits.
   private static let episodes: [Episode] = [
-    .loss, .bulk, .restart, .starvation, .loss, .bulk, .loss, .restart, .loss,
+    .loss, .bulk, .restart, .starvation, .slowFollower, .loss, .bulk, .loss, .restart, .loss,
+    .restart,
   ]
 
   let episode: Episode
   /// The region of each node.
   let layout: [Region]
-  /// Each direction between two regions has such a link; nil: no packet is lost, and bandwidth has no limit.
+  /// Each direction between two regions has such a link, or only one for a slow follower; nil: no packet is lost, and bandwidth has no limit.
   private let link: machine_link?
   /// Each node's thousandths of a core; 0: its work takes no time.
   let processor: Int32
 
   init(seed: UInt64, _ random: inout SimRandom) {
     episode = Self.episodes[Int((seed &- 1) % UInt64(Self.episodes.count))]
-    layout = Self.drawLayout(&random)
-    link = episode == .bulk || random.oneIn(2) ? Self.drawLink(&random) : nil
+    layout =
+      episode == .slowFollower ? Region.allCases.shuffled(using: &random) : Self.drawLayout(&random)
+    link =
+      episode == .bulk || episode == .slowFollower || random.oneIn(2) ? Self.drawLink(&random) : nil
     processor = random.pick(episode == .starvation ? [50, 70, 100] : [0, 0, 300, 1_000])
   }
 
@@ -74,7 +77,10 @@ struct RegionPlan {
     guard let link else { return }
     for region in regions {
       for machine in region.machines(in: world) { machine_set_site(machine, region.site) }
-      for other in regions where other != region { machine_set_link(region.site, other.site, link) }
+      for other in regions where other != region {
+        if episode == .slowFollower, [region, other] != Array(layout.prefix(2)) { continue }
+        machine_set_link(region.site, other.site, link)
+      }
     }
   }
 
@@ -83,6 +89,7 @@ struct RegionPlan {
     switch episode {
     case .loss: RegionLoss(self, episodes: episodes, in: world).run()
     case .bulk: BulkTransfer(regions: regions, episodes: episodes, world: world).run()
+    case .slowFollower: SlowFollower(regions: layout, episodes: episodes, world: world).run()
     case .restart: RollingRestart(regions: regions, episodes: episodes, world: world).run()
     case .starvation: Starvation(plan: self, episodes: episodes, world: world).run()
     }

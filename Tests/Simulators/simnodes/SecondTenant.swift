@@ -1,9 +1,7 @@
-import AdminMessages
 import Base
 import CallSim
 import Digest
-import Grpc
-import Token
+import TestKit
 
 /// A tenant beside that of the run's usual load. Its agents have the SDK's default options, so no option excuses a failure.
 struct SecondTenant {
@@ -12,10 +10,25 @@ struct SecondTenant {
 
   init(in world: World) {
     self.world = world
-    name = world.name("second-") { TenantID(org: $0).slot }
-    let made: AdminCreateTenantResponse? = try? NodeClients(in: world).any().unary(
-      AdminService.createTenant, AdminCreateTenantRequest(tenant: name, withoutKey: true))
-    if made == nil { world.fail("a cluster at rest makes no tenant") }
+    name = world.tenantName("second-")
+    world.createTenant(name)
+  }
+
+  /// Publishes so many bytes at once to a new channel in `slot`, through one node.
+  func publish(_ bytes: Int, inMessages count: Int, in slot: UInt16) {
+    let channelName: String = (0...).lazy.map { "\(name)/sim/\($0)" }
+      .first { ChannelID(family: .skytale, name: $0).slot == slot }!
+    let channel = ChannelLedger(channelName, in: world)
+    channel.padding = [UInt8](repeating: 7, count: bytes / count)
+    let entry: SimulatedNode =
+      world.plan?.episode == .bulk ? world.random.pick(world.nodes) : world.owner(of: slot)
+    world.note("fault", "\(count) large messages in slot \(slot) at \(entry.name)")
+    let publishOne: () -> Void = {
+      if Publisher(channel, in: world).publishOnce(at: entry, within: .seconds(150)) { return }
+      channel.fail("a large message is not acknowledged")
+    }
+    together(Array(repeating: publishOne, count: count))
+    channel.checkArchive(at: entry)
   }
 
   /// Calls a new skill whose main queue is in `slot`, and expects the result of a first attempt.
@@ -45,6 +58,7 @@ struct SecondTenant {
     meanwhile(call)
     world.expect("the second tenant's call ends", within: .seconds(180)) { call.hasEnded }
     if let violation = ledger.violation { world.fail("in the second tenant, \(violation)") }
+    world.outcome.excuses.add(ledger.excused)
     if !call.hasResult || call.starts.count != 1 {
       world.fail("the second tenant's call does not succeed in its first attempt")
     }

@@ -16,7 +16,7 @@ final class SkytaleAgent {
   }
 
   func run() {
-    let clients = NodeClients(in: world)
+    let clients = NodeClients(in: world, as: ledger.tenant)
     while !world.isEnding {
       let node = world.random.pick(world.nodes)
       let stream = clients.client(of: node).bidi(DataPlaneService.openChannel.path)

@@ -1,13 +1,16 @@
+import AdminMessages
 import Base
+import BaseCrypto
+import CallSim
 import ClusterMessages
 import Digest
 import FoundationEssentials
 import Glibc
+import Grpc
 import Ownership
 import Replication
 import Report
 import Ring
-import Settings
 import Store
 import TestKit
 import Token
@@ -33,16 +36,13 @@ final class World: @unchecked Sendable {
   var random: SimRandom
   private(set) var nodes: [SimulatedNode] = []
   private(set) var channels: [ChannelLedger] = []
-  let hasDetours: Bool
-  /// The nodes' `archive.durability`; nil: they have the default.
-  let durability: NodeSettings.Durability?
-  /// Messages and jobs must survive a power cut, so every power cut may take unsynced writes.
-  var isSynced: Bool { durability != .written }
-  let hasRegistry: Bool
-  /// The nodes' clocks are up to an hour off, and are set during the run.
-  let hasWildClocks: Bool
+  let deployment: Deployment
   /// Two nodes keep the metadata themselves, wait for no majority, and never fail over.
-  var isPair: Bool { nodes.count == 2 }
+  let isPair: Bool
+  /// The node that joins when the workload already runs; nil: there is none, or it has begun to join.
+  private var newcomer: SimulatedNode?
+  /// A JWT of each tenant that has signed in.
+  private(set) var tokens: [String: String] = [:]
   /// A pair whose nodes do not take a restored owner's slots without an operator.
   var isManualPair: Bool { isPair && seed % 2 == 0 }
   let scenario: Scenario
@@ -83,25 +83,22 @@ final class World: @unchecked Sendable {
     self.plant = plant
     self.isVerbose = isVerbose
     random = SimRandom(seed: seed)
-    hasDetours = random.oneIn(2)
-    durability = random.oneIn(2) ? (seed % 3 == 0 ? .synced : nil) : .written
-    hasRegistry = random.oneIn(4)
-    // The time limits on calls need clocks that agree.
-    hasWildClocks = random.oneIn(4) && scenario != .regions
+    deployment = Deployment(seed: seed, scenario: scenario, &random)
     plan = scenario == .regions ? RegionPlan(seed: seed, &random) : nil
-    if let plan {
-      nodes = zip(1..., plan.layout).map { SimulatedNode($0, region: $1, in: self) }
-    } else {
-      let count = goal?.nodeCount ?? random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])
-      nodes = (1...count).map { SimulatedNode($0, in: self) }
-    }
+    let drawn: Int32 = random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])
+    let count = plan?.layout.count ?? Int(goal?.nodeCount ?? drawn)
+    isPair = count == 2
+    nodes = (0..<count).map { SimulatedNode(Int32($0 + 1), region: plan?.layout[$0], in: self) }
+    if scenario == .mixed, goal == nil, !isPair, random.oneIn(4) { newcomer = nodes.removeLast() }
   }
 
   func run() {
-    let firstTenants = FirstTenants(in: self)
-    form(beside: firstTenants)
-    firstTenants.check()
-    let organisation = name("org-") { TenantID(org: $0).slot }
+    let episodes = Episodes(in: self)
+    let tenants = TenantOperator(in: self)
+    form(beside: tenants, episodes)
+    tenants.check()
+    let organisation = tenantName("org-")
+    createTenant(organisation)
     note("world", "the tenant has slot \(TenantID(org: organisation).slot)")
     channels = (0..<5).map { _ in
       let channel = name("\(organisation)/sim/") { ChannelID(family: .skytale, name: $0).slot }
@@ -113,73 +110,129 @@ final class World: @unchecked Sendable {
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
     let readers = channels.suffix(3).map { Reader($0, in: self) }
     keys = KeyOperator(organisation, in: self)
-    let policies = PolicyOperator(organisation, in: self)
     calls = CallLoad(tenant: organisation, in: self)
+    let policies = PolicyOperator(organisation, skill: calls.skill, in: self)
+    let grants = GrantOperator(in: self)
+    let peer = deployment.hasPeer ? PeerCluster(exportsOf: organisation, in: self) : nil
     for reader in readers { spawn(reader.run) }
-    let skilled = (0..<(hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
+    let skilled = (0..<(deployment.hasRegistry ? 4 : 0)).map { SkillAgent($0, in: self) }
     for agent in skilled { spawn(agent.run) }
-    let faults = { [self] in
-      let episodes = Episodes(in: self)
-      if let plan {
-        plan.runEpisode(with: episodes, in: self)
-      } else if let goal {
-        goal.reach(by: episodes, in: self)
-      } else {
-        if random.oneIn(4) { episodes.plannedMoves() }
-        for _ in 0..<3 { episodes.runOne() }
-      }
-      awaitCalm()
-      isEnding = true
-    }
-    together(publishers + [keys.run, policies.run, calls.run, faults])
+    let operators = [keys.run, policies.run, tenants.run, grants.run, { peer?.run() }]
+    together(publishers + operators + [calls.run, { self.runFaults(episodes) }])
     for channel in channels { channel.checkArchive() }
     for reader in readers { reader.checkComplete() }
     keys.check()
     policies.check()
-    firstTenants.check()
-    if hasRegistry { SkillAgent.check(skilled, in: self) }
+    tenants.check()
+    grants.check()
+    peer?.check()
+    if deployment.hasRegistry { SkillAgent.check(skilled, in: self) }
     checkCopies()
     plan?.checkPlacement(in: self)
     ClusterCheck(in: self).expectHealthy()
     outcome.digest = machine_digest()
   }
 
-  private func form(beside firstTenants: FirstTenants) {
+  private func runFaults(_ episodes: Episodes) {
+    if let plan {
+      plan.runEpisode(with: episodes, in: self)
+    } else if let goal {
+      goal.reach(by: episodes, in: self)
+    } else {
+      if random.oneIn(4) { episodes.plannedMoves() }
+      let late = newcomer.take()
+      if let late { episodes.grow(by: late) }
+      for _ in 0..<(late == nil ? 3 : 2) { episodes.runOne() }
+    }
+    awaitCalm()
+    isEnding = true
+  }
+
+  /// In a quarter of the runs, an operator drains a node while the later ones join.
+  private func form(beside tenants: TenantOperator, _ episodes: Episodes) {
     try? FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    let level = durability?.rawValue ?? "default"
-    note(
-      "world",
-      "\(nodes.count) nodes, durability: \(level), detours: \(hasDetours), wild clocks: \(hasWildClocks)"
-    )
+    note("world", "\(nodes.count) nodes, late: \(newcomer?.name ?? "none"), \(deployment)")
     spawn(on: etcdMachine) { [self] in
       do { _ = try SimulatedEtcd(ignoresCompares: plant == .mapWithoutCompare) } catch {
         fail("\(error)")
       }
     }
     plan?.shapeMachines(in: self)
+    let drained = nodes.count > 2 && random.oneIn(4) ? nodes[random.below(2)] : nil
     for node in nodes {
-      setClock(of: node)
-      for other in nodes where other !== node {
-        machine_set_latency(node.number, other.number, random.pick([100_000, 300_000, 2_000_000]))
+      connect(node)
+      if node === nodes[min(2, nodes.count - 1)], let drained {
+        episodes.stage(drained, as: "draining")
       }
+      node.setUp()
       node.start()
-      firstTenants.receiveStart(of: node)
+      tenants.receiveStart(of: node)
       expect("\(node.name) joins") { node.host != nil }
     }
+    if let drained { episodes.stage(drained, as: "serving") }
+    episodes.undoLateDrains()
     spawn { [self] in while true { watch() } }
     awaitCalm()
     outcome.failovers = 0
     outcome.handOvers = 0
   }
 
+  private func connect(_ node: SimulatedNode) {
+    setClock(of: node)
+    for other in nodes where other !== node {
+      machine_set_latency(node.number, other.number, random.pick([100_000, 300_000, 2_000_000]))
+    }
+  }
+
+  /// Starts a further node, which then takes part in all faults.
+  func add(_ node: SimulatedNode) {
+    connect(node)
+    node.setUp()
+    nodes.append(node)
+    node.start()
+  }
+
+  // MARK: tenants
+
+  var shell: Shell { Shell(world: self) }
+
+  func tenantName(_ prefix: String) -> String { name(prefix) { TenantID(org: $0).slot } }
+
+  /// The file with the tenant's root.
+  func root(of tenant: String) -> String { "\(folder)/\(tenant).root" }
+
+  /// Only in a cluster at rest.
+  func createTenant(_ tenant: String) {
+    shell.require("tenant create \(tenant) --no-key --root \(root(of: tenant))")
+    if deployment.isManaged { signIn(tenant) }
+  }
+
+  /// Gets a token that outlasts the run. Only in a cluster at rest.
+  func signIn(_ tenant: String) {
+    let node = random.pick(nodes)
+    let made: AdminCreateKeyResponse? = try? NodeClients(in: self).client(of: node).unary(
+      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
+    guard let token = made.flatMap({ node.token(for: $0.apiKey, seconds: 3_600) }) else {
+      fail("a cluster at rest gives \(tenant) no token")
+    }
+    tokens[tenant] = token
+  }
+
+  func save(_ text: String, to path: String) {
+    do { try PrivateFile.write(path, Array(text.utf8)) } catch { fail("\(error)") }
+  }
+
+  // MARK: clocks and names
+
   /// The most by which a node's clock is off.
-  var clockOffsetMilliseconds: Int { hasWildClocks ? 3_600_000 : 200 }
+  var clockOffsetMilliseconds: Int { deployment.hasWildClocks ? 3_600_000 : 200 }
   /// The most by which the clocks of two nodes differ, with a margin.
   var clockError: Interval { .milliseconds(2 * Int64(clockOffsetMilliseconds) + 100) }
 
   func setClock(of node: SimulatedNode) {
     let most = clockOffsetMilliseconds
-    machine_set_clock_offset(node.number, Int64(random.within(-most...most)) * 1_000_000)
+    let usual = Int64(random.within(-most...most)) * 1_000_000
+    machine_set_clock_offset(node.number, usual + node.clockError.nanoseconds)
   }
 
   /// Draws a name whose slot the small ring has. With regions, half of the names lie in the three slots next to the pools.
@@ -204,10 +257,25 @@ final class World: @unchecked Sendable {
 
   /// Takes a node's log line about a new base, of which readers will hear.
   func receiveLossReport(_ line: String, from node: SimulatedNode) {
-    if !mayReportLoss, unmarked.unprovable.isEmpty {
+    if !excusesAlarm("a node reports a possible loss", isUnmarked: !unmarked.unprovable.isEmpty) {
       fail("\(node.name) raises a false alarm: \(line)")
     }
     outcome.newBases += 1
+  }
+
+  private func excusesAlarm(_ finding: String, isUnmarked: Bool) -> Bool {
+    excuses("\(finding): the faults leave no proof", if: mayReportLoss)
+      || excuses("\(finding): a disk is lost before the in-sync marks", if: isUnmarked)
+  }
+
+  /// Returns `applies`, and counts the excuse if it does. Is called where a check would fail without it.
+  func excuses(_ name: String, if applies: Bool) -> Bool {
+    outcome.excuses.allows(name, if: applies)
+  }
+
+  /// Whether a restore may have dropped a change that was made at one of these times.
+  func isRolledBack(_ times: [Instant]) -> Bool {
+    times.contains { time in rollbacks.contains { $0.contains(time) } }
   }
 
   func expect(_ claim: String, within limit: Interval = .seconds(60), _ holds: () -> Bool) {
@@ -283,7 +351,9 @@ final class World: @unchecked Sendable {
     unmarked.receive(map, after: newestMap, nodes: nodes)
     checkElections(in: map)
     newestMap = map
-    let owners = (0..<UInt16(map.slotCount)).map { "\(map.owner(of: $0).value)" }
+    let owners = (0..<UInt16(map.slotCount)).map { slot in
+      nodes.first { $0.id == map.owner(of: slot) }.map { "\($0.number)" } ?? "-"
+    }
     note("world", "revision \(map.revision) has the owners \(owners.joined())")
   }
 
@@ -293,8 +363,8 @@ final class World: @unchecked Sendable {
 
   private func checkElections(in map: RingMap) {
     for slot in 0..<UInt16(map.slotCount)
-    where !mayReportLoss && !unmarked.unprovable.contains(slot) {
-      if map.succession(of: slot, since: newestMap.epoch(of: slot)) == .unclean {
+    where map.succession(of: slot, since: newestMap.epoch(of: slot)) == .unclean {
+      if !excusesAlarm("an election is unclean", isUnmarked: unmarked.unprovable.contains(slot)) {
         fail("slot \(slot) has had an unclean election without a cause")
       }
     }
@@ -338,7 +408,7 @@ final class World: @unchecked Sendable {
       }
       // A region with fewer than three nodes has fewer replicas of its pool.
       let wanted = (0..<UInt16(map.slotCount)).filter { map.owner(of: $0) == host.own }
-        .map { isInPool($0) ? map.followerSlice(of: $0).count : isPair ? 1 : 2 }
+        .map { isInPool($0) ? map.followerSlice(of: $0).count : min(nodes.count - 1, 2) }
       if copies.inSync != wanted.reduce(0, +) {
         return "\(host.name) has \(copies.inSync) copies of \(owned) slots"
       }
@@ -362,7 +432,7 @@ final class World: @unchecked Sendable {
   private func checkCopies() {
     var difference = ""
     // A follower outside the quorum may still be receiving a large transfer.
-    let limit: Interval = .seconds(plan?.episode == .bulk ? 90 : 3)
+    let limit: Interval = .seconds(plan?.hasSlowLinks == true ? 90 : 3)
     let areEqual = poll(limit, every: .milliseconds(500)) {
       for slot in 0..<UInt16(newestMap.slotCount) {
         let stores = ([newestMap.owner(of: slot)] + newestMap.followerSlice(of: slot)).map {

@@ -19,6 +19,7 @@ package protocol SimPlatform: AnyObject {
 /// One process with the SDK's core. Its programs send commands to the hub and take its events, as the SDKs do.
 /// SAFETY: a simulation has one thread.
 package final class SimAgent: @unchecked Sendable {
+  package static let skillSecret = "the-secret-of-all-simulated-agents"
   private static let signer = try! SignatureKey(.calls, Secret([UInt8](repeating: 1, count: 32)))
 
   /// Whether a part of the core is in memory. The closure holds nothing.
@@ -38,6 +39,10 @@ package final class SimAgent: @unchecked Sendable {
     tap = WireTap(platform.network)
     var access = access
     var settings = Self.settings(of: access.identity)
+    if let credential = access.credential {
+      settings.credential = credential
+      settings.skillSecret = nil
+    }
     settings.log = { [weak self] in self?.onLog($0.text) }
     access.log = settings.log
     let store = MemoryStore()
@@ -51,7 +56,7 @@ package final class SimAgent: @unchecked Sendable {
 
   static func settings(of name: String) -> CallSettings {
     var settings = CallSettings(identity: name, workerName: name)
-    settings.skillSecret = "the secret of all simulated agents"
+    settings.skillSecret = skillSecret
     return settings
   }
 

@@ -52,6 +52,10 @@ void machine_set_link(int from, int to, struct machine_link shape);
 void machine_hang_disk(int machine, bool hangs);
 /// Has the machine's volume report no free room, or plenty again.
 void machine_fill_disk(int machine, bool is_full);
+/// Has the machine's writes fail with this errno, and with EIO also its syncs. With 0, they work again.
+void machine_fail_writes(int machine, int error);
+/// Has so many of the machine's next writes store one wrong byte, and report success.
+void machine_damage_writes(int machine, int count);
 /// Has syncs return without making anything durable.
 void machine_skip_syncs(int machine);
 
@@ -60,6 +64,8 @@ void machine_sleep(int64_t nanoseconds);
 int64_t machine_elapsed(void);
 /// A hash of the schedule and of the bytes that were sent so far: equal for equal runs.
 uint64_t machine_digest(void);
+/// From now on, the digest has only the lengths of the sent bytes.
+void machine_digest_only_lengths(void);
 
 /// Starts this program again with the environment that makes runs repeatable; returns in that run.
 void machine_make_repeatable(char **arguments);
