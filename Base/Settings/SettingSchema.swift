@@ -380,7 +380,7 @@ extension SettingSchema {
     ),
     SettingKey(
       "cluster.private_slots", .boolean, "true",
-      "Give lanes slots that no other name shares. False on every node keeps a rollback to 0.3.0 possible."
+      "Give lanes and bound tenants slots that no other name shares. False on every node keeps a rollback possible."
     ),
     SettingKey(
       "cluster.found_after", .duration, "\(Limits.clusterFoundSeconds)s",

@@ -15,9 +15,9 @@ public struct SlotRange: Sendable, Equatable {
     self.to = to
   }
 
-  /// Keys that begin with `prefix` and then an id in the slot. Ids in table `tokens` are tenants', which have only hash slots.
+  /// Keys that begin with `prefix` and then an id in the slot.
   public init(_ table: Table, prefix: [UInt8] = [], slot: UInt16) {
-    let count: Int = table == .tokens ? SlotSpace.hashSlotCount : SlotSpace.slotCount
+    let count: Int = SlotSpace.slotCount
     invariant(Int(slot) < count, "slot \(slot)")
     self.table = table
     from = prefix + SlotSpace.firstKey(of: slot)

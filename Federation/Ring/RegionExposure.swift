@@ -78,7 +78,7 @@ extension RingRegions {
       exposure.hasLanes = pool.isOpen
       exposure.poolSlots = pool.channels.slots.filter { regionsOfSlots[$0] ?? region == region }
       exposure.displacedBy = bound.filter {
-        $0.region != region && pool.channels.slots.contains(where: $0.channels.contains)
+        $0.region != region && pool.channels.slots.contains(where: $0.pinnedSlots.contains)
       }.map(\.org)
       return exposure
     }

@@ -94,8 +94,7 @@ extension RingMap {
     next.revision = try r.varint()
     guard next.revision > revision, next.version >= version else { throw RingCodecError.damaged }
     next.nodes = try RingNode.read(from: &r)
-    next.regions =
-      parts.contains(.regions) ? try RingRegions(from: &r, slotCount: count) : RingRegions()
+    next.regions = try next.readRegions(with: parts, from: &r)
     next.widen(to: replicaCount)
     let ids = next.nodes.map(\.id)
     var last = -1

@@ -59,6 +59,7 @@ extension RingLedger {
     let channels = ChannelSlots(slots, isFinal: true)
     set(
       RegionBinding(org: org, region: prepared.region, channels: channels, preparedAt: 0), for: org)
+    addSubstitutes(for: org, pinsHashSlots: false)
     stageCurrentNodes()
   }
 
@@ -74,10 +75,15 @@ extension RingLedger {
     if binding.region == region { return }
     if !region.isEmpty {
       try check(region)
-      try checkFree(slots, for: org, region: region, names: [:])
+      if binding.isBound || !allowsSubstitutes {
+        try checkFree(binding.pinnedSlots, for: org, region: region, names: [:])
+      }
     }
+    let wasBound = binding.isBound
     binding.region = region
+    if !wasBound { binding.relocation?.pinsHashSlots = false }
     set(binding, for: org)
+    addSubstitutes(for: org, pinsHashSlots: wasBound)
     stageCurrentNodes()
   }
 
@@ -101,7 +107,7 @@ extension RingLedger {
     try check(region)
     var slots = Set(used.keys).union([accountSlot(org)])
     if slots.count > Limits.regionTenantSlots { throw .tooManyChannels }
-    try checkFree(slots.sorted(), for: org, region: region, names: used)
+    if !allowsSubstitutes { try checkFree(slots.sorted(), for: org, region: region, names: used) }
     let others = current.regions.rows.filter { $0.org != org }.flatMap(\.channels.slots)
     let pooled: Int = current.regions.slotsOnlyOfPools.count
     let wanted = max(slots.count, min(count ?? Limits.regionDefaultSlots, Limits.regionTenantSlots))
@@ -119,12 +125,13 @@ extension RingLedger {
     return slots
   }
 
+  /// Only hash slots that are kept in a region can be contested, and version 0.5 keeps no further ones there.
   private func checkFree(
     _ slots: [UInt16], for org: String, region: String, names: [UInt16: String]
   ) throws(RegionError) {
     for other in current.regions.bindings
     where other.isBound && other.org != org && other.region != region {
-      guard let slot = slots.first(where: other.channels.contains) else { continue }
+      guard let slot = slots.first(where: Set(other.pinnedSlots).contains) else { continue }
       throw .contested(
         slot: slot, channel: slot == accountSlot(org) ? nil : names[slot] ?? "", by: other.org,
         region: other.region)
@@ -133,7 +140,7 @@ extension RingLedger {
 
   private func accountSlot(_ org: String) -> UInt16 { current.slot(of: TenantID(org: org)) }
 
-  private mutating func set(_ binding: RegionBinding?, for org: String) {
+  mutating func set(_ binding: RegionBinding?, for org: String) {
     invariant(current.slotBits == Limits.slotBits, "a binding in 2^\(current.slotBits) slots")
     var next = current
     next.regions = current.regions.setting(binding, for: org)
@@ -142,7 +149,7 @@ extension RingLedger {
     receive(next)
   }
 
-  private mutating func stageCurrentNodes() {
+  mutating func stageCurrentNodes() {
     var next = RingLedger(current: current, staged: current.nodes, history: history)
     next.lowestVersion = lowestVersion
     next.allowsPrivateSlots = allowsPrivateSlots

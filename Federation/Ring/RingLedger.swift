@@ -13,7 +13,7 @@ public struct RingLedger: Hashable, Sendable {
   public private(set) var reverting: UInt64?
   /// The lowest version that any node last ran, which the map's cluster version follows. Not stored: the host derives it.
   public var lowestVersion = ClusterVersion.unrecorded
-  /// False: an operator holds back the map's first private slots. Not stored: the host sets it.
+  /// False: an operator holds back the map's first private slots, and its first substitutes. Not stored: the host sets it.
   public var allowsPrivateSlots: Bool = true
   /// The version whose features a layout may use.
   var layoutVersion: ClusterVersion {

@@ -3,11 +3,11 @@ internal import Digest
 
 // The map in bytes, as nodes keep it on disk and send it:
 //
-//   u8 format (1, plus 1 with bindings, plus 2 with private slots) · u8 slot bits · u8 replicas
-//   formats 3 and 4 only: varint slots
+//   u8 format (1, plus 1 with bindings, plus 2 with private slots, plus 4 with substitutes) · u8 slot bits · u8 replicas
+//   with private slots: varint slots
 //   varint version, revision
 //   varint nodes; each: u64 id · u8 state · varint weight · counted name, zone, region
-//   formats 2 and 4 only: the bindings of `RingRegions`
+//   with bindings: those of `RingRegions`
 //   each slot: row · u32 CRC-32C of all before
 //   row: varint 2 x owner (1 + index of the node, 0: nobody) + (1: a move) · the followers in the same
 //   form, 0 past the last · varint epoch · with a move: its owner, followers, varint attempt
@@ -32,18 +32,29 @@ extension RingMap {
     let rawValue: UInt8
     static let regions = Parts(rawValue: 1)
     static let privateSlots = Parts(rawValue: 2)
+    static let substitutes = Parts(rawValue: 4)
   }
 
   var ownFormat: UInt8 {
     var parts: Parts = regions.isEmpty ? [] : .regions
     if hasPrivateSlots { parts.insert(.privateSlots) }
+    if regions.hasSubstitutes { parts.insert(.substitutes) }
     return RingMap.format + parts.rawValue
   }
 
   static func readFormat(from r: inout ByteReader) throws -> Parts {
     let parts = Parts(rawValue: try r.byte() &- format)
-    guard parts.isSubset(of: [.regions, .privateSlots]) else { throw RingCodecError.unknownFormat }
+    let both: Parts = [.regions, .privateSlots]
+    guard parts.isSubset(of: both) || parts == both.union(.substitutes) else {
+      throw RingCodecError.unknownFormat
+    }
     return parts
+  }
+
+  func readRegions(with parts: Parts, from r: inout ByteReader) throws -> RingRegions {
+    guard parts.contains(.regions) else { return RingRegions() }
+    return try RingRegions(
+      from: &r, slotCount: slotCount, hasSubstitutes: parts.contains(.substitutes))
   }
 
   func writeSlotCount(to out: inout ByteWriter) {
@@ -90,7 +101,7 @@ extension RingMap {
     version = try r.varint()
     revision = try r.varint()
     nodes = try RingNode.read(from: &r)
-    if parts.contains(.regions) { regions = try RingRegions(from: &r, slotCount: slotCount) }
+    regions = try readRegions(with: parts, from: &r)
     let ids = nodes.map(\.id)
     var row = Placement(owner: .none, followers: [])
     for slot in 0..<slotCount { try readRow(slot, ids, &row, from: &r) }

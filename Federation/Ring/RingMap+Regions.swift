@@ -5,7 +5,7 @@ public struct RegionStanding: Hashable, Sendable {
   public enum State: String, Sendable {
     /// A first binding has begun.
     case preparing
-    /// Some slots are on their way into the region.
+    /// Some slots or rows are on their way into the region.
     case moving
     /// The owners and followers of all slots are in the region.
     case satisfied = "kept"
@@ -26,6 +26,11 @@ extension RingMap {
     var next = self
     next.regions = regions
     return next
+  }
+
+  /// The oldest version that can serve by this map's slots.
+  public var requiredVersion: ClusterVersion {
+    regions.hasSubstitutes ? .substitutes : hasPrivateSlots ? .privateSlots : .unrecorded
   }
 
   /// The standing of each tenant that is bound, or about to be.
@@ -72,7 +77,7 @@ extension RingRegions {
   ) -> [RegionStanding] {
     bindings.filter { !$0.region.isEmpty }.map { binding in
       func holders(_ placement: (UInt16) -> Placement) -> [RingNode] {
-        let ids = Set(binding.channels.slots.map(placement).flatMap { [$0.owner] + $0.followers })
+        let ids = Set(binding.pinnedSlots.map(placement).flatMap { [$0.owner] + $0.followers })
         return nodes.filter { ids.contains($0.id) }
       }
       let org = binding.org
@@ -82,7 +87,7 @@ extension RingRegions {
         binding: binding, state: .preparing, nodes: held.map(\.name).sorted())
       guard binding.isBound else { return standing }
       let strangers = holders(then).filter { $0.region != region }.map(\.name).sorted()
-      let isInside = held.allSatisfy { $0.region == region }
+      let isInside = !binding.isRelocating && held.allSatisfy { $0.region == region }
       standing.state = !strangers.isEmpty ? .broken : isInside ? .satisfied : .moving
       let takers = nodes.count { $0.region == region && $0.acceptsSlots }
       if !strangers.isEmpty {

@@ -87,8 +87,10 @@ public struct RingMap: Hashable, Sendable {
   public func slot(of channel: ChannelID) -> UInt16 {
     SlotSpace.isPrivate(channel.slot) ? channel.slot : slot(ofHash: channel.high)
   }
-  /// The slot of a tenant's accounts: the top bits of XXH64 of its org.
-  public func slot(of tenant: TenantID) -> UInt16 { slot(ofHash: tenant.value) }
+  /// The slot of a tenant's accounts: the top bits of XXH64 of its org, or that slot's substitute.
+  public func slot(of tenant: TenantID) -> UInt16 {
+    regions.accountSlot(of: tenant, hashed: slot(ofHash: tenant.value))
+  }
   /// The slot of a hash: its top bits.
   public func slot(ofHash hash: UInt64) -> UInt16 {
     UInt16(truncatingIfNeeded: hash >> UInt64(64 - slotBits))

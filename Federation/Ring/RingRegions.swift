@@ -1,20 +1,6 @@
 public import Base
 internal import Digest
 
-/// A tenant whose accounts and channels lie in a few slots, and the region that holds these slots.
-public struct RegionBinding: Hashable, Sendable {
-  public let org: String
-  /// Empty: unbound. The slots stay the tenant's, as the ids of its channels name them.
-  public internal(set) var region: String
-  /// The slot of the tenant's accounts is one of them.
-  public let channels: ChannelSlots
-  /// The map's revision at which a first binding began that is not finished; 0: `channels` is final.
-  public let preparedAt: UInt64
-
-  /// Whether plans keep the slots in `region`.
-  public var isBound: Bool { channels.isFinal && !region.isEmpty }
-}
-
 /// The tenants that are bound to a region, or once were, and the regions' pools of slots for lanes. Part of the map, so that one
 /// revision orders both.
 public struct RingRegions: Hashable, Sendable {
@@ -50,7 +36,7 @@ public struct RingRegions: Hashable, Sendable {
     for (at, binding) in bindings.enumerated() {
       byTenant[TenantID(org: binding.org)] = at
       byComponent[componentHash(binding.org)] = at
-      for slot in binding.channels.slots where binding.isBound {
+      for slot in binding.pinnedSlots where binding.isBound {
         regionsOfSlots[slot] = binding.region
       }
     }
@@ -63,17 +49,30 @@ public struct RingRegions: Hashable, Sendable {
     byTenant[TenantID(org: org)].map { bindings[$0] }
   }
 
-  /// The slots of a tenant's channels; nil: the whole ring.
-  public func slots(of tenant: TenantID) -> ChannelSlots? {
-    byTenant[tenant].map { bindings[$0].channels }
+  /// The binding of an org by the hash that stands for it in SLIM names.
+  public subscript(component hash: UInt64) -> RegionBinding? {
+    byComponent[hash].map { bindings[$0] }
+  }
+
+  /// Whether a tenant may use a channel whose id is in this slot.
+  public func admits(_ slot: UInt16, of tenant: TenantID) -> Bool {
+    byTenant[tenant].map { bindings[$0].admits(slot) } ?? true
   }
 
   /// The same for SLIM names, by their first component.
-  public func slots(ofComponent hash: UInt64) -> ChannelSlots? {
-    byComponent[hash].map { bindings[$0].channels }
+  public func admits(_ slot: UInt16, ofComponent hash: UInt64) -> Bool {
+    byComponent[hash].map { bindings[$0].admits(slot) } ?? true
   }
 
-  /// The slots of all these tenants' channels.
+  /// Returns the slot of a tenant's accounts, given the slot to which its name hashes.
+  public func accountSlot(of tenant: TenantID, hashed slot: UInt16) -> UInt16 {
+    byTenant[tenant].map { bindings[$0].servingSlot(for: slot) } ?? slot
+  }
+
+  /// Whether some tenant has substitutes, which versions before 0.5 would not look into.
+  public var hasSubstitutes: Bool { bindings.contains { $0.relocation != nil } }
+
+  /// The slots of all these tenants' channels before any relocation.
   public var channelSlots: [TenantID: ChannelSlots] { byTenant.mapValues { bindings[$0].channels } }
 
   /// The id of the channel `org/namespace/service`, or of a queue's log. A lane's log lies in its region's pool, also when the
@@ -85,7 +84,18 @@ public struct RingRegions: Hashable, Sendable {
     if name.namespace.isEmpty, let lane = QueueName(log: text)?.lane {
       return pool(of: lane)?.place(hashed) ?? hashed
     }
-    return slots(of: TenantID(org: name.org))?.place(hashed) ?? hashed
+    return self[name.org]?.locate(hashed) ?? hashed
+  }
+
+  /// The id by which accounts and grants name the channel. A relocation does not change it.
+  public func grantID(of name: ChannelName) -> ChannelID {
+    let hashed = ChannelID(family: .skytale, name: name.description)
+    return self[name.org]?.channels.place(hashed) ?? hashed
+  }
+
+  /// Every id under which the channel of a grant can be stored. A grant does not name the channel's tenant.
+  public func ids(ofGrantID id: ChannelID) -> [ChannelID] {
+    [id] + bindings.compactMap { $0.relocation?.substitutes[id.slot].map(id.moved(to:)) }
   }
 
   /// The names of the lanes of all pools, closed and retired ones too, ascending.
@@ -98,7 +108,7 @@ public struct RingRegions: Hashable, Sendable {
   public func pool(of lane: String) -> ChannelSlots? { pools[lane]?.channels }
 
   /// The number of slots that a map needs for these bindings and pools.
-  var slotCount: Int { rows.reduce(0) { max($0, Int($1.channels.slots.last!) + 1) } }
+  var slotCount: Int { rows.reduce(0) { max($0, Int($1.pinnedSlots.max() ?? 0) + 1) } }
 
   /// Whether this lane may be used: its region's pool is open, its tenant is neither bound nor being bound, and no other
   /// tenant's binding has taken its slot out of the region. False for a main queue.
@@ -120,15 +130,17 @@ public struct RingRegions: Hashable, Sendable {
 // The bindings in bytes:
 //
 //   varint bindings; each: counted org, region · varint prepared at · varint slots; each: u16
+//   · only if some binding has substitutes: its `Relocation`
 //
-// As a row of the metadata: u8 format (1) · the above · u32 CRC-32C of all before.
+// As a row of the metadata: u8 format (1, or 2 with substitutes) · the above · u32 CRC-32C of all before.
 extension RingRegions {
   private static let format: UInt8 = 1
+  private static let formatWithSubstitutes: UInt8 = 2
 
   /// The bindings on their own, with a checksum.
   public var encoded: [UInt8] {
     var out = ByteWriter()
-    out.append(RingRegions.format)
+    out.append(hasSubstitutes ? Self.formatWithSubstitutes : Self.format)
     write(to: &out)
     out.append(bigEndian: crc32c(out.array))
     return out.array
@@ -137,12 +149,16 @@ extension RingRegions {
   /// Throws when the bytes are damaged, or break a bound.
   public init(decoding bytes: [UInt8]) throws(RingCodecError) {
     self = try readChecked(bytes) { r in
-      guard try r.byte() == RingRegions.format else { throw RingCodecError.unknownFormat }
-      return try RingRegions(from: &r, slotCount: SlotSpace.slotCount)
+      let format = try r.byte()
+      let hasSubstitutes = format == Self.formatWithSubstitutes
+      guard format == Self.format || hasSubstitutes else { throw RingCodecError.unknownFormat }
+      return try RingRegions(
+        from: &r, slotCount: SlotSpace.slotCount, hasSubstitutes: hasSubstitutes)
     }
   }
 
   func write(to out: inout ByteWriter) {
+    let hasSubstitutes = hasSubstitutes
     out.append(varint: UInt64(rows.count))
     for binding in rows {
       out.append(countedUTF8: binding.org)
@@ -150,11 +166,12 @@ extension RingRegions {
       out.append(varint: binding.preparedAt)
       out.append(varint: UInt64(binding.channels.slots.count))
       for slot in binding.channels.slots { out.append(bigEndian: slot) }
+      if hasSubstitutes { Relocation.write(binding.relocation, to: &out) }
     }
   }
 
   /// Reads at least one binding; orgs and slots ascend.
-  init(from r: inout ByteReader, slotCount: Int) throws {
+  init(from r: inout ByteReader, slotCount: Int, hasSubstitutes: Bool) throws {
     var list: [RegionBinding] = []
     var left = Limits.regionSlots + Limits.pools * Limits.poolSlots
     for _ in 0..<(try r.varint(atMost: left)) {
@@ -174,11 +191,17 @@ extension RingRegions {
         list.last?.org.utf8.lexicographicallyPrecedes(org.utf8) ?? true
       else { throw RingCodecError.damaged }
       let channels = ChannelSlots(Set(slots), isFinal: preparedAt == 0)
-      list.append(
-        RegionBinding(org: org, region: region, channels: channels, preparedAt: preparedAt))
+      var binding = RegionBinding(
+        org: org, region: region, channels: channels, preparedAt: preparedAt)
+      if hasSubstitutes {
+        binding.relocation = try Relocation.read(of: slots, from: &r, slotCount: slotCount)
+      }
+      list.append(binding)
     }
     self.init(list)
-    guard !isEmpty, bindings.isEmpty || slotCount >= SlotSpace.hashSlotCount else {
+    guard !isEmpty, bindings.isEmpty || slotCount >= SlotSpace.hashSlotCount,
+      self.hasSubstitutes == hasSubstitutes
+    else {
       throw RingCodecError.damaged
     }
   }

@@ -48,9 +48,8 @@ extension Check {
       guard let names = loss.namesAtRisk else { continue }
       warn(
         "these names have replicas only in \(loss.region.name): \(names)",
-        loss.hasSharedPool
-          ? "upgrade every node to 0.4 or later, with cluster.private_slots on: the names then get replicas elsewhere"
-          : "they share a slot with a bound tenant: use other names, or unbind that tenant")
+        "upgrade every node to \(loss.hasSharedPool ? "0.4" : "0.5") or later, with cluster.private_slots on: "
+          + "the names then get replicas elsewhere")
     }
     guard ring.regions.count(where: \.hasLanes) >= 3 else { return found }
     let isStable = !ring.needsRegionPlan && ring.moving == 0

@@ -35,17 +35,48 @@ extension NodeEngine {
   public func isSealed(_ slot: UInt16) -> Bool { sealedSlots.contains(slot) }
 
   /// Whether all that was taken for a sealed slot is written (or refused) and answered.
-  public func slotIsQuiet(_ slot: UInt16) -> Bool {
+  public func slotIsQuiet(_ slot: UInt16) -> Bool { isQuiet { $0.slot == slot } }
+
+  private func isQuiet(_ isMeant: (Channel) -> Bool) -> Bool {
     // Writes that take back failed ones go before all else.
     guard undo.isEmpty, undoHeads.isEmpty else { return false }
-    return !loaded.contains { $0.slot == slot && !$0.isQuiescent }
+    return !loaded.contains { isMeant($0) && !$0.isQuiescent }
       && !lookups.values.contains {
         switch $0 {
         case .retry(let c, _), .producer(let c), .retention(let c), .group(let c, _, _, _):
-          c.slot == slot
+          isMeant(c)
         case .cursor: false
         }
       }
+  }
+
+  /// Whether all that was taken for these channels is written (or refused) and answered.
+  public func areQuiet(_ ids: Set<ChannelID>) -> Bool { isQuiet { ids.contains($0.ref.id) } }
+
+  /// Forgets quiet channels that the host no longer admits, and ends their subscribers.
+  public mutating func evict(_ ids: Set<ChannelID>, _ fault: Fault) {
+    for c in loaded.filter({ ids.contains($0.ref.id) }) {
+      invariant(c.isQuiescent, "\(c.ref.name) is evicted with publishes in hand")
+      for s in c.subscriptions { end(s.session, fault) }
+      c.phase = .broken(fault)
+      forget(c)
+    }
+  }
+
+  /// The host has written a slot that no channel uses yet: its log goes on at `next`, or where it stands when that is behind it.
+  public mutating func receiveCopy(in slot: UInt16, next: UInt64, base: UInt64) {
+    slotNext[Int(slot)] = max(slotNext[Int(slot)], next)
+    receiveLoss(slot: slot, base: base)
+  }
+
+  /// Adds to a write of the host's the entries of the slot's log that name the deletion of these channels. The host submits the
+  /// write before any later one of the engine.
+  public mutating func logDeletion(of ids: [ChannelID], into set: inout WriteSet) {
+    for id in ids {
+      set.put(
+        .slots, key: SlotRow.key(id.slot, slotNext[Int(id.slot)]), value: RecordKey.key(id, 0))
+      slotNext[Int(id.slot)] += 1
+    }
   }
 
   /// The slot is another node's: its channels are forgotten, their cursors end without a word to their sessions.

@@ -218,8 +218,9 @@ final class AdminCalls: @unchecked Sendable {
     }
     if let binding = node.regions.value[view.org], binding.isBound { out.region = binding.region }
     if let map = node.cluster?.map.value {
-      let shared: String? = out.region.isEmpty ? map.regions.regionsOfSlots[view.id.slot] : nil
-      out.pool = shared ?? map.regions.pooledSlots(among: map.nodes)[view.id.slot] ?? ""
+      let slot: UInt16 = map.slot(of: view.id)
+      let shared: String? = out.region.isEmpty ? map.regions.regionsOfSlots[slot] : nil
+      out.pool = shared ?? map.regions.pooledSlots(among: map.nodes)[slot] ?? ""
     }
     return out
   }

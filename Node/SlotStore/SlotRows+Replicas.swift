@@ -11,8 +11,6 @@ extension SlotRows {
     stateKinds + [StateKind.base, StateKind.producer], TokenRows.kinds
   )
 
-  private static let slotShift = UInt16(16 - Limits.slotBits)
-
   /// The slot that a row belongs to; nil: none, or it is on every node.
   @inline(__always)
   package static func slot(of table: Table, _ key: UnsafeRawBufferPointer) -> UInt16? {
@@ -27,8 +25,7 @@ extension SlotRows {
       guard key.count >= 3 else { return nil }
       let kinds = table == .state ? replicatedKinds.state : replicatedKinds.tokens
       guard unsafe kinds.contains(key[0]) else { return nil }
-      if table == .state { return unsafe SlotSpace.slot(ofKey: key[1...]) }
-      return unsafe (UInt16(key[1]) << 8 | UInt16(key[2])) >> slotShift
+      return unsafe SlotSpace.slot(ofKey: key[1...])
     case .meta, .registry: return nil
     }
   }
@@ -77,20 +74,18 @@ extension SlotRows {
     func range(_ table: Table, _ kind: [UInt8], _ slot: UInt16) -> SlotRange {
       table == .slots ? SlotRange(logOf: slot) : SlotRange(table, prefix: kind, slot: slot)
     }
-    func undecided(_ table: Table) -> [UInt16] {
-      asked.filter { !found.contains($0) && (table != .tokens || !SlotSpace.isPrivate($0)) }
-    }
+    func undecided() -> [UInt16] { asked.filter { !found.contains($0) } }
     func look(_ table: Table, _ kind: [UInt8]) throws(Fault) {
       do throws(Fault) { try skim(table, kind) } catch {
         guard error.code == .damaged else { throw error }
         // Damage in one slot must not keep the other slots from having copies.
-        for slot in undecided(table) {
+        for slot in undecided() {
           if try hasRows(range(table, kind, slot), in: store) { found.insert(slot) }
         }
       }
     }
     func skim(_ table: Table, _ kind: [UInt8]) throws(Fault) {
-      var left = undecided(table)[...]
+      var left = undecided()[...]
       while let first = left.first, let last = left.last {
         let from = range(table, kind, first).from
         let to = range(table, kind, last).to

@@ -47,8 +47,10 @@ package enum SlotRows {
   /// counted itself.
   package static func copied(_ slot: UInt16) -> [SlotRange] { all(slot).filter { !isUsage($0) } }
 
+  /// Nodes count under plain keys, so only its owner writes the usage in a private slot.
   private static func isUsage(_ range: SlotRange) -> Bool {
     range.table == .tokens && range.from.first == UsageRow.kind
+      && !SlotSpace.isPrivate(TokenRows.slot(ofKey: range.from))
   }
 
   // MARK: source

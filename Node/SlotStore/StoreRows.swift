@@ -4,11 +4,12 @@ package import Store
 
 /// Reads and writes of the store for engines, in rows.
 extension Store {
-  /// The rows that `Effect.load` wants.
-  package func stateRows(of channel: ChannelID) throws(Fault) -> [Row] {
+  /// The rows that `Effect.load` wants. `grantID`: the id by which grants name the channel, if that is another.
+  package func stateRows(of channel: ChannelID, grantID: ChannelID? = nil) throws(Fault) -> [Row] {
     var rows: [Row] = []
     for kind in StateKind.loaded {
-      rows += try self.rows(.state, prefix: StateKind.prefix(kind, channel))
+      let id = kind == StateKind.grant ? grantID ?? channel : channel
+      rows += try self.rows(.state, prefix: StateKind.prefix(kind, id))
     }
     return rows
   }

@@ -67,8 +67,10 @@ public struct LocalAdmission: Sendable {
 
   /// Whether the logs would have named the token's key or tenant, had it ended before their last read. The caller looks them up.
   /// Agents of peer clusters are left to their owner.
-  public func covers(_ claims: TokenClaims, at now: Now) -> Bool {
-    let slot = claims.tenant.slot
+  public func covers(_ claims: TokenClaims, homes: AccountHomes = AccountHomes(), at now: Now)
+    -> Bool
+  {
+    let slot = homes.slot(of: claims.tenant)
     guard Int(slot) < owners.count, unread[owners[Int(slot)]]?[slot] == nil,
       !claims.principal.isOfPeer, now.wall < .zero + .seconds(claims.expiresAt)
     else { return false }

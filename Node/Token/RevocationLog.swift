@@ -342,6 +342,9 @@ public struct RevocationLogs: Sendable {
   /// Nodes whose books were begun.
   public var nodes: [NodeID] { readings.keys.sorted() }
 
+  /// The entries that stand in the other nodes' logs.
+  public var remoteEntries: [RevocationEntry] { readings.values.flatMap(\.known.values) }
+
   /// True when any node's book has a notice on the subject that stands.
   public func stands(_ subject: RevocationEntry.Subject) -> Bool {
     own.stands(subject) || readings.values.contains { $0.known[subject] != nil }

@@ -52,11 +52,14 @@ extension TokenRows {
 
   /// The row of a restored key package, now used: the package may have been given out after the backup was taken. Or that of a
   /// tenant's limits, with its retention paused. nil: the row stays, as a last resort's does, which may be given out again.
-  public static func afterRestore(_ row: Row) -> Row? {
-    if row.key.first == RowKind.tenant { return pausingRetention(row) }
+  public static func afterRestore(_ stored: Row) -> Row? {
+    let row = Row(key: plainKey(stored.key), value: stored.value)
+    if row.key.first == RowKind.tenant {
+      return pausingRetention(row).map { Row(key: stored.key, value: $0.value) }
+    }
     guard case .putKeyPackage(_, _, let package)? = Mutation(row), package.state == .waiting else {
       return nil
     }
-    return Row(key: row.key, value: package.asUsed.rowValue)
+    return Row(key: stored.key, value: package.asUsed.rowValue)
   }
 }

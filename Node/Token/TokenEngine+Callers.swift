@@ -192,7 +192,7 @@ extension TokenEngine {
     return (name, id)
   }
 
-  /// The id of a tenant's channel, by its canonical name.
+  /// The id by which accounts and grants name a tenant's channel, by its canonical name.
   func id(of name: String, _ tenant: TenantID) -> ChannelID {
     let hashed = ChannelID(family: .skytale, name: name)
     return channelSlots[tenant]?.place(hashed) ?? hashed

@@ -2,20 +2,22 @@ public import Base
 
 // After a possible loss, accounts may lack revocations that other nodes remember.
 extension TokenEngine {
-  /// The slots that have accounts here.
-  public var slots: Set<UInt16> { Set(accounts.byID.keys.map(\.slot)) }
+  /// The slots that have accounts here, or copies of them.
+  public var slots: Set<UInt16> {
+    Set(accounts.byID.keys.map(homes.slot(of:))).union(pendingRows.keys)
+  }
 
   /// For each slot with accounts from before its `cutoff`, the time of the last dated change before it. A replica is a prefix of
   /// its slot's history, so no earlier revocation is lost. A nil cutoff leaves the slot out.
   public func lastChanges(before cutoff: (UInt16) -> Instant?) -> [UInt16: Instant] {
     var found: [UInt16: Instant] = [:]
     for (tenant, account) in accounts.byID {
-      guard let end = cutoff(tenant.slot), account.record.created < end else { continue }
+      let slot = homes.slot(of: tenant)
+      guard let end = cutoff(slot), account.record.created < end else { continue }
       // Revocations are left out: one that was reapplied has the time of that.
       let lastKey = account.keys.values.lazy.filter(\.isApiKey).map(\.created).filter { $0 < end }
         .max()
-      found[tenant.slot] = max(
-        found[tenant.slot] ?? .zero, account.record.created, lastKey ?? .zero)
+      found[slot] = max(found[slot] ?? .zero, account.record.created, lastKey ?? .zero)
     }
     return found
   }

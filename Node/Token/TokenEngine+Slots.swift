@@ -27,12 +27,38 @@ extension TokenEngine {
 
   /// Rows of tenants whose slots came here and who are not known, in any order: what table `tokens` has of them.
   public mutating func receiveRows(_ rows: [Row], at now: Now) {
-    damagedRows += accounts.load(rows, writer: settings.writer, at: now)
+    var valid: [Row] = []
+    for row in rows {
+      let slot = TokenRows.slot(ofKey: row.key)
+      let key = TokenRows.plainKey(row.key)
+      if TokenRows.tenant(ofKey: key).map(homes.slot(of:)) ?? slot == slot {
+        valid.append(Row(key: key, value: row.value))
+      } else if SlotSpace.isPrivate(slot) {
+        pendingRows[slot, default: []].append(row)
+      }
+    }
+    damagedRows += accounts.load(valid, writer: settings.writer, at: now)
   }
 
-  /// Forgets tenants whose slots went elsewhere. Their rows are the host's to delete.
-  public mutating func forget(where isGone: (TenantID) -> Bool) {
-    for tenant in accounts.byID.keys.filter(isGone) { accounts.forget(tenant) }
+  /// Takes the rows of a substitute here whose copy is complete. They are served once the account is relocated.
+  public mutating func receiveCopy(_ rows: [Row], in slot: UInt16) {
+    if !homes.relocated.values.contains(slot) { pendingRows[slot] = rows.isEmpty ? nil : rows }
+  }
+
+  /// Takes the homes of a newer map. An account that has changed its slot is forgotten, and loaded from its copy if that is here.
+  public mutating func receive(_ next: AccountHomes, at now: Now) {
+    let before = exchange(&homes, with: next)
+    for (tenant, slot) in next.relocated where before.relocated[tenant] != slot {
+      accounts.forget(tenant)
+      receiveRows(pendingRows.removeValue(forKey: slot) ?? [], at: now)
+    }
+  }
+
+  /// Forgets the tenants of slots that went elsewhere. Their rows are the host's to delete.
+  public mutating func forget(slots: Set<UInt16>) {
+    let gone = accounts.byID.keys.filter { slots.contains(homes.slot(of: $0)) }
+    for tenant in gone { accounts.forget(tenant) }
+    pendingRows = pendingRows.filter { !slots.contains($0.key) }
   }
 
   /// A change of one of these tenants is being written or waits: its slot cannot be handed over yet.
@@ -46,7 +72,7 @@ extension TokenEngine {
 }
 
 extension TenantID {
-  /// The slot in a ring of `1 << Limits.slotBits` slots.
+  /// The hash slot in a ring of `1 << Limits.slotBits` slots. `AccountHomes` has the slot of the accounts.
   public var slot: UInt16 { UInt16(truncatingIfNeeded: value >> UInt64(64 - Limits.slotBits)) }
 }
 
@@ -55,7 +81,7 @@ public enum TokenRows {
   /// The first byte of keys that stand with a tenant's slot.
   public static let kinds = (RowKind.ofTenant + [RowKind.tenant, UsageRow.kind]).sorted()
 
-  /// nil: not a row of a tenant.
+  /// nil: not the plain key of a tenant's row.
   public static func tenant(ofKey key: [UInt8]) -> TenantID? {
     guard key.count >= 9 else { return nil }
     return TenantID(UInt64(bigEndianBytes: key[1..<9]))
@@ -92,15 +118,11 @@ public enum TokenRows {
 
   /// Keys of everything that tenants of a slot have, usage too: from the first on, before the second; in the order of keys.
   public static func ranges(_ slot: UInt16) -> [(from: [UInt8], to: [UInt8])] {
-    if SlotSpace.isPrivate(slot) { return [] }
-    let shift = UInt64(64 - Limits.slotBits)
-    let first = UInt64(slot) << shift
-    let next = first &+ (1 << shift)
-    let isLast = slot == UInt16((1 << Limits.slotBits) - 1)
+    let isLast = Int(slot) == SlotSpace.slotCount - 1
     return kinds.map { kind in
       (
-        from: [kind] + bigEndianBytes(first),
-        to: isLast ? [kind + 1] : [kind] + bigEndianBytes(next)
+        from: [kind] + bigEndianBytes(SlotSpace.move(0, to: slot)),
+        to: isLast ? [kind + 1] : [kind] + bigEndianBytes(SlotSpace.move(0, to: slot + 1))
       )
     }
   }

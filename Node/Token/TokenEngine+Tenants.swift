@@ -25,6 +25,10 @@ extension TokenEngine {
     guard isOrgName(org) else {
       throw Fault(.badRequest, "a tenant's name is 1 to 63 of a-z, 0-9 and -")
     }
+    // XXH64 can be inverted, so a name could be made up whose rows would lie in a private slot.
+    if SlotSpace.isPrivate(SlotSpace.slot(of: TenantID(org: org).value)) {
+      throw Fault(.badRequest, "the hash of this tenant's name is reserved")
+    }
     var (change, tenant) = try openAccount(org, keepsChannels: keepsChannels, at: now)
     let id = tenant.id
     change.effects.append(caller.audit("tenant.create", org, from: nil, to: tenant))

@@ -13,6 +13,9 @@ public struct TokenEngine {
   var signingKeys: SigningKeySet
   /// The slots of the channels of tenants that were bound to a region.
   var channelSlots: [TenantID: ChannelSlots] = [:]
+  public internal(set) var homes: AccountHomes
+  /// The rows in substitutes here whose accounts are not relocated yet, by slot.
+  var pendingRows: [UInt16: [Row]] = [:]
   var failures = FailureCounts()
   var parked = ParkedCalls()
   /// The node's policies and bans. The host sets them after each change.
@@ -29,10 +32,14 @@ public struct TokenEngine {
   private var queued = 0
 
   /// `rows`: all of table `tokens`.
-  public init(rows: [Row], settings: TokenSettings, keys: SigningKeySet, at now: Now) {
+  public init(
+    rows: [Row], homes: AccountHomes = AccountHomes(), settings: TokenSettings,
+    keys: SigningKeySet, at now: Now
+  ) {
     self.settings = settings
+    self.homes = homes
     signingKeys = keys
-    damagedRows = accounts.load(rows, writer: settings.writer, at: now)
+    receiveRows(rows, at: now)
   }
 
   // MARK: input
@@ -261,6 +268,12 @@ public struct TokenEngine {
       case .change(let change):
         if change.mutations.isEmpty { return }
         guard let locked else { invariantFailure("a change was decided without a lock") }
+        var set = WriteSet()
+        for mutation in change.mutations { mutation.write(into: &set) }
+        if homes.changesFrozen(set) {
+          for entry in sweep.retries { accounts.due.push(entry) }
+          throw Fault(.unavailable, "a tenant's accounts move to another slot: try again")
+        }
         lastTicket += 1
         switch locked {
         case .all: exclusive = true
@@ -268,9 +281,7 @@ public struct TokenEngine {
         }
         inFlight[lastTicket] = InFlight(
           change: change, lock: locked, token: job.token, sweep: sweep)
-        var set = WriteSet()
-        for mutation in change.mutations { mutation.write(into: &set) }
-        effects.append(.write(ticket: lastTicket, set))
+        effects.append(.write(ticket: lastTicket, homes.stored(set)))
       }
     } catch {
       if let token = job.token { effects.append(.reply(token: token, .failure(error))) }

@@ -63,11 +63,15 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     var rows: [Row] = []
     try unsafe node.store.scan(.tokens, from: [], to: [0xff, 0xff]) { key, value in
       let key: [UInt8] = unsafe [UInt8](key)
-      if !CallUsageRow.isKey(key) { unsafe rows.append(Row(key: key, value: [UInt8](value))) }
+      if !CallUsageRow.isKey(TokenRows.plainKey(key)) {
+        unsafe rows.append(Row(key: key, value: [UInt8](value)))
+      }
       return true
     }
     let settings = node.settings.tokenSettings
-    engine = TokenEngine(rows: rows, settings: settings, keys: keys, at: node.clock.read())
+    engine = TokenEngine(
+      rows: rows, homes: AccountHomes(node.regions.value), settings: settings, keys: keys,
+      at: node.clock.read())
     engine.receiveChannelSlots(node.regions.value.channelSlots)
     if engine.damagedRows > 0 {
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
@@ -353,8 +357,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
         let tenant = asked.request.tenant(changedBefore: result)
       {
         // The accounts here are stale if the slot has a new owner.
+        let slot = homes.slot(of: tenant)
         return hold(
-          [token: result], [tenant.slot], quorum, after: TokenRows.barrier(tenant.slot),
+          [token: result], [slot], quorum, after: TokenRows.barrier(slot),
           doubt: "the answer cannot be confirmed")
       }
       waiting.removeValue(forKey: token)?.reply(result)
@@ -426,20 +431,11 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     }
   }
 
-  /// Tells the shards that a grant's row was written, or deleted.
-  func changeGrant(_ channel: ChannelID, _ tenant: TenantID, granted: Bool) {
-    let shard = plane.shards[Int(channel.slot) % node.shardCount]
-    shard.loop.post {
-      shard.engine.receiveGrant(channel, tenant: tenant, granted: granted, at: shard.loop.now)
-      shard.runEffects()
-    }
-    plane.eachShard { $0.slim.receiveGrant(channel, tenant, granted: granted) }
-  }
-
   // MARK: deleted tenants
 
   /// The accounts, to read. On loop 0.
   var accounts: TokenEngine { engine }
+  var homes: AccountHomes { engine.homes }
 
   func receiveErased(channels: Int, of tenant: TenantID) {
     engine.receiveErased(channels: channels, of: tenant)
@@ -484,7 +480,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
         let counts = shard.usageMeter.take(from: shard.engine, at: shard.loop.now)
         loop.post { [self] in
           for count in counts {
-            if let cluster, !cluster.owns(count.tenant) {
+            if let cluster, cluster.usage.needsReport(for: count.tenant) {
               cluster.usage.report(count)
               continue
             }
@@ -553,7 +549,24 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   }
 
   /// Takes the bindings of a newer map. On loop 0.
-  package func receive(_ regions: RingRegions) { engine.receiveChannelSlots(regions.channelSlots) }
+  package func receive(_ regions: RingRegions) {
+    engine.receiveChannelSlots(regions.channelSlots)
+    let next = AccountHomes(regions)
+    if next == homes { return }
+    let moved = next.relocated.filter { homes.relocated[$0.key] != $0.value }
+    // Under the new slot, so that its arrival at this node keeps the entries.
+    for (tenant, slot) in moved {
+      cluster?.revocations.logDeparted(slot, revocationEntries { $0 == tenant })
+    }
+    release { moved[$0] != nil }
+    engine.receive(next, at: loop.now)
+    cluster?.revocations.repeatWithdrawals()
+    for (tenant, slot) in moved where knows(tenant) {
+      receiveLoaded([tenant], in: slot, after: nil)
+    }
+  }
+
+  func receiveCopy(_ rows: [Row], in slot: UInt16) { engine.receiveCopy(rows, in: slot) }
 
   func receive(_ board: RightsBoard) { engine.rightsBoard = board }
 
@@ -561,8 +574,12 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// A slot came here, and table `tokens` has these rows of it (`TokenRows.ranges`). On loop 0.
   func receiveArrived(_ slot: UInt16, _ rows: [Row], after loss: SlotLossRow?) {
-    let tenants = Set(rows.compactMap { TokenRows.tenant(ofKey: $0.key) })
     engine.receiveRows(rows, at: loop.now)
+    let tenants = Set(rows.compactMap { TokenRows.tenant(ofKey: TokenRows.plainKey($0.key)) })
+    receiveLoaded(tenants.filter { homes.slot(of: $0) == slot }, in: slot, after: loss)
+  }
+
+  private func receiveLoaded(_ tenants: Set<TenantID>, in slot: UInt16, after loss: SlotLossRow?) {
     rights.scheduleReview()
     // This node says from now on whether these tenants are over their quota.
     active.formUnion(tenants)
@@ -572,40 +589,29 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// These slots are another node's now: their accounts are forgotten, their rows are the caller's to delete.
   func receiveDeparted(_ slots: Set<UInt16>) {
+    let homes = homes
     for slot in slots {
-      let said = revocationEntries { $0.slot == slot }
-      cluster?.revocations.logDeparted(slot, said)
+      cluster?.revocations.logDeparted(slot, revocationEntries { homes.slot(of: $0) == slot })
     }
-    engine.forget { slots.contains($0.slot) }
-    cluster?.review.receiveDeparted(slots)
-    active = active.filter { !slots.contains($0.slot) }
-    slow = slow.filter { !slots.contains($0.slot) }
-    engine.releaseParked(about: { slots.contains($0.slot) }, into: &effects)
+    forgetReplicas(slots)
+    release { slots.contains(homes.slot(of: $0)) }
+  }
+
+  private func release(where isGone: (TenantID) -> Bool) {
+    active = active.filter { !isGone($0) }
+    slow = slow.filter { !isGone($0) }
+    engine.releaseParked(about: isGone, into: &effects)
     runEffects()
   }
 
   /// The rows of these slots are copies of other nodes' accounts: nobody is served by them. Before the node serves.
   package func forgetReplicas(_ slots: Set<UInt16>) {
-    engine.forget { slots.contains($0.slot) }
+    engine.forget(slots: slots)
     cluster?.review.receiveDeparted(slots)
   }
 
   /// Something is being written for tenants of this slot: the rows are not its last yet.
   package func isChanging(_ slot: UInt16) -> Bool {
-    unconfirmed[slot] != nil || engine.isChanging { $0.slot == slot }
-  }
-}
-
-/// Waits for every shard's counts. On loop 0 only.
-private final class UsageGathering: @unchecked Sendable {
-  private var left: Int
-  private let done: () -> Void
-  init(shards: Int, _ done: @escaping () -> Void) {
-    left = shards
-    self.done = done
-  }
-  func receive() {
-    left -= 1
-    if left == 0 { done() }
+    unconfirmed[slot] != nil || engine.isChanging { homes.slot(of: $0) == slot }
   }
 }

@@ -15,8 +15,9 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
     _ tenant: TenantID, _ refuse: @escaping (Fault) -> Void, _ work: @escaping () -> Void
   ) {
     let ask = TokenAsk(refuse: refuse, work: work)
-    if held[tenant.slot] == nil { return tokens.review.hold(ask, for: tenant.slot) }
-    if held[tenant.slot]?.hold(ask, bytes: 0) != true { refuse(Self.moves) }
+    let slot = tokens.slot(of: tenant)
+    if held[slot] == nil { return tokens.review.hold(ask, for: tenant) }
+    if held[slot]?.hold(ask, bytes: 0) != true { refuse(Self.moves) }
   }
 
   private static let moves = Fault(.unavailable, "the tenant moves to another node")
@@ -38,7 +39,8 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
   ) {
     guard held[slot]?.serial == serial else { return }
     if !tokenHost.isChanging(slot), !tokens.usage.isCountingUsage,
-      !tokenHost.callUsage.isWriting(to: slot)
+      !tokenHost.callUsage.isWriting(to: slot), !tokens.relocations.isWriting(to: slot),
+      !tokens.substitutes.isWriting(to: slot)
     {
       return done()
     }
@@ -78,12 +80,8 @@ final class AccountHolds: AccountsPart, SlotAccounts, @unchecked Sendable {
 
   /// Parts with the accounts of slots that others have by now.
   func keepAccounts(owning: (UInt16) -> Bool) {
-    var departed: Set<UInt16> = []
     // Slots without accounts have nothing to part with.
-    _ = tokenHost.revocationEntries { tenant in
-      if !owning(tenant.slot) { departed.insert(tenant.slot) }
-      return false
-    }
+    let departed = tokenHost.accounts.slots.filter { !owning($0) }
     if !departed.isEmpty { tokenHost.receiveDeparted(departed) }
   }
 

@@ -14,8 +14,12 @@ final class AdmissionHost: AccountsPart, @unchecked Sendable {
     let region = map.node(host.own)?.region ?? host.settings.region
     let elsewhere = map.nodes.filter { !$0.region.isEmpty && $0.region != region }
     far = region.isEmpty ? [] : Set(elsewhere.map(\.id))
-    admission.receive(
-      owners: (0..<map.hashSlotCount).map { map.owner(of: UInt16($0)) }, at: loop.now.monotonic)
+    var owners = (0..<map.slotCount).map { map.owner(of: UInt16($0)) }
+    // A substitute's owner lists the revocations of the tenant only after the move, so its log must be read again then.
+    for relocation in map.regions.bindings.compactMap(\.relocation) where !relocation.hasMoved {
+      for slot in relocation.substitutes.values { owners[Int(slot)] = .none }
+    }
+    admission.receive(owners: owners, at: loop.now.monotonic)
   }
 
   /// Reads the logs of the nodes that have got slots.
@@ -39,7 +43,7 @@ final class AdmissionHost: AccountsPart, @unchecked Sendable {
   /// Whether the revocation logs suffice for the token while its owner does not answer.
   func covers(_ claims: TokenClaims) -> Bool {
     loop.assertCurrent()
-    return !far.isEmpty && admission.covers(claims, at: loop.now)
+    return !far.isEmpty && admission.covers(claims, homes: tokenHost.homes, at: loop.now)
   }
 
   /// Whether a stream with the token opens before its owner has answered.

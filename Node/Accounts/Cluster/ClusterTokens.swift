@@ -34,6 +34,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   package private(set) var signing: SigningKeyHost!
   private(set) lazy var rights: RightsExchange = RightsExchange(self)
   private(set) lazy var review = LossReviewHost(self)
+  private(set) lazy var relocations: RelocationSource = RelocationSource(self)
+  private(set) lazy var substitutes: SubstituteHost = SubstituteHost(self)
 
   init(_ tokenHost: TokenHost, _ host: ClusterHost) {
     self.tokenHost = tokenHost
@@ -62,6 +64,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
       tokens.tokenHost.losses.confirmHere { reply($0.map { .failure($0) } ?? .success([])) }
     }
     rights.serve()
+    relocations.serve()
+    substitutes.serve()
     serve(.token) { $0.serveToken($2, $3) }
     for wire in RevocationWire.allCases {
       serve(wire.readMethod) { $0.revocations.serveLog($2, wire, from: $1, $3) }
@@ -136,11 +140,12 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     return others.filter { map.load(of: $0).owned > 0 } + [host.own]
   }
   var links: LinkHost { host.links }
-  func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: tenant.slot) }
+  func slot(of tenant: TenantID) -> UInt16 { tokenHost.homes.slot(of: tenant) }
+  func owner(_ tenant: TenantID) -> NodeID { links.home.routes.owner(of: slot(of: tenant)) }
   func owns(_ tenant: TenantID) -> Bool { owner(tenant) == host.own }
   private func route(_ tenant: TenantID) -> SlotRoute {
-    let route = links.home.routes.route(of: tenant.slot, for: .accounts)
-    return route == .here && review.blocks(tenant.slot) ? .held : route
+    let route = links.home.routes.route(of: slot(of: tenant), for: .accounts)
+    return route == .here && review.holds(tenant) ? .held : route
   }
 
   /// Whether the tenant's accounts are loaded here, and are the valid ones.
@@ -404,7 +409,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   /// Refuses a withdrawal that could miss accounts: each node must serve all slots that the asker's map gives it.
   private func gap(in request: TokenRequest, by revision: UInt64) -> Fault? {
     guard case .trust(.withdrawGrants) = request.action else { return nil }
-    let isServed = (0..<UInt16(1 << Limits.slotBits)).allSatisfy {
+    let isServed = (0..<UInt16(clamping: map.slotCount)).allSatisfy {
       host.byMap($0) != host.own || links.home.routes.route(of: $0, for: .accounts) == .here
     }
     return isServed && !review.blocksAccounts && revision == map.revision

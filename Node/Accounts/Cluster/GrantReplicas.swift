@@ -120,7 +120,8 @@ final class GrantReplicas: AccountsPart, @unchecked Sendable {
       guard case .granted(let channel, let tenant, _) = line.revocation else { continue }
       let key = GrantKey(channel: channel, tenant: tenant)
       let isOwn = tokenHost.accounts.grantor(of: channel, to: tenant).map {
-        host.byMap($0.slot) == host.own && !tokens.review.blocks($0.slot)
+        let slot = tokens.slot(of: $0)
+        return host.byMap(slot) == host.own && !tokens.review.blocks(slot)
       }
       if isOwn != true, !isListed(key) { keep(key, "", granted: false) }
     }

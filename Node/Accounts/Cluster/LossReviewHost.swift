@@ -14,15 +14,21 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
   private var unelected: Set<UInt16> = []
   /// Blocked slots with accounts, whose entries the revocation log gets when they are served.
   private var unlisted: Set<UInt16> = []
-  /// Requests about blocked slots, oldest first.
-  private var waiting: [(slot: UInt16, deadline: Instant, ask: TokenAsk)] = []
+  /// Requests about blocked accounts, oldest first.
+  private var waiting: [(tenant: TenantID, deadline: Instant, ask: TokenAsk)] = []
   /// What was decided here since the loss: a late answer about it is out of date.
   private var decided: Set<RevocationEntry.Subject> = []
   private var isPolling = false
 
   private static let recovering = Fault(.unavailable, "the tenant's slot is recovering")
+  private static let frozen = Fault(.unavailable, "the tenant moves to another slot")
 
   func blocks(_ slot: UInt16) -> Bool { unelected.contains(slot) || reviews.blocks(slot) }
+
+  /// Whether requests about the tenant wait: its slot is blocked, or its relocation has frozen it.
+  func holds(_ tenant: TenantID) -> Bool {
+    blocks(tokens.slot(of: tenant)) || tokenHost.homes.frozen.contains(tenant)
+  }
 
   /// Whether any accounts that the map gives to this node are blocked.
   var blocksAccounts: Bool { unlisted.contains { host.byMap($0) == host.own } }
@@ -74,10 +80,10 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
     }
   }
 
-  /// Keeps a request until its slot is served, for `Limits.publishHoldSeconds` at most.
-  func hold(_ ask: TokenAsk, for slot: UInt16) {
+  /// Keeps a request until its tenant is served, for `Limits.publishHoldSeconds` at most.
+  func hold(_ ask: TokenAsk, for tenant: TenantID) {
     guard waiting.count < Limits.moveHeldMessages else { return ask.refuse(Self.recovering) }
-    waiting.append((slot, loop.now.monotonic + .seconds(Int64(Limits.publishHoldSeconds)), ask))
+    waiting.append((tenant, loop.now.monotonic + .seconds(Int64(Limits.publishHoldSeconds)), ask))
     poll()
   }
 
@@ -133,7 +139,11 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
     let requests = tokenHost.accounts.endings(current, wall: loop.now.wall)
       .map { TokenRequest(.admin(actor: TokenHost.restorer), $0) }
       .filter {
-        if case .tenant(let tenant) = $0.subject { slots.contains(tenant.slot) } else { false }
+        if case .tenant(let tenant) = $0.subject {
+          slots.contains(tokens.slot(of: tenant))
+        } else {
+          false
+        }
       }
     if !requests.isEmpty {
       node.log.warn("reapplying revocations after a possible loss", ["count": .of(requests.count)])
@@ -158,10 +168,10 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
     if !served.isEmpty { tokens.revocations.logArrived(served) }
     tokens.revocations.openLogIfDue()
     for one in exchange(&waiting, with: []) {
-      if !blocks(one.slot) || tokens.links.home.routes.owner(of: one.slot) != host.own {
+      if !holds(one.tenant) || !tokens.owns(one.tenant) {
         one.ask.work()
       } else if one.deadline <= loop.now.monotonic {
-        one.ask.refuse(Self.recovering)
+        one.ask.refuse(blocks(tokens.slot(of: one.tenant)) ? Self.recovering : Self.frozen)
       } else {
         waiting.append(one)
       }

@@ -88,7 +88,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     let isKnown = map.version > 0
     func revocationEntries(blocked: Bool) -> [RevocationEntry] {
       tokenHost.revocationEntries {
-        (!isKnown || host.byMap($0.slot) == host.own) && tokens.review.blocks($0.slot) == blocked
+        let slot = tokens.slot(of: $0)
+        return (!isKnown || host.byMap(slot) == host.own) && tokens.review.blocks(slot) == blocked
       }
     }
     let ended = revocationEntries(blocked: true).filter {
@@ -307,15 +308,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       guard line.stands else { return }
       tokenHost.rights.receive(tenant, state, created: created)
       if state == .active { plane.eachShard { $0.ended.recreated[tenant] = created } }
-      tokenHost.submitHere(
-        TokenRequest(
-          .admin(actor: "cluster"),
-          .dropGrantee(tenant, before: state == .deleted ? nil : created))
-      ) { [node] result in
-        if case .failure(let fault) = result {
-          node.log.error("cannot remove the grants of a deleted tenant", ["why": .of(fault)])
-        }
-      }
+      withdrawGrants(to: tenant, state, created: created)
     case .granted(let channel, let tenant, let org):
       tokens.grantRows.keep(GrantKey(channel: channel, tenant: tenant), org, granted: line.stands)
     case .slow(let tenant):
@@ -324,11 +317,28 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     }
   }
 
+  private func withdrawGrants(to tenant: TenantID, _ state: TenantState, created: Instant) {
+    let action = TokenAction.dropGrantee(tenant, before: state == .deleted ? nil : created)
+    tokenHost.submitHere(TokenRequest(.admin(actor: "cluster"), action)) { [node] result in
+      if case .failure(let fault) = result {
+        node.log.error("cannot remove the grants of a deleted tenant", ["why": .of(fault)])
+      }
+    }
+  }
+
   // MARK: accounts that move
+
+  /// Withdraws the grants to deleted tenants once more. A frozen account has refused that, here or at its last owner.
+  func repeatWithdrawals() {
+    let known = board.remoteEntries + tokenHost.revocationEntries { _ in true }
+    for case .tenant(let tenant, let state, let created) in known {
+      withdrawGrants(to: tenant, state, created: created)
+    }
+  }
 
   /// The accounts of tenants of these slots came here.
   func logArrived(_ slots: Set<UInt16>) {
-    let revocationEntries = tokenHost.revocationEntries { slots.contains($0.slot) }
+    let revocationEntries = tokenHost.revocationEntries { slots.contains(tokens.slot(of: $0)) }
     let standing = Set(revocationEntries.map(\.subject))
     for slot in slots {
       // The slot was here a moment ago: notices that no longer stand ended elsewhere meanwhile.
@@ -389,7 +399,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// Withdraws this node's entries on the tenants of slots that it has lost. They hold here until the new owners' logs are read.
   func withdrawFenced(_ slots: Set<UInt16>) {
-    let said = tokenHost.revocationEntries { slots.contains($0.slot) }
+    let said = tokenHost.revocationEntries { slots.contains(tokens.slot(of: $0)) }
     if said.isEmpty { return }
     for revocation in said where board.say(revocation, stands: false) { schedulePush() }
     loop.schedule(after: Self.parting) { [self] in

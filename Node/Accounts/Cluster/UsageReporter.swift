@@ -22,6 +22,13 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
 
   func forget(_ tenant: TenantID) { reports = reports.filter { $0.key.tenant != tenant } }
 
+  /// Whether a shard's counts miss the tenant's slot.
+  /// Shards write under plain keys, so a relocated tenant's node reports to itself.
+  func needsReport(for tenant: TenantID) -> Bool {
+    !tokens.owns(tenant) || SlotSpace.isPrivate(tokens.slot(of: tenant))
+      || tokenHost.homes.frozen.contains(tenant)
+  }
+
   func report(_ count: UsageDelta) { note(count.total) }
 
   private func note(_ report: UsageReport) {
@@ -49,7 +56,7 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
     var byNode: [NodeID: [UsageReport]] = [:]
     for report in reports.values {
       let to = tokens.owner(report.tenant)
-      if to == host.own {
+      if !needsReport(for: report.tenant) {
         // The row of this count is here already.
         reports[UsageKey(report)] = nil
       } else if to != .none, !reporting.contains(to) {
@@ -80,13 +87,17 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
     guard let list = try? UsageReport.decode(bytes) else {
       return reply(.failure(Fault(.badRequest)))
     }
-    guard list.allSatisfy({ tokens.owns($0.tenant) && tokens.holds.held[$0.tenant.slot] == nil })
-    else {
+    guard list.allSatisfy({ acceptsUsage(of: $0.tenant) }) else {
       return reply(.failure(Fault(.unavailable, "a tenant is not this node's")))
     }
     usageQueue.append(
       UsageCall(reports: list.filter { !tokenHost.accounts.isDeleted($0.tenant) }, reply: reply))
     if !isCountingUsage { countNext() }
+  }
+
+  private func acceptsUsage(of tenant: TenantID) -> Bool {
+    tokens.owns(tenant) && tokens.holds.held[tokens.slot(of: tenant)] == nil
+      && !tokenHost.homes.frozen.contains(tenant)
   }
 
   /// One call after the other: each looks at the rows that the one before it wrote.
@@ -97,13 +108,14 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
     }
     isCountingUsage = true
     let call = usageQueue.removeFirst()
-    node.store.read { [self] store in
+    node.store.read { [self, homes = tokenHost.homes] store in
       let found = Result { () throws(Fault) -> ([UsageReport], WriteSet) in
         var rises: [UsageReport] = []
         var set = WriteSet()
         for report in call.reports {
           let key = UsageRow.key(tenant: report.tenant, day: report.day, writer: report.writer)
-          let old = try store.get(.tokens, key: key).flatMap { UsageReport(row: key, $0) }
+          let stored = homes.storedKey(key)
+          let old = try store.get(.tokens, key: stored).flatMap { UsageReport(row: key, $0) }
           guard report.messages > old?.messages ?? 0 || report.bytes > old?.bytes ?? 0 else {
             continue
           }
@@ -112,7 +124,7 @@ final class UsageReporter: AccountsPart, @unchecked Sendable {
           rise.bytes -= min(rise.bytes, old?.bytes ?? 0)
           rises.append(rise)
           set.put(
-            .tokens, key: key,
+            .tokens, key: stored,
             value: UsageRow.value(messages: report.messages, bytes: report.bytes, tokens: 0))
         }
         return (rises, set)

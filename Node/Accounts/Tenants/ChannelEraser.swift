@@ -153,6 +153,10 @@ final class ChannelEraser: Sendable {
     tokenHost.cluster?.usage.forget(tenant)
     var set = WriteSet()
     TokenRows.deleteUsage(of: tenant, into: &set)
+    // A relocated tenant has usage in its private slot, and under the plain keys by which shards count.
+    if tokenHost.homes.relocated[tenant] != nil {
+      set.append(operations: tokenHost.homes.stored(set).bytes)
+    }
     tokenHost.callReporter.forget(tenant, into: &set)
     // The sync covers the channels' deletions too: a power cut must not bring them back once the name is free.
     node.store.submit(set, synced: true, reclaims: true) { [self] result in

@@ -3,6 +3,7 @@ import DataPlane
 import Engine
 import NodeCore
 import SlotStore
+import Token
 
 /// Scans the heads of the channels that this node owns: their sums correct the `StorageLedger`, and channels that retention may
 /// shorten are loaded, since an engine sweeps only those in memory. The shards hear of their queues. On loop 0.
@@ -35,6 +36,7 @@ final class StorageScanner: @unchecked Sendable {
   private var rules: [OrgHash: OrgRetention] = [:]
   /// The slots that the last scan took for this node's; nil: the next scan is urgent.
   private var scanned: [UInt16]?
+  private var relocatedCount = 0
   private var isScanning = false
   /// No scan has yet covered all slots that the ring gives this node.
   private var isStarting = true
@@ -63,6 +65,9 @@ final class StorageScanner: @unchecked Sendable {
     let routes = tokenHost.plane.links?.routes
     // Not by the map's revision: a slot that fails over is opened some time after the map.
     let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
+    // A tenant's queues arrive in its substitutes when it moves there.
+    let relocated = tokenHost.homes.relocated.count
+    if exchange(&relocatedCount, with: relocated) != relocated { scanned = nil }
     let isUrgent = scanned != owned
     if !isScanning, !isUrgent { endStartIfCovered() }
     guard !isScanning,
@@ -129,9 +134,11 @@ final class StorageScanner: @unchecked Sendable {
     }
     var found = Scan()
     if sizes.isEmpty { return found }
+    let regions = routes?.map?.regions ?? RingRegions()
     try unsafe store.scan(.state, from: [StateKind.name], to: [StateKind.name + 1], bulk: true) {
       key, value in
-      guard let (id, name, family) = unsafe ChannelInventory.name(key, value), let size = sizes[id]
+      guard let (id, name, family) = unsafe ChannelInventory.name(key, value), let size = sizes[id],
+        !ChannelInventory.isSpare(id, name, family, by: regions)
       else { return true }
       let org = ChannelRef.orgHash(of: name, family)
       found.stored[org, default: 0] &+= Int64(size.bytes)
@@ -178,7 +185,7 @@ final class StorageScanner: @unchecked Sendable {
 extension Shard {
   fileprivate func applyRetention(to name: String, _ id: ChannelID) {
     guard !isSealed, far.map({ $0.routes.route(of: id.slot, for: .sessions) == .here }) != false,
-      let channel = channel(named: name), channel.id == id
+      let channel = channel(named: name), channel.id == id, admits(channel)
     else { return }
     engine.receiveRetention(channel, at: loop.now)
     runEffects()

@@ -105,7 +105,7 @@ package final class TenantEraser: @unchecked Sendable {
       revision: map?.revision ?? 0)
     // A failover undoes a deletion that has no quorum, and the tenant would come back without its channels.
     guard let quorum = node.awaitedQuorum else { return ask(tenant, after: "") }
-    quorum.confirm([tenant.slot], at: tokenHost.lastWrite) { [self] fault in
+    quorum.confirm([tokenHost.homes.slot(of: tenant)], at: tokenHost.lastWrite) { [self] fault in
       loop.post { [self] in
         if let fault { fail(tenant, fault) } else { ask(tenant, after: "") }
       }

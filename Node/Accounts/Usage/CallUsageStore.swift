@@ -67,14 +67,15 @@ package final class CallUsageStore: @unchecked Sendable {
     guard reports.count < Self.mostReports else {
       return done(Fault(.unavailable, "too many reports of usage wait for the disk"))
     }
-    reports.append(Report(rows: rows, slots: Set(accounts.map(\.slot)), done: done))
+    reports.append(
+      Report(rows: rows, slots: Set(accounts.map(tokenHost.homes.slot(of:))), done: done))
     if reports.count == 1 { writeNext() }
   }
 
   private func writeNext() {
     guard let report = reports.first else { return }
-    node.readRepairing { store throws(Fault) in
-      try report.rows.map { row throws(Fault) in try Self.newer(row, in: store) }
+    node.readRepairing { [homes = tokenHost.homes] store throws(Fault) in
+      try report.rows.map { row throws(Fault) in try Self.newer(row, homes, in: store) }
     } then: { [self] _, result in
       loop.post { [self] in
         switch result {
@@ -86,9 +87,12 @@ package final class CallUsageStore: @unchecked Sendable {
   }
 
   /// A report that has timed out may arrive after a later one.
-  private static func newer(_ row: Row, in store: Store) throws(Fault) -> Row {
+  private static func newer(_ row: Row, _ homes: AccountHomes, in store: Store) throws(Fault) -> Row
+  {
     func calls(_ value: [UInt8]) -> UInt64 { (try? AdminCallUsage(decoding: value))?.calls ?? 0 }
-    guard let stored = try store.get(.tokens, key: row.key), calls(stored) > calls(row.value) else {
+    guard let stored = try store.get(.tokens, key: homes.storedKey(row.key)),
+      calls(stored) > calls(row.value)
+    else {
       return row
     }
     return Row(key: row.key, value: stored)
@@ -103,8 +107,8 @@ package final class CallUsageStore: @unchecked Sendable {
         return
       }
       guard exists(account) else { continue }
-      set.put(.tokens, key: row.key, value: row.value)
-      slots.insert(account.slot)
+      set.put(.tokens, key: tokenHost.homes.storedKey(row.key), value: row.value)
+      slots.insert(tokenHost.homes.slot(of: account))
     }
     guard !set.isEmpty else {
       finishWrite()?.done(nil)
@@ -170,8 +174,8 @@ package final class CallUsageStore: @unchecked Sendable {
       return reply(.failure(Fault(.notFound, "no tenant or peer has this name")))
     }
     let today: UInt32 = UsageRow.day(loop.now.wall)
-    node.readRepairing { store throws(Fault) in
-      try CallUsageScan.page(of: query, in: store, today: today)
+    node.readRepairing { [homes = tokenHost.homes] store throws(Fault) in
+      try CallUsageScan.page(of: query, homes: homes, in: store, today: today)
     } then: { _, page in
       reply(page)
     }

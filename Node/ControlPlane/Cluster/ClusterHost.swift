@@ -93,6 +93,7 @@ package final class ClusterHost: @unchecked Sendable {
     etcd.onCoordinator = { [unowned syncer] in syncer.receiveNewHost() }
     syncer.onWatchBehind = { [unowned etcd] in etcd.refresh() }
     TenantBinder.cancelAbandoned(in: maps, metadata: metadata)
+    TenantRelocator(local, metadata: metadata, roster: roster, admission: admission).follow(maps)
   }
 
   private func serveCalls() {

@@ -27,5 +27,7 @@ package protocol SlotHolder: AnyObject, Sendable {
   func describe(in load: inout ClusterLoad)
   /// The number of replicas of this node's slots on another node that could not take over now.
   func lag(of id: NodeID) -> Int
+  /// Whether every follower of this node's slot is in sync. From any thread.
+  func isReplicated(_ slot: UInt16) -> Bool
   func stop()
 }

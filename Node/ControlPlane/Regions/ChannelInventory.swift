@@ -54,11 +54,22 @@ package struct ChannelInventory {
     var found: [(ChannelID, String, Family)] = []
     let prefixes = [prefix] + SlimChannel.prefixes(prefix)
     try unsafe store.scan(.state, from: from, to: [StateKind.name + 1]) { key, value in
-      guard let entry = unsafe Self.name(key, value), isOwn(entry.0.slot) else { return true }
+      guard let entry = unsafe Self.name(key, value), isOwn(entry.0.slot),
+        !Self.isSpare(entry.0, entry.1, entry.2, by: regions)
+      else { return true }
       if prefixes.contains(where: { entry.1.utf8.starts(with: $0.utf8) }) { found.append(entry) }
       return found.count < limit
     }
     return found
+  }
+
+  /// Whether the rows under this id are the second copy that a channel has during its tenant's relocation.
+  package static func isSpare(
+    _ id: ChannelID, _ name: String, _ family: Family, by regions: RingRegions
+  ) -> Bool {
+    !regions.bindings.isEmpty
+      && regions[component: ChannelRef.orgHash(of: name, family)]?.hasSpareRows(in: id.slot) == true
+      && QueueName(log: name)?.lane == nil
   }
 
   /// The channel a text names; nil when it names none.
@@ -113,7 +124,7 @@ package struct ChannelInventory {
         out.mlsEpoch = commit.epoch + 1
       }
     }
-    let grants = StateKind.prefix(StateKind.grant, id)
+    let grants = StateKind.prefix(StateKind.grant, regions.grantID(ofStored: id, named: name) ?? id)
     try unsafe store.scan(.state, from: grants, to: Store.after(prefix: grants)) { _, value in
       unsafe out.grants.append(String(decoding: value, as: UTF8.self))
       return true

@@ -7,7 +7,7 @@ extension AdminRegionBinding {
   init(_ standing: RegionStanding) {
     self.init(
       tenant: standing.binding.org, region: standing.binding.region,
-      state: standing.state.rawValue, slots: standing.binding.channels.slots.map(UInt32.init),
+      state: standing.state.rawValue, slots: standing.binding.slots.map(UInt32.init),
       nodes: standing.nodes, trouble: standing.problem?.description ?? "")
   }
 }

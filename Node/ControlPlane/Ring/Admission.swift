@@ -88,11 +88,11 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     if known?.forgotten == true {
       throw Fault(.forbidden, "an operator had this node forgotten")
     }
-    if draft.ledger.current.hasPrivateSlots, ClusterVersion(release: relay.version) < .privateSlots
-    {
+    let required: ClusterVersion = draft.ledger.current.requiredVersion
+    if ClusterVersion(release: relay.version) < required {
       throw Fault(
         .conflict,
-        "the cluster's ring requires version \(ClusterVersion.privateSlots) or later: upgrade this node"
+        "the cluster's ring requires version \(required) or later: upgrade this node"
       )
     }
     if known == nil, draft.relays.count >= Limits.clusterRelays {
@@ -165,7 +165,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     }
   }
 
-  private func isAtRest(_ map: RingMap) -> Bool {
+  func isAtRest(_ map: RingMap) -> Bool {
     let members: [NodeID: MemberState] = standing.value.members
     return map.movingSlots.isEmpty && local.slots?.awaitsWitness != true
       && map.nodes.allSatisfy { $0.id == own || !$0.acceptsSlots || members[$0.id] == .alive }

@@ -100,7 +100,10 @@ private final class FoundNames: Sendable {
   }
 
   func add(org: String) {
-    guard !org.isEmpty, slots.contains(TenantID(org: org).slot) else { return }
+    let tenant = TenantID(org: org)
+    guard !org.isEmpty, slots.contains(regions.accountSlot(of: tenant, hashed: tenant.slot)) else {
+      return
+    }
     names.change { if $0.orgs.count < Limits.lostNames { $0.orgs.insert(org) } }
   }
 

@@ -192,7 +192,7 @@ package final class LinkHost: @unchecked Sendable {
     }
   }
 
-  func askForMap(after revision: UInt64) { loop.post { [self] in onWantMap?(revision) } }
+  package func askForMap(after revision: UInt64) { loop.post { [self] in onWantMap?(revision) } }
 
   /// From any thread: the node ends; links close and are not made again.
   package func stop() {

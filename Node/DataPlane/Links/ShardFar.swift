@@ -279,7 +279,7 @@ package final class ShardFar: @unchecked Sendable {
     for (id, one) in waiting {
       if let asked = one.askedAt {
         if now - asked > .seconds(1) { waiting[id] = nil }
-      } else if now - one.since >= links.settings.timeout {
+      } else if now - one.since >= links.settings.timeout || !shard.admits(one.ref) {
         waiting[id] = nil
         sessions.receiveUnowned(one.ref, into: &effects)
       } else if routes.revision >= one.after, now >= one.nextTry {

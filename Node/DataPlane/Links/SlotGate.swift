@@ -66,7 +66,7 @@ package struct SlotGate: Sendable {
 
   package init(links: LinkHost) { self.links = links }
 
-  private func shard(of slot: UInt16) -> Shard { plane.shards[Int(slot) % node.shardCount] }
+  func shard(of slot: UInt16) -> Shard { plane.shards[Int(slot) % node.shardCount] }
 
   /// Sets the owner by which the loops go until further word, whatever the map says. `done` from
   /// any thread, once they all do.

@@ -47,15 +47,18 @@ extension Shard {
   /// False: the channel's id names a slot that its tenant may not use, so nothing may be stored or read under that id.
   /// A lane's log is admitted so that it can be emptied; `RingRegions.hasLane` decides about its streams.
   @inline(__always) package func admits(_ channel: ChannelRef) -> Bool {
-    regions.bindings.isEmpty || regions.slots(of: channel)?.contains(channel.id.slot) ?? true
-      || QueueName(log: channel.name)?.lane != nil
+    regions.bindings.isEmpty || regions.admits(channel) || QueueName(log: channel.name)?.lane != nil
   }
 }
 
 extension RingRegions {
-  /// The slots of the channel's tenant; nil: the whole ring.
-  fileprivate func slots(of channel: ChannelRef) -> ChannelSlots? {
-    if channel.family == .skytale { return slots(of: channel.tenant) }
-    return slots(ofComponent: SlimChannel.orgHash(ofText: channel.name))
+  fileprivate func admits(_ channel: ChannelRef) -> Bool {
+    if channel.family == .skytale { return admits(channel.id.slot, of: channel.tenant) }
+    return admits(channel.id.slot, ofComponent: SlimChannel.orgHash(ofText: channel.name))
+  }
+
+  /// The id by which grants name a channel; nil: its own. Only a relocated Skytale channel has another.
+  package func grantID(ofStored id: ChannelID, named name: String) -> ChannelID? {
+    SlotSpace.isPrivate(id.slot) ? ChannelName(name).map(grantID(of:)) : nil
   }
 }

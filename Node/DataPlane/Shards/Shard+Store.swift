@@ -62,16 +62,19 @@ extension Shard {
 
   /// Loads a channel once a quorum has its slot: the disk may hold messages of an earlier run that no other node got.
   func load(_ channel: ChannelRef) {
+    let grantID = regions.grantID(ofStored: channel.id, named: channel.name)
     guard channel.archived, !engine.isSealed(channel.id.slot), let quorum = node.awaitedQuorum
-    else { return load(channel, unless: nil) }
+    else { return load(channel, grantID: grantID, unless: nil) }
     quorum.noteTenant(channel.tenant, of: channel.id.slot)
-    quorum.confirm([channel.id.slot], at: 0) { [self] fault in load(channel, unless: fault) }
+    quorum.confirm([channel.id.slot], at: 0) { [self] fault in
+      load(channel, grantID: grantID, unless: fault)
+    }
   }
 
-  private func load(_ channel: ChannelRef, unless fault: Fault?) {
+  private func load(_ channel: ChannelRef, grantID: ChannelID?, unless fault: Fault?) {
     node.readRepairing { (store) throws(Fault) in
       if let fault { throw fault }
-      return try store.stateRows(of: channel.id)
+      return try store.stateRows(of: channel.id, grantID: grantID)
     } then: { [self] _, rows in
       loop.post { [self] in
         // The engine may end a session: its publishes go first.

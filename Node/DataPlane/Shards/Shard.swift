@@ -340,6 +340,7 @@ package final class Shard: @unchecked Sendable {
   package func delete(
     _ channel: ChannelRef, lastRecord: RecordHash? = nil, _ done: @escaping (Fault?) -> Void
   ) {
+    guard admits(channel) else { return done(ChannelSlots.refusal) }
     let token = nextDeletion
     nextDeletion += 1
     deletions[token] = done

@@ -86,7 +86,7 @@ package enum SlimChannel {
     let text = text(family, name)
     let hashed = ChannelID(family: family, name: text)
     return ChannelRef(
-      id: regions.slots(ofComponent: name.c0)?.place(hashed) ?? hashed, family: family, name: text,
+      id: regions[component: name.c0]?.locate(hashed) ?? hashed, family: family, name: text,
       org: "",
       tenant: .none, archived: true)
   }

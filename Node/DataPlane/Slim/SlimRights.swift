@@ -41,7 +41,7 @@ struct SlimRights {
     guard let body = header.destinationText,
       let name = unsafe SlimNameText(record, body: body)?.channelName(in: record)
     else { return .no }
-    let channel = regions.id(of: name)
+    let channel = regions.grantID(of: name)
     guard let known = grants[channel] else { return isFull ? .no : .ask(channel) }
     guard known.version == version, known.granted || now < known.until else { return .ask(channel) }
     return known.granted ? .yes : .no

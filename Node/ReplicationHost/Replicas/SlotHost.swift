@@ -205,6 +205,11 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
     return follower.wanted - (follower.isUnreachable ? 0 : follower.inSync)
   }
 
+  package func isReplicated(_ slot: UInt16) -> Bool {
+    !cluster.settings.replicates || cluster.map.value.followerSlice(of: slot).isEmpty
+      || leader.facts.value.isReplicated[slot] == true
+  }
+
   package func stop() {
     moves.stop()
     follower.refresh()

@@ -2228,6 +2228,257 @@ public struct ClusterSurveyedSlot: ProtoMessage {
   }
 }
 
+/// `posthouse.cluster.v1.RelocateRequest`.
+public struct ClusterRelocateRequest: ProtoMessage {
+  /// `tenant`, field 1.
+  public var tenant: String = ""
+  /// `slot`, field 2. The hash slot.
+  public var slot: UInt32 = 0
+  /// `since`, field 3. The map's revision at which the phase began.
+  public var since: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.RelocateRequest" }
+
+  public init() {}
+  public init(
+    tenant: String = "",
+    slot: UInt32 = 0,
+    since: UInt64 = 0
+  ) {
+    self.tenant = tenant
+    self.slot = slot
+    self.since = since
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: tenant = try r.string()
+      case 16: slot = try r.uint32()
+      case 24: since = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
+    if since != 0 { n &+= 1 &+ WireSize.uint64(since) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !tenant.isEmpty {
+      w.tag(10)
+      w.string(tenant)
+    }
+    if slot != 0 {
+      w.tag(16)
+      w.uint32(slot)
+    }
+    if since != 0 {
+      w.tag(24)
+      w.uint64(since)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.RelocateResponse`.
+public struct ClusterRelocateResponse: ProtoMessage {
+  /// `done`, field 1. False: the work goes on, ask again.
+  public var done: Bool = false
+  /// `epoch`, field 2. The ownership epoch in which the substitute has taken the copy.
+  public var epoch: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.RelocateResponse" }
+
+  public init() {}
+  public init(
+    done: Bool = false,
+    epoch: UInt64 = 0
+  ) {
+    self.done = done
+    self.epoch = epoch
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: done = try r.bool()
+      case 16: epoch = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if done { n &+= 1 &+ WireSize.bool(done) }
+    if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if done {
+      w.tag(8)
+      w.bool(done)
+    }
+    if epoch != 0 {
+      w.tag(16)
+      w.uint64(epoch)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.FillRequest`.
+public struct ClusterFillRequest: ProtoMessage {
+  /// `step`, field 1.
+  public var step: ClusterRelocateRequest?
+  /// `session`, field 2. 0: empty the substitute, and begin a session.
+  public var session: UInt64 = 0
+  /// `operations`, field 3. A write set.
+  public var operations: [UInt8] = []
+  /// `last`, field 4. The copy of a frozen tenant is complete with this page.
+  public var last: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.FillRequest" }
+
+  public init() {}
+  public init(
+    step: ClusterRelocateRequest? = nil,
+    session: UInt64 = 0,
+    operations: [UInt8] = [],
+    last: Bool = false
+  ) {
+    self.step = step
+    self.session = session
+    self.operations = operations
+    self.last = last
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = step ?? ClusterRelocateRequest()
+        try r.merge(into: &value)
+        step = value
+      case 17: session = try r.fixed64()
+      case 26: operations = try r.bytes()
+      case 32: last = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if let value = step { n &+= 1 &+ WireSize.message(value) }
+    if session != 0 { n &+= 1 &+ WireSize.fixed64(session) }
+    if !operations.isEmpty { n &+= 1 &+ WireSize.bytes(operations) }
+    if last { n &+= 1 &+ WireSize.bool(last) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if let value = step {
+      w.tag(10)
+      w.message(value)
+    }
+    if session != 0 {
+      w.tag(17)
+      w.fixed64(session)
+    }
+    if !operations.isEmpty {
+      w.tag(26)
+      w.bytes(operations)
+    }
+    if last {
+      w.tag(32)
+      w.bool(last)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.FillResponse`.
+public struct ClusterFillResponse: ProtoMessage {
+  /// `session`, field 1.
+  public var session: UInt64 = 0
+  /// `epoch`, field 2. Of the substitute.
+  public var epoch: UInt64 = 0
+  /// `next_index`, field 3. Of its log.
+  public var nextIndex: UInt64 = 0
+  /// `base`, field 4. Of its last loss; 0: it has had none.
+  public var base: UInt64 = 0
+  /// `complete`, field 5. It has the whole copy of this freeze, and takes no more.
+  public var complete: Bool = false
+
+  public static var fullName: String { "posthouse.cluster.v1.FillResponse" }
+
+  public init() {}
+  public init(
+    session: UInt64 = 0,
+    epoch: UInt64 = 0,
+    nextIndex: UInt64 = 0,
+    base: UInt64 = 0,
+    complete: Bool = false
+  ) {
+    self.session = session
+    self.epoch = epoch
+    self.nextIndex = nextIndex
+    self.base = base
+    self.complete = complete
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: session = try r.fixed64()
+      case 16: epoch = try r.uint64()
+      case 24: nextIndex = try r.uint64()
+      case 32: base = try r.uint64()
+      case 40: complete = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if session != 0 { n &+= 1 &+ WireSize.fixed64(session) }
+    if epoch != 0 { n &+= 1 &+ WireSize.uint64(epoch) }
+    if nextIndex != 0 { n &+= 1 &+ WireSize.uint64(nextIndex) }
+    if base != 0 { n &+= 1 &+ WireSize.uint64(base) }
+    if complete { n &+= 1 &+ WireSize.bool(complete) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if session != 0 {
+      w.tag(9)
+      w.fixed64(session)
+    }
+    if epoch != 0 {
+      w.tag(16)
+      w.uint64(epoch)
+    }
+    if nextIndex != 0 {
+      w.tag(24)
+      w.uint64(nextIndex)
+    }
+    if base != 0 {
+      w.tag(32)
+      w.uint64(base)
+    }
+    if complete {
+      w.tag(40)
+      w.bool(complete)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.CopyRequest`. An owner sends a follower of its slots what that one lacks,
 /// and then every change. One request at a time; one without an answer is sent again as it was.
 public struct ClusterCopyRequest: ProtoMessage {
@@ -5290,6 +5541,13 @@ public enum ClusterService {
   /// `ClusterSurveyRequest -> ClusterSurveyResponse`. A node that binds a tenant to a region, to
   /// every node: the slots in which the tenant has channels.
   public static let survey = Method<ClusterSurveyRequest, ClusterSurveyResponse>("Survey")
+  /// `ClusterRelocateRequest -> ClusterRelocateResponse`. The node that leads a tenant's relocation
+  /// to the owner of one of its hash slots: does the work of the present phase.
+  public static let relocate = Method<ClusterRelocateRequest, ClusterRelocateResponse>("Relocate")
+  /// `ClusterFillRequest -> ClusterFillResponse`. That owner to the owner of the slot's substitute:
+  /// writes a page of the copy. Before the erasure, it only asks whether all replicas of the
+  /// substitute are in sync.
+  public static let fillSubstitute = Method<ClusterFillRequest, ClusterFillResponse>("FillSubstitute")
   /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to the metadata's host: an
   /// operator's command about the ring and the nodes.
   public static let `operator` = Method<ClusterOperatorRequest, ClusterOperatorResponse>("Operator")

@@ -91,7 +91,7 @@ struct RegionTests {
     #expect(Set(ids.map(\.slot)).sorted() == regions["acme"]?.channels.slots)
     let other = try #require(ChannelName("globex/rooms/1"))
     #expect(regions.id(of: other) == RingRegions().id(of: other))
-    #expect(regions.slots(ofComponent: componentHash("acme")) == regions["acme"]?.channels)
+    #expect(regions[component: componentHash("acme")] == regions["acme"])
   }
 
   @Test("The id of a placed channel never changes: stored data depends on it")

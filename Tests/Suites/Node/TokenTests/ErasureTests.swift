@@ -46,7 +46,7 @@ import Testing
   mutating func laterTenant(travels: Bool) throws {
     _ = try bench.admin(delete)
     if travels {
-      bench.engine.forget { _ in true }
+      bench.engine.forget(slots: bench.engine.slots)
       let rows = (bench.disk[.tokens] ?? [:]).map { Row(key: $0.key, value: $0.value) }
       bench.engine.receiveRows(rows, at: bench.now)
     } else {

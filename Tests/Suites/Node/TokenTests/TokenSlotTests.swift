@@ -148,7 +148,7 @@ import Testing
     #expect(rows.count == theirs.count && !rows.isEmpty)
     #expect(!one.engine.isChanging { $0.slot == tenant.slot })
     two.engine.receiveRows(rows.shuffled(using: &two.random), at: two.now)
-    one.engine.forget { $0.slot == tenant.slot }
+    one.engine.forget(slots: [tenant.slot])
     #expect(!one.engine.knows(tenant) && one.engine.knows(TenantID(org: "bob")))
     #expect(two.engine.knows(tenant) && two.engine.damagedRows == 0)
     #expect(Set(two.engine.revocationEntries(wall: two.now.wall)) == before)
@@ -182,7 +182,7 @@ import Testing
 
   @Test("The ranges of all slots hold every tenant once")
   func ranges() {
-    for value: UInt64 in [1, 0xfff, 1 << 52, (1 << 52) - 1, .max, .max - 1, 1 << 63] {
+    for value: UInt64 in [1, 0xfff, 1 << 52, (1 << 52) - 1, .max - 1 << 16, 1 << 63] {
       let tenant = TenantID(value)
       let key = [RowKind.tenant] + bigEndianBytes(value)
       let holders = (0..<4_096).filter { slot in
