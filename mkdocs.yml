@@ -278,6 +278,7 @@ nav:
           - internals/failover.md
           - internals/switchover.md
           - internals/regions.md
+          - internals/relocation.md
           - internals/tokens-in-a-cluster.md
           - internals/idle-traffic.md
           - internals/policies.md
