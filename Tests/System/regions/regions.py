@@ -130,11 +130,7 @@ def scenario(r: Report, c: Cluster, count: int) -> None:
     r.check("globex publishes at a node in eu", publish(c, "n4", jwts["globex"], new))
     check_only_on(r, c, "its new messages", list(new.values()), US)
 
-    # The keys of acme must not lie in one of globex's random slots.
-    taken = c.json("n1", "tenant", "region", "globex")["slots"]
-    org = next(
-        one for one in ("acme", "acme2", "acme3", "acme4") if c.json("n1", "ring", "owner", one)["slot"] not in taken
-    )
+    org = "acme"
     made = c.run("n2", "tenant", "create", org, "--region", "eu", "-o", "json")
     if not r.check("acme is made in eu", json.loads(made.stdout or "{}").get("region") == "eu", made.stderr):
         return
