@@ -264,6 +264,17 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     }
   }
 
+  /// One of two nodes' maps is older, and the newer one comes within a moment.
+  private func awaitOwner(
+    of tenant: TenantID, otherThan old: NodeID, by deadline: Instant,
+    then work: @escaping () -> Void
+  ) {
+    guard owner(tenant) == old, loop.now.monotonic < deadline else { return work() }
+    loop.schedule(after: .milliseconds(10)) { [self] in
+      awaitOwner(of: tenant, otherThan: old, by: deadline, then: work)
+    }
+  }
+
   func send(
     _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, again: Bool = false,
     _ reply: @escaping Reply
@@ -299,9 +310,8 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
         if again {
           return reply(.failure(Fault(.unavailable, "the tenant moves to another node")))
         }
-        // One of the two maps is older: the newer one comes within a moment.
-        loop.schedule(after: .milliseconds(300)) { [self] in
-          send(request, of: tenant, wait, again: true, reply)
+        awaitOwner(of: tenant, otherThan: to, by: loop.now.monotonic + .milliseconds(300)) {
+          [self] in send(request, of: tenant, wait, again: true, reply)
         }
       case .failure(let fault):
         // An older node refuses a kind of request that it does not know.
