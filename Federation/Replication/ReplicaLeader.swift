@@ -207,6 +207,17 @@ public struct ReplicaLeader: Sendable {
     return least
   }
 
+  /// Whether a follower has the slot's writes up to `position`, also where no quorum is awaited.
+  public func isCopied(_ slot: UInt16, through position: UInt64) -> Bool {
+    (listeners[slot] ?? []).contains {
+      if case .has(let reached) = followers[$0].vote(on: slot) {
+        reached >= position
+      } else {
+        false
+      }
+    }
+  }
+
   /// The slots whose writers must wait, as a working follower could not take the other follower's place in time.
   public func laggingSlots(at now: Instant) -> Set<UInt16> {
     var slots: Set<UInt16> = []

@@ -30,6 +30,8 @@ public struct LossReviews: Sendable {
   /// The slots whose accounts wait, as some node has neither answered nor failed to.
   public var blocked: [UInt16] { reviews.filter(\.value.blocks).keys.sorted() }
 
+  public func isOpen(_ slot: UInt16) -> Bool { reviews[slot] != nil }
+
   public func blocks(_ slot: UInt16) -> Bool { reviews[slot]?.blocks == true }
 
   /// Whether a slot is served without this node's answer.

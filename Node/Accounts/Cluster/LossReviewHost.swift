@@ -25,6 +25,8 @@ final class LossReviewHost: AccountsPart, @unchecked Sendable {
 
   func blocks(_ slot: UInt16) -> Bool { unelected.contains(slot) || reviews.blocks(slot) }
 
+  func isReviewing(_ slot: UInt16) -> Bool { reviews.isOpen(slot) }
+
   /// Whether requests about the tenant wait: its slot is blocked, or its relocation has frozen it.
   func holds(_ tenant: TenantID) -> Bool {
     blocks(tokens.slot(of: tenant)) || tokenHost.homes.frozen.contains(tenant)

@@ -331,7 +331,12 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   /// Withdraws the grants to deleted tenants once more. A frozen account has refused that, here or at its last owner.
   func repeatWithdrawals() {
     let known = board.remoteEntries + tokenHost.revocationEntries { _ in true }
-    for case .tenant(let tenant, let state, let created) in known {
+    // A former owner's log may still have the deletion of a tenant that has been created again.
+    var newest: [TenantID: Instant] = [:]
+    for case .tenant(let tenant, _, let created) in known {
+      newest[tenant] = max(created, newest[tenant] ?? created)
+    }
+    for case .tenant(let tenant, let state, let created) in known where created == newest[tenant] {
       withdrawGrants(to: tenant, state, created: created)
     }
   }

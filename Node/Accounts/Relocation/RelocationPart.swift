@@ -50,6 +50,10 @@ class RelocationPart: AccountsPart, @unchecked Sendable {
       routes.route(of: slot, for: .accounts) == .here, !tokens.review.blocks(slot),
       node.readiness.withheld == nil, !plane.isSealed
     else { throw Fault(.unavailable, "slot \(slot) is not at rest on node \(host.name)") }
+    // The review would not follow the tenant.
+    if end == .source, relocation.phase != .erasing, tokens.review.isReviewing(slot) {
+      throw Fault(.unavailable, "slot \(slot) may lack a revocation that another node remembers")
+    }
     // A quorum may be the owner alone, and the erasure must not leave the tenant with one replica.
     if end == .substitute, relocation.phase == .erasing, host.slots?.isReplicated(slot) == false {
       throw Fault(.unavailable, "replicas of slot \(slot) are out of sync")
@@ -97,19 +101,42 @@ class RelocationPart: AccountsPart, @unchecked Sendable {
     }
   }
 
-  /// Has `submit` write to the slot. `done` gets nil once a quorum of its replicas has the write.
+  /// Has `submit` write to the slot. `done` gets nil once a quorum of its replicas has the write. A quorum may be the owner
+  /// alone, so `needsFollower` waits for a second disk too.
   final func commit(
-    to slot: UInt16, _ submit: (@escaping @Sendable (CommitResult) -> Void) -> Void,
+    to slot: UInt16, needsFollower: Bool = false,
+    _ submit: (@escaping @Sendable (CommitResult) -> Void) -> Void,
     then done: @escaping @Sendable (Fault?) -> Void
   ) {
     writes[slot, default: 0] += 1
     submit { [self] result in
       loop.post { [self] in
         writes[slot] = writes[slot].flatMap { $0 > 1 ? $0 - 1 : nil }
-        guard case .success(let position) = result, let quorum = node.awaitedQuorum else {
-          return done(result.fault)
+        guard case .success(let position) = result else { return done(result.fault) }
+        let deadline = loop.now.monotonic + .seconds(Int64(Limits.publishHoldSeconds))
+        let finish: @Sendable (Fault?) -> Void = { [self] fault in
+          guard fault == nil, needsFollower else { return done(fault) }
+          awaitFollower(of: slot, at: position, by: deadline, done)
         }
-        quorum.confirm([slot], at: position) { [loop] fault in loop.post { done(fault) } }
+        guard let quorum = node.awaitedQuorum else { return finish(nil) }
+        quorum.confirm([slot], at: position) { [loop] fault in loop.post { finish(fault) } }
+      }
+    }
+  }
+
+  private func awaitFollower(
+    of slot: UInt16, at position: UInt64, by deadline: Instant,
+    _ done: @escaping @Sendable (Fault?) -> Void
+  ) {
+    guard let slots = host.slots, loop.now.monotonic < deadline else {
+      return done(Fault(.unavailable, "no follower of slot \(slot) has the tenant's copy"))
+    }
+    slots.askIsCopied(slot, through: position) { [self] isCopied in
+      loop.post { [self] in
+        if isCopied { return done(nil) }
+        loop.schedule(after: .milliseconds(5)) { [self] in
+          awaitFollower(of: slot, at: position, by: deadline, done)
+        }
       }
     }
   }

@@ -65,7 +65,8 @@ final class SubstituteHost: RelocationPart, @unchecked Sendable {
         // The last page may lack its quorum.
         sessions[work.slot] = nil
         let answer = ClusterFillResponse(epoch: work.epoch, complete: true)
-        write(TokenRows.barrier(work.slot), work, reply) { [self] in open(step, work, answer, reply)
+        write(TokenRows.barrier(work.slot), isLast: true, work, reply) { [self] in
+          open(step, work, answer, reply)
         }
       case .success where request.session == 0: begin(step, work, reply)
       case .success: take(request, step, work, reply)
@@ -104,15 +105,15 @@ final class SubstituteHost: RelocationPart, @unchecked Sendable {
     set.put(.meta, key: seal.key, value: seal.value)
     // A last page without rows must still wait for a quorum.
     set.append(operations: TokenRows.barrier(work.slot).bytes)
-    write(set, work, reply) { [self] in open(step, work, answer, reply) }
+    write(set, isLast: true, work, reply) { [self] in open(step, work, answer, reply) }
   }
 
   private func write(
-    _ set: WriteSet, _ work: Assignment, _ reply: @escaping Reply,
+    _ set: WriteSet, isLast: Bool = false, _ work: Assignment, _ reply: @escaping Reply,
     then next: @escaping @Sendable () -> Void
   ) {
     if set.isEmpty { return next() }
-    commit(to: work.slot) {
+    commit(to: work.slot, needsFollower: isLast) {
       node.store.submit(set, synced: true, on: $0)
     } then: { fault in
       if let fault { reply(.failure(fault)) } else { next() }

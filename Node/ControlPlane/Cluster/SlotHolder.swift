@@ -29,5 +29,8 @@ package protocol SlotHolder: AnyObject, Sendable {
   func lag(of id: NodeID) -> Int
   /// Whether every follower of this node's slot is in sync. From any thread.
   func isReplicated(_ slot: UInt16) -> Bool
+  /// Tells whether a follower has the slot's writes up to `position`, or the slot has none. `done` runs on any thread.
+  func askIsCopied(
+    _ slot: UInt16, through position: UInt64, _ done: @escaping @Sendable (Bool) -> Void)
   func stop()
 }

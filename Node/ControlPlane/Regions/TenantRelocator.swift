@@ -144,7 +144,11 @@ final class TenantRelocator: @unchecked Sendable {
     {
       return advance(Pass(pass.org, pass.relocation, slowPasses: pass.slowPasses + 1, at: now))
     }
-    guard let keeper else { return rest(pass.org, for: Self.pause) }
+    // A freeze would wait in vain for a follower that is down.
+    guard let keeper, pass.relocation.phase != .copying || admission.isAtRest(local.map.value)
+    else {
+      return rest(pass.org, for: Self.pause)
+    }
     keeper.change({ draft throws(Fault) in
       try asFault { () throws(RingError) in
         try draft.ledger.finishPhase(

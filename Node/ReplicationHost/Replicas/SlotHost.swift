@@ -210,6 +210,15 @@ package final class SlotHost: SlotHolder, @unchecked Sendable {
       || leader.facts.value.isReplicated[slot] == true
   }
 
+  package func askIsCopied(
+    _ slot: UInt16, through position: UInt64, _ done: @escaping @Sendable (Bool) -> Void
+  ) {
+    guard cluster.settings.replicates, !cluster.map.value.followerSlice(of: slot).isEmpty else {
+      return done(true)
+    }
+    leader.update { done($0.isCopied(slot, through: position)) }
+  }
+
   package func stop() {
     moves.stop()
     follower.refresh()

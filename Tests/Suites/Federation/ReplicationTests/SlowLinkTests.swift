@@ -280,6 +280,16 @@ private final class SlowWorld {
       world.leader.takeAdvancingSlots(at: world.now) == [1] && world.leader.window == 64 << 10)
   }
 
+  @Test("A write is copied only once a follower has it, although that follower is in sync")
+  func copied() {
+    let world = SlowWorld()
+    world.write(900_000, to: 1)
+    world.pass(.milliseconds(100))
+    let position = world.leader.position
+    #expect(!world.leader.isCopied(1, through: position))
+    #expect(world.wait { world.leader.isCopied(1, through: position) } > .seconds(1))
+  }
+
   @Test("Followers of version 0.3.0 get all writes in one order") func oldFollowers() {
     let world = SlowWorld()
     for one in world.followers { one.acceptsParcels = false }
