@@ -21,7 +21,8 @@ final class GrantOperator {
   /// The tenants that have yet to get a grant. A command without an answer may take effect late, so none gets a second.
   private var guests: [String] = []
   private var grants: [Grant] = []
-  private var clients: [String: NodeClients] = [:]
+  /// Each stream has a connection of its own, as an older one may lead to a machine that has lost power.
+  private var clients: [NodeClients] = []
 
   /// Only in a cluster at rest. Half of the runs have no grants. Tokens require clocks that agree.
   init(in world: World) {
@@ -31,7 +32,6 @@ final class GrantOperator {
     for guest in guests {
       world.shell.require("tenant create \(guest) --no-key")
       world.signIn(guest)
-      clients[guest] = NodeClients(in: world, as: guest)
     }
   }
 
@@ -57,8 +57,9 @@ final class GrantOperator {
 
   private func read(_ grant: Grant, at node: SimulatedNode) -> GrpcBlockingStream {
     let request = ReadRequest(channel: grant.channel.name, fromSequence: 1 << 20, follow: true)
-    return clients[grant.guest]!.client(of: node).serverStream(
-      ChannelService.read.path, request.encoded())
+    let own = NodeClients(in: world, as: grant.guest)
+    clients.append(own)
+    return own.client(of: node).serverStream(ChannelService.read.path, request.encoded())
   }
 
   func check() {

@@ -19,7 +19,7 @@ final class KeyOperator {
     var node: SimulatedNode
     var powerCuts: Int
     /// The times of the key's acknowledged changes.
-    var changes = [elapsed]
+    var changes: [Instant]
   }
   private let tenant: String
   private unowned let world: World
@@ -70,11 +70,12 @@ final class KeyOperator {
     let made: AdminCreateKeyResponse? = ask(
       AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
     guard let made, let id = made.key?.keyID else { return }
+    let madeAt = elapsed
     let node = world.random.pick(world.nodes)
     // These nodes take a token that is out of date by their clock for no token at all.
     let jwt = world.deployment.hasWildClocks ? nil : node.token(for: made.apiKey)
     let use = jwt.map { ($0, read(with: $0, at: node)) }
-    live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts))
+    live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts, changes: [madeAt]))
     world.note("operator", "key \(id) is made, and used at \(node.name)")
     world.outcome.keyChanges += 1
   }

@@ -6,30 +6,33 @@ import machine
 /// The layout, the links, the processors and the episode that a seed gives a run with `--regions`.
 struct RegionPlan {
   enum Episode {
-    case loss, bulk, restart, starvation, slowFollower
+    case loss, bulk, restart, starvation, slowFollower, binding
   }
 
-  /// The seeds take these in turn, so the first five have each episode. An odd length pairs them with a seed's other traits.
+  /// The seeds take these in turn, so the first six have each episode. An odd length pairs them with a seed's other traits.
   private static let episodes: [Episode] = [
-    .loss, .bulk, .restart, .starvation, .slowFollower, .loss, .bulk, .loss, .restart, .loss,
-    .restart,
+    .loss, .bulk, .restart, .starvation, .slowFollower, .binding, .loss, .bulk, .loss, .restart,
+    .loss, .binding, .restart,
   ]
 
   let episode: Episode
   /// The region of each node.
   let layout: [Region]
-  /// Each direction between two regions has such a link, or only one for a slow follower; nil: no packet is lost, and bandwidth has no limit.
+  /// Each direction between two regions has such a link, or only one for a slow follower. nil: no packet is lost, and
+  /// bandwidth has no limit.
   private let link: machine_link?
   /// Each node's thousandths of a core; 0: its work takes no time.
   let processor: Int32
 
   init(seed: UInt64, _ random: inout SimRandom) {
     episode = Self.episodes[Int((seed &- 1) % UInt64(Self.episodes.count))]
-    layout =
-      episode == .slowFollower ? Region.allCases.shuffled(using: &random) : Self.drawLayout(&random)
-    link =
-      episode == .bulk || episode == .slowFollower || random.oneIn(2) ? Self.drawLink(&random) : nil
-    processor = random.pick(episode == .starvation ? [50, 70, 100] : [0, 0, 300, 1_000])
+    // The whole ring of a binding would take too long to form on many or slow machines.
+    let isSmall = episode == .slowFollower || episode == .binding
+    layout = isSmall ? Region.allCases.shuffled(using: &random) : Self.drawLayout(&random)
+    let isSlow = episode == .bulk || episode == .slowFollower || random.oneIn(2)
+    link = isSlow && episode != .binding ? Self.drawLink(&random) : nil
+    let processors: [Int32] = episode == .starvation ? [50, 70, 100] : [0, 0, 300, 1_000]
+    processor = episode == .binding ? 0 : random.pick(processors)
   }
 
   /// Large clusters are rare, as a run's cost grows with the pairs of nodes.
@@ -90,6 +93,7 @@ struct RegionPlan {
     case .loss: RegionLoss(self, episodes: episodes, in: world).run()
     case .bulk: BulkTransfer(regions: regions, episodes: episodes, world: world).run()
     case .slowFollower: SlowFollower(regions: layout, episodes: episodes, world: world).run()
+    case .binding: TenantBinding(regions: regions, episodes: episodes, world: world).run()
     case .restart: RollingRestart(regions: regions, episodes: episodes, world: world).run()
     case .starvation: Starvation(plan: self, episodes: episodes, world: world).run()
     }

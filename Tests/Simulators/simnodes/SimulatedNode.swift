@@ -172,7 +172,7 @@ final class SimulatedNode: @unchecked Sendable {
           world.receiveLossReport(line, from: self)
         }
       }
-      var seams = NodeSeams(slotBits: World.slotBits, logSegmentBytes: 128 << 10)
+      var seams = NodeSeams(slotBits: world.slotBits, logSegmentBytes: 128 << 10)
       seams.bootID = "\(powerCuts)"
       seams.endProcess = { [self] in exit(saying: $0) }
       if world.goal != nil { seams.tap = Mark.tap(of: self, in: world) }

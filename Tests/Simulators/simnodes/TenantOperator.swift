@@ -86,6 +86,7 @@ final class TenantOperator {
       command = "quota \(tenant.name) --messages \(next.messagesPerDay)"
     }
     tenant.attempted = next
+    tenant.changedAt.append(elapsed)
     let isDone = world.shell.ask("tenant " + command, at: node).isDone
     tenant.changedAt.append(elapsed)
     guard isDone else { return }

@@ -25,9 +25,10 @@ import machine
 
 /// One run: two to nine nodes and an etcd, agents, callers, workers and an operator, a few episodes of faults, and the checks.
 final class World: @unchecked Sendable {
-  static let slotBits = 4
-  /// Names hash into the slots below this number. The pools of regions follow.
-  static let hashSlotCount: UInt16 = 1 << slotBits
+  /// Names hash into the slots below this number.
+  static let hashSlotCount: UInt16 = 16
+  /// The ring has only those slots, and then the pools of regions. A binding requires the whole ring.
+  var slotBits: Int { plan?.episode == .binding ? Limits.slotBits : 4 }
   let seed: UInt64
   let home: String
   var folder: String { "\(home)/\(seed)" }
@@ -72,7 +73,9 @@ final class World: @unchecked Sendable {
   private var resting: [Signal] = []
   /// The first map that a node showed of each revision.
   private var maps: [UInt64: RingMap] = [:]
-  private(set) var newestMap = RingMap(slotBits: World.slotBits)
+  private(set) lazy var newestMap = RingMap(slotBits: slotBits)
+  /// The revision of each process's map that has been compared with `maps`.
+  private var compared: [ObjectIdentifier: UInt64] = [:]
 
   init(seed: UInt64, home: String, scenario: Scenario, goal: Mark?, plant: Plant?, isVerbose: Bool)
   {
@@ -242,7 +245,7 @@ final class World: @unchecked Sendable {
       .first { (lowest..<Self.hashSlotCount).contains(slot($0)) }!
   }
 
-  func isInPool(_ slot: UInt16) -> Bool { slot >= Self.hashSlotCount }
+  func isInPool(_ slot: UInt16) -> Bool { slot >= 1 << slotBits }
 
   // MARK: reports
 
@@ -316,7 +319,7 @@ final class World: @unchecked Sendable {
   /// Lets revisions be given again: the metadata is restored with the nodes that keep it.
   func forgetMaps() {
     maps = [:]
-    newestMap = RingMap(slotBits: World.slotBits)
+    newestMap = RingMap(slotBits: slotBits)
   }
 
   /// Takes a stopped node out of the run.
@@ -328,7 +331,10 @@ final class World: @unchecked Sendable {
     calls?.check()
     for host in clusterHosts {
       let map = host.map.value
-      if maps[map.revision, default: map] != map { fail("two maps have revision \(map.revision)") }
+      let isNew = compared.updateValue(map.revision, forKey: ObjectIdentifier(host)) != map.revision
+      if isNew, maps[map.revision, default: map] != map {
+        fail("two maps have revision \(map.revision)")
+      }
       maps[map.revision] = map
       if map.revision > newestMap.revision { count(changesTo: map) }
       for channel in channels {
@@ -351,7 +357,7 @@ final class World: @unchecked Sendable {
     unmarked.receive(map, after: newestMap, nodes: nodes)
     checkElections(in: map)
     newestMap = map
-    let owners = (0..<UInt16(map.slotCount)).map { slot in
+    let owners = (0..<UInt16(min(map.slotCount, 40))).map { slot in
       nodes.first { $0.id == map.owner(of: slot) }.map { "\($0.number)" } ?? "-"
     }
     note("world", "revision \(map.revision) has the owners \(owners.joined())")

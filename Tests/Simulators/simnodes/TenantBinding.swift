@@ -1,0 +1,38 @@
+import Base
+import TestKit
+
+/// An episode in which an operator binds the busy tenant to a region, often among faults. The tenant loses nothing, and no other
+/// name comes to depend on that region.
+struct TenantBinding {
+  let regions: [Region]
+  let episodes: Episodes
+  unowned let world: World
+
+  func run() {
+    let tenant = world.channels[0].tenant
+    let region = world.random.pick(regions)
+    var isBound = false
+    let bind = { [self] in
+      sleep(episodes.duration(upTo: 3_000))
+      episodes.announce("bind \(tenant) to \(region)")
+      // The tenant's streams close while it is frozen.
+      world.calls.allowLapses()
+      let result = world.shell.insist("tenant region \(tenant) \(region) --no-wait") {
+        $0.isDone || $0.errors.includes("would erase")
+      }
+      isBound = !world.excuses("a binding is refused: a lane's dead letters", if: !result.isDone)
+    }
+    let faults = { [self] in
+      if world.random.oneIn(4) { return }
+      sleep(episodes.duration(upTo: 6_000))
+      episodes.overlappingFaults()
+    }
+    together([bind, faults])
+    episodes.undoLateDrains()
+    guard isBound else { return }
+    world.expect("\(tenant) is kept in \(region)", within: .seconds(180)) {
+      sleep(.seconds(1))
+      return world.shell.ask("tenant region \(tenant) -o json").output.includes("\"kept\"")
+    }
+  }
+}
