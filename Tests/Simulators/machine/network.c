@@ -371,7 +371,8 @@ int __wrap_sys_connect_unix(const char *path) { return dial(path); }
 int __real_connect(int, const struct sockaddr *, socklen_t);
 int __wrap_connect(int descriptor, const struct sockaddr *address, socklen_t length) {
   if (current_machine() < 0) return __real_connect(descriptor, address, length);
-  const struct file *listener = address->sa_family == AF_UNIX ? listener_at(((const struct sockaddr_un *)address)->sun_path) : NULL;
+  const struct file *listener =
+      address->sa_family == AF_UNIX ? listener_at(((const struct sockaddr_un *)address)->sun_path) : NULL;
   errno = ECONNREFUSED;
   return listener && !listener->is_closed ? 0 : -1;
 }

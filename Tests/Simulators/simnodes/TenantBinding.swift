@@ -1,7 +1,8 @@
 import Base
+import Ring
 import TestKit
 
-/// An episode in which an operator binds the busy tenant to a region, often among faults. The tenant loses nothing, and no other
+/// An episode in which an operator binds the busy tenant to a region, among faults. The tenant loses nothing, and no other
 /// name comes to depend on that region.
 struct TenantBinding {
   let regions: [Region]
@@ -23,8 +24,8 @@ struct TenantBinding {
       isBound = !world.excuses("a binding is refused: a lane's dead letters", if: !result.isDone)
     }
     let faults = { [self] in
-      if world.random.oneIn(4) { return }
-      sleep(episodes.duration(upTo: 6_000))
+      if world.random.oneIn(2) { return killNode(whileMoving: tenant) }
+      sleep(episodes.duration(upTo: 4_000))
       episodes.overlappingFaults()
     }
     together([bind, faults])
@@ -34,5 +35,16 @@ struct TenantBinding {
       sleep(.seconds(1))
       return world.shell.ask("tenant region \(tenant) -o json").output.includes("\"kept\"")
     }
+  }
+
+  private func killNode(whileMoving tenant: String) {
+    let phase: Relocation.Phase = world.random.pick([.copying, .frozen, .frozen, .erasing])
+    poll(.seconds(30)) { world.newestMap.regions[tenant]?.relocation?.phase == phase }
+    sleep(episodes.duration(upTo: 600))
+    let node = world.random.pick(world.nodes)
+    episodes.announce("kill \(node.name) in the phase \(phase)")
+    node.kill()
+    sleep(episodes.duration(upTo: 8_000))
+    node.start()
   }
 }
