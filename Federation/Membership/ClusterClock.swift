@@ -2,10 +2,10 @@ public import Base
 
 /// Decides which time of day a node goes by, so that one wrong clock expires nothing and is stored nowhere.
 ///
-/// Each node reports its machine's clock, and the time that it goes by once that time is *settled*. A node takes the time on
-/// which a majority of the machines agree. Without such a majority it takes the earliest settled time, its own included, so a
-/// running cluster keeps its time and a starting node adopts it. If no time is settled either, as after a power cut of all
-/// machines, it takes the earliest clock: a late expiry can be made up for, and an early one cannot.
+/// Each node reports its machine's clock, and the time that it goes by once that time is *established*. A node takes the time
+/// on which a majority of the machines agree. Without such a majority it takes the earliest established time, its own
+/// included, so a running cluster keeps its time and a starting node adopts it. If no time is established either, as after a
+/// power cut of all machines, it takes the earliest clock: a late expiry can be made up for, and an early one cannot.
 ///
 /// All times are kept as leads over this node's monotonic clock, so they stay comparable while they age.
 public struct ClusterClock: Sendable {
@@ -21,7 +21,7 @@ public struct ClusterClock: Sendable {
 
   private struct Reading {
     let machine: Estimate
-    let settled: Estimate?
+    let established: Estimate?
     let at: Instant
   }
 
@@ -36,7 +36,7 @@ public struct ClusterClock: Sendable {
   /// The time that this node goes by, minus its monotonic clock.
   public private(set) var lead: Interval
   /// This node has heard a majority, or a node that has. It stays set.
-  public private(set) var isSettled = false
+  public private(set) var isEstablished = false
   /// The machine's clock is the time that this node goes by.
   public private(set) var followsMachine = true
   private var readings: [NodeID: Reading] = [:]
@@ -46,7 +46,7 @@ public struct ClusterClock: Sendable {
 
   /// Takes a peer's answer to a call that was made at `asked` and has ended at `now`, on the monotonic clock.
   public mutating func receive(
-    machine: Instant, settled: Instant?, from peer: NodeID, asked: Instant, at now: Instant
+    machine: Instant, established: Instant?, from peer: NodeID, asked: Instant, at now: Instant
   ) {
     let half = max(0, (now - asked).nanoseconds) / 2
     func estimate(_ time: Instant) -> Estimate? {
@@ -54,7 +54,7 @@ public struct ClusterClock: Sendable {
       return Estimate(lead: (time - now).nanoseconds + half, error: half)
     }
     readings[peer] = estimate(machine).map {
-      Reading(machine: $0, settled: settled.flatMap(estimate), at: now)
+      Reading(machine: $0, established: established.flatMap(estimate), at: now)
     }
   }
 
@@ -65,11 +65,12 @@ public struct ClusterClock: Sendable {
     let own = Estimate(lead: (machine.wall - machine.monotonic).nanoseconds)
     let present = Estimate(lead: lead.nanoseconds)
     let clocks = [own] + peers.map(\.machine)
-    let majority = max(min(nodes, Self.mostVoters), clocks.count) / 2 + 1
-    let agreed = clocks.first { one in clocks.count(where: one.agrees) >= majority }
-    let settled = (isSettled ? [present] : []) + peers.compactMap(\.settled)
-    let chosen = agreed ?? (settled.isEmpty ? clocks : settled).min { $0.lead < $1.lead } ?? own
-    isSettled = !settled.isEmpty || clocks.count >= majority
+    let quorum = max(min(nodes, Self.mostVoters), clocks.count) / 2 + 1
+    let agreed = clocks.first { one in clocks.count(where: one.agrees) >= quorum }
+    let established = (isEstablished ? [present] : []) + peers.compactMap(\.established)
+    let chosen =
+      agreed ?? (established.isEmpty ? clocks : established).min { $0.lead < $1.lead } ?? own
+    isEstablished = !established.isEmpty || clocks.count >= quorum
     followsMachine = chosen.agrees(with: own)
     if followsMachine {
       lead.nanoseconds = own.lead

@@ -385,7 +385,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   /// Drops the notices of the nodes from which a map has taken slots, once the new owners have had time to give theirs: the whole
-  /// log of a node without slots, which is not read until it has some again, and else the notices that a new owner repeats or reverses.
+  /// log of a node without slots, which is not read until it has some again, and else those that a new owner decides.
   private func noteFenced(by map: RingMap) {
     defer { lastMap = map }
     fenced = fenced.filter { map.node($0) != nil && map.load(of: $0).owned == 0 }

@@ -10,8 +10,8 @@ package final class ClockHost: ClusterPart, @unchecked Sendable {
   package private(set) var machines = PeerClocks()
   private var clock = ClusterClock(machine: WallClock.readMachine())
   private var hasCompared = false
-  /// The value of `clock.isSettled` for loop 0, which answers packets.
-  private let isSettled = Guarded(false)
+  /// The value of `clock.isEstablished` for loop 0, which answers packets.
+  private let isEstablished = Guarded(false)
 
   private unowned let roster: Roster
 
@@ -24,10 +24,10 @@ package final class ClockHost: ClusterPart, @unchecked Sendable {
   func answer() -> ClusterPacketResponse {
     ClusterPacketResponse(
       unixNs: Timestamp.now().nanoseconds,
-      settledUnixNs: isSettled.value ? node.clock.now.nanoseconds : 0)
+      establishedUnixNs: isEstablished.value ? node.clock.now.nanoseconds : 0)
   }
 
-  /// Takes the answer to a packet. Version 0.1.0 sends no clock, and versions before 0.5.0 no settled time.
+  /// Takes the answer to a packet. Version 0.1.0 sends no clock, and versions before 0.5.0 no established time.
   func receive(_ answer: [UInt8], from peer: NodeID, asked: Instant) {
     hasCompared = true
     if let said = try? ClusterPacketResponse(decoding: answer), said.unixNs > 0 {
@@ -35,7 +35,7 @@ package final class ClockHost: ClusterPart, @unchecked Sendable {
       let machine = Instant(nanoseconds: said.unixNs)
       machines.receive(machine, from: peer, asked: asked, at: now)
       clock.receive(
-        machine: machine, settled: Instant(nanoseconds: said.settledUnixNs), from: peer,
+        machine: machine, established: Instant(nanoseconds: said.establishedUnixNs), from: peer,
         asked: asked, at: now.monotonic)
     }
     decide()
@@ -44,7 +44,7 @@ package final class ClockHost: ClusterPart, @unchecked Sendable {
   /// Called at the start, and then each second.
   func review() {
     decide()
-    if clock.isSettled, clock.followsMachine { return }
+    if clock.isEstablished, clock.followsMachine { return }
     for peer in roster.linked.keys.sorted().shuffled().prefix(ClusterClock.mostVoters) {
       compare(with: peer) { _ in }
     }
@@ -68,8 +68,8 @@ package final class ClockHost: ClusterPart, @unchecked Sendable {
     let machine = WallClock.readMachine()
     let hasFollowed = clock.followsMachine
     clock.decide(machine: machine, nodes: map.value.version == 0 ? .max : others + 1)
-    node.clock.pin(lead: clock.lead, isTrusted: hasCompared || clock.isSettled)
-    isSettled.value = clock.isSettled
+    node.clock.pin(lead: clock.lead, isTrusted: hasCompared || clock.isEstablished)
+    isEstablished.value = clock.isEstablished
     if clock.followsMachine == hasFollowed { return }
     if clock.followsMachine { return node.log.info("this machine's clock agrees with the cluster") }
     let ahead = (machine.lead.nanoseconds - clock.lead.nanoseconds) / 1_000_000_000

@@ -4749,25 +4749,25 @@ public struct ClusterOperatorResponse: ProtoMessage {
 public struct ClusterPacketResponse: ProtoMessage {
   /// `unix_ns`, field 1. The machine's clock.
   public var unixNs: Int64 = 0
-  /// `settled_unix_ns`, field 2. The cluster's time; 0: the node has heard too few others.
-  public var settledUnixNs: Int64 = 0
+  /// `established_unix_ns`, field 2. The cluster's time; 0: the node has heard too few others.
+  public var establishedUnixNs: Int64 = 0
 
   public static var fullName: String { "posthouse.cluster.v1.PacketResponse" }
 
   public init() {}
   public init(
     unixNs: Int64 = 0,
-    settledUnixNs: Int64 = 0
+    establishedUnixNs: Int64 = 0
   ) {
     self.unixNs = unixNs
-    self.settledUnixNs = settledUnixNs
+    self.establishedUnixNs = establishedUnixNs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
     while case let _tag = try r.nextTag(), _tag != 0 {
       switch _tag {
       case 8: unixNs = try r.int64()
-      case 16: settledUnixNs = try r.int64()
+      case 16: establishedUnixNs = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -4776,7 +4776,7 @@ public struct ClusterPacketResponse: ProtoMessage {
   public var encodedSize: Int {
     var n = 0
     if unixNs != 0 { n &+= 1 &+ WireSize.int64(unixNs) }
-    if settledUnixNs != 0 { n &+= 1 &+ WireSize.int64(settledUnixNs) }
+    if establishedUnixNs != 0 { n &+= 1 &+ WireSize.int64(establishedUnixNs) }
     return n
   }
 
@@ -4785,9 +4785,9 @@ public struct ClusterPacketResponse: ProtoMessage {
       w.tag(8)
       w.int64(unixNs)
     }
-    if settledUnixNs != 0 {
+    if establishedUnixNs != 0 {
       w.tag(16)
-      w.int64(settledUnixNs)
+      w.int64(establishedUnixNs)
     }
   }
 }

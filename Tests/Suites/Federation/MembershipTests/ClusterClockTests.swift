@@ -18,11 +18,12 @@ private struct View {
     monotonic + epoch + .seconds(error)
   }
 
-  var isSettled: Bool { clock.isSettled }
+  var isEstablished: Bool { clock.isEstablished }
 
-  mutating func hear(_ peer: UInt64, machine: Int64, settled: Int64? = nil) {
+  mutating func hear(_ peer: UInt64, machine: Int64, established: Int64? = nil) {
     clock.receive(
-      machine: Self.wall(monotonic, machine), settled: settled.map { Self.wall(monotonic, $0) },
+      machine: Self.wall(monotonic, machine),
+      established: established.map { Self.wall(monotonic, $0) },
       from: NodeID(peer), asked: monotonic, at: monotonic)
   }
 
@@ -41,9 +42,9 @@ private struct View {
     "A node that starts with a wrong clock takes the time of one running node", arguments: errors)
   func start(error: Int64) {
     var view = View(own: error)
-    #expect(view.decide() == error && !view.isSettled)
-    view.hear(2, machine: 0, settled: 0)
-    #expect(view.decide() == 0 && view.isSettled)
+    #expect(view.decide() == error && !view.isEstablished)
+    view.hear(2, machine: 0, established: 0)
+    #expect(view.decide() == 0 && view.isEstablished)
   }
 
   @Test(
@@ -62,18 +63,18 @@ private struct View {
     var view = View(own: 0)
     view.hear(2, machine: 0)
     _ = view.decide(nodes: nodes)
-    view.hear(2, machine: error, settled: 0)
+    view.hear(2, machine: error, established: 0)
     #expect(view.decide(nodes: nodes) == 0)
   }
 
   @Test("The time follows a majority of the machines, and no fewer", arguments: errors)
   func majority(error: Int64) {
     var view = View(own: 0)
-    for peer: UInt64 in 2...5 { view.hear(peer, machine: 0, settled: 0) }
+    for peer: UInt64 in 2...5 { view.hear(peer, machine: 0, established: 0) }
     _ = view.decide(nodes: 5)
-    for peer: UInt64 in 2...3 { view.hear(peer, machine: error, settled: 0) }
+    for peer: UInt64 in 2...3 { view.hear(peer, machine: error, established: 0) }
     #expect(view.decide(nodes: 5) == 0)
-    view.hear(4, machine: error, settled: 0)
+    view.hear(4, machine: error, established: 0)
     #expect(view.decide(nodes: 5) == error)
   }
 
@@ -90,12 +91,12 @@ private struct View {
 
   @Test("A node that has yet to join settles on no time of its own") func joining() {
     var view = View(own: -3_600)
-    #expect(view.decide(nodes: .max) == -3_600 && !view.isSettled)
+    #expect(view.decide(nodes: .max) == -3_600 && !view.isEstablished)
   }
 
   @Test("The only node of a cluster follows its clock") func single() {
     var view = View(own: 3_600)
-    #expect(view.decide(nodes: 1) == 3_600 && view.isSettled)
+    #expect(view.decide(nodes: 1) == 3_600 && view.isEstablished)
     view.own = 0
     #expect(view.decide(nodes: 1) == 0)
   }
@@ -103,15 +104,16 @@ private struct View {
   @Test("A large cluster follows the nodes that it has heard") func large() {
     var view = View(own: 60)
     for peer: UInt64 in 2...6 { view.hear(peer, machine: 0) }
-    #expect(view.decide(nodes: 1_000) == 0 && view.isSettled)
+    #expect(view.decide(nodes: 1_000) == 0 && view.isEstablished)
   }
 
   @Test("An absurd answer counts for nothing") func absurd() {
     var clock = ClusterClock(machine: Now(monotonic: .zero, wall: .zero + .seconds(5)))
     clock.receive(
-      machine: .distantFuture, settled: Instant(nanoseconds: .min), from: NodeID(2), asked: .zero,
+      machine: .distantFuture, established: Instant(nanoseconds: .min), from: NodeID(2),
+      asked: .zero,
       at: .zero)
     clock.decide(machine: Now(monotonic: .zero, wall: .zero + .seconds(5)), nodes: 3)
-    #expect(clock.lead == .seconds(5) && !clock.isSettled)
+    #expect(clock.lead == .seconds(5) && !clock.isEstablished)
   }
 }
