@@ -324,7 +324,9 @@ final class AdminCalls: @unchecked Sendable {
         let before = try? inventory.channel(text)
         shard.loop.post {
           guard let channel = shard.channel(named: text) else { return }
-          if let far = shard.far, far.routes.route(of: id.slot, for: .sessions) != .here {
+          // The tenant's relocation may have given the channel another id, and with it another shard.
+          let route: SlotRoute = shard.far?.routes.route(of: id.slot, for: .sessions) ?? .here
+          if route != .here || channel.id != id {
             let fault = Fault(.unavailable, "the channel moves to another node: try again")
             return home.post { reply(.failure(fault)) }
           }
