@@ -38,10 +38,10 @@ extension NodeEngine {
   /// Returns whether the publish waits for the followers.
   mutating func pace(_ item: Item, _ principal: Principal, _ c: Channel) -> Bool {
     let p = item.publication
-    let exceeds = exceedsWindow(p, c)
-    guard exceeds || !c.paced.items.isEmpty else { return false }
+    let travels = exceedsWindow(p, c) && !isKnown(p, in: c)
+    guard travels || !c.paced.items.isEmpty else { return false }
     var waitsFor: UInt64?
-    if exceeds, !isKnown(p, in: c) {
+    if travels {
       let ticket = ticket()
       waitsFor = ticket
       sentAhead[ticket] = c
