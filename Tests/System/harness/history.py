@@ -14,7 +14,7 @@ from harness.node import ROOT
 
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "posthouse/releases"
 # Two builds call themselves 0.1.0. This is the one with data format 1.
-COMMITS = {"0.1.0": "56d3926", "0.2.0": "d2d7aae", "0.3.0": "3eed38b"}
+COMMITS = {"0.1.0": "56d3926", "0.2.0": "d2d7aae", "0.3.0": "3eed38b", "0.4.0": "8b9f678"}
 
 
 @dataclasses.dataclass(frozen=True)

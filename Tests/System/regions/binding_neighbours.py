@@ -3,7 +3,8 @@
 one while it publishes and nodes are killed, and one at its creation. Each keeps its data and its rights. Then their
 region is lost, and the other names keep theirs.
 
---old FOLDER  programs of version 0.4.0 to begin with; by default a setting has this version bind as that one does
+--old 0.4.0  begins with that version, or with the programs in a folder; by default a setting has this version bind
+             as that one does
 """
 
 # /// rows
@@ -11,6 +12,12 @@ region is lost, and the other names keep theirs.
 # shows = "names that share a bound tenant's slots survive its region, and a killed node loses nothing of a binding"
 # cores = 1
 # seconds = 600
+# [binding-upgrade]
+# shows = "a binding of version 0.4.0 migrates in a rolling upgrade"
+# args = "--old 0.4.0"
+# area = "upgrades"
+# needs = ["release 0.4.0"]
+# seconds = 900
 # ///
 
 import asyncio
@@ -22,6 +29,7 @@ import time
 
 from harness.cluster import Cluster
 from harness.cluster_views import line
+from harness.history import COMMITS, released
 from harness.node import Publisher, Report, SkytaleStream, arguments, poll, read_channel
 from harness.region_fleet import add_in_region, settle
 from harness.slim_wire import xxh64
@@ -266,6 +274,8 @@ def scenario(f: Cluster) -> None:
 def main() -> int:
     logging.disable(logging.ERROR)
     a, report = arguments(__doc__, old=""), Report("binding-neighbours")
+    if a.old in COMMITS:
+        a.old = str(released(a.old).programs)
     with Cluster(a, report, "loops=2", nodes=0, own_ca=True) as f:
         scenario(f)
     return report.finish()
