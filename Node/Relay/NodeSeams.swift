@@ -2,7 +2,6 @@ import Engine
 import FoundationEssentials
 import NodeCore
 import PeerRpc
-import Store
 
 /// The parts of a node that the simulator and tests set from outside. A node in service has the defaults.
 struct NodeSeams: Sendable {

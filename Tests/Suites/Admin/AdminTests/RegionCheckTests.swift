@@ -55,7 +55,7 @@ struct RegionCheckTests {
     health.reports[1].pooled = AdminPooledNames(tenants: 6, examples: ["a", "b", "c", "d"])
     let found = try line("regions")
     #expect(found.grade == .warning && found.text.contains("only in us: a, b, c, d and 2 more"))
-    #expect(found.advice.contains(isInSharedPool ? "upgrade every node" : "unbind"))
+    #expect(found.advice.contains("upgrade every node to \(isInSharedPool ? "0.4" : "0.5")"))
   }
 
   @Test("An upgraded cluster is told to apply a plan")

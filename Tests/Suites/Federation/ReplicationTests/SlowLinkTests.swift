@@ -242,7 +242,7 @@ private final class SlowWorld {
   }
 
   @Test("A value that is recalled, or that no write contains, is freed") func unused() {
-    let world = SlowWorld()
+    let world = SlowWorld(300_000, 300_000)
     world.leader.sendAhead(value(1, bytes: 100_000))
     world.leader.sendAhead(value(2, bytes: 1_000_000))
     world.wait { world.sentAhead == [1] }

@@ -122,9 +122,9 @@ struct OrderTests {
     rig.subscribe(2, ref, as: beta)
     rig.subscribe(1, ref)
     rig.turn { $0.receiveGrant(ref.id, tenant: beta.tenant, granted: false, at: $1) }
-    rig.publish(2, ref, "c", as: beta)
+    for session in 2...3 { rig.publish(session, ref, "c", as: beta) }
     #expect(
-      rig.hear() == ["subscribed 2", "subscribed 1", "end 2 revoked", "refused 2 #1 forbidden"])
+      rig.hear() == ["subscribed 2", "subscribed 1", "end 2 revoked", "refused 3 #1 forbidden"])
   }
 
   @Test("Operations on a channel wait for its load, in their order")
