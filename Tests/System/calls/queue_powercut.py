@@ -17,6 +17,7 @@ jobs are submitted, answered and cancelled, and while their results are read. Ne
 
 import asyncio
 import contextlib
+import pathlib
 import sys
 
 from harness.cluster import Cluster
@@ -38,7 +39,7 @@ class Jobs:
     def __init__(self, site, report):
         self.site = site
         self.report = report
-        self.credential = site.fleet.credential("shop", "--serve", SKILL)
+        self.credential = pathlib.Path(site.fleet.credential("shop", "--serve", SKILL)).read_text().strip()
 
     @contextlib.asynccontextmanager
     async def agent(self, serves=False):
@@ -75,7 +76,7 @@ class Jobs:
         async with self.agent() as agent:
             found = {key: (await agent.handle(SKILL, key).status()).state for key in keys}
         wrong = [f"{key} is {state}" for key, state in found.items() if state not in states]
-        return self.report.check(f"{len(keys)} {claim}", not wrong, f"{len(wrong)} do not: {wrong[:3]}")
+        return self.report.check(f"{len(keys)} {claim}", not wrong, wrong[:3])
 
     async def run(self):
         async with self.agent(serves=True):
