@@ -46,7 +46,9 @@ struct ClusterCheck {
     var causes = ["backups": "the operator has made none", "restore": "a restore"]
     for check in ["backlog", "dead-letters", "failing"] { causes[check] = "the workload's skills" }
     if !world.deployment.isManaged { causes["auth"] = "--auth open" }
-    if world.deployment.hasWildClocks { causes["clocks"] = "wild clocks" }
+    if world.deployment.hasWildClocks {
+      for check in ["clocks", "erasure"] { causes[check] = "wild clocks" }
+    }
     if world.isPair { causes["failover"] = "two nodes" }
     if world.outcome.newBases > 0 { causes["set-aside"] = "a reported loss" }
     if world.outcome.removals > 0 {

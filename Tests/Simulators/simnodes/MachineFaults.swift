@@ -37,6 +37,7 @@ final class MachineFaults {
     // With fresh certificates, such a node may be unable to make connections.
     world.calls.allowLapses()
     node.clockError = Interval(nanoseconds: sign * error.nanoseconds)
+    if node.clockError > .minutes(24 * 60) { world.hasBeenWeeksAhead = true }
     world.setClock(of: node)
     meanwhile()
     world.note("fault", "the clock of \(node.name) is right")

@@ -68,6 +68,7 @@ final class SkillAgent {
         return found == wanted
       }
     }
-    if !areEqual { world.fail("registries differ: \(difference)") }
+    let history = world.hasBeenWeeksAhead ? " after a clock that was weeks ahead" : ""
+    if !areEqual { world.fail("registries differ\(history): \(difference)") }
   }
 }

@@ -61,6 +61,8 @@ final class World: @unchecked Sendable {
   var wasToldToRepeatRevocations = false
   /// The faults since the cluster was last at rest may keep the voters from proving that nothing is lost.
   var mayReportLoss = false
+  /// Some node's clock has been so far ahead that other nodes' certificates had expired by it.
+  var hasBeenWeeksAhead = false
   private var unmarked = UnmarkedSlots()
   private(set) var keys: KeyOperator!
   private(set) var calls: CallLoad!
