@@ -8,7 +8,7 @@ public struct Relocation: Hashable, Sendable {
   public enum Phase: UInt8, Sendable {
     /// The tenant is served from its hash slots, while its records are copied.
     case copying = 1
-    /// Nothing of the tenant changes in its hash slots, while the rest is copied.
+    /// The tenant's rows in its hash slots do not change, and the remaining rows are copied.
     case frozen
     /// The tenant is served from the substitutes, while its rows in the hash slots are deleted.
     case erasing

@@ -1,6 +1,6 @@
 public import Base
 
-/// What the links to the followers carry without delaying a slot's other writes (docs/internals/slow-replication.md).
+/// The pace of replication that delays none of a slot's other writes (docs/internals/slow-replication.md).
 public struct LinkPace: Equatable, Sendable {
   /// The bytes of one writer that may be uncommitted; nil: any number.
   public let window: Int?
@@ -59,7 +59,7 @@ extension NodeEngine {
     guard c.ref.archived, c.floor == nil,
       let limit = linkPace.limit(forBytes: p.frame.count, in: c.slot)
     else { return false }
-    // Those that wait behind another publish are written with it.
+    // A publish that waits behind another one is written with it.
     if !c.paced.items.isEmpty { return true }
     if c.pending.isEmpty { c.paced.pendingBytes = 0 }
     let written = Int(clamping: c.sealed.bytesEver &- c.written.bytesEver)

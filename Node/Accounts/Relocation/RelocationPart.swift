@@ -5,14 +5,14 @@ import Digest
 import NodeCore
 import Token
 
-/// What both ends of a tenant's relocation have in common: the owner of a hash slot, and the owner of its substitute. On loop 0.
+/// The base class of a relocation's two ends: the owner of a hash slot, and the owner of its substitute. On loop 0.
 class RelocationPart: AccountsPart, @unchecked Sendable {
   /// One hash slot's share of a phase, by this node's map.
   struct Assignment: Equatable, Sendable {
     let phase: Relocation.Phase
     let source: UInt16
     let substitute: UInt16
-    /// That one of the two slots which this node owns, and its ownership epoch.
+    /// The slot that this node owns, `source` or `substitute`, and its ownership epoch.
     let slot: UInt16
     let epoch: UInt64
   }

@@ -85,7 +85,7 @@ final class TenantRelocator: @unchecked Sendable {
     if keeper.now.ledger.canRelocateBindings, admission.isAtRest(map) { migrate(keeper) }
     for binding in map.regions.bindings where binding.isRelocating {
       guard let relocation = binding.relocation else { continue }
-      // That phase ends with a plan, and a slot cannot fail over just after getting new followers.
+      // The erasure ends with a plan, and a slot cannot fail over just after getting new followers.
       let freesSlots = relocation.phase == .erasing && relocation.pinsHashSlots
       if freesSlots && !admission.isAtRest(map) || !busy.insert(binding.org).inserted { continue }
       advance(Pass(binding.org, relocation, slowPasses: 0, at: loop.now.monotonic))

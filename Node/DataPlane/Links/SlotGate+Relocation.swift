@@ -2,7 +2,7 @@ import Engine
 package import NodeCore
 package import SlotStore
 
-// What a tenant's relocation requires of the shards.
+// These functions do the shards' part of a tenant's relocation.
 extension SlotGate {
   private static let notServed = Fault(.unavailable, "the slot moves to another node")
 

@@ -145,24 +145,24 @@ import Testing
   }
 
   @Test(
-    "A grant that an heir withdraws ends, whenever its log is read", arguments: [false, true])
-  func withdrawnByHeir(isReadFirst: Bool) {
+    "A grant that a new owner withdraws ends, whenever its log is read", arguments: [false, true])
+  func withdrawnByNewOwner(isReadFirst: Bool) {
     var board = RevocationLogs(epoch: 1)
     var silent = RevocationLog(epoch: 2)
-    var heir = RevocationLog(epoch: 3)
+    var newOwner = RevocationLog(epoch: 3)
     let channel = ChannelID(high: 1, low: 2)
     let grant = RevocationEntry.granted(channel, TenantID(1), org: "guest")
     let kept = RevocationEntry.granted(channel, TenantID(2), org: "other")
     silent.replace([grant, kept])
     _ = board.receive(silent.page(epoch: 0, after: 0), from: NodeID(1))
-    // The heir has once withdrawn the grant that the silent node has given later.
-    heir.say(kept)
-    heir.say(.granted(channel, TenantID(2), org: ""), stands: false)
-    _ = board.receive(heir.page(epoch: 0, after: 0), from: NodeID(2))
-    heir.say(grant)
-    heir.say(.granted(channel, TenantID(1), org: ""), stands: false)
+    // The new owner has once withdrawn the grant that the silent node has given later.
+    newOwner.say(kept)
+    newOwner.say(.granted(channel, TenantID(2), org: ""), stands: false)
+    _ = board.receive(newOwner.page(epoch: 0, after: 0), from: NodeID(2))
+    newOwner.say(grant)
+    newOwner.say(.granted(channel, TenantID(1), org: ""), stands: false)
     var changes = isReadFirst ? [] : board.supersede(NodeID(1))
-    changes += board.receive(heir.page(epoch: 3, after: 2), from: NodeID(2)) ?? []
+    changes += board.receive(newOwner.page(epoch: 3, after: 2), from: NodeID(2)) ?? []
     if isReadFirst { changes += board.supersede(NodeID(1)) }
     #expect(changes == [RevocationLine(grant, stands: false)])
     #expect(!board.stands(grant.subject))
