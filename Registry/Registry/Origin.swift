@@ -27,6 +27,8 @@ public struct VectorElement: Equatable, Sendable {
 
   /// No delete up to here can be missing.
   var level: UInt64 { max(sequence, horizon) }
+
+  func isBelievable(upTo last: UInt64) -> Bool { max(incarnation, level, floor, beat) <= last }
 }
 
 /// A run of one origin's changes that a page of records holds completely.

@@ -142,6 +142,7 @@ extension Registry {
 
   /// Once a second: ends agents whose lifetime is over, forgets old tombstones, hides silent origins.
   public mutating func receiveTick(at now: Now) {
+    forgetFuture(at: now)
     if !settings.holdsDocuments { expire(at: now) }
     var left = settings.holdsDocuments ? Self.documentsPerTick : Limits.registryTickEntries
     while left > 0, graves.first != Entry.none {
@@ -210,8 +211,9 @@ extension Registry {
   }
 
   func nextStamp(over existing: UInt32?, at now: Now) -> Stamp {
-    nextStamp(
-      version: Registry.counter(now, after: existing.map { entries[$0].version } ?? 0), at: now)
+    let known = existing.map { entries[$0].version } ?? 0
+    let isBelieved = known <= Record.lastCounter(wall: now.wall)
+    return nextStamp(version: Registry.counter(now, after: isBelieved ? known : 0), at: now)
   }
 
   func nextStamp(version: UInt64, at now: Now) -> Stamp {

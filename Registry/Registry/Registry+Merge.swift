@@ -182,9 +182,7 @@ extension Registry {
     believed.reserveCapacity(vector.count)
     var spaceForFloors: Int?
     for element in vector {
-      guard element.beat <= last, element.sequence <= last, element.incarnation <= last,
-        element.floor <= last, element.horizon <= last
-      else {
+      guard element.isBelievable(upTo: last) else {
         counts.refused += 1
         continue
       }
@@ -240,8 +238,24 @@ extension Registry {
     return believed
   }
 
-  /// Begins a new life, in which this relay issues all its records again: peers know more of it than it does, so its data is
-  /// older than the records it sent.
+  /// Drops the counters that a clock from a far future has left behind. Peers refuse them, and they cannot fall within a life.
+  mutating func forgetFuture(at now: Now) {
+    let last = Record.lastCounter(wall: now.wall)
+    for home in origins.indices where !origins[home].element.isBelievable(upTo: last) {
+      origins[home].beat = 0
+      guard home == 0 else {
+        raise(UInt32(home), to: 0)
+        continue
+      }
+      origins[0].sequence = 0
+      origins[0].horizon = 0
+      origins[0].floor = 0
+      beginAnew(after: origins[0].incarnation <= last ? origins[0].incarnation : 0, at: now)
+    }
+  }
+
+  /// Begins a new life, in which this relay issues all its records again. It does so when peers know more of it than it does, as
+  /// its data is then older than the records it sent.
   private mutating func beginAnew(after incarnation: UInt64, at now: Now) {
     origins[0].incarnation = Registry.counter(now, after: incarnation)
     dirtyOrigins.insert(0)

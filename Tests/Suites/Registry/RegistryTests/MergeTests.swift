@@ -47,6 +47,30 @@ struct MergeTests {
     #expect(a.wins(over: b) == (a.digest > b.digest) && b.wins(over: a) == (b.digest > a.digest))
   }
 
+  @Test(
+    "Relays share their agents again once a clock that was weeks ahead is right",
+    arguments: [false, true], [false, true])
+  func correctedClock(wasAheadAtFirstStart: Bool, wereBothAhead: Bool) throws {
+    let weeks: Int64 = 40 * 86_400
+    var home = RegistryRig("home", skewSeconds: wasAheadAtFirstStart ? weeks : 0)
+    var peer = RegistryRig("peer", skewSeconds: wereBothAhead ? weeks : 0)
+    home.wallAhead = RegistryRig.start + weeks * 1_000_000_000
+    for agent in ["stays", "returns"] { try home.register(agent) }
+    try home.unregister("returns")
+    if wereBothAhead { peer.pull(&home) }
+
+    home.wallAhead = RegistryRig.start
+    peer.wallAhead = RegistryRig.start
+    home.pass(1)
+    peer.pass(1)
+    try home.register("returns")
+    peer.pull(&home)
+    #expect(peer.discover().sorted() == ["returns", "stays"])
+    try home.unregister("stays")
+    peer.pull(&home)
+    #expect(peer.discover() == ["returns"])
+  }
+
   @Test("Counters from a far future, empty names and odd shapes are refused and counted")
   func hostile() {
     let base = UInt64(RegistryRig.start)
