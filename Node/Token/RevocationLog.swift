@@ -345,6 +345,11 @@ public struct RevocationLogs: Sendable {
   /// The entries that stand in the other nodes' logs.
   public var remoteEntries: [RevocationEntry] { readings.values.flatMap(\.known.values) }
 
+  /// The entries that stand in the logs of silent nodes that have lost some of their slots.
+  public var supersededEntries: [RevocationEntry] {
+    superseded.sorted().compactMap { readings[$0] }.flatMap(\.known.values)
+  }
+
   /// True when any node's book has a notice on the subject that stands.
   public func stands(_ subject: RevocationEntry.Subject) -> Bool {
     own.stands(subject) || readings.values.contains { $0.known[subject] != nil }

@@ -25,6 +25,21 @@ extension TokenEngine {
     return out
   }
 
+  /// Returns the entries that grant a channel of these tenants to a guest whom the accounts here do not name.
+  public func withdrawn(among entries: [RevocationEntry], where isAsked: (TenantID) -> Bool)
+    -> [RevocationEntry]
+  {
+    if entries.isEmpty { return [] }
+    var channels: Set<ChannelID> = []
+    for (tenant, account) in accounts.byID where isAsked(tenant) {
+      channels.formUnion(account.channels.keys)
+    }
+    return entries.filter { entry in
+      guard case .granted(let channel, let guest, _) = entry else { return false }
+      return channels.contains(channel) && accounts.granted[guest]?[channel] == nil
+    }
+  }
+
   /// Rows of tenants whose slots came here and who are not known, in any order: what table `tokens` has of them.
   public mutating func receiveRows(_ rows: [Row], at now: Now) {
     var valid: [Row] = []

@@ -543,6 +543,12 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       + slow.filter(isAsked).map { RevocationEntry.slow($0) }
   }
 
+  func withdrawn(among entries: [RevocationEntry], where isAsked: (TenantID) -> Bool)
+    -> [RevocationEntry]
+  {
+    engine.withdrawn(among: entries, where: isAsked)
+  }
+
   package func receiveLoss(of slots: [UInt16], base: UInt64) {
     let loss = SlotLossRow(base: base, wall: node.clock.now, why: "")
     loop.post { [self] in losses.receiveNew(loss, of: slots) }

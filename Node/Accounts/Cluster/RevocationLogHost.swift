@@ -362,6 +362,21 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       }
       write(revocation)
     }
+    logMissedWithdrawals()
+  }
+
+  /// A silent node may have committed the withdrawal of a grant, and failed before any node has read that in its log.
+  private func logMissedWithdrawals() {
+    let missed = tokenHost.withdrawn(among: board.supersededEntries) {
+      host.byMap(tokens.slot(of: $0)) == host.own
+    }
+    for case .granted(let channel, let guest, let org) in missed {
+      let withdrawal = RevocationEntry.granted(channel, guest, org: "")
+      carry(out: RevocationLine(withdrawal, stands: false))
+      // A log takes back only its own entries, and keeps only the last line on each.
+      _ = board.say(.granted(channel, guest, org: org))
+      append(withdrawal, stands: false)
+    }
   }
 
   /// The accounts of the slot are another node's, which gives from now on the notices that this one
@@ -398,6 +413,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
         // A node that answers has taken its old notices back by itself.
         guard logReadAt[node] ?? .zero <= since + .seconds(1) else { return }
         carry(out: fenced.contains(node) ? forget(node) : board.supersede(node))
+        logMissedWithdrawals()
       }
     }
   }

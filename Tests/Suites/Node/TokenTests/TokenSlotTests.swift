@@ -167,6 +167,25 @@ import Testing
     #expect(Set(one.engine.revocationEntries(wall: one.now.wall)) == before)
   }
 
+  @Test("The accounts tell which grants of a former owner's log have been withdrawn")
+  func withdrawnGrants() throws {
+    var bench = TokenBench()
+    _ = try bench.tenant("acme")
+    for guest in ["bob", "cy"] {
+      _ = try bench.tenant(guest)
+      _ = try bench.admin(.grant(channel: name, org: guest))
+    }
+    let foreign = RevocationEntry.granted(ChannelID(high: 1, low: 2), TenantID(3), org: "dee")
+    let logged = bench.engine.revocationEntries(wall: bench.now.wall) + [foreign]
+    #expect(bench.engine.withdrawn(among: logged) { _ in true }.isEmpty)
+
+    _ = try bench.admin(.revokeGrant(channel: name, org: "bob"))
+    let grant = RevocationEntry.granted(
+      ChannelID(family: .skytale, name: name), TenantID(org: "bob"), org: "bob")
+    #expect(bench.engine.withdrawn(among: logged) { _ in true } == [grant])
+    #expect(bench.engine.withdrawn(among: logged) { _ in false }.isEmpty)
+  }
+
   @Test("While a change of a tenant is written its slot is not handed over")
   func changing() throws {
     var bench = TokenBench()
