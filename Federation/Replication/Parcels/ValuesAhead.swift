@@ -74,16 +74,23 @@ struct ValuesAhead: Sendable {
   /// Returns the places of values in a write of the slot, ascending. The caller releases their parcels.
   mutating func take(foundIn rows: [UInt8], of slot: UInt16) -> [ParcelRange] {
     guard rows.count >= Limits.aheadLeastBytes, let list = due[slot] else { return [] }
+    // Values become due in the order of their arrival, which need not be their order in the write.
+    let tokens = list.map(\.token).filter { values[$0] != nil }.sorted()
+    var byHead = Dictionary(grouping: tokens) { Self.head(of: values[$0]!.data, at: 0) }
     var found: [ParcelRange] = []
     var effort: Int = Self.effort * rows.count
-    for one in list {
-      guard let value = values[one.token],
-        let range = Self.find(
-          value.data, in: rows, from: found.last?.range.upperBound ?? 0, &effort)
-      else { continue }
-      found.append(ParcelRange(parcel: value.parcel, range: range))
-      values[one.token] = nil
+    var start: Int = 0
+    while start + Limits.aheadLeastBytes <= rows.count, found.count < tokens.count, effort > 0 {
+      let head = Self.head(of: rows, at: start)
+      let place = byHead[head]?.firstIndex { Self.has(rows, values[$0]!.data, at: start, &effort) }
+      guard let place else {
+        start += 1
+        continue
+      }
+      let value = values.removeValue(forKey: byHead[head]!.remove(at: place))!
+      found.append(ParcelRange(parcel: value.parcel, range: start..<start + value.data.count))
       bytes -= value.data.count
+      start += value.data.count
     }
     prune(slot)
     return found
@@ -94,17 +101,17 @@ struct ValuesAhead: Sendable {
     due[slot] = rest.isEmpty ? nil : rest
   }
 
-  private static func find(_ value: [UInt8], in rows: [UInt8], from first: Int, _ effort: inout Int)
-    -> Range<Int>?
+  private static func head(of bytes: [UInt8], at start: Int) -> UInt64 {
+    UInt64(bigEndianBytes: bytes[start..<start + 8])
+  }
+
+  private static func has(_ rows: [UInt8], _ value: [UInt8], at start: Int, _ effort: inout Int)
+    -> Bool
   {
-    var start: Int = first
-    while start + value.count <= rows.count, effort > 0 {
-      var equal: Int = 0
-      while equal < value.count, rows[start + equal] == value[equal] { equal += 1 }
-      if equal == value.count { return start..<start + equal }
-      effort -= equal + 1
-      start += 1
-    }
-    return nil
+    guard effort > 0, start + value.count <= rows.count else { return false }
+    var equal: Int = 0
+    while equal < value.count, rows[start + equal] == value[equal] { equal += 1 }
+    effort -= equal + 1
+    return equal == value.count
   }
 }

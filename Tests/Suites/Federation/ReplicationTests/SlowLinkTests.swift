@@ -210,6 +210,20 @@ private final class SlowWorld {
     )
   }
 
+  @Test("Values travel once if their write has them in another order") func reordered() {
+    let world = SlowWorld()
+    let values = (1...3).map { (token: UInt8) in
+      ValueAhead(
+        token: UInt64(token), data: [UInt8](repeating: token, count: 200_000), slot: 1,
+        tenant: TenantID(2), client: 1)
+    }
+    for value in values { world.leader.sendAhead(value) }
+    world.wait { world.sentAhead.count == 3 }
+    let position = world.write(values.reversed().flatMap { [9] + $0.data }, to: 1)
+    #expect(world.wait { world.watermarks[1] == position } < quick)
+    #expect(world.followers.allSatisfy { $0.bytes < 610_000 })
+  }
+
   @Test("The slower follower sets the pace, so that it can take the other's place at once")
   func pace() {
     let world = SlowWorld(30_000_000, 100_000)
