@@ -286,7 +286,8 @@ package final class LeaderHost: QuorumWaiter, @unchecked Sendable {
     case .sendParcels(let batch, let number, let follower):
       send(batch, number: number, to: follower)
     case .sentAhead(let token): valuesAhead.removeValue(forKey: token)?(token)
-    case .committed(let watermarks): if isAwaited.value { report(watermarks) }
+    // Even if no write waits now: the next plan may make one wait whose watermark has come before its own sync.
+    case .committed(let watermarks): report(watermarks)
     case .read(let read, let follower):
       reader.read(read, for: follower, hasQuorum: needsQuorum) { [self] result in
         // The rows that were read may be newer than the changes handed in so far.

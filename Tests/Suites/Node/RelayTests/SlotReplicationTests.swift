@@ -1,6 +1,5 @@
 import Base
 import Digest
-import Engine
 import Loop
 import Ownership
 import Replication
@@ -12,6 +11,7 @@ import Token
 
 @testable import Accounts
 @testable import DataPlane
+@testable import Engine
 @testable import NodeCore
 @testable import Operations
 @testable import Relay
@@ -146,6 +146,20 @@ struct SlotReplicationTests {
     }
     let (places, refusals, open, _) = publisher.finish()
     #expect(refusals.isEmpty && open == 0 && places == Array(1...UInt64(places.count)))
+  }
+
+  @Test(
+    "give shards their watermarks before any write waits, as a third node may join at any moment")
+  func earlyWatermarks() throws {
+    let cluster = try TestCluster.moving(2, copies: true)
+    let node = cluster.nodes[0]
+    #expect(node.context.awaitedQuorum == nil)
+    let channel = cluster.channel(at: 0, "early")
+    let publisher = try MovingPublisher(node, channel, "it")
+    defer { _ = publisher.finish() }
+    let slot = Int(cluster.slot(channel))
+    let shard = node.plane.shards[slot % node.plane.shards.count]
+    #expect(eventually { shard.loop.call { shard.engine.watermarks[slot] } ?? 0 > 0 })
   }
 
   @Test("are still waited for when a failover leaves a node only slots with one follower")
