@@ -183,6 +183,11 @@ extension NodeEngine {
   public mutating func fenceSlot(_ slot: UInt16, at now: Now) {
     fencedSlots.insert(slot)
     overdueSlots.insert(slot)
+    // All of this node's requests for the slot would wait behind the publishes that wait for free space.
+    for c in heldChannels where c.slot == slot {
+      for at in 0..<c.held.count { end(c.held[at].session, NodeEngine.ownerChanged) }
+      expireHeld(c, at: now)
+    }
     for c in dropUnreleased(slot) {
       if c.deleteToken != nil, c.partsInFlight == 0 { failDelete(c, NodeEngine.ownerChanged) }
       drain(c, at: now)

@@ -227,7 +227,6 @@ package final class Switchover: @unchecked Sendable {
   /// Waits until the loops have let go of the slots that the map of this revision has given away.
   private func awaitMap(_ revision: UInt64, until deadline: Instant, _ run: Run) {
     guard self.run === run else { return }
-    // On a full disk a slot is let go only when the publishes that wait for free space have timed out.
     let areReleased = !run.isForStop || host.moves.states.fenced.isEmpty
     if cluster.map.value.revision >= revision, areReleased {
       return finishRound(run, nil)

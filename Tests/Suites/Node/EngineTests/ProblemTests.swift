@@ -59,6 +59,17 @@ struct ProblemTests {
     #expect(rig.engine.counters.pendingBytes == 0 && rig.engine.counters.heldMessages == 0)
   }
 
+  @Test("A slot that another node has taken does not wait for the publishes that lack space")
+  func fencedOnFullDisk() {
+    let rig = EngineRig()
+    rig.turn { $0.receiveDisk(full: true, at: $1) }
+    rig.publish(1, ref, "a", kind: .skytale, token: 0)
+    rig.engine.sealSlot(ref.id.slot)
+    rig.turn { $0.fenceSlot(ref.id.slot, at: $1) }
+    #expect(rig.hear() == ["end 1 unavailable"] && rig.engine.slotIsQuiet(ref.id.slot))
+    #expect(rig.engine.counters.pendingBytes == 0 && rig.engine.counters.heldMessages == 0)
+  }
+
   @Test("What a closed stream had sent is still appended")
   func closedStream() {
     let rig = EngineRig()
