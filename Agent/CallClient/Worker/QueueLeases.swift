@@ -320,7 +320,10 @@ final class QueueLeases {
   private func receive(_ piece: QueuePiece, ofArriving tag: UInt64, for worker: SkillWorker) {
     guard let lease = arriving.removeValue(forKey: tag) else { return }
     if piece.role == .unspecified {
-      open(lease.grant(with: piece, at: now), after: lease, for: worker)
+      let grant = lease.grant(with: piece, at: now)
+      // The deadline may have passed while the state was on its way.
+      guard grant.milliseconds > 0 else { return queue.engine.giveBack(tag, .unbegun) }
+      open(grant, after: lease, for: worker)
     } else if lease.add(piece) {
       arriving[tag] = lease
       queue.engine.take(from: tag)
