@@ -637,7 +637,7 @@ let package = Package(
     target(
       "CallSim", "Tests/Simulators/CallSim",
       [
-        "AgentBase", "Base", "BaseCrypto", "CallClient", "CallCrypto", "ChannelMessages", "Codec",
+        "AgentBase", "Base", "BaseCrypto", "CallClient", "CallCrypto", "CallRules", "ChannelMessages", "Codec",
         "MLSCrypto", "RelayAccess", "Seeded", "SessionWire",
       ]),
     target(
@@ -692,7 +692,8 @@ let package = Package(
         "Credentials", "DataPlane",
         "Digest", "Engine", "EtcdMessages", "Grpc", "Http", "Loop", "ManagedTls", "Metadata",
         "NodeCore",
-        "Operations", "Ownership", "PeerRpc", "RegistryMessages", "Relay", "RelayAccess",
+        "Operations", "Ownership", "PeerRpc", "Registry", "RegistryHost", "RegistryMessages",
+        "Relay", "RelayAccess",
         "Replication", "ReplicationHost", "Report", "Rights", "Ring", "Settings", "SlimMessages",
         "SlotStore", "Store", "TestKit", "Token", "TrustMessages", "machine", "CSys",
       ]),

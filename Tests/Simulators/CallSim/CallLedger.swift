@@ -225,6 +225,7 @@ package final class CallLedger {
     {
       violate("\(call) starts before the end of its delay")
     }
+    if timeout.nanoseconds == 0 { violate("\(call) starts after its deadline") }
     let end = call.madeAt + timeout
     guard end > call.deadline + Excuses.rounding else { return }
     let cause: Excuses.Cause? =

@@ -1,6 +1,7 @@
 import AgentBase
 import Base
 import CallClient
+import CallRules
 import ChannelMessages
 import Seeded
 
@@ -33,6 +34,8 @@ package final class CallerProgram: @unchecked Sendable {
     var isAccepted = false
     /// The main queue has said that it does not have the call.
     var isLost = false
+    /// It has not added that the caller's lapse has ended the call.
+    var mayHaveRun = false
 
     init(_ handle: Int64, _ step: Step, _ call: SimCall, _ reading: Reading, at now: Instant) {
       self.reading = reading
@@ -301,6 +304,11 @@ extension CallerProgram: WireObserver {
     if request.isLost, request.call.choices.reportsLoss {
       ledger.violate("a lost call goes on although it has to report its loss")
     }
+    if request.isLost, request.mayHaveRun, !request.call.starts.isEmpty,
+      ledger.excuses.mostAttempts(of: request.call) == 1
+    {
+      ledger.violate("\(request.call) is lost after its only attempt, and is submitted again")
+    }
     if !submit.formerLane.isEmpty { request.call.hasEnteredLane = true }
     if exchange(&request.submission, with: head.submission) != head.submission {
       ledger.noteSubmission(of: request.call, to: queue.lane, at: now)
@@ -311,6 +319,7 @@ extension CallerProgram: WireObserver {
     guard let request = handles[response.tag].flatMap({ open[$0] }) else { return }
     if response.kind == .ended, response.code == "not_found" {
       request.isLost = !request.call.hasEnteredLane
+      request.mayHaveRun = response.endCause != .callerLapsed
     } else if response.kind == .stored, response.count == .max,
       !exchange(&request.isAccepted, with: true)
     {

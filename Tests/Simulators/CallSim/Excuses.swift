@@ -62,7 +62,7 @@ package struct Excuses {
     switch code {
     case "timeout": overdue(call, at: now)
     case "cancelled": cancellation(of: call)
-    case "dead_letter": death(of: call)
+    case "dead_letter": death(of: call) ?? replay(of: call, at: now)
     case "no_free_slot": Cause.nesting.when(call.parent != nil)
     case "overloaded": overload
     case "forbidden": exclusion(of: call)
@@ -172,11 +172,23 @@ package struct Excuses {
     min(attempts.lowerBound, call.choices.attempts ?? .max)
   }
 
+  func mostAttempts(of call: SimCall) -> UInt32 {
+    min(attempts.upperBound, call.choices.attempts ?? .max)
+  }
+
   private func death(of call: SimCall) -> Cause? {
     let limit = fewestAttempts(of: call)
+    let mayOutgrowRequest = call.choices.streams || call.choices.saves || call.choices.questions > 0
     return Cause.poison.when(call.isPoison)
       ?? Cause.spentAttempts.when(call.spentAttempts >= limit)
       ?? Cause.lostAttempts.when(limit < Release.ampleAttempts && mayLoseAttempts(call))
+      ?? Cause.fullDisk.when(disksMayFill && mayOutgrowRequest)
+  }
+
+  /// Why a worker may get an attempt again that it has ended by a result or a question. It refuses that attempt.
+  private func replay(of call: SimCall, at now: Instant) -> Cause? {
+    guard call.returnedAt != nil || call.freeRetries > 0 else { return nil }
+    return Cause.restore.when(call.mayBeRolledBack) ?? removal(of: call, at: now)
   }
 
   /// A submission replaces an incomplete one with its key, even if it is the late request of a dead process.

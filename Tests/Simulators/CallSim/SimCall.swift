@@ -30,7 +30,7 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   var hasEnteredLane = false
   /// The caller has submitted the call again after trying a lane.
   var hasMoved = false
-  var acceptedAt: Instant?
+  package internal(set) var acceptedAt: Instant?
   /// When it was first cancelled, or left by its caller in a way that cancels it.
   var cancelledAt: Instant?
   var isCancellationConfirmed = false

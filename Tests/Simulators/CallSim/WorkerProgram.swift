@@ -333,6 +333,8 @@ extension WorkerProgram: WireObserver {
   }
 
   func observe(_ response: QueueResponse) {
-    if response.kind == .lease { uncounted[response.tag] = response.uncounted }
+    guard response.kind == .lease else { return }
+    uncounted[response.tag] = response.uncounted
+    if response.milliseconds == 0 { ledger.violate("\(self) gets a call after its deadline") }
   }
 }

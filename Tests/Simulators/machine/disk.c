@@ -24,8 +24,8 @@ static struct disk {
   struct undo *newest;
   /// The descriptors that have asked for a lock, each plus one; 0: the place is free.
   int locks[LOCKS];
-  bool hangs, is_full, skips_syncs;
-  int error, damaged_writes;
+  bool hangs, skips_syncs;
+  int error, damaged_writes, free_bytes;
 } disks[MACHINES];
 static uint64_t writes;
 
@@ -34,7 +34,7 @@ int __real_close(int);
 int __real_flock(int, int);
 
 void machine_skip_syncs(int machine) { disks[machine].skips_syncs = true; }
-void machine_fill_disk(int machine, bool is_full) { disks[machine].is_full = is_full; }
+void machine_limit_disk(int machine, int free_bytes) { disks[machine].free_bytes = free_bytes; }
 void machine_fail_writes(int machine, int error) { disks[machine].error = error; }
 void machine_damage_writes(int machine, int count) { disks[machine].damaged_writes = count; }
 void machine_hang_disk(int machine, bool hangs) {
@@ -112,9 +112,9 @@ int __wrap_fdatasync(int descriptor) {
   return 0;
 }
 
-/// A full disk has room to open a database, and less than the nodes' `disk.min_free`.
 int __wrap_statvfs(const char *path, struct statvfs *facts) {
-  *facts = (struct statvfs){.f_frsize = 4096, .f_blocks = 1 << 24, .f_bavail = disks[current_machine()].is_full ? 100 : 1 << 23};
+  int free_bytes = disks[current_machine()].free_bytes;
+  *facts = (struct statvfs){.f_frsize = 4096, .f_blocks = 1 << 24, .f_bavail = free_bytes ? free_bytes / 4096 : 1 << 23};
   return 0;
 }
 

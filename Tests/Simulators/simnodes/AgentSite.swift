@@ -31,21 +31,27 @@ struct AgentSite {
   private static let silentMachine = etcdMachine - 1
   private static let silentHost = "127.0.0.\(silentMachine)"
 
-  /// By the beginning of an agent's name. A cluster that is not managed has none, and its agents share `key`.
+  /// By the beginning of an agent's name. A cluster that is not managed has none.
   private var credentials: [(name: String, value: AgentCredential)] = []
-  private var key = ""
+  /// The agents share this key, and show the relay no certificate; nil: each signs in with its credential.
+  private var key: String?
   private let mix: OptionMix
   private unowned let world: World
 
-  init(tenant: String, _ mix: OptionMix, in world: World) {
+  /// `lifetime` is that of the workers' credential.
+  init(
+    tenant: String, _ mix: OptionMix, lifetime: String = "365d", sharesKey: Bool = false,
+    in world: World
+  ) {
     self.mix = mix
     self.world = world
     if world.deployment.isManaged {
       credentials = [
         ("caller", credential("caller*", of: tenant)),
-        ("worker", credential("worker --serve *", of: tenant)),
+        ("worker", credential("worker --serve * --expires \(lifetime)", of: tenant)),
       ]
-    } else {
+    }
+    if sharesKey || !world.deployment.isManaged {
       let made: AdminCreateKeyResponse? = try? NodeClients(in: world).any().unary(
         AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
       guard let made else { world.fail("a cluster at rest makes no key") }
@@ -81,7 +87,7 @@ struct AgentSite {
         ? "http://\($0):\(SimulatedNode.httpPort)" : "https://\($0):\(SimulatedNode.edgePort)"
     }
     var access = AccessSettings(identity: name, apis: urls)
-    access.signIn = .apiKey(credential?.terms.apiKey ?? key)
+    access.signIn = .apiKey(key ?? credential?.terms.apiKey ?? "")
     access.credential = credential
     access.ca = credential?.terms.authorityPem.map { .pem($0) }
     if mix.draws(.webSocket, oneIn: 2) { access.carrier = .websocket }
@@ -89,7 +95,7 @@ struct AgentSite {
     var agent: SimAgent?
     spawn(on: region?.site ?? agentMachine) {
       guard let loop = try? EventLoop.start(index: 0, name: "agent") else { world.fail("no loop") }
-      agent = SimAgent(access, on: Platform(loop))
+      agent = SimAgent(access, showsCertificate: key == nil, on: Platform(loop))
     }
     world.expect("an agent starts") { agent != nil }
     return agent!

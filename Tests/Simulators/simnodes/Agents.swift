@@ -22,8 +22,11 @@ final class NodeClients {
   }
 
   /// An agent's connections, with its tenant's token if the tenant has signed in.
-  convenience init(in world: World, as tenant: String) {
-    self.init(in: world, at: \.agentEndpoint)
+  convenience init(
+    in world: World, as tenant: String,
+    at endpoint: @escaping (SimulatedNode) -> Endpoint = \.agentEndpoint
+  ) {
+    self.init(in: world, at: endpoint)
     if let token = world.tokens[tenant] { metadata = [("authorization", "Bearer \(token)")] }
   }
 
@@ -49,6 +52,10 @@ final class Publisher {
   private let hasProducerID: Bool
   private var lastNumber: UInt64 = 0
   private var open: [MessageID] = []
+  /// The most milliseconds between two messages that go out before the first has its answer.
+  private var longestGap = 0
+  /// Each message has so many further bytes.
+  var padding = 0
 
   init(_ ledger: ChannelLedger, hasProducerID: Bool = true, in world: World) {
     self.ledger = ledger
@@ -65,6 +72,7 @@ final class Publisher {
       let stream = client.bidi(ChannelService.publish.path)
       // Some agents outwait every limit of a node.
       let patience = Interval.seconds(world.random.pick([1, 3, 25]))
+      longestGap = world.random.pick([0, 0, 300])
       repeat {
         if open.isEmpty { world.rest(upTo: 800) }
         if open.isEmpty { open = (0...world.random.below(3)).map { _ in nextMessage() } }
@@ -105,9 +113,10 @@ final class Publisher {
   /// Sends the open messages and takes their answers. False: the stream is of no more use.
   private func exchange(on stream: GrpcBlockingStream, _ patience: Interval) -> Bool {
     for message in open {
+      if longestGap > 0, message != open.first { world.rest(upTo: longestGap) }
       stream.send(
         PublishRequest(
-          channel: ledger.name, payload: message.payload + ledger.padding,
+          channel: ledger.name, payload: message.payload + repeatElement(7, count: padding),
           producerID: hasProducerID ? identity : 0,
           producerSequence: hasProducerID ? message.number : 0))
     }

@@ -30,8 +30,6 @@ struct MessageID: Hashable, CustomStringConvertible {
 final class ChannelLedger {
   let name: String
   let slot: UInt16
-  /// Publishers append these bytes to each message.
-  var padding: [UInt8] = []
   private unowned let world: World
   private var messages: [UInt64: MessageID] = [:]
   private var sequences: [MessageID: UInt64] = [:]

@@ -57,7 +57,7 @@ struct ClusterCheck {
     func cause(_ line: CheckLine) -> String? {
       if line.check == "regions", line.grade != .bad { return "small regions" }
       if world.plan?.hasSlowLinks == true, Self.namesSlowLink(line) { return "slow links" }
-      return causes[line.check]
+      return causes[line.check] ?? world.warnings[line.check]
     }
     let lines = expect("finds no problem") { $0.allSatisfy { $0.grade == .ok || cause($0) != nil } }
     for line in lines where line.grade != .ok {

@@ -18,7 +18,7 @@ struct Deployment: CustomStringConvertible {
   init(seed: UInt64, scenario: Scenario, _ random: inout SimRandom) {
     hasDetours = random.oneIn(2)
     durability = random.oneIn(3) ? .written : seed % 3 == 0 ? .synced : nil
-    hasRegistry = random.oneIn(4)
+    hasRegistry = random.oneIn(2)
     // The time limits on a region's calls need clocks that agree, and so do fresh certificates.
     hasWildClocks = random.oneIn(8) && scenario != .regions
     isManaged = !random.oneIn(5) && !hasWildClocks

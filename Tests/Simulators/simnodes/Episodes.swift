@@ -16,7 +16,7 @@ import machine
 /// Brings faults about, and ends each of them. An episode that loses disks begins in a cluster at rest; all other faults may
 /// overlap.
 final class Episodes {
-  private enum Kind: CaseIterable {
+  enum Kind: CaseIterable {
     case kill, stop, pause, isolate, cutOut, cutIn, powerOff
     case cutPair, cutEtcd, pauseEtcd, resetConnections, hangDisk, fillDisk, failWrites, setClock,
       drain
@@ -39,21 +39,50 @@ final class Episodes {
     clients = NodeClients(in: world)
   }
 
+  /// The episodes that suit the deployment, each with its share of the draws.
+  private var choices: [(name: String, weight: Int, run: () -> Void)] {
+    let rights = EndedRights(episodes: self, world: world)
+    let ring = RingChanges(episodes: self, world: world)
+    let shortages = Shortages(episodes: self, world: world)
+    let failsOver = world.isPair ? 0 : 1
+    let hasTime = world.deployment.hasWildClocks ? 0 : 1
+    return [
+      ("restore", 4, { Restores(self, in: self.world).runOne() }),
+      ("overlapping faults", 6, overlappingFaults),
+      ("one fault", failsOver, singleFault),
+      ("rebooted follower", failsOver, rebootedFollower),
+      ("deposed owner", failsOver, deposedOwner),
+      ("second fault", 2 * failsOver, strikeSuccessor),
+      ("lost disk", failsOver, lostDisk),
+      ("lost target", failsOver, lostTarget),
+      ("blackout", world.deployment.isSynced ? 1 : 0, blackout),
+      ("switchover", 2 * failsOver, PlannedStops(world: world).runOne),
+      ("snapshot", 2 * failsOver, Snapshots(episodes: self, world: world).runOne),
+      ("late node", 2 * failsOver, LateNodes(episodes: self, world: world).runOne),
+      ("removal", world.nodes.count > 3 ? 2 : 0, removal),
+      ("wrong clock", 1, machines.bootWithWrongClock),
+      ("damaged writes", failsOver, machines.damageWrites),
+      ("failing write", 1, machines.failSlowWrite),
+      ("full disks", hasTime, shortages.fillAllDisks),
+      (
+        "many queues", world.deployment.memoryLimit == "128MiB" ? 2 * hasTime : 0,
+        shortages.loadManyQueues
+      ),
+      ("revocation", 3 * failsOver * hasTime, rights.revokeInFailover),
+      ("expiry", world.deployment.isManaged ? 1 : 0, rights.outliveCredential),
+      ("namesake", hasTime, rights.reuseName),
+      ("silent owner", world.nodes.count == 3 ? 2 : failsOver, ring.silenceOwner),
+      ("down node", failsOver, ring.drainBesideDownNode),
+      ("sick node", world.isPair ? 6 : 1, ring.drainSickNode),
+    ]
+  }
+
   func runOne() {
-    switch world.scenario == .restores ? 10 : world.random.below(20) {
-    case 0...1 where !world.isPair: world.random.oneIn(4) ? rebootedFollower() : singleFault()
-    case 2 where !world.isPair: world.random.oneIn(3) ? lostTarget() : lostDisk()
-    case 3...4 where world.deployment.isSynced: blackout()
-    case 5 where !world.isPair: deposedOwner()
-    case 9 where !world.isPair: PlannedStops(world: world).runOne()
-    case 10...11: Restores(self, in: world).runOne()
-    case 13...14 where !world.isPair: Snapshots(episodes: self, world: world).runOne()
-    case 15...16 where !world.isPair: LateNodes(episodes: self, world: world).runOne()
-    case 17: machines.bootWithWrongClock()
-    case 18 where !world.isPair: machines.damageWrites()
-    case 12 where world.nodes.count > 3: removal()
-    default: overlappingFaults()
-    }
+    let lots = choices.flatMap { repeatElement($0, count: $0.weight) }
+    let episode = world.scenario == .restores ? lots[0] : world.random.pick(lots)
+    world.note("episode", episode.name)
+    if world.random.oneIn(10) { world.hush(for: duration(upTo: 10_000)) }
+    episode.run()
     undoLateDrains()
     sleep(duration(upTo: 2_500))
   }
@@ -138,6 +167,30 @@ final class Episodes {
     _ = Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(3))
     cut(lasting + links(voter, rest), false)
     world.awaitCalm()
+  }
+
+  /// An owner fails with a publish that only one follower has. A second fault strikes as soon as that follower has won.
+  private func strikeSuccessor() {
+    world.awaitCalm()
+    let channel = world.random.pick(world.channels)
+    let owner = world.owner(of: channel.slot)
+    let followers = world.followers(of: channel.slot).shuffled(using: &world.random)
+    let entry = followers[0]
+    let publisher = Publisher(channel, hasProducerID: false, in: world)
+    publisher.insist(at: entry)
+    spawn { _ = publisher.publishOnce(at: entry, within: .seconds(25)) }
+    beginLag(of: entry, behind: owner)
+    announce("\(owner.name) loses power, before a fault of its successor")
+    owner.powerOff(keepingWrites: !world.deployment.isSynced)
+    poll(Self.failoverLimit, every: Interval(nanoseconds: 200_000)) {
+      world.owner(of: channel.slot) !== owner
+    }
+    let kind = world.random.pick([Kind.hangDisk, .failWrites, .failWrites, .fillDisk])
+    let victim = world.random.oneIn(3) ? entry : followers[1]
+    world.note("fault", "\(kind) \(victim.name)")
+    strike(kind, victim, for: .seconds(world.random.pick([2, 12, 12])))
+    endLag(of: entry, behind: owner)
+    restart([owner])
   }
 
   /// Times the first answer after a fault that strikes at this moment.
@@ -371,7 +424,7 @@ final class Episodes {
 
   // MARK: faults
 
-  private func strike(_ kind: Kind, _ node: SimulatedNode, for time: Interval) {
+  func strike(_ kind: Kind, _ node: SimulatedNode, for time: Interval) {
     if time > .seconds(8) { world.calls.allowLapses() }
     let own = node.number
     let others = world.nodes.map(\.number).filter { $0 != own }
@@ -392,9 +445,7 @@ final class Episodes {
     case .cutPair: during { cut([(own, other), (other, own)], $0) }
     case .cutEtcd: during { cut(withEtcd, $0) }
     case .pauseEtcd: during { machine_pause(etcdMachine, $0) }
-    case .fillDisk:
-      world.calls.allowFullDisks()
-      during { machine_fill_disk(own, $0) }
+    case .fillDisk: during { node.setSpace($0 ? .full : .plenty) }
     case .setClock where world.isPair:
       // A node of a pair that starts during the other's fault cannot tell that its clock is wrong.
       if exchange(&node.isStruck, with: true) { return }

@@ -11,13 +11,18 @@ import Token
 /// Makes and revokes a tenant's keys through any node. An acknowledged key stays; an acknowledged revocation stays, and ends the
 /// key's streams.
 final class KeyOperator {
-  private struct Key {
-    var id: String
-    /// A JWT of the key, and a stream that was opened with it; nil: no node gave one.
-    var use: (token: String, stream: GrpcBlockingStream)?
-    /// The stream's node, and the number of its power cuts before the stream.
-    var node: SimulatedNode
-    var powerCuts: Int
+  /// A JWT of a key, and a stream that was opened with it.
+  struct Use {
+    let token: String
+    let stream: GrpcBlockingStream
+    let node: SimulatedNode
+    /// The number of the node's power cuts before the stream.
+    let powerCuts: Int
+  }
+
+  struct Key {
+    let id: String
+    let uses: [Use]
     /// The times of the key's acknowledged changes.
     var changes: [Instant]
   }
@@ -38,11 +43,11 @@ final class KeyOperator {
   }
 
   private func ask<Response: ProtoMessage>(
-    _ method: MethodDescriptor, _ request: some ProtoMessage, through: GrpcBlockingClient? = nil
+    _ method: MethodDescriptor, _ request: some ProtoMessage, through client: GrpcBlockingClient
   ) -> Response? {
     let patience = Interval.milliseconds(world.random.pick([300, 2_000]))
     do {
-      return try (through ?? clients.any()).unary(method, request, timeout: patience)
+      return try client.unary(method, request, timeout: patience)
     } catch {
       world.note("operator", "\(method.path): \(error)")
       isNotFound = error.status == .notFound
@@ -62,31 +67,51 @@ final class KeyOperator {
   func run() {
     while !world.isEnding {
       world.rest(upTo: 1_000)
-      if live.count > world.random.below(6) { revoke(live.removeFirst()) } else { create() }
+      if live.count > world.random.below(6) {
+        revoke(live.remove(at: world.random.below(live.count)))
+      } else if let key = tryToCreate(usedAt: [world.random.pick(world.nodes)], at: nil) {
+        live.append(key)
+      }
     }
   }
 
-  private func create() {
+  /// Makes a key that `run` leaves alone.
+  func create(usedAt nodes: [SimulatedNode], at entry: SimulatedNode? = nil) -> Key {
+    var key: Key?
+    world.expect("a key is made") {
+      key = tryToCreate(usedAt: nodes, at: entry)
+      return key != nil
+    }
+    return key!
+  }
+
+  private func tryToCreate(usedAt nodes: [SimulatedNode], at entry: SimulatedNode?) -> Key? {
     let made: AdminCreateKeyResponse? = ask(
-      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
-    guard let made, let id = made.key?.keyID else { return }
+      AdminService.createKey, AdminCreateKeyRequest(tenant: tenant), through: connect(to: entry))
+    guard let made, let id = made.key?.keyID else { return nil }
     let madeAt = elapsed
-    let node = world.random.pick(world.nodes)
     // These nodes take a token that is out of date by their clock for no token at all.
-    let jwt = world.deployment.hasWildClocks ? nil : node.token(for: made.apiKey)
-    let use = jwt.map { ($0, read(with: $0, at: node)) }
-    live.append(Key(id: id, use: use, node: node, powerCuts: node.powerCuts, changes: [madeAt]))
-    world.note("operator", "key \(id) is made, and used at \(node.name)")
+    let uses = (world.deployment.hasWildClocks ? [] : nodes).compactMap { node in
+      node.token(for: made.apiKey).map {
+        Use(token: $0, stream: read(with: $0, at: node), node: node, powerCuts: node.powerCuts)
+      }
+    }
+    world.note("operator", "key \(id) is made, and used at \(uses.map(\.node.name))")
     world.outcome.keyChanges += 1
+    return Key(id: id, uses: uses, changes: [madeAt])
+  }
+
+  private func connect(to node: SimulatedNode?) -> GrpcBlockingClient {
+    clients.client(of: node ?? world.random.pick(world.nodes))
   }
 
   /// Repeats the request until it is acknowledged, at the same node at first.
-  private func revoke(_ key: Key) {
-    var client = clients.any()
+  func revoke(_ key: Key, firstAt entry: SimulatedNode? = nil) {
+    var client = connect(to: entry)
     let isRevoked = poll(.seconds(300), every: .milliseconds(100)) {
       let request = AdminRevokeKeyRequest(keyID: key.id)
       let answer: AdminKey? = ask(AdminService.revokeKey, request, through: client)
-      if world.random.oneIn(2) { client = clients.any() }
+      if world.random.oneIn(2) { client = connect(to: nil) }
       return answer != nil || isNotFound && isRolledBack(key)
     }
     if !isRevoked { world.fail("key \(key.id) cannot be revoked") }
@@ -142,9 +167,9 @@ final class KeyOperator {
     }
     for key in revoked where isRevoked[key.id] == true || !isRolledBack(key) {
       if isRevoked[key.id] != true { world.fail("the revocation of key \(key.id) is lost") }
-      guard let use = key.use else { continue }
+      guard let use = key.uses.first else { continue }
       // A stream to a machine that lost power is silent, and not open.
-      let old = key.node.powerCuts == key.powerCuts ? [use.stream] : []
+      let old = use.node.powerCuts == use.powerCuts ? [use.stream] : []
       for stream in old + [read(with: use.token, at: world.random.pick(world.nodes))]
       where stream.staysOpen(for: .seconds(5)) {
         world.fail("the revoked key \(key.id) has a stream")

@@ -37,7 +37,6 @@ final class MachineFaults {
     // With fresh certificates, such a node may be unable to make connections.
     world.calls.allowLapses()
     node.clockError = Interval(nanoseconds: sign * error.nanoseconds)
-    if node.clockError > .minutes(24 * 60) { world.hasBeenWeeksAhead = true }
     world.setClock(of: node)
     meanwhile()
     world.note("fault", "the clock of \(node.name) is right")
@@ -67,8 +66,10 @@ final class MachineFaults {
   // MARK: disks
 
   /// Writes fail for a time. An operator restarts a node that has given its store up.
-  func failWrites(of node: SimulatedNode, during: ((Bool) -> Void) -> Void) {
-    let error = world.random.pick([ENOSPC, EIO])
+  func failWrites(
+    of node: SimulatedNode, with chosen: Int32? = nil, during: ((Bool) -> Void) -> Void
+  ) {
+    let error = chosen ?? world.random.pick([ENOSPC, EIO])
     world.calls.allowFullDisks()
     node.failsWrites = true
     defer { node.failsWrites = false }
@@ -80,12 +81,34 @@ final class MachineFaults {
     node.start()
   }
 
+  /// A write hangs for less than a failover takes, and then fails. The node takes back all that it has counted for the write.
+  func failSlowWrite() {
+    world.awaitCalm()
+    let channel = world.random.pick(world.channels)
+    let node = world.owner(of: channel.slot)
+    world.note("fault", "a write of \(node.name) hangs, and fails")
+    world.outcome.faults += 1
+    let publisher = Publisher(channel, hasProducerID: false, in: world)
+    publisher.padding = world.random.pick([0, 60_000, 60_000])
+    machine_hang_disk(node.number, true)
+    spawn { _ = publisher.publishOnce(at: node, within: .seconds(5)) }
+    sleep(.milliseconds(1_100))
+    failWrites(of: node, with: ENOSPC) { setFailing in
+      setFailing(true)
+      machine_hang_disk(node.number, false)
+      sleep(episodes.duration(upTo: 20))
+      setFailing(false)
+    }
+    world.awaitCalm()
+  }
+
   /// The disk stores some bytes wrongly. A node that then refuses to start gets an empty directory, as its error says.
   func damageWrites() {
     world.awaitCalm()
     let node = world.owner(of: world.random.pick(world.channels).slot)
     episodes.announce("the disk of \(node.name) damages writes")
     node.hasDamage = true
+    world.warnings["repaired"] = "damaged writes"
     machine_damage_writes(node.number, Int32(world.random.within(1...3)))
     sleep(episodes.duration(upTo: 3_000))
     machine_damage_writes(node.number, 0)

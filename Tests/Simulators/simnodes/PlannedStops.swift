@@ -1,7 +1,6 @@
 import Base
 import Ring
 import TestKit
-import machine
 
 @testable import ControlPlane
 @testable import NodeCore
@@ -17,7 +16,13 @@ struct PlannedStops {
     world.awaitCalm()
     let channel = world.random.pick(world.channels)
     let owner = world.owner(of: channel.slot)
-    if world.random.oneIn(3) { fillDisk(of: owner) } else { stop(owner, ownerOf: channel) }
+    if world.random.oneIn(4) {
+      fillDisk(of: owner)
+    } else if world.deployment.hasRegistry {
+      SkillAgent.expectSameLife(of: owner, in: world) { stop(owner, ownerOf: channel) }
+    } else {
+      stop(owner, ownerOf: channel)
+    }
     world.awaitCalm()
   }
 
@@ -61,12 +66,11 @@ struct PlannedStops {
   /// The node owns nothing as long as its disk is full.
   private func fillDisk(of node: SimulatedNode) {
     announce("fill the disk of \(node.name), which hands its slots over")
-    world.calls.allowFullDisks()
-    machine_fill_disk(node.number, true)
+    node.setSpace(.full)
     world.expect("\(node.name) gives its slots away", within: .seconds(3)) { owned(by: node) == 0 }
     if poll(.seconds(4), every: .milliseconds(20), { owned(by: node) > 0 }) {
       world.fail("slots return to the full disk of \(node.name)")
     }
-    machine_fill_disk(node.number, false)
+    node.setSpace(.plenty)
   }
 }

@@ -31,6 +31,19 @@ final class RegionLoss {
     }
   }
 
+  /// A skill's only worker and its caller are cut off until its main queue has expired. Their lane finishes its call.
+  func outlastMainQueue() {
+    let lost = world.random.pick(plan.regions.filter(plan.survivesLoss))
+    let slots = (0..<World.hashSlotCount).filter { world.owner(of: $0).region != lost }
+    SecondTenant(in: world).call(
+      CallChoices(), work: .seconds(55), in: world.random.pick(slots), from: lost, to: lost,
+      idleSeconds: 2
+    ) { call in
+      world.expect("the second tenant's call starts") { !call.starts.isEmpty }
+      lose(lost, by: .cut, for: .seconds(Int64(world.random.within(40...45))), isAlone: true)
+    }
+  }
+
   /// A quarter of the runs have further faults of single nodes, and no time limits.
   private func faults() {
     let lost = world.random.pick(plan.regions)

@@ -6,13 +6,13 @@ import machine
 /// The layout, the links, the processors and the episode that a seed gives a run with `--regions`.
 struct RegionPlan {
   enum Episode {
-    case loss, bulk, restart, starvation, slowFollower, binding
+    case loss, bulk, restart, starvation, slowFollower, binding, idleQueue
   }
 
-  /// The seeds take these in turn, so the first six have each episode. An odd length pairs them with a seed's other traits.
+  /// The seeds take these in turn, so the first seven have each episode. An odd length pairs them with a seed's other traits.
   private static let episodes: [Episode] = [
-    .loss, .bulk, .restart, .starvation, .slowFollower, .binding, .loss, .bulk, .loss, .restart,
-    .loss, .binding, .restart,
+    .loss, .bulk, .restart, .starvation, .slowFollower, .binding, .idleQueue, .bulk, .loss,
+    .slowFollower, .loss, .binding, .restart,
   ]
 
   let episode: Episode
@@ -91,6 +91,7 @@ struct RegionPlan {
     checkPlacement(in: world)
     switch episode {
     case .loss: RegionLoss(self, episodes: episodes, in: world).run()
+    case .idleQueue: RegionLoss(self, episodes: episodes, in: world).outlastMainQueue()
     case .bulk: BulkTransfer(regions: regions, episodes: episodes, world: world).run()
     case .slowFollower: SlowFollower(regions: layout, episodes: episodes, world: world).run()
     case .binding: TenantBinding(regions: regions, episodes: episodes, world: world).run()

@@ -25,6 +25,8 @@ final class Restores {
     case atBackups, atRestore
     /// They begin right before the first backup, and end before the next.
     case aroundFirstBackup
+    /// Another node's drain is taken back before the restored node starts. The owner's last writes have reached nobody.
+    case cancelled
   }
 
   private unowned let world: World
@@ -45,10 +47,11 @@ final class Restores {
     world.awaitCalm()
     world.outcome.restores += 1
     if !world.isPair, world.random.oneIn(6) { return loseSuccessor() }
-    let count = world.random.pick([1, 1, 2, world.nodes.count, world.nodes.count])
-    if count == 1, world.isManualPair { return restoreAndDecide() }
-    if count == 1, !world.isPair, world.random.oneIn(2) { return restoreBesideAbsentFollower() }
+    if !world.isPair, world.random.oneIn(3) { return restoreBesideAbsentFollower() }
     var victims = [world.owner(of: world.random.pick(world.channels).slot)]
+    if !world.isPair, world.random.oneIn(4) { return restore(victims, moves: .cancelled) }
+    let count = world.random.pick([1, 2, world.nodes.count, world.nodes.count])
+    if count == 1, world.isManualPair { return restoreAndDecide() }
     while victims.count < count {
       victims.append(
         world.random.pick(world.nodes.filter { one in !victims.contains { $0 === one } }))
@@ -62,7 +65,8 @@ final class Restores {
   /// Restores nodes that come back together. No command follows.
   private func restore(_ victims: [SimulatedNode], moves: Moves?) {
     let began = elapsed
-    let drained = world.random.pick(world.nodes)
+    let others = world.nodes.filter { $0 !== victims[0] }
+    let drained = world.random.pick(moves == .cancelled ? others : world.nodes)
     if moves == .atBackups { drain(drained) }
     if moves == .aroundFirstBackup { episodes.stage(drained, as: "draining") }
     for node in victims {
@@ -76,9 +80,12 @@ final class Restores {
       sleep(episodes.duration(upTo: world.random.pick([5, 300, 1_500])))
     }
     sleep(episodes.duration(upTo: 2_000))
-    if moves == .atRestore { drain(drained) }
+    if moves == .atRestore || moves == .cancelled { drain(drained) }
+    let lagging = moves == .cancelled ? others : []
+    for node in lagging { episodes.beginLag(of: node, behind: victims[0]) }
     episodes.announce("restore \(victims.map(\.name))")
     for node in victims { node.kill() }
+    for node in lagging { episodes.endLag(of: node, behind: victims[0]) }
     // Of two replicas the second follows without a quorum.
     if victims.count > 1 || world.nodes.count - (moves != nil ? 1 : 0) < 3 {
       sleep(.milliseconds(50))
@@ -88,6 +95,7 @@ final class Restores {
       if world.isPair, victims.count == 2 { world.forgetMaps() }
     }
     for node in victims { node.loseDisk(for: .backup) }
+    if moves == .cancelled { episodes.stage(drained, as: "serving") }
     if world.isPair, victims.count == 2, moves == .atBackups || moves == .aroundFirstBackup {
       startMetadataHostAlone(undraining: drained)
     }
@@ -141,15 +149,15 @@ final class Restores {
     expectRecovery()
   }
 
-  /// Restores an owner while a follower is down. The slot goes on from the other follower without an operator. Half of the
-  /// time that follower lags, so that the late replica has to be set aside.
+  /// Restores an owner while a follower is down. The slot goes on from the other follower without an operator. Most of the
+  /// time that follower lags, so that the late replica has to be set aside, also if its node has been drained meanwhile.
   private func restoreBesideAbsentFollower() {
     let began = elapsed
     let (channel, owner) = backUpOwner()
     let followers = world.followers(of: channel.slot)
     let absent = followers[0]
     let present = followers[1]
-    let lags = world.random.oneIn(2)
+    let lags = !world.random.oneIn(3)
     if lags { episodes.beginLag(of: present, behind: owner) }
     episodes.announce("restore \(owner.name), while \(absent.name) is down")
     let lateHead = head(of: channel, on: absent)
@@ -163,7 +171,15 @@ final class Restores {
     owner.loseDisk(for: .backup)
     owner.start()
     Publisher(channel, in: world).insist(at: present, within: .seconds(25))
+    let isDrained = isLateNewer && !world.random.oneIn(3)
+    if isDrained { episodes.stage(absent, as: "draining", insists: true) }
     absent.start()
+    if isDrained {
+      world.expect("\(absent.name) deletes its replica", within: .seconds(120)) {
+        absent.host?.slots?.follower.read { $0.replicas[channel.slot] == nil } == true
+      }
+      episodes.stage(absent, as: "serving")
+    }
     expectRecovery()
     if isLateNewer { ClusterCheck(in: world).expectWarning("set-aside") }
   }

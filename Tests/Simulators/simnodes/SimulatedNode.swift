@@ -235,6 +235,20 @@ final class SimulatedNode: @unchecked Sendable {
     machine_power_off(number, keepingWrites)
   }
 
+  /// The free space of a volume, as a part of `disk.min_free`.
+  enum Space: Int32 {
+    case plenty = 0
+    /// Seven eighths: the node takes no new work.
+    case short = 917_504
+    /// Less than half: the node can still open its database.
+    case full = 409_600
+  }
+
+  func setSpace(_ space: Space) {
+    if space != .plenty { world.calls.allowFullDisks() }
+    machine_limit_disk(number, space.rawValue)
+  }
+
   /// The directory on which a node comes back that has lost its disk.
   enum Replacement {
     case empty
@@ -283,6 +297,8 @@ final class SimulatedNode: @unchecked Sendable {
     }
     return text
   }
+
+  var isChangingAccounts: Bool { host?.tokenHost.accounts.isChanging { _ in true } == true }
 
   func isWriting(for owner: NodeID) -> Bool {
     host?.slots?.follower.read { $0.isBusy(with: owner) } == true

@@ -4,6 +4,10 @@ import Grpc
 import RegistryMessages
 import TestKit
 
+@testable import Registry
+@testable import RegistryHost
+@testable import Relay
+
 /// Registers a skill at any node, keeps it alive, and now and then goes to another node or unregisters.
 final class SkillAgent {
   private static let skill = "simulated"
@@ -38,8 +42,8 @@ final class SkillAgent {
     if !ask(home, RegistryService.heartbeat, AnycastHeartbeatRequest(peerID: peer)) { register() }
   }
 
-  private func register() {
-    let node = world.random.pick(world.nodes)
+  private func register(at chosen: SimulatedNode? = nil) {
+    let node = chosen ?? world.random.pick(world.nodes)
     home = node
     let request = AnycastRegisterSkillsRequest(
       peerID: peer, skills: [AnycastSkillInfo(skillID: Self.skill)])
@@ -51,6 +55,21 @@ final class SkillAgent {
   {
     (try? clients.client(of: node).unary(method.path, request.encoded(), timeout: .seconds(1)))
       != nil
+  }
+
+  /// An agent leaves the node, which then restarts without a loss. A new life of its registry would make all other nodes drop
+  /// its agents.
+  static func expectSameLife(of node: SimulatedNode, in world: World, restart: () -> Void) {
+    var life: UInt64? { node.host?.registryHost?.registry.origins[0].incarnation }
+    let leaving = SkillAgent(world.random.within(10...1_000), in: world)
+    leaving.register(at: node)
+    sleep(.milliseconds(Int64(world.random.below(1_500))))
+    leaving.register(at: world.random.pick(world.nodes.filter { $0 !== node }))
+    sleep(.milliseconds(1_500))
+    let before = life
+    restart()
+    world.awaitCalm()
+    if life != before { world.fail("a restart of \(node.name) drops its agents at other nodes") }
   }
 
   /// Every node finds exactly the agents that want a registration. One whose end no node has heard of expires first.
@@ -68,7 +87,6 @@ final class SkillAgent {
         return found == wanted
       }
     }
-    let history = world.hasBeenWeeksAhead ? " after a clock that was weeks ahead" : ""
-    if !areEqual { world.fail("registries differ\(history): \(difference)") }
+    if !areEqual { world.fail("registries differ: \(difference)") }
   }
 }

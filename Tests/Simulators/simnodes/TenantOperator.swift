@@ -113,6 +113,11 @@ final class TenantOperator {
       {
         continue
       }
+      // The nodes repeat each suspension that they remember.
+      let isSuspendedAgain = found?.standing == "suspended" && world.outcome.newBases > 0
+      if world.excuses("a resumed tenant is suspended: a reported loss", if: isSuspendedAgain) {
+        continue
+      }
       world.fail(
         "the tenant \(tenant.name) has lost a change: it is \(found!), not \(tenant.acknowledged)")
     }

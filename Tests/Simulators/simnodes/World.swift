@@ -61,8 +61,8 @@ final class World: @unchecked Sendable {
   var wasToldToRepeatRevocations = false
   /// The faults since the cluster was last at rest may keep the voters from proving that nothing is lost.
   var mayReportLoss = false
-  /// Some node's clock has been so far ahead that other nodes' certificates had expired by it.
-  var hasBeenWeeksAhead = false
+  /// The lines of `posthouse check` that an episode has given a cause to warn, and that cause.
+  var warnings: [String: String] = [:]
   private var unmarked = UnmarkedSlots()
   private(set) var keys: KeyOperator!
   private(set) var calls: CallLoad!
@@ -71,6 +71,7 @@ final class World: @unchecked Sendable {
   /// Agents begin nothing new.
   private(set) var isEnding = false
   private var busyUntil = Instant.zero
+  private var quietUntil = Instant.zero
   private var hurried: Set<SlotMoveID> = []
   private var resting: [Signal] = []
   /// The first map that a node showed of each revision.
@@ -105,13 +106,10 @@ final class World: @unchecked Sendable {
     let organisation = tenantName("org-")
     createTenant(organisation)
     note("world", "the tenant has slot \(TenantID(org: organisation).slot)")
-    channels = (0..<5).map { _ in
-      let channel = name("\(organisation)/sim/") { ChannelID(family: .skytale, name: $0).slot }
-      return ChannelLedger(channel, in: self)
-    }
+    channels = (0..<5).map { _ in ChannelLedger(channelName(of: organisation), in: self) }
     let publishers =
       (0..<6).map {
-        Publisher(channels[$0 % channels.count], hasProducerID: $0 != 5, in: self).run
+        Publisher(channels[$0 % channels.count], hasProducerID: $0 < 4, in: self).run
       } + channels.suffix(2).map { SkytaleAgent($0, in: self).run }
     let readers = channels.suffix(3).map { Reader($0, in: self) }
     keys = KeyOperator(organisation, in: self)
@@ -202,6 +200,10 @@ final class World: @unchecked Sendable {
   var shell: Shell { Shell(world: self) }
 
   func tenantName(_ prefix: String) -> String { name(prefix) { TenantID(org: $0).slot } }
+
+  func channelName(of tenant: String) -> String {
+    name("\(tenant)/sim/") { ChannelID(family: .skytale, name: $0).slot }
+  }
 
   /// The file with the tenant's root.
   func root(of tenant: String) -> String { "\(folder)/\(tenant).root" }
@@ -297,8 +299,12 @@ final class World: @unchecked Sendable {
     for signal in woken { signal.raise() }
   }
 
+  /// Has agents begin nothing for a time: in a busy cluster, the next write repairs or hides some faults.
+  func hush(for time: Interval) { quietUntil = elapsed + time }
+
   /// Lets an agent wait between two requests.
   func rest(upTo milliseconds: Int) {
+    defer { if elapsed < quietUntil { sleep(quietUntil - elapsed) } }
     if elapsed < busyUntil { return sleep(Interval(nanoseconds: Int64(random.below(2_000_000)))) }
     let signal = Signal()
     resting.append(signal)
@@ -388,7 +394,11 @@ final class World: @unchecked Sendable {
   /// The reason why the cluster is not at rest with all its copies; nil: it is.
   var unrest: String? {
     if let node = nodes.first(where: { $0.host == nil }) { return "\(node.name) does not serve" }
-    if !newestMap.movingSlots.isEmpty { return "slots \(newestMap.movingSlots) are to move" }
+    if let slot = newestMap.movingSlots.first {
+      let phase = owner(of: slot).host?.cluster?.moves?.sources[slot]?.machine.phase
+      return
+        "slots \(newestMap.movingSlots) are to move, the first in the phase \(phase.map { "\($0)" } ?? "none")"
+    }
     for (slot, region) in newestMap.regions.pooledSlots(among: newestMap.nodes)
     where owner(of: slot).region?.name != region {
       return "slot \(slot) of the pool of \(region) is at \(owner(of: slot).name)"

@@ -34,7 +34,10 @@ package final class SimAgent: @unchecked Sendable {
   /// The work that waits for the end of a hang; nil: the program runs.
   private var backlog: [() -> Void]?
 
-  package init(_ access: AccessSettings, on platform: any SimPlatform) {
+  /// Without `showsCertificate`, the agent signs in with its key alone.
+  package init(
+    _ access: AccessSettings, showsCertificate: Bool = true, on platform: any SimPlatform
+  ) {
     self.platform = platform
     tap = WireTap(platform.network)
     var access = access
@@ -43,6 +46,7 @@ package final class SimAgent: @unchecked Sendable {
       settings.credential = credential
       settings.skillSecret = nil
     }
+    if !showsCertificate { access.credential = nil }
     settings.log = { [weak self] in self?.onLog($0.text) }
     access.log = settings.log
     let store = MemoryStore()

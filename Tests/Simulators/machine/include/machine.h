@@ -50,8 +50,8 @@ void machine_set_link(int from, int to, struct machine_link shape);
 
 /// Blocks, or lets go on, the machine's writes and syncs.
 void machine_hang_disk(int machine, bool hangs);
-/// Has the machine's volume report no free room, or plenty again.
-void machine_fill_disk(int machine, bool is_full);
+/// Has the machine's volume report so many free bytes. With 0, it has plenty again.
+void machine_limit_disk(int machine, int free_bytes);
 /// Has the machine's writes fail with this errno, and with EIO also its syncs. With 0, they work again.
 void machine_fail_writes(int machine, int error);
 /// Has so many of the machine's next writes store one wrong byte, and report success.
