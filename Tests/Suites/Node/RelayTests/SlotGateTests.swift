@@ -52,11 +52,12 @@ struct SlotGateTests {
     }
   }
 
-  @Test("Held publishes of a stream that the engine has ended reach no channel")
+  @Test("Held and later publishes of a stream that the engine has ended reach no channel")
   func endedWhileHeld() throws {
     let cluster = try TestCluster.moving(2)
     let node = cluster.nodes[1]
     let channel = cluster.channel(at: 1, "ended")
+    let far = cluster.channel(at: 0, "far")
     let id = ChannelID(family: .skytale, name: channel)
     let gate = try #require(node.cluster?.moves?.gate)
     let isSealed = Guarded(false)
@@ -66,15 +67,23 @@ struct SlotGateTests {
     try cluster.until("a stream with a held publish is ended") {
       node.shards.contains { shard in
         shard.loop.call {
-          shard.far?.held[id.slot]?.items.first?.session.receiveEnd(Fault(.unavailable)) != nil
+          guard let item = shard.far?.held[id.slot]?.items.first,
+            case .publish(let publication) = item.request
+          else { return false }
+          item.session.receiveEnd(Fault(.unavailable))
+          shard.publish(item.session, shard.channel(named: far)!, publication)
+          shard.sendJoined()
+          return true
         } == true
       }
     }
     #expect(first.finish().places.isEmpty)
     gate.open(id.slot, serial: 1_000_002)
-    let next = try MovingPublisher(node, channel, "next")
-    try cluster.until("it is published to") { next.count > 0 }
-    #expect(next.finish().places.first == 1)
+    for name in [channel, far] {
+      let next = try MovingPublisher(node, name, "next")
+      try cluster.until("it is published to") { next.count > 0 }
+      #expect(next.finish().places.first == 1)
+    }
   }
 
   @Test(
