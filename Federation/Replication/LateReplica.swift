@@ -29,8 +29,9 @@ extension ReplicaHolding {
     return self.base < base ? !isRollback : isOfOwner && !hasQuorum
   }
 
-  /// Whether the replica's last entry is one that the owner lacks.
-  public func differs(from entry: OwnerEntry) -> Bool {
-    entry != .trimmed && entry != .present(mark: mark)
+  /// Whether the owner may lack the replica's last entry. After an election that the replica has missed, a trimmed entry may be
+  /// one that the owner has written at the same index since.
+  public func differs(from entry: OwnerEntry, base: UInt64?) -> Bool {
+    entry == .trimmed ? self.base < base ?? .max : entry != .present(mark: mark)
   }
 }

@@ -22,7 +22,7 @@ extension ReplicaHolding {
     let ownerBase: UInt64? = read.fault == nil ? loss?.base ?? 0 : nil
     let isRollback: Bool = loss?.why == SlotLossReason.rolledBack.rawValue
     return mayHaveLostMessages(base: ownerBase, isRollback: isRollback, hasQuorum: hasQuorum)
-      && differs(from: (try? ownerEntry(in: store)) ?? .missing)
+      && differs(from: (try? ownerEntry(in: store)) ?? .missing, base: ownerBase)
   }
 
   private func ownerEntry(in store: Store) throws(Fault) -> OwnerEntry {

@@ -18,7 +18,10 @@ import Testing
   @Test("A replica differs from an owner that has another entry, or none yet")
   func entries() {
     let entries: [OwnerEntry] = [.present(mark: 9), .present(mark: 11), .missing, .trimmed]
-    #expect(entries.map(replica.differs) == [false, true, true, false])
+    let same = entries.map { replica.differs(from: $0, base: replica.base) }
+    #expect(same == [false, true, true, false])
+    let later = entries.map { replica.differs(from: $0, base: replica.base + 1 << 40) }
+    #expect(later == [false, true, true, true], "a trimmed entry may be of the new base")
   }
 
   @Test("A log that cannot be read is neither empty nor equal to an owner's log without the entry")
