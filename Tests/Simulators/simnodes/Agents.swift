@@ -113,7 +113,7 @@ final class Publisher {
   /// Sends the open messages and takes their answers. False: the stream is of no more use.
   private func exchange(on stream: GrpcBlockingStream, _ patience: Interval) -> Bool {
     for message in open {
-      if longestGap > 0, message != open.first { world.rest(upTo: longestGap) }
+      if longestGap > 0, message != open.first { world.pause(upTo: longestGap) }
       stream.send(
         PublishRequest(
           channel: ledger.name, payload: message.payload + repeatElement(7, count: padding),

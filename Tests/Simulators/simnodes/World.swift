@@ -304,7 +304,12 @@ final class World: @unchecked Sendable {
 
   /// Lets an agent wait between two requests.
   func rest(upTo milliseconds: Int) {
-    defer { if elapsed < quietUntil { sleep(quietUntil - elapsed) } }
+    pause(upTo: milliseconds)
+    if elapsed < quietUntil { sleep(quietUntil - elapsed) }
+  }
+
+  /// Lets an agent wait within a piece of work that it has begun.
+  func pause(upTo milliseconds: Int) {
     if elapsed < busyUntil { return sleep(Interval(nanoseconds: Int64(random.below(2_000_000)))) }
     let signal = Signal()
     resting.append(signal)
