@@ -158,10 +158,10 @@ package enum SlotRows {
   }
 
   /// Writes a page of rows. The first page of a seal replaces all rows there were. True: a large
-  /// part is deleted.
+  /// part is deleted. `unwritten` has the sequences of the records that `set` is about to write.
   package static func put(
-    _ slot: UInt16, _ rows: [SlotMoveCall.TableRow], isFirst: Bool, in store: Store,
-    into set: inout WriteSet
+    _ slot: UInt16, _ rows: [SlotMoveCall.TableRow], isFirst: Bool,
+    unwritten: [ChannelID: [UInt64]] = [:], in store: Store, into set: inout WriteSet
   ) throws(Fault) -> Bool {
     var dropped: [SlotRange] = []
     var isWhole = false
@@ -181,6 +181,9 @@ package enum SlotRows {
       // The records were copied before retention, or a delete, dropped them there; or they were
       // taken back after a failed write.
       let id = channel(one.row.key)
+      for sequence in unwritten[id] ?? [] where sequence < head.oldest || sequence > head.last {
+        set.delete(.records, key: RecordKey.key(id, sequence))
+      }
       dropped.append(
         SlotRange(.records, from: RecordKey.key(id, 0), to: RecordKey.key(id, head.oldest)))
       if head.last < .max {

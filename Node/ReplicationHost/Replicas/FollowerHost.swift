@@ -197,7 +197,7 @@ package final class FollowerHost: @unchecked Sendable {
   private func prepare(_ call: Call) {
     store.read { [self] store in
       do throws(Fault) {
-        var batch = try ReplicaBatch(call.write, in: store)
+        var batch = try ReplicaBatch(call.write.jobs, in: store)
         if batch.needsFlush { loop.post { [self] in host.moves.flushSoon() } }
         shared.withLock { submit(&batch, call, &$0, isInline: false) }
       } catch {

@@ -14,14 +14,16 @@ struct ReplicaBatch: Sendable {
   /// False on a loop: the batch is then given up at the first row that only the disk has.
   private let mayBlock: Bool
   private var isGivenUp = false
+  /// The sequences of the records that pages of logs have put into `set`.
+  private var paged: [ChannelID: [UInt64]] = [:]
 
   private static let unreadable = Fault(.badRequest, "rows of a replica that cannot be read")
 
   /// Blocks on the disk.
-  init(_ write: ReplicaWrite, in store: Store) throws(Fault) {
+  init(_ jobs: [ReplicaWrite.Job], in store: Store) throws(Fault) {
     self.store = store
     mayBlock = true
-    try add(write.jobs)
+    try add(jobs)
   }
 
   /// nil: the write is more than a few changes, needs the disk, or cannot be read.
@@ -67,7 +69,7 @@ struct ReplicaBatch: Sendable {
             SlotMoveCall.TableRow(
               table: table, row: unsafe Row(key: [UInt8](key), value: [UInt8](value))))
         }
-        if try SlotRows.put(slot, list, isFirst: isFirst, in: store, into: &set) {
+        if try SlotRows.put(slot, list, isFirst: isFirst, unwritten: paged, in: store, into: &set) {
           needsFlush = true
         }
       case .changes(let rows, let position, let followed):
@@ -109,6 +111,11 @@ struct ReplicaBatch: Sendable {
           return
         }
       } catch { fault = error }
+      if position == nil, op == 1, table == .records,
+        let record = RecordKey.parse(unsafe [UInt8](key))
+      {
+        paged[record.channel, default: []].append(record.first)
+      }
       unsafe set.append(operation: whole)
     }
     if let fault { throw fault }
