@@ -464,8 +464,10 @@ final class World: @unchecked Sendable {
         for range in SlotRows.copied(slot) {
           let rows = stores.map { try? liveRows(in: range, of: $0) }
           if rows.allSatisfy({ $0 != nil && $0 == rows[0] }) { continue }
+          let keys = rows.map { Set(($0 ?? []).map { Text.hex($0.key) }) }
+          let odd = keys.flatMap { $0.symmetricDifference(keys[0]) }.sorted().prefix(3)
           difference =
-            "slot \(slot), \(range.table) \(range.from): \(rows.map { $0?.count ?? -1 }) rows"
+            "slot \(slot), \(range.table): \(keys.map(\.count)) rows, not all with the keys \(odd)"
           return false
         }
       }
