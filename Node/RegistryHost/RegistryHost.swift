@@ -134,8 +134,11 @@ package final class RegistryHost: @unchecked Sendable {
 
   private func everySecond() {
     if isSealed { return }
-    registry.receiveTick(at: loop.now)
-    tenants.tick()
+    // The trust comes first, as another thread may correct the clock at any moment.
+    let isClockTrusted = node.clock.isTrusted
+    let now = node.clock.read()
+    registry.receiveTick(at: now, isClockTrusted: isClockTrusted)
+    tenants.tick(at: now, isClockTrusted: isClockTrusted)
     complain()
     refreshFacts()
     loop.schedule(after: .seconds(1)) { [unowned self] in everySecond() }

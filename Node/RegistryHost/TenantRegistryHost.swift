@@ -79,7 +79,9 @@ final class TenantRegistryHost: @unchecked Sendable {
     }
   }
 
-  func tick() { if isUsed { engine.registry.receiveTick(at: host.loop.now) } }
+  func tick(at now: Now, isClockTrusted: Bool) {
+    if isUsed { engine.registry.receiveTick(at: now, isClockTrusted: isClockTrusted) }
+  }
 
   // MARK: gossip
 

@@ -32,6 +32,9 @@ struct ChangeLog: Sendable {
     if elements.count > 1024, elements.count > count * 2 { elements.removeAll { !isCurrent($0) } }
   }
 
+  /// Every record is about to be removed and added again.
+  mutating func forgetPlaces() { elements = [] }
+
   mutating func removeAll() {
     elements = []
     count = 0

@@ -140,9 +140,10 @@ extension Registry {
 
   // MARK: time
 
-  /// Once a second: ends agents whose lifetime is over, forgets old tombstones, hides silent origins.
-  public mutating func receiveTick(at now: Now) {
-    forgetFuture(at: now)
+  /// Once a second: ends agents whose lifetime is over, forgets old tombstones, hides silent origins. A clock that is not
+  /// trusted may be far behind, so it proves no counter wrong.
+  public mutating func receiveTick(at now: Now, isClockTrusted: Bool = true) {
+    if isClockTrusted { forgetFuture(at: now) }
     if !settings.holdsDocuments { expire(at: now) }
     var left = settings.holdsDocuments ? Self.documentsPerTick : Limits.registryTickEntries
     while left > 0, graves.first != Entry.none {

@@ -269,6 +269,8 @@ extension Registry {
     for element in elements where isCurrent(element, 0) && entries[element.entry].isTombstone {
       live.append(element.entry)
     }
+    // The new sequences may be below the old ones, and each would move all of those.
+    origins[0].log.forgetPlaces()
     for number in live {
       let time = entries[number].time
       var record = record(number)

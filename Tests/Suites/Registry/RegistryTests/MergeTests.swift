@@ -71,6 +71,17 @@ struct MergeTests {
     #expect(peer.discover() == ["returns"])
   }
 
+  @Test("A clock that is weeks behind drops nothing before it is trusted")
+  func untrustedClock() throws {
+    var home = RegistryRig("home")
+    var peer = RegistryRig("peer")
+    try home.register("agent")
+    peer.pull(&home)
+    peer.wallAhead -= 40 * 86_400 * 1_000_000_000
+    peer.registry.receiveTick(at: peer.now, isClockTrusted: false)
+    #expect(peer.discover() == ["agent"])
+  }
+
   @Test("Counters from a far future, empty names and odd shapes are refused and counted")
   func hostile() {
     let base = UInt64(RegistryRig.start)
