@@ -25,14 +25,17 @@ extension TokenEngine {
     return out
   }
 
-  /// Returns the entries that grant a channel of these tenants to a guest whom the accounts here do not name.
-  public func withdrawn(among entries: [RevocationEntry], where isAsked: (TenantID) -> Bool)
-    -> [RevocationEntry]
-  {
+  /// Returns the entries that grant a channel of these tenants to a guest whom the accounts here do not name. The accounts
+  /// forget a channel that has ended, so it counts only if `ended` is its name.
+  public func withdrawn(
+    among entries: [RevocationEntry], ended: String? = nil, where isAsked: (TenantID) -> Bool
+  ) -> [RevocationEntry] {
     if entries.isEmpty { return [] }
+    let named = ended.flatMap { try? channelID($0) }
     var channels: Set<ChannelID> = []
     for (tenant, account) in accounts.byID where isAsked(tenant) {
       channels.formUnion(account.channels.keys)
+      if let (name, id) = named, name.org == account.record.org { channels.insert(id) }
     }
     return entries.filter { entry in
       guard case .granted(let channel, let guest, _) = entry else { return false }

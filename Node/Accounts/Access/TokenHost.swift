@@ -352,6 +352,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .reply(let token, let result):
       guard let asked = waiting[token] else { return }
       if case .success(let done) = result { receiveDone(asked.request.action, done) }
+      if case .endChannel(let name) = asked.request.action, result.fault?.code == .notFound {
+        cluster?.revocations.logMissedWithdrawals(ofEnded: name)
+      }
       if held[token] != nil { return }
       if let quorum = node.awaitedQuorum, !isReplay(token),
         let tenant = asked.request.tenant(changedBefore: result)
@@ -541,12 +544,6 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   func revocationEntries(where isAsked: (TenantID) -> Bool) -> [RevocationEntry] {
     engine.revocationEntries(wall: node.clock.now, where: isAsked)
       + slow.filter(isAsked).map { RevocationEntry.slow($0) }
-  }
-
-  func withdrawn(among entries: [RevocationEntry], where isAsked: (TenantID) -> Bool)
-    -> [RevocationEntry]
-  {
-    engine.withdrawn(among: entries, where: isAsked)
   }
 
   package func receiveLoss(of slots: [UInt16], base: UInt64) {

@@ -365,10 +365,14 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     logMissedWithdrawals()
   }
 
-  /// A silent node may have committed the withdrawal of a grant, and failed before any node has read that in its log.
-  private func logMissedWithdrawals() {
-    let missed = tokenHost.withdrawn(among: board.supersededEntries) {
-      host.byMap(tokens.slot(of: $0)) == host.own
+  /// A silent node may have committed the withdrawal of a grant, and failed before any node has read that in its log. If it has
+  /// ended the whole channel, only the repeated request tells that channel's name.
+  func logMissedWithdrawals(ofEnded name: String? = nil) {
+    let precedesSuperseding = name != nil && loop.now.monotonic <= partingEnd
+    let entries = precedesSuperseding ? board.remoteEntries : board.supersededEntries
+    let missed = tokenHost.accounts.withdrawn(among: entries, ended: name) {
+      let slot = tokens.slot(of: $0)
+      return host.byMap(slot) == host.own && !tokens.review.blocks(slot)
     }
     for case .granted(let channel, let guest, let org) in missed {
       let withdrawal = RevocationEntry.granted(channel, guest, org: "")

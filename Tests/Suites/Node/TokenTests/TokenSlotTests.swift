@@ -184,6 +184,11 @@ import Testing
       ChannelID(family: .skytale, name: name), TenantID(org: "bob"), org: "bob")
     #expect(bench.engine.withdrawn(among: logged) { _ in true } == [grant])
     #expect(bench.engine.withdrawn(among: logged) { _ in false }.isEmpty)
+
+    _ = try bench.admin(.endChannel(name: name))
+    #expect(bench.engine.withdrawn(among: logged, ended: name) { _ in true }.count == 2)
+    let isStranger = { $0 != TenantID(org: "acme") }
+    #expect(bench.engine.withdrawn(among: logged, ended: name, where: isStranger).isEmpty)
   }
 
   @Test("While a change of a tenant is written its slot is not handed over")
