@@ -21,7 +21,7 @@ extension ShardFar {
     shard.loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
       guard let late = held[slot]?.expire(serial) else { return }
       for one in late {
-        if one.session.kind == .skytale { one.session.dropsPublishes = true }
+        if one.session.kind == .skytale { one.session.dropsHeld = true }
         refuse(one)
       }
       resume(late)
@@ -85,7 +85,7 @@ extension ShardFar {
   }
 
   private func askAgain(_ asked: [SlotAsk]) {
-    for one in asked where !one.session.dropsPublishes {
+    for one in asked where !one.session.dropsHeld {
       let session = one.session
       let channel = one.channel
       switch one.request {

@@ -27,8 +27,10 @@ package class Session: PayloadStream {
   final private(set) var borrowedSlim: Borrowed<SlimStream>?
   /// The session's stream is over. The session keeps its place while a request of it is held.
   final var hasEnded = false
-  /// A publish of the session may have been dropped: those behind it must not reach a channel.
-  final var dropsPublishes = false
+  /// A publish of the session may have been dropped: the held ones behind it must not reach a channel.
+  final var dropsHeld = false
+  /// A later publish would open the session again at its owner, behind those that the owner has dropped.
+  final private(set) var isEndedByEngine = false
   /// A message that is read before all others.
   final var held: Bytes?
   /// The name in the audit log of an operator whose stream this is.
@@ -114,7 +116,8 @@ package class Session: PayloadStream {
 
   /// Ends the stream by order of the engine, which knows the session no more.
   final func receiveEnd(_ fault: Fault) {
-    dropsPublishes = true
+    dropsHeld = true
+    isEndedByEngine = true
     end(fault)
     slim?.receiveEnd()
   }
