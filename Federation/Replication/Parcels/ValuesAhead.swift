@@ -27,6 +27,8 @@ struct ValuesAhead: Sendable {
   private static let lifeTicks: Int = 20
   /// The comparisons for each byte of a write, after which the search ends. Clients choose the bytes.
   private static let effort: Int = 4
+  /// A lookup of the values that begin at a place counts as so many comparisons.
+  private static let lookupEffort: Int = 8
 
   private var values: [UInt64: (data: [UInt8], parcel: UInt64)] = [:]
   /// The values whose writes are about to come, in that order. No list is empty.
@@ -77,10 +79,17 @@ struct ValuesAhead: Sendable {
     // Values become due in the order of their arrival, which need not be their order in the write.
     let tokens = list.map(\.token).filter { values[$0] != nil }.sorted()
     var byHead = Dictionary(grouping: tokens) { Self.head(of: values[$0]!.data, at: 0) }
+    var isFirstByte = [Bool](repeating: false, count: 256)
+    for token in tokens { isFirstByte[Int(values[token]!.data[0])] = true }
     var found: [ParcelRange] = []
     var effort: Int = Self.effort * rows.count
     var start: Int = 0
     while start + Limits.aheadLeastBytes <= rows.count, found.count < tokens.count, effort > 0 {
+      guard isFirstByte[Int(rows[start])] else {
+        start += 1
+        continue
+      }
+      effort -= Self.lookupEffort
       let head = Self.head(of: rows, at: start)
       let place = byHead[head]?.firstIndex { Self.has(rows, values[$0]!.data, at: start, &effort) }
       guard let place else {
