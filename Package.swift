@@ -637,7 +637,8 @@ let package = Package(
     target(
       "CallSim", "Tests/Simulators/CallSim",
       [
-        "AgentBase", "Base", "BaseCrypto", "CallClient", "CallCrypto", "CallRules", "ChannelMessages", "Codec",
+        "AgentBase", "Base", "BaseCrypto", "CallClient", "CallCrypto", "CallRules",
+        "ChannelMessages", "Codec",
         "MLSCrypto", "RelayAccess", "Seeded", "SessionWire",
       ]),
     target(
