@@ -465,8 +465,6 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     engine.receiveClock(of: card, asked: asked, at: loop.now)
   }
 
-  // MARK: signing keys
-
   package func rotateSigningKey(_ keys: SigningKeySet) {
     self.keys = keys
     engine.receiveSigningKeys(keys)

@@ -273,6 +273,8 @@ extension SlotMoves {
       guard targets[coming.slot] === coming, !coming.isEnded else { return }
       switch result {
       case .success:
+        // A copy that an earlier run began had no rank at this start, so any replica would win an election against it.
+        if map.owner(of: coming.slot) != own { host.recovery.forget([coming.slot]) }
         withTarget(coming.slot) { $0.receiveCompleteWritten(seal: seal, at: $1, into: &$2) }
       case .failure:
         loop.schedule(after: .milliseconds(Limits.moveRetryMilliseconds)) { [self] in
