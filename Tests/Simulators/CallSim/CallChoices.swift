@@ -29,7 +29,7 @@ package struct CallChoices {
   /// So long after the result, the program calls again with the same key.
   var repeatsAfter: Interval?
   /// The caller's own limit.
-  var attempts: UInt32?
+  package var attempts: UInt32?
   var reportsLoss = false
   /// The pieces of the request.
   package var pieces = 1

@@ -96,6 +96,14 @@ final class CallLoad {
     return call
   }
 
+  /// Starts a slow call that must not run twice, whatever the next fault does to its queue.
+  func startSingleAttempt() {
+    var choices = CallChoices()
+    choices.attempts = 1
+    if world.deployment.hasWildClocks { choices.limitWaits(to: .seconds(8)) }
+    start(ledger.makeCall(choices, at: elapsed), work: .seconds(2), from: callers[0])
+  }
+
   /// The call has its result, and no handler of it was interrupted, unless the options of a release have caused that.
   func expectUndisturbed(_ call: SimCall, by fault: String) {
     let isRestarted = call.starts.count > call.spentAttempts + 1

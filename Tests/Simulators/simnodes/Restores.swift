@@ -81,6 +81,8 @@ final class Restores {
     }
     sleep(episodes.duration(upTo: 2_000))
     if moves == .atRestore || moves == .cancelled { drain(drained) }
+    world.calls.startSingleAttempt()
+    sleep(episodes.duration(upTo: 200))
     let lagging = moves == .cancelled ? others : []
     for node in lagging { episodes.beginLag(of: node, behind: victims[0]) }
     episodes.announce("restore \(victims.map(\.name))")
