@@ -34,7 +34,7 @@ package final class CallerProgram: @unchecked Sendable {
     var isAccepted = false
     /// The main queue has said that it does not have the call.
     var isLost = false
-    /// It has not added that the caller's lapse has ended the call.
+    /// The lost call may have started, because the queue has not said that the caller's lapse ended it.
     var mayHaveRun = false
 
     init(_ handle: Int64, _ step: Step, _ call: SimCall, _ reading: Reading, at now: Instant) {

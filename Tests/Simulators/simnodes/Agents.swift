@@ -71,12 +71,12 @@ final class Publisher {
       let client = clients.any()
       let stream = client.bidi(ChannelService.publish.path)
       // Some agents outwait every limit of a node.
-      let patience = Interval.seconds(world.random.pick([1, 3, 25]))
+      let timeout = Interval.seconds(world.random.pick([1, 3, 25]))
       longestGap = world.random.pick([0, 0, 300])
       repeat {
         if open.isEmpty { world.rest(upTo: 800) }
         if open.isEmpty { open = (0...world.random.below(3)).map { _ in nextMessage() } }
-      } while exchange(on: stream, patience) && !world.isEnding
+      } while exchange(on: stream, timeout) && !world.isEnding
       client.close()
       // Without a producer id the order holds within one stream only.
       if !hasProducerID {
@@ -111,7 +111,7 @@ final class Publisher {
   }
 
   /// Sends the open messages and takes their answers. False: the stream is of no more use.
-  private func exchange(on stream: GrpcBlockingStream, _ patience: Interval) -> Bool {
+  private func exchange(on stream: GrpcBlockingStream, _ timeout: Interval) -> Bool {
     for message in open {
       if longestGap > 0, message != open.first { world.pause(upTo: longestGap) }
       stream.send(
@@ -129,7 +129,7 @@ final class Publisher {
       }
     }
     for message in open {
-      guard let answer = answer(on: stream, patience) else { return false }
+      guard let answer = answer(on: stream, timeout) else { return false }
       if let refusal = answer.refusal {
         world.note("agent", "slot \(ledger.slot): \(message) is refused: \(refusal.message)")
         isRefused = true
@@ -148,8 +148,8 @@ final class Publisher {
   }
 
   /// Waits for an answer; at the end of the run no longer than a cluster at rest needs.
-  private func answer(on stream: GrpcBlockingStream, _ patience: Interval) -> PublishResponse? {
-    let end = elapsed + patience
+  private func answer(on stream: GrpcBlockingStream, _ timeout: Interval) -> PublishResponse? {
+    let end = elapsed + timeout
     repeat {
       do {
         return try stream.next(PublishResponse.self, timeout: min(end - elapsed, .seconds(2)))

@@ -47,16 +47,16 @@ final class Episodes {
     let failsOver = world.isPair ? 0 : 1
     let hasTime = world.deployment.hasWildClocks ? 0 : 1
     return [
-      ("restore", 4, { Restores(self, in: self.world).runOne() }),
+      ("restore", 6, { Restores(self, in: self.world).runOne() }),
       ("overlapping faults", 6, overlappingFaults),
       ("one fault", failsOver, singleFault),
       ("rebooted follower", failsOver, rebootedFollower),
       ("deposed owner", failsOver, deposedOwner),
-      ("second fault", 2 * failsOver, strikeSuccessor),
+      ("second fault", 4 * failsOver, strikeSuccessor),
       ("lost disk", failsOver, lostDisk),
       ("lost target", failsOver, lostTarget),
       ("blackout", world.deployment.isSynced ? 1 : 0, blackout),
-      ("switchover", 2 * failsOver, PlannedStops(world: world).runOne),
+      ("switchover", 3 * failsOver, PlannedStops(world: world).runOne),
       ("snapshot", 2 * failsOver, Snapshots(episodes: self, world: world).runOne),
       ("late node", 2 * failsOver, LateNodes(episodes: self, world: world).runOne),
       ("removal", world.nodes.count > 3 ? 2 : 0, removal),
@@ -71,9 +71,9 @@ final class Episodes {
       ("revocation", 3 * failsOver * hasTime, rights.revokeInFailover),
       ("expiry", world.deployment.isManaged ? 1 : 0, rights.outliveCredential),
       ("namesake", hasTime, rights.reuseName),
-      ("silent owner", world.nodes.count == 3 ? 2 : failsOver, ring.silenceOwner),
+      ("silent owner", world.nodes.count == 3 ? 4 : failsOver, ring.silenceOwner),
       ("down node", failsOver, ring.drainBesideDownNode),
-      ("sick node", world.isPair ? 6 : 1, ring.drainSickNode),
+      ("sick node", world.isPair ? 10 : 1, ring.drainSickNode),
     ]
   }
 

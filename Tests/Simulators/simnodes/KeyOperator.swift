@@ -45,9 +45,9 @@ final class KeyOperator {
   private func ask<Response: ProtoMessage>(
     _ method: MethodDescriptor, _ request: some ProtoMessage, through client: GrpcBlockingClient
   ) -> Response? {
-    let patience = Interval.milliseconds(world.random.pick([300, 2_000]))
+    let timeout = Interval.milliseconds(world.random.pick([300, 2_000]))
     do {
-      return try client.unary(method, request, timeout: patience)
+      return try client.unary(method, request, timeout: timeout)
     } catch {
       world.note("operator", "\(method.path): \(error)")
       isNotFound = error.status == .notFound

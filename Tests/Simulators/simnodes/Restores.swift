@@ -47,7 +47,7 @@ final class Restores {
     world.awaitCalm()
     world.outcome.restores += 1
     if !world.isPair, world.random.oneIn(6) { return loseSuccessor() }
-    if !world.isPair, world.random.oneIn(3) { return restoreBesideAbsentFollower() }
+    if !world.isPair, world.random.oneIn(2) { return restoreBesideAbsentFollower() }
     var victims = [world.owner(of: world.random.pick(world.channels).slot)]
     if !world.isPair, world.random.oneIn(4) { return restore(victims, moves: .cancelled) }
     let count = world.random.pick([1, 2, world.nodes.count, world.nodes.count])

@@ -24,11 +24,13 @@ struct RingChanges {
       owner.host?.cluster?.moves?.sources.isEmpty == false
     }
     sleep(episodes.duration(upTo: world.random.pick([1, 1, 500])))
-    let kind = world.random.pick([Episodes.Kind.cutOut, .cutIn, .isolate, .pause])
+    let kind = world.random.pick([Episodes.Kind.cutOut, .cutIn, .isolate, .pause, .pause, .pause])
     world.note("fault", "\(kind) \(owner.name) while \(drained.name) returns")
     world.outcome.faults += 1
     for channel in world.channels where world.owner(of: channel.slot) === owner {
-      spawn { _ = Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(10)) }
+      for _ in 0..<4 {
+        spawn { _ = Publisher(channel, in: world).publishOnce(at: owner, within: .seconds(10)) }
+      }
     }
     episodes.strike(kind, owner, for: .milliseconds(Int64(world.random.within(2_000...5_000))))
     world.awaitCalm()
@@ -59,7 +61,8 @@ struct RingChanges {
   /// A node is drained because its disk is in trouble, for longer than it may hold a publish.
   func drainSickNode() {
     world.awaitCalm()
-    let node = world.owner(of: world.random.pick(world.channels.suffix(2).map(\.slot)))
+    let channel = world.random.pick(Array(world.channels.suffix(2)))
+    let node = world.owner(of: channel.slot)
     let kind = world.random.pick([Episodes.Kind.fillDisk, .fillDisk, .failWrites, .hangDisk])
     // Replicas fill their disks at the same rate, so often no other node has space either.
     let others =
@@ -71,7 +74,10 @@ struct RingChanges {
       sleep(episodes.duration(upTo: 3_000))
       episodes.stage(node, as: "draining")
     }
-    together([{ episodes.strike(kind, node, for: .seconds(13)) }, drain])
+    let streams = world.nodes.map { entry in
+      { SkytaleAgent(channel, in: world).publish(at: entry, for: .seconds(13)) }
+    }
+    together([{ episodes.strike(kind, node, for: .seconds(13)) }, drain] + streams)
     for other in others { other.setSpace(.plenty) }
     episodes.stage(node, as: "serving")
     episodes.undoLateDrains()

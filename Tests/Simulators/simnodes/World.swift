@@ -91,7 +91,7 @@ final class World: @unchecked Sendable {
     random = SimRandom(seed: seed)
     deployment = Deployment(seed: seed, scenario: scenario, &random)
     plan = scenario == .regions ? RegionPlan(seed: seed, &random) : nil
-    let drawn: Int32 = random.pick([2, 3, 3, 3, 3, 3, 3, 4, 4, 5])
+    let drawn: Int32 = random.pick([2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5])
     let count = plan?.layout.count ?? Int(goal?.nodeCount ?? drawn)
     isPair = count == 2
     nodes = (0..<count).map { SimulatedNode(Int32($0 + 1), region: plan?.layout[$0], in: self) }
