@@ -264,19 +264,9 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     }
   }
 
-  /// One of two nodes' maps is older, and the newer one comes within a moment.
-  private func awaitOwner(
-    of tenant: TenantID, otherThan old: NodeID, by deadline: Instant,
-    then work: @escaping () -> Void
-  ) {
-    guard owner(tenant) == old, loop.now.monotonic < deadline else { return work() }
-    loop.schedule(after: .milliseconds(10)) { [self] in
-      awaitOwner(of: tenant, otherThan: old, by: deadline, then: work)
-    }
-  }
-
+  /// `refusals` counts how often this request has been answered with `notOwner`.
   func send(
-    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, again: Bool = false,
+    _ request: TokenRequest, of tenant: TenantID, _ wait: TokenWait, refusals: Int = 0,
     _ reply: @escaping Reply
   ) {
     let to: NodeID
@@ -285,7 +275,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     case .held:
       if let withheld { return reply(.failure(withheld)) }
       return holds.hold(tenant, { reply(.failure($0)) }) { [self] in
-        send(request, of: tenant, wait, again: again, reply)
+        send(request, of: tenant, wait, refusals: refusals, reply)
       }
     case .nobody:
       return reply(.failure(withheld ?? Fault(.unavailable, "no node has this tenant yet")))
@@ -298,7 +288,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
         if isOver { return }
         if owner(tenant) == to || owner(tenant) == NodeID.none { return followOwner() }
         isOver = true
-        send(request, of: tenant, wait, again: again, reply)
+        send(request, of: tenant, wait, refusals: refusals, reply)
       }
     }
     if request.action.followsFailover { followOwner() }
@@ -307,11 +297,12 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
       switch answer {
       case .success(.done(let result)): reply(result)
       case .success(.notOwner):
-        if again {
+        // The map of either node may be the older one, so the same node may have to be asked again.
+        guard let pause = TokenWait.pause(afterRefusals: refusals + 1) else {
           return reply(.failure(Fault(.unavailable, "the tenant moves to another node")))
         }
-        awaitOwner(of: tenant, otherThan: to, by: loop.now.monotonic + .milliseconds(300)) {
-          [self] in send(request, of: tenant, wait, again: true, reply)
+        loop.schedule(after: pause) { [self] in
+          send(request, of: tenant, wait, refusals: refusals + 1, reply)
         }
       case .failure(let fault):
         // An older node refuses a kind of request that it does not know.

@@ -8,6 +8,11 @@ struct TokenWait {
 
   init(from now: Instant) { until = now + .seconds(Int64(Limits.publishHoldSeconds)) }
 
+  /// The pause before a request is sent again after `notOwner`; nil: it fails. A new map reaches all nodes within the sum.
+  static func pause(afterRefusals count: Int) -> Interval? {
+    count > 6 ? nil : .milliseconds(5 << (count - 1))
+  }
+
   /// For the next node that is asked; nil: there is no time left. Streams wait for the word on their key; clients of
   /// the API get a longer timeout.
   func timeout(_ action: TokenAction, at now: Instant) -> Interval? {

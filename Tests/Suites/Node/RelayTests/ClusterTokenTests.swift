@@ -20,6 +20,7 @@ import Token
 @testable import ControlPlane
 @testable import NodeCore
 @testable import Operations
+@testable import PeerRpc
 @testable import Relay
 @testable import ReplicationHost
 
@@ -80,6 +81,27 @@ struct ClusterTokenTests {
         return view.today.messages == 3 && view.today.bytes >= 9
       }
     }
+  }
+
+  @Test(
+    "A tenant's owner whose map is older is asked again, but not without end", arguments: [3, 100])
+  func ownerWithOlderMap(refusalCount: Int) throws {
+    let refusals = Guarded(0)
+    var seams = NodeSeams()
+    seams.tap = { method, handler in
+      if method != "Token" { return handler }
+      return { from, bytes, reply in
+        guard refusals.value > 0 else { return handler(from, bytes, reply) }
+        refusals.change { $0 -= 1 }
+        reply(.success(TokenAnswer.notOwner(revision: 0).encoded))
+      }
+    }
+    let cluster = try TestCluster(2, seams: seams)
+    defer { cluster.end() }
+    try cluster.agreeOnKeys()
+    let key = try cluster.tenant(1, cluster.org(at: 1, "acme"))
+    refusals.value = refusalCount
+    #expect(cluster.fault(0, key, .account(org: nil)) == (refusalCount == 3 ? nil : .unavailable))
   }
 
   @Test("Invites and joins of tenants on different nodes; a grant that is taken back ends streams")
