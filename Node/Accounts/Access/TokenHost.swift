@@ -352,7 +352,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .reply(let token, let result):
       guard let asked = waiting[token] else { return }
       if case .success(let done) = result { receiveDone(asked.request.action, done) }
-      if case .endChannel(let name) = asked.request.action, result.fault?.code == .notFound {
+      if case .endChannel(let name) = asked.request.action,
+        [nil, .notFound].contains(result.fault?.code)
+      {
         cluster?.revocations.logMissedWithdrawals(ofEnded: name)
       }
       if held[token] != nil { return }

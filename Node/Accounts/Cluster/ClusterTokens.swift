@@ -465,7 +465,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     guard request.action.isLogged else { return tokenHost.submitHere(request, reply) }
     let before = revocations.board.own.last
     tokenHost.submitHere(request) { [self] result in
-      if case .success = result, revocations.board.own.last > before {
+      if revocations.board.own.last > before {
         revocations.whenAcknowledged { reply(result) }
       } else {
         reply(result)

@@ -366,7 +366,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   }
 
   /// A silent node may have committed the withdrawal of a grant, and failed before any node has read that in its log. If it has
-  /// ended the whole channel, only the repeated request tells that channel's name.
+  /// ended the whole channel, only a later request to end it tells its name.
   func logMissedWithdrawals(ofEnded name: String? = nil) {
     let precedesSuperseding = name != nil && loop.now.monotonic <= partingEnd
     let entries = precedesSuperseding ? board.remoteEntries : board.supersededEntries
@@ -415,11 +415,14 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       partingEnd = since + Self.parting
       loop.schedule(after: Self.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
-        guard logReadAt[node] ?? .zero <= since + .seconds(1) else { return }
-        carry(out: fenced.contains(node) ? forget(node) : board.supersede(node))
-        logMissedWithdrawals()
+        if logReadAt[node] ?? .zero <= since + .seconds(1) { dropNotices(ofSilent: node) }
       }
     }
+  }
+
+  func dropNotices(ofSilent node: NodeID) {
+    carry(out: fenced.contains(node) ? forget(node) : board.supersede(node))
+    logMissedWithdrawals()
   }
 
   /// Withdraws this node's entries on the tenants of slots that it has lost. They hold here until the new owners' logs are read.

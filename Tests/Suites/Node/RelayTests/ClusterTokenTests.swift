@@ -104,6 +104,32 @@ struct ClusterTokenTests {
     #expect(cluster.fault(0, key, .account(org: nil)) == (refusalCount == 3 ? nil : .unavailable))
   }
 
+  @Test(
+    "The end of a channel withdraws a grant that only a silent node's log has",
+    arguments: [false, true])
+  func unloggedWithdrawal(isRegistered: Bool) throws {
+    let cluster = try TestCluster.withTokens()
+    defer { cluster.end() }
+    let org = cluster.org(at: 1, "acme")
+    let key = try cluster.tenant(1, org)
+    let name = "\(org)/team/general"
+    let grant = RevocationEntry.granted(
+      ChannelID(family: .skytale, name: name), TenantID(org: "guest"), org: "guest")
+    func stands(at place: Int) -> Bool {
+      cluster.on(place) { $0.revocations.board.stands(grant.subject) }
+    }
+    cluster.on(0) { $0.revocations.append(grant) }
+    try cluster.until("the grant is read") { stands(at: 1) && stands(at: 2) }
+    let silent = cluster.nodes[0].cluster!.own
+    cluster.stop(0)
+    for place in [1, 2] { cluster.on(place) { $0.revocations.dropNotices(ofSilent: silent) } }
+    if isRegistered { _ = try cluster.bearer(1, key, .registerChannel(name: name)) }
+    #expect(stands(at: 2))
+
+    #expect(cluster.fault(1, key, .endChannel(name: name)) == (isRegistered ? nil : .notFound))
+    #expect(!stands(at: 1) && !stands(at: 2))
+  }
+
   @Test("Invites and joins of tenants on different nodes; a grant that is taken back ends streams")
   func joins() throws {
     let cluster = try TestCluster.withTokens()
