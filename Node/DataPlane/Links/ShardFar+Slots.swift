@@ -20,10 +20,7 @@ extension ShardFar {
     held[slot] = HeldSlot(serial: serial, after: held[slot])
     shard.loop.schedule(after: .seconds(Int64(Limits.publishHoldSeconds))) { [self] in
       guard let late = held[slot]?.expire(serial) else { return }
-      for one in late {
-        if one.session.kind == .skytale { one.session.dropsHeld = true }
-        refuse(one)
-      }
+      for one in late { refuse(one) }
       resume(late)
     }
   }
@@ -53,7 +50,7 @@ extension ShardFar {
           channel, token: publication.token, mls: publication.mls, .refused(fault, winner: 0))
       }
       // Such a stream cannot be told that a publish was lost, other than by its end.
-      if session.kind == .skytale { session.end(fault) }
+      if session.kind == .skytale { session.receiveEnd(fault) }
     case .subscribe(let wanted):
       session.subscribed(channel, token: wanted.token, head: 0, fault)
     case .unsubscribe: break
@@ -85,7 +82,7 @@ extension ShardFar {
   }
 
   private func askAgain(_ asked: [SlotAsk]) {
-    for one in asked where !one.session.dropsHeld {
+    for one in asked where !one.session.dropsPublishes {
       let session = one.session
       let channel = one.channel
       switch one.request {

@@ -27,10 +27,8 @@ package class Session: PayloadStream {
   final private(set) var borrowedSlim: Borrowed<SlimStream>?
   /// The session's stream is over. The session keeps its place while a request of it is held.
   final var hasEnded = false
-  /// A publish of the session may have been dropped: the held ones behind it must not reach a channel.
-  final var dropsHeld = false
-  /// A later publish would open the session again at its owner, behind those that the owner has dropped.
-  final private(set) var isEndedByEngine = false
+  /// A publish of the session may have been dropped: the held and the later ones must not follow the gap into a channel.
+  final private(set) var dropsPublishes = false
   /// A message that is read before all others.
   final var held: Bytes?
   /// The name in the audit log of an operator whose stream this is.
@@ -114,10 +112,9 @@ package class Session: PayloadStream {
     if discarding, let slim, !slim.isClosed { slim.noteQueue() }
   }
 
-  /// Ends the stream by order of the engine, which knows the session no more.
+  /// Ends the stream, and drops its publishes that have not reached an engine.
   final func receiveEnd(_ fault: Fault) {
-    dropsHeld = true
-    isEndedByEngine = true
+    dropsPublishes = true
     end(fault)
     slim?.receiveEnd()
   }

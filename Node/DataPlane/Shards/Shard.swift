@@ -226,7 +226,7 @@ package final class Shard: @unchecked Sendable {
   }
 
   private func send(_ session: Session, _ channel: ChannelRef, _ publication: Publication) {
-    if session.isEndedByEngine { return }
+    if session.dropsPublishes { return }
     if let far {
       // The session has kept the channel's id: only a new stream asks for the id again.
       guard admits(channel) else { return session.receiveEnd(ChannelSlots.refusal) }
@@ -527,8 +527,11 @@ package final class Shard: @unchecked Sendable {
     sessions.forEach { if matches($0.principal) { found.append($0) } }
     for session in found {
       // A publish that waits for a slot must not write into a channel that is erased meanwhile.
-      if ended.containsTenant(of: session.principal) { session.dropsHeld = true }
-      session.end(fault)
+      if ended.containsTenant(of: session.principal) {
+        session.receiveEnd(fault)
+      } else {
+        session.end(fault)
+      }
     }
   }
 
