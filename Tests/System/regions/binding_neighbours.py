@@ -136,6 +136,12 @@ class Bound(Tenant):
         self.f["eu1"].posthouse("key", "revoke", self.revoked["key_id"], "--yes")
         self.skill = neighbour(f"{self.name}//report-", self.name).split("/")[-1]
         self.submit(self.skill)
+        # A node that is killed may lose the counts of its last two seconds.
+        self.check_usage(self.skill)
+
+    def check_usage(self, skill: str) -> None:
+        is_counted = poll(20, lambda: skill in self.f.run("eu1", "usage", self.name, "--calls").stdout)
+        self.f.report.check(f"the usage of {self.name} has its call of {skill}", is_counted)
 
     def check(self, acme: Tenant) -> None:
         f, check = self.f, self.f.report.check
@@ -151,8 +157,8 @@ class Bound(Tenant):
         self.submit("later")
         count = sum(map(len, self.sent.values()))
         check("its usage has its messages", poll(20, lambda: f["eu1"].usage_messages(self.key) >= count, 0.5))
-        calls = ("usage", self.name, "--calls")
-        check("and its calls", poll(20, lambda: all(s in f.run("eu1", *calls).stdout for s in (self.skill, "later"))))
+        self.check_usage(self.skill)
+        self.check_usage("later")
         check(
             "its key signs in, and its revoked key does not",
             self.signs_in() and not self.signs_in(self.revoked["api_key"]),
