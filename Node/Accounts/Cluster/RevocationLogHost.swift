@@ -53,16 +53,16 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     let line = RevocationLine(revocation, stands: stands)
     tokens.review.receiveDecided(line)
     if !stands { tokens.history.remember(line) }
+    if case .granted(let channel, let tenant, _) = revocation {
+      // The accounts have written the row themselves.
+      tokens.grantRows.note(GrantKey(channel: channel, tenant: tenant), granted: stands)
+    }
     write(revocation, stands: stands)
   }
 
   /// Writes a notice into the log, and sends it to all nodes at the end of this turn.
   private func write(_ revocation: RevocationEntry, stands: Bool = true) {
     loop.assertCurrent()
-    if case .granted(let channel, let tenant, _) = revocation {
-      // The accounts have written the row themselves.
-      tokens.grantRows.note(GrantKey(channel: channel, tenant: tenant), granted: stands)
-    }
     guard board.say(revocation, stands: stands) else { return }
     if stands { tokens.history.remember(RevocationLine(revocation, stands: true)) }
     schedulePush()
