@@ -46,7 +46,8 @@ async def check_election(r, lab, fault):
         began = now()
         while not has_leader() and now() < began + ELECTION_SECONDS:
             await asyncio.sleep(0.2)
-        r.check(f"{fault}: etcd has a leader within {ELECTION_SECONDS} s", has_leader())
+        history = "" if has_leader() else (leader.name, lab.etcd_log.elections())
+        r.check(f"{fault}: etcd has a leader within {ELECTION_SECONDS} s", has_leader(), history)
         r.number(f"{fault}: waited {now() - began:.1f} s")
     lab.wan.heal(leader.region)
 
