@@ -352,9 +352,8 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .reply(let token, let result):
       guard let asked = waiting[token] else { return }
       if case .success(let done) = result { receiveDone(asked.request.action, done) }
-      if case .endChannel(let name) = asked.request.action,
-        [nil, .notFound].contains(result.fault?.code)
-      {
+      let hasEnded = [nil, .notFound].contains(result.fault?.code)
+      if hasEnded, case .endChannel(let name) = asked.request.action {
         cluster?.revocations.logMissedWithdrawals(ofEnded: name)
       }
       if held[token] != nil { return }

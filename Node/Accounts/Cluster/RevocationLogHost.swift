@@ -415,12 +415,12 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       partingEnd = since + Self.parting
       loop.schedule(after: Self.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
-        if logReadAt[node] ?? .zero <= since + .seconds(1) { dropNotices(ofSilent: node) }
+        if logReadAt[node] ?? .zero <= since + .seconds(1) { dropEntries(ofSilent: node) }
       }
     }
   }
 
-  func dropNotices(ofSilent node: NodeID) {
+  func dropEntries(ofSilent node: NodeID) {
     carry(out: fenced.contains(node) ? forget(node) : board.supersede(node))
     logMissedWithdrawals()
   }

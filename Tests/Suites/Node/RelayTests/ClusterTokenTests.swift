@@ -122,7 +122,7 @@ struct ClusterTokenTests {
     try cluster.until("the grant is read") { stands(at: 1) && stands(at: 2) }
     let silent = cluster.nodes[0].cluster!.own
     cluster.stop(0)
-    for place in [1, 2] { cluster.on(place) { $0.revocations.dropNotices(ofSilent: silent) } }
+    for place in [1, 2] { cluster.on(place) { $0.revocations.dropEntries(ofSilent: silent) } }
     if isRegistered { _ = try cluster.bearer(1, key, .registerChannel(name: name)) }
     #expect(stands(at: 2))
 
