@@ -4,7 +4,7 @@ import ChannelMessages
 
 /// The durable state of a queue: what its log's entries add up to. New entries and those that are read at a start take the same
 /// way in.
-struct CallTable {
+final class CallTable {
   private let tenant: String
   var log = QueueLog()
   var pieces = EntryCache<[UInt8]>()
@@ -88,7 +88,7 @@ struct CallTable {
 
   /// Returns the call that the entry is about, which must not be in a page. `writtenAt` nil: the entry is replayed.
   @discardableResult
-  mutating func apply(_ entry: QueueEntry, at place: LogPlace, writtenAt now: Instant?) -> Call? {
+  func apply(_ entry: QueueEntry, at place: LogPlace, writtenAt now: Instant?) -> Call? {
     if let next = entry.config {
       configPlace = place
       config = next
@@ -121,7 +121,7 @@ struct CallTable {
   }
 
   /// Replaces the row in the only entry of a waiting call, which then has so many bytes.
-  mutating func amend(_ call: Call, to row: QueueCall, bytes: Int) {
+  func amend(_ call: Call, to row: QueueCall, bytes: Int) {
     beginChange(of: call)
     call.row = row
     log.resize(call.entry.sequence, to: bytes)
@@ -132,7 +132,7 @@ struct CallTable {
   }
 
   /// Follows the move of a call's pieces.
-  mutating func raiseFloor(of call: Call) {
+  func raiseFloor(of call: Call) {
     steps += 1
     call.input.raiseFloor()
     call.output.raiseFloor()
@@ -141,7 +141,7 @@ struct CallTable {
     calls.noteFloor(of: call)
   }
 
-  private mutating func makeCall(_ id: [UInt8]) -> Call {
+  private func makeCall(_ id: [UInt8]) -> Call {
     lastNumber += 1
     let call = Call(number: lastNumber)
     call.checkpoint = lastCheckpoint
@@ -150,7 +150,7 @@ struct CallTable {
   }
 
   /// Compaction reorders the log, so a replay can trust the order of entries only within one millisecond.
-  private mutating func noteArrival(of call: Call, isReplayed: Bool) {
+  private func noteArrival(of call: Call, isReplayed: Bool) {
     call.walk = lastWalk
     call.admission = nil
     if call.row.state == .route { return }
@@ -160,7 +160,7 @@ struct CallTable {
     lastArrival = max(lastArrival, call.arrival)
   }
 
-  private mutating func add(
+  private func add(
     _ piece: QueuePiece, to side: Call.Side, of call: Call, at now: Instant?
   ) {
     if let moved = call[side].set(Int(piece.index), to: call.entry) {
@@ -174,12 +174,12 @@ struct CallTable {
     pieces.markSpare(call.entry.sequence, bytes: piece.data.count)
   }
 
-  private mutating func drop(_ side: Call.Side, of call: Call, from index: Int = 0) {
+  private func drop(_ side: Call.Side, of call: Call, from index: Int = 0) {
     for case let place? in call[side].removePieces(from: index) { pieces.remove(place.sequence) }
   }
 
   /// Drops the states that the call's next row has no use for. A complete draft takes the place of the saved state.
-  private mutating func updateStates(of call: Call, for row: QueueCall, isNew: Bool) {
+  private func updateStates(of call: Call, for row: QueueCall, isNew: Bool) {
     if isNew || !row.keepsInput {
       drop(.saved, of: call)
     } else if row.saves != call.row.saves {
@@ -192,7 +192,7 @@ struct CallTable {
 
   // MARK: pages
 
-  mutating func pageOut(
+  func pageOut(
     _ leaving: [Call], of line: Line, to contents: QueuePage, at place: LogPlace, clockOffset: Int64
   ) -> Page {
     for call in leaving {
@@ -219,7 +219,7 @@ struct CallTable {
   }
 
   /// Returns nil if the slot is damaged.
-  mutating func pageIn(_ slot: Int, of page: Page, _ contents: QueuePage) -> Call? {
+  func pageIn(_ slot: Int, of page: Page, _ contents: QueuePage) -> Call? {
     checkpoint?.save(page)
     guard let stored = contents[slot], let row = stored.row,
       stored.liesWithin(page.floor.sequence..<page.sequence), !stored.place.isEmpty,
@@ -234,7 +234,7 @@ struct CallTable {
   // MARK: checkpoints
 
   /// `config`: the encoded entry with the configuration.
-  mutating func beginCheckpoint(config: [UInt8]) {
+  func beginCheckpoint(config: [UInt8]) {
     guard let floor, let configPlace else { return }
     var head = QueueCheckpoint(
       start: log.end.numbers, floor: floor.numbers, config: config,
@@ -249,7 +249,7 @@ struct CallTable {
   }
 
   /// Takes the head of a checkpoint. Its calls and pages follow.
-  mutating func restore(_ head: QueueCheckpoint, _ config: QueueConfig, at place: LogPlace) {
+  func restore(_ head: QueueCheckpoint, _ config: QueueConfig, at place: LogPlace) {
     self.config = config
     configPlace = place
     sums = CallSums(head)
@@ -260,7 +260,7 @@ struct CallTable {
   }
 
   /// Brings a call that the sums already count into memory. Returns nil if the message is malformed.
-  mutating func restore(_ stored: QueueStoredCall) -> Call? {
+  func restore(_ stored: QueueStoredCall) -> Call? {
     steps += 1
     if let known = calls[stored.row?.id ?? []] {
       index(known, -1)
@@ -277,7 +277,7 @@ struct CallTable {
 
   // MARK: indexes
 
-  private mutating func beginChange(of call: Call) {
+  private func beginChange(of call: Call) {
     steps += 1
     if call.row.state == .gone { return }
     checkpoint?.save(call)
@@ -285,13 +285,13 @@ struct CallTable {
     index(call, -1)
   }
 
-  private mutating func endChange(of call: Call) {
+  private func endChange(of call: Call) {
     sums.add(call, 1)
     index(call, 1)
   }
 
   /// Adds a call to the indexes of the calls in memory, or with -1 takes it out.
-  private mutating func index(_ call: Call, _ sign: Int) {
+  private func index(_ call: Call, _ sign: Int) {
     if sign > 0 { calls.noteFloor(of: call) }
     callBytes += sign * call.memoryBytes
     let state = call.row.state

@@ -72,7 +72,7 @@ extension Call {
 }
 
 extension QueueEngine {
-  mutating func followClock(_ call: Call, at now: Now) {
+  func followClock(_ call: Call, at now: Now) {
     if let offset = clock.offset(of: call, at: now), offset != call.clockOffset {
       call.clockOffset = offset
       reschedule(call, at: now)

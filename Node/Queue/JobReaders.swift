@@ -16,7 +16,7 @@ struct JobReaders {
 
 extension QueueEngine {
   /// Has the worker of an unread job send the parts that it holds. Precedes the new reader's cursor.
-  mutating func announceReader(of call: Call) {
+  func announceReader(of call: Call) {
     guard call.row.state == .leased, call.row.leasePieces > 0, JobReaders(of: call).isUnread,
       let id = scheduler.workers[call.row.worker]?.client
     else { return }

@@ -13,7 +13,7 @@ extension QueueEngine {
     return workers.prefix(Limits.queueAddresses).map(\.address)
   }
 
-  mutating func reviewAddress(of worker: Worker, at now: Now) {
+  func reviewAddress(of worker: Worker, at now: Now) {
     let pool: WorkerPool = scheduler.workers
     check(scheduler.addresses.review(worker, in: pool), for: .address, at: now)
   }
@@ -27,14 +27,14 @@ extension QueueEngine {
   }
 
   /// Follows a change of the call's worker.
-  mutating func applyAddress(to call: Call, at now: Now) {
+  func applyAddress(to call: Call, at now: Now) {
     guard lacksWorker(call) else { return reschedule(call, at: now) }
     if isLane {
       // A dead letter that an operator has retried has no caller to go back to.
       let isDead: Bool = call.row.caller == 0
       let reason: String = "the lane lacks the worker that the call is addressed to"
       return fail(
-        call, isDead ? "dead_letter" : Self.laneClosed.code, reason, isDead: isDead, at: now)
+        call, isDead ? "dead_letter" : LaneIntake.refusal.code, reason, isDead: isDead, at: now)
     }
     let isUnstarted: Bool = call.row.starts == 0
     let past: String = isUnstarted ? "no handler has seen the call" : "its handler may have started"

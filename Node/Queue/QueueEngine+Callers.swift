@@ -7,7 +7,7 @@ extension QueueEngine {
   /// The jobs that one stream may follow while the tenant has no memory left.
   private static let followedWhileExhausted = 256
 
-  mutating func attachCaller(_ id: UInt64, _ open: CallerOpening) {
+  func attachCaller(_ id: UInt64, _ open: CallerOpening) {
     clients[id]!.share = open.share != 0 ? open.share : id
     guard open.id != 0 else { return }
     let lease = callerLeases.lease(of: open.id)
@@ -30,7 +30,7 @@ extension QueueEngine {
     return QueueResponse(statusOf: call, workers: workers, obstacle: obstacle, at: now)
   }
 
-  mutating func receive(
+  func receive(
     _ message: CallerMessage, from id: UInt64, _ caller: QueueClient, at now: Now
   ) throws(Fault) {
     let lease = clients[id]!.lease
@@ -71,7 +71,7 @@ extension QueueEngine {
     if !exists { throw Fault(.unavailable, "the node has no queue \(name)") }
   }
 
-  private mutating func receive(
+  private func receive(
     _ action: CallAction, tag: UInt64, about call: Call?, from id: UInt64, at now: Now
   ) throws(Fault) {
     switch action {
@@ -107,14 +107,14 @@ extension QueueEngine {
   }
 
   /// A job that has already failed keeps its error, but nobody may retry it against its caller's will.
-  private mutating func cancel(_ call: Call, at now: Now) {
+  private func cancel(_ call: Call, at now: Now) {
     // The result may not be synced yet. If a power cut took it, the cancelled call would run again.
     if call.row.state == .done, !call.row.keyed { write(QueueEntry(), at: now) }
     guard call.row.state.isOpen else { return dropRequest(of: call, at: now) }
     fail(call, "cancelled", "the caller has cancelled the call", isRetryable: false, at: now)
   }
 
-  mutating func dropRequest(of call: Call, at now: Now) {
+  func dropRequest(of call: Call, at now: Now) {
     guard call.row.retainsRequest else { return }
     var row = call.row
     row.retainsRequest = false
@@ -122,7 +122,7 @@ extension QueueEngine {
   }
 
   /// Has a caller follow a call, whether or not the call has ended.
-  mutating func watch(_ call: Call, _ cursor: Call.Cursor) {
+  func watch(_ call: Call, _ cursor: Call.Cursor) {
     announceReader(of: call)
     // A job stays in memory while it is followed.
     if memory == .exhausted, call.row.keyed, call.mayLeaveMemory,
@@ -136,7 +136,7 @@ extension QueueEngine {
   }
 
   /// A job's reader learns of its failure after the last stored piece.
-  mutating func endFinishedReaders(of call: Call) {
+  func endFinishedReaders(of call: Call) {
     endReaders(of: call) {
       call.output.isEmpty || !call.row.keyed
         || $0.lease == call.row.storedOutput.lease && $0.next >= call.output.count
@@ -144,7 +144,7 @@ extension QueueEngine {
   }
 
   /// Tells the readers of an aborted call how it has ended. All must be told before the call is replaced or deleted.
-  mutating func endReaders(of call: Call, where isDue: (Call.Cursor) -> Bool = { _ in true }) {
+  func endReaders(of call: Call, where isDue: (Call.Cursor) -> Bool = { _ in true }) {
     guard call.row.state.isAborted else { return }
     let row = call.row
     for cursor in call.cursors where isDue(cursor) {
@@ -166,7 +166,7 @@ extension QueueEngine {
 
   /// Ends a call without a result. A dead letter keeps its request, and so does a job that `isRetryable`.
   /// `keepsOutput` false: the pieces so far are damaged, or take space that is needed.
-  mutating func fail(
+  func fail(
     _ call: Call, _ code: String, _ reason: String, isDead: Bool = false,
     keepsOutput: Bool = true, isRetryable: Bool = true, cause: QueueCause = .unspecified,
     at now: Now
@@ -186,7 +186,7 @@ extension QueueEngine {
     let before = call.row
     let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call)
     write(row, at: now)
-    if code != Self.laneClosed.code { totals.failed += 1 }
+    if code != LaneIntake.refusal.code { totals.failed += 1 }
     let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
     meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
@@ -200,7 +200,7 @@ extension QueueEngine {
   }
 
   /// Ends a call whose caller's lease has ended. If no handler has seen the call, a caller that returns submits it again.
-  mutating func abandon(_ call: Call, at now: Now) {
+  func abandon(_ call: Call, at now: Now) {
     let row = call.row
     let isRepeatable = row.state == .waiting && row.starts == 0 && row.inputs == 1 && row.place == 0
     fail(
@@ -209,7 +209,7 @@ extension QueueEngine {
     if isRepeatable { remove(call, at: now) }
   }
 
-  mutating func remove(_ call: Call, at now: Now) {
+  func remove(_ call: Call, at now: Now) {
     invariant(call.cursors.isEmpty, "a call is removed while it is being read")
     write(QueueCall(id: call.row.id), at: now)
   }

@@ -5,7 +5,7 @@ public import ChannelMessages
 // Streams of callers and workers, and the pieces that are sent to them.
 extension QueueEngine {
   /// Takes a stream with its first request. `id` is never used again. Only with a `heartbeat` can a worker become idle.
-  public mutating func attach(
+  public func attach(
     _ id: UInt64, _ identity: QueueClient, _ open: QueueRequest, heartbeat: SessionHeartbeat? = nil,
     at now: Now
   ) {
@@ -44,18 +44,18 @@ extension QueueEngine {
   }
 
   /// Forgets a stream that has ended. A worker's leases last: it may come back.
-  public mutating func detach(_ id: UInt64, at now: Now) {
+  public func detach(_ id: UInt64, at now: Now) {
     earlyCallers.remove(id)
     if heldRequests.noteEnd(of: id) { return }
     guard let worker = forget(id)?.worker, fault == .leaseEndsWithStream else { return }
     for call in leases(of: worker.id) { endLease(of: call, .vanished, at: now) }
   }
 
-  mutating func close(_ id: UInt64, _ fault: Fault) {
+  func close(_ id: UInt64, _ fault: Fault) {
     if forget(id) != nil || earlyCallers.remove(id) { emit(.close(id, fault)) }
   }
 
-  private mutating func forget(_ id: UInt64) -> Client? {
+  private func forget(_ id: UInt64) -> Client? {
     guard let client = clients.removeValue(forKey: id) else { return nil }
     heldRequests.remove(id)
     for call in client.calls.sorted() {
@@ -73,7 +73,7 @@ extension QueueEngine {
     return client
   }
 
-  public mutating func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
+  public func receive(_ request: QueueRequest, from id: UInt64, at now: Now) {
     followRights(at: now)
     do throws(Fault) {
       guard let client = clients[id] else {
@@ -99,7 +99,7 @@ extension QueueEngine {
   }
 
   /// Takes the requests that need not wait any longer.
-  mutating func resumeHeldRequests(at now: Now) {
+  func resumeHeldRequests(at now: Now) {
     for _ in 0..<4 * sizes.sliceCalls {
       guard let (id, request) = heldRequests.next(), let identity = clients[id]?.identity else {
         return
@@ -116,7 +116,7 @@ extension QueueEngine {
     }
   }
 
-  mutating func addCredit(_ bytes: Int, of id: UInt64) {
+  func addCredit(_ bytes: Int, of id: UInt64) {
     clients[id]!.credit = min(clients[id]!.credit + bytes, Limits.queueStreamWindow)
     heldRequests.unblock(id)
     for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
@@ -134,7 +134,7 @@ extension QueueEngine {
   }
 
   /// The answer to the piece has to free its cost.
-  mutating func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
+  func admit(_ piece: QueuePiece, from id: UInt64) throws(Fault) {
     let client: Client = clients[id]!
     client.uncommitted += piece.cost
     guard client.uncommitted <= 3 * Limits.queueStreamWindow else {
@@ -145,7 +145,7 @@ extension QueueEngine {
   // MARK: answers
 
   /// Answers a piece. `isAwaited`: a program waits for the confirmation, as for that of a job.
-  mutating func sendStored(
+  func sendStored(
     _ count: UInt32, after piece: QueuePiece, tag: UInt64, to id: UInt64, isAwaited: Bool = false,
     isReaderBehind: Bool = false, readers: JobReaders = JobReaders(), at now: Now
   ) {
@@ -157,7 +157,7 @@ extension QueueEngine {
     emit(mayWait ? .sendSoon(response, to: id) : .send(response, to: id), frees: piece.cost)
   }
 
-  mutating func sendEnded(
+  func sendEnded(
     _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, budget: AttemptBudget? = nil,
     cause: QueueCause = .unspecified, frees: Int = 0
   ) {
@@ -167,7 +167,7 @@ extension QueueEngine {
     emit(.send(response, to: id), frees: frees)
   }
 
-  mutating func sendConfig(to id: UInt64, at now: Now) {
+  func sendConfig(to id: UInt64, at now: Now) {
     guard let client = clients[id], !(isLane && following.isWaiting) else { return }
     var shown = table.config
     if client.worker == nil, !followers.contains(id) {
@@ -194,7 +194,7 @@ extension QueueEngine {
   }
 
   /// Answers a caller.
-  mutating func sendRenewed(_ stamp: UInt64, to id: UInt64, addresses: [UInt64] = [], at now: Now) {
+  func sendRenewed(_ stamp: UInt64, to id: UInt64, addresses: [UInt64] = [], at now: Now) {
     let response = QueueResponse(
       kind: .renewed, stamp: stamp, workers: workerCount(at: now), fence: fence(for: id, at: now),
       addresses: addresses)
@@ -209,7 +209,7 @@ extension QueueEngine {
   // MARK: cursors
 
   /// Gives a client a cursor, unless it has that one.
-  mutating func follow(_ call: Call, _ cursor: Call.Cursor) {
+  func follow(_ call: Call, _ cursor: Call.Cursor) {
     if call.cursors.contains(where: { $0.client == cursor.client && $0.tag == cursor.tag }) {
       return
     }
@@ -223,7 +223,7 @@ extension QueueEngine {
     markDirty(call)
   }
 
-  mutating func unfollow(_ call: Call, where isGone: (Call.Cursor) -> Bool) {
+  func unfollow(_ call: Call, where isGone: (Call.Cursor) -> Bool) {
     let gone = call.cursors.filter(isGone)
     if gone.isEmpty { return }
     call.cursors.removeAll(where: isGone)
@@ -234,7 +234,7 @@ extension QueueEngine {
     lines.update(call)
   }
 
-  mutating func addCredit(_ bytes: Int, to call: Call, tag: UInt64, of id: UInt64) {
+  func addCredit(_ bytes: Int, to call: Call, tag: UInt64, of id: UInt64) {
     guard let at = call.cursors.firstIndex(where: { $0.client == id && $0.tag == tag })
     else { return }
     call.cursors[at].credit = min(call.cursors[at].credit + bytes, Limits.queueCallWindow)
@@ -242,7 +242,7 @@ extension QueueEngine {
   }
 
   /// Sends each cursor what it lacks, as far as its credit goes.
-  mutating func pump(_ call: Call) {
+  func pump(_ call: Call) {
     for at in call.cursors.indices {
       var cursor = call.cursors[at]
       if cursor.side == .output, call.row.withholdsOutput { continue }
@@ -276,7 +276,7 @@ extension QueueEngine {
   }
 
   /// Returns a piece for a cursor, and charges the stream's credit; nil: `pump` runs again after further credit, or a read.
-  mutating func takePiece(_ source: Call.Source, as index: Int, of call: Call, for id: UInt64)
+  func takePiece(_ source: Call.Source, as index: Int, of call: Call, for id: UInt64)
     -> QueuePiece?
   {
     let client: Client = clients[id]!

@@ -7,7 +7,7 @@ import Digest
 // The queue's keys and terms, and its reports to the catalogue.
 extension QueueEngine {
   /// The first worker sets the queue's identity. A worker with another one gets no calls, as it could not open them.
-  mutating func configure(_ stated: Declaration, from id: UInt64, _ worker: Worker, at now: Now)
+  func configure(_ stated: Declaration, from id: UInt64, _ worker: Worker, at now: Now)
     throws(Fault)
   {
     let asked = stated.config
@@ -56,7 +56,7 @@ extension QueueEngine {
   }
 
   /// A worker that states no release is known by its record and its version.
-  private mutating func enlist(
+  private func enlist(
     _ worker: Worker, _ stated: Declaration, record: [UInt8] = [], at now: Now
   ) {
     let release = stated.release ?? xxh64(record, seed: xxh64(utf8: worker.version))
@@ -72,7 +72,7 @@ extension QueueEngine {
   }
 
   /// A caller that loses this queue cannot know which worker had its call, so it has to assume the lowest limit.
-  mutating func reviewStrictestAttempts(at now: Now) {
+  func reviewStrictestAttempts(at now: Now) {
     let before = attemptsShownToCallers
     strictestAttempts = scheduler.workers.cohorts.lazy.map(\.terms.attempts).min()
     guard attemptsShownToCallers != before else { return }
@@ -81,7 +81,7 @@ extension QueueEngine {
 
   var attemptsShownToCallers: UInt32 { min(strictestAttempts ?? .max, table.config.maxAttempts) }
 
-  mutating func setPaused(_ isPaused: Bool, at now: Now) {
+  func setPaused(_ isPaused: Bool, at now: Now) {
     guard !isLane, exists, table.config.paused != isPaused else { return }
     var next = table.config
     next.paused = isPaused
@@ -89,7 +89,7 @@ extension QueueEngine {
     for id in clients.keys.sorted() where followers.contains(id) { sendConfig(to: id, at: now) }
   }
 
-  mutating func tickTerms(at now: Now) {
+  func tickTerms(at now: Now) {
     election.tick()
     termsBudget.tick()
     reporter.tick()
@@ -98,7 +98,7 @@ extension QueueEngine {
   }
 
   /// Returns whether the log needs an entry. Beyond the budget, the election waits for a later tick.
-  private mutating func reviewTerms() -> Bool { !termsBudget.isSpent && election.review() }
+  private func reviewTerms() -> Bool { !termsBudget.isSpent && election.review() }
 
   /// One entry has both the rights and the listing, so that no crash leaves one replica's rights with another's record.
   func configEntry(_ config: QueueConfig) -> QueueEntry {
@@ -108,7 +108,7 @@ extension QueueEngine {
   }
 
   /// Stores the result of the election, and tells those whom it concerns.
-  private mutating func writeTerms(keys: [QueueKey], at now: Now) {
+  private func writeTerms(keys: [QueueKey], at now: Now) {
     guard var next = election.holding?.config else {
       invariantFailure("queue \(name) has no terms to store")
     }
@@ -127,7 +127,7 @@ extension QueueEngine {
   }
 
   /// Stores a configuration, and applies its rights and limits. The jobs of a tenant that it leaves out stay stored.
-  mutating func writeConfig(_ entry: QueueEntry, at now: Now) {
+  func writeConfig(_ entry: QueueEntry, at now: Now) {
     write(entry, at: now)
     scheduler.limits.configure(table.config)
     guard scheduler.rights.configure(table.config) else { return }
@@ -136,7 +136,7 @@ extension QueueEngine {
   }
 
   /// Ends the jobs that wait in vain for their tenant to be admitted again, as it is suspended or being deleted.
-  public mutating func dismissTenants(where isGone: (String) -> Bool, at now: Now) {
+  public func dismissTenants(where isGone: (String) -> Bool, at now: Now) {
     // The host asks again at each tick.
     guard walks.isEmpty else { return }
     let waiting: [String] = Array(scheduler.dormant.forbidden.keys) + lines.pagedWaiting.keys
@@ -144,12 +144,12 @@ extension QueueEngine {
     if !tenants.isEmpty { addWalk(.dismiss(Set(tenants))) }
   }
 
-  mutating func forbid(_ call: Call, at now: Now) {
+  func forbid(_ call: Call, at now: Now) {
     fail(call, "forbidden", "the caller's tenant may no longer call the skill", at: now)
   }
 
   /// Drops the keys that no stored request is sealed to, but for the newest two: callers may not have heard of the newest.
-  mutating func dropUnusedKeys(at now: Now) {
+  func dropUnusedKeys(at now: Now) {
     var next = table.config
     guard next.keys.count > 2 else { return }
     next.keys =
@@ -160,9 +160,9 @@ extension QueueEngine {
   // MARK: the catalogue
 
   /// Has the state reported although it has not changed, also if the queue does not exist. May precede `begin`.
-  public mutating func repeatReport() { reporter.repeatReport() }
+  public func repeatReport() { reporter.repeatReport() }
 
-  mutating func reportIfDue(at now: Now) {
+  func reportIfDue(at now: Now) {
     if isLane { return }
     if scheduler.workers.recount(at: now.monotonic) { reporter.noteChange() }
     guard reporter.isDue else { return }

@@ -8,7 +8,7 @@ extension QueueEngine {
   private static let erasedReason: String = "the call has been erased"
 
   /// Answers a caller's ERASE.
-  mutating func receiveErase(
+  func receiveErase(
     of callID: [UInt8], tag: UInt64, from id: UInt64, _ caller: QueueClient, at now: Now
   ) {
     let wasFound: Bool = erase(callID, by: caller, at: now)
@@ -18,7 +18,7 @@ extension QueueEngine {
   }
 
   /// Carries out an owner's or an operator's erasure. Returns false if the call's page has to be read first.
-  mutating func eraseNextCall(at now: Now) -> Bool {
+  func eraseNextCall(at now: Now) -> Bool {
     guard let (id, token) = background.erasures.first, pageIn(id, at: now) else { return false }
     background.erasures.pop()
     let wasFound: Bool = erase(id, by: nil, at: now)
@@ -28,7 +28,7 @@ extension QueueEngine {
 
   /// Returns whether the queue had the call or its history. The call must not be in a page.
   /// `caller` nil: the skill's owner or an operator asks.
-  private mutating func erase(_ id: [UInt8], by caller: QueueClient?, at now: Now) -> Bool {
+  private func erase(_ id: [UInt8], by caller: QueueClient?, at now: Now) -> Bool {
     let call: Call? = table.calls[id]
     if let call, call.row.state == .route || caller?.owns(call.row) == false {
       return false
@@ -60,7 +60,7 @@ extension QueueEngine {
   }
 
   /// The request is in the log before the tombstone, so that every later owner finishes the scrub.
-  private mutating func requestScrub(at now: Now) {
+  private func requestScrub(at now: Now) {
     guard exists else { return }
     let isStored: Bool = compaction.scrub.isPending
     compaction.scrub.request()
@@ -68,7 +68,7 @@ extension QueueEngine {
   }
 
   /// Called once a second, before a round of compaction.
-  mutating func reviewScrub(at now: Now) {
+  func reviewScrub(at now: Now) {
     guard compaction.scrub.isPending else { return }
     compaction.scrub.review(table, at: now.monotonic)
     compaction.restingEnd = nil

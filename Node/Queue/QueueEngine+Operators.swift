@@ -19,7 +19,7 @@ extension QueueEngine {
   }
 
   /// Answered by `changed`. A pause and its end count the waiting calls.
-  public mutating func change(_ change: Change, token: UInt64, at now: Now) {
+  public func change(_ change: Change, token: UInt64, at now: Now) {
     switch change {
     case .count(let selection): return addWalk(.count(selection), token: token)
     case .retry(let selection): return addWalk(.retry(selection), token: token)
@@ -38,7 +38,7 @@ extension QueueEngine {
   /// Whether a retry has to wait for the requests of its jobs to be written again. They stay in memory until then.
   var hasManyRetriedJobs: Bool { retriedJobs.count >= 16 * sizes.sliceCalls }
 
-  mutating func retry(_ call: Call, at now: Now) {
+  func retry(_ call: Call, at now: Now) {
     endReaders(of: call)
     let hasEnded = !call.row.state.isOpen
     var row = call.retried(under: table.config, at: now)
@@ -52,7 +52,7 @@ extension QueueEngine {
     if hasEnded { history.noteRevival(of: call, at: now) }
   }
 
-  mutating func purge(_ call: Call, at now: Now) {
+  func purge(_ call: Call, at now: Now) {
     let reason = "an operator has purged the call"
     if call.row.state.isOpen { return fail(call, "cancelled", reason, isRetryable: false, at: now) }
     endReaders(of: call)
@@ -61,7 +61,7 @@ extension QueueEngine {
     remove(call, at: now)
   }
 
-  public mutating func facts(at now: Now) -> QueueFacts {
+  public func facts(at now: Now) -> QueueFacts {
     let workers = scheduler.workers.healthy(at: now.monotonic)
     return QueueFacts(
       workers: workers.count, slots: workers.reduce(0) { $0 + $1.slots + $1.busyElsewhere },

@@ -10,7 +10,7 @@ extension QueueEngine {
   /// The pieces to which a request or a result may grow while the tenant has no memory left.
   private static let piecesWhileExhausted: UInt32 = 16_384
 
-  mutating func submit(_ request: Submission, from id: UInt64, _ caller: QueueClient, at now: Now)
+  func submit(_ request: Submission, from id: UInt64, _ caller: QueueClient, at now: Now)
     throws(Fault)
   {
     // Calls for which a slot is free are no backlog.
@@ -58,7 +58,7 @@ extension QueueEngine {
       // Only one queue can count a rate exactly.
       let rule: PolicyTerms.Caller? = clients[id]?.ratedRule
       if isLane, rule != nil || diverts(piece, of: caller) {
-        let (code, reason) = Self.laneClosed
+        let (code, reason) = LaneIntake.refusal
         return sendEnded(
           request.tag, code, reason, to: id,
           budget: request.budget(within: table.config.maxAttempts), frees: piece.cost)
@@ -102,7 +102,7 @@ extension QueueEngine {
     watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
   }
 
-  private mutating func makeRow(_ request: Submission, from id: UInt64, time: Int64) -> QueueCall {
+  private func makeRow(_ request: Submission, from id: UInt64, time: Int64) -> QueueCall {
     let client = clients[id]!
     var row = QueueCall(
       id: request.id, tenant: client.identity.tenant, agent: client.identity.agent,
@@ -173,7 +173,7 @@ extension QueueEngine {
     table.config.maxWaiting > 0 && backlog >= table.config.maxWaiting
   }
 
-  private mutating func refuseAsOverloaded(_ request: Submission, from id: UInt64, at now: Now) {
+  private func refuseAsOverloaded(_ request: Submission, from id: UInt64, at now: Now) {
     overloadedCalls += 1
     let slots = scheduler.workers.healthy(at: now.monotonic).reduce(0) {
       $0 + $1.slots + $1.busyElsewhere
@@ -185,7 +185,7 @@ extension QueueEngine {
       frees: request.piece.cost)
   }
 
-  mutating func sendOverloaded(
+  func sendOverloaded(
     _ tag: UInt64, _ reason: String, retryAfter time: Interval, to id: UInt64, frees: Int = 0
   ) {
     let tenths = (time.nanoseconds + 99_999_999) / 100_000_000
@@ -237,7 +237,7 @@ extension QueueEngine {
   }
 
   @discardableResult
-  private mutating func add(
+  private func add(
     _ request: Submission, to row: QueueCall, bytes: Int, at now: Now
   )
     throws(Fault) -> Call

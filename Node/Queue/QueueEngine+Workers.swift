@@ -8,7 +8,7 @@ import Rights
 extension QueueEngine {
   func leases(of worker: UInt64) -> [Call] { table.leases[worker]?.values.sorted() ?? [] }
 
-  mutating func attachWorker(_ id: UInt64, _ open: WorkerOpening, at now: Now) {
+  func attachWorker(_ id: UInt64, _ open: WorkerOpening, at now: Now) {
     let worker = scheduler.workers.worker(open.id)
     // Streams may arrive in another order than they were opened in.
     let replaced = Fault(.unavailable, "the worker has opened another stream")
@@ -38,7 +38,7 @@ extension QueueEngine {
     renew(open.renewal, from: id, at: now)
   }
 
-  mutating func receive(_ message: WorkerMessage, from id: UInt64, _ worker: Worker, at now: Now)
+  func receive(_ message: WorkerMessage, from id: UInt64, _ worker: Worker, at now: Now)
     throws(Fault)
   {
     switch message {
@@ -62,18 +62,18 @@ extension QueueEngine {
     }
   }
 
-  private mutating func receive(
+  private func receive(
     _ action: LeaseAction, about call: Call, from id: UInt64, _ worker: Worker, at now: Now
   ) {
     let tag = call.row.lease
     switch action {
     case .output(let piece, let outcome, let code):
-      receive(piece, of: call, from: id, at: now) { engine throws(Fault) in
-        try engine.output(piece, outcome, code: code, of: call, worker, at: now)
+      receive(piece, of: call, from: id, at: now) { () throws(Fault) in
+        try output(piece, outcome, code: code, of: call, worker, at: now)
       }
     case .save(let piece, let part):
-      receive(piece, of: call, from: id, at: now) { engine throws(Fault) in
-        try engine.save(piece, part, of: call, worker, at: now)
+      receive(piece, of: call, from: id, at: now) { () throws(Fault) in
+        try save(piece, part, of: call, worker, at: now)
       }
     case .follow(let next, let credit):
       follow(call, Call.Cursor(client: id, tag: tag, side: .input, next: next, credit: credit))
@@ -98,7 +98,7 @@ extension QueueEngine {
     }
   }
 
-  private mutating func renew(_ request: WorkerRenewal, from id: UInt64, at now: Now) {
+  private func renew(_ request: WorkerRenewal, from id: UInt64, at now: Now) {
     let worker = clients[id]!.worker!
     let isIdle: Bool = request.isIdle && table.leases[worker.id] == nil
     worker.renew(by: request, idleOn: isIdle ? clients[id]!.heartbeat : nil, at: now.monotonic)
@@ -112,7 +112,7 @@ extension QueueEngine {
   }
 
   /// Answers the worker's newest renewal or heartbeat.
-  mutating func extendLeases(of worker: Worker, at now: Now) {
+  func extendLeases(of worker: Worker, at now: Now) {
     guard let id = worker.client else { return }
     // A lease that the worker does not name is on its way there. If it comes too late, the worker says that it has not begun.
     let held = leases(of: worker.id)
@@ -139,15 +139,15 @@ extension QueueEngine {
   }
 
   /// Takes a worker's piece of any role, and confirms the lease's stored pieces. `store` runs if the piece is the next one.
-  private mutating func receive(
+  private func receive(
     _ piece: QueuePiece, of call: Call, from id: UInt64, at now: Now,
-    store: (inout Self) throws(Fault) -> Void
+    store: () throws(Fault) -> Void
   ) {
     if piece.index > call.row.leasePieces {
       let reason = "the queue has lost a part of the result"
       endLease(of: call, .retry(pause: .seconds(0), counts: true), reason, at: now)
     } else if piece.index == call.row.leasePieces {
-      do throws(Fault) { try store(&self) } catch {
+      do throws(Fault) { try store() } catch {
         let isDead: Bool = error.code == .diskFull
         fail(
           call, isDead ? "dead_letter" : error.code.rawValue, error.detail, isDead: isDead,
@@ -161,7 +161,7 @@ extension QueueEngine {
   }
 
   /// Drops an earlier attempt's unsaved pieces. Throws `disk_full` if the call's end would not free as much as it stores.
-  mutating func makeSpace(for piece: QueuePiece, of call: Call, at now: Now) throws(Fault) {
+  func makeSpace(for piece: QueuePiece, of call: Call, at now: Now) throws(Fault) {
     dropPartialResult(of: call, at: now)
     guard diskSpace == .critical else { return }
     let added: Int =
@@ -173,7 +173,7 @@ extension QueueEngine {
       "the node's disk has no space for the \(piece.role == .unspecified ? "result" : "state")")
   }
 
-  private mutating func output(
+  private func output(
     _ sent: QueuePiece, _ outcome: QueueOutcome, code: String, of call: Call, _ worker: Worker,
     at now: Now
   ) throws(Fault) {
@@ -219,7 +219,7 @@ extension QueueEngine {
   }
 
   /// Tells a call's worker when the caller stops or resumes reading. A result with an idempotency key is stored regardless.
-  mutating func reviewReader(of call: Call) {
+  func reviewReader(of call: Call) {
     guard call.row.state == .leased, !call.row.keyed,
       let reader = call.cursors.first(where: { $0.side == .output })
     else { return }
@@ -234,7 +234,7 @@ extension QueueEngine {
 
   // MARK: granting and ending leases
 
-  mutating func dispatch(at now: Now) {
+  func dispatch(at now: Now) {
     background.isDispatchCut = false
     if awaitsSpace { return }
     let end = steps + 8 * sizes.sliceCalls
@@ -245,11 +245,11 @@ extension QueueEngine {
   }
 
   /// Starts a call, or removes one obstacle. Returns false if no call can start before the next input or read.
-  private mutating func dispatchOne(at now: Now) -> Bool {
+  private func dispatchOne(at now: Now) -> Bool {
     if reviewHeldCall(at: now) { return true }
     var precedence = pageInLeader(for: .leader, at: now)
     guard precedence == .none else { return precedence == .pagedIn }
-    let next = scheduler.next(in: table, at: now) { [clients] in clients[$0]!.credit > 0 }
+    let next = scheduler.next(in: table, at: now) { clients[$0]!.credit > 0 }
     // A call that has changed tracks may have led a line.
     guard let (call, worker) = next else { return !scheduler.movedCalls.isEmpty }
     // Timers fire only with a tick, and a worker can attach between the loading of a queue and the queue's first tick.
@@ -282,7 +282,7 @@ extension QueueEngine {
     return true
   }
 
-  mutating func route(_ call: Call, to worker: Worker, at now: Now) {
+  func route(_ call: Call, to worker: Worker, at now: Now) {
     guard call.row.affinity != 0, call.row.address == 0 else { return }
     for row in scheduler.routes.assign(call.row.affinity, to: worker, in: table, at: now) {
       write(row, at: now)
@@ -295,7 +295,7 @@ extension QueueEngine {
     return max(worker.leaseMilliseconds, defaultLeaseMilliseconds)
   }
 
-  private mutating func grant(_ call: Call, _ piece: QueuePiece, to worker: Worker, at now: Now) {
+  private func grant(_ call: Call, _ piece: QueuePiece, to worker: Worker, at now: Now) {
     guard let id = worker.client, let terms = worker.terms else {
       invariantFailure("a worker without a stream or terms gets a lease")
     }
@@ -340,7 +340,7 @@ extension QueueEngine {
   }
 
   /// Takes a call from its worker, for another attempt or as a dead letter.
-  mutating func endLease(of call: Call, _ end: LeaseEnd, _ stated: String? = nil, at now: Now) {
+  func endLease(of call: Call, _ end: LeaseEnd, _ stated: String? = nil, at now: Now) {
     let reason = stated ?? end.reason
     let before = call.row
     let next = before.waitingAgain(after: end, reason, table.config, time: call.time(now))
@@ -364,7 +364,7 @@ extension QueueEngine {
   }
 
   /// Tells the worker of a lease that has ended.
-  mutating func revoke(_ row: QueueCall, of call: Call, _ code: String, _ reason: String) {
+  func revoke(_ row: QueueCall, of call: Call, _ code: String, _ reason: String) {
     unfollow(call) { $0.side == .input }
     if let id = scheduler.workers[row.worker]?.client {
       sendEnded(row.lease, code, reason, to: id)

@@ -11,7 +11,7 @@ import Rights
 ///
 /// The host calls `load`, gives inputs, calls `advance` after each batch of them, and carries out `effects`. While `hasWork`, it
 /// also calls `work` between the inputs.
-public struct QueueEngine {
+public final class QueueEngine {
   final class Client {
     let identity: QueueClient
     let features: QueueFeatures
@@ -74,7 +74,7 @@ public struct QueueEngine {
   let sizes: PagingSizes
   /// The engine has asked to be discarded.
   private(set) var hasFailed = false
-  var table: CallTable
+  let table: CallTable
   /// Set until the stored log is loaded.
   var loader: LogLoader?
   var reads = LogReads()
@@ -86,7 +86,7 @@ public struct QueueEngine {
   /// Only the first of each is under way.
   var walks = Fifo<CallWalk>()
   var searches = Fifo<PageSearch>()
-  var scheduler: Scheduler
+  let scheduler: Scheduler
   /// The revision of `KnownRights` that the clients and the calls have met.
   var appliedRights: Int = 0
   var workerParties: WorkerParties = WorkerParties()
@@ -168,9 +168,11 @@ public struct QueueEngine {
 
   /// An estimate of the queue's memory, without its history.
   public var memoryBytes: Int {
-    2 * MemoryLayout<Self>.stride + table.memoryBytes + lines.memoryBytes + heldRequests.bytes
+    Self.ownBytes + table.memoryBytes + lines.memoryBytes + heldRequests.bytes
       + (clients.count + held.count) * Self.clientBytes
   }
+  /// The memory of an engine without calls, with its table and its scheduler.
+  private static let ownBytes: Int = 7_000
   /// The memory of a client, and that of an output that waits.
   private static let clientBytes = 512
 
@@ -184,18 +186,18 @@ public struct QueueEngine {
   }
 
   /// Has the host discard the engine. Nothing that the engine does afterwards takes effect.
-  mutating func giveUp(_ fault: Fault) {
+  func giveUp(_ fault: Fault) {
     if !exchange(&hasFailed, with: true) { effects.append(.failed(fault)) }
   }
 
-  mutating func dropPartialResult(of call: Call, at now: Now) {
+  func dropPartialResult(of call: Call, at now: Now) {
     guard call.row.partialLease != 0 else { return }
     var row = call.row
     row.dropPartialResult()
     write(row, holding: call.holdsUntil, at: now)
   }
 
-  public mutating func receiveCommit(sequence: UInt64) {
+  public func receiveCommit(sequence: UInt64) {
     guard !hasFailed, table.log.commit(at: sequence) else {
       return giveUp(
         Fault(.unavailable, "the log of queue \(name) has skipped to entry \(sequence)"))
@@ -209,14 +211,14 @@ public struct QueueEngine {
 
   /// Appends an entry, and applies it.
   @discardableResult
-  mutating func write(_ entry: QueueEntry, at now: Now) -> Call? {
+  func write(_ entry: QueueEntry, at now: Now) -> Call? {
     let encoded: EncodedEntry = EncodedEntry(entry, isExpendable: isExpendable(entry))
     effects.append(.append(encoded))
     return table.apply(entry, at: table.log.append(bytes: encoded.count), writtenAt: now.monotonic)
   }
 
   @discardableResult
-  mutating func write(_ supplement: QueueSupplement) -> LogPlace {
+  func write(_ supplement: QueueSupplement) -> LogPlace {
     let encoded: EncodedEntry = EncodedEntry(supplement)
     effects.append(.append(encoded))
     return table.log.append(bytes: encoded.count)
@@ -224,7 +226,7 @@ public struct QueueEngine {
 
   /// Changes a call. `holding`: the end of its lease.
   @discardableResult
-  mutating func write(
+  func write(
     _ row: QueueCall, input: QueuePiece? = nil, output: QueuePiece? = nil, holding: Instant? = nil,
     at now: Now
   ) -> Call {
@@ -240,7 +242,7 @@ public struct QueueEngine {
   /// Leases a call. If the entry of its request has not left the engine, the lease becomes a part of that entry.
   ///
   /// A lease with an affinity keeps its own place in the log, behind its route and the end of its group's previous call.
-  mutating func writeLease(
+  func writeLease(
     _ row: QueueCall, of call: Call, request: QueuePiece, holding: Instant, at now: Now
   ) {
     guard let (sequence, effect) = call.submissionEntry.take(), sequence >= firstUntaken,
@@ -256,7 +258,7 @@ public struct QueueEngine {
     noteChange(of: call, holding: holding, at: now)
   }
 
-  mutating func noteChange(of call: Call, holding: Instant?, at now: Now) {
+  func noteChange(of call: Call, holding: Instant?, at now: Now) {
     call.holdsUntil = holding
     call.isScheduled = true
     call.staysWithGroup = false
@@ -277,14 +279,14 @@ public struct QueueEngine {
   }
 
   /// Gives an effect to the host once all entries so far are committed. `frees`: uncommitted bytes of the receiver.
-  mutating func emit(_ effect: QueueEffect, frees: Int = 0) {
+  func emit(_ effect: QueueEffect, frees: Int = 0) {
     if table.log.committed < table.log.next, fault != .answerBeforeCommit {
       return held.append(Held(sequence: table.log.next, effect: effect, frees: frees))
     }
     release(effect, frees: frees)
   }
 
-  private mutating func release(_ effect: QueueEffect, frees: Int) {
+  private func release(_ effect: QueueEffect, frees: Int) {
     switch effect {
     case .send(_, let client), .sendSoon(_, let client): clients[client]?.uncommitted -= frees
     default: break
@@ -295,7 +297,7 @@ public struct QueueEngine {
   // MARK: time
 
   /// Sets the call's timer, and its place in the line.
-  mutating func reschedule(_ call: Call, at now: Now) {
+  func reschedule(_ call: Call, at now: Now) {
     let next = scheduler.place(call, in: table, at: now) ?? call.holdsUntil ?? .distantFuture
     let end = min(call.instant(call.row.untilUnixMs, now), next)
     timers.setTimer(of: call, to: call.row.state == .gone ? nil : end)
@@ -307,7 +309,7 @@ public struct QueueEngine {
   }
 
   /// Called every `Limits.queueTickMilliseconds`, except during a `sleep`.
-  public mutating func receiveTick(at now: Now) {
+  public func receiveTick(at now: Now) {
     followRights(at: now)
     followHeartbeats(at: now)
     // Before the pool forgets a worker that has left.
@@ -333,7 +335,7 @@ public struct QueueEngine {
     history.expire(at: now)
   }
 
-  mutating func expire(_ call: Call, at now: Now) {
+  func expire(_ call: Call, at now: Now) {
     if call.row.untilUnixMs <= call.time(now) {
       if call.row.state.isOpen {
         scheduler.noteExpiry(of: call, at: now.monotonic)
@@ -357,7 +359,7 @@ public struct QueueEngine {
   // MARK: outputs
 
   /// Leases calls to workers, sends pieces to those who have credit, and pages calls out.
-  public mutating func advance(at now: Now) {
+  public func advance(at now: Now) {
     guard isLoaded, !hasFailed else { return }
     followRights(at: now)
     resumeHeldRequests(at: now)
@@ -373,7 +375,7 @@ public struct QueueEngine {
     firstUntaken = table.log.next
   }
 
-  mutating func markDirty(_ call: Call) {
+  func markDirty(_ call: Call) {
     if !call.cursors.isEmpty, !exchange(&call.isDirty, with: true) { dirty.append(call) }
   }
 }

@@ -47,10 +47,10 @@ final class CallSearch {
   private func visit(_ record: QueueRecord) -> Bool {
     guard record.name.main.description.hasPrefix(prefix) else { return false }
     if let queue = record.queue, queue.isServing,
-      !inPlace(&queue.engine, { $0.needsSearch(.calls(selection)) })
+      !queue.engine.needsSearch(.calls(selection))
     {
       add(
-        inPlace(&queue.engine) { $0.calls(selection, paged: PagedRows(), at: loop.now) },
+        queue.engine.calls(selection, paged: PagedRows(), at: loop.now),
         of: record.name)
     } else if onDisk.count < Self.mostQueues {
       onDisk.append(record.name)

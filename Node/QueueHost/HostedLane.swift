@@ -39,9 +39,7 @@ final class HostedLane {
       let isLent: Bool = shard.far?.routes.map?.followerSlice(of: queue.record.slot).count ?? 0 < 2
       return isLent ? .draining : .diverting
     }
-    let isShort: Bool = inPlace(&queue.engine) {
-      $0.diskSpace != .enough || $0.memory == .exhausted
-    }
+    let isShort: Bool = queue.engine.diskSpace != .enough || queue.engine.memory == .exhausted
     return isShort || shard.ownRegion != name.region ? .diverting : .open
   }
 
@@ -52,7 +50,7 @@ final class HostedLane {
     let isBound: Bool = shard.regions[name.tenant]?.isBound == true
     let hasClients: Bool = !queue.clients.isEmpty
     // A caller may read a long result slowly.
-    if inPlace(&queue.engine, { $0.hasReaders }) { drain?.noteUse(at: now.monotonic) }
+    if queue.engine.hasReaders { drain?.noteUse(at: now.monotonic) }
     guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
     else { return false }
     if facts.dead > 0, !isBound {
@@ -82,7 +80,7 @@ final class HostedLane {
   }
 
   func followMainQueue() {
-    let state: FollowState = inPlace(&queue.engine) { $0.followState }
+    let state: FollowState = queue.engine.followState
     if state == .none {
       close()
     } else if let follower {

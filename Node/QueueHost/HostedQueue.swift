@@ -34,10 +34,7 @@ final class HostedQueue: @unchecked Sendable {
   @safe private unowned(unsafe) let host: QueueHost
   let record: QueueRecord
   let log: LogChannel
-  var engine: QueueEngine {
-    unsafeAddress { unsafe UnsafePointer(boundEngine.address) }
-    unsafeMutableAddress { unsafe boundEngine.address }
-  }
+  var engine: QueueEngine { boundEngine.value }
   private let boundEngine: LoopBound<QueueEngine>
   private let responses: ResponseSender
   private let payloads: QueuePayloads
@@ -86,11 +83,10 @@ final class HostedQueue: @unchecked Sendable {
   var isServing: Bool { phase == .serving }
   var isDropped: Bool { phase == .dropped }
   private var isLoading: Bool { if case .loading = phase { true } else { false } }
-  var exists: Bool { inPlace(&engine) { $0.exists } }
-  var hasStoredRequests: Bool { inPlace(&engine) { $0.hasStoredRequests } }
+  var exists: Bool { engine.exists }
+  var hasStoredRequests: Bool { engine.hasStoredRequests }
   var memoryBytes: Int {
-    Self.ownBytes
-      + inPlace(&engine) { $0.memoryBytes + $0.history.usage.calls * QueueHistories.callBytes }
+    Self.ownBytes + engine.memoryBytes + engine.history.usage.calls * QueueHistories.callBytes
   }
 
   // MARK: loading
@@ -220,7 +216,7 @@ final class HostedQueue: @unchecked Sendable {
       try host.table.admit(toNew: record, isWorker: open.worker != 0)
     }
     engine.attach(id, client, open, heartbeat: host.loaded.heartbeat(of: id), at: now)
-    inPlace(&engine) { idleLife.noteUse(of: $0) }
+    idleLife.noteUse(of: engine)
     vacancy.noteVisit()
   }
 
@@ -263,11 +259,11 @@ final class HostedQueue: @unchecked Sendable {
     let bytes: Int = request.piece?.data.count ?? 0
     let window: Int? = log.linkPace.limit(forBytes: bytes, in: log.channel.id.slot)
     guard window != nil || !pieceGate.isEmpty, let quorum = shard.node.awaitedQuorum,
-      let session = inPlace(&engine, { $0.identity(of: id)?.session })
+      let session = engine.identity(of: id)?.session
     else { return false }
     defer { runGate() }
     if !pieceGate.mustFollow(request, from: id, isOfSession: session != 0) {
-      let uncommitted: Range<UInt64> = inPlace(&engine) { $0.uncommitted }
+      let uncommitted: Range<UInt64> = engine.uncommitted
       guard let window,
         !pieceGate.admit(pieceBytes: bytes, window: window, uncommitted: uncommitted)
       else {
@@ -319,7 +315,7 @@ final class HostedQueue: @unchecked Sendable {
   func search(
     _ query: PageQuery, token: UInt64, _ done: @escaping (Result<PagedRows, Fault>) -> Void
   ) {
-    guard inPlace(&engine, { $0.needsSearch(query) }) else { return done(.success(PagedRows())) }
+    guard engine.needsSearch(query) else { return done(.success(PagedRows())) }
     commands.searches[token] = done
     engine.search(query, token: token, at: now)
     mark()
@@ -391,22 +387,22 @@ final class HostedQueue: @unchecked Sendable {
     let isVacant: Bool = clients.isEmpty && commands.isEmpty
     if isVacant { vacancy.noteVacant(at: now.monotonic) } else { vacancy.noteVisit() }
     guard !isMarked, !isWorkPlanned, commands.isEmpty else { return }
-    idleLife.tick(&engine, at: now)
+    idleLife.tick(engine, at: now)
     if engine.effects.isEmpty { rest() } else { mark() }
   }
 
   /// Erases the queue, unloads it or puts it to sleep, as far as its state allows.
   private func rest() {
     let time: Instant = now.monotonic
-    let expiry: Instant = inPlace(&engine) { idleLife.expiry(of: $0) } ?? .distantFuture
+    let expiry: Instant = idleLife.expiry(of: engine) ?? .distantFuture
     if expiry <= time {
       host.histories.keep(of: self, isErased: true)
       return host.erase(self, .queueMoves)
     }
-    var sleep: QueueSleep? = inPlace(&engine) { $0.sleep(at: now) }
-    if clients.isEmpty, inPlace(&engine, { $0.mayUnload }) {
+    var sleep: QueueSleep? = engine.sleep(at: now)
+    if clients.isEmpty, engine.mayUnload {
       guard log.isQuiet else { return }
-      let timer: Instant = min(inPlace(&engine) { $0.nextTimer } ?? .distantFuture, expiry)
+      let timer: Instant = min(engine.nextTimer ?? .distantFuture, expiry)
       let end: Instant = vacancy.end(
         calls: engine.facts(at: now).storedCalls, nextTimer: timer, memory: engine.memory,
         isCrowded: host.loaded.isCrowded, at: time)
@@ -432,10 +428,10 @@ final class HostedQueue: @unchecked Sendable {
     engine.advance(at: now)
     while let charge = engine.meter.nextCharge() { log.charge(charge) }
     for effect in exchange(&engine.effects, with: []) where !isDropped { run(effect) }
-    if isLoading, inPlace(&engine, { $0.isLoaded }) { serve() }
+    if isLoading, engine.isLoaded { serve() }
     if isDropped { return }
     if isServing { lane?.followMainQueue() }
-    if inPlace(&engine, { $0.hasWork }) { planWork() }
+    if engine.hasWork { planWork() }
     payloads.noteAdvance()
     host.tally.noteChange(of: self)
     host.table.countMemory(of: record, tolerance: Self.memoryTolerance)

@@ -42,7 +42,7 @@ final class RightsWatch: @unchecked Sendable {
     isWalking = true
     host.table.walk(.withRequests) { [unowned self] record in
       if let queue = record.queue {
-        if queue.isServing, inPlace(&queue.engine, { $0.isBehindRights }) { queue.mark() }
+        if queue.isServing, queue.engine.isBehindRights { queue.mark() }
       } else if record.stub?.mayLoseCalls(in: record.name, under: known) == true {
         host.loader.loadInBackground(record)
       }

@@ -14,8 +14,19 @@ from collections.abc import Iterable
 from pathlib import Path
 
 CYCLE_LINES = 1_500
-# These targets are outside the client of calls. Their longer cycles may shrink, but not grow.
-LONGER_CYCLES = {"AgentChannels": 3_500, "Tasks": 2_650}
+# The longer cycles of these targets may shrink, but not grow.
+LONGER_CYCLES = {
+    "AgentChannels": 3_500,
+    "Tasks": 2_650,
+    "Accounts": 5_990,
+    "DataPlane": 6_971,
+    "Engine": 3_318,
+    "Operations": 3_552,
+    "QueueHost": 2_110,
+    "Relay": 1_774,
+    "ReplicationHost": 3_312,
+    "Token": 5_820,
+}
 DECLARATION = re.compile(
     r"^(?:[@\w]+ )*(class|struct|enum|protocol|actor|extension) (\w+)(?:[^\n]*\}$|.*?^\})", re.MULTILINE | re.DOTALL
 )

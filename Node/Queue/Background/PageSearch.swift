@@ -72,13 +72,13 @@ extension QueueEngine {
   public func needsSearch(_ query: PageQuery) -> Bool { !query.pages(in: table.pages).isEmpty }
 
   /// Answered by `found`.
-  public mutating func search(_ query: PageQuery, token: UInt64, at now: Now) {
+  public func search(_ query: PageQuery, token: UInt64, at now: Now) {
     searches.append(PageSearch(query, token: token, in: table.pages))
     background.isStalled = false
   }
 
   /// Searches one page. Returns false if the page has to be read first.
-  mutating func searchSlice(at now: Now) -> Bool {
+  func searchSlice(at now: Now) -> Bool {
     guard let search = searches.first else { return false }
     while search.pages.last?.liveCount == 0 { search.pages.removeLast() }
     guard let page = search.pages.last, !search.hasEnough else {

@@ -9,7 +9,7 @@ extension QueueEngine {
     return (token, walk.matched, min(walk.visited, walk.total), walk.total)
   }
 
-  mutating func addWalk(_ purpose: CallWalk.Purpose, token: UInt64? = nil) {
+  func addWalk(_ purpose: CallWalk.Purpose, token: UInt64? = nil) {
     let walk = CallWalk(purpose, token: token)
     background.isStalled = false
     guard walk.selection?.id.isEmpty != false else { return background.singleChanges.append(walk) }
@@ -17,14 +17,14 @@ extension QueueEngine {
     if walks.count == 1 { beginWalk() }
   }
 
-  private mutating func beginWalk() {
+  private func beginWalk() {
     guard let walk = walks.first else { return }
     table.lastWalk += 1
     if case .withdraw(let withdrawal) = walk.purpose { prepare(withdrawal) }
     walk.begin(number: table.lastWalk, in: table)
   }
 
-  private mutating func endWalk(_ walk: CallWalk) -> Bool {
+  private func endWalk(_ walk: CallWalk) -> Bool {
     walks.pop()
     if case .withdraw = walk.purpose { endWithdrawal() }
     if let token = walk.token { emit(.changed(token: token, count: walk.matched)) }
@@ -34,7 +34,7 @@ extension QueueEngine {
   }
 
   /// Returns false if the call's page has to be read first.
-  mutating func changeSingleCall(at now: Now) -> Bool {
+  func changeSingleCall(at now: Now) -> Bool {
     guard let walk = background.singleChanges.first, let id = walk.selection?.id,
       pageIn(id, at: now)
     else { return false }
@@ -45,7 +45,7 @@ extension QueueEngine {
   }
 
   /// Returns whether it has made progress.
-  mutating func walkSlice(at now: Now) -> Bool {
+  func walkSlice(at now: Now) -> Bool {
     guard let walk = walks.first, !(diskSpace == .enough && hasManyRetriedJobs) else {
       return false
     }
@@ -73,7 +73,7 @@ extension QueueEngine {
     return true
   }
 
-  private mutating func visit(_ page: Page, _ contents: QueuePage, in walk: CallWalk, at now: Now) {
+  private func visit(_ page: Page, _ contents: QueuePage, in walk: CallWalk, at now: Now) {
     table.steps += page.liveCount
     // Paging in reports a slot that cannot be decoded.
     let slots = page.liveSlots.filter { slot in
@@ -91,7 +91,7 @@ extension QueueEngine {
     walk.finish(page)
   }
 
-  mutating func visit(_ call: Call, in walk: CallWalk, at now: Now) {
+  func visit(_ call: Call, in walk: CallWalk, at now: Now) {
     walk.finish(call)
     guard walk.concerns(call.row) else { return }
     if case .retry = walk.purpose, cancelIfWithdrawn(call, at: now) { return }

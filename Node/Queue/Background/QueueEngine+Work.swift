@@ -51,7 +51,7 @@ extension QueueEngine {
   private static let tasks = BackgroundWork.Task.allCases
 
   /// Does one slice of background work, which takes a few milliseconds at most.
-  public mutating func work(at now: Now) {
+  public func work(at now: Now) {
     if hasFailed { return }
     defer { beginReadsAndEvict(at: now) }
     if let loader {
@@ -93,7 +93,7 @@ extension QueueEngine {
   }
 
   /// Returns whether the task has made progress.
-  private mutating func runSlice(of task: BackgroundWork.Task, at now: Now) -> Bool {
+  private func runSlice(of task: BackgroundWork.Task, at now: Now) -> Bool {
     switch task {
     case .chores: runChores(at: now)
     case .duePages: expirePagedSlice(at: now)
@@ -109,7 +109,7 @@ extension QueueEngine {
     }
   }
 
-  private mutating func forgetRoutes(at now: Now) -> Bool {
+  private func forgetRoutes(at now: Now) -> Bool {
     for _ in 0..<sizes.sliceCalls {
       guard let row = scheduler.routes.forgetOne(in: table) else { return false }
       write(row, at: now)
@@ -120,12 +120,12 @@ extension QueueEngine {
   // MARK: chores
 
   /// Checks a slice of the calls at once, and the rest in the background.
-  mutating func check(_ calls: [Call], for chore: BackgroundWork.Chore, at now: Now) {
+  func check(_ calls: [Call], for chore: BackgroundWork.Chore, at now: Now) {
     for call in calls.prefix(sizes.sliceCalls) { check(call, for: chore, at: now) }
     for call in calls.dropFirst(sizes.sliceCalls) { background.chores.append((call, chore)) }
   }
 
-  private mutating func runChores(at now: Now) -> Bool {
+  private func runChores(at now: Now) -> Bool {
     for _ in 0..<sizes.sliceCalls {
       guard let (call, chore) = background.chores.pop() else { break }
       check(call, for: chore, at: now)
@@ -135,7 +135,7 @@ extension QueueEngine {
   }
 
   /// A chore may have waited, so each one tests its cause again.
-  private mutating func check(_ call: Call, for chore: BackgroundWork.Chore, at now: Now) {
+  private func check(_ call: Call, for chore: BackgroundWork.Chore, at now: Now) {
     table.steps += 1
     guard call.isResident else { return }
     switch chore {
@@ -148,14 +148,14 @@ extension QueueEngine {
   }
 
   /// Returns false if no call is left in `heldCalls`.
-  mutating func reviewHeldCall(at now: Now) -> Bool {
+  func reviewHeldCall(at now: Now) -> Bool {
     guard let call = background.heldCalls.pop() else { return false }
     check(call, for: .changedRights, at: now)
     return true
   }
 
   /// Does the pending work on a call that is about to start. Returns whether there was any.
-  mutating func catchUp(on call: Call, at now: Now) -> Bool {
+  func catchUp(on call: Call, at now: Now) -> Bool {
     if let walk = walks.first, walk.awaits(call) {
       visit(call, in: walk, at: now)
       return true

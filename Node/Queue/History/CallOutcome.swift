@@ -15,7 +15,7 @@ public enum CallOutcome: Int, CaseIterable, Sendable {
     case .done where row.outcome == .unspecified: self = reportsErrors ? .succeeded : .unknown
     case .done: self = row.outcome == .refusal ? .refused : .errored
     case .dead: self = .dead
-    case _ where row.code == QueueEngine.laneClosed.code: return nil
+    case _ where row.code == LaneIntake.refusal.code: return nil
     case _ where row.code == "deadline_exceeded": self = .expired
     case _ where row.code == "cancelled" || row.endCause == .callerLapsed: self = .cancelled
     default: self = .aborted

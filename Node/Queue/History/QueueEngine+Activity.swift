@@ -7,7 +7,7 @@ import ChannelMessages
 // Operators' views, which join the history with the calls and workers that the queue has.
 extension QueueEngine {
   /// Takes time in proportion to the workers and the running calls.
-  public mutating func figures(at now: Now) -> AdminQueueFigures {
+  public func figures(at now: Now) -> AdminQueueFigures {
     var figures = history.figures(at: now)
     figures.outcomes = totals.outcomes.message
     figures.waited = totals.waited.message
@@ -36,7 +36,7 @@ extension QueueEngine {
   }
 
   /// The first call of a track stands for the whole track.
-  private mutating func obstacles(at now: Now) -> [AdminQueueObstacle] {
+  private func obstacles(at now: Now) -> [AdminQueueObstacle] {
     let forbidden = scheduler.dormant.forbidden.sorted { $0.key < $1.key }.compactMap(\.value.first)
     var found: [AdminQueueObstacle] = []
     if let reason = credentialProblem(at: now) {

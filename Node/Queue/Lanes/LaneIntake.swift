@@ -5,4 +5,7 @@ public enum LaneIntake: Sendable {
   case diverting
   /// Waiting calls go back to their callers too, unless the callers could not send them again.
   case draining
+
+  /// The error with which a lane hands a call back to its caller.
+  static let refusal = (code: "lane_closed", reason: "the skill's calls must use its main queue")
 }

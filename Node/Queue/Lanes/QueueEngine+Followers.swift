@@ -5,7 +5,7 @@ import ChannelMessages
 // A main queue gives its configuration to its lanes, and tells its workers which lanes are in use.
 extension QueueEngine {
   /// The host has checked that the stream is a node's.
-  mutating func attachFollower(_ id: UInt64, region: String, hasCallers: Bool, at now: Now) {
+  func attachFollower(_ id: UInt64, region: String, hasCallers: Bool, at now: Now) {
     guard !isLane, name.inLane(region) != nil,
       clients[id]?.identity.tenant == name.tenant
     else { return close(id, Fault(.badRequest, "only a lane can follow its own main queue")) }
@@ -13,7 +13,7 @@ extension QueueEngine {
     reviewFollowers(except: id, at: now)
   }
 
-  mutating func receive(_ message: LaneMessage, from id: UInt64, at now: Now) {
+  func receive(_ message: LaneMessage, from id: UInt64, at now: Now) {
     switch message {
     case .renew(let hasCallers): followers.update(id, hasCallers: hasCallers)
     }
@@ -28,7 +28,7 @@ extension QueueEngine {
   }
 
   /// `newcomer`: a stream that is about to get its first CONFIG.
-  mutating func reviewFollowers(except newcomer: UInt64? = nil, at now: Now) {
+  func reviewFollowers(except newcomer: UInt64? = nil, at now: Now) {
     guard
       let audience = followers.review(
         scheduler.workers, closesLanes: closesLanes, at: now.monotonic)

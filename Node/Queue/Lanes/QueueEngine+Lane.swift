@@ -5,8 +5,6 @@ import Rights
 
 // A lane copies its main queue's configuration, and leases calls only under their callers' fences.
 extension QueueEngine {
-  static let laneClosed = (code: "lane_closed", reason: "the skill's calls must use its main queue")
-
   /// The host keeps a lane's stream to its main queue in this state, and gives the answers to `receiveMain`.
   public var followState: FollowState { following.state }
 
@@ -20,7 +18,7 @@ extension QueueEngine {
   public var hasReaders: Bool { clients.values.contains { $0.worker == nil && !$0.calls.isEmpty } }
 
   /// The host sets a lane's intake after the load, and whenever it may have changed.
-  public mutating func setIntake(_ next: LaneIntake, at now: Now) {
+  public func setIntake(_ next: LaneIntake, at now: Now) {
     guard isLane, exchange(&intake, with: next) != next else { return }
     if !following.isWaiting { announceConfig(at: now) }
     if next == .draining { check(table.calls.all.sorted(), for: .closedLane, at: now) }
@@ -29,7 +27,7 @@ extension QueueEngine {
   // MARK: the main queue
 
   /// Takes the main queue's CONFIG. One of a node without lanes only closes the lane.
-  public mutating func receiveMain(_ response: QueueResponse, at now: Now) {
+  public func receiveMain(_ response: QueueResponse, at now: Now) {
     guard isLane, response.kind == .config else { return }
     let before = (config: table.config, following: following, isClosed: isClosedLane)
     let main = response.config ?? QueueConfig()
@@ -45,7 +43,7 @@ extension QueueEngine {
     check(table.calls.all.sorted(), for: .closedLane, at: now)
   }
 
-  private mutating func adopt(_ main: QueueConfig, at now: Now) {
+  private func adopt(_ main: QueueConfig, at now: Now) {
     var next = main.identity.isEmpty ? QueueConfig() : main
     if next.identity != table.config.identity {
       discardRequests(for: Set(table.sums.keyUses.keys), "the skill's queue has been deleted")
@@ -65,16 +63,16 @@ extension QueueEngine {
   }
 
   /// Ends the calls, and deletes the dead letters, that no worker could open any more.
-  private mutating func discardRequests(for keys: Set<UInt64>, _ reason: String) {
+  private func discardRequests(for keys: Set<UInt64>, _ reason: String) {
     if !keys.isEmpty { addWalk(.discard(keys: keys, reason: reason)) }
   }
 
-  mutating func discardRequest(of call: Call, _ reason: String, at now: Now) {
+  func discardRequest(of call: Call, _ reason: String, at now: Now) {
     if call.row.state.isOpen { fail(call, "call_lost", reason, at: now) }
     if call.row.state == .dead { remove(call, at: now) }
   }
 
-  private mutating func announceConfig(at now: Now) {
+  private func announceConfig(at now: Now) {
     for id in clients.keys.sorted() { sendConfig(to: id, at: now) }
     for stream in earlyCallers.takeAll() {
       attach(stream.id, stream.identity, stream.open, at: now)
@@ -83,7 +81,7 @@ extension QueueEngine {
   }
 
   /// Gives a call that no worker holds back to its caller, if the lane is closed or draining, or the caller recalls it.
-  mutating func returnIfClosed(_ call: Call, at now: Now) {
+  func returnIfClosed(_ call: Call, at now: Now) {
     let isResendable: Bool =
       call.row.state == .waiting && call.input.cost <= Limits.laneResendableBytes
     // A saved state does not move with its call. A caller recalls calls only from a lane without workers.
@@ -93,11 +91,11 @@ extension QueueEngine {
     guard isClosedLane || isUnwanted && isResendable, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }
-    fail(call, Self.laneClosed.code, Self.laneClosed.reason, at: now)
+    fail(call, LaneIntake.refusal.code, LaneIntake.refusal.reason, at: now)
   }
 
   /// A caller that reaches the main queue through another region takes its calls back from a lane without workers.
-  mutating func recallCalls(of caller: CallerLeases.Lease, isAsked: Bool, at now: Now) {
+  func recallCalls(of caller: CallerLeases.Lease, isAsked: Bool, at now: Now) {
     caller.recalls = isAsked && workerCount(at: now) == 0
     guard caller.recalls, now.monotonic >= caller.nextRecall else { return }
     caller.nextRecall = now.monotonic + .seconds(1)
@@ -105,11 +103,11 @@ extension QueueEngine {
   }
 
   /// Takes the present round trip to the region of each worker.
-  public mutating func updateDistances(by roundTrip: (String) -> Interval) {
+  public func updateDistances(by roundTrip: (String) -> Interval) {
     scheduler.workers.updateDistances(by: roundTrip)
   }
 
-  mutating func tickLane(at now: Now) {
+  func tickLane(at now: Now) {
     following.noteUse(
       hasClients: !clients.isEmpty || !earlyCallers.isEmpty,
       hasCallers: hasOpenCalls || hasCallers, at: now.monotonic)
@@ -123,7 +121,7 @@ extension QueueEngine {
   // MARK: clients
 
   /// Returns whether the stream may attach at once. Otherwise it waits, or has been closed.
-  mutating func enterLane(
+  func enterLane(
     _ id: UInt64, _ identity: QueueClient, _ opening: Opening, _ open: QueueRequest, at now: Now
   ) -> Bool {
     var caller: CallerOpening?
@@ -173,18 +171,18 @@ extension QueueEngine {
   }
 
   /// Has a call wait for its caller's next fence, to be leased or to have its lease extended.
-  mutating func park(_ call: Call, of caller: CallerLeases.Lease, at now: Now) {
+  func park(_ call: Call, of caller: CallerLeases.Lease, at now: Now) {
     scheduler.ready.remove(call)
     caller.parked.insert(call)
     askForFence(of: caller, at: now)
   }
 
-  private mutating func askForFence(of caller: CallerLeases.Lease, at now: Now) {
+  private func askForFence(of caller: CallerLeases.Lease, at now: Now) {
     guard let id = caller.client, fences.isDue(caller, at: now.monotonic) else { return }
     sendRenewed(0, to: id, at: now)
   }
 
-  mutating func receive(_ fence: QueueFence?, from id: UInt64, at now: Now) {
+  func receive(_ fence: QueueFence?, from id: UInt64, at now: Now) {
     guard isLane, let fence, let caller = clients[id]?.lease,
       fences.receive(fence, from: caller, at: now.monotonic)
     else { return }

@@ -8,7 +8,7 @@ extension QueueEngine {
 
   /// Begins to load a stored log, whose next entry gets `sequences.upperBound`. Until `isLoaded`, the host only carries out
   /// effects and calls `work`. `usesCheckpoint` false: the whole log is replayed, as a supplement is damaged.
-  public mutating func load(_ sequences: Range<UInt64>, usesCheckpoint: Bool = true, at now: Now) {
+  public func load(_ sequences: Range<UInt64>, usesCheckpoint: Bool = true, at now: Now) {
     invariant(!hasLog, "queue \(name) is loaded twice")
     table.log = QueueLog(stored: sequences)
     clock.first.end = sequences.upperBound
@@ -17,7 +17,7 @@ extension QueueEngine {
   }
 
   /// Returns false if the load has to wait.
-  mutating func loadSlice(with loader: LogLoader, at now: Now) throws(Fault) -> Bool {
+  func loadSlice(with loader: LogLoader, at now: Now) throws(Fault) -> Bool {
     // Replaying an entry writes nothing, so it takes a fraction of the time of other work.
     let end = steps + 8 * sizes.sliceCalls
     while steps < end {
@@ -45,7 +45,7 @@ extension QueueEngine {
 
   // MARK: the checkpoint
 
-  private mutating func restore(_ checkpoint: QueueCheckpoint) throws(Fault) {
+  private func restore(_ checkpoint: QueueCheckpoint) throws(Fault) {
     guard let start = LogPlace(checkpoint.start), let floor = LogPlace(checkpoint.floor),
       let configPlace = LogPlace(checkpoint.configPlace), floor <= configPlace, configPlace < start,
       let entry = try? QueueEntry(decoding: checkpoint.config), let config = entry.config
@@ -56,7 +56,7 @@ extension QueueEngine {
     checkpoints.newest = Checkpoints.Span(floor: floor, start: start)
   }
 
-  private mutating func restore(_ entry: LogLoader.Entry, with loader: LogLoader, at now: Now)
+  private func restore(_ entry: LogLoader.Entry, with loader: LogLoader, at now: Now)
     throws(Fault)
   {
     let damage = unreadable(entry.sequence)
@@ -89,7 +89,7 @@ extension QueueEngine {
   // MARK: entries
 
   /// Returns false if the entry's call has to be read from its page first.
-  private mutating func replay(_ stored: LogLoader.Entry, with loader: LogLoader, at now: Now)
+  private func replay(_ stored: LogLoader.Entry, with loader: LogLoader, at now: Now)
     throws(Fault) -> Bool
   {
     guard let entry = try? QueueEntry(decoding: stored.bytes),
@@ -119,7 +119,7 @@ extension QueueEngine {
     return true
   }
 
-  private mutating func replayTerms(of entry: QueueEntry, at sequence: UInt64) throws(Fault) {
+  private func replayTerms(of entry: QueueEntry, at sequence: UInt64) throws(Fault) {
     guard let terms = try? QueueTerms(decoding: entry.terms) else { throw unreadable(sequence) }
     if isLane { fences.replay(terms) } else { election.replay(terms) }
     compaction.scrub.replay(isPending: terms.needsScrub)
@@ -130,7 +130,7 @@ extension QueueEngine {
   // MARK: the end of the load
 
   /// Returns false once the scheduler has all calls in memory.
-  private mutating func scheduleNextCall(of loader: LogLoader, at now: Now) -> Bool {
+  private func scheduleNextCall(of loader: LogLoader, at now: Now) -> Bool {
     if loader.unscheduled == nil { loader.unscheduled = table.calls.all.reversed() }
     guard let call = loader.unscheduled?.popLast() else { return false }
     guard call.isResident else { return true }
@@ -154,7 +154,7 @@ extension QueueEngine {
     return true
   }
 
-  private mutating func begin(after loader: LogLoader, at now: Now) {
+  private func begin(after loader: LogLoader, at now: Now) {
     self.loader = nil
     if isLane, fences.begin(replayedEnd: loader.replayedEnd, next: table.log.next), hasLog {
       write(configEntry(table.config), at: now)
@@ -173,7 +173,7 @@ extension QueueEngine {
     reportIfDue(at: now)
   }
 
-  private mutating func dropMissingPieces(of call: Call, at now: Now) {
+  private func dropMissingPieces(of call: Call, at now: Now) {
     // An owner of version 0.3.0 trims partial results, saved states, and the requests of failed jobs.
     if !call.isWhole(.input) || !call.isWhole(.saved) { dropRequest(of: call, at: now) }
     if !call.isWhole(.output) { dropPartialResult(of: call, at: now) }

@@ -14,7 +14,7 @@ extension QueueEngine {
   }
 
   /// The same for a piece that is about to be sent, with the index that its receiver expects.
-  mutating func pieceToSend(_ source: Call.Source, as index: Int, of call: Call) -> QueuePiece? {
+  func pieceToSend(_ source: Call.Source, as index: Int, of call: Call) -> QueuePiece? {
     guard var piece = cachedPiece(source.index, source.side, of: call) else { return nil }
     table.pieces.markSpare(
       call.sequence(ofPiece: source.index, source.side), bytes: piece.data.count)
@@ -24,7 +24,7 @@ extension QueueEngine {
   }
 
   /// Reads a piece for a cursor, with the call's next pieces and no other entry.
-  mutating func readPieces(from index: Int, _ side: Call.Side, of call: Call) {
+  func readPieces(from index: Int, _ side: Call.Side, of call: Call) {
     let committed = table.log.committed
     reads.ask(for: call.sequence(ofPiece: index, side), reader: call) {
       .entries(call[side].sequences(from: index, before: committed))
@@ -32,7 +32,7 @@ extension QueueEngine {
   }
 
   /// Reads the first piece of a lease, with the rest of its state, or with the requests that are likely to start next.
-  mutating func readRequest(of call: Call) {
+  func readRequest(of call: Call) {
     let source: Call.Source = call.source(of: 0, .input)
     let sequence = call.sequence(ofPiece: source.index, source.side)
     let committed = table.log.committed
@@ -47,7 +47,7 @@ extension QueueEngine {
   }
 
   /// Returns a page's calls, or has them read and returns nil.
-  mutating func contents(of page: Page) -> QueuePage? {
+  func contents(of page: Page) -> QueuePage? {
     guard let contents = table.pages.cache[page.sequence] else {
       reads.ask(forPage: page.sequence)
       return nil
@@ -58,7 +58,7 @@ extension QueueEngine {
   }
 
   /// Answers `read`.
-  public mutating func receiveRead(
+  public func receiveRead(
     _ read: LogRead, _ entries: [(sequence: UInt64, bytes: [UInt8])], at now: Now
   ) {
     background.isStalled = false
@@ -82,7 +82,7 @@ extension QueueEngine {
     }
   }
 
-  private mutating func cachePieces(
+  private func cachePieces(
     in entries: ArraySlice<(sequence: UInt64, bytes: [UInt8])>, after firstBytes: Int, at now: Now
   ) {
     // Callers take turns, so each reads at a place of its own. Together they must not push each other out of the cache.
@@ -102,7 +102,7 @@ extension QueueEngine {
   }
 
   /// Ends a step of the engine.
-  mutating func beginReadsAndEvict(at now: Now) {
+  func beginReadsAndEvict(at now: Now) {
     while let read = reads.next() { effects.append(.read(read)) }
     let committed = table.log.committed
     // Even small caches add up when a tenant has many queues.

@@ -6,7 +6,7 @@ import Codec
 extension QueueEngine {
   // MARK: compaction
 
-  mutating func beginCompaction() {
+  func beginCompaction() {
     if compaction.restingEnd == table.log.next { return }
     // A large call moves over several rounds, and the log is trimmed behind it.
     if let call = compaction.calls.first?.call { table.raiseFloor(of: call) }
@@ -14,7 +14,7 @@ extension QueueEngine {
     compaction.beginRound(before: table.log.committed)
   }
 
-  mutating func compactSlice(at now: Now) -> Bool {
+  func compactSlice(at now: Now) -> Bool {
     if compaction.isRoundSpent(diskSpace) { return endCompaction() }
     if compaction.calls.isEmpty { return chooseEntriesToMove(at: now) }
     let before = table.log.end.offset
@@ -26,14 +26,14 @@ extension QueueEngine {
     return rewriteSlice(of: &calls, at: now)
   }
 
-  private mutating func endCompaction() -> Bool {
+  private func endCompaction() -> Bool {
     compaction.endRound(table.log)
     reviewCheckpoint()
     trim()
     return true
   }
 
-  private mutating func chooseEntriesToMove(at now: Now) -> Bool {
+  private func chooseEntriesToMove(at now: Now) -> Bool {
     guard let floor = table.floor, let horizon = compaction.horizon else { return endCompaction() }
     if floor == table.configPlace {
       guard compaction.isWorthMoving(floor.bytes, from: floor, in: table, diskSpace, isConfig: true)
@@ -65,13 +65,13 @@ extension QueueEngine {
   // MARK: writing entries again
 
   /// An owner of version 0.3.0 drops a request at the entry with which its job fails, and would find the retried job damaged.
-  mutating func rewriteRetriedJobs(at now: Now) -> Bool {
+  func rewriteRetriedJobs(at now: Now) -> Bool {
     var calls = exchange(&retriedJobs, with: RewrittenCalls())
     defer { retriedJobs = calls }
     return rewriteSlice(of: &calls, at: now)
   }
 
-  private mutating func rewriteSlice(of calls: inout RewrittenCalls, at now: Now) -> Bool {
+  private func rewriteSlice(of calls: inout RewrittenCalls, at now: Now) -> Bool {
     // On a slow link, a renewal waits behind one rewritten piece at most.
     if let linkWindow, table.log.uncommittedBytes >= max(linkWindow, Limits.queuePieceBytes) {
       return false
@@ -108,7 +108,7 @@ extension QueueEngine {
 
   // MARK: checkpoints
 
-  mutating func reviewCheckpoint() {
+  func reviewCheckpoint() {
     guard table.checkpoint == nil,
       checkpoints.review(table, sizes, scrubbed: compaction.scrub.horizon)
     else { return }
@@ -118,7 +118,7 @@ extension QueueEngine {
     table.beginCheckpoint(config: configEntry(table.config).encoded())
   }
 
-  mutating func writeCheckpointSlice() -> Bool {
+  func writeCheckpointSlice() -> Bool {
     guard let writer = table.checkpoint else { return false }
     if let part = writer.nextPart(atMost: 8 * sizes.sliceCalls) {
       table.steps += part.calls.count + part.pages.count
@@ -133,7 +133,7 @@ extension QueueEngine {
     return true
   }
 
-  private mutating func trim() {
+  private func trim() {
     guard let used = table.floor else { return }
     let floor = min(used, checkpoints.newest?.floor ?? .end, table.checkpoint?.span.floor ?? .end)
     guard floor > table.log.start else { return }

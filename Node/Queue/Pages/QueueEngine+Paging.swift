@@ -11,7 +11,7 @@ extension QueueEngine {
   // MARK: the scheduler's view
 
   /// Gives the scheduler a call that comes from the log.
-  mutating func schedule(_ call: Call, at now: Now) {
+  func schedule(_ call: Call, at now: Now) {
     call.isScheduled = true
     call.clockOffset = call.clockOffset ?? now.clockOffset
     history.noteReload(of: call, holder: scheduler.workers[call.row.worker], at: now)
@@ -23,7 +23,7 @@ extension QueueEngine {
   }
 
   /// Takes back a call that `mayLeaveMemory`.
-  mutating func unschedule(_ call: Call, at now: Now) {
+  func unschedule(_ call: Call, at now: Now) {
     guard exchange(&call.isScheduled, with: false) else { return }
     timers.setTimer(of: call, to: nil)
     lines.file(call)
@@ -33,7 +33,7 @@ extension QueueEngine {
   // MARK: paging out
 
   /// Pages out about as many calls as a turn can bring in.
-  mutating func pageOutSlice(at now: Now) {
+  func pageOutSlice(at now: Now) {
     lines.demand = Lines.Demand(
       hasWorkers: scheduler.workers.count > 0, isShortOfMemory: memory != .enough)
     guard lines.hasCallsToPageOut else { return }
@@ -53,7 +53,7 @@ extension QueueEngine {
   }
 
   /// Moves the first calls from the table to a new page, and returns their number.
-  private mutating func writePage(of candidates: ArraySlice<Call>, in line: Line, at now: Now)
+  private func writePage(of candidates: ArraySlice<Call>, in line: Line, at now: Now)
     -> Int
   {
     let clockOffset = candidates.first?.clockOffset ?? now.clockOffset
@@ -80,8 +80,7 @@ extension QueueEngine {
 
   /// `slots`: in ascending order.
   @discardableResult
-  mutating func pageIn(_ slots: [Int], of page: Page, _ contents: QueuePage, at now: Now) -> [Call]
-  {
+  func pageIn(_ slots: [Int], of page: Page, _ contents: QueuePage, at now: Now) -> [Call] {
     let wasFirst = slots.first == page.firstLiveSlot
     let calls = slots.compactMap { table.pageIn($0, of: page, contents) }
     if calls.count < slots.count { giveUp(unreadable(page.sequence)) }
@@ -105,7 +104,7 @@ extension QueueEngine {
   }
 
   /// Brings a call into memory, if the queue has it. Returns false if a page has to be read first.
-  mutating func pageIn(_ id: [UInt8], at now: Now) -> Bool {
+  func pageIn(_ id: [UInt8], at now: Now) -> Bool {
     while !table.pages.isEmpty, !id.isEmpty, table.calls[id] == nil,
       let (page, slot) = table.pages.candidates(id: id).first
     {
@@ -119,7 +118,7 @@ extension QueueEngine {
   }
 
   /// Pages in the front of a line. Returns false if its page has to be read first.
-  private mutating func refill(_ line: Line, at now: Now) -> Bool {
+  private func refill(_ line: Line, at now: Now) -> Bool {
     guard !hasFailed, let page = line.firstPage, let contents = contents(of: page) else {
       return false
     }
@@ -143,7 +142,7 @@ extension QueueEngine {
     case awaitsRead
   }
 
-  mutating func pageInLeader(for need: Line.Need, at now: Now) -> Precedence {
+  func pageInLeader(for need: Line.Need, at now: Now) -> Precedence {
     while let call = scheduler.movedCalls.popLast() { lines.update(call) }
     guard fault != .pagesForgotten, let line = lines.firstLine(thatNeeds: need) else {
       return .none
@@ -154,7 +153,7 @@ extension QueueEngine {
   }
 
   /// The scheduler knows only the members of a group that are in memory, so this check precedes each start.
-  mutating func pageInPredecessor(of call: Call, at now: Now) -> Precedence {
+  func pageInPredecessor(of call: Call, at now: Now) -> Precedence {
     guard call.isInGroup, fault != .pagedGroupsIgnored else { return .none }
     if let line = lines.groupLine(before: call) {
       return refill(line, at: now) ? .pagedIn : .awaitsRead
@@ -184,7 +183,7 @@ extension QueueEngine {
   }
 
   /// Pages in calls whose timers have fired. Returns false if their page has to be read first.
-  mutating func expirePagedSlice(at now: Now) -> Bool {
+  func expirePagedSlice(at now: Now) -> Bool {
     guard let page = duePage(at: now) else {
       background.hasDuePages = false
       return true

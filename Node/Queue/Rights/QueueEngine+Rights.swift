@@ -20,7 +20,7 @@ extension QueueEngine {
   private var known: KnownRights { scheduler.rights.known }
 
   /// Precedes each input, so a queue that has slept through a change does not act on the old rights.
-  mutating func followRights(at now: Now) {
+  func followRights(at now: Now) {
     if now.unixSeconds > workerParties.nextExpiryUnix {
       for id in workerParties.takeExpired(atUnix: now.unixSeconds) {
         scheduler.workers[id]?.expire()
@@ -44,7 +44,7 @@ extension QueueEngine {
   // MARK: clients
 
   /// Closes the stream unless its agent has the right. Returns whether it stays.
-  mutating func admitClient(_ id: UInt64, isWorker: Bool) -> Bool {
+  func admitClient(_ id: UInt64, isWorker: Bool) -> Bool {
     guard let party = clients[id]?.identity.party else { return false }
     if isWorker, party.tenant != name.tenant {
       close(id, Self.refusal(name, of: party.tenant, isWorker: true))
@@ -61,7 +61,7 @@ extension QueueEngine {
     return true
   }
 
-  mutating func reviewClients(at now: Now) {
+  func reviewClients(at now: Now) {
     for (id, client) in clients.sorted(by: { $0.key < $1.key }) where !followers.contains(id) {
       let before: PolicyTerms.Caller? = client.ratedRule
       guard admitClient(id, isWorker: client.worker != nil) else { continue }
@@ -70,7 +70,7 @@ extension QueueEngine {
   }
 
   /// Takes the leases and the terms of the workers that may no longer serve. Their streams are closed.
-  private mutating func dismissWorkers(at now: Now) {
+  private func dismissWorkers(at now: Now) {
     for (id, party) in workerParties.all.sorted(by: { $0.key < $1.key }) {
       let ruling: Ruling = scheduler.rights.ruling(on: party, isWorker: true)
       // A worker may come back with its certificate, and finish its calls.
@@ -83,7 +83,7 @@ extension QueueEngine {
     }
   }
 
-  mutating func forgetDepartedWorkers() {
+  func forgetDepartedWorkers() {
     for id in workerParties.all.keys
     where scheduler.workers[id] == nil && table.leases[id] == nil && election.rank(of: id) == 0 {
       workerParties.remove(id)
@@ -93,7 +93,7 @@ extension QueueEngine {
   // MARK: stored calls
 
   /// The running calls go first. A paged call meets the new rights in a walk, or when it returns to memory.
-  mutating func reviewResidentCalls(at now: Now) {
+  func reviewResidentCalls(at now: Now) {
     let running: [Call] = table.leases.values.flatMap(\.values).sorted()
     let others: [Call] = table.calls.all.filter { $0.row.state.isOpen && $0.row.state != .leased }
       .sorted()
@@ -103,7 +103,7 @@ extension QueueEngine {
     background.heldCalls = Fifo(others.filter { $0.dormancy == .forbidden })
   }
 
-  mutating func applyRights(to call: Call, at now: Now) {
+  func applyRights(to call: Call, at now: Now) {
     guard !cancelIfWithdrawn(call, at: now), call.row.state.isOpen else { return }
     // This caller has got `forbidden`, and nobody else can fetch the result.
     if !call.row.keyed, call.row.caller != 0,
@@ -117,7 +117,7 @@ extension QueueEngine {
 
   /// Returns whether the caller has lost the right. The call then loses its request, so that nobody can retry it.
   @discardableResult
-  mutating func cancelIfWithdrawn(_ call: Call, at now: Now) -> Bool {
+  func cancelIfWithdrawn(_ call: Call, at now: Now) -> Bool {
     guard call.row.keepsInput, scheduler.rights.admission(of: call) == .cancelled,
       let ruling = scheduler.rights.cancellation(of: call)
     else { return false }
@@ -137,13 +137,13 @@ extension QueueEngine {
   }
 
   /// The walk reads only the pages that may have a refused call, and makes a new roster of the callers that remain.
-  mutating func prepare(_ withdrawal: Withdrawal) {
+  func prepare(_ withdrawal: Withdrawal) {
     let roster: Roster = table.pages.roster
     withdrawal.pagedTenants = roster.refusedTenants(in: name, under: withdrawal.table)
     table.pages.nextRoster = withdrawal.pagedTenants.map(roster.without) ?? Roster()
   }
 
-  mutating func endWithdrawal() {
+  func endWithdrawal() {
     if let next = table.pages.nextRoster.take() { table.pages.roster = next }
     scheduler.rights.endWithdrawal()
   }

@@ -5,7 +5,7 @@ import Digest
 
 /// Decides which call runs next, and on which worker. It gathers the facts for `StartRule`, and orders the calls that
 /// the rule allows. docs/internals/dispatch.md gives the reasons.
-struct Scheduler {
+final class Scheduler {
   /// Releases to which one call is offered; the last one's refusal is final.
   private static let mostRefusals = 8
 
@@ -34,7 +34,7 @@ struct Scheduler {
   }
 
   /// Returns the addressed calls whose workers have come or gone.
-  mutating func tick(_ table: CallTable, at now: Instant) -> [Call] {
+  func tick(_ table: CallTable, at now: Instant) -> [Call] {
     let before: [Worker] = workers.order
     workers.tick()
     outliers.tick(workers, table, at: now)
@@ -44,14 +44,14 @@ struct Scheduler {
   func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) && addresses.isAtRest }
 
   /// Takes a row of a log that was just read.
-  mutating func restore(_ call: Call) {
+  func restore(_ call: Call) {
     guard call.row.state == .route || call.row.state == .leased else { return }
     if call.row.state == .route { routes.restore(call) }
     workers.expect(call.row.worker, leaseMilliseconds: call.row.leaseMs)
   }
 
   /// Forgets a call that leaves memory. Returns the call that has become the first of its group there.
-  mutating func withdraw(_ call: Call) -> Call? {
+  func withdraw(_ call: Call) -> Call? {
     dormant.update(call, nil)
     addresses.update(call, isWaiting: false)
     ready.remove(call)
@@ -60,7 +60,7 @@ struct Scheduler {
 
   /// Puts a call among the ready ones, or takes it out. Returns the time at which it has to be placed again.
   @discardableResult
-  mutating func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
+  func place(_ call: Call, in table: CallTable, at now: Now) -> Instant? {
     let isWaiting = call.row.state == .waiting
     call.isEarly = false
     call.awaitsWorker = false
@@ -96,7 +96,7 @@ struct Scheduler {
   // MARK: the choice
 
   /// The first call in fair order that a worker can take. `hasCredit`: whether a stream accepts another piece.
-  mutating func next(in table: CallTable, at now: Now, hasCredit: (UInt64) -> Bool) -> (
+  func next(in table: CallTable, at now: Now, hasCredit: (UInt64) -> Bool) -> (
     call: Call, worker: Worker
   )? {
     // Under a backlog all workers are full after most inputs, and then no call has to be looked at.
@@ -116,7 +116,7 @@ struct Scheduler {
     return nil
   }
 
-  private mutating func choose(
+  private func choose(
     in table: CallTable, at now: Now, _ hasCredit: (UInt64) -> Bool, _ heldBack: inout [Call]
   ) -> (call: Call, worker: Worker)? {
     guard let oldest = ready.oldest() else { return nil }
@@ -254,7 +254,7 @@ struct Scheduler {
   // MARK: attempts
 
   /// Ends the turns that the answer of `next` has used. Called before the call's row changes.
-  mutating func noteLease(
+  func noteLease(
     _ lease: UInt64, of call: Call, to worker: Worker, in table: CallTable, at now: Instant
   ) {
     let attempt = Attempt(
@@ -276,7 +276,7 @@ struct Scheduler {
   }
 
   /// Takes a worker's answer to a leased call.
-  mutating func noteAnswer(to call: Call, hasFailed: Bool, at now: Instant) {
+  func noteAnswer(to call: Call, hasFailed: Bool, at now: Instant) {
     guard let attempt = call.attempt, let worker = workers[call.row.worker] else { return }
     // Otherwise callers could aim bad requests at one worker, and have it set aside.
     if hasFailed, call.row.address != 0 { return }
@@ -285,7 +285,7 @@ struct Scheduler {
   }
 
   /// The deadline of an open call has passed. An attempt that has had ample time counts as a failure of its worker.
-  mutating func noteExpiry(of call: Call, at now: Instant) {
+  func noteExpiry(of call: Call, at now: Instant) {
     guard let attempt = call.attempt, workers[call.row.worker]?.isHealthy(at: now) == true else {
       return
     }
@@ -315,7 +315,7 @@ struct Scheduler {
   // MARK: tracks
 
   /// The first call of each track. A call changes tracks here if its eligible workers have changed, or it has become late.
-  mutating func firstCalls(in table: CallTable, at now: Now) -> [Call] {
+  func firstCalls(in table: CallTable, at now: Now) -> [Call] {
     var calls: [Call] = []
     var hasMoved = false
     for track in ready.tracks {

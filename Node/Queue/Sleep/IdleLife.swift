@@ -34,12 +34,12 @@ public struct IdleLife {
   }
 
   /// Follows each `attach`, as a visit may end before the next tick.
-  public mutating func noteUse(of engine: borrowing QueueEngine) {
+  public mutating func noteUse(of engine: QueueEngine) {
     if engine.hasUsers { self = IdleLife() }
   }
 
   /// Follows each tick and its effects. It may write a mark.
-  public mutating func tick(_ engine: inout QueueEngine, at now: Now) {
+  public mutating func tick(_ engine: QueueEngine, at now: Now) {
     // A lane comes into use without an arrival at its main queue.
     if isMarked, engine.hasUsers { engine.write(QueueEntry(), at: now) }
     noteUse(of: engine)
@@ -52,7 +52,7 @@ public struct IdleLife {
   }
 
   /// When the queue is erased unless it is used; nil: it is in use, or lasts for ever.
-  public func expiry(of engine: borrowing QueueEngine) -> Instant? {
+  public func expiry(of engine: QueueEngine) -> Instant? {
     guard let unusedSince, engine.isIdle else { return nil }
     guard engine.exists else { return unusedSince }
     return engine.idleSeconds > 0 ? unusedSince + .seconds(Int64(engine.idleSeconds)) : nil

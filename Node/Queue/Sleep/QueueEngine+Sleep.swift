@@ -4,7 +4,7 @@ import ChannelMessages
 // Idle workers, and the decision that a queue needs no ticks. Each step of `receiveTick` has a condition here.
 extension QueueEngine {
   /// Treats the latest heartbeats as renewals of the idle workers.
-  mutating func followHeartbeats(at now: Now) {
+  func followHeartbeats(at now: Now) {
     for worker in scheduler.workers.idle {
       if fault == .heartbeatAssumed { worker.heartbeat?.receive(stamp: 0, at: now.monotonic) }
       followHeartbeat(of: worker)
@@ -16,7 +16,7 @@ extension QueueEngine {
   }
 
   /// Updates the worker's tick counters, which do not advance while the queue sleeps.
-  mutating func followHeartbeat(of worker: Worker) {
+  func followHeartbeat(of worker: Worker) {
     guard let heartbeat = worker.heartbeat else { return }
     worker.followHeartbeat()
     election.receiveRenewal(from: worker, ticksAgo: heartbeat.silentTicks)

@@ -105,7 +105,7 @@ extension QueueEngine {
   }
 
   /// Requires `mayUnload`.
-  public mutating func makeStub(at now: Now) -> QueueStub {
+  public func makeStub(at now: Now) -> QueueStub {
     let facts: QueueFacts = facts(at: now)
     var stub = QueueStub(
       unloadedAt: now.monotonic, logBytes: facts.bytes, expectedTicks: election.expectedTicks,
@@ -136,13 +136,13 @@ extension QueueEngine {
   }
 
   /// Precedes `load`, and takes over the past of an earlier engine.
-  public mutating func inherit(_ history: QueueHistory, totals: QueueFacts.Totals) {
+  public func inherit(_ history: QueueHistory, totals: QueueFacts.Totals) {
     self.history = history
     self.totals = totals
   }
 
   /// Follows the load of a queue that this node has unloaded. Unlike a new owner, it knows for how long the workers are gone.
-  public mutating func resume(from stub: QueueStub, at now: Now) {
+  public func resume(from stub: QueueStub, at now: Now) {
     if let first = stub.details?.firstLoad { clock.first = first }
     if let limits = stub.details?.limits {
       scheduler.limits = limits

@@ -8,7 +8,7 @@ extension QueueEngine {
   // MARK: workers
 
   /// Stores the lease's next piece, which belongs to a state. The entry of the last piece replaces the earlier state.
-  mutating func save(
+  func save(
     _ piece: QueuePiece, _ part: StatePart, of call: Call, _ worker: Worker, at now: Now
   ) throws(Fault) {
     try makeSpace(for: piece, of: call, at: now)
@@ -35,7 +35,7 @@ extension QueueEngine {
   }
 
   /// Ends the lease and parks the call, in the entry that completes the state.
-  private mutating func ask(
+  private func ask(
     _ question: QueuePiece, of call: Call, as leased: QueueCall, _ worker: Worker, at now: Now
   ) {
     let end: LeaseEnd = .retry(pause: .seconds(0), counts: false)
@@ -58,7 +58,7 @@ extension QueueEngine {
   // MARK: callers
 
   /// Answers a caller's ANSWER.
-  mutating func receiveAnswer(
+  func receiveAnswer(
     _ piece: QueuePiece, to question: UInt64, of callID: [UInt8], tag: UInt64, from id: UInt64,
     at now: Now
   ) {
@@ -79,7 +79,7 @@ extension QueueEngine {
   }
 
   /// Returns false if the question is not open. A repetition of the latest answer succeeds, whatever has happened since.
-  private mutating func answer(
+  private func answer(
     _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, tag: UInt64,
     by caller: QueueClient,
     at now: Now
@@ -114,7 +114,7 @@ extension QueueEngine {
   }
 
   /// Sends the open question to a reader that has the result so far.
-  mutating func sendQuestion(of call: Call, to cursor: inout Call.Cursor) {
+  func sendQuestion(of call: Call, to cursor: inout Call.Cursor) {
     guard cursor.askingStart != call.row.askingStart, cursor.next >= call.output.count,
       clients[cursor.client]!.features.hasQuestions,
       let piece = takePiece(call.questionSource, as: 0, of: call, for: cursor.client)
@@ -126,7 +126,7 @@ extension QueueEngine {
   }
 
   /// Returns false if a caller's request has to wait: for a page, or for the question and the credit that a STATUS needs.
-  mutating func prepare(_ request: QueueRequest, from id: UInt64, at now: Now) -> Bool {
+  func prepare(_ request: QueueRequest, from id: UInt64, at now: Now) -> Bool {
     guard pageIn(request.id, at: now) else { return false }
     guard request.kind == .status, let call = table.calls[request.id], call.row.isAsking,
       let client = clients[id], client.features.hasQuestions, client.identity.owns(call.row),
@@ -139,7 +139,7 @@ extension QueueEngine {
   }
 
   /// Completes the STATUS of an asking call, after `prepare`.
-  mutating func addQuestion(of call: Call, to status: inout QueueResponse, for id: UInt64) {
+  func addQuestion(of call: Call, to status: inout QueueResponse, for id: UInt64) {
     guard clients[id]!.features.hasQuestions else { return status.stage = .delayed }
     status.piece = pieceToSend(call.questionSource, as: 0, of: call)
     clients[id]!.credit -= status.piece?.cost ?? 0

@@ -5,7 +5,7 @@ import Seeded
 
 /// The host of one run of the engine. Its log commits late, and answers reads late, in part and in any order.
 final class SimOwner {
-  var engine: QueueEngine
+  let engine: QueueEngine
   var streams: [SimStream] = []
   let audits: LogAudits
   var reports: [SkillReport] = []
@@ -134,15 +134,15 @@ final class SimOwner {
     runEffects()
   }
 
-  private func input(at now: Now, _ body: (inout QueueEngine) -> Void) {
+  private func input(at now: Now, _ body: (QueueEngine) -> Void) {
     schedule.wake(0)
     turn("an input", at: now, body)
   }
 
   /// Calls the engine once, and audits its entries and the amount of its work.
-  private func turn(_ kind: String, at now: Now, _ body: (inout QueueEngine) -> Void) {
+  private func turn(_ kind: String, at now: Now, _ body: (QueueEngine) -> Void) {
     let before = TurnGauges(of: engine)
-    body(&engine)
+    body(engine)
     violate(setup.checkTurn(kind, from: before, to: TurnGauges(of: engine)))
     audits.review(engine.effects, at: now)
   }

@@ -4,7 +4,7 @@ import Queue
 
 /// Hosts an engine on a log that commits and reads at once.
 final class InstantHost {
-  var engine: QueueEngine
+  let engine: QueueEngine
   let log: SimLog
   /// To any client.
   var responses: [QueueResponse] = []

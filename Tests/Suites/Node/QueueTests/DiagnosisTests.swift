@@ -100,7 +100,7 @@ extension Rig {
   }
 
   @Test func theFailuresOfALaneCount() {
-    var main = Rig()
+    let main = Rig()
     var lane = Rig.lane()
     lane.openWorker(2)
     lane.call(1)

@@ -90,7 +90,7 @@ import Testing
     let entries = rig.log.count
     var life = IdleLife()
     for _ in 0..<50 {
-      life.tick(&rig.engine, at: rig.now)
+      life.tick(rig.engine, at: rig.now)
       for case .append(let entry) in rig.engine.effects { life.noteAppend(entry, at: rig.now) }
       rig.pass(milliseconds: 100)
     }
@@ -99,7 +99,7 @@ import Testing
     try rig.reload()
     life = IdleLife()
     life.receive(lastEntry: try #require(rig.log.last).bytes, at: rig.now)
-    life.tick(&rig.engine, at: rig.now)
+    life.tick(rig.engine, at: rig.now)
     let expiry = life.expiry(of: rig.engine)
     #expect(expiry == (isVisited ? rig.now.monotonic : start) + .seconds(60))
   }
@@ -114,7 +114,7 @@ import Testing
     var life = IdleLife()
     for hasCallers in [false, true] {
       rig.send(3, QueueRequest(kind: .renew, hasCallers: hasCallers))
-      life.tick(&rig.engine, at: rig.now)
+      life.tick(rig.engine, at: rig.now)
       for case .append(let entry) in rig.engine.effects { life.noteAppend(entry, at: rig.now) }
       rig.pass(milliseconds: 100)
       var next = IdleLife()
