@@ -63,7 +63,19 @@ static uint64_t splitmix(uint64_t *state) {
 }
 
 int64_t draw(int64_t bound) { return bound > 1 ? (int64_t)(splitmix(&schedule_state) % (uint64_t)bound) : 0; }
-int64_t draw_delay(int64_t usual) { return 1 + draw(draw(50) ? usual : 30 * usual); }
+/// The time in which a delay of over 40 ms was under way anywhere, up to the end of the last such delay.
+static int64_t spike_time, spike_end;
+
+int64_t draw_delay(int64_t usual) {
+  int64_t delay = 1 + draw(draw(50) ? usual : 30 * usual);
+  if (delay > 40 * MILLISECONDS && now + delay > spike_end) {
+    spike_time += now + delay - (spike_end > now ? spike_end : now);
+    spike_end = now + delay;
+  }
+  return delay;
+}
+
+int64_t machine_spike_time(void) { return spike_time - (spike_end > now ? spike_end - now : 0); }
 
 static void fill(unsigned char *to, size_t count) {
   for (size_t i = 0; i < count; i++) to[i] = (unsigned char)splitmix(&bytes_state);

@@ -4,6 +4,7 @@ import Codec
 import Grpc
 import Loop
 import TestKit
+import machine
 
 /// One agent's or operator's connections to the nodes.
 final class NodeClients {
@@ -122,9 +123,11 @@ final class Publisher {
     }
     var isRefused = false
     let began = elapsed
+    let spikesBefore = machine_spike_time()
     defer {
       if elapsed - began > world.longestAnswer {
         world.longestAnswer = elapsed - began
+        world.spikesInLongestAnswer = Interval(nanoseconds: machine_spike_time() - spikesBefore)
         world.note("agent", "slot \(ledger.slot): the longest wait so far, \(world.longestAnswer)")
       }
     }

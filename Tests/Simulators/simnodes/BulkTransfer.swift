@@ -28,8 +28,9 @@ struct BulkTransfer {
       if time > Self.hardLimit { world.fail("\(write) takes \(time) beside a large transfer") }
       times.append(time)
     }
+    var transferTime: Interval = .seconds(0)
     let transfer: () -> Void = {
-      send(world.random.pick([.job, .job, .call, .messages, .messages]))
+      transferTime = send(world.random.pick([.job, .job, .call, .messages, .messages]))
       isOver = true
     }
     let publish: () -> Void = {
@@ -55,11 +56,14 @@ struct BulkTransfer {
     if slow > (times.count + 99) / 100 {
       world.fail("\(slow) of \(times.count) small writes take over \(Self.usualLimit)")
     }
-    ClusterCheck(in: world).expectSlowLink()
+    // A node rates a link only after data has waited for it for three seconds, and TCP needs a moment to fill the link.
+    ClusterCheck(in: world).expectSlowLink(mayBeBurst: transferTime < .seconds(5))
   }
 
-  private func send(_ kind: Kind) {
+  /// Returns the time that the transfer has taken.
+  private func send(_ kind: Kind) -> Interval {
     let tenant = SecondTenant(in: world)
+    let began: Instant = elapsed
     if kind == .messages {
       // Half of the time, the messages share the slot of the first tenant's queue.
       let slot: UInt16 =
@@ -70,6 +74,7 @@ struct BulkTransfer {
       call(as: tenant, isKeyed: kind == .job)
     }
     world.note("world", "the large transfer has ended")
+    return elapsed - began
   }
 
   private func call(as tenant: SecondTenant, isKeyed: Bool) {

@@ -65,7 +65,12 @@ struct ClusterCheck {
     }
   }
 
-  func expectSlowLink() { expect("names a slow link") { $0.contains(where: Self.namesSlowLink) } }
+  func expectSlowLink(mayBeBurst: Bool) {
+    expect("names a slow link") {
+      $0.contains(where: Self.namesSlowLink)
+        || world.excuses("check names no slow link: the transfer was a burst", if: mayBeBurst)
+    }
+  }
 
   private static func namesSlowLink(_ line: CheckLine) -> Bool {
     line.grade == .warning && ["slow link to", "lossy link to"].contains(where: line.text.includes)

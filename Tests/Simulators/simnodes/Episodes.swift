@@ -213,7 +213,12 @@ final class Episodes {
     stage(node, as: "serving")
     world.awaitCalm()
     world.outcome.longestStallMilliseconds = world.longestAnswer.nanoseconds / 1_000_000
-    if world.longestAnswer > Self.stallLimit {
+    let ownTime = world.longestAnswer.nanoseconds - world.spikesInLongestAnswer.nanoseconds
+    if world.longestAnswer > Self.stallLimit,
+      !world.excuses(
+        "a planned move stalls a publisher: slow packets and syncs in a row",
+        if: ownTime < Self.stallLimit.nanoseconds / 2)
+    {
       world.fail(
         "a planned move stalls a publisher for \(world.outcome.longestStallMilliseconds) ms")
     }

@@ -68,6 +68,8 @@ final class World: @unchecked Sendable {
   private(set) var calls: CallLoad!
   /// The longest time that a publisher has waited for an answer.
   var longestAnswer = Interval(nanoseconds: 0)
+  /// The part of that time in which the simulated machines delayed a packet or a sync for long.
+  var spikesInLongestAnswer: Interval = .seconds(0)
   /// Agents begin nothing new.
   private(set) var isEnding = false
   private var busyUntil = Instant.zero

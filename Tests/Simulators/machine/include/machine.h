@@ -60,6 +60,8 @@ void machine_damage_writes(int machine, int count);
 void machine_skip_syncs(int machine);
 
 void machine_sleep(int64_t nanoseconds);
+/// The nanoseconds so far in which a packet or a sync has been delayed by over 40 ms.
+int64_t machine_spike_time(void);
 /// Nanoseconds since `machine_run` began.
 int64_t machine_elapsed(void);
 /// A hash of the schedule and of the bytes that were sent so far: equal for equal runs.
