@@ -70,6 +70,8 @@ package struct CallerEngine {
     var only: [UInt8]?
     /// The relay has lost an earlier submission, which may have run.
     var wasLost = false
+    /// An earlier stream may have carried the request.
+    var isRepeated: Bool = false
     var lease: UInt64 = 0
     var download = Download()
     /// The program's wait counts from here: the call's start, or the last progress of a long request.
@@ -127,6 +129,7 @@ package struct CallerEngine {
   private var node: (features: QueueFeatures, hasQueue: Bool)?
   /// The lowest limit of attempts among the queue's workers, by its last word.
   private var strictestAttempts = UInt32.max
+  private var newestKeyID: UInt64?
   private var heardAt = Instant.zero
   /// When the last piece of any result came.
   private var pieceAt = Instant.zero
@@ -249,8 +252,12 @@ package struct CallerEngine {
 
   /// `tag` 0: whoever has submitted it.
   package mutating func cancel(_ id: [UInt8], tag: UInt64 = 0) {
-    if tag == 0 { withdraw(id) }
-    let request = QueueRequest(kind: .cancel, id: id, tag: tag)
+    var request = QueueRequest(kind: .cancel, id: id, tag: tag)
+    if tag == 0 {
+      withdraw(id)
+      lastNumber += 1
+      request.cancellation = open.caller &+ lastNumber
+    }
     cancels.append((request, stamp + 1))
     channel.send(request)
   }
@@ -292,6 +299,9 @@ package struct CallerEngine {
     var request = open
     request.stamp = stamp + 1
     request.milliseconds = leaseMilliseconds
+    request.listsUploads = true
+    request.uploads =
+      tags.filter { calls[$0]?.isOnePiece == false } + cancels.map { $0.request.tag }
     channel.open(with: request, tags: tags)
     for cancel in cancels { channel.send(cancel.request) }
     ping()
@@ -301,6 +311,7 @@ package struct CallerEngine {
     channel.close()
     for tag in inquiries.tags { channel.endUpload(tag) }
     inquiries.receiveClosed()
+    for call in calls.values where node != nil { call.isRepeated = true }
     node = nil
   }
 
@@ -322,20 +333,28 @@ package struct CallerEngine {
 
   private mutating func ask(_ tag: UInt64) {
     guard let node, let inquiry = inquiries[tag] else { return }
+    var request: QueueRequest = QueueRequest(id: inquiry.id, tag: tag)
+    request.milliseconds = UInt64(max((inquiry.deadline - heardAt).nanoseconds / 1_000_000, 0))
     if let answer = inquiry.answer {
       guard node.features.hasQuestions else {
         return fail(tag, lacking: "questions", before: "0.4.0")
       }
-      channel.beginUpload(QueueRequest(kind: .answer, id: inquiry.id, tag: tag))
+      request.kind = .answer
+      channel.beginUpload(request)
       return channel.add(answer, isLast: true, role: .answer, to: tag)
     }
     if inquiry.erases {
       guard node.features.erasesCalls else {
         return fail(tag, lacking: "erasing calls", before: "0.4.0")
       }
-      return channel.send(QueueRequest(kind: .erase, id: inquiry.id, tag: tag))
+      request.kind = .erase
+      return channel.send(request)
     }
-    if inquiry.cancels { channel.send(QueueRequest(kind: .cancel, id: inquiry.id)) }
+    if inquiry.cancels {
+      channel.send(
+        QueueRequest(
+          kind: .cancel, id: inquiry.id, milliseconds: request.milliseconds, cancellation: tag))
+    }
     if node.features.hasJobs {
       channel.send(QueueRequest(kind: .status, id: inquiry.id, tag: tag))
     } else if !node.hasQueue {
@@ -357,6 +376,7 @@ package struct CallerEngine {
     switch response.kind {
     case .config:
       let hasQueue = response.config?.identity.isEmpty == false
+      newestKeyID = response.config?.keys.last?.id
       if let attempts = response.config?.maxAttempts, attempts > 0 { noteStrictest(attempts) }
       guard exchange(&node, with: (QueueFeatures(of: response), hasQueue)) == nil else { return }
       for tag in tags { resume(tag) }
@@ -456,9 +476,12 @@ package struct CallerEngine {
       return resume(tag)
     }
     finish(tag)
+    // A restore can lose a call together with the key that it is sealed to.
+    let hasLostKey: Bool =
+      call.isRepeated && response.code == "conflict" && call.plan.keyID != newestKeyID
+    let hasMoved: Bool = response.code == "overloaded" && call.plan.earlier.starts > 0
     // The refusal alone would say that no handler has seen the call.
-    if call.wasLost || response.code == "overloaded" && call.plan.earlier.starts > 0, !call.isStored
-    {
+    if call.wasLost || hasLostKey || hasMoved, !call.isStored {
       let reason = "the relay has lost the call, and refuses it again: \(response.reason)"
       return events.append(.failed(tag, code: "call_lost", reason: reason))
     }

@@ -27,6 +27,7 @@ package struct WorkerEngine {
   /// The queue limits the running handlers, so it needs a renewal as soon as a lease has ended under one.
   private var isRunningLimited = false
   private var isRenewalDue = false
+  package private(set) var limits: StartLimits = StartLimits()
   private var leases: [UInt64: Lease] = [:]
   /// The leases in the phase `held`, in order. May name others.
   private var held: [UInt64] = []
@@ -170,15 +171,28 @@ package struct WorkerEngine {
     _ tag: UInt64, _ parting: Parting, code: String, reason: String, at now: Instant
   ) {
     guard let lease = leases[tag], lease.phase == .running else { return giveBack(tag, .unbegun) }
+    // The queue has to count the handler before it counts the lease no more.
+    if isRunningLimited, lease.controlUser == nil {
+      lingering[tag] = (lease.group, now)
+      renew(at: now)
+    }
     giveBack(tag, parting)
     lose(tag, lease, code: code, reason: reason, at: now)
   }
 
-  /// Asks the queue to start no call for a time. A node of version 0.3.0 cannot be asked.
-  mutating func throttle(milliseconds: UInt64) {
-    if node?.hasLimits == true {
-      channel.send(QueueRequest(kind: .throttle, milliseconds: milliseconds))
-    }
+  /// Asks the queue to start no call before this time.
+  mutating func throttle(until end: Instant, at now: Instant) {
+    limits.beginPause(until: end)
+    sendThrottle(at: now)
+  }
+
+  private mutating func sendThrottle(at now: Instant) {
+    guard let node else { return }
+    // A node of version 0.3.0 cannot be asked.
+    guard node.hasLimits else { return limits.endPause() }
+    guard let request = limits.takeThrottle(after: renewals.stamp, at: now) else { return }
+    channel.send(request)
+    isRenewalDue = true
   }
 
   /// Lets the handler run ahead of a slow reader from the next tick on.
@@ -186,7 +200,7 @@ package struct WorkerEngine {
 
   /// The handler of a lost lease has ended.
   package mutating func endHandler(_ tag: UInt64) {
-    lingering[tag] = nil
+    if lingering.removeValue(forKey: tag) != nil, isRunningLimited { isRenewalDue = true }
     control.endHandler(tag)
   }
 
@@ -230,6 +244,7 @@ package struct WorkerEngine {
     node = nil
     joined = nil
     renewals.endStream()
+    limits.endStream()
     channel.open(with: renewal(open, at: now), tags: leases.keys.sorted())
     for (tag, lease) in sortedLeases {
       lease.isProgressSent = false
@@ -282,6 +297,8 @@ package struct WorkerEngine {
       node = QueueFeatures(of: response)
       queueLimit = response.config?.maxAttempts ?? .max
       isRunningLimited = response.config?.maxRunning ?? 0 > 0
+      limits.configure(rate: response.config?.rate ?? 0)
+      sendThrottle(at: now)
       if joined?.identity != response.config?.identity { joined = nil }
       if response.rank != 0 { rank = response.rank }
     case .lease: accept(response, at: now)
@@ -309,6 +326,7 @@ package struct WorkerEngine {
         report(stored: stored.pieces, of: tag, lease, at: now)
       }
     case .renewed:
+      limits.noteConfirmed(confirmed)
       let unrenewed = Set(response.unrenewed)
       for (tag, lease) in leases
       where lease.renewedFrom ?? .max <= response.stamp && !unrenewed.contains(tag) {
@@ -494,7 +512,9 @@ package struct WorkerEngine {
     }
     let waited = UInt64(clamping: (now - lease.since).nanoseconds / 1_000_000)
     // The queue fails a call whose deadline has passed, but that news may still be on its way.
-    guard waited < grant.milliseconds else { return giveBack(tag, .unbegun) }
+    guard waited < grant.milliseconds, lease.controlUser != nil || limits.admitStart(at: now) else {
+      return giveBack(tag, .unbegun)
+    }
     grant.milliseconds -= waited
     lease.phase = .running
     events.append(.lease(grant))
@@ -528,6 +548,8 @@ package struct WorkerEngine {
     if acceptsCalls {
       request.lingering = UInt32(lingering.count - countStuckHandlers(at: now) + returning)
       request.busyElsewhere = UInt32(offer?.busy ?? 0)
+    } else {
+      request.stoppingHandlers = UInt32(lingering.count - countStuckHandlers(at: now))
     }
     promisedReturn = request.busyElsewhere > 0 ? returning > 0 : nil
     for lease in leases.values where lease.renewedFrom == nil { lease.renewedFrom = stamp }

@@ -127,8 +127,8 @@ package struct WorkerQueues {
   }
 
   /// Pauses the skill in all its queues. It precedes the end of the handler's lease, so that the free slot gets no call.
-  package mutating func throttle(milliseconds: UInt64) {
-    for queue in all { queue.engine.throttle(milliseconds: milliseconds) }
+  package mutating func throttle(for pause: Interval, at now: Instant) {
+    for queue in all { queue.engine.throttle(until: now + pause, at: now) }
   }
 
   package mutating func releaseAll(at now: Instant) {

@@ -58,8 +58,8 @@ final class Call: Hashable, Comparable {
   var cursors: [Cursor] = []
   /// The end of the lease.
   var holdsUntil: Instant?
-  /// The tick of its latest timer, which may have fired.
-  var tick: Int64?
+  /// Its place in `CallTimers`; nil: it has no timer, or that has fired.
+  var timer: (tick: Int64, index: Int)?
   /// Its place among the calls that may run.
   var ticket: ReadyCalls.Ticket?
   /// The region from which it was submitted; nil: an earlier owner has stored it.
@@ -77,6 +77,8 @@ final class Call: Hashable, Comparable {
   var lateSince: Int?
   /// The releases that have refused the open call, sorted. A new owner may offer the call to them again.
   var refusedBy: [UInt64] = []
+  /// The submissions that their callers will not repeat.
+  var finishedTags: [UInt64] = []
   /// The running attempt; nil: there is none, or an earlier owner has begun it.
   var attempt: Attempt?
   /// The version that the worker of the latest lease has stated.
@@ -169,11 +171,4 @@ extension Now {
   var unixMilliseconds: Int64 { wall.nanoseconds / 1_000_000 }
   var monotonicMilliseconds: Int64 { monotonic.nanoseconds / 1_000_000 }
   var clockOffset: Int64 { unixMilliseconds - monotonicMilliseconds }
-}
-
-extension QueueCallState {
-  /// The call has no outcome yet.
-  var isOpen: Bool { self == .uploading || self == .waiting || self == .leased }
-  /// The call has ended without a last piece, so the queue itself tells its readers.
-  var isAborted: Bool { self == .failed || self == .dead }
 }

@@ -3,22 +3,19 @@ import CallRules
 import ChannelMessages
 
 extension QueueResponse {
-  /// Says how far a call has come, as a stage and in words. `workers`: the queue's healthy workers. `obstacle`: the
-  /// rule's answer for a waiting call.
-  init(statusOf call: Call?, workers: UInt32, obstacle: Obstacle?, at now: Now) {
+  /// Says how far a call has come, as a stage and in words. `workers`: the queue's healthy workers. `obstacle`: the reason
+  /// for which a call that waits or uploads is not running.
+  init(statusOf call: Call?, workers: UInt32, obstacle: (Call) -> Obstacle, at now: Now) {
     self.init(kind: .status, reason: "the queue does not have the call", workers: workers)
     guard let call else { return }
     let row = call.row
     attempt = row.attemptNumber
     progress = row.state == .leased ? call.progress : row.progress
     switch row.state {
-    case .uploading:
-      stage = .waiting
-      reason = "the request is incomplete"
-    case .waiting where row.isAsking:
-      stage = .asking
-      reason = "the call waits for an answer to its handler's question"
-    case .waiting: describeWaiting(call, obstacle ?? .noSlot, at: now)
+    case _ where row.state == .uploading || row.isAsking:
+      stage = row.isAsking ? .asking : .waiting
+      reason = obstacle(call).reason(tenant: row.tenant)
+    case .waiting: describeWaiting(call, obstacle(call), at: now)
     case .leased:
       stage = .running
       reason = "the worker has not finished attempt \(attempt)"
@@ -38,8 +35,7 @@ extension QueueResponse {
   }
 
   private mutating func describeWaiting(_ call: Call, _ obstacle: Obstacle, at now: Now) {
-    let isDelayed = call.row.notBeforeUnixMs > call.time(now)
-    stage = isDelayed ? .delayed : .waiting
+    stage = call.row.notBeforeUnixMs > call.time(now) ? .delayed : .waiting
     let past =
       if attempt == 0 {
         "no worker has taken the call"
@@ -48,18 +44,6 @@ extension QueueResponse {
       } else {
         "attempt \(attempt) has ended without a result (\(call.row.reason))"
       }
-    let present =
-      if isDelayed, obstacle > .suspended {
-        attempt == 0 ? "its delay has not passed" : "the pause before the next one has not passed"
-      } else if obstacle <= .noWorker {
-        obstacle.reason(tenant: call.row.tenant)
-      } else if call.ticket == nil, call.isInGroup {
-        "an earlier call of its group has not ended"
-      } else if call.ticket == nil, call.isResident, call.row.notBeforeUnixMs == 0 {
-        "its caller has yet to confirm that it still waits"
-      } else {
-        obstacle.reason(tenant: call.row.tenant)
-      }
-    reason = "\(past), and \(present)"
+    reason = "\(past), and \(obstacle.reason(tenant: call.row.tenant))"
   }
 }

@@ -46,8 +46,11 @@ struct CallSums {
     let account = accountName(of: call.row.tenant)
     if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
     guard call.row.keepsInput else { return }
-    let uses = (keyUses[call.row.keyID] ?? 0) + sign
-    keyUses[call.row.keyID] = uses == 0 ? nil : uses
+    func add(to uses: inout Int) -> Int {
+      uses += sign
+      return uses
+    }
+    if add(to: &keyUses[call.row.keyID, default: 0]) == 0 { keyUses[call.row.keyID] = nil }
   }
 
   // MARK: checkpoints

@@ -88,13 +88,15 @@ final class CallTable {
 
   /// Returns the call that the entry is about, which must not be in a page. `writtenAt` nil: the entry is replayed.
   @discardableResult
-  func apply(_ entry: QueueEntry, at place: LogPlace, writtenAt now: Instant?) -> Call? {
+  func apply(_ entry: borrowing QueueEntry, at place: LogPlace, writtenAt now: Instant?) -> Call? {
     if let next = entry.config {
       configPlace = place
       config = next
     }
     guard let row = entry.call else { return nil }
     let call = calls[row.id] ?? makeCall(row.id)
+    // Another version may have written the log, so a replay is not held to the life cycle.
+    if now != nil { checkEvent(of: call, leadingTo: row) }
     beginChange(of: call)
     let isNew = row.submission != call.row.submission || call.row.state == .gone
     if isNew || !row.keepsInput { drop(.input, of: call) }
@@ -112,8 +114,10 @@ final class CallTable {
     if isNew { noteArrival(of: call, isReplayed: now == nil) }
     lastPlace = max(lastPlace, row.place)
     call.entry = place
-    if let piece = entry.input ?? entry.retained { add(piece, to: .input, of: call, at: now) }
-    if let piece = entry.output ?? entry.partial { add(piece, to: .output, of: call, at: now) }
+    if let piece = entry.input { add(piece, to: .input, of: call, at: now) }
+    if let piece = entry.retained { add(piece, to: .input, of: call, at: now) }
+    if let piece = entry.output { add(piece, to: .output, of: call, at: now) }
+    if let piece = entry.partial { add(piece, to: .output, of: call, at: now) }
     if let piece = entry.saved { add(piece, to: .saved, of: call, at: now) }
     if let piece = entry.draft { add(piece, to: .draft, of: call, at: now) }
     endChange(of: call)
@@ -122,6 +126,7 @@ final class CallTable {
 
   /// Replaces the row in the only entry of a waiting call, which then has so many bytes.
   func amend(_ call: Call, to row: QueueCall, bytes: Int) {
+    checkEvent(of: call, leadingTo: row)
     beginChange(of: call)
     call.row = row
     log.resize(call.entry.sequence, to: bytes)
@@ -129,6 +134,11 @@ final class CallTable {
     place.bytes = bytes
     call.input.set(0, to: place)
     endChange(of: call)
+  }
+
+  private func checkEvent(of call: Call, leadingTo row: borrowing QueueCall) {
+    if CallEvent(from: call.row, to: row) != nil { return }
+    invariantFailure("no event leads a call from \(CallPhase(call.row)) to \(CallPhase(row))")
   }
 
   /// Follows the move of a call's pieces.

@@ -23,7 +23,7 @@ struct ClockSteps {
   /// Milliseconds by which the two clocks may drift apart before it counts as a step.
   private static let tolerance: Int64 = 1_000
   /// The wall clock's lead over the monotonic clock after the last step.
-  private var offset: Int64
+  private(set) var offset: Int64
   var first: FirstLoad
 
   init(at now: Now) {
@@ -66,6 +66,7 @@ extension Call {
     next.untilUnixMs += step
     if row.notBeforeUnixMs != 0 { next.notBeforeUnixMs += step }
     if row.failedUnixMs != 0 { next.failedUnixMs += step }
+    for index in next.receipts.indices { next.receipts[index].untilUnixMs += step }
     clockOffset = now.clockOffset
     return next
   }

@@ -4,10 +4,6 @@ import ChannelMessages
 
 // A job that has failed keeps its request for as long as its error, so that an operator can retry it.
 
-extension QueueCall {
-  var keepsInput: Bool { state.isOpen || state == .dead || retainsRequest }
-}
-
 extension Call {
   /// Adds what a retry needs to the row with which this open call fails. `isRetryable` false: nobody wants it to run again.
   func noteFailure(in ended: inout QueueCall, isRetryable: Bool, at now: Now) {

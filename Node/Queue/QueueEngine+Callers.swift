@@ -7,7 +7,7 @@ extension QueueEngine {
   /// The jobs that one stream may follow while the tenant has no memory left.
   private static let followedWhileExhausted = 256
 
-  func attachCaller(_ id: UInt64, _ open: CallerOpening) {
+  func attachCaller(_ id: UInt64, _ open: CallerOpening, at now: Now) {
     clients[id]!.share = open.share != 0 ? open.share : id
     guard open.id != 0 else { return }
     let lease = callerLeases.lease(of: open.id)
@@ -17,17 +17,24 @@ extension QueueEngine {
     if let older = lease.client { close(older, replaced) }
     lease.attach(id, open)
     clients[id]!.lease = lease
+    guard let uploads = open.uploads else { return }
+    let lost = lease.calls.filter {
+      $0.row.state == .uploading && !uploads.contains($0.row.submission)
+    }
+    for call in lost.sorted() { failIncomplete(call, at: now) }
+  }
+
+  /// Ends a call whose caller has seen its request stored whole, and so will not send the rest again after a restore.
+  private func failIncomplete(_ call: Call, at now: Now) {
+    fail(call, "not_found", "the queue has lost a part of the request", at: now)
   }
 
   func status(of call: Call?, at now: Now) -> QueueResponse {
     let workers = workerCount(at: now)
-    var obstacle: Obstacle?
-    if let call, call.row.state == .waiting {
-      obstacle = scheduler.obstacle(to: call, in: table, at: now.monotonic)
-    }
-    // A lane counts the workers that are on their way.
-    if obstacle == .noWorker, workers > 0 { obstacle = nil }
-    return QueueResponse(statusOf: call, workers: workers, obstacle: obstacle, at: now)
+    return QueueResponse(
+      statusOf: call, workers: workers,
+      obstacle: { scheduler.obstacle(to: $0, in: table, expectsWorkers: workers > 0, at: now) },
+      at: now)
   }
 
   func receive(
@@ -49,20 +56,33 @@ extension QueueEngine {
       receive(fence, from: id, at: now)
       try admit(request.piece, from: id)
       try requireQueue()
-      do throws(Fault) { try submit(request, from: id, caller, at: now) } catch {
+      var isAccepted: Bool = false
+      do throws(Fault) { isAccepted = try submit(request, from: id, caller, at: now) } catch {
         sendEnded(request.tag, error.code.rawValue, error.detail, to: id, frees: request.piece.cost)
       }
-    case .answer(let callID, let tag, let question, let piece):
+      if !isAccepted, request.isGrouped, request.piece.index == 0 {
+        clients[id]?.refusals.add(request.tag, ofGroup: request.affinity)
+      }
+    case .answer(let callID, let request, let question, let piece):
       try admit(piece, from: id)
       try requireQueue()
-      receiveAnswer(piece, to: question, of: callID, tag: tag, from: id, at: now)
-    case .erase(let callID, let tag): receiveErase(of: callID, tag: tag, from: id, caller, at: now)
+      receiveAnswer(piece, to: question, of: callID, request, from: id, at: now)
+    case .cancel(let callID, let request):
+      guard let call = table.calls[callID], caller.owns(call.row), !call.row.isDeleted,
+        call.row.receipt(request.tag) == nil
+      else { return }
+      try receive(.cancel, tag: 0, about: call, from: id, at: now)
+      if call.isResident {
+        storeReceipt(request.tag, lasting: request.milliseconds, of: call, at: now)
+      }
+    case .erase(let callID, let request):
+      receiveErase(of: callID, request, from: id, caller, at: now)
     case .call(let callID, let tag, let action):
       // Another caller's call is like one that does not exist.
-      let own = table.calls[callID].flatMap { caller.owns($0.row) ? $0 : nil }
-      // Only the submitter sees a tombstone.
-      let isHidden: Bool = own?.row.erased == true && own?.row.submission != tag
-      try receive(action, tag: tag, about: isHidden ? nil : own, from: id, at: now)
+      let own = table.calls[callID].flatMap {
+        caller.owns($0.row) && $0.row.isVisible(to: tag) ? $0 : nil
+      }
+      try receive(action, tag: tag, about: own, from: id, at: now)
     }
   }
 
@@ -85,10 +105,10 @@ extension QueueEngine {
       guard let call else {
         return sendEnded(tag, "not_found", "the queue does not have the call", to: id)
       }
-      // A submitter follows only a request that was stored whole, so it will not send the rest again after a restore.
-      if call.row.state == .uploading, call.row.submission == tag {
-        fail(call, "not_found", "the queue has lost a part of the request", at: now)
+      if let (code, reason) = call.row.receipt(tag).flatMap(call.row.error) {
+        return sendEnded(tag, code, reason, to: id)
       }
+      if call.row.state == .uploading, call.row.submission == tag { failIncomplete(call, at: now) }
       watch(
         call,
         Call.Cursor(client: id, tag: tag, side: .output, lease: lease, next: next, credit: credit))
@@ -96,6 +116,7 @@ extension QueueEngine {
     case .finish, .cancel, .leave:
       guard let call else { return }
       unfollow(call) { $0.client == id && $0.tag == tag }
+      call.noteFinished(tag)
       // A tag of 0 cancels a keyed call whoever has submitted it.
       // A request that its caller leaves incomplete would hold up its group.
       if action == .cancel || call.row.state == .uploading, tag == 0 || tag == call.row.submission {
@@ -106,12 +127,21 @@ extension QueueEngine {
     }
   }
 
-  /// A job that has already failed keeps its error, but nobody may retry it against its caller's will.
   private func cancel(_ call: Call, at now: Now) {
     // The result may not be synced yet. If a power cut took it, the cancelled call would run again.
     if call.row.state == .done, !call.row.keyed { write(QueueEntry(), at: now) }
-    guard call.row.state.isOpen else { return dropRequest(of: call, at: now) }
-    fail(call, "cancelled", "the caller has cancelled the call", isRetryable: false, at: now)
+    cancel(call, because: "the caller has cancelled the call", at: now)
+  }
+
+  /// Ends the call for good, in any state. A job that has failed keeps its error, but loses the request that a retry needs.
+  func cancel(_ call: Call, because reason: String, at now: Now) {
+    if call.row.state.isOpen { return fail(call, "cancelled", reason, isRetryable: false, at: now) }
+    guard call.row.state == .dead else { return dropRequest(of: call, at: now) }
+    var row: QueueCall = call.row
+    row.state = .failed
+    row.code = "cancelled"
+    row.reason = reason
+    write(row, at: now)
   }
 
   func dropRequest(of call: Call, at now: Now) {
@@ -155,6 +185,16 @@ extension QueueEngine {
     unfollow(call, where: isDue)
   }
 
+  /// Ends all reading of a call that has ended. The readers that lack a part of its result get this error.
+  func dismissReaders(of call: Call, with error: (code: String, reason: String)) {
+    endReaders(of: call)
+    for cursor in call.cursors
+    where cursor.lease != call.row.storedOutput.lease || cursor.next < call.output.count {
+      sendEnded(cursor.tag, error.code, error.reason, to: cursor.client)
+    }
+    unfollow(call) { _ in true }
+  }
+
   // MARK: outcomes
 
   /// The end of the retention of a call's outcome.
@@ -179,6 +219,7 @@ extension QueueEngine {
     call.noteFailure(in: &row, isRetryable: isRetryable, at: now)
     row.untilUnixMs =
       isDead ? call.time(now) + Limits.queueKeepSeconds * 1_000 : retention(of: call, at: now)
+    call.addOwnReceipt(to: &row, at: now)
     table.preserveAttempt(of: call, in: &row)
     if !keepsOutput { row.dropPartialResult() }
     // A retry continues the saved pieces.
@@ -193,6 +234,7 @@ extension QueueEngine {
     if before.state == .leased {
       if table.config.maxRunning > 0, !before.hasControlSlot {
         scheduler.workers[before.worker]?.revoked.append(before.lease)
+        storeLingering(at: now)
       }
       revoke(before, of: call, code, reason)
     }

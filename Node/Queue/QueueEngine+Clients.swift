@@ -25,7 +25,7 @@ extension QueueEngine {
       attachFollower(id, region: region, hasCallers: hasCallers, at: now)
     case .worker(let worker): attachWorker(id, worker, at: now)
     case .caller(let caller):
-      attachCaller(id, caller)
+      attachCaller(id, caller, at: now)
       // A caller of version 0.2.0 does not name the calls that wait for a key.
       if !exists, !features.hasJobs {
         history.unsent.receive([], from: identity, at: now.monotonic)
@@ -80,6 +80,12 @@ extension QueueEngine {
         return try earlyCallers.receive(request, from: id)
       }
       try count(from: client)
+      // This cannot wait behind the requests that wait for it.
+      if request.endsSubmission,
+        client.refusals.noteFinished(request.tag, isEarly: heldRequests.contains(id))
+      {
+        heldRequests.unblock(id)
+      }
       if let worker = client.worker {
         try receive(WorkerMessage(request, from: worker.features), from: id, worker, at: now)
       } else if followers.contains(id) {
@@ -109,6 +115,7 @@ extension QueueEngine {
         continue
       }
       let hasEnded = heldRequests.finishFirst(of: id)
+      if request.endsSubmission { clients[id]?.refusals.noteTaken(request.tag) }
       do throws(Fault) { try receive(CallerMessage(request), from: id, identity, at: now) } catch {
         close(id, error)
       }
@@ -128,7 +135,7 @@ extension QueueEngine {
     let before = client.asked
     let isStalled = before.sequence == sequence && sequence < table.log.next
     client.asked = (sequence, isStalled ? before.count + 1 : 0)
-    if before.count > Limits.queueUnansweredRequests {
+    if max(before.count, client.refusals.count) > Limits.queueUnansweredRequests {
       throw Fault(.rateLimited, "the client does not wait for answers")
     }
   }

@@ -104,7 +104,20 @@ extension QueueEngine {
   func configEntry(_ config: QueueConfig) -> QueueEntry {
     var terms = isLane ? QueueTerms(history: fences.history) : election.stored
     terms.needsScrub = compaction.scrub.isPending
+    scheduler.limits.store(in: &terms, clockOffset: clock.offset)
     return QueueEntry(config: config, terms: terms.encoded())
+  }
+
+  func storeLingering(mayFall: Bool = false, at now: Now) {
+    guard table.config.maxRunning > 0 || scheduler.limits.countsHandlers else { return }
+    scheduler.limits.noteLingering(scheduler.workers.lingering, mayFall: mayFall, at: now.monotonic)
+    storeLimits(at: now)
+  }
+
+  /// Follows a change of a handler's pause, and a start. Outputs wait for the entry, so every later owner holds to the limits.
+  func storeLimits(at now: Now) {
+    guard exchange(&scheduler.limits.needsEntry, with: false), exists else { return }
+    write(configEntry(table.config), at: now)
   }
 
   /// Stores the result of the election, and tells those whom it concerns.

@@ -1,4 +1,5 @@
 import Base
+import CallRules
 import ChannelMessages
 
 // An erased call leaves a tombstone. Without one, a caller that reconnects would take the call for lost, and submit it again.
@@ -9,12 +10,18 @@ extension QueueEngine {
 
   /// Answers a caller's ERASE.
   func receiveErase(
-    of callID: [UInt8], tag: UInt64, from id: UInt64, _ caller: QueueClient, at now: Now
+    of callID: [UInt8], _ request: RepeatableRequest, from id: UInt64, _ caller: QueueClient,
+    at now: Now
   ) {
-    let wasFound: Bool = erase(callID, by: caller, at: now)
-    if wasFound { emit(.erased(id: callID, by: caller)) }
+    let call: Call? = table.calls[callID].flatMap { caller.owns($0.row) ? $0 : nil }
+    var wasFound: Bool = call?.row.receipt(request.tag) != nil
+    if !wasFound, erase(callID, by: caller, at: now) {
+      wasFound = true
+      if let call { storeReceipt(request.tag, lasting: request.milliseconds, of: call, at: now) }
+      emit(.erased(id: callID, by: caller))
+    }
     let stage: QueueStage = wasFound ? .cancelled : .unspecified
-    emit(.send(QueueResponse(kind: .status, tag: tag, stage: stage), to: id))
+    emit(.send(QueueResponse(kind: .status, tag: request.tag, stage: stage), to: id))
   }
 
   /// Carries out an owner's or an operator's erasure. Returns false if the call's page has to be read first.
@@ -36,7 +43,8 @@ extension QueueEngine {
     guard let call, !call.row.erased else {
       let hadHistory: Bool = history.erase(id, of: caller)
       // A deleted call's entries may still be in the log. A stranger's guess must not cost a pass over it.
-      if hadHistory || caller == nil { requestScrub(at: now) }
+      let isOwnTombstone: Bool = call != nil && call?.row.reason != Self.erasedReason
+      if hadHistory || isOwnTombstone || caller == nil { requestScrub(at: now) }
       return hadHistory
     }
     requestScrub(at: now)
@@ -44,15 +52,11 @@ extension QueueEngine {
     if row.state.isOpen {
       fail(call, "cancelled", Self.erasedReason, keepsOutput: false, isRetryable: false, at: now)
     }
-    var tombstone: QueueCall = QueueCall(
-      id: id, tenant: row.tenant, agent: row.agent, submission: row.submission, keyed: row.keyed,
-      createdUnixMs: row.createdUnixMs,
-      untilUnixMs: max(
-        row.state.isOpen ? row.untilUnixMs : 0, call.time(now) + Self.tombstoneMilliseconds))
-    tombstone.erased = true
-    tombstone.state = .failed
-    tombstone.code = "cancelled"
-    tombstone.reason = Self.erasedReason
+    let end: Int64 = max(
+      row.state.isOpen ? row.untilUnixMs : 0, call.time(now) + Self.tombstoneMilliseconds)
+    var tombstone: QueueCall = call.row.tombstone(
+      code: "cancelled", reason: Self.erasedReason, untilUnixMs: end)
+    call.addOwnReceipt(to: &tombstone, at: now)
     write(tombstone, at: now)
     endReaders(of: call)
     _ = history.erase(id, of: nil)

@@ -30,6 +30,7 @@ extension QueueEngine {
     case .pause: setPaused(true, at: now)
     case .resume:
       scheduler.limits.endThrottle()
+      storeLimits(at: now)
       setPaused(false, at: now)
     }
     emit(.changed(token: token, count: table.waitingCount))
@@ -54,11 +55,9 @@ extension QueueEngine {
 
   func purge(_ call: Call, at now: Now) {
     let reason = "an operator has purged the call"
-    if call.row.state.isOpen { return fail(call, "cancelled", reason, isRetryable: false, at: now) }
-    endReaders(of: call)
-    for cursor in call.cursors { sendEnded(cursor.tag, "cancelled", reason, to: cursor.client) }
-    unfollow(call) { _ in true }
-    remove(call, at: now)
+    if call.row.state.isOpen { return cancel(call, because: reason, at: now) }
+    dismissReaders(of: call, with: ("cancelled", reason))
+    delete(call, purgeReason: reason, at: now)
   }
 
   public func facts(at now: Now) -> QueueFacts {

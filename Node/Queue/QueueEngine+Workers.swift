@@ -45,7 +45,9 @@ extension QueueEngine {
     case .renew(let renewal): renew(renewal, from: id, at: now)
     case .credit(let bytes): addCredit(bytes, of: id)
     case .configure(let stated): try configure(stated, from: id, worker, at: now)
-    case .throttle(let pause): scheduler.limits.throttle(until: now.monotonic + pause)
+    case .throttle(let pause):
+      scheduler.limits.throttle(for: pause, at: now.monotonic)
+      storeLimits(at: now)
     case .lease(let tag, let action, let progress):
       var cost = 0
       switch action {
@@ -102,6 +104,7 @@ extension QueueEngine {
     let worker = clients[id]!.worker!
     let isIdle: Bool = request.isIdle && table.leases[worker.id] == nil
     worker.renew(by: request, idleOn: isIdle ? clients[id]!.heartbeat : nil, at: now.monotonic)
+    storeLingering(at: now)
     election.receiveRenewal(from: worker)
     reviewAddress(of: worker, at: now)
     for lease in request.leases.prefix(2 * Limits.queueSlots)
@@ -200,6 +203,7 @@ extension QueueEngine {
       row.outcome = outcome
       row.code = code
       if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
+      call.addOwnReceipt(to: &row, at: now)
       if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
       // A request that several releases refuse says nothing about the last worker.
       if outcome != .refusal || call.refusedBy.isEmpty {
@@ -276,6 +280,7 @@ extension QueueEngine {
     }
     lastLease += 1
     scheduler.noteLease(lastLease, of: call, to: worker, in: table, at: now.monotonic)
+    storeLimits(at: now)
     // A request that every release refuses must not move its session, so that route waits for the answer.
     if call.refusedBy.isEmpty { route(call, to: worker, at: now) }
     grant(call, piece, to: worker, at: now)
@@ -344,6 +349,7 @@ extension QueueEngine {
     let reason = stated ?? end.reason
     let before = call.row
     let next = before.waitingAgain(after: end, reason, table.config, time: call.time(now))
+    if end == .vanished { scheduler.suspects.noteLoss() }
     history.noteLeaseEnd(of: call, end, reason, next: next, &totals, at: now)
     guard var row = next else {
       // A fence ends before its caller's lease, and a caller that has gone must leave no dead letter.

@@ -32,6 +32,7 @@ public final class QueueEngine {
     var share: UInt64 = 0
     /// The rule that admits a caller, if it has a rate.
     var ratedRule: PolicyTerms.Caller?
+    var refusals: UnseenRefusals = UnseenRefusals()
 
     init(identity: QueueClient, features: QueueFeatures, heartbeat: SessionHeartbeat?) {
       self.identity = identity
@@ -106,7 +107,7 @@ public final class QueueEngine {
   var intake: LaneIntake = .open
   var earlyCallers = EarlyCallers()
   var fences: Fences
-  var timers: TickTimers<Call>
+  var timers: CallTimers
   var clock: ClockSteps
   var clients: [UInt64: Client] = [:]
   var lastLease: UInt64
@@ -138,7 +139,7 @@ public final class QueueEngine {
     fences = Fences(random: firstLease, fault: fault)
     scheduler = Scheduler(name, rights, fault: fault)
     election = TermsElection(fault: fault)
-    timers = TickTimers(at: now.monotonic)
+    timers = CallTimers(at: now.monotonic)
     clock = ClockSteps(at: now)
   }
 
@@ -211,7 +212,7 @@ public final class QueueEngine {
 
   /// Appends an entry, and applies it.
   @discardableResult
-  func write(_ entry: QueueEntry, at now: Now) -> Call? {
+  func write(_ entry: borrowing QueueEntry, at now: Now) -> Call? {
     let encoded: EncodedEntry = EncodedEntry(entry, isExpendable: isExpendable(entry))
     effects.append(.append(encoded))
     return table.apply(entry, at: table.log.append(bytes: encoded.count), writtenAt: now.monotonic)
@@ -324,11 +325,16 @@ public final class QueueEngine {
     for call in deadlocks.victims(in: table, scheduler, at: now.monotonic) {
       fail(call, "no_free_slot", SlotDeadlocks.reason, at: now)
     }
-    if clock.hasStepped(at: now), !table.isEmpty { addWalk(.restamp) }
+    if clock.hasStepped(at: now) {
+      if !table.isEmpty { addWalk(.restamp) }
+      scheduler.limits.needsEntry = scheduler.limits.hasStoredTimes
+      storeLimits(at: now)
+    }
     reviewCheckpoint()
     guard now.monotonic >= compactAt else { return }
     compactAt = now.monotonic + .seconds(1)
     dropUnusedKeys(at: now)
+    storeLingering(mayFall: true, at: now)
     forgetDepartedWorkers()
     reviewScrub(at: now)
     beginCompaction()
@@ -346,7 +352,7 @@ public final class QueueEngine {
           : status(of: call, at: now).reason
         return fail(call, code, reason, at: now)
       }
-      if call.cursors.isEmpty { return remove(call, at: now) }
+      if call.cursors.isEmpty { return delete(call, at: now) }
       // A caller is still reading.
       return timers.setTimer(of: call, to: now.monotonic + .seconds(Limits.queueGraceSeconds))
     }

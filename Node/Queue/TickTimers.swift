@@ -58,10 +58,3 @@ struct TickTimers<Element: Hashable & Comparable> {
     return due
   }
 }
-
-extension TickTimers<Call> {
-  mutating func setTimer(of call: Call, to time: Instant?) {
-    let next: Int64? = time.map { tick(after: $0) }
-    move(call, from: exchange(&call.tick, with: next), to: next)
-  }
-}

@@ -20,6 +20,8 @@ package struct CallerOpening {
   package let leaseMilliseconds: UInt64?
   /// The last fence that the caller has repeated, if it has open calls.
   package let fence: QueueFence?
+  /// The tags of the requests that the caller may go on with; nil: it does not say.
+  package let uploads: Set<UInt64>?
 }
 
 package struct WorkerOpening {
@@ -43,9 +45,18 @@ package enum CallerMessage {
   case submit(Submission, fence: QueueFence?)
   /// `tag`: of the caller's submission or question.
   case call(id: [UInt8], tag: UInt64, CallAction)
-  case erase(id: [UInt8], tag: UInt64)
+  /// Cancels a keyed call, whoever has submitted it.
+  case cancel(id: [UInt8], RepeatableRequest)
+  case erase(id: [UInt8], RepeatableRequest)
   /// `question`: the name at the start of the piece.
-  case answer(id: [UInt8], tag: UInt64, question: UInt64, QueuePiece)
+  case answer(id: [UInt8], RepeatableRequest, question: UInt64, QueuePiece)
+}
+
+/// A request that its caller repeats until it has seen the answer.
+package struct RepeatableRequest {
+  package let tag: UInt64
+  /// The caller gives up after this time.
+  package let milliseconds: Int64
 }
 
 package enum CallAction: Equatable {
@@ -109,6 +120,8 @@ package struct WorkerRenewal {
   package let slots: Int
   /// Further slots that return once cancelled handlers have ended.
   package let lingering: Int
+  /// The cancelled handlers of a worker that takes no calls.
+  package let stoppingHandlers: Int
   /// Further slots that the skill's other queues use.
   package let busyElsewhere: Int
   /// The worker offers no slots, but is not stopping.

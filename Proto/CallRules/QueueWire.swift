@@ -42,7 +42,8 @@ extension Opening {
       self = .caller(
         CallerOpening(
           id: open.caller, share: open.share, stamp: open.stamp,
-          leaseMilliseconds: open.callerLease, fence: open.fence))
+          leaseMilliseconds: open.callerLease, fence: open.fence,
+          uploads: open.listsUploads ? Set(open.uploads) : nil))
     } else if Limits.queueLeaseMilliseconds.contains(open.milliseconds) {
       self = .worker(
         WorkerOpening(
@@ -66,12 +67,16 @@ extension CallerMessage {
         fence: request.fence, recalls: request.recalls, listsWorkers: request.listsWorkers)
     case .credit: self = .credit(bytes: request.credit)
     case .submit: self = .submit(try Submission(request), fence: request.fence)
-    case .erase: self = .erase(id: request.id, tag: request.tag)
+    case .cancel where request.tag == 0 && request.cancellation != 0:
+      self = .cancel(id: request.id, request.repeatable(as: request.cancellation))
+    case .erase: self = .erase(id: request.id, request.repeatable(as: request.tag))
     case .answer:
       guard let piece = try request.checkedPiece(), request.id.count == 16, request.tag != 0 else {
         throw Fault(.badRequest, "ANSWER requires an id of 16 bytes, a tag and a piece")
       }
-      self = .answer(id: request.id, tag: request.tag, question: try questionName(in: piece), piece)
+      self = .answer(
+        id: request.id, request.repeatable(as: request.tag), question: try questionName(in: piece),
+        piece)
     default: self = .call(id: request.id, tag: request.tag, try CallAction(request))
     }
   }
@@ -150,6 +155,7 @@ extension WorkerRenewal {
     leases = request.leases
     slots = min(Int(clamping: request.slots), Limits.queueSlots)
     lingering = Int(clamping: request.lingering)
+    stoppingHandlers = min(Int(clamping: request.stoppingHandlers), Limits.queueSlots)
     busyElsewhere = min(Int(clamping: request.busyElsewhere), Limits.queueSlots)
     isPaused = request.paused
     isIdle = request.idle && request.kind == .renew
@@ -257,6 +263,11 @@ extension QueueRequest {
   }
 
   fileprivate var credit: Int { min(Int(clamping: bytes), Limits.queueStreamWindow * 2) }
+
+  /// A caller of version 0.4.0 states no time.
+  fileprivate func repeatable(as tag: UInt64) -> RepeatableRequest {
+    RepeatableRequest(tag: tag, milliseconds: max(bounded(milliseconds: milliseconds), 600_000))
+  }
 
   fileprivate var callerLease: UInt64? {
     milliseconds == 0 ? nil : min(milliseconds, Limits.queueUploadLeaseMilliseconds)

@@ -78,6 +78,8 @@ package struct WorkerCondition: Sendable {
   /// The worker's latest calls have failed, another worker may do better, and no probe is due.
   package var isHeldBack = false
   package var isWarmingUp = false
+  /// The call has lost a worker before, and this one runs too many such calls.
+  package var hasTooManySuspects: Bool = false
 
   package init() {}
 }
@@ -104,9 +106,12 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
   case maxRunning = "max_running"
   case noControlSlot = "no_control_slot"
   case noSlot = "no_slot"
+  case isolated
   case setAside = "set_aside"
   case warmingUp = "warming_up"
   case late
+  // The next cases concern the call alone, whatever the workers do.
+  case incomplete, question, delay, backoff, group, fence
 
   package static func < (a: Self, b: Self) -> Bool {
     allCases.firstIndex(of: a)! < allCases.firstIndex(of: b)!
@@ -133,6 +138,14 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
     case .noControlSlot: "the control slots are in use, or the caller has its share of them"
     case .noSlot: "no worker has a free slot for it"
     case .late: "the skill is overloaded, so calls with more time left go first"
+    case .isolated:
+      "it has lost a worker, and must run apart from other calls that may have caused that"
+    case .incomplete: "the request is incomplete"
+    case .question: "the call waits for an answer to its handler's question"
+    case .delay: "its delay has not passed"
+    case .backoff: "the pause before the next one has not passed"
+    case .group: "an earlier call of its group has not ended"
+    case .fence: "its caller has yet to confirm that it still waits"
     }
   }
 }
@@ -148,12 +161,13 @@ package enum StartRule {
     if queue.isPaused { return .paused }
     guard let terms else { return call.isAddressed ? .workerAbsent : .noWorker }
     if let obstacle = obstacle(to: call, in: terms) { return obstacle }
-    if call.usesControlSlot { return worker.hasFreeSlot ? nil : .noControlSlot }
+    let isolation: Obstacle? = worker.hasTooManySuspects ? .isolated : nil
+    if call.usesControlSlot { return worker.hasFreeSlot ? isolation : .noControlSlot }
     if queue.isThrottled { return .throttled }
     if queue.isAtRate { return .rate }
     if queue.isAtMaxRunning { return .maxRunning }
     if !worker.hasFreeSlot { return .noSlot }
-    if call.isAddressed { return nil }
+    if call.isAddressed || isolation != nil { return isolation }
     if worker.isHeldBack { return .setAside }
     return worker.isWarmingUp ? .warmingUp : nil
   }

@@ -18,6 +18,8 @@ final class QueueLeases {
   /// By tag.
   private var leases: [UInt64: WorkerLease] = [:]
   private var arriving: [UInt64: ArrivingLease] = [:]
+  /// Under a rate: the leases whose handlers may not have begun, the oldest first.
+  private var handedOver: Fifo<(tag: UInt64, at: Instant)> = Fifo()
   /// The features that the node lacks, and that the log has named.
   private var missingFeatures: Set<String> = []
   private var orderedLeases: [WorkerLease] { leases.values.sorted { $0.tag < $1.tag } }
@@ -348,9 +350,26 @@ final class QueueLeases {
       grant.tag, .retry(reason: reason, pauseMilliseconds: isEarly ? 100 : 1_000, counts: false))
   }
 
+  /// Calls that pile up before a stalled program would all start at once. Returns false if this one has to go back.
+  private func admitUnderRate(_ tag: UInt64) -> Bool {
+    guard queue.engine.limits.hasRate else { return true }
+    while let first = handedOver.first {
+      if let claim = leases[first.tag]?.claim, claim.begunAt == nil {
+        if now - first.at > StartLimits.tolerance { return false }
+        break
+      }
+      handedOver.pop()
+    }
+    handedOver.append((tag, now))
+    return true
+  }
+
   private func begin(_ grant: QueueResponse, after saved: ArrivingLease?, for worker: SkillWorker)
     throws(CryptoFault)
   {
+    if !grant.control, !admitUnderRate(grant.tag) {
+      return queue.engine.giveBack(grant.tag, .unbegun)
+    }
     if let reason = admission.missingPolicy(for: grant) { return postpone(grant, because: reason) }
     let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
     if let reason = admission.objection(to: request) { return postpone(grant, because: reason) }

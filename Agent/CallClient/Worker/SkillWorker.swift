@@ -114,7 +114,7 @@ final class SkillWorker: HubMember, QueueEnd {
       let text = "\(queue) is not paused: a retry that pauses its skill requires a time"
       return hub.log.warn(.pauseWithoutTime, text, at: now)
     }
-    queues.throttle(milliseconds: UInt64(max(time.wholeMilliseconds, 1)))
+    queues.throttle(for: min(time.boundedInterval, .seconds(Limits.queueThrottleSeconds)), at: now)
   }
 
   /// Takes no more calls. Those that still run after `grace` go to other workers.

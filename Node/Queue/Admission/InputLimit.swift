@@ -19,7 +19,8 @@ extension QueueEngine {
     throw Fault(.tooLarge, "the request has more than \(limit) bytes")
   }
 
-  /// The highest limit among the stored terms and the workers; nil: some worker may accept any size.
+  /// The highest limit among the stored terms and the workers; nil: some worker may accept any size, as with
+  /// `stream_input` or in version 0.3.0.
   private func widestInputLimit(at now: Now) -> UInt32? {
     let limits = [table.config.maxInput] + scheduler.workers.cohorts.map(\.terms.maxInput)
     return limits.contains(0) || awaitsTerms(at: now) ? nil : limits.max()

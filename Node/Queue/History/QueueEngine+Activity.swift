@@ -43,10 +43,9 @@ extension QueueEngine {
       found.append(
         AdminQueueObstacle(kind: SkillDiagnosis.Cause.credential.rawValue, reason: reason))
     }
-    for call in scheduler.firstCalls(in: table, at: now) + forbidden {
-      guard found.count < HistoryLimits.findings,
-        let obstacle = scheduler.obstacle(to: call, in: table, at: now.monotonic)
-      else { continue }
+    for call in scheduler.firstCalls(in: table, at: now) + forbidden
+    where found.count < HistoryLimits.findings {
+      let obstacle = scheduler.obstacle(to: call, in: table, at: now)
       let message = AdminQueueObstacle(
         kind: obstacle.rawValue, reason: obstacle.reason(tenant: call.row.tenant))
       if !found.contains(message) { found.append(message) }
@@ -95,7 +94,7 @@ extension QueueEngine {
     let recorded = Dictionary(records.map { ($0.id, $0.trace.startedAt) }, uniquingKeysWith: max)
     let stored = candidates.filter { call in
       let isRecorded = recorded[call.row.id].map { call.trace.startedAt - $0 < .milliseconds(5) }
-      return !call.row.erased && selection.includes(record(of: call, at: now), at: now.monotonic)
+      return !call.row.isDeleted && selection.includes(record(of: call, at: now), at: now.monotonic)
         && (call.row.state.isOpen || isRecorded != true)
     }
     let newest = stored.sorted {

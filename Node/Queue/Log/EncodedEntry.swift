@@ -8,7 +8,7 @@ public struct EncodedEntry: Sendable {
   /// A power cut may take the entry: its call's caller can submit the call again.
   public let isExpendable: Bool
 
-  init(_ message: some ProtoMessage, isExpendable: Bool = false) {
+  init(_ message: borrowing some ProtoMessage, isExpendable: Bool = false) {
     frame = message.framed()
     self.isExpendable = isExpendable
   }

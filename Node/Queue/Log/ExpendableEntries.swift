@@ -5,7 +5,7 @@ import ChannelMessages
 // disk. A sync covers all earlier entries, so a call is durable as a whole from its first entry that is not expendable.
 extension QueueEngine {
   /// Judges an entry before it is applied.
-  func isExpendable(_ entry: QueueEntry) -> Bool {
+  func isExpendable(_ entry: borrowing QueueEntry) -> Bool {
     // A lane that has lost any entry gives up all its calls (`Fences`), the durable ones too.
     guard !isLane, let row = entry.call else { return false }
     guard row.state == .gone else { return row.canBeSubmittedAgain(under: table.config) }

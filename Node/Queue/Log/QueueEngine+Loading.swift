@@ -25,7 +25,7 @@ extension QueueEngine {
       switch loader.nextStep() {
       case .read(let read): effects.append(.read(read))
       case .wait: return false
-      case .restore(let checkpoint): try restore(checkpoint)
+      case .restore(let checkpoint): try restore(checkpoint, at: now)
       case .supplement(let entry): try restore(entry, with: loader, at: now)
       case .replay(let entry):
         guard !table.log.isCongested, try replay(entry, with: loader, at: now) else { return false }
@@ -45,12 +45,12 @@ extension QueueEngine {
 
   // MARK: the checkpoint
 
-  private func restore(_ checkpoint: QueueCheckpoint) throws(Fault) {
+  private func restore(_ checkpoint: QueueCheckpoint, at now: Now) throws(Fault) {
     guard let start = LogPlace(checkpoint.start), let floor = LogPlace(checkpoint.floor),
       let configPlace = LogPlace(checkpoint.configPlace), floor <= configPlace, configPlace < start,
       let entry = try? QueueEntry(decoding: checkpoint.config), let config = entry.config
     else { throw unreadable(checkpoint.sequence) }
-    try replayTerms(of: entry, at: checkpoint.sequence)
+    try replayTerms(of: entry, in: checkpoint.sequence, at: now)
     table.log.resume(floor: floor, tail: start)
     table.restore(checkpoint, config, at: configPlace)
     checkpoints.newest = Checkpoints.Span(floor: floor, start: start)
@@ -106,7 +106,7 @@ extension QueueEngine {
         }
       }
     }
-    if entry.config != nil { try replayTerms(of: entry, at: stored.sequence) }
+    if entry.config != nil { try replayTerms(of: entry, in: stored.sequence, at: now) }
     let place = table.log.replay(bytes: stored.bytes.count, at: stored.sequence)
     // A lane writes nothing before it has looked for a gap at the end of its log.
     guard let call = table.apply(entry, at: place, writtenAt: nil), !isLane else { return true }
@@ -119,11 +119,11 @@ extension QueueEngine {
     return true
   }
 
-  private func replayTerms(of entry: QueueEntry, at sequence: UInt64) throws(Fault) {
+  private func replayTerms(of entry: QueueEntry, in sequence: UInt64, at now: Now) throws(Fault) {
     guard let terms = try? QueueTerms(decoding: entry.terms) else { throw unreadable(sequence) }
     if isLane { fences.replay(terms) } else { election.replay(terms) }
     compaction.scrub.replay(isPending: terms.needsScrub)
-    scheduler.limits.configure(entry.config ?? QueueConfig())
+    scheduler.limits.restore(entry.config ?? QueueConfig(), terms, at: now)
     scheduler.rights.configure(entry.config ?? QueueConfig())
   }
 

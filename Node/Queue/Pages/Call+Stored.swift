@@ -14,6 +14,7 @@ extension Call {
 
   var memoryBytes: Int {
     Self.baseBytes + pieceCount * Self.pieceBytes + row.progress.count + row.reason.utf8.count
+      + row.receipts.count * MemoryLayout<QueueReceipt>.stride
   }
 
   /// The call's memory in multiples of a small call's.
@@ -34,7 +35,7 @@ extension Call {
       inputCost: UInt64(input.cost), outputCost: UInt64(output.cost), arrival: arrival,
       region: region ?? "", refusedBy: refusedBy, saved: states?.saved.numbers ?? [],
       draft: states?.draft.numbers ?? [], savedCost: UInt64(states?.saved.cost ?? 0),
-      draftCost: UInt64(states?.draft.cost ?? 0))
+      draftCost: UInt64(states?.draft.cost ?? 0), finishedTags: finishedTags)
   }
 
   /// Returns nil if the message is malformed.
@@ -52,6 +53,7 @@ extension Call {
     arrival = stored.arrival
     region = stored.region.isEmpty ? nil : stored.region
     refusedBy = stored.refusedBy
+    finishedTags = stored.finishedTags
     guard addPieces(of: stored) else { return nil }
     if stored.saved.isEmpty, stored.draft.isEmpty { return }
     self[.saved].cost = LogPlace.size(stored.savedCost)
@@ -84,6 +86,6 @@ extension QueueCall {
       createdUnixMs.magnitude | untilUnixMs.magnitude | notBeforeUnixMs.magnitude
       | failedUnixMs.magnitude | timeoutMs.magnitude
     return times < 1 << 43 && place < 1 << 62 && inputs | outputs | losses < 1 << 31
-      && starts >= attempts
+      && starts >= attempts && receipts.allSatisfy { $0.untilUnixMs.magnitude < 1 << 43 }
   }
 }

@@ -213,6 +213,13 @@ struct Lines {
   /// The calls that one step pages in.
   func refillCount(of line: Line) -> Int { min(max(front(of: line) / 2, 1), sizes.sliceCalls) }
 
+  /// The number of calls in the pages of those groups' own lines that are meant.
+  func pagedCount(inGroups isMeant: (_ affinity: UInt64, _ tenant: String) -> Bool) -> Int {
+    pagedGroups.values.joined().reduce(0) {
+      $0 + (isMeant($1.key.track, $1.key.tenant) ? $1.pagedCount : 0)
+    }
+  }
+
   /// The group's own line, if that has a paged call before this one.
   func groupLine(before call: Call) -> Line? {
     pagedGroups[call.row.affinity]?.first { $0.firstPage?.firstOrder ?? .max < call.row.place }
@@ -224,9 +231,9 @@ struct Lines {
     withoutLeader.append(line)
   }
 
-  /// Calls that turn out to wait for their groups gather in memory.
+  /// Calls that turn out to wait for their groups gather in memory, as other groups' calls may lie behind them.
   private var hasSpaceForGroups: Bool {
-    groupedCount / 2 < sizes.fillingCalls / (demand.isShortOfMemory ? 2 : 1)
+    !demand.isShortOfMemory || groupedCount < sizes.fillingCalls
   }
 
   var isSearching: Bool { !searching.isEmpty || !withoutSpace.isEmpty && hasSpaceForGroups }

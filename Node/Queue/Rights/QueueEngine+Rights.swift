@@ -121,18 +121,7 @@ extension QueueEngine {
     guard call.row.keepsInput, scheduler.rights.admission(of: call) == .cancelled,
       let ruling = scheduler.rights.cancellation(of: call)
     else { return false }
-    let reason: String = text(of: ruling, for: call.row.party)
-    if call.row.state.isOpen {
-      fail(call, "cancelled", reason, isRetryable: false, at: now)
-    } else if call.row.state == .dead {
-      var row: QueueCall = call.row
-      row.state = .failed
-      row.code = "cancelled"
-      row.reason = reason
-      write(row, at: now)
-    } else {
-      dropRequest(of: call, at: now)
-    }
+    cancel(call, because: text(of: ruling, for: call.row.party), at: now)
     return true
   }
 

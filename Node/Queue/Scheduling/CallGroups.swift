@@ -12,20 +12,22 @@ struct CallGroups {
   private final class Group {
     /// The first member is open. Others may have left.
     private var members = DueHeap<Member>()
-    private(set) var open = 0
+    private(set) var open: Set<Call> = []
+    /// The first member was waiting for a time or an answer when the scheduler last placed it.
+    var isHeld: Bool = false
 
     var first: Call? { members.first?.call }
 
     func add(_ call: Call) {
       let place = Instant(nanoseconds: Int64(clamping: call.row.place))
       members.set(place, Member(call: call, membership: call.membership))
-      open += 1
+      open.insert(call)
     }
 
-    func noteDeparture() {
-      open -= 1
+    func noteDeparture(of call: Call) {
+      open.remove(call)
       while members.first?.isOpen == false { _ = members.take(.distantFuture) }
-      guard members.count > 2 * open else { return }
+      guard members.count > 2 * open.count else { return }
       var old = exchange(&members, with: DueHeap())
       while let place = old.next, let member = old.take(place) {
         if member.isOpen { members.set(place, member) }
@@ -42,6 +44,23 @@ struct CallGroups {
     guard call.isInGroup else { return nil }
     let first = groups[call.row.affinity]?.first
     return first === call ? nil : first
+  }
+
+  func isHeld(group affinity: UInt64) -> Bool { groups[affinity]?.isHeld == true }
+
+  /// Whether the call waits behind a first call that no worker could start sooner.
+  func isHeld(_ call: Call) -> Bool {
+    call.row.state == .waiting && isHeld(group: call.row.affinity) && obstacle(of: call) != nil
+  }
+
+  func members(of affinity: UInt64) -> Set<Call> { groups[affinity]?.open ?? [] }
+
+  /// Follows the placing of a member. Returns the members, if that has begun or ended the hold on their group.
+  mutating func updateHold(by call: Call) -> Set<Call> {
+    guard let group = groups[call.row.affinity], group.first === call,
+      exchange(&group.isHeld, with: call.isEarly) != call.isEarly
+    else { return [] }
+    return group.open
   }
 
   /// Follows a change of the call's row. Returns another call that has become its group's first, or has ceased to be.
@@ -64,8 +83,8 @@ struct CallGroups {
       invariantFailure("a call leaves a group that does not have it")
     }
     let wasFirst = group.first === call
-    group.noteDeparture()
-    if group.open == 0 { groups[call.row.affinity] = nil }
+    group.noteDeparture(of: call)
+    if group.open.isEmpty { groups[call.row.affinity] = nil }
     return wasFirst ? group.first : nil
   }
 }

@@ -7,6 +7,8 @@ struct DormantCalls {
     case delayed
     /// The caller's rights do not let the call start.
     case forbidden
+    /// The first call of its group waits for a delay, a retry or an answer.
+    case group
   }
 
   private let host: String

@@ -27,8 +27,8 @@ struct FailureStreak {
   private let doubtLength: Int
   private var length = 0
   private var callers: [UInt64] = []
-  /// The numbers of the latest failed calls, so that one call counts once.
-  private var calls: [Int] = []
+  /// The numbers or the affinity keys of the latest failed calls. Each counts once.
+  private var sources: [UInt64] = []
   private var slowest = Interval.seconds(0)
   private var failedAt = Instant.zero
   /// By worker.
@@ -61,11 +61,11 @@ struct FailureStreak {
   /// `hasWorked`: the worker is known to have succeeded before.
   mutating func add(_ attempt: Attempt, hasWorked: Bool, at now: Instant) {
     let isProbe = attempt.lease == probe
-    // By an affinity key, a caller can aim its bad requests at one worker.
-    let isAimed = hasWorked && attempt.isRouted && concerns(attempt.caller) && !isProbe
-    if !isAimed, !calls.contains(attempt.call) {
+    // The bad requests of one session all reach the worker of its affinity key.
+    let source: UInt64 = (hasWorked && !isProbe ? attempt.affinity : nil) ?? UInt64(attempt.call)
+    if !sources.contains(source) {
       length += 1
-      calls = calls.suffix(15) + [attempt.call]
+      sources = sources.suffix(15) + [source]
     }
     if !concerns(attempt.caller) { callers.append(attempt.caller) }
     if isProbe { failedProbes += 1 }

@@ -10,8 +10,8 @@ struct Attempt {
   let startedAt: Instant
   /// The skill's mean run time at the start; nil: unknown.
   let usualTime: Interval?
-  /// The call's affinity key has chosen the worker.
-  let isRouted: Bool
+  /// The affinity key that has chosen the worker; nil: the scheduler has.
+  let affinity: UInt64?
 }
 
 /// How one worker's attempts have ended. Only `Outliers` changes it.
@@ -65,13 +65,20 @@ struct Outliers {
     }
   }
 
-  /// Whether a call may leave the worker of its affinity key. A worker that has never succeeded has no session worth waiting for.
+  /// Whether a call may leave the worker of its affinity key. A retry leaves a worker that has had no success since a failure.
+  /// Other calls wait for probes, unless the worker has never succeeded, and so has no session worth waiting for.
   func releasesRoute(
-    of worker: Worker, for call: CallSummary, of caller: UInt64, in pool: WorkerPool,
+    of worker: Worker, for call: CallSummary, of caller: UInt64, isRetry: Bool, in pool: WorkerPool,
     at now: Instant
   ) -> Bool {
-    isOnTrial(worker, for: call, of: caller, in: pool, at: now)
-      && (!worker.hasWorked || worker.record.streak?.hasFailedProbes == true)
+    guard let streak = worker.record.streak else { return false }
+    if isRetry,
+      pool.hasWorker(for: call, where: { $0 !== worker && !$0.record.isDoubted(by: caller) })
+    {
+      return true
+    }
+    return isOnTrial(worker, for: call, of: caller, in: pool, at: now)
+      && (!worker.hasWorked || streak.hasFailedProbes)
   }
 
   /// Whether the worker is in doubt, and a sibling that may do better could run the call. Of workers that all fail, none is.

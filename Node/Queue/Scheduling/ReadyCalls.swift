@@ -4,8 +4,6 @@ import ChannelMessages
 /// The calls that the same workers can take. If the first call of a track finds no worker, none of its calls would.
 struct Track: Hashable, Comparable {
   enum Kind: Hashable, Comparable {
-    /// A handler of this queue holds a slot while it waits for the call.
-    case nested
     case plain
     /// The call has lost a worker. It accepts one such call for every `slotsEach` slots of a worker, itself included.
     case suspect(slotsEach: Int)
@@ -22,7 +20,9 @@ struct Track: Hashable, Comparable {
 
   /// The only worker that may take the calls; 0: any.
   var worker: UInt64
-  var kind: Kind
+  var kind: Kind = .plain
+  /// A handler of this queue holds a slot while it waits for the call.
+  var isNested: Bool
   /// The cohorts whose terms exclude the calls, in order. A cohort that has come since may exclude some of them too.
   var barred: [Int] = []
   var refusedBy: [UInt64] = []
@@ -36,6 +36,7 @@ struct Track: Hashable, Comparable {
   func hash(into hasher: inout Hasher) { hasher.combine(worker) }
 
   static func < (a: Track, b: Track) -> Bool {
+    if a.isNested != b.isNested { return a.isNested }
     if (a.kind, a.worker) != (b.kind, b.worker) { return (a.kind, a.worker) < (b.kind, b.worker) }
     if a.slot != b.slot { return a.slot < b.slot }
     if a.isAddressed != b.isAddressed { return b.isAddressed }
@@ -61,6 +62,9 @@ struct ReadyCalls {
     fileprivate let order: Instant
     let track: Track
 
+    var tenantTurn: Turn.Name { seat.tenant.name }
+    var callerTurn: Turn.Name { seat.caller.name }
+
     /// Orders the first calls of different tracks.
     func isBefore(_ other: Ticket) -> Bool {
       if track.slot == .control || other.track.slot == .control {
@@ -70,7 +74,8 @@ struct ReadyCalls {
     }
 
     private var rank: (tenant: Instant, kind: Int, caller: Instant, order: Instant, number: Int) {
-      (seat.tenant.servedAt, track.kind == .nested ? 0 : 1, seat.caller.servedAt, order, number)
+      let goesFirst: Bool = track.isNested && track.kind == .plain
+      return (seat.tenant.servedAt, goesFirst ? 0 : 1, seat.caller.servedAt, order, number)
     }
   }
 
@@ -112,10 +117,13 @@ struct ReadyCalls {
 
   mutating func oldest() -> Call? { all.first(entries: &entries) }
 
-  mutating func first(in track: Track) -> Call? {
-    let order = byTrack[track]
-    let call = order?.first { callers in callers.first { $0.first(entries: &entries) } }
-    if call == nil { byTrack[track] = nil }
+  /// `skipped`: tenants and callers that keep their turns.
+  mutating func first(in track: Track, skipping skipped: Set<Turn.Name> = []) -> Call? {
+    guard let tenants = byTrack[track] else { return nil }
+    let call = tenants.first(skipping: skipped, stays: { !$0.isEmpty }) { callers in
+      callers.first(skipping: skipped) { $0.first(entries: &entries) }
+    }
+    if tenants.isEmpty { byTrack[track] = nil }
     return call
   }
 

@@ -20,6 +20,7 @@ final class Scheduler {
   private(set) var dormant: DormantCalls
   private(set) var runTimes = RunTimes()
   private var outliers = Outliers()
+  var suspects: Suspects = Suspects()
   /// The calls with a line that `firstCalls` has put into another track. The engine takes them.
   var movedCalls: [Call] = []
   private var leaseCount = 0
@@ -41,7 +42,9 @@ final class Scheduler {
     return addresses.tick(before, in: workers, table.log)
   }
 
-  func isAtRest(at now: Instant) -> Bool { outliers.isAtRest(at: now) && addresses.isAtRest }
+  func isAtRest(at now: Instant) -> Bool {
+    outliers.isAtRest(at: now) && addresses.isAtRest && !limits.countsHandlers
+  }
 
   /// Takes a row of a log that was just read.
   func restore(_ call: Call) {
@@ -66,13 +69,14 @@ final class Scheduler {
     call.awaitsWorker = false
     addresses.update(call, isWaiting: isWaiting)
     guard isWaiting, rights.admission(of: call).hold == nil else {
-      dormant.update(call, isWaiting ? .forbidden : nil)
+      setDormancy(of: call, to: isWaiting ? .forbidden : nil)
       ready.remove(call)
       return nil
     }
     let isEarly = call.row.notBeforeUnixMs > call.time(now) || call.row.isAsking
     call.isEarly = isEarly
-    dormant.update(call, isEarly && (call.row.starts == 0 || call.row.isAsking) ? .delayed : nil)
+    setDormancy(
+      of: call, to: isEarly && (call.row.starts == 0 || call.row.isAsking) ? .delayed : nil)
     if isEarly || groups.obstacle(of: call) != nil && fault != .groupsUnordered {
       ready.remove(call)
       return isEarly ? call.instant(call.row.notBeforeUnixMs, now) : nil
@@ -93,6 +97,15 @@ final class Scheduler {
     return call.sharesAt.flatMap { $0 > now.monotonic ? $0 : nil }
   }
 
+  /// `cause`: the call's own. A group's first call passes its question or its delay on to the calls behind it.
+  private func setDormancy(of call: Call, to cause: DormantCalls.Cause?) {
+    guard call.isInGroup else { return dormant.update(call, cause) }
+    for member in groups.updateHold(by: call) where member.dormancy ?? .group == .group {
+      dormant.update(member, groups.isHeld(member) ? .group : nil)
+    }
+    dormant.update(call, cause ?? (groups.isHeld(call) ? .group : nil))
+  }
+
   // MARK: the choice
 
   /// The first call in fair order that a worker can take. `hasCredit`: whether a stream accepts another piece.
@@ -105,24 +118,35 @@ final class Scheduler {
         || ready.controlCount > 0 && worker.controlSlots > 0
     }
     guard ready.count > 0, workers.choose(avoiding: 0, where: isFree) != nil else { return nil }
-    // A worker may be held back from up to two callers only. They then pass their turns, so that it serves the others.
-    // So do the callers that have their share of the control slots.
+    // A worker may be held back from up to two callers only. It then serves the others, and those two keep their turns at the
+    // sound workers. A caller that has its share of the control slots passes its turn in their own round.
+    var skipped: Set<Turn.Name> = []
     for _ in 0..<min(ready.callerCount, 3) {
       var heldBack: [Call] = []
-      if let found = choose(in: table, at: now, hasCredit, &heldBack) { return found }
+      if let found = choose(in: table, skipping: skipped, at: now, hasCredit, &heldBack) {
+        return found
+      }
       if heldBack.isEmpty { break }
-      for call in heldBack { ready.endTurn(of: call) }
+      for call in heldBack {
+        guard let ticket = call.ticket else { continue }
+        if ticket.track.slot == .control {
+          ready.endTurn(of: call)
+        } else {
+          skipped.insert(call.row.tenant == name.tenant ? ticket.callerTurn : ticket.tenantTurn)
+        }
+      }
     }
     return nil
   }
 
   private func choose(
-    in table: CallTable, at now: Now, _ hasCredit: (UInt64) -> Bool, _ heldBack: inout [Call]
+    in table: CallTable, skipping skipped: Set<Turn.Name>, at now: Now,
+    _ hasCredit: (UInt64) -> Bool, _ heldBack: inout [Call]
   ) -> (call: Call, worker: Worker)? {
     guard let oldest = ready.oldest() else { return nil }
     let queue = condition(in: table, at: now.monotonic)
     var best: (call: Call, ticket: ReadyCalls.Ticket, worker: Worker)?
-    for call in firstCalls(in: table, at: now) {
+    for call in firstCalls(in: table, skipping: skipped, at: now) {
       guard let ticket = call.ticket, best.map({ ticket.isBefore($0.ticket) }) ?? true else {
         continue
       }
@@ -132,7 +156,11 @@ final class Scheduler {
       func fits(_ worker: Worker) -> Bool {
         let found = obstacle(to: call, summary, on: worker, queue, in: table, at: now.monotonic)
         if found == .setAside, worker.record.servesOtherCallers { passesTurn = true }
-        if found == .noControlSlot, worker.hasUnusedControlSlot(in: table) { passesTurn = true }
+        if summary.usesControlSlot, found == .noControlSlot || found == .isolated,
+          worker.hasUnusedControlSlot(in: table)
+        {
+          passesTurn = true
+        }
         return found == nil && worker.client.map(hasCredit) == true
       }
       let worker: Worker? =
@@ -174,8 +202,25 @@ final class Scheduler {
 
   // MARK: the rule
 
-  /// Why a waiting call does not start, at the worker that is nearest to taking it; nil: its affinity's worker is offline.
-  func obstacle(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
+  /// Why a call that waits or uploads is not running. `expectsWorkers`: workers are on their way to a lane.
+  func obstacle(to call: Call, in table: CallTable, expectsWorkers: Bool = false, at now: Now)
+    -> Obstacle
+  {
+    if call.row.state == .uploading { return .incomplete }
+    var found: Obstacle = obstacleAtWorkers(to: call, in: table, at: now.monotonic) ?? .noSlot
+    if found == .noWorker, expectsWorkers { found = .noSlot }
+    if found <= .suspended { return found }
+    if call.row.isAsking { return .question }
+    if call.row.notBeforeUnixMs > call.time(now) {
+      return call.row.attemptNumber == 0 ? .delay : .backoff
+    }
+    if found <= .noWorker || call.ticket != nil { return found }
+    if call.isInGroup { return .group }
+    return call.isResident && call.row.notBeforeUnixMs == 0 ? .fence : found
+  }
+
+  /// The rule's answer at the worker that is nearest to taking the call; nil: its affinity's worker is offline.
+  private func obstacleAtWorkers(to call: Call, in table: CallTable, at now: Instant) -> Obstacle? {
     let track: Track = track(of: call, in: table, at: now)
     var summary = summary(of: call, in: table)
     summary.usesControlSlot = track.slot == .control
@@ -205,10 +250,13 @@ final class Scheduler {
     let ordinary: Int = leases.count - (table.controlUse[worker.id]?.slots ?? 0)
     var condition = WorkerCondition()
     condition.hasFreeSlot =
-      (summary.usesControlSlot
-        ? worker.hasControlSlot(for: call.row, in: table)
-        : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now))
-      && hasSpace(worker, for: call, in: table)
+      summary.usesControlSlot
+      ? worker.hasControlSlot(for: call.row, in: table)
+      : worker.hasFreeSlot(beside: leases, ordinary: ordinary, at: now)
+    if condition.hasFreeSlot, let track = call.ticket?.track, track.kind != .plain {
+      condition.hasTooManySuspects = !suspects.admit(
+        track, to: worker, in: table, usualTime: runTimes.mean, at: now)
+    }
     if isHealthy, condition.hasFreeSlot {
       outliers.review(
         &condition, of: worker, leases: leases, ordinary: ordinary, for: summary,
@@ -239,6 +287,13 @@ final class Scheduler {
     return summary
   }
 
+  /// Whether the worker gets only probes from this call's caller, and none is due.
+  func isHeldBack(_ worker: Worker, from call: Call, in table: CallTable, at now: Instant) -> Bool {
+    let summary: CallSummary = summary(of: call, in: table)
+    return obstacle(to: call, summary, on: worker, QueueCondition(), in: table, at: now)
+      == .setAside
+  }
+
   private func hasSoundWorker(for call: CallSummary, of caller: UInt64) -> Bool {
     workers.hasWorker(for: call) { !$0.record.isSetAside(for: caller) }
   }
@@ -257,12 +312,13 @@ final class Scheduler {
   func noteLease(
     _ lease: UInt64, of call: Call, to worker: Worker, in table: CallTable, at now: Instant
   ) {
+    let isRouted: Bool = call.ticket?.track.worker != 0
     let attempt = Attempt(
       call: call.number, caller: caller(of: call), lease: lease, startedAt: now,
       usualTime: runTimes.mean,
-      isRouted: call.ticket?.track.worker != 0)
+      affinity: isRouted ? call.row.affinity : nil)
     ready.endTurn(of: call)
-    if !attempt.isRouted { workers.endTurn(of: worker) }
+    if !isRouted { workers.endTurn(of: worker) }
     // A control call says nothing about the skill's load, its run times or its workers.
     if call.ticket?.track.slot == .control { return }
     call.attempt = attempt
@@ -278,6 +334,7 @@ final class Scheduler {
   /// Takes a worker's answer to a leased call.
   func noteAnswer(to call: Call, hasFailed: Bool, at now: Instant) {
     guard let attempt = call.attempt, let worker = workers[call.row.worker] else { return }
+    suspects.noteAnswer(to: call)
     // Otherwise callers could aim bad requests at one worker, and have it set aside.
     if hasFailed, call.row.address != 0 { return }
     outliers.noteEnd(attempt, hasFailed: hasFailed, on: worker, in: workers, at: now)
@@ -315,11 +372,12 @@ final class Scheduler {
   // MARK: tracks
 
   /// The first call of each track. A call changes tracks here if its eligible workers have changed, or it has become late.
-  func firstCalls(in table: CallTable, at now: Now) -> [Call] {
+  func firstCalls(in table: CallTable, skipping skipped: Set<Turn.Name> = [], at now: Now) -> [Call]
+  {
     var calls: [Call] = []
     var hasMoved = false
     for track in ready.tracks {
-      while let call = ready.first(in: track) {
+      while let call = ready.first(in: track, skipping: skipped) {
         if ready.count > 1, call.lateSince == nil, track.slot != .control, isLate(call, at: now) {
           call.lateSince = leaseCount
         }
@@ -332,7 +390,7 @@ final class Scheduler {
         hasMoved = true
       }
     }
-    return hasMoved ? firstCalls(in: table, at: now) : calls
+    return hasMoved ? firstCalls(in: table, skipping: skipped, at: now) : calls
   }
 
   /// A nested call is never put off, as its parent holds a slot.
@@ -346,7 +404,7 @@ final class Scheduler {
 
   func track(of call: Call, in table: CallTable, at now: Instant) -> Track {
     var track = Track(
-      worker: 0, kind: call.row.parent == 0 ? .plain : .nested, refusedBy: call.refusedBy,
+      worker: 0, isNested: call.row.parent != 0, refusedBy: call.refusedBy,
       isLate: call.lateSince != nil)
     let summary = summary(of: call, in: table)
     var unrefused: CallSummary = summary
@@ -360,7 +418,9 @@ final class Scheduler {
     } else if let id = AffinityRoutes.worker(of: call.row.affinity, in: table),
       let worker = workers[id],
       worker.isPresent,
-      !outliers.releasesRoute(of: worker, for: summary, of: caller(of: call), in: workers, at: now),
+      !outliers.releasesRoute(
+        of: worker, for: summary, of: caller(of: call),
+        isRetry: call.row.worker == id && call.row.starts > 0, in: workers, at: now),
       worker.terms.flatMap({ StartRule.obstacle(to: summary, in: $0) }) == nil,
       fault != .routesForgotten
     {
@@ -377,35 +437,7 @@ final class Scheduler {
     guard let sharesAt = call.sharesAt, !track.isAddressed, fault != .suspectsTogether else {
       return track
     }
-    if isSoleSuspect(call, table.config) {
-      track.kind = .soleSuspect
-    } else {
-      track.kind = .suspect(slotsEach: now < sharesAt ? .max : slotsEach(of: call))
-    }
+    track.kind = Suspects.kind(of: call, isApart: now < sharesAt, under: table.config)
     return track
   }
-
-  /// Whether the calls that have lost a worker before would stay far enough apart.
-  private func hasSpace(_ worker: Worker, for call: Call, in table: CallTable) -> Bool {
-    guard let track = call.ticket?.track, track.kind != .plain, track.kind != .nested,
-      let others = table.suspects[worker.id]
-    else { return true }
-    guard case .suspect(let own) = track.kind,
-      !others.contains(where: { isSoleSuspect($0, table.config) })
-    else { return false }
-    // A control call may have to interrupt another suspect, so only the calls in ordinary slots are spread.
-    let spread: Set<Call> = others.filter { !$0.row.hasControlSlot }
-    if track.slot == .control || spread.isEmpty { return true }
-    let each: Int = worker.slots / (spread.count + 1)
-    return own <= each && spread.allSatisfy { slotsEach(of: $0) <= each }
-  }
-
-  /// Whether the call runs without another suspect beside it, in either kind of slot. The last attempt does.
-  private func isSoleSuspect(_ call: Call, _ config: QueueConfig) -> Bool {
-    call.row.attempt(under: config).isSpent || call.row.losses > 3
-  }
-
-  /// How thinly suspects are spread beside one that is not a sole suspect. Each loss narrows the search for the guilty call
-  /// sixteenfold.
-  private func slotsEach(of call: Call) -> Int { 1 << (4 * (Int(call.row.losses) - 1)) }
 }

@@ -8,6 +8,7 @@ struct SkillLimits {
   /// limit again at once.
   private static let rampStep = Interval.milliseconds(500)
   private static let rampSteps: Int64 = 8
+  private static let rounding: Interval = .seconds(1)
 
   var callerRates: CallerRates = CallerRates()
   private var isPaused = false
@@ -16,23 +17,101 @@ struct SkillLimits {
   private var pacer: Pacer?
   /// The end of the latest pause that a handler has asked for.
   private var throttledUntil: Instant?
+  /// The latest start under any rate.
+  private var lastStart: Instant?
+  /// The same two as the next owner gets them. They are rounded up, so that the log needs about one entry a second.
+  private var storedPause: (end: Instant, length: Interval)?
+  private var storedStart: Instant?
+  /// The cancelled handlers that the next owner has to count, and those that this one counts until their workers have found it.
+  private var storedLingering: Int = 0
+  private var inherited: (handlers: Int, until: Instant) = (0, .zero)
+  /// The log lacks the present stored values.
+  var needsEntry: Bool = false
+
+  /// The stored count has yet to fall.
+  var countsHandlers: Bool { storedLingering > 0 }
+  var hasStoredTimes: Bool { storedPause != nil || storedStart != nil }
 
   mutating func configure(_ config: QueueConfig) {
     isPaused = config.paused
     maxRunning = config.maxRunning == 0 ? nil : Int(config.maxRunning)
-    if pacer?.rate != config.rate { pacer = Pacer(rate: config.rate) }
+    if pacer?.rate != config.rate { pacer = Pacer(rate: config.rate, after: lastStart) }
   }
 
-  mutating func throttle(until end: Instant) { throttledUntil = max(throttledUntil ?? end, end) }
-  mutating func endThrottle() { throttledUntil = nil }
-  mutating func noteStart(at now: Instant) { pacer?.noteStart(at: now) }
+  mutating func throttle(for pause: Interval, at now: Instant) {
+    let end: Instant = now + pause
+    throttledUntil = max(throttledUntil ?? end, end)
+    if let storedPause, end <= storedPause.end { return }
+    // A pause that grows at once again is rounded up further, so that any series of them takes few entries.
+    let isSeries: Bool = storedPause.map { $0.end + Self.rounding - now > $0.length } ?? false
+    let slack = Interval(
+      nanoseconds: max(Self.rounding.nanoseconds, isSeries ? pause.nanoseconds / 4 : 0))
+    storedPause = (end + slack, end + slack - now)
+    needsEntry = true
+  }
+
+  mutating func endThrottle() {
+    throttledUntil = nil
+    if storedPause.take() != nil { needsEntry = true }
+  }
+
+  mutating func noteStart(at now: Instant) {
+    guard pacer?.noteStart(at: now) != nil else { return }
+    lastStart = now
+    if let storedStart, now <= storedStart { return }
+    storedStart = now + Self.rounding
+    needsEntry = true
+  }
+
+  /// Takes the number of cancelled handlers that may still run. `mayFall` false: a lower number can wait.
+  mutating func noteLingering(_ handlers: Int, mayFall: Bool, at now: Instant) {
+    let count: Int = maxRunning == nil ? 0 : max(handlers, inheritedHandlers(at: now))
+    guard count > storedLingering || mayFall && count < storedLingering else { return }
+    storedLingering = count
+    needsEntry = true
+  }
+
+  private func inheritedHandlers(at now: Instant) -> Int {
+    now < inherited.until ? inherited.handlers : 0
+  }
+
+  /// `clockOffset`: the wall clock's lead over the monotonic clock, in milliseconds.
+  func store(in terms: inout QueueTerms, clockOffset: Int64) {
+    func unixMs(_ time: Instant?) -> Int64 {
+      time.map { $0.nanoseconds / 1_000_000 + clockOffset } ?? 0
+    }
+    terms.pausedUntilUnixMs = unixMs(storedPause?.end)
+    terms.pauseMs = UInt32(clamping: (storedPause?.length.nanoseconds ?? 0) / 1_000_000)
+    terms.lastStartUnixMs = unixMs(storedStart)
+    terms.lingering = UInt32(clamping: storedLingering)
+  }
+
+  /// Takes a stored configuration. Under a clock that is behind, the times count as if they had just been stored.
+  mutating func restore(_ config: QueueConfig, _ terms: QueueTerms, at now: Now) {
+    func instant(_ unixMs: Int64, atMost limit: Interval) -> Instant? {
+      let longest: Int64 = Limits.queueKeepSeconds * 1_000
+      let left: Int64 = min(max(unixMs &- now.unixMilliseconds, -longest), longest)
+      return unixMs == 0 ? nil : now.monotonic + min(.milliseconds(left), limit)
+    }
+    let length: Interval = .milliseconds(Int64(terms.pauseMs))
+    throttledUntil = instant(terms.pausedUntilUnixMs, atMost: length)
+    storedPause = throttledUntil.map { ($0, length) }
+    lastStart = instant(terms.lastStartUnixMs, atMost: Self.rounding)
+    storedStart = lastStart
+    storedLingering = Int(terms.lingering)
+    inherited = (storedLingering, now.monotonic + .milliseconds(Limits.queueSilenceMilliseconds))
+    pacer = nil
+    configure(config)
+  }
 
   /// `running` is asked for only if a limit needs it.
   func condition(running: @autoclosure () -> Int, at now: Instant) -> QueueCondition {
     var condition = QueueCondition()
     condition.isPaused = isPaused
     condition.isAtRate = now < pacer?.opensAt ?? now
-    if let maxRunning { condition.isAtMaxRunning = running() >= maxRunning }
+    if let maxRunning {
+      condition.isAtMaxRunning = running() + inheritedHandlers(at: now) >= maxRunning
+    }
     if let throttledUntil {
       let steps = (now - throttledUntil).nanoseconds / Self.rampStep.nanoseconds
       condition.isThrottled =
@@ -63,9 +142,13 @@ private struct Pacer {
   /// The latest starts, fewer than fill a window.
   private var starts = Fifo<Instant>()
 
-  init?(rate: Double) {
+  /// `lastStart`: under another pacer, whose window may have been full.
+  init?(rate: Double, after lastStart: Instant?) {
     guard Limits.queueRates.contains(rate) else { return nil }
     self.rate = rate
+    guard let lastStart else { return }
+    opensAt = lastStart + max(Interval(nanoseconds: Int64(1e9 / rate)), .seconds(1))
+    dueAt = opensAt
   }
 
   mutating func noteStart(at now: Instant) {

@@ -59,8 +59,15 @@ struct SlotDeadlocks {
         if isAtLimit { return true }
         if track.worker != 0 || track.isAddressed { return jammed.contains(track.worker) }
         let summary = scheduler.summary(of: call, in: table)
+        // The next probe of a failing worker may be a minute away.
+        func isOfUse(_ worker: Worker) -> Bool {
+          if jammed.contains(worker.id) { return false }
+          let hasOtherWork = table.leases[worker.id]?.keys.contains { !blocked.contains($0) }
+          return hasOtherWork == true
+            || !scheduler.isHeldBack(worker, from: call, in: table, at: now)
+        }
         return scheduler.workers.hasWorker(for: summary) { jammed.contains($0.id) }
-          && !scheduler.workers.hasWorker(for: summary) { !jammed.contains($0.id) }
+          && !scheduler.workers.hasWorker(for: summary, where: isOfUse)
       }
       if rest.count == calls.count { return rest.filter { $0.row.state == .waiting } }
       calls = rest

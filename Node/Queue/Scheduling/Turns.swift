@@ -90,16 +90,27 @@ final class TurnOrder<Value: AnyObject> {
     return value
   }
 
-  /// The first thing that `find` finds in the values. A value in which it finds nothing is dropped.
-  func first<Found>(_ find: (Value) -> Found?) -> Found? {
+  var isEmpty: Bool { values.isEmpty }
+
+  /// The first thing that `find` finds in the values of the turns that are not `skipped`. A value in which it finds nothing
+  /// is dropped, unless it `stays`.
+  func first<Found>(
+    skipping skipped: Set<Turn.Name>, stays: (Value) -> Bool = { _ in false },
+    _ find: (Value) -> Found?
+  ) -> Found? {
+    var passed: [(turn: Turn, value: Value)] = []
+    defer { for entry in passed { order.set(entry.turn.servedAt, entry) } }
     while let (turn, value) = order.first {
       let isSorted = order.next == turn.servedAt
-      if isSorted, let found = find(value) { return found }
+      let isSkipped: Bool = !skipped.isEmpty && skipped.contains(turn.name)
+      if isSorted, !isSkipped, let found = find(value) { return found }
       _ = order.take(.distantFuture)
-      if isSorted {
-        values[ObjectIdentifier(turn)] = nil
-      } else {
+      if !isSorted {
         order.set(turn.servedAt, (turn, value))
+      } else if isSkipped || stays(value) {
+        passed.append((turn, value))
+      } else {
+        values[ObjectIdentifier(turn)] = nil
       }
     }
     return nil

@@ -27,6 +27,8 @@ final class Worker {
   private(set) var slots = 0
   /// Further slots that return once cancelled handlers have ended.
   private(set) var lingering = 0
+  /// Its cancelled handlers that still run, also while it takes no calls.
+  fileprivate var cancelledHandlers: Int = 0
   /// Further slots that the skill's other queues use.
   private(set) var busyElsewhere = 0
   /// The time of its newest renewal, by its own clock.
@@ -132,6 +134,7 @@ final class Worker {
     stamp = renewal.stamp
     slots = renewal.slots
     lingering = renewal.lingering
+    cancelledHandlers = renewal.lingering + renewal.stoppingHandlers
     if !revoked.isEmpty { revoked = revoked.filter(Set(renewal.leases).contains) }
     busyElsewhere = renewal.busyElsewhere
     controlSlots = renewal.controlSlots
@@ -187,7 +190,7 @@ struct WorkerPool {
   var count: Int { order.count }
   /// The handlers that may still run without a lease. Those of a silent worker would block the skill for ever.
   var lingering: Int {
-    order.reduce(0) { $0 + ($1.ticksLeft > 0 ? $1.lingering + $1.revoked.count : 0) }
+    order.reduce(0) { $0 + ($1.ticksLeft > 0 ? $1.cancelledHandlers + $1.revoked.count : 0) }
   }
   var attached: [Worker] { order.filter { $0.client != nil } }
   var reachable: [Worker] { order.filter { $0.reach == .present } }

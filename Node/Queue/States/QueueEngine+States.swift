@@ -59,14 +59,16 @@ extension QueueEngine {
 
   /// Answers a caller's ANSWER.
   func receiveAnswer(
-    _ piece: QueuePiece, to question: UInt64, of callID: [UInt8], tag: UInt64, from id: UInt64,
+    _ piece: QueuePiece, to question: UInt64, of callID: [UInt8], _ request: RepeatableRequest,
+    from id: UInt64,
     at now: Now
   ) {
+    let tag: UInt64 = request.tag
     var refusal: (code: String, reason: String) = (
       "question_closed", "the question has another answer, or its call has ended"
     )
     do throws(Fault) {
-      if try answer(question, of: callID, with: piece, tag: tag, by: clients[id]!.identity, at: now)
+      if try answer(question, of: callID, with: piece, request, by: clients[id]!.identity, at: now)
       {
         return sendStored(1, after: piece, tag: tag, to: id, isAwaited: true, at: now)
       }
@@ -78,16 +80,17 @@ extension QueueEngine {
     sendEnded(tag, refusal.code, refusal.reason, to: id, frees: piece.cost)
   }
 
-  /// Returns false if the question is not open. A repetition of the latest answer succeeds, whatever has happened since.
+  /// Returns false if the question is not open. A repetition of an accepted answer succeeds, whatever has happened since.
   private func answer(
-    _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, tag: UInt64,
+    _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, _ request: RepeatableRequest,
     by caller: QueueClient,
     at now: Now
   ) throws(Fault) -> Bool {
-    guard let call = table.calls[callID], caller.owns(call.row), !call.row.erased else {
+    let tag: UInt64 = request.tag
+    guard let call = table.calls[callID], caller.owns(call.row), call.row.isVisible(to: tag) else {
       throw Fault(.notFound, "the queue does not have the call")
     }
-    if call.row.answerTag == tag { return true }
+    if call.row.answerTag == tag || call.row.receipt(tag) != nil { return true }
     if caller.party.hasExpired(atUnix: now.unixSeconds) {
       throw Ruling.expired(atUnix: caller.party.expiresUnix).fault(
         for: caller.party, skill: name.main.description)
@@ -107,6 +110,7 @@ extension QueueEngine {
     if piece.data.count > DiskSpace.resultSlackBytes { try admit(stored, bytes: 0, of: row.tenant) }
     try meter.admit(stored, of: row.tenant, table.sums)
     row.acceptAnswer(tag: tag, time: call.time(now))
+    call.addReceipt(tag, lasting: request.milliseconds, to: &row, at: now)
     write(QueueEntry(stored, .saved, of: row), at: now)
     noteChange(of: call, holding: nil, at: now)
     history.noteAnswer(to: call, at: now)
@@ -125,9 +129,12 @@ extension QueueEngine {
     emit(.send(response, to: cursor.client))
   }
 
-  /// Returns false if a caller's request has to wait: for a page, or for the question and the credit that a STATUS needs.
+  /// Returns false if a caller's request has to wait: for a page, for its group, or for the question and the credit that a
+  /// STATUS needs.
   func prepare(_ request: QueueRequest, from id: UInt64, at now: Now) -> Bool {
-    guard pageIn(request.id, at: now) else { return false }
+    guard pageIn(request.id, at: now), !awaitsRefusal(request, from: id, at: now) else {
+      return false
+    }
     guard request.kind == .status, let call = table.calls[request.id], call.row.isAsking,
       let client = clients[id], client.features.hasQuestions, client.identity.owns(call.row),
       !heldRequests.hasEnded(id)

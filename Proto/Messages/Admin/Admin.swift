@@ -9753,7 +9753,7 @@ public struct AdminQueueFigures: ProtoMessage {
 public struct AdminQueueObstacle: ProtoMessage {
   /// `kind`, field 1. Forbidden, paused, throttled, rate, max_running, no_worker, tenant, attempts,
   /// refused, set_aside, warming_up, no_slot, late, suspended, stale_policy, credential,
-  /// worker_absent, no_control_slot, state.
+  /// worker_absent, no_control_slot, state, isolated.
   public var kind: String = ""
   /// `reason`, field 2.
   public var reason: String = ""

@@ -1562,6 +1562,43 @@ public struct QueueRequest: ProtoMessage {
       yield &_storage.listsWorkers
     }
   }
+  /// `cancellation`, field 57. A CANCEL without a tag: random, so that a repetition spares a later
+  /// call with the id. Such a CANCEL, ERASE and ANSWER state in `milliseconds` for how long the
+  /// caller may repeat them, if that is over ten minutes.
+  @inlinable public var cancellation: UInt64 {
+    get { _storage.cancellation }
+    _modify {
+      _unshare()
+      yield &_storage.cancellation
+    }
+  }
+  /// `lists_uploads`, field 58. A caller's OPEN: the tags of all submissions of several pieces that
+  /// it has not finished with. The queue fails its other incomplete requests, whose rest a restore
+  /// has lost.
+  @inlinable public var listsUploads: Bool {
+    get { _storage.listsUploads }
+    _modify {
+      _unshare()
+      yield &_storage.listsUploads
+    }
+  }
+  /// `uploads`, field 59.
+  @inlinable public var uploads: [UInt64] {
+    get { _storage.uploads }
+    _modify {
+      _unshare()
+      yield &_storage.uploads
+    }
+  }
+  /// `stopping_handlers`, field 60. RENEW of a worker that takes no calls: its cancelled handlers
+  /// that still run.
+  @inlinable public var stoppingHandlers: UInt32 {
+    get { _storage.stoppingHandlers }
+    _modify {
+      _unshare()
+      yield &_storage.stoppingHandlers
+    }
+  }
 
   public init() { self.init(kind: QueueRequestKind()) }
   public init(
@@ -1618,7 +1655,11 @@ public struct QueueRequest: ProtoMessage {
     controlSlots: UInt32 = 0,
     retiring: Bool = false,
     controlElsewhere: QueueControlUse? = nil,
-    listsWorkers: Bool = false
+    listsWorkers: Bool = false,
+    cancellation: UInt64 = 0,
+    listsUploads: Bool = false,
+    uploads: [UInt64] = [],
+    stoppingHandlers: UInt32 = 0
   ) {
     _storage = Storage(
       kind: kind,
@@ -1674,7 +1715,11 @@ public struct QueueRequest: ProtoMessage {
       controlSlots: controlSlots,
       retiring: retiring,
       controlElsewhere: controlElsewhere,
-      listsWorkers: listsWorkers
+      listsWorkers: listsWorkers,
+      cancellation: cancellation,
+      listsUploads: listsUploads,
+      uploads: uploads,
+      stoppingHandlers: stoppingHandlers
     )
   }
 
@@ -1745,6 +1790,10 @@ public struct QueueRequest: ProtoMessage {
     @usableFromInline var retiring: Bool
     @usableFromInline var controlElsewhere: QueueControlUse?
     @usableFromInline var listsWorkers: Bool
+    @usableFromInline var cancellation: UInt64
+    @usableFromInline var listsUploads: Bool
+    @usableFromInline var uploads: [UInt64]
+    @usableFromInline var stoppingHandlers: UInt32
 
     @inline(__always) init(
       kind: QueueRequestKind,
@@ -1800,7 +1849,11 @@ public struct QueueRequest: ProtoMessage {
       controlSlots: UInt32,
       retiring: Bool,
       controlElsewhere: QueueControlUse?,
-      listsWorkers: Bool
+      listsWorkers: Bool,
+      cancellation: UInt64,
+      listsUploads: Bool,
+      uploads: [UInt64],
+      stoppingHandlers: UInt32
     ) {
       self.kind = kind
       self.queue = queue
@@ -1856,6 +1909,10 @@ public struct QueueRequest: ProtoMessage {
       self.retiring = retiring
       self.controlElsewhere = controlElsewhere
       self.listsWorkers = listsWorkers
+      self.cancellation = cancellation
+      self.listsUploads = listsUploads
+      self.uploads = uploads
+      self.stoppingHandlers = stoppingHandlers
     }
 
     @inline(never) func copy() -> Storage {
@@ -1913,7 +1970,11 @@ public struct QueueRequest: ProtoMessage {
         controlSlots: controlSlots,
         retiring: retiring,
         controlElsewhere: controlElsewhere,
-        listsWorkers: listsWorkers
+        listsWorkers: listsWorkers,
+        cancellation: cancellation,
+        listsUploads: listsUploads,
+        uploads: uploads,
+        stoppingHandlers: stoppingHandlers
       )
     }
 
@@ -1972,6 +2033,10 @@ public struct QueueRequest: ProtoMessage {
       if a.retiring != b.retiring { return false }
       if a.controlElsewhere != b.controlElsewhere { return false }
       if a.listsWorkers != b.listsWorkers { return false }
+      if a.cancellation != b.cancellation { return false }
+      if a.listsUploads != b.listsUploads { return false }
+      if a.uploads != b.uploads { return false }
+      if a.stoppingHandlers != b.stoppingHandlers { return false }
       return true
     }
 
@@ -2051,6 +2116,14 @@ public struct QueueRequest: ProtoMessage {
           try r.merge(into: &value)
           controlElsewhere = value
         case 448: listsWorkers = try r.bool()
+        case 457: cancellation = try r.fixed64()
+        case 464: listsUploads = try r.bool()
+        case 473: uploads.append(try r.fixed64())
+        case 474:
+          var values: [UInt64] = []
+          try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+          uploads += values
+        case 480: stoppingHandlers = try r.uint32()
         default: try r.skip(_tag)
         }
       }
@@ -2114,6 +2187,12 @@ public struct QueueRequest: ProtoMessage {
       if retiring { n &+= 2 &+ WireSize.bool(retiring) }
       if let value = controlElsewhere { n &+= 2 &+ WireSize.message(value) }
       if listsWorkers { n &+= 2 &+ WireSize.bool(listsWorkers) }
+      if cancellation != 0 { n &+= 2 &+ WireSize.fixed64(cancellation) }
+      if listsUploads { n &+= 2 &+ WireSize.bool(listsUploads) }
+      if !uploads.isEmpty {
+        n &+= 2 &+ WireSize.delimited(WireSize.packed(uploads) { WireSize.fixed64($0) })
+      }
+      if stoppingHandlers != 0 { n &+= 2 &+ WireSize.uint32(stoppingHandlers) }
       return n
     }
 
@@ -2334,6 +2413,23 @@ public struct QueueRequest: ProtoMessage {
       if listsWorkers {
         w.tag(448)
         w.bool(listsWorkers)
+      }
+      if cancellation != 0 {
+        w.tag(457)
+        w.fixed64(cancellation)
+      }
+      if listsUploads {
+        w.tag(464)
+        w.bool(listsUploads)
+      }
+      if !uploads.isEmpty {
+        w.tag(474)
+        w.length(WireSize.packed(uploads) { WireSize.fixed64($0) })
+        for value in uploads { w.fixed64(value) }
+      }
+      if stoppingHandlers != 0 {
+        w.tag(480)
+        w.uint32(stoppingHandlers)
       }
     }
   }

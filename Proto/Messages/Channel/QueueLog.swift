@@ -186,6 +186,15 @@ public struct QueueTerms: ProtoMessage {
   /// `history`, field 6. Only in a lane, which has none of the fields above: the history of its
   /// fences.
   public var history: UInt64 = 0
+  /// `paused_until_unix_ms`, field 7. The skill's limits. The times are rounded up. Version 0.4.0
+  /// ignores these fields. the end of the latest pause that a handler has asked for.
+  public var pausedUntilUnixMs: Int64 = 0
+  /// `pause_ms`, field 8. Its length, which bounds it if the clock is wrong.
+  public var pauseMs: UInt32 = 0
+  /// `last_start_unix_ms`, field 9. The latest start under a rate.
+  public var lastStartUnixMs: Int64 = 0
+  /// `lingering`, field 10. Under `max_running`: the cancelled handlers that may still run.
+  public var lingering: UInt32 = 0
   /// `needs_scrub`, field 15. The log may still have entries of an erased call.
   public var needsScrub: Bool = false
 
@@ -199,6 +208,10 @@ public struct QueueTerms: ProtoMessage {
     rivals: [QueueRival] = [],
     formerRivals: [[UInt8]] = [],
     history: UInt64 = 0,
+    pausedUntilUnixMs: Int64 = 0,
+    pauseMs: UInt32 = 0,
+    lastStartUnixMs: Int64 = 0,
+    lingering: UInt32 = 0,
     needsScrub: Bool = false
   ) {
     self.listing = listing
@@ -207,6 +220,10 @@ public struct QueueTerms: ProtoMessage {
     self.rivals = rivals
     self.formerRivals = formerRivals
     self.history = history
+    self.pausedUntilUnixMs = pausedUntilUnixMs
+    self.pauseMs = pauseMs
+    self.lastStartUnixMs = lastStartUnixMs
+    self.lingering = lingering
     self.needsScrub = needsScrub
   }
 
@@ -225,6 +242,10 @@ public struct QueueTerms: ProtoMessage {
         rivals.append(value)
       case 42: formerRivals.append(try r.bytes())
       case 49: history = try r.fixed64()
+      case 56: pausedUntilUnixMs = try r.int64()
+      case 64: pauseMs = try r.uint32()
+      case 72: lastStartUnixMs = try r.int64()
+      case 80: lingering = try r.uint32()
       case 120: needsScrub = try r.bool()
       default: try r.skip(_tag)
       }
@@ -239,6 +260,10 @@ public struct QueueTerms: ProtoMessage {
     for value in rivals { n &+= 1 &+ WireSize.message(value) }
     for value in formerRivals { n &+= 1 &+ WireSize.bytes(value) }
     if history != 0 { n &+= 1 &+ WireSize.fixed64(history) }
+    if pausedUntilUnixMs != 0 { n &+= 1 &+ WireSize.int64(pausedUntilUnixMs) }
+    if pauseMs != 0 { n &+= 1 &+ WireSize.uint32(pauseMs) }
+    if lastStartUnixMs != 0 { n &+= 1 &+ WireSize.int64(lastStartUnixMs) }
+    if lingering != 0 { n &+= 1 &+ WireSize.uint32(lingering) }
     if needsScrub { n &+= 1 &+ WireSize.bool(needsScrub) }
     return n
   }
@@ -267,6 +292,22 @@ public struct QueueTerms: ProtoMessage {
     if history != 0 {
       w.tag(49)
       w.fixed64(history)
+    }
+    if pausedUntilUnixMs != 0 {
+      w.tag(56)
+      w.int64(pausedUntilUnixMs)
+    }
+    if pauseMs != 0 {
+      w.tag(64)
+      w.uint32(pauseMs)
+    }
+    if lastStartUnixMs != 0 {
+      w.tag(72)
+      w.int64(lastStartUnixMs)
+    }
+    if lingering != 0 {
+      w.tag(80)
+      w.uint32(lingering)
     }
     if needsScrub {
       w.tag(120)
@@ -943,6 +984,22 @@ public struct QueueCall: ProtoMessage {
       yield &_storage.draftPieces
     }
   }
+  /// `receipts`, field 83. Repeated requests. Version 0.4.0 ignores these fields.
+  @inlinable public var receipts: [QueueReceipt] {
+    get { _storage.receipts }
+    _modify {
+      _unshare()
+      yield &_storage.receipts
+    }
+  }
+  /// `expired`, field 84. The retention is over, so only the requests with a receipt find the call.
+  @inlinable public var expired: Bool {
+    get { _storage.expired }
+    _modify {
+      _unshare()
+      yield &_storage.expired
+    }
+  }
 
   public init() { self.init(id: []) }
   public init(
@@ -1006,7 +1063,9 @@ public struct QueueCall: ProtoMessage {
     resumePieces: UInt32 = 0,
     inheritedOutputs: UInt32 = 0,
     rolePieces: UInt32 = 0,
-    draftPieces: UInt32 = 0
+    draftPieces: UInt32 = 0,
+    receipts: [QueueReceipt] = [],
+    expired: Bool = false
   ) {
     _storage = Storage(
       id: id,
@@ -1069,7 +1128,9 @@ public struct QueueCall: ProtoMessage {
       resumePieces: resumePieces,
       inheritedOutputs: inheritedOutputs,
       rolePieces: rolePieces,
-      draftPieces: draftPieces
+      draftPieces: draftPieces,
+      receipts: receipts,
+      expired: expired
     )
   }
 
@@ -1147,6 +1208,8 @@ public struct QueueCall: ProtoMessage {
     @usableFromInline var inheritedOutputs: UInt32
     @usableFromInline var rolePieces: UInt32
     @usableFromInline var draftPieces: UInt32
+    @usableFromInline var receipts: [QueueReceipt]
+    @usableFromInline var expired: Bool
 
     @inline(__always) init(
       id: [UInt8],
@@ -1209,7 +1272,9 @@ public struct QueueCall: ProtoMessage {
       resumePieces: UInt32,
       inheritedOutputs: UInt32,
       rolePieces: UInt32,
-      draftPieces: UInt32
+      draftPieces: UInt32,
+      receipts: [QueueReceipt],
+      expired: Bool
     ) {
       self.id = id
       self.state = state
@@ -1272,6 +1337,8 @@ public struct QueueCall: ProtoMessage {
       self.inheritedOutputs = inheritedOutputs
       self.rolePieces = rolePieces
       self.draftPieces = draftPieces
+      self.receipts = receipts
+      self.expired = expired
     }
 
     @inline(never) func copy() -> Storage {
@@ -1336,7 +1403,9 @@ public struct QueueCall: ProtoMessage {
         resumePieces: resumePieces,
         inheritedOutputs: inheritedOutputs,
         rolePieces: rolePieces,
-        draftPieces: draftPieces
+        draftPieces: draftPieces,
+        receipts: receipts,
+        expired: expired
       )
     }
 
@@ -1402,6 +1471,8 @@ public struct QueueCall: ProtoMessage {
       if a.inheritedOutputs != b.inheritedOutputs { return false }
       if a.rolePieces != b.rolePieces { return false }
       if a.draftPieces != b.draftPieces { return false }
+      if a.receipts != b.receipts { return false }
+      if a.expired != b.expired { return false }
       return true
     }
 
@@ -1469,6 +1540,11 @@ public struct QueueCall: ProtoMessage {
         case 576: inheritedOutputs = try r.uint32()
         case 584: rolePieces = try r.uint32()
         case 592: draftPieces = try r.uint32()
+        case 666:
+          var value = QueueReceipt()
+          try r.merge(into: &value)
+          receipts.append(value)
+        case 672: expired = try r.bool()
         default: try r.skip(_tag)
         }
       }
@@ -1537,6 +1613,8 @@ public struct QueueCall: ProtoMessage {
       if inheritedOutputs != 0 { n &+= 2 &+ WireSize.uint32(inheritedOutputs) }
       if rolePieces != 0 { n &+= 2 &+ WireSize.uint32(rolePieces) }
       if draftPieces != 0 { n &+= 2 &+ WireSize.uint32(draftPieces) }
+      for value in receipts { n &+= 2 &+ WireSize.message(value) }
+      if expired { n &+= 2 &+ WireSize.bool(expired) }
       return n
     }
 
@@ -1785,6 +1863,14 @@ public struct QueueCall: ProtoMessage {
         w.tag(592)
         w.uint32(draftPieces)
       }
+      for value in receipts {
+        w.tag(666)
+        w.message(value)
+      }
+      if expired {
+        w.tag(672)
+        w.bool(expired)
+      }
     }
   }
 }
@@ -1820,6 +1906,75 @@ public struct QueueCallState: ProtoEnum {
     case 6: "STATE_DEAD"
     case 7: "STATE_ROUTE"
     default: nil
+    }
+  }
+}
+
+/// `posthouse.queue.v1.Receipt`. A request that has taken effect on a keyed call, and that its
+/// caller may repeat.
+public struct QueueReceipt: ProtoMessage {
+  /// `tag`, field 1.
+  public var tag: UInt64 = 0
+  /// `until_unix_ms`, field 2. The caller repeats it no later.
+  public var untilUnixMs: Int64 = 0
+  /// `code`, field 3. Another call has taken the id, and the request's own has ended with this
+  /// error.
+  public var code: String = ""
+  /// `incomplete`, field 4. The request is a submission that has failed before its last piece.
+  public var incomplete: Bool = false
+
+  public static var fullName: String { "posthouse.queue.v1.Receipt" }
+
+  public init() {}
+  public init(
+    tag: UInt64 = 0,
+    untilUnixMs: Int64 = 0,
+    code: String = "",
+    incomplete: Bool = false
+  ) {
+    self.tag = tag
+    self.untilUnixMs = untilUnixMs
+    self.code = code
+    self.incomplete = incomplete
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 9: tag = try r.fixed64()
+      case 16: untilUnixMs = try r.int64()
+      case 26: code = try r.string()
+      case 32: incomplete = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if tag != 0 { n &+= 1 &+ WireSize.fixed64(tag) }
+    if untilUnixMs != 0 { n &+= 1 &+ WireSize.int64(untilUnixMs) }
+    if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
+    if incomplete { n &+= 1 &+ WireSize.bool(incomplete) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if tag != 0 {
+      w.tag(9)
+      w.fixed64(tag)
+    }
+    if untilUnixMs != 0 {
+      w.tag(16)
+      w.int64(untilUnixMs)
+    }
+    if !code.isEmpty {
+      w.tag(26)
+      w.string(code)
+    }
+    if incomplete {
+      w.tag(32)
+      w.bool(incomplete)
     }
   }
 }

@@ -112,6 +112,8 @@ public struct QueueStoredCall: ProtoMessage {
   public var savedCost: UInt64 = 0
   /// `draft_cost`, field 23.
   public var draftCost: UInt64 = 0
+  /// `finished_tags`, field 24. The requests that their callers will not repeat.
+  public var finishedTags: [UInt64] = []
 
   public static var fullName: String { "posthouse.queue.v1.StoredCall" }
 
@@ -129,7 +131,8 @@ public struct QueueStoredCall: ProtoMessage {
     saved: [UInt64] = [],
     draft: [UInt64] = [],
     savedCost: UInt64 = 0,
-    draftCost: UInt64 = 0
+    draftCost: UInt64 = 0,
+    finishedTags: [UInt64] = []
   ) {
     self.row = row
     self.place = place
@@ -144,6 +147,7 @@ public struct QueueStoredCall: ProtoMessage {
     self.draft = draft
     self.savedCost = savedCost
     self.draftCost = draftCost
+    self.finishedTags = finishedTags
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -189,6 +193,11 @@ public struct QueueStoredCall: ProtoMessage {
         draft += values
       case 176: savedCost = try r.uint64()
       case 184: draftCost = try r.uint64()
+      case 193: finishedTags.append(try r.fixed64())
+      case 194:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
+        finishedTags += values
       default: try r.skip(_tag)
       }
     }
@@ -221,6 +230,9 @@ public struct QueueStoredCall: ProtoMessage {
     }
     if savedCost != 0 { n &+= 2 &+ WireSize.uint64(savedCost) }
     if draftCost != 0 { n &+= 2 &+ WireSize.uint64(draftCost) }
+    if !finishedTags.isEmpty {
+      n &+= 2 &+ WireSize.delimited(WireSize.packed(finishedTags) { WireSize.fixed64($0) })
+    }
     return n
   }
 
@@ -282,6 +294,11 @@ public struct QueueStoredCall: ProtoMessage {
     if draftCost != 0 {
       w.tag(184)
       w.uint64(draftCost)
+    }
+    if !finishedTags.isEmpty {
+      w.tag(194)
+      w.length(WireSize.packed(finishedTags) { WireSize.fixed64($0) })
+      for value in finishedTags { w.fixed64(value) }
     }
   }
 }

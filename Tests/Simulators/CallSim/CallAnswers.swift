@@ -67,6 +67,11 @@ final class CallAnswers: @unchecked Sendable {
       }
     case .failed(let error):
       ledger.note(call, "refuses the answer \(answer) with \(error.code)", at: agent.time)
+      if error.code != "timeout", call.choices.isKeyed,
+        call.journal.hasAccepted(answer, to: target.state)
+      {
+        return ledger.violate("an answer of \(call) has taken effect, and fails with \(error.code)")
+      }
       // If the question is in truth open, its call never ends, which the simulators notice.
       if error.code == "question_closed" || error.code == "not_found" {
         return ledger.excused.count("an answer fails with \(error.code): it may be late")

@@ -111,6 +111,11 @@ package struct CallChoices {
     if hasEvents || hasRivalAnswers { isKeyed = true }
   }
 
+  package mutating func join(group: UInt64) {
+    affinity = group
+    isGrouped = true
+  }
+
   /// Ends the program's interest in the call after this time, whatever the queue does.
   package mutating func limitWaits(to limit: Interval) {
     timeout = min(timeout, limit)

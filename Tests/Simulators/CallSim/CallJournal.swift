@@ -72,6 +72,11 @@ struct CallJournal {
       ? nil : finding
   }
 
+  /// Whether the answer has taken effect, and no restore can have undone that.
+  func hasAccepted(_ answer: String, to state: Int) -> Bool {
+    states[state].winner?.answer == answer && durableBefore == .distantFuture
+  }
+
   /// Fills in the progress of a handler that starts.
   mutating func resume(
     _ progress: inout SimProgress, from resumption: Resumption, at now: Instant,

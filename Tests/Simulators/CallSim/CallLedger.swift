@@ -29,6 +29,8 @@ package final class CallLedger {
   /// Returns the time that the next handler of a call needs.
   package var workTime: (SimCall) -> Interval = { $0.work }
   var heads: HeadReader
+  /// The queue's keys that a restore has lost. A caller goes on using them until it finds the restored queue.
+  package var lostKeys: Set<UInt64> = []
   /// All workers that have attached, the newest last.
   var addressees: [Addressee] = []
   private var calls: [SimCall] = []
@@ -73,6 +75,7 @@ package final class CallLedger {
       violate("\(call) has two ids")
     }
     byID[submit.id] = call
+    if lostKeys.contains(submit.keyID) { call.mayBeLost = true }
     return head
   }
 
@@ -80,10 +83,13 @@ package final class CallLedger {
   package func noteChange(of call: SimCall, isRetry: Bool, at now: Instant) {
     note(call, isRetry ? "is retried" : "is purged", at: now)
     if isRetry {
+      if call.isCancellationConfirmed, call.submissions == 1, !call.mayBeRolledBack {
+        violate("an operator retries \(call) after its confirmed cancellation")
+      }
       call.wasRetried = true
       call.resultAt = nil
     } else {
-      call.mayBeLost = true
+      call.wasPurged = true
       call.cancelledAt = call.cancelledAt ?? now
     }
   }
@@ -367,7 +373,10 @@ package final class CallLedger {
       case .failed where status.code == "invalid_request": outcomes.contains(.refusal)
       default: call.result == nil && isExcused(error: status.code, of: call, at: now)
       }
-    if !isTrue, !isExcused("a call has another status", by: excuses.newStart(of: call, at: now)) {
+    let loss = status.state == .unknown ? excuses.loss(of: call, at: now) : nil
+    if !isTrue,
+      !isExcused("a call has another status", by: loss ?? excuses.newStart(of: call, at: now))
+    {
       violate("\(call) has the wrong status: \(status.detail)")
     }
   }

@@ -75,7 +75,10 @@ package struct Excuses {
     case "disk_full": Cause.fullDisk.when(disksMayFill)
     case "not_found": removal(of: call, at: now)
     case "key_reused": call.choices.isStrict ? newStart(of: call, at: now) : nil
-    case "conflict": rivalUpload(of: call)
+    case "conflict":
+      rivalUpload(of: call)
+        ?? Cause.refusal.when(
+          call.submissions > 1 && call.returned.contains { $0.outcome == .refusal })
     case "call_lost":
       loss(of: call, at: now) ?? rivalUpload(of: call) ?? lapse(of: call) ?? lossInLane(of: call)
     default: nil
@@ -90,7 +93,7 @@ package struct Excuses {
 
   /// Why a new call may have taken the call's id. A key starts a new call after a failure or a refusal.
   func replacement(of call: SimCall, at now: Instant) -> Cause? {
-    if let cause = removal(of: call, at: now) { return cause }
+    if let cause = oblivion(of: call, at: now) { return cause }
     guard call.submissions > 1 else { return nil }
     if let cause = cancellation(of: call) ?? overdue(call, at: now) ?? death(of: call) {
       return cause
@@ -111,9 +114,17 @@ package struct Excuses {
     removal(of: call, at: now) ?? Cause.powerCut.when(call.mayBeUnsynced)
   }
 
+  /// Why a submission may find no trace of the call. The SDK's own repetitions find it, whatever `keep` is, and after a purge.
+  private func oblivion(of call: SimCall, at now: Instant) -> Cause? {
+    call.submissions > 1
+      ? removal(of: call, at: now)
+      : Cause.restore.when(call.mayBeLost)
+        ?? passing(call.deadline + .seconds(Limits.queueGraceSeconds), .retention, at: now)
+  }
+
   /// Why the queue may no longer have a call that was on its disk.
   private func removal(of call: SimCall, at now: Instant) -> Cause? {
-    if call.mayBeLost { return .loss }
+    if call.mayBeLost || call.wasPurged { return .loss }
     guard call.choices.isKeyed else {
       return passing(call.deadline + .seconds(Limits.queueGraceSeconds), .retention, at: now)
     }
@@ -188,7 +199,7 @@ package struct Excuses {
   /// Why a worker may get an attempt again that it has ended by a result or a question. It refuses that attempt.
   private func replay(of call: SimCall, at now: Instant) -> Cause? {
     guard call.returnedAt != nil || call.freeRetries > 0 else { return nil }
-    return Cause.restore.when(call.mayBeRolledBack) ?? removal(of: call, at: now)
+    return Cause.restore.when(call.mayBeRolledBack) ?? oblivion(of: call, at: now)
   }
 
   /// A submission replaces an incomplete one with its key, even if it is the late request of a dead process.

@@ -25,16 +25,18 @@ package struct Release: CustomStringConvertible {
   package var config = QueueConfig(keepSeconds: 3_600)
   package var leaseMilliseconds: UInt64
   package var isLeaseDefault = false
-  package private(set) var slots: Int
+  package var slots: Int
   package private(set) var controlSlots: Int = 0
   package var grace = Interval.milliseconds(200)
   /// The pause of its retry policy; 0: it has none.
-  private(set) var retryMilliseconds: UInt64 = 0
+  package var retryMilliseconds: UInt64 = 0
   package var attemptTimeout: Interval?
   /// Its own checks refuse each call whose number has this divisor.
   private var refusedDivisor: Int?
   /// Every handler raises an error at once.
   package var isBroken = false
+  /// The errors of a broken release are retryable.
+  package var retriesErrors: Bool = false
   /// Only the options of the skill's record count here.
   private var record = ServeOptions()
 

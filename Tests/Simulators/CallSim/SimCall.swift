@@ -64,8 +64,9 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   /// A power cut may have taken its latest steps, or the whole call.
   var mayLoseUnsyncedSteps = false
   var mayBeUnsynced = false
-  /// An operator has retried the call.
+  /// An operator has retried the call, or has deleted it.
   var wasRetried = false
+  var wasPurged: Bool = false
 
   init(_ number: Int, _ choices: CallChoices, request: [[UInt8]], at now: Instant) {
     self.number = number

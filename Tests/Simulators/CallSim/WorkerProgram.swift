@@ -45,6 +45,8 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   /// The process has crashed, or has stopped after its drain.
   package private(set) var hasExited = false
   package private(set) var hasCrashed = false
+  /// The handlers fail as those of a broken release do.
+  package var hasBrokenDown: Bool = false
   /// The worker has asked for addressed calls only.
   package private(set) var isRetiring: Bool = false
   /// The handlers that have lost their leases, and have yet to end: in ordinary slots, and in control slots.
@@ -60,6 +62,7 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   private var handlers: [Handler] = []
   /// By lease: the earlier attempts that do not count, as the wire has shown them.
   private var uncounted: [UInt64: UInt32] = [:]
+  private var pace: HandlerPace = HandlerPace()
   private var mix: OptionMix { ledger.mix }
   private var now: Instant { agent.time }
 
@@ -164,6 +167,10 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
     if handlers.count(where: { $0.facts.isControl == isControl }) >= slots {
       ledger.violate("a worker runs more handlers than it has slots")
     }
+    if !isControl, !call.hasEnteredLane, let violation = pace.noteStart(handler.claim.tag, at: now)
+    {
+      ledger.violate(violation)
+    }
     handler.isRunning = true
     handler.readyAt = release.isBroken ? now : now + ledger.workTime(call)
     handlers.append(handler)
@@ -202,7 +209,9 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
       return finish(
         handler, .refusal, .refuse(Piece(failure: handler.mark, code: "invalid_request")))
     }
-    if release.isBroken { return raise(in: handler, isRetryable: false) }
+    if release.isBroken || hasBrokenDown {
+      return raise(in: handler, isRetryable: release.retriesErrors)
+    }
     if call.isErratic, call.starts.count <= 4, mix.random.oneIn(10) {
       return mix.random.oneIn(2)
         ? raise(in: handler, isRetryable: release.retryMilliseconds > 0) : retry(handler)
@@ -333,6 +342,7 @@ extension WorkerProgram: WireObserver {
   }
 
   func observe(_ response: QueueResponse) {
+    pace.observe(response)
     guard response.kind == .lease else { return }
     uncounted[response.tag] = response.uncounted
     if response.milliseconds == 0 { ledger.violate("\(self) gets a call after its deadline") }

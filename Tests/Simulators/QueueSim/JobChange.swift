@@ -54,7 +54,7 @@ final class JobChange {
   func receive(_ row: QueueCall, after before: QueueCall, by cause: Kind?, at now: Now) -> Bool {
     if selects(row) { possible.insert(row.id) } else { certain.remove(row.id) }
     guard let cause else {
-      if kind == .purge, row.state == .gone, selects(before) {
+      if kind == .purge, row.isDeleted, selects(before) {
         expiredCount += 1
         noteChange(row.id, now)
       }
@@ -86,7 +86,7 @@ extension JobChange.Kind {
     let isRetained = before.untilUnixMs > now.wall.nanoseconds / 1_000_000
     if before.isFailedJob, row.state == .waiting, row.submission == before.submission {
       self = .retry
-    } else if before.isFailedJob, row.state == .gone, isRetained {
+    } else if before.isFailedJob, row.isDeleted, isRetained {
       self = .purge
     } else if before.state == .waiting, row.reason.hasPrefix("an operator has purged") {
       self = .purge
@@ -98,4 +98,6 @@ extension JobChange.Kind {
 
 extension QueueCall {
   var isFailedJob: Bool { state == .dead || retainsRequest }
+  /// At most the repetitions of earlier requests find the call.
+  fileprivate var isDeleted: Bool { state == .gone || erased || expired }
 }

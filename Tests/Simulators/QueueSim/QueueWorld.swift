@@ -11,7 +11,7 @@ import Seeded
 /// floods, and the clock steps. There a `ScheduleAudit` also checks liveness and fairness.
 ///
 /// Calls and the two releases of workers have the options of the seed's `OptionMix`.
-/// The last episode is `Deployments`, one of `LoadEpisodes`, or an `IdleWorld`.
+/// Then follow `Deployments`, one of `LoadEpisodes` or an `IdleWorld`, and last one of `LawEpisodes`.
 package final class QueueWorld {
   package struct Outcome {
     package var calls = 0
@@ -48,7 +48,6 @@ package final class QueueWorld {
   private var log = SimLog()
   /// The storm may restore it.
   private var backup: (log: SimLog, time: Instant)?
-  private var hasRestored = false
   /// The mean number of steps between a backup and its restore.
   private var stepsPerRestore = 1_500
   private var admin = SimOperator()
@@ -121,6 +120,10 @@ package final class QueueWorld {
     } else if outcome.violation == nil {
       IdleWorld(mix, setup: setup, trace: trace).run(addingTo: &outcome)
     }
+    episode("laws", attempts: 5) { world in
+      var laws = LawEpisodes(world)
+      laws.run()
+    }
     outcome.marks = setup.marks
     return outcome
   }
@@ -150,7 +153,6 @@ package final class QueueWorld {
     setWorkTimes(slowOneIn: 12, upTo: 3_000)
     let guest = ledger.releases.allSatisfy(\.config.callers.isEmpty) ? "acme" : "globex"
     run(calls: 30, workers: workers, tenants: ["acme", "acme", guest])
-    if let violation = audit.unfairTurn { violate(violation) }
   }
 
   /// A worker renews a long job's lease at an owner that is cut off, while the new owner has a free worker.
@@ -215,10 +217,7 @@ package final class QueueWorld {
       if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
         let open = callers.flatMap(\.program.openCalls)
-        let isUploading = open.allSatisfy { owners.last!.limits.rows[$0.id]?.state == .uploading }
-        let suffix =
-          isUploading && hasRestored ? ", as a restore has left their uploads incomplete" : ""
-        violate("\(open) are open after three calm minutes\(suffix)")
+        violate("\(open) are open after three calm minutes")
       }
     }
   }
@@ -242,7 +241,7 @@ package final class QueueWorld {
     network.advanceProcesses()
     for worker in workers { review(worker) }
     if ticks {
-      audit?.checkLiveness(at: now)
+      audit?.checkLiveness(at: now) { StateAudit.status(of: $0, in: owners[0].engine, at: now) }
       for worker in workers { audit?.checkAttempts(at: worker) }
     }
     if let violation = audit?.violation { violate(violation) }
@@ -377,8 +376,9 @@ package final class QueueWorld {
     guard let (stored, time) = backup.take() else { return backup = (log.copy(), now.monotonic) }
     ledger.allowRollback(to: time)
     log = stored
-    hasRestored = true
-    failOver()
+    let keys = Set(owners.last!.limits.config.keys.map(\.id))
+    failOver(isRestore: true)
+    ledger.lostKeys.formUnion(keys.subtracting(owners.last!.limits.config.keys.map(\.id)))
   }
 
   private func disturbProduction() {
@@ -404,7 +404,8 @@ package final class QueueWorld {
   }
 
   /// A new owner reads what is committed, and any prefix of what is not.
-  func failOver() {
+  func failOver(isRestore: Bool = false) {
+    let former = isRestore ? nil : owners.last?.limits
     if let old = owners.last {
       old.depose(keeping: random.below(old.uncommitted.count + 1))
       if sparesFormerOwners { for caller in callers { caller.process.breakLinks() } }
@@ -412,6 +413,7 @@ package final class QueueWorld {
       failovers += 1
     }
     owners.append(SimOwner(log, setup, at: now, &random))
+    if let former { owners.last?.limits.inherit(from: former, logEnd: log.sequences.upperBound) }
     owners.last?.checksSleep = random.oneIn(2)
   }
 

@@ -15,8 +15,6 @@ final class ScheduleAudit {
     /// The other tenants that got a slot since its tenant did, and the same for the callers of its tenant.
     var tenantsAhead: Set<String> = []
     var callersAhead: Set<UInt64> = []
-    /// It has waited while a worker may have been held back, which the text of a violation says.
-    var hasMetFailingWorker = false
 
     init(number: Int) { self.number = number }
 
@@ -32,8 +30,6 @@ final class ScheduleAudit {
   /// Every process that has run.
   var workers: [UInt64: SimWorker] = [:]
   private(set) var violation: String?
-  /// A violation after which the episode can go on, and so still show the others.
-  private(set) var unfairTurn: String?
   private var open: [[UInt8]: OpenCall] = [:]
   private var lastNumber = 0
   private var holders: [[UInt8]: [SimWorker]] = [:]
@@ -84,8 +80,10 @@ final class ScheduleAudit {
   }
 
   private func checkRoute(of row: QueueCall, to worker: SimWorker) {
+    // A retry leaves its worker after one failure, and other calls after three.
+    let previous = holders[row.id]?.dropLast().last
     if let last = routes[row.affinity], last !== worker, last.wasAlwaysHealthy,
-      isEligible(last, for: row), failures[last.id, default: 0] < 3
+      isEligible(last, for: row), failures[last.id, default: 0] < (last === previous ? 1 : 3)
     {
       violation = "an affinity key leaves a healthy worker with \(ledger.call(row.id))"
     }
@@ -148,9 +146,7 @@ final class ScheduleAudit {
   private func checkTurns(after granted: QueueCall, at worker: SimWorker) {
     // The slots of a retiring worker are of no use to calls without its address.
     let isContested: Bool = granted.address == 0 || !worker.program.isRetiring
-    let hasFailingWorker = workers.values.contains(where: mayBeHeldBack)
     for call in open.values {
-      if hasFailingWorker { call.hasMetFailingWorker = true }
       guard limits.config.admits(call.row.tenant) else {
         call.tenantsAhead = []
         call.callersAhead = []
@@ -186,17 +182,13 @@ final class ScheduleAudit {
         call.tenantsAhead.insert(granted.tenant)
       }
     } else if !ledger.excused.allows("\(finding): a tight deadline", if: call.hasTightDeadline) {
-      let text = "\(finding) while \(ledger.call(call.row.id)) waits"
-      if call.hasMetFailingWorker {
-        unfairTurn = unfairTurn ?? "\(text) beside a failing worker"
-      } else {
-        violation = text
-      }
+      violation = "\(finding) while \(ledger.call(call.row.id)) waits"
     }
   }
 
-  /// While one healthy worker has a free slot, no call that may run there waits longer than one lease.
-  func checkLiveness(at now: Now) {
+  /// While one healthy worker has a free slot, no call that may run there waits longer than one lease. `reason`: the
+  /// queue's own account of why a call is not running.
+  func checkLiveness(at now: Now, reason: ([UInt8]) -> String) {
     time = now.monotonic
     let leased = open.values.map(\.row).filter { $0.state == .leased }
     let lingering = workers.values.filter { !$0.hasEnded }.reduce(0) {
@@ -216,7 +208,7 @@ final class ScheduleAudit {
       call.passedOverAt = fitting.isEmpty ? nil : call.passedOverAt ?? time
       let finding = "waits for a whole lease beside a free slot"
       if time - (call.neglectedAt ?? time) > lease {
-        violation = "\(ledger.call(call.row.id)) \(finding)"
+        violation = "\(ledger.call(call.row.id)) \(finding): \(reason(call.row.id))"
       } else if !isNeglected, time - (call.passedOverAt ?? time) > lease {
         call.passedOverAt = time
         let cause = isLimited ? "a limit of the skill" : "the worker may be held back"

@@ -22,6 +22,7 @@ final class SimOwner {
   private var reads: [LogRead] = []
   private var stalledUntil = Instant.zero
   private var violation: String?
+  private var auditedSteps: Int = 0
 
   init(
     _ log: SimLog, of name: QueueName = QueueWorld.name, _ setup: QueueSetup, at now: Now,
@@ -144,7 +145,12 @@ final class SimOwner {
     let before = TurnGauges(of: engine)
     body(engine)
     violate(setup.checkTurn(kind, from: before, to: TurnGauges(of: engine)))
+    limits.logEnd = engine.uncommitted.upperBound
     audits.review(engine.effects, at: now)
+    // A check takes time in proportion to the rows, so a long backlog is checked less often.
+    guard engine.isLoaded, engine.steps - auditedSteps > limits.rows.count / 8 else { return }
+    auditedSteps = engine.steps
+    violate(StateAudit(of: engine, rows: limits.rows).violation)
   }
 
   private func violate(_ text: String?) { violation = violation ?? text }

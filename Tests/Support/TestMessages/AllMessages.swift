@@ -424,6 +424,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   QueuePageKeys.self,
   QueuePageState.self,
   QueuePiece.self,
+  QueueReceipt.self,
   QueueRequest.self,
   QueueResponse.self,
   QueueRival.self,

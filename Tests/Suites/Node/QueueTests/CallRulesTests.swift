@@ -64,6 +64,7 @@ import Testing
     worker.hasFreeSlot = false
     worker.isHeldBack = true
     worker.isWarmingUp = true
+    worker.hasTooManySuspects = true
     var queue = QueueCondition()
     queue.isPaused = true
     queue.isThrottled = true
@@ -91,6 +92,7 @@ import Testing
         }
       ),
       (.noSlot, { worker.hasFreeSlot = true }),
+      (.isolated, { worker.hasTooManySuspects = false }),
       (.setAside, { worker.isHeldBack = false }),
       (.warmingUp, { worker.isWarmingUp = false }),
     ]
@@ -99,7 +101,7 @@ import Testing
       remove()
     }
     #expect(StartRule.obstacle(to: call, on: terms, worker, under: queue) == nil)
-    #expect(remedies.map(\.0) + [.late] == Obstacle.allCases)
+    #expect(remedies.map(\.0) == Obstacle.allCases.filter { $0 < .late })
   }
 
   @Test("Only another tenant of the same cluster needs an entry in `callers`")

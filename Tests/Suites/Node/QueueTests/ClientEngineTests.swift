@@ -23,6 +23,15 @@ struct WorkerEngineTests {
     engine.events.compactMap { if case .lease(let lease) = $0 { lease.tag } else { nil } }
   }
 
+  @Test("returns the leases that arrive faster than the skill's rate")
+  mutating func rate() {
+    engine.receive(
+      QueueResponse(kind: .config, config: QueueConfig(rate: 1), revision: 5), at: start)
+    grant(1)
+    grant(2)
+    #expect(started == [1] && engine.channel.outbox.last?.kind == .release)
+  }
+
   @Test("repeats its listing and its last rank on a new stream")
   mutating func rank() {
     engine.listing = [1]

@@ -12,8 +12,8 @@ import Testing
     rig.log.contains { $0.sequence >= rig.trimmed && $0.bytes.firstRange(of: Self.secret) != nil }
   }
 
-  private func erase(_ rig: inout Rig, by client: UInt64 = 1) -> Bool {
-    rig.send(client, QueueRequest(kind: .erase, id: Rig.id(1), tag: 9))
+  private func erase(_ rig: inout Rig, by client: UInt64 = 1, tag: UInt64 = 9) -> Bool {
+    rig.send(client, QueueRequest(kind: .erase, id: Rig.id(1), tag: tag))
     return rig.sent[client]?.last?.stage == .cancelled
   }
 
@@ -37,7 +37,7 @@ import Testing
     if state == "cancelled" { rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(1))) }
     rig.pass(milliseconds: 3_000)
     #expect(logHasSecret(rig))
-    #expect([erase(&rig), erase(&rig)] == [true, false])
+    #expect([erase(&rig), erase(&rig), erase(&rig, tag: 10)] == [true, true, false])
     if state == "running" { #expect(rig.endings(2) == ["cancelled"]) }
     let selection = try CallSelection(AdminCallFilter(id: Text.hex(Rig.id(1)), limit: 9))
     #expect(rig.engine.calls(selection, at: rig.now).isEmpty)

@@ -38,6 +38,21 @@ struct LimitTests {
     #expect(load.rig.holders == [10, 11])
   }
 
+  @Test mutating func aCancelledHandlerCountsThroughAFailoverAndAtAStoppingWorker() throws {
+    load.config.maxRunning = 1
+    load.addWorker(10)
+    load.submit(2)
+    load.rig.send(1, QueueRequest(kind: .cancel, id: LoadRig.id(0)))
+    try load.rig.failOver()
+    for id in UInt64(11)...12 { load.addWorker(id) }
+    load.rig.renewing[11] = 0
+    load.rig.renewals[11] = QueueRequest(kind: .renew, stoppingHandlers: 1)
+    load.rig.pass(milliseconds: 8_000)
+    #expect(load.rig.holders == [10])
+    load.drain(11)
+    #expect(load.rig.holders == [10, 12])
+  }
+
   @Test mutating func aNestedCallThatTheLimitBlocksForEverFails() {
     load.config.maxRunning = 1
     load.addWorker(10) { _ in .init(milliseconds: 60_000) }
@@ -55,6 +70,33 @@ struct LimitTests {
     #expect(load.obstacles() == ["throttled"])
     load.pass(milliseconds: 4_000)
     #expect(load.starts.map(\.time) == [2_000, 2_500, 3_000, 3_000])
+  }
+
+  @Test(arguments: [false, true]) mutating func aHandlersPauseOutlastsAFailover(resumes: Bool)
+    throws
+  {
+    load.addWorker(10)
+    load.rig.send(10, QueueRequest(kind: .throttle, milliseconds: 5_000))
+    load.submit()
+    if resumes { load.drain(10) }
+    if resumes { load.change(.resume) }
+    try load.rig.failOver()
+    load.addWorker(11)
+    load.pass(milliseconds: 6_000)
+    #expect(load.starts.map(\.time) == [resumes ? 0 : 6_000])
+  }
+
+  @Test(arguments: [false, true]) mutating func aRateOutlastsAFailoverAndNewTerms(failsOver: Bool)
+    throws
+  {
+    load.config.rate = 0.2
+    load.addWorker(10)
+    load.submit(2)
+    load.pass(milliseconds: 1_000)
+    if failsOver { try load.rig.failOver() } else { load.config.rate = 0.25 }
+    load.addWorker(11)
+    load.pass(milliseconds: 6_000)
+    #expect(load.starts.map(\.time) == [0, failsOver ? 6_000 : 4_000])
   }
 
   @Test mutating func aPauseOutlastsAFailoverAndNewTerms() throws {

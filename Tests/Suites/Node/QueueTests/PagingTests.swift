@@ -67,11 +67,12 @@ import Testing
     #expect(queue.run().sorted() == Array(0..<300))
   }
 
-  @Test("of groups behind delayed jobs stays paged beside a free worker")
+  @Test("of groups behind delayed jobs stays paged beside a free worker while memory is short")
   mutating func blockedGroups() {
     var sizes = PagingSizes.small
     sizes.fillingCalls = 32
     queue = BacklogRig(sizes)
+    queue.rig.engine.memory = .short
     queue.submit(600) {
       $1.join(group: $0 / 2)
       if $0 % 2 == 0 { $1.delayMs = 60_000 }

@@ -151,6 +151,7 @@ struct PartialResultTests {
   @Test("counts their bytes until its retention ends")
   mutating func retention() {
     stop(by: .cancel)
+    rig.send(1, QueueRequest(kind: .finish, id: Rig.id(1), tag: 5))
     rig.pass(milliseconds: 59_000)
     #expect(rig.engine.facts(at: rig.now).bytes > 40_000)
     rig.pass(milliseconds: 3_000)

@@ -321,6 +321,7 @@ struct AttemptRulesTests {
     var rig = Rig()
     rig.upload(0, isLast: true)
     rig.answer()
+    rig.send(1, QueueRequest(kind: .finish, id: Rig.id(1), tag: 5))
     for id: UInt64 in 1...2 { rig.engine.detach(id, at: rig.now) }
     rig.renewing = [:]
     rig.settle()

@@ -50,6 +50,18 @@ struct SavedStateTests {
     send([(.unspecified, 10), (.state, 20), (.question, 30)], bytes: bytes)
   }
 
+  @Test("accepts the repetition of an answer after a later answer, and after the call's end")
+  mutating func repeatedAnswer() {
+    park()
+    #expect(reply() == "")
+    send([(.state, 21), (.question, 31)])
+    #expect(reply(to: 31, tag: 51) == "" && reply() == "")
+    rig.answer()
+    rig.send(3, QueueRequest(kind: .finish, id: Rig.id(1), tag: 5))
+    rig.pass(milliseconds: 130_000)
+    #expect(reply() == "" && reply(tag: 52) == "not_found")
+  }
+
   /// Returns the error code, or an empty text.
   private mutating func reply(to question: UInt8 = 30, tag: UInt64 = 50, from client: UInt64 = 3)
     -> String?
