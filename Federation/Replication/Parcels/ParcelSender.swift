@@ -3,7 +3,10 @@ import Base
 /// Sends parcels to one follower. Shares take equal turns, and within a share its lines do. A line's parcels go in order.
 struct ParcelSender: Sendable {
   enum Share: Hashable {
+    /// A tenant's writes. Everything else in their slots waits for them.
     case tenant(TenantID)
+    /// The values that a tenant sends ahead. In one share with its writes, many clients would leave those almost no turns.
+    case valuesAhead(of: TenantID)
     /// The writes of a slot without a loaded channel, such as those of accounts.
     case slot(UInt16)
     /// The replicas that catch up. `isUrgent`: requests wait for them.

@@ -43,7 +43,7 @@ struct ValuesAhead: Sendable {
   mutating func add(_ value: ValueAhead, to parcels: inout ParcelSender) {
     guard bytes < Limits.aheadMostBytes else { return }
     let line = ParcelSender.Line(
-      share: .tenant(value.tenant), slot: value.slot, client: value.client)
+      share: .valuesAhead(of: value.tenant), slot: value.slot, client: value.client)
     values[value.token] = (value.data, parcels.add(value.data[...], to: line))
     bytes += value.data.count
   }

@@ -238,6 +238,20 @@ private final class SlowWorld {
     #expect(world.commit(500, to: 1) < quick)
   }
 
+  @Test("A backlog that makes no writer wait is soon gone, however many clients send values ahead")
+  func backlogBesideValues() {
+    let world = SlowWorld(30_000_000, 250_000)
+    for client: UInt64 in 1...24 {
+      let data = [UInt8](repeating: 200, count: 250_000)
+      world.leader.sendAhead(
+        ValueAhead(token: client, data: data, slot: 1, tenant: TenantID(2), client: client))
+    }
+    world.write(150_000, to: 1)
+    #expect(world.leader.laggingSlots(at: world.now).isEmpty)
+    world.followers[0].isUp = false
+    #expect(world.commit(500, to: 1) < .seconds(3))
+  }
+
   @Test("A follower that has fallen silent sets no pace") func silentFollower() {
     let world = SlowWorld(30_000_000, 100_000)
     world.followers[1].isUp = false
