@@ -28,7 +28,10 @@ extension OperatedNode {
     guard readiness.isServing, readiness.withheld == nil, let cluster else { return false }
     let map: RingMap = cluster.map.value
     let channel: ChannelID? = ChannelName(stored: name).map(map.regions.id(of:))
-    let slot: UInt16 = channel.map { map.slot(of: $0) } ?? map.slot(of: TenantID(org: name))
+    let tenant = TenantID(org: name)
+    // As the data plane finds the slot. The map's own rule differs in a ring with fewer slots.
+    let slot: UInt16 =
+      channel?.slot ?? map.regions.accountSlot(of: tenant, hashed: SlotSpace.slot(of: tenant.value))
     return map.canCommit(to: slot, among: cluster.heardNodes)
   }
 }

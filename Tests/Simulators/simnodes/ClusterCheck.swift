@@ -7,6 +7,7 @@ import Grpc
 import Report
 import TestKit
 
+@testable import NodeCore
 @testable import Relay
 
 /// Runs `posthouse check` at a node that is up, and compares its verdict with the real state.
@@ -96,11 +97,19 @@ struct ClusterCheck {
     _ claim: String, at node: SimulatedNode? = nil, _ holds: ([CheckLine]) -> Bool
   ) -> [CheckLine] {
     var last: [CheckLine]?
-    let isRight = poll(.seconds(20), every: .milliseconds(500)) {
-      last = lines(at: node)
-      return last.map(holds) == true
+    func holdsWithin(_ limit: Interval) -> Bool {
+      poll(limit, every: .milliseconds(500)) {
+        last = lines(at: node)
+        return last.map(holds) == true
+      }
     }
-    if isRight { return last! }
+    if holdsWithin(.seconds(20)) { return last! }
+    let awaitsReload = last?.contains { $0.check == "reload" } == true
+    if world.excuses("check lags: a failed reload is repeated after a pause", if: awaitsReload),
+      holdsWithin(NodeLimits.certificateRetryPause)
+    {
+      return last!
+    }
     let problems = last?.filter { $0.grade != .ok }.map { "\($0.check): \($0.text)" }
     world.fail("check never \(claim); it says \(problems ?? ["nothing"])")
   }

@@ -77,6 +77,7 @@ final class MachineFaults {
     sleep(.milliseconds(500))
     if poll(.seconds(3), { node.host.map { $0.store.writeProblem() == nil } == true }) { return }
     world.note("operator", "restart \(node.name), which has exited or still fails to write")
+    world.receiveFailedDisk(of: node)
     node.kill()
     node.start()
   }

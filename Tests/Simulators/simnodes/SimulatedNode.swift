@@ -322,7 +322,7 @@ final class SimulatedNode: @unchecked Sendable {
     hasLostDisk = true
     hasDamage = false
     isDiskNew = true
-    world.receiveLostDisk(of: self)
+    world.receiveFailedDisk(of: self)
     do {
       try FileManager.default.removeItem(atPath: data)
       if replacement == .empty { return }

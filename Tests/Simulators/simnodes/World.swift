@@ -378,8 +378,8 @@ final class World: @unchecked Sendable {
     note("world", "revision \(map.revision) has the owners \(owners.joined())")
   }
 
-  func receiveLostDisk(of node: SimulatedNode) {
-    unmarked.receiveLostDisk(of: node.id, in: newestMap, nodes: nodes)
+  func receiveFailedDisk(of node: SimulatedNode) {
+    unmarked.receiveFailedDisk(of: node.id, in: newestMap, nodes: nodes)
   }
 
   private func checkElections(in map: RingMap) {
