@@ -2,6 +2,7 @@
 
 import itertools
 import uuid
+from unittest import mock
 
 import posthouse
 import pydantic
@@ -191,7 +192,131 @@ async def incomplete_runs(s):
         s.case.same("a retry starts an incomplete run again", found, ["1", "3" if history else "1"])
 
 
+async def releases(s):
+    from langgraph.checkpoint.memory import InMemorySaver
+    from langgraph.func import entrypoint, task
+    from langgraph.graph import START, MessagesState, StateGraph
+    from langgraph.prebuilt import ToolNode
+    from langgraph.types import Send, interrupt
+
+    def refund(_):
+        s.effects.append("refund")
+        return {"messages": [("ai", "Refunded")]}
+
+    def approve(state):
+        return interrupt("Refund?") and refund(state)
+
+    def start(name="look", tools=()):
+        calls = [{"name": one.name, "args": {}, "id": one.name} for one in tools]
+        look = {"messages": [{"role": "ai", "content": "Found", "tool_calls": calls}]}
+        return StateGraph(MessagesState).add_node(name, lambda _: look).add_edge(START, name)
+
+    def after_look(name, node=approve, tools=()):
+        return start(tools=tools).add_node(name, node).add_edge("look", name)
+
+    def joined(name):
+        graph = after_look("ask", lambda _: interrupt("Go on?") and {}).add_node(name, refund)
+        return graph.add_edge(["look", "ask"], name)
+
+    def sent(name):
+        return start().add_node(name, approve).add_conditional_edges("look", lambda state: Send(name, state))
+
+    def functional(name, saver):
+        def flow(request):
+            return interrupt("Refund?") and refund(request) and "Refunded"
+
+        flow.__name__ = name
+        return entrypoint(checkpointer=saver)(flow)
+
+    async def approve_after_release(make, old, new):
+        await s.deploy(lambda tools: make(old, tools))
+        s.release = lambda tools: make(new, tools), {}
+        return [await s.talk("Hi"), s.effects]
+
+    def booking(name, tools):
+        return after_look(name, ToolNode(tools), tools).add_node(refund).add_edge(name, "refund")
+
+    _serve_booking(s)
+    for saver in (None, InMemorySaver()):
+        for title, make in {
+            "node": lambda name, _, saver=saver: after_look(name).compile(saver),
+            "node of a subgraph": lambda name, _, saver=saver: _graph(after_look(name).compile(), saver=saver),
+            "node after a breakpoint": lambda name, _, saver=saver: after_look(name, refund).compile(
+                saver, interrupt_before=[name]
+            ),
+            "node after a join": lambda name, _, saver=saver: joined(name).compile(saver),
+            "receiver of a Send": lambda name, _, saver=saver: sent(name).compile(saver),
+            "node of tools": lambda name, tools, saver=saver: booking(name, tools).compile(saver),
+            "entry point": lambda name, _, saver=saver: functional(name, saver),
+        }.items():
+            found = await approve_after_release(make, "pay", "pay")
+            s.case.same(f"an unchanged {title} is resumed", found, ["Refunded", ["refund"]])
+            s.case.same(
+                f"a renamed {title} fails the call", await approve_after_release(make, "a", "b"), ["RunLost", []]
+            )
+    found = await approve_after_release(
+        lambda name, _: start(name).add_node(approve).add_edge(name, "approve").compile(), "a", "b"
+    )
+    s.case.same("a finished node may be renamed", found, ["Refunded", ["refund"]])
+
+    unused, used = after_look("a").compile(), after_look("b").compile()
+
+    async def either(state):
+        return await unused.ainvoke(state) if not state["messages"] else await used.ainvoke(state)
+
+    found = await approve_after_release(lambda *_: _graph(either), "", "")
+    s.case.same("a node may choose among subgraphs", found, ["Refunded", ["refund"]])
+
+    def hidden(name, _):
+        graphs = [after_look(name).compile()]
+
+        async def node(state):
+            return await graphs[0].ainvoke(state)
+
+        return _graph(node)
+
+    def with_task(name, _):
+        async def flow(request):
+            await task(name=name)(refund)(request)
+            return interrupt("Done?")
+
+        return entrypoint()(flow)
+
+    s.case.same("a renamed node of a hidden subgraph", await approve_after_release(hidden, "a", "b"), ["RunLost", []])
+    s.case.same("a renamed task runs once", (await approve_after_release(with_task, "a", "b"))[1], ["refund"])
+    saver = InMemorySaver()
+    await s.deploy(lambda _: after_look("a").compile(saver), history=True)
+    s.release = lambda _: after_look("b").compile(saver), {"history": True}
+    found = [await s.talk("Hi", group="one") for _ in range(2)]
+    s.case.same("a conversation goes on after its lost turn", found, ["RunLost", "Refunded"])
+
+
+async def traced_approvals(s):
+    from opentelemetry import trace
+
+    spans = []
+
+    def start_span(*_):
+        spans.append(mock.Mock(trace.Span, get_span_context=lambda: trace.SpanContext(1, 1, False)))
+        return spans[-1]
+
+    _serve_booking(s)
+    await s.deploy(s.framework.agent)
+    with mock.patch.object(trace, "get_tracer", lambda _: mock.Mock(start_span=start_span)):
+        result = await s.talk(s.model.script(calls=[("book", {})], answer="Done").prompt)
+    found = [result, len(s.asked), len(spans) > 4, [one.set_status.call_args for one in spans if one.set_status.called]]
+    s.case.same("a question that climbs is no error in a span", found, ["Done", 1, True, []])
+
+
 RESUMPTIONS = {
-    "langchain": [tool_nodes, caught_interrupts, own_questions, saved_sessions, incomplete_runs],
+    "langchain": [
+        tool_nodes,
+        caught_interrupts,
+        own_questions,
+        saved_sessions,
+        incomplete_runs,
+        releases,
+        traced_approvals,
+    ],
     "pydantic_ai": [approved_arguments],
 }

@@ -16,6 +16,7 @@ from .._toolkit.served_run import OpenQuestion, RunInterrupted, RunLost, digest
 from .._toolkit.tool_jobs import ToolJobs
 from .call_saver import CallSaver
 from .interrupts import breakpoint_question, breakpoints, read_interrupt, resume_value
+from .releases import pending_steps, steps_of
 from .results import GraphPass, run_graph, unbound
 from .task_watch import TaskWatch
 from .tools import CHECKPOINTER, JOB_INTERRUPT, RUN_ID
@@ -41,6 +42,7 @@ class ThreadRun:
     - ``interrupts``: by id, the ``form``, the ``questions`` and the ``digest`` of those at the last pause.
     - ``breakpoints``: the ids of the questions about breakpoints.
     - ``delivered``: by id, the ``value`` and the ``digest`` of the interrupts that the graph may have resumed.
+    - ``steps``: those of the graph's release that has run last.
     - ``fork``: the checkpoint from which a run starts again.
     - ``lost``: the reason why no attempt may continue the run.
     """
@@ -72,6 +74,7 @@ class ThreadRun:
         state = await self._state()
         is_own_thread = self._saved["thread"] == self._run.record.id
         if state.created_at and (is_own_thread or state.metadata.get(RUN_ID) == self._run.record.id):
+            await self._check_release(state)
             self.was_finished = not state.tasks and self._run.call.attempt > 1
             outcome = await self._resume(state)
         elif "interrupts" in self._saved:
@@ -85,6 +88,18 @@ class ThreadRun:
         if outcome.is_paused:
             await self._pause(outcome)
         return outcome
+
+    async def _check_release(self, state: StateSnapshot) -> None:
+        graph = unbound(self._graph)
+        steps = steps_of(graph)
+        if removed := set(self._saved.get("steps", ())) - steps:
+            saver = self._settings.get(CHECKPOINTER) or graph.checkpointer
+            if missing := removed & await pending_steps(state, saver):
+                raise RunLost(f"its next step is {min(missing)}, which this release of the graph does not have")
+        # The functional API has no channel for each step, and a run of version 0.4.0 has no `steps`.
+        if self._saved.get("interrupts") and not state.interrupts:
+            raise RunLost("this release of the graph does not have the step that has asked")
+        self._saved["steps"] = sorted(steps)
 
     async def discard(self) -> None:
         """Makes the call's next ``ThreadRun`` start again, on the thread as it was before this run."""
@@ -121,6 +136,7 @@ class ThreadRun:
         return outcome
 
     async def _begin(self, state: StateSnapshot, request: Value, is_chat: bool) -> GraphPass:
+        self._saved["steps"] = sorted(steps_of(unbound(self._graph)))
         self._saved["base"] = self._fork or state.config["configurable"].get("checkpoint_id")
         if is_chat and state.tasks and isinstance(state.values, dict) and not self._fork:
             request = {"messages": await self._missing_results(state) + request["messages"]}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from ..._calls.calls import CallOptions, Calls
 from ..._calls.payload import Value
-from ...question import Question
+from ...question import Ask, Question
 from .results import Shown
 from .served_run import OpenQuestion, RunPaused, ServedRun, digest
 from .sessions import ToolSessions
@@ -114,7 +114,7 @@ class ToolJobs:
             shown = await caller.send(arguments, self._options(caller, key), sessions, key in record.asking_jobs)
         except _Asked as asked:
             record.asking_jobs[key] = caller.tool.skill.name
-            self.run.add_questions([asked.question])
+            self.run.add_questions([asked.open])
             raise RunPaused from None
         except ToolCallError as error:
             if getattr(error.__cause__, "code", "") in ("timeout", "too_large"):
@@ -179,6 +179,9 @@ class ToolJobs:
         await asyncio.gather(*map(self._cancel, self._open.keys() | self.run.record.asking_jobs.keys()))
 
 
-class _Asked(Exception):
+class _Asked(Ask):
+    """An ``Ask``, so that the span of the tool's call shows no error."""
+
     def __init__(self, question: OpenQuestion) -> None:
-        self.question = question
+        super().__init__(question["value"])
+        self.open = question
