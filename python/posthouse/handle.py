@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
+from typing import overload
 
 from . import _arguments
 from ._backend import frames
@@ -187,7 +188,8 @@ class CallHandle:
         Raises:
             CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
-            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed.
+            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed or of
+                another call (``bad_request``).
         """
         return self._events("" if after is None else _arguments.text(after, "after"), wait, results.loader(result_type))
 
@@ -384,15 +386,37 @@ class BlockingCallHandle:
         """
         yield from iterate_blocking(self._handle.stream(wait, result_type=result_type, on_question=on_question))
 
+    @overload
     def events(
         self, after: str | None = None, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
-    ) -> Iterator[Part[Result] | Restart | Question]:
+    ) -> Iterator[Part[Result] | Restart | Question]: ...
+
+    @overload
+    def events(
+        self,
+        after: str | None = None,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        heartbeat: float | None,
+    ) -> Iterator[Part[Result] | Restart | Question | None]: ...
+
+    def events(
+        self,
+        after: str | None = None,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        heartbeat: float | None = None,
+    ) -> Iterator[Part[Result] | Restart | Question | None]:
         """Reads the call's result from a cursor, with its questions. It goes on when another attempt takes over.
 
         Args:
             after: The ``cursor`` of the last part that the program has. None reads from the beginning.
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
+            heartbeat: Seconds of silence after which the iterator yields None. A web server can then write to its
+                client, so that no proxy closes the response and a client that has left is noticed.
 
         Returns:
             Each ``Part``, a ``Restart`` if the parts so far were replaced, and each ``Question`` that is open.
@@ -400,9 +424,11 @@ class BlockingCallHandle:
         Raises:
             CallError: The handler has raised, the call is a dead letter, or a payload does not fit its type.
             TransportError: The wait or the call's deadline has passed (``timeout``).
-            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed.
+            PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed or of
+                another call (``bad_request``).
         """
-        return iterate_blocking(self._handle.events(after, wait, result_type=result_type))
+        seconds = _arguments.interval(heartbeat, "heartbeat")
+        return iterate_blocking(self._handle.events(after, wait, result_type=result_type), seconds)
 
     def question(self, wait: float | None = None) -> Question | None:
         """Waits until the call asks a question, or ends.

@@ -68,6 +68,38 @@ def _environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("POSTHOUSE_")}
 
 
+def _repeated(option: str, values: str | Sequence[str]) -> list[str]:
+    return [word for value in ([values] if isinstance(values, str) else values) for word in (option, value)]
+
+
+class Partner:
+    """Another organisation at a test's relay. ``Relay.partner`` makes one.
+
+    Attributes:
+        tenant: The tenant's name.
+    """
+
+    def __init__(self, relay: Relay, tenant: str) -> None:
+        self.tenant = tenant
+        self._relay = relay
+
+    def credential(self, name: str, serves: str | Sequence[str] = (), options: Sequence[str] = ()) -> str:
+        """Makes a credential of the partner, as ``Relay.credential`` does for the relay's own tenant.
+
+        Args:
+            name: The agent's name, or a prefix and ``*``.
+            serves: The skills that the agent may serve: names, or prefixes and ``*``.
+            options: Further words for ``posthouse credential create``.
+
+        Returns:
+            The credential's line.
+
+        Raises:
+            RuntimeError: The relay does not run, or the command has refused an argument.
+        """
+        return self._relay._credential(self.tenant, name, serves, options)
+
+
 class Relay:
     """A real node with one tenant, on free loopback ports, for the time of a ``with`` block.
 
@@ -179,18 +211,45 @@ class Relay:
         Raises:
             RuntimeError: The relay does not run, or the command has refused an argument.
         """
-        if self._process is None:
-            raise RuntimeError("the relay does not run: use it in a with statement")
-        root = os.path.join(self.directory, "tenant.root")
-        with self._making_root:
-            if not os.path.exists(root):
-                self._run("no root", "root", "create", self.tenant, "--out", root)
-        words = ["credential", "create", name, "--root", root, *options]
+        return self._credential(self.tenant, name, serves, options)
+
+    def _credential(self, tenant: str, name: str, serves: str | Sequence[str], options: Sequence[str]) -> str:
+        words = ["credential", "create", name, "--root", self._root(tenant), *options]
         if "--url" not in options:
             words += ["--url", self.api_url]
-        for skill in [serves] if isinstance(serves, str) else serves:
-            words += ["--serve", skill]
-        return PinnedCredential(self._run(f"no credential for {name}", *words))
+        return PinnedCredential(self._run(f"no credential for {name}", *words, *_repeated("--serve", serves)))
+
+    def _root(self, tenant: str) -> str:
+        """Returns the file of the tenant's root, which is made at its first use."""
+        if self._process is None:
+            raise RuntimeError("the relay does not run: use it in a with statement")
+        root = os.path.join(self.directory, "tenant.root" if tenant == self.tenant else f"partner-{tenant}.root")
+        with self._making_root:
+            if not os.path.exists(root):
+                self._run("no root", "root", "create", tenant, "--out", root)
+        return root
+
+    def partner(self, tenant: str, admits: str | Sequence[str]) -> Partner:
+        """Makes another tenant with a root of its own, whose skills the agents of this relay's tenant can call.
+
+        Args:
+            tenant: The partner's name.
+            admits: The partner's skills that they may call: names, or prefixes and ``*``.
+
+        Returns:
+            The partner, which makes the credentials of its agents.
+
+        Raises:
+            RuntimeError: The relay does not run, the tenant exists, or a command has refused an argument.
+        """
+        own = self._root(self.tenant)
+        self._run(f"no tenant {tenant}", "tenant", "create", tenant)
+        other = self._root(tenant)
+        own_fingerprint, fingerprint = (self._run("no root", "root", "show", one, "-o", "name") for one in (own, other))
+        admit = ["policy", "admit", f"{self.tenant}/*", "--fingerprint", own_fingerprint, *_repeated("--skill", admits)]
+        self._run(f"no policy of {tenant}", *admit, "--root", other)
+        self._run(f"no policy of {self.tenant}", "policy", "trust", tenant, fingerprint, "--root", own)
+        return Partner(self, tenant)
 
     def _first_line(self, process: subprocess.Popen[str]) -> str:
         lines: list[str] = []

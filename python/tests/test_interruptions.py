@@ -134,7 +134,7 @@ def test_a_forked_child_has_its_own_agents_or_a_clear_error(relay, tmp_path):
     lines = done.stdout.splitlines()
     assert lines[:1] == ["[1]"], f"a child that was forked before the first agent has agents: {done.stderr[-500:]}"
     later = eval(lines[1], {"__builtins__": {}}) if len(lines) > 1 else []
-    good = [seconds < 1 and "spawn" in text for seconds, text in later]
+    good = [seconds < 1 and "spawn" in text and "post_fork" in text for seconds, text in later]
     assert good == [True] * 4, f"each call of a child with its parent's agents names 'spawn' within 1 s: {later}"
 
 

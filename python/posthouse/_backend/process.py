@@ -33,11 +33,14 @@ def is_forked() -> bool:
 def check_fork() -> None:
     """Raises in a child of a process with agents. Before any lock is taken: its holder may not be in this process."""
     if _forked:
+        remedy = (
+            "open no agent before the fork: open it in the child, as in gunicorn's post_fork hook, "
+            "or use multiprocessing's 'spawn' start method"
+        )
         raise PosthouseError(
-            "runtime error: this process was forked from one with agents, and their threads are not in it "
-            "(use multiprocessing's 'spawn' start method)",
+            f"runtime error: this process was forked from one with agents, and their threads are not in it ({remedy})",
             "forked",
-            "use multiprocessing's 'spawn' start method",
+            remedy,
         )
 
 

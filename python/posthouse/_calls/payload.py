@@ -263,31 +263,36 @@ async def send_parts(
     encoder: json.JSONEncoder = RESULT,
 ) -> None:
     """Sends a stream of parts, and its end. An iterator that may block runs in a thread."""
-    loop = asyncio.get_running_loop()
-
-    async def send(part: Value) -> bool:
-        kind, data = encode(part, encoder)
-        await exchange.send(kind | FORM_STREAMED, data, False)
-        return not exchange.is_over
-
-    def drain(blocking: Iterator[Value]) -> None:
-        try:
-            for part in blocking:
-                if not asyncio.run_coroutine_threadsafe(send(part), loop).result():
-                    break
-        finally:
-            # The generator's cleanup may block, too.
-            if inspect.isgenerator(blocking):
-                blocking.close()
-
     if isinstance(parts, Iterator):
-        await run_in_thread(lambda: drain(parts))
+        await run_in_thread(lambda: send_blocking_parts(exchange, parts, encoder))
     else:
         try:
             await _send_async_parts(exchange, parts, encoder)
         finally:
             if inspect.isasyncgen(parts):
                 await parts.aclose()
+    await end_parts(exchange)
+
+
+def send_blocking_parts(exchange: Exchange, parts: Iterator[Value], encoder: json.JSONEncoder = RESULT) -> None:
+    """Runs in a thread. ``end_parts`` must follow."""
+
+    async def send(part: Value) -> bool:
+        kind, data = encode(part, encoder)
+        await exchange.send(kind | FORM_STREAMED, data, False)
+        return not exchange.is_over
+
+    try:
+        for part in parts:
+            if not asyncio.run_coroutine_threadsafe(send(part), exchange.loop).result():
+                break
+    finally:
+        # The generator's cleanup may block, too.
+        if inspect.isgenerator(parts):
+            parts.close()
+
+
+async def end_parts(exchange: Exchange) -> None:
     await exchange.send(FORM_STREAMED, b"", True)
 
 

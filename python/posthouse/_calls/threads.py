@@ -14,11 +14,14 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, TypeVar
 
 from .._backend import library
-from .._system.threads import result_of, start_thread
+from .._optional import imported
+from .._system.threads import ends_within, result_of, start_thread
+from .thread_pool import Ending, ThreadPool
 
 logger = logging.getLogger("posthouse")
 T = TypeVar("T")
 
+_pool = ThreadPool()
 _starting = threading.Lock()
 _background: asyncio.AbstractEventLoop | None = None
 
@@ -36,19 +39,44 @@ def in_thread(work: Callable[[], T], on_end: Callable[[], None] | None = None) -
         if on_end:
             on_end()
 
-    def run() -> None:
-        try:
-            resolve = functools.partial(outcome.set_result, work())
-        except BaseException as error:
-            # A future refuses StopIteration, and SystemExit would end the event loop.
-            is_plain = isinstance(error, Exception) and not isinstance(error, StopIteration)
-            resolve = functools.partial(outcome.set_exception, error if is_plain else RuntimeError(repr(error)))
+    def report(resolve: Callable[[], None]) -> None:
         # The loop may have been closed meanwhile.
         with contextlib.suppress(RuntimeError):
             loop.call_soon_threadsafe(finish, resolve)
 
-    start_thread(functools.partial(contextvars.copy_context().run, run), "posthouse call")
+    def run() -> Ending:
+        try:
+            result = _as_in_new_thread(work)
+        except BaseException as error:
+            # A future refuses StopIteration, and SystemExit would end the event loop.
+            is_plain = isinstance(error, Exception) and not isinstance(error, StopIteration)
+            fail = functools.partial(outcome.set_exception, error if is_plain else RuntimeError(repr(error)))
+            return Ending(functools.partial(report, fail), has_failed=True)
+        return Ending(functools.partial(report, functools.partial(outcome.set_result, result)))
+
+    _pool.run(functools.partial(contextvars.copy_context().run, run))
     return outcome
+
+
+def _as_in_new_thread(work: Callable[[], T]) -> T:
+    """Leaves the thread's next work neither a closed event loop nor a broken connection."""
+    has_failed = True
+    try:
+        result = work()
+        has_failed = False
+        return result
+    finally:
+        asyncio.set_event_loop(None)
+        _close_django_connections(is_thread_ending=has_failed)
+
+
+def _close_django_connections(is_thread_ending: bool) -> None:
+    """Django has a connection for each thread, and closes a broken one only at the end of a web request."""
+    if (conf := imported("django.conf")) and conf.settings.configured and (django := imported("django.db")):
+        for connection in django.connections.all():
+            if is_thread_ending or connection.errors_occurred:
+                with contextlib.suppress(django.Error):
+                    connection.close()
 
 
 async def run_callback(function: Callable[..., object], *arguments: object) -> object:
@@ -76,6 +104,14 @@ def _run_forever(made: concurrent.futures.Future[asyncio.AbstractEventLoop]) -> 
 
 def run_blocking(work: Coroutine[Any, Any, T]) -> T:
     """Runs the work in this process's event loop for blocking callers. Ctrl-C cancels it."""
+    outcome = _in_background(work)
+    try:
+        return result_of(outcome)
+    finally:
+        outcome.cancel()
+
+
+def _in_background(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
     global _background
     try:
         library.check_may_wait()
@@ -90,19 +126,28 @@ def run_blocking(work: Coroutine[Any, Any, T]) -> T:
     if asyncio._get_running_loop() is _background:
         work.close()
         raise RuntimeError("an async handler cannot use a blocking agent: make the handler a plain function")
-    outcome = asyncio.run_coroutine_threadsafe(work, _background)
-    try:
-        return result_of(outcome)
-    finally:
-        outcome.cancel()
+    return asyncio.run_coroutine_threadsafe(work, _background)
 
 
-def iterate_blocking(parts: AsyncIterator[Any]) -> Iterator[Any]:
-    """Yields the parts to a blocking program. Once it is dropped, asyncio closes ``parts`` in the loop that ran it."""
+def iterate_blocking(parts: AsyncIterator[Any], heartbeat: float = 0) -> Iterator[Any]:
+    """Yields the parts to a blocking program. Once it is dropped, asyncio closes ``parts`` in the loop that ran it.
+
+    With ``heartbeat`` it yields None after each silence of so many seconds."""
     end = object()
 
     async def take() -> object:
         return await anext(parts, end)
 
-    while (part := run_blocking(take())) is not end:
-        yield part
+    # Cancelling a read would end `parts`, so one read lasts through any number of heartbeats.
+    reading = None
+    try:
+        while True:
+            reading = _in_background(take())
+            while heartbeat and not ends_within(reading, heartbeat):
+                yield None
+            if (part := result_of(reading)) is end:
+                return
+            yield part
+    finally:
+        if reading:
+            reading.cancel()

@@ -21,7 +21,7 @@ from ..call import Call, Handler, RetryPolicy, running_call
 from ..call import current_lease as current_lease
 from ..errors import PosthouseError
 from . import handler_errors, questions, trace
-from .payload import PLAIN_TYPES, Reader, Value, decode, encode, send_parts
+from .payload import PLAIN_TYPES, Reader, Value, decode, encode, end_parts, send_blocking_parts, send_parts
 from .port import Event, Exchange, Port
 from .request_check import RequestCheck
 from .service import Service
@@ -39,6 +39,8 @@ SLOW_LOAD_SECONDS = 0.05
 MOST_SLOTS = 4_096
 
 DEFAULT_LEASE_MS = 10_000
+
+_PARTS_SENT = object()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -271,11 +273,10 @@ class Attempt:
                 handler_errors.report(self._lease, call, error, policy, is_refusal=not is_loaded)
 
     async def _run(self) -> None:
-        handler = self._worker.handler
         if self._worker.is_async:
-            result = handler(self._call)
-        else:
-            result = await self._in_thread(lambda: handler(self._call))
+            result = self._worker.handler(self._call)
+        elif (result := await self._in_thread(self._run_plain)) is _PARTS_SENT:
+            return await end_parts(self._lease)
         if type(result) is CoroutineType or inspect.isawaitable(result):
             result = await result
         service = self._call._service
@@ -288,6 +289,14 @@ class Attempt:
             form, data = encode(result)
             if not self._lease.try_send(form, data, True):
                 await self._lease.send(form, data, True)
+
+    def _run_plain(self) -> Value:
+        """An iterator is read in the handler's own thread, as it may use that thread's connection to a database."""
+        result = self._worker.handler(self._call)
+        if not isinstance(result, Iterator) or inspect.isawaitable(result) or self._call.is_cancelled:
+            return result
+        send_blocking_parts(self._lease, result)
+        return _PARTS_SENT
 
     def _in_thread(self, work: Callable[[], Value]) -> asyncio.Future[Value]:
         outcome = in_thread(work, self._end_thread)
