@@ -1,7 +1,6 @@
 import ClusterMessages
 import ControlPlane
 package import DataPlane
-import Digest
 import NodeCore
 
 // Any thread may ask these questions.
@@ -26,13 +25,7 @@ extension OperatedNode {
   /// Whether a write to a channel, a queue's log or a tenant can succeed through this node.
   package func canCommit(to name: String) -> Bool {
     guard readiness.isServing, readiness.withheld == nil, let cluster else { return false }
-    let map: RingMap = cluster.map.value
-    let channel: ChannelID? = ChannelName(stored: name).map(map.regions.id(of:))
-    let tenant = TenantID(org: name)
-    // As the data plane finds the slot. The map's own rule differs in a ring with fewer slots.
-    let slot: UInt16 =
-      channel?.slot ?? map.regions.accountSlot(of: tenant, hashed: SlotSpace.slot(of: tenant.value))
-    return map.canCommit(to: slot, among: cluster.heardNodes)
+    return cluster.map.value.canCommit(toName: name, among: cluster.heardNodes)
   }
 }
 

@@ -1,3 +1,4 @@
+import Digest
 package import NodeCore
 
 /// A node's judgement of itself as the entry node of agents (docs/internals/agents.md, "Faults beyond the node").
@@ -38,9 +39,14 @@ extension RingMap {
     return 4 * sample.count { hasQuorum(of: $0, among: heard) } >= sample.count
   }
 
-  /// Whether these nodes can commit a write to the slot without a failover.
-  package func canCommit(to slot: UInt16, among heard: Set<NodeID>) -> Bool {
-    heard.contains(owner(of: slot)) && hasQuorum(of: slot, among: heard)
+  /// Whether these nodes can commit a write to a channel, a queue's log or a tenant without a failover.
+  package func canCommit(toName name: String, among heard: Set<NodeID>) -> Bool {
+    let tenant = TenantID(org: name)
+    // As the data plane finds the slot. `slot(of:)` differs in a ring with fewer slots.
+    let slot: UInt16 =
+      ChannelName(stored: name).map(regions.id(of:))?.slot
+      ?? regions.accountSlot(of: tenant, hashed: SlotSpace.slot(of: tenant.value))
+    return heard.contains(owner(of: slot)) && hasQuorum(of: slot, among: heard)
   }
 
   private func hasQuorum(of slot: UInt16, among heard: Set<NodeID>) -> Bool {
