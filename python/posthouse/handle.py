@@ -172,15 +172,37 @@ class CallHandle:
                 self._learn(exchange)
                 yield load(part)
 
+    @overload
     def events(
         self, after: str | None = None, wait: float | None = None, *, result_type: TypeForm[Result] = UNTYPED
-    ) -> AsyncGenerator[Part[Result] | Restart | Question, None]:
+    ) -> AsyncGenerator[Part[Result] | Restart | Question, None]: ...
+
+    @overload
+    def events(
+        self,
+        after: str | None = None,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        heartbeat: float | None,
+    ) -> AsyncGenerator[Part[Result] | Restart | Question | None, None]: ...
+
+    def events(
+        self,
+        after: str | None = None,
+        wait: float | None = None,
+        *,
+        result_type: TypeForm[Result] = UNTYPED,
+        heartbeat: float | None = None,
+    ) -> AsyncGenerator[Part[Result] | Restart | Question | None, None]:
         """Reads the call's result from a cursor, with its questions. It goes on when another attempt takes over.
 
         Args:
             after: The ``cursor`` of the last part that the program has. None reads from the beginning.
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
+            heartbeat: Seconds of silence after which the iterator yields None. A web server can then write to its
+                client, so that no proxy closes the response and a client that has left is noticed.
 
         Returns:
             Each ``Part``, a ``Restart`` if the parts so far were replaced, and each ``Question`` that is open.
@@ -191,14 +213,15 @@ class CallHandle:
             PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed or of
                 another call (``bad_request``).
         """
-        return self._events("" if after is None else _arguments.text(after, "after"), wait, results.loader(result_type))
+        cursor = "" if after is None else _arguments.text(after, "after")
+        return self._events(cursor, wait, results.loader(result_type), _arguments.interval(heartbeat, "heartbeat"))
 
     async def _events(
-        self, after: str, wait: float | None, load: Callable[[Value], Result]
-    ) -> AsyncGenerator[Part[Result] | Restart | Question, None]:
+        self, after: str, wait: float | None, load: Callable[[Value], Result], heartbeat: float
+    ) -> AsyncGenerator[Part[Result] | Restart | Question | None, None]:
         async with self._following(frames.MODE_EVENTS, wait, after=after) as exchange:
             reader = Reader(exchange, has_events=True)
-            while (event := await reader.next()) is not END:
+            while (event := await (reader.next_within(heartbeat) if heartbeat else reader.next())) is not END:
                 self._learn(exchange)
                 yield Part(load(event.value), event.cursor) if isinstance(event, Part) else event
 
@@ -427,8 +450,7 @@ class BlockingCallHandle:
             PosthouseError: The call was ``cancelled`` or is ``not_found``, or the cursor is malformed or of
                 another call (``bad_request``).
         """
-        seconds = _arguments.interval(heartbeat, "heartbeat")
-        return iterate_blocking(self._handle.events(after, wait, result_type=result_type), seconds)
+        return iterate_blocking(self._handle.events(after, wait, result_type=result_type, heartbeat=heartbeat))
 
     def question(self, wait: float | None = None) -> Question | None:
         """Waits until the call asks a question, or ends.

@@ -210,6 +210,16 @@ class Reader:
             await self.change()
         return part
 
+    async def next_within(self, seconds: float) -> Value:
+        """The same as ``next``, but None if no part is complete after this time."""
+        try:
+            async with asyncio.timeout(seconds) as limit:
+                return await self.next()
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        return None
+
     async def gather(self) -> None:
         """Waits for all parts, and decodes none."""
         while self.poll(gathers=True) is PENDING:

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from .._backend import library
 from .._optional import imported
-from .._system.threads import ends_within, result_of, start_thread
+from .._system.threads import result_of, start_thread
 from .thread_pool import Ending, ThreadPool
 
 logger = logging.getLogger("posthouse")
@@ -104,14 +104,6 @@ def _run_forever(made: concurrent.futures.Future[asyncio.AbstractEventLoop]) -> 
 
 def run_blocking(work: Coroutine[Any, Any, T]) -> T:
     """Runs the work in this process's event loop for blocking callers. Ctrl-C cancels it."""
-    outcome = _in_background(work)
-    try:
-        return result_of(outcome)
-    finally:
-        outcome.cancel()
-
-
-def _in_background(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
     global _background
     try:
         library.check_may_wait()
@@ -126,28 +118,19 @@ def _in_background(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]
     if asyncio._get_running_loop() is _background:
         work.close()
         raise RuntimeError("an async handler cannot use a blocking agent: make the handler a plain function")
-    return asyncio.run_coroutine_threadsafe(work, _background)
+    outcome = asyncio.run_coroutine_threadsafe(work, _background)
+    try:
+        return result_of(outcome)
+    finally:
+        outcome.cancel()
 
 
-def iterate_blocking(parts: AsyncIterator[Any], heartbeat: float = 0) -> Iterator[Any]:
-    """Yields the parts to a blocking program. Once it is dropped, asyncio closes ``parts`` in the loop that ran it.
-
-    With ``heartbeat`` it yields None after each silence of so many seconds."""
+def iterate_blocking(parts: AsyncIterator[Any]) -> Iterator[Any]:
+    """Yields the parts to a blocking program. Once it is dropped, asyncio closes ``parts`` in the loop that ran it."""
     end = object()
 
     async def take() -> object:
         return await anext(parts, end)
 
-    # Cancelling a read would end `parts`, so one read lasts through any number of heartbeats.
-    reading = None
-    try:
-        while True:
-            reading = _in_background(take())
-            while heartbeat and not ends_within(reading, heartbeat):
-                yield None
-            if (part := result_of(reading)) is end:
-                return
-            yield part
-    finally:
-        if reading:
-            reading.cancel()
+    while (part := run_blocking(take())) is not end:
+        yield part

@@ -7,7 +7,6 @@ import contextlib
 import os
 import sys
 import threading
-import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -54,14 +53,6 @@ def result_of(outcome: concurrent.futures.Future[T]) -> T:
         with contextlib.suppress(TimeoutError):
             outcome.exception(POLL_SECONDS)
     return outcome.result()
-
-
-def ends_within(outcome: concurrent.futures.Future[T], seconds: float) -> bool:
-    """Waits as ``result_of`` does, but no longer than this."""
-    end = time.monotonic() + seconds
-    while not outcome.done() and (left := end - time.monotonic()) > 0:
-        concurrent.futures.wait([outcome], min(left, POLL_SECONDS or left))
-    return outcome.done()
 
 
 def after_fork(reset: Callable[[], None]) -> None:
