@@ -114,7 +114,8 @@ extension QueueEngine {
         expire(call, at: now)
       }
     }
-    return true
+    // A damaged page may have left its call in the table.
+    return !hasFailed
   }
 
   /// Pages in the front of a line. Returns false if its page has to be read first.
