@@ -93,4 +93,16 @@ extension QueueCallState {
 extension QueueCall {
   var keepsInput: Bool { state.isOpen || state == .dead || retainsRequest }
   var isDeleted: Bool { erased || expired }
+
+  /// Whether the row is a route, or the outcome of events. Any other row in a page or a checkpoint is damage.
+  var isPossible: Bool {
+    if id.count == MemoryLayout<UInt64>.size { return state == .route }
+    switch CallPhase(self) {
+    case .absent: return false
+    case .uploading, .waiting, .asking: return !isDeleted
+    case .running: return !isDeleted && attempts > 0
+    case .retryable, .ended: return true
+    case .remembered: return !keepsInput
+    }
+  }
 }

@@ -178,6 +178,8 @@ extension QueueEngine {
     if !call.isWhole(.input) || !call.isWhole(.saved) { dropRequest(of: call, at: now) }
     if !call.isWhole(.output) { dropPartialResult(of: call, at: now) }
     if call.isIntact { return }
+    // Only damage gives pieces to a route, or to a row of no known state.
+    if CallPhase(call.row) == .absent { return giveUp(unreadable(call.entry.sequence)) }
     let hasLostState: Bool = call.row.hasLostState || !call.isWhole(.saved)
     let reason =
       "\(hasLostState ? "the saved state" : "a part") of the call is missing from the queue's log"

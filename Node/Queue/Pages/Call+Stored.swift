@@ -40,7 +40,7 @@ extension Call {
 
   /// Returns nil if the message is malformed.
   convenience init?(_ stored: QueueStoredCall, number: Int) {
-    guard let row = stored.row, row.state != .gone, row.isWithinBounds,
+    guard let row = stored.row, row.isPossible, row.isWithinBounds,
       let place = LogPlace(stored.place)
     else {
       return nil

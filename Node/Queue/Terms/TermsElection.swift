@@ -88,7 +88,7 @@ struct TermsElection {
     let terms = Terms(config, listing: stored.listing)
     holding = terms
     if fault == .ranksForgotten { return stored.rank = 0 }
-    lastRank = stored.lastRank
+    lastRank = min(stored.lastRank, 1 << 62)
     expectedTicksLeft = Presence.absenceTicks
     for rival in stored.rivals {
       candidates[rival.digest] = Candidate(rival.digest, rank: rival.rank, isExpected: true)
