@@ -175,7 +175,7 @@ package final class CallLedger {
     of call: SimCall, _ facts: CallFacts, uncounted: UInt32, by worker: WorkerProgram,
     at now: Instant
   ) -> SimProgress {
-    let progress: SimProgress = resume(call, from: facts.resumption, at: now)
+    let progress: SimProgress = resume(call, from: facts.resumption, by: worker, at: now)
     let attempt = UInt32(facts.attempt + progress.questions)
     note(
       call,
@@ -208,8 +208,9 @@ package final class CallLedger {
     return progress
   }
 
-  private func resume(_ call: SimCall, from resumption: Resumption, at now: Instant) -> SimProgress
-  {
+  private func resume(
+    _ call: SimCall, from resumption: Resumption, by worker: WorkerProgram, at now: Instant
+  ) -> SimProgress {
     var progress: SimProgress = SimProgress()
     if let violation = call.journal.resume(&progress, from: resumption, at: now, &excused) {
       violate("\(call) \(violation)")
@@ -219,7 +220,10 @@ package final class CallLedger {
     let cause: Excuses.Cause? =
       !lost.isDurable ? .restore : call.hasMoved ? .lane : excuses.replacement(of: call, at: now)
     if !isExcused("a call starts without a confirmed state", by: cause) {
-      violate("\(call) starts without its confirmed state \(lost.state)")
+      violate(
+        worker.isFrozen
+          ? "a worker that thaws starts \(call) on an outdated lease"
+          : "\(call) starts without its confirmed state \(lost.state)")
     }
     return progress
   }
