@@ -3,7 +3,6 @@
 import asyncio
 import sys
 import threading
-import time
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -28,20 +27,23 @@ def test_a_thread_is_idle_before_its_work_is_reported():
     assert done.wait(SOON) and len(set(threads)) == 1
 
 
-def test_an_idle_thread_holds_nothing_and_ends():
+def test_an_idle_thread_holds_nothing():
     class Request:
         pass
 
-    pool = ThreadPool(idle_seconds=0.3)
-    threads = []
     request = Request()
     held = weakref.ref(request)
-    pool.run(lambda request=request: Ending(lambda: request and threads.append(threading.current_thread())))
+    ThreadPool(idle_seconds=2 * SOON).run(lambda request=request: Ending(lambda: request))
     del request
-    assert poll(SOON, lambda: threads and held() is None)
-    threads[0].join(SOON)
-    pool.run(lambda: Ending(lambda: threads.append(threading.current_thread())))
-    assert poll(SOON, lambda: len(threads) == 2) and not threads[0].is_alive()
+    assert poll(SOON, lambda: held() is None)
+
+
+def test_an_idle_thread_ends_and_gets_no_more_work():
+    pool = ThreadPool(idle_seconds=0.01)
+    threads = []
+    for count in (1, 2):
+        pool.run(lambda: Ending(lambda: threads.append(threading.current_thread())))
+        assert poll(SOON, lambda count=count: len(threads) == count and not threads[-1].is_alive())
 
 
 def test_plain_handlers_reuse_their_threads(skill, serving):
@@ -59,7 +61,7 @@ def test_a_handler_does_not_find_the_closed_loop_of_an_earlier_one(skill, servin
             loop = asyncio.get_event_loop()
         except RuntimeError:
             asyncio.set_event_loop(loop := asyncio.new_event_loop())
-        loop.run_until_complete(asyncio.sleep(0))
+        assert not loop.is_closed()
         loop.close()
 
     agent = serving(handler)
@@ -81,9 +83,13 @@ def test_a_failed_handler_leaves_no_transaction_to_the_next(skill, serving):
 
 
 def test_the_parts_of_a_plain_handler_are_made_in_its_thread(skill, serving):
+    # With eight idle threads, parts that were made apart from their handler would get another one.
+    together = threading.Barrier(8)
+
     def handler(call):
         thread = threading.current_thread()
-        return (time.sleep(0.01) or thread is threading.current_thread() for _ in range(2))
+        together.wait(SOON)
+        return (thread is threading.current_thread() for _ in range(2))
 
     agent = serving(handler)
     with ThreadPoolExecutor(8) as callers:
@@ -118,9 +124,7 @@ def test_heartbeats_fill_the_silences_and_lose_no_event(skill, serving):
     def handler(call):
         yield "first"
         may_go_on.wait(SOON)
-        for number in range(30):
-            time.sleep(0.01)
-            yield number
+        yield from range(30)
 
     job = serving(handler).submit(skill)
     events = job.events(wait=SOON, heartbeat=0.01)
