@@ -17,7 +17,7 @@
 extern "C" {
 #endif
 
-#define POSTHOUSE_VERSION 8
+#define POSTHOUSE_VERSION 9
 
 /// Returns the version of the library's interface. It must be at least POSTHOUSE_VERSION.
 int32_t posthouse_version(void);
@@ -238,6 +238,11 @@ enum posthouse_command {
   ///                                  is addressed to that worker. Since version 8.
   ///   19 user               text     The user for whom the agent calls, or empty. At most 512 bytes, without control
   ///                                  characters or U+FFFD. Since version 8.
+  ///   20 is_per_user        flag     The key, the group and the affinity key are the user's own. Since version 9.
+  ///   21 has_users_group    flag     With is_per_user: the program has made the group or the affinity key the user's own.
+  ///                                  Since version 9.
+  ///   22 is_child           flag     The call is a child of `parent`. The key, the user and is_per_user are those of the event
+  ///                                  CHILD. Since version 9.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.
@@ -282,6 +287,8 @@ enum posthouse_command {
   ///    5 allows_unverified  flag     An agent with a credential serves unverified callers too, unless SERVE forbids it.
   ///    6 checks             text     Describes the program's checks beside the input schema, such as a size limit. A refused
   ///                                  call is offered to a worker with another text. Since version 8.
+  ///    7 has_abort_hook     flag     The program gets a LEASE with abort_code for each call with a saved state that has not
+  ///                                  succeeded. Since version 9.
   POSTHOUSE_COMMAND_SUPERVISE = 8,
   /// Ends a lease with an error, whose message is the data (the caller gets 8 KiB). With is_refusal, or before
   /// posthouse_port_begin, it is a refusal, which is not stored as an idempotency key's result. Since version 7.
@@ -301,16 +308,20 @@ enum posthouse_command {
   ///    3 mode               mode     COLLECT, STREAM or EVENTS.
   ///    4 after              text     With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes
   ///                                  first if another attempt has replaced that result. Since version 8.
+  ///    5 user               text     The user whose own the key is, or empty. Since version 9.
+  ///    6 parent             handle   The lease whose child the call is, or 0. Since version 9.
   POSTHOUSE_COMMAND_FOLLOW = 11,
   /// Asks how far a call has come. STATUS answers. Since version 7.
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
+  ///    3 user               text     The user whose own the key is, or empty. Since version 9.
   POSTHOUSE_COMMAND_STATUS = 12,
   /// Cancels a call, unless it has ended. CANCELLED answers. Since version 7.
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
+  ///    3 user               text     The user whose own the key is, or empty. Since version 9.
   POSTHOUSE_COMMAND_CANCEL = 13,
   /// Gives the skill's record for the catalogue. It directly follows SERVE or SUPERVISE, with its handle and in the
   /// same posthouse_port_send. Without it a skill is listed by its name alone, unless it has an idle life. The program
@@ -339,6 +350,7 @@ enum posthouse_command {
   ///    0 queue              text     The skill.
   ///    1 key                text     The call's idempotency key.
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
+  ///    3 user               text     The user whose own the key is, or empty. Since version 9.
   POSTHOUSE_COMMAND_ERASE = 16,
   /// Saves a lease's state for the call's later attempts: one piece of at most 16 MiB, between two parts of the result.
   /// The parts so far stay. SAVED answers. It requires can_save. Since version 8.
@@ -347,6 +359,9 @@ enum posthouse_command {
   /// fails with the error type Unanswerable. Since version 8.
   ///    0 question           text     A JSON value. With the schema it has at most 1 MiB.
   ///    1 schema             text     The JSON Schema of the answer, or empty.
+  ///    2 child_key          text     The key of the child whose question this is, or empty. The child gets the answer, and the
+  ///                                  piece is ignored. Since version 9.
+  ///    3 child_question_id  text     With child_key: the id of the child's question. Since version 9.
   POSTHOUSE_COMMAND_ASK = 18,
   /// Answers a question, under a new handle. The data is a JSON value other than null, of at most 1 MiB, which the
   /// program has checked against the schema. ACCEPTED answers, or FAILED with question_closed. Since version 8.
@@ -355,13 +370,34 @@ enum posthouse_command {
   ///    2 wait               time     The time that the program waits, or 0 for no limit.
   ///    3 question_id        text     The question's id.
   ///    4 call               handle   The open handle that has got the question, or 0 with `key`.
+  ///    5 user               text     The user whose own the key is, or empty. Since version 9.
+  ///    6 answered_by        text     The user who answers, or empty for the call's own. Since version 9.
   POSTHOUSE_COMMAND_ANSWER = 19,
   /// Has a worker take only the calls that are addressed to it, until END stops it. Since version 8.
   POSTHOUSE_COMMAND_RETIRE = 20,
   /// Changes a worker's concurrency. Running calls go on. Since version 8.
   ///    0 concurrency        integer  The calls that the worker takes at a time. A number outside 1 to 4,096 counts as the
   ///                                  nearer bound.
-  POSTHOUSE_COMMAND_RESIZE = 21
+  POSTHOUSE_COMMAND_RESIZE = 21,
+  /// Records a child in a lease's state, under a new handle. CHILD answers. The child ends with the lease's call. Since
+  /// version 9.
+  ///    0 parent             handle   A lease of this port.
+  ///    1 queue              text     The child's skill.
+  ///    2 name               text     The child's name, from which its key derives. A later attempt finds the child by it.
+  ///    3 is_key             flag     The name is the key itself.
+  ///    4 user               text     The child's user, or empty for none.
+  ///    5 inherits_user      flag     The child has its parent's user instead, if the caller, the parent and the child are of
+  ///                                  one tenant.
+  ///    6 is_stored          flag     An earlier attempt has submitted the job without this command.
+  POSTHOUSE_COMMAND_CHILD = 22,
+  /// Asks for one page of the agent's jobs of a skill, the newest first. JOBS answers. Since version 9.
+  ///    0 queue              text     The skill.
+  ///    1 wait               time     The time that the program waits, or 0 for no limit.
+  ///    2 user               text     The jobs' user, or empty for all jobs.
+  ///    3 limit              integer  The largest number of jobs: 1 to 200.
+  ///    4 page_token         text     The token of the page before, or empty.
+  ///    5 states             texts    The jobs' states, as in STATUS, or none for all.
+  POSTHOUSE_COMMAND_JOBS = 23
 };
 
 /// The codes of the frames that the library sends.
@@ -427,6 +463,10 @@ enum posthouse_event {
   ///   18 worker             text     The address of this worker, which all skills of the port share. Since version 8.
   ///   19 is_control         flag     The call takes a control slot. Since version 8.
   ///   20 user               text     The user for whom the caller says that it acts, or empty. Since version 8.
+  ///   21 state_version      text     The version of the skill that has written the state. Since version 9.
+  ///   22 answered_by        text     The user who has given the answer, or empty. Since version 9.
+  ///   23 abort_code         text     Empty for an attempt. Otherwise the call has ended with this code, and the lease is for
+  ///                                  the abort hook: its request is empty, and each failure is retried. Since version 9.
   POSTHOUSE_EVENT_LEASE = 8,
   /// The worker has stopped, which ends its handle. For handle 0: the agent is closed, and no event follows.
   POSTHOUSE_EVENT_STOPPED = 9,
@@ -439,6 +479,7 @@ enum posthouse_event {
   ///    5 question_id        text     With the state asking: as in QUESTION. Otherwise empty. Since version 8.
   ///    6 question           text     As in QUESTION. Since version 8.
   ///    7 schema             text     As in QUESTION. Since version 8.
+  ///    8 last_turn          text     pending, done or failed, or empty if the call has had no last turn. Since version 9.
   POSTHOUSE_EVENT_STATUS = 10,
   /// Answers CANCEL or ERASE, and ends the handle. Since version 7.
   ///    0 was_found          flag     The relay had the call.
@@ -463,7 +504,18 @@ enum posthouse_event {
   /// Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none. Since
   /// version 8.
   ///    0 address            text     The worker's address: 16 hexadecimal digits.
-  POSTHOUSE_EVENT_WORKER = 16
+  POSTHOUSE_EVENT_WORKER = 16,
+  /// Answers CHILD, and ends the handle. The program then sends CALL with is_child, or FOLLOW if the job is stored.
+  /// Since version 9.
+  ///    0 key                text     The child's idempotency key.
+  ///    1 user               text     The child's user, or empty.
+  ///    2 is_per_user        flag     The key is that user's own.
+  ///    3 is_stored          flag     An earlier attempt has submitted the job.
+  POSTHOUSE_EVENT_CHILD = 17,
+  /// Answers JOBS, and ends the handle. The data is a JSON array of objects with key, user (or null) and
+  /// created_unix_ms. Since version 9.
+  ///    0 next_page_token    text     Empty if no page follows.
+  POSTHOUSE_EVENT_JOBS = 18
 };
 
 /// A piece's form is a kind and two flags. Kind 0 has no payload, and ends a stream.

@@ -11,7 +11,7 @@ extension ClientCommands {
     "Finds, calls and serves skills, with an agent's credential.",
     [
       SearchCommand.self, ShowCommand.self, CallCommand.self, SubmitCommand.self,
-      StatusCommand.self, QuestionCommand.self, AnswerCommand.self,
+      JobsCommand.self, StatusCommand.self, QuestionCommand.self, AnswerCommand.self,
       ResultCommand.self, CancelCommand.self, EraseCommand.self, ServeCommand.self,
     ], skills: SearchCommand.complete, tenantLink: AgentLink.self, runTrial: TrialAgent.run)
 }
@@ -84,11 +84,24 @@ extension Call {
     try interval(option, allowsZero: allowsZero).map { .nanoseconds($0.nanoseconds) }
   }
 
+  func user() throws(Fault) -> String? {
+    // An unset shell variable must not stand for the agent itself, or for all its users.
+    if parsed.value("--user") == "" { throw Fault(.usage, "--user is empty") }
+    return parsed.value("--user")
+  }
+
+  /// The handle that `jobArguments` and `--user` name.
+  func job(of agent: Agent) throws(Fault) -> CallHandle {
+    agent.handle(word(0), key: word(1), user: try user())
+  }
+
   /// `--timeout`, 30 s by default.
   func answerTimeout() throws(Fault) -> Duration { .nanoseconds(try timeout().nanoseconds) }
 }
 
 extension CommandOption {
+  static let user: CommandOption = CommandOption(
+    "--user", value: "NAME", "Act for this user, who has keys and groups of its own.")
   static let answerTimeout = CommandOption(
     "--timeout", value: "DURATION", "Longest wait for an answer. Default: 30s.")
 }

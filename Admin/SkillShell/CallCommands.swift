@@ -15,7 +15,7 @@ struct CallRequest: Sendable {
     CommandOption("--delay", value: "DURATION", "The time before the call may run."),
     CommandOption("--affinity", value: "TEXT", "Calls with this text go to the same worker."),
     CommandOption("--group", value: "TEXT", "Calls with this text run one at a time, in order."),
-    CommandOption("--attempts", value: "N", "Allow fewer attempts than the skill does."),
+    CommandOption("--attempts", value: "N", "Allow fewer attempts than the skill does."), .user,
   ]
 
   let skill: String
@@ -41,7 +41,8 @@ struct CallRequest: Sendable {
       wait: try call.duration("--wait"),
       delay: try call.duration("--delay", allowsZero: true) ?? .zero,
       affinity: parsed.value("--affinity"), group: parsed.value("--group"),
-      strictKey: parsed.has("--strict-key"), attempts: attempts.map { Int($0) })
+      strictKey: parsed.has("--strict-key"), attempts: attempts.map { Int($0) },
+      user: try call.user(), isPerUser: true)
     let kind: Payload.Kind? = parsed.has("--json") ? .json : parsed.has("--bytes") ? .bytes : nil
     let argument: String? = parsed.argument(1)
     if let files = try FileOptions.payload(call, argument: argument) {
@@ -115,7 +116,7 @@ enum SubmitCommand: AgentCommand {
           request.skill, request.payload, key: key, timeout: options.timeout,
           wait: options.wait ?? .seconds(60), delay: options.delay, affinity: options.affinity,
           group: options.group, strictKey: options.strictKey, trace: options.trace,
-          attempts: options.attempts, questions: questions)
+          attempts: options.attempts, questions: questions, user: options.user)
       }
       call.renderer.show(job.view())
       if options.idempotencyKey == nil, call.renderer.flush() == .readerGone {

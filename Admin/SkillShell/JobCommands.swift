@@ -8,13 +8,13 @@ let jobArguments: [CommandArgument] = [CommandArgument("SKILL"), CommandArgument
 enum StatusCommand: AgentCommand {
   static let form = CommandForm(
     "skill status", "Show the state of the call with this key.", arguments: jobArguments,
-    options: [.answerTimeout] + AgentSource.options,
+    options: [.user, .answerTimeout] + AgentSource.options,
     examples: ["posthouse skill status render job-7"])
 
   static func perform(_ call: Call) throws {
     let timeout = try call.answerTimeout()
     try AgentSession.run(call) { session in
-      let job = session.agent.handle(call.word(0), key: call.word(1))
+      let job = try call.job(of: session.agent)
       let status = try session.wait { _ in try await job.status(wait: timeout) }
       guard status.state != .unknown else { throw job.missing }
       let fields = [
@@ -22,15 +22,11 @@ enum StatusCommand: AgentCommand {
         Field("Progress", status.progress?.text ?? "-"), Field("Error", Shown.orDash(status.code)),
         Field("Detail", Shown.orDash(status.detail)),
       ]
-      let members: [JsonMember] = [
-        ("state", .string(status.stateName)), ("attempt", .count(status.attempt)),
-        ("progress", (try? status.progress?.typedValue()) ?? .null),
-        ("code", .string(status.code)), ("detail", .string(status.detail)),
-        ("question", status.question?.record ?? .null),
-      ]
+      let lastTurn: [Field] = status.lastTurn.map { [Field("Last turn", $0.rawValue)] } ?? []
       call.renderer.show(
         job.view(
-          fields + (status.question?.fields ?? []), members, name: status.stateName,
+          fields + lastTurn + (status.question?.fields ?? []), status.members,
+          name: status.stateName,
           note: status.question.map(AnswerHint(call, key: job.key).text)))
     }
   }
@@ -41,7 +37,7 @@ enum ResultCommand: AgentCommand {
     "skill result", "Wait for a call and print its result.",
     arguments: jobArguments,
     options: [
-      FileSaver.option, QuestionPrompt.option,
+      .user, FileSaver.option, QuestionPrompt.option,
       CommandOption("--stream", "Print the parts of the result as they come."),
       CommandOption(
         "--timeout", value: "DURATION", "Longest wait; the call goes on. Default: until it ends."),
@@ -52,7 +48,7 @@ enum ResultCommand: AgentCommand {
     let timeout = try call.duration("--timeout")
     var printer = ResultPrinter(call.renderer, saver: try FileSaver(call))
     try AgentSession.run(call) { session in
-      let job = session.agent.handle(call.word(0), key: call.word(1))
+      let job = try call.job(of: session.agent)
       let prompt: QuestionHandler =
         QuestionPrompt.handler(call, key: job.key)
         ?? QuestionPrompt.announcer(AnswerHint(call, key: job.key), log: session.log)
@@ -71,13 +67,13 @@ enum ResultCommand: AgentCommand {
 enum CancelCommand: AgentCommand {
   static let form = CommandForm(
     "skill cancel", "Cancel a call that has not finished.", arguments: jobArguments,
-    options: [.answerTimeout] + AgentSource.options,
+    options: [.user, .answerTimeout] + AgentSource.options,
     examples: ["posthouse skill cancel render job-7"])
 
   static func perform(_ call: Call) throws {
     let timeout = try call.answerTimeout()
     try AgentSession.run(call) { session in
-      let job = session.agent.handle(call.word(0), key: call.word(1))
+      let job = try call.job(of: session.agent)
       guard try session.wait({ _ in try await job.cancel(wait: timeout) }) else {
         throw job.missing
       }
@@ -93,13 +89,13 @@ enum CancelCommand: AgentCommand {
 enum EraseCommand: AgentCommand {
   static let form: CommandForm = CommandForm(
     "skill erase", "Erase a call with its request and result; a running call is cancelled.",
-    arguments: jobArguments, options: [.answerTimeout] + AgentSource.options,
+    arguments: jobArguments, options: [.user, .answerTimeout] + AgentSource.options,
     examples: ["posthouse skill erase render job-7"])
 
   static func perform(_ call: Call) throws {
     let timeout: Duration = try call.answerTimeout()
     try AgentSession.run(call) { session in
-      let job: CallHandle = session.agent.handle(call.word(0), key: call.word(1))
+      let job: CallHandle = try call.job(of: session.agent)
       let wasFound: Bool = try session.wait { _ in try await job.erase(wait: timeout) }
       let field: Field = Field("Erased", wasFound ? "yes" : "no: the call was not found")
       call.renderer.show(job.view([field], [("erased", .bool(wasFound))]))
@@ -109,6 +105,15 @@ enum EraseCommand: AgentCommand {
 
 extension CallStatus {
   var stateName: String { question == nil ? state.rawValue : "asking" }
+
+  var members: [JsonMember] {
+    [
+      ("state", .string(stateName)), ("attempt", .count(attempt)),
+      ("progress", (try? progress?.typedValue()) ?? .null), ("code", .string(code)),
+      ("detail", .string(detail)), ("question", question?.record ?? .null),
+      ("last_turn", lastTurn.map { .string($0.rawValue) } ?? .null),
+    ]
+  }
 }
 
 extension CallHandle {
@@ -116,18 +121,23 @@ extension CallHandle {
   func view(
     _ fields: [Field] = [], _ members: [JsonMember] = [], name: String? = nil, note: String? = nil
   ) -> View {
+    .record(
+      [Field("Skill", skill), Field("Key", key)] + fields, json(with: members), name: name ?? key,
+      notes: note.map { [Note($0)] } ?? [])
+  }
+
+  func json(with members: [JsonMember]) -> JsonValue {
     let own: [JsonMember] = [("skill", .string(skill)), ("key", .string(key))]
+    let ofUser: [JsonMember] = user.map { [("user", .string($0))] } ?? []
     let known: [JsonMember] = id.map { [("call_id", .string($0))] } ?? []
-    return .record(
-      [Field("Skill", skill), Field("Key", key)] + fields, .object(own + members + known),
-      name: name ?? key, notes: note.map { [Note($0)] } ?? [])
+    return .object(own + ofUser + members + known)
   }
 
   var missing: AgentError {
     AgentError(
       .runtime, "not_found", "\(skill) has no call with the key \(key)",
       remedy:
-        "Use the credential and the name that made the call. Results are stored for a day by default."
+        "Use the credential, the name and the --user that made the call. Results are stored for a day by default."
     )
   }
 }

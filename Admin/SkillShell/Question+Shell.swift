@@ -57,7 +57,7 @@ struct AnswerHint: Sendable {
   private let command: String
 
   init(_ call: Call, key: String) {
-    let options: [String] = AgentSource.options.flatMap { option in
+    let options: [String] = (AgentSource.options + [.user]).flatMap { option in
       call.parsed.value(option.name).map { [option.name, $0] } ?? []
     }
     let words: [String] = options + (key.hasPrefix("-") ? ["--"] : []) + [call.word(0), key]

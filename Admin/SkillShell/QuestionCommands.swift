@@ -8,7 +8,7 @@ enum QuestionCommand: AgentCommand {
   static let form: CommandForm = CommandForm(
     "skill question", "Wait until a call asks a question, and show it.", arguments: jobArguments,
     options: [
-      FileSaver.option,
+      .user, FileSaver.option,
       CommandOption(
         "--timeout", value: "DURATION", "Longest wait; the call goes on. Default: until it ends."),
     ] + AgentSource.options,
@@ -18,7 +18,7 @@ enum QuestionCommand: AgentCommand {
     let timeout: Duration? = try call.duration("--timeout")
     let saver: FileSaver? = try FileSaver(call)
     try AgentSession.run(call) { session in
-      let job: CallHandle = session.agent.handle(call.word(0), key: call.word(1))
+      let job: CallHandle = try call.job(of: session.agent)
       guard let asked = try session.wait({ _ in try await job.question(wait: timeout) }) else {
         throw AgentError(
           .runtime, "question_closed", "the call has ended, so it has no question",
@@ -44,7 +44,7 @@ enum AnswerCommand: AgentCommand {
     options: [
       CommandOption("--json", "The answer is JSON. Default: JSON, yes or no, or text, as it fits."),
       CommandOption("--text", "The answer is text."),
-    ] + FileOptions.options + [.answerTimeout] + AgentSource.options,
+    ] + FileOptions.options + [.user, .answerTimeout] + AgentSource.options,
     examples: [#"posthouse skill answer refund order-17 "$question" yes"#])
 
   static func perform(_ call: Call) throws {
@@ -52,7 +52,7 @@ enum AnswerCommand: AgentCommand {
     let id: String = call.word(2)
     let given: Payload = try payload(call)
     try AgentSession.run(call) { session in
-      let job: CallHandle = session.agent.handle(call.word(0), key: call.word(1))
+      let job: CallHandle = try call.job(of: session.agent)
       let status: CallStatus = try session.wait { _ in try await job.status(wait: timeout) }
       guard status.state != .unknown else { throw job.missing }
       guard let question = status.question, question.id == id else {

@@ -62,6 +62,12 @@ package enum AgentLimits {
   package static let queueFarewell = Interval.seconds(2)
   /// How long a replica waits for a running worker to hand over a queue's secret.
   package static let secretWait = Duration.seconds(30)
+  /// The handlers above a call, each waiting for the next; more: a failure of the type `TooDeep`.
+  package static let callDepth: UInt32 = 64
+  /// The children that a call's state has; more open ones: `too_large`.
+  package static let children: Int = 1_000
+  /// How long a worker waits for the cancellation of a child. A last turn then gives its slot back, and is attempted again.
+  package static let childCancellation: Duration = .seconds(10)
   /// Callers use an endorsed queue key for this long beyond its interval, so a skill with offline workers accepts calls.
   package static let queueKeyGraceSeconds: Int64 = 30 * 86_400
   /// How long calls wait for a worker with a credential to replace the key of a replica that has none; then `unverified_skill`.

@@ -32,7 +32,7 @@ package struct CallDispatcher {
     case question
   }
 
-  /// A queue is ready for a call. The host answers with `submit`, `follow`, `inquire`, `answer`, `refuseKey` or `abandon`.
+  /// A queue is ready for a call. The host answers with `submit`, `follow`, `inquire`, `refuseKey` or `abandon`.
   /// A call that moves is offered again. The host then submits it with the same id, and adds all its pieces again.
   package struct Offer {
     let call: RoutedCall
@@ -178,16 +178,9 @@ package struct CallDispatcher {
   }
 
   /// See `CallerEngine.inquire`.
-  package mutating func inquire(_ offer: Offer, id: [UInt8], cancels: Bool, erases: Bool = false) {
+  package mutating func inquire(_ offer: Offer, _ inquiry: Inquiry) {
     forget(offer.call)
-    queues.main.engine.inquire(
-      offer.tag, id: id, cancels: cancels, erases: erases, deadline: offer.call.waitsUntil)
-  }
-
-  /// See `CallerEngine.answer`.
-  package mutating func answer(_ offer: Offer, id: [UInt8], with sealed: [UInt8]) {
-    forget(offer.call)
-    queues.main.engine.answer(offer.tag, id: id, with: sealed, deadline: offer.call.waitsUntil)
+    queues.main.engine.inquire(offer.tag, inquiry, deadline: offer.call.waitsUntil)
   }
 
   /// The program has taken a piece of the result.
@@ -352,7 +345,7 @@ package struct CallDispatcher {
           call, code, code == "deadline_exceeded" ? reason + call.history(in: queue) : reason,
           detail)
       // Only calls that go straight to the main queue have these events.
-      case .status, .cancelled, .result, .question: break
+      case .status, .cancelled, .result, .question, .jobs: break
       }
     }
   }

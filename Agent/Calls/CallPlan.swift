@@ -28,6 +28,11 @@ package struct CallPlan {
   package var address: UInt64 = 0
   /// The call takes a control slot, if its node and its worker have such slots.
   package var isControl: Bool = false
+  /// As in `QueueRequest`.
+  package var user: UInt64 = 0
+  package var owner: UInt64 = 0
+  package var label: [UInt8] = []
+  package var sponsor: UInt64 = 0
   /// The attempts that the call may have had in queues that it has left.
   var earlier = AttemptBudget()
   /// The region of the lane that the call has left.
@@ -58,6 +63,10 @@ package struct CallPlan {
       grouped: isGrouped, strict: isStrict, parent: parent, formerLane: formerLane ?? "")
     request.address = address
     request.control = isControl
+    request.user = user
+    request.owner = owner
+    request.label = label
+    request.sponsor = sponsor
     request.state(budget)
     return request
   }

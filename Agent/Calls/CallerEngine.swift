@@ -44,11 +44,14 @@ package struct CallerEngine {
     /// The answers to `inquire`.
     indirect case status(UInt64, QueueResponse)
     case cancelled(UInt64, wasFound: Bool)
+    /// An encoded `QueueJobs`.
+    case jobs(UInt64, [UInt8])
 
     package var tag: UInt64 {
       switch self {
       case .stored(let tag, _), .accepted(let tag), .piece(let tag, _), .failed(let tag, _, _, _),
-        .status(let tag, _), .cancelled(let tag, _), .result(let tag, _), .question(let tag, _):
+        .status(let tag, _), .cancelled(let tag, _), .result(let tag, _), .question(let tag, _),
+        .jobs(let tag, _):
         tag
       }
     }
@@ -197,20 +200,10 @@ package struct CallerEngine {
     resume(tag)
   }
 
-  /// Asks for the status of a keyed call, or cancels it and perhaps erases it. The answer is `status`, `cancelled` or `failed`.
-  package mutating func inquire(
-    _ tag: UInt64, id: [UInt8], cancels: Bool, erases: Bool = false, deadline: Instant
-  ) {
-    if cancels { withdraw(id) }
-    inquiries[tag] = Inquiries.Inquiry(id: id, cancels: cancels, erases: erases, deadline: deadline)
-    ask(tag)
-  }
-
-  /// Sends the sealed answer to a call's question. `accepted` or `failed` follows.
-  package mutating func answer(_ tag: UInt64, id: [UInt8], with sealed: [UInt8], deadline: Instant)
-  {
-    inquiries[tag] = Inquiries.Inquiry(
-      id: id, cancels: false, erases: false, deadline: deadline, answer: sealed)
+  /// The answer is `status`, `cancelled`, `accepted` or `jobs`, or else `failed`.
+  package mutating func inquire(_ tag: UInt64, _ inquiry: Inquiry, deadline: Instant) {
+    if let id = inquiry.cancelledID { withdraw(id) }
+    inquiries[tag] = Inquiries.Open(inquiry: inquiry, deadline: deadline)
     ask(tag)
   }
 
@@ -332,36 +325,41 @@ package struct CallerEngine {
   }
 
   private mutating func ask(_ tag: UInt64) {
-    guard let node, let inquiry = inquiries[tag] else { return }
-    var request: QueueRequest = QueueRequest(id: inquiry.id, tag: tag)
-    request.milliseconds = UInt64(max((inquiry.deadline - heardAt).nanoseconds / 1_000_000, 0))
-    if let answer = inquiry.answer {
-      guard node.features.hasQuestions else {
-        return fail(tag, lacking: "questions", before: "0.4.0")
-      }
-      request.kind = .answer
-      channel.beginUpload(request)
-      return channel.add(answer, isLast: true, role: .answer, to: tag)
-    }
-    if inquiry.erases {
-      guard node.features.erasesCalls else {
-        return fail(tag, lacking: "erasing calls", before: "0.4.0")
-      }
-      request.kind = .erase
-      return channel.send(request)
-    }
-    if inquiry.cancels {
+    guard let node, let open = inquiries[tag] else { return }
+    let milliseconds: UInt64 = UInt64(max((open.deadline - heardAt).nanoseconds / 1_000_000, 0))
+    switch open.inquiry {
+    case .status(let id): askForStatus(of: id, tag, isCancelled: false)
+    case .cancel(let id, let sponsor):
       channel.send(
         QueueRequest(
-          kind: .cancel, id: inquiry.id, milliseconds: request.milliseconds, cancellation: tag))
+          kind: .cancel, id: id, milliseconds: milliseconds,
+          cancellation: sponsor == 0 ? tag : sponsor, sponsor: sponsor))
+      askForStatus(of: id, tag, isCancelled: true)
+    case .erase(let id) where node.features.erasesCalls:
+      channel.send(QueueRequest(kind: .erase, id: id, tag: tag, milliseconds: milliseconds))
+    case .erase: fail(tag, lacking: "erasing calls", before: "0.4.0")
+    case .answer(let id, let sealed, let label) where node.features.hasQuestions:
+      channel.beginUpload(
+        QueueRequest(kind: .answer, id: id, tag: tag, milliseconds: milliseconds, label: label))
+      channel.add(sealed, isLast: true, role: .answer, to: tag)
+    case .answer: fail(tag, lacking: "questions", before: "0.4.0")
+    case .list(let query) where node.features.listsJobs:
+      channel.send(
+        QueueRequest(
+          kind: .list, tag: tag, user: query.user, owner: query.owner, stages: query.stages,
+          limit: UInt32(query.limit), cursor: query.cursor))
+    case .list: fail(tag, lacking: "lists of jobs", before: "0.5.0")
     }
-    if node.features.hasJobs {
-      channel.send(QueueRequest(kind: .status, id: inquiry.id, tag: tag))
-    } else if !node.hasQueue {
+  }
+
+  private mutating func askForStatus(of id: [UInt8], _ tag: UInt64, isCancelled: Bool) {
+    if node?.features.hasJobs == true {
+      channel.send(QueueRequest(kind: .status, id: id, tag: tag))
+    } else if node?.hasQueue == false {
       events += inquiries.receive(QueueResponse(kind: .status, tag: tag))
-    } else if inquiry.cancels {
-      channel.send(QueueRequest(kind: .follow, id: inquiry.id, tag: tag))
-      channel.send(QueueRequest(kind: .leave, id: inquiry.id, tag: tag))
+    } else if isCancelled {
+      channel.send(QueueRequest(kind: .follow, id: id, tag: tag))
+      channel.send(QueueRequest(kind: .leave, id: id, tag: tag))
       let stamp = ping()
       inquiries[tag]?.foundAt = stamp
     } else {

@@ -1,27 +1,42 @@
 import Base
+package import CallRules
 import ChannelMessages
 
-/// A caller's open requests about earlier calls: for their status, to cancel them, or to answer them. None starts a call.
+/// A caller's request about earlier calls. None starts a call.
+package enum Inquiry {
+  case status(id: [UInt8])
+  /// `sponsor`: a submission with this value that comes later is refused; 0: none is.
+  case cancel(id: [UInt8], sponsor: UInt64 = 0)
+  /// Cancels the call too.
+  case erase(id: [UInt8])
+  case answer(id: [UInt8], sealed: [UInt8], label: [UInt8] = [])
+  case list(JobQuery)
+
+  /// The id of the call that the inquiry ends; nil: it ends none.
+  var cancelledID: [UInt8]? {
+    switch self {
+    case .cancel(let id, _), .erase(let id): id
+    case .status, .answer, .list: nil
+    }
+  }
+}
+
+/// A caller's open inquiries.
 struct Inquiries {
-  struct Inquiry {
-    let id: [UInt8]
-    let cancels: Bool
-    /// The cancellation also erases the call.
-    let erases: Bool
+  struct Open {
+    let inquiry: Inquiry
     let deadline: Instant
-    /// The sealed answer to the call's question; nil: the inquiry is of another kind.
-    var answer: [UInt8]?
     /// A node of revision 0 answers only for a call that is missing or has failed. If the answer to the ping with this stamp
     /// comes first, the node has the call.
     var foundAt: UInt64?
   }
 
-  private var open: [UInt64: Inquiry] = [:]
+  private var open: [UInt64: Open] = [:]
 
   var isEmpty: Bool { open.isEmpty }
   var tags: [UInt64] { open.keys.sorted() }
 
-  subscript(tag: UInt64) -> Inquiry? {
+  subscript(tag: UInt64) -> Open? {
     get { open[tag] }
     set { open[tag] = newValue }
   }
@@ -31,15 +46,18 @@ struct Inquiries {
     if response.kind == .renewed {
       return take { $0.foundAt ?? .max <= response.stamp }.map { .cancelled($0, wasFound: true) }
     }
-    guard let inquiry = open.removeValue(forKey: response.tag) else { return [] }
-    if inquiry.answer != nil {
-      if response.kind == .stored { return [.accepted(response.tag)] }
-      return [.failed(response.tag, code: response.code, reason: response.reason)]
+    let tag: UInt64 = response.tag
+    switch open.removeValue(forKey: tag)?.inquiry {
+    case nil: return []
+    case .status: return [.status(tag, response)]
+    case .cancel, .erase:
+      let wasFound =
+        response.kind == .status ? response.stage != .unspecified : response.code != "not_found"
+      return [.cancelled(tag, wasFound: wasFound)]
+    case .answer where response.kind == .stored: return [.accepted(tag)]
+    case .list where response.kind == .jobs: return [.jobs(tag, response.piece?.data ?? [])]
+    case .answer, .list: return [.failed(tag, code: response.code, reason: response.reason)]
     }
-    guard inquiry.cancels else { return [.status(response.tag, response)] }
-    let wasFound =
-      response.kind == .status ? response.stage != .unspecified : response.code != "not_found"
-    return [.cancelled(response.tag, wasFound: wasFound)]
   }
 
   mutating func receiveClosed() {
@@ -52,7 +70,7 @@ struct Inquiries {
     }
   }
 
-  private mutating func take(where isOver: (Inquiry) -> Bool) -> [UInt64] {
+  private mutating func take(where isOver: (Open) -> Bool) -> [UInt64] {
     let over = open.filter { isOver($0.value) }.keys.sorted()
     for tag in over { open[tag] = nil }
     return over

@@ -84,8 +84,14 @@ package struct QueueChannel {
   }
 
   mutating func add(_ data: [UInt8], isLast: Bool, role: QueueRole = .unspecified, to tag: UInt64) {
+    add(QueuePiece(data: data, last: isLast, role: role), to: tag)
+  }
+
+  /// Gives the piece its index.
+  mutating func add(_ piece: consuming QueuePiece, to tag: UInt64) {
     guard let upload = uploads[tag] else { return }
-    upload.pieces.append(QueuePiece(index: upload.count, data: data, last: isLast, role: role))
+    piece.index = upload.count
+    upload.pieces.append(piece)
     upload.count += 1
     line.append(tag)
   }

@@ -117,13 +117,20 @@ package struct WorkerEngine {
     _ data: [UInt8], isLast: Bool, outcome: QueueOutcome = .unspecified, code: String = "",
     role: QueueRole = .unspecified, to tag: UInt64
   ) {
+    add(QueuePiece(data: data, last: isLast, role: role), outcome: outcome, code: code, to: tag)
+  }
+
+  /// The same for a piece with further fields, but without its index.
+  package mutating func add(
+    _ piece: QueuePiece, outcome: QueueOutcome = .unspecified, code: String = "", to tag: UInt64
+  ) {
     guard let lease = leases[tag], lease.phase == .running else { return }
-    if isLast {
+    if piece.last {
       channel.setLastProgress(lease.progress ?? [], of: tag)
       finish(tag, lease)
     }
     if outcome != .unspecified { channel.setOutcome(outcome, code: code, of: tag) }
-    channel.add(data, isLast: isLast, role: role, to: tag)
+    channel.add(piece, to: tag)
   }
 
   /// The program has taken a piece of the request.

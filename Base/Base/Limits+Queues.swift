@@ -11,6 +11,10 @@ extension Limits {
   public static let queueStatePieces: Int = 18
   /// The bytes that name a question at the start of its piece, and of its answer's.
   public static let queueQuestionNameBytes: Int = 8
+  /// Bytes of a job's sealed key and user. A job with a longer key is in no list.
+  public static let queueLabelBytes: Int = 2 << 10
+  /// Jobs in one page of a caller's list.
+  public static let queueJobsOfPage: ClosedRange<Int> = 1...200
   /// Open calls of one queue, and the bytes of all its calls, results included; more: `quota_exceeded`. Another tenant may have
   /// a quarter of either.
   public static let queueCalls = 10_000_000
@@ -29,7 +33,7 @@ extension Limits {
   /// Milliseconds of a lease.
   public static let queueLeaseMilliseconds: ClosedRange<UInt64> = 1_000...600_000
   /// The revision of the queue protocol that this version speaks.
-  public static let queueRevision: UInt32 = 5
+  public static let queueRevision: UInt32 = 6
   /// Milliseconds without a renewal after which a worker gets no calls; half of its lease if that is less. A worker renews five
   /// times in a lease, and at least every 2 seconds.
   public static let queueSilenceMilliseconds: Int64 = 5_000

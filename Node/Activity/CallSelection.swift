@@ -15,8 +15,8 @@ public struct CallSelection: Sendable {
 
   /// Throws `bad_request`.
   public init(_ filter: AdminCallFilter) throws(Fault) {
-    guard let id = Text.hexDecode(filter.id.lowercased()), id.isEmpty || id.count == 16 else {
-      throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
+    guard let id = filter.id.isEmpty ? [] : CallID.stored(filter.id.lowercased()) else {
+      throw Fault(.badRequest, CallID.rule)
     }
     self.id = id.isEmpty ? nil : id
     limit = min(Int(filter.limit), Limits.queueListRows)

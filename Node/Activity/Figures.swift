@@ -25,6 +25,8 @@ extension AdminQueueFigures {
     sum.obstacles = Array((obstacles + further).prefix(Self.mostFindings))
     sum.asking = asking &+ other.asking
     sum.failedJobs = failedJobs &+ other.failedJobs
+    sum.openLastTurns = openLastTurns &+ other.openLastTurns
+    sum.failedLastTurns = failedLastTurns &+ other.failedLastTurns
     sum.overloaded = overloaded &+ other.overloaded
     return sum
   }

@@ -118,8 +118,8 @@ struct QueueInspector: Sendable {
   }
 
   private static func id(of request: AdminFindCallRequest) throws(Fault) -> [UInt8] {
-    guard let id = Text.hexDecode(request.id), id.count == 16 else {
-      throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
+    guard let id = CallID.stored(request.id) else {
+      throw Fault(.badRequest, CallID.rule)
     }
     return id
   }

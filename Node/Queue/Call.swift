@@ -35,6 +35,8 @@ final class Call: Hashable, Comparable {
   var input = PieceList()
   var output = PieceList()
   var states: StatePieces?
+  /// An incomplete last turn needs the entries of its call, which lie behind this place.
+  var borrowedFloor: LogPlace = .end
 
   /// Its index in `ResidentCalls`; nil: the call is deleted or paged out, and this object is of no further use.
   var residentIndex: Int?
@@ -134,7 +136,9 @@ final class Call: Hashable, Comparable {
 
   var isInGroup: Bool { membership != 0 }
   /// No entry that the call needs lies before this place.
-  var floor: LogPlace { min(min(entry, states?.floor ?? .end), min(input.floor, output.floor)) }
+  var floor: LogPlace {
+    min(min(entry, borrowedFloor), states?.floor ?? .end, min(input.floor, output.floor))
+  }
   var entryBytes: Int {
     entry.bytes + input.entryBytes + output.entryBytes + (states?.entryBytes ?? 0)
   }

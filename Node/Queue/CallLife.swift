@@ -51,6 +51,8 @@ enum CallEvent {
   case withdraw
   /// The retention is over, or the call is purged or erased.
   case delete
+  /// A parent cancels a child that has not arrived.
+  case forestall
   /// The row changes, as with a further piece, and the state stays.
   case update
 
@@ -77,6 +79,7 @@ enum CallEvent {
     case (.retryable, .remembered), (.ended, .remembered), (.retryable, .absent), (.ended, .absent),
       (.remembered, .absent):
       self = .delete
+    case (.absent, .remembered): self = .forestall
     case (let first, let second) where first == second: self = .update
     default: return nil
     }

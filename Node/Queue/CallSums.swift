@@ -26,6 +26,9 @@ struct CallSums {
   private(set) var retainedCount = 0
   /// The calls in the state `waiting` that wait for an answer.
   private(set) var askingCount: Int = 0
+  /// The last turns that have yet to end, and those that an operator can retry.
+  private(set) var openLastTurns: Int = 0
+  private(set) var failedLastTurns: Int = 0
   /// The bytes of the entries that the calls need.
   private(set) var entryBytes = 0
 
@@ -46,6 +49,11 @@ struct CallSums {
     let account = accountName(of: call.row.tenant)
     if usage[account, default: Usage()].add(call, sign) == 0 { usage[account] = nil }
     guard call.row.keepsInput else { return }
+    if call.row.isLastTurn, call.row.state.isOpen {
+      openLastTurns = max(openLastTurns + sign, 0)
+    } else if call.row.isLastTurn {
+      failedLastTurns = max(failedLastTurns + sign, 0)
+    }
     func add(to uses: inout Int) -> Int {
       uses += sign
       return uses
@@ -60,6 +68,8 @@ struct CallSums {
     for (state, count) in zip(counts.indices, checkpoint.counts) { counts[state] = size(count) }
     retainedCount = size(checkpoint.retained)
     askingCount = size(checkpoint.asking)
+    openLastTurns = size(checkpoint.openLastTurns)
+    failedLastTurns = size(checkpoint.failedLastTurns)
     entryBytes = size(checkpoint.entryBytes)
     for at in stride(from: 1, to: checkpoint.keyUses.count, by: 2) {
       keyUses[checkpoint.keyUses[at - 1]] = size(checkpoint.keyUses[at])
@@ -74,6 +84,8 @@ struct CallSums {
     checkpoint.counts = counts.indices.map { UInt64(clamping: counts[$0]) }
     checkpoint.retained = UInt64(clamping: retainedCount)
     checkpoint.asking = UInt64(clamping: askingCount)
+    checkpoint.openLastTurns = UInt64(clamping: openLastTurns)
+    checkpoint.failedLastTurns = UInt64(clamping: failedLastTurns)
     checkpoint.entryBytes = UInt64(clamping: entryBytes)
     checkpoint.keyUses = keyUses.sorted(by: <).flatMap { [$0.key, UInt64(clamping: $0.value)] }
     checkpoint.accounts = usage.sorted { $0.key < $1.key }.map { account, use in

@@ -107,6 +107,9 @@ final class CallTable {
     }
     if call.states != nil { updateStates(of: call, for: row, isNew: isNew) }
     call.row = row
+    if row.isLastTurn {
+      call.borrowedFloor = row.state == .uploading ? min(call.borrowedFloor, log.start) : .end
+    }
     if row.state == .gone {
       calls.remove(call)
       return call
@@ -218,7 +221,8 @@ final class CallTable {
       floor: leaving.lazy.map(\.floor).min()?.numbers ?? [],
       dueUnixMs: contents.dueUnixMs.min() ?? 0, firstOrder: line.order(of: leaving[0]),
       firstPlace: leaving.lazy.map(\.row.place).filter { $0 != 0 }.min() ?? 0,
-      keys: pages.keys(of: leaving, in: line.key, page: place.sequence))
+      keys: pages.keys(of: leaving, in: line.key, page: place.sequence),
+      jobs: QueuePageJobs(of: leaving))
     guard let page = Page(state, in: line, clockOffset: clockOffset) else {
       invariantFailure("a new page has \(leaving.count) calls")
     }
@@ -280,6 +284,7 @@ final class CallTable {
     lastNumber += 1
     guard let call = Call(stored, number: lastNumber) else { return nil }
     call.checkpoint = lastCheckpoint
+    if call.row.isLastTurn, call.row.state == .uploading { call.borrowedFloor = log.start }
     calls.add(call, id: call.row.id)
     index(call, 1)
     return call

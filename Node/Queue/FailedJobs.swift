@@ -26,6 +26,9 @@ extension Call {
     if row.state == .waiting { return next }
     if row.state == .done { next.abandonUnsavedOutput() }
     next.state = .waiting
+    next.revivals &+= 1
+    // The state has had its last turn. A second one would hide that turn while it is open.
+    next.requiresLastTurn = false
     // Its caller has had its answer.
     next.caller = 0
     next.parent = 0
@@ -38,7 +41,8 @@ extension Call {
     next.progress = []
     next.untilUnixMs = time(now) + max(row.timeoutMs, Limits.queueRetrySeconds * 1_000)
     if next.isAsking {
-      next.notBeforeUnixMs = next.untilUnixMs
+      // The last turn has cancelled the child whose question this is.
+      next.notBeforeUnixMs = next.questionLapses ? time(now) : next.untilUnixMs
       next.reason = QueueCall.askedReason
     }
     return next

@@ -43,6 +43,8 @@ public struct JobSelection: Sendable, Equatable {
         ? (row.isAsking ? .asking : .waiting)
         : CallOutcome(ofEnded: row, reportsErrors: true)?.state
     else { return false }
+    // Purging a backlog must not leave the children of its calls running.
+    if row.isLastTurn, row.state == .waiting, id.isEmpty { return false }
     return states.contains(state) && unixMilliseconds.contains(time(of: row))
       && tenant ?? row.tenant == row.tenant && (agent == nil || agent == AgentName(row.agent))
       && matchesVersion(row.workerVersion)

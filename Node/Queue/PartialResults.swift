@@ -20,6 +20,13 @@ extension QueueCall {
   /// While an attempt runs, readers wait for its pieces: those of an earlier attempt are about to be replaced.
   var withholdsOutput: Bool { state == .leased && partialLease != 0 }
 
+  /// Leaves the pieces of an attempt that ends to its readers, until the next attempt sends one.
+  mutating func keepUnsavedOutput(of leased: QueueCall) {
+    guard outputs > savedOutputs else { return }
+    partialLease = leased.storedOutput.lease
+    partialOutputs = outputs
+  }
+
   mutating func dropPartialResult() {
     partialLease = 0
     partialOutputs = 0
@@ -32,10 +39,7 @@ extension CallTable {
     guard call.row.state == .leased else { return }
     if row.state != .done { row.abandonUnsavedOutput() }
     guard row.keyed else { return }
-    if row.state != .done, row.outputs > row.savedOutputs {
-      row.partialLease = call.row.storedOutput.lease
-      row.partialOutputs = row.outputs
-    }
+    if row.state != .done { row.keepUnsavedOutput(of: call.row) }
     // A lease that no handler has seen is no attempt.
     guard row.starts == call.row.starts else { return }
     let fits = progressBytes + call.progress.count <= Limits.queueStoredProgressBytes

@@ -88,6 +88,12 @@ public enum QueueFault: String, CaseIterable, Sendable {
   case walksInOneTurn = "walks-in-one-turn"
   case judgedOnlyOnce = "judged-only-once"
   case answersAnyQuestion = "answers-any-question"
+  /// A call ends without the last turn that its state has asked for.
+  case lastTurnsForgotten = "last-turns-forgotten"
+  /// A child starts although its parent's cancellation has come first.
+  case lateChildAdmitted = "late-child-admitted"
+  /// A call opens again and runs before the last turn of its earlier life.
+  case lastTurnOvertaken = "last-turn-overtaken"
 }
 
 /// The figures of a queue.
@@ -153,6 +159,8 @@ public struct QueueFacts: Sendable, Equatable {
   public var dead = 0
   /// The jobs that can be retried, without the dead letters.
   public var failedJobs = 0
+  public var openLastTurns: Int = 0
+  public var failedLastTurns: Int = 0
   public var setAsideWorkers = 0
   /// 0 or 1 for one queue.
   public var pausedQueues = 0

@@ -63,18 +63,22 @@ extension QueueEngine {
       if !isAccepted, request.isGrouped, request.piece.index == 0 {
         clients[id]?.refusals.add(request.tag, ofGroup: request.affinity)
       }
-    case .answer(let callID, let request, let question, let piece):
+    case .answer(let callID, let request, let question, let piece, let label):
       try admit(piece, from: id)
       try requireQueue()
-      receiveAnswer(piece, to: question, of: callID, request, from: id, at: now)
-    case .cancel(let callID, let request):
-      guard let call = table.calls[callID], caller.owns(call.row), !call.row.isDeleted,
+      receiveAnswer(piece, label, to: question, of: callID, request, from: id, at: now)
+    case .cancel(let callID, let request, let isSponsor):
+      guard let call = table.calls[callID] else {
+        return isSponsor ? forestallChild(callID, request, of: caller, at: now) : ()
+      }
+      guard caller.owns(call.row), isSponsor || !call.row.isDeleted,
         call.row.receipt(request.tag) == nil
       else { return }
-      try receive(.cancel, tag: 0, about: call, from: id, at: now)
+      if !call.row.isDeleted { try receive(.cancel, tag: 0, about: call, from: id, at: now) }
       if call.isResident {
         storeReceipt(request.tag, lasting: request.milliseconds, of: call, at: now)
       }
+    case .list(let tag, let query): addListing(query, tag: tag, from: id, caller)
     case .erase(let callID, let request):
       receiveErase(of: callID, request, from: id, caller, at: now)
     case .call(let callID, let tag, let action):
@@ -99,6 +103,7 @@ extension QueueEngine {
       var response = status(of: call, at: now)
       response.tag = tag
       if let call, call.row.isAsking { addQuestion(of: call, to: &response, for: id) }
+      if let call { addStageOfLastTurn(of: call, to: &response, at: now) }
       emit(.send(response, to: id))
     case .follow(let lease, let next, let credit):
       try requireQueue()
@@ -180,7 +185,8 @@ extension QueueEngine {
     for cursor in call.cursors where isDue(cursor) {
       sendEnded(
         cursor.tag, row.code, row.reason, to: cursor.client,
-        budget: row.budget(under: table.config), cause: row.endCause)
+        budget: row.budget(under: table.config), cause: row.endCause,
+        laterDigest: row.laterDigest)
     }
     unfollow(call, where: isDue)
   }
@@ -212,6 +218,8 @@ extension QueueEngine {
     at now: Now
   ) {
     var row = call.row
+    let isDead: Bool = isDead && !row.isErasedTurn
+    let isRetryable: Bool = isRetryable && !row.isErasedTurn
     row.state = isDead ? .dead : .failed
     row.code = code
     row.reason = reason
@@ -226,8 +234,12 @@ extension QueueEngine {
     if !row.keepsInput, !keepsOutput || !row.keyed { row.dropSavedOutput() }
     let before = call.row
     let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call)
+    // A call that a lane returns goes on in the main queue.
+    let isOver: Bool = code != LaneIntake.refusal.code
+    if isOver { addLastTurn(of: call, endingAs: &row, at: now) }
     write(row, at: now)
-    if code != LaneIntake.refusal.code { totals.failed += 1 }
+    noteEndOfLastTurn(call, at: now)
+    if isOver { totals.failed += 1 }
     let isHolderAlive = scheduler.workers[before.worker]?.isHealthy(at: now.monotonic) == true
     history.noteEnd(of: call, isHolderAlive: isHolderAlive, &totals, at: now)
     meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
@@ -261,7 +273,7 @@ extension QueueClient {
   /// An agent keeps its idempotency keys when it moves between an unbound API key and a bound one. Their ids derive from
   /// its secret.
   func owns(_ row: QueueCall) -> Bool {
-    row.tenant == tenant
+    row.tenant == tenant && !row.isLastTurn
       && (AgentName(row.agent) == AgentName(agent)
         || row.keyed && (row.agent.isEmpty || agent.isEmpty))
   }

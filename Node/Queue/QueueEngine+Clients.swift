@@ -154,11 +154,13 @@ extension QueueEngine {
   /// Answers a piece. `isAwaited`: a program waits for the confirmation, as for that of a job.
   func sendStored(
     _ count: UInt32, after piece: QueuePiece, tag: UInt64, to id: UInt64, isAwaited: Bool = false,
-    isReaderBehind: Bool = false, readers: JobReaders = JobReaders(), at now: Now
+    isReaderBehind: Bool = false, readers: JobReaders = JobReaders(), laterDigest: UInt64 = 0,
+    at now: Now
   ) {
-    let response = QueueResponse(
+    var response = QueueResponse(
       kind: .stored, tag: tag, count: count, fence: fence(for: id, at: now),
       readerBehind: isReaderBehind, keyed: readers.isKeyed, unread: readers.isUnread)
+    response.state(laterDigest: laterDigest)
     // After a larger piece, the program may wait for space in its window.
     let mayWait = !isAwaited && piece.isSmallPayload
     emit(mayWait ? .sendSoon(response, to: id) : .send(response, to: id), frees: piece.cost)
@@ -166,11 +168,12 @@ extension QueueEngine {
 
   func sendEnded(
     _ tag: UInt64, _ code: String, _ reason: String, to id: UInt64, budget: AttemptBudget? = nil,
-    cause: QueueCause = .unspecified, frees: Int = 0
+    cause: QueueCause = .unspecified, laterDigest: UInt64 = 0, frees: Int = 0
   ) {
-    let response = QueueResponse(
+    var response = QueueResponse(
       kind: .ended, tag: tag, attempt: budget?.starts ?? 0, code: code, reason: reason,
       budget: budget?.message, cause: cause)
+    response.state(laterDigest: laterDigest)
     emit(.send(response, to: id), frees: frees)
   }
 
@@ -273,10 +276,10 @@ extension QueueEngine {
       {
         cursor.next += 1
         cursor.credit -= piece.cost
-        emit(
-          .send(
-            QueueResponse(kind: .data, tag: cursor.tag, piece: piece, lease: cursor.shownLease),
-            to: cursor.client))
+        var data = QueueResponse(
+          kind: .data, tag: cursor.tag, piece: piece, lease: cursor.shownLease)
+        data.state(laterDigest: call.row.laterDigest)
+        emit(.send(data, to: cursor.client))
       }
       if call.row.isAsking { sendQuestion(of: call, to: &cursor) }
     }

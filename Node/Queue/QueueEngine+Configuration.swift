@@ -66,6 +66,7 @@ extension QueueEngine {
     var terms = WorkerTerms(own, release: release)
     terms.followsPolicy = worker.features.hasPolicies
     terms.readsStates = worker.features.hasQuestions
+    terms.acceptsLastTurns = worker.features.hasLastTurns
     scheduler.workers.configure(worker, terms)
     reviewAddress(of: worker, at: now)
     reviewStrictestAttempts(at: now)

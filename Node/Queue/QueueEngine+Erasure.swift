@@ -5,7 +5,7 @@ import ChannelMessages
 // An erased call leaves a tombstone. Without one, a caller that reconnects would take the call for lost, and submit it again.
 extension QueueEngine {
   /// The least life of a tombstone. That of an open call lasts until the call's deadline.
-  private static let tombstoneMilliseconds: Int64 = 600_000
+  static let tombstoneMilliseconds: Int64 = 600_000
   private static let erasedReason: String = "the call has been erased"
 
   /// Answers a caller's ERASE.
@@ -26,7 +26,9 @@ extension QueueEngine {
 
   /// Carries out an owner's or an operator's erasure. Returns false if the call's page has to be read first.
   func eraseNextCall(at now: Now) -> Bool {
-    guard let (id, token) = background.erasures.first, pageIn(id, at: now) else { return false }
+    guard let (id, token) = background.erasures.first, pageInWithLastTurn(id, at: now) else {
+      return false
+    }
     background.erasures.pop()
     let wasFound: Bool = erase(id, by: nil, at: now)
     emit(.changed(token: token, count: wasFound ? 1 : 0))
@@ -41,6 +43,7 @@ extension QueueEngine {
       return false
     }
     guard let call, !call.row.erased else {
+      if let call { eraseLastTurn(of: call, at: now) }
       let hadHistory: Bool = history.erase(id, of: caller)
       // A deleted call's entries may still be in the log. A stranger's guess must not cost a pass over it.
       let isOwnTombstone: Bool = call != nil && call?.row.reason != Self.erasedReason
@@ -52,6 +55,7 @@ extension QueueEngine {
     if row.state.isOpen {
       fail(call, "cancelled", Self.erasedReason, keepsOutput: false, isRetryable: false, at: now)
     }
+    eraseLastTurn(of: call, at: now)
     let end: Int64 = max(
       row.state.isOpen ? row.untilUnixMs : 0, call.time(now) + Self.tombstoneMilliseconds)
     var tombstone: QueueCall = call.row.tombstone(
@@ -64,7 +68,7 @@ extension QueueEngine {
   }
 
   /// The request is in the log before the tombstone, so that every later owner finishes the scrub.
-  private func requestScrub(at now: Now) {
+  func requestScrub(at now: Now) {
     guard exists else { return }
     let isStored: Bool = compaction.scrub.isPending
     compaction.scrub.request()

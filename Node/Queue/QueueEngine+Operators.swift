@@ -67,7 +67,9 @@ extension QueueEngine {
       waiting: table.waitingCount + table.count(.uploading), asking: table.sums.askingCount,
       running: table.count(.leased),
       finished: table.count(.done) + table.count(.failed), dead: table.count(.dead),
-      failedJobs: table.sums.retainedCount, setAsideWorkers: workers.count { $0.record.isSetAside },
+      failedJobs: table.sums.retainedCount, openLastTurns: table.sums.openLastTurns,
+      failedLastTurns: table.sums.failedLastTurns,
+      setAsideWorkers: workers.count { $0.record.isSetAside },
       pausedQueues: table.config.paused ? 1 : 0, bytes: table.log.bytes,
       oldestWaitingMilliseconds: scheduler.ready.oldest().map {
         $0.row.answers > 0

@@ -23,6 +23,12 @@ extension QueueEngine {
       try resume(request, of: known, from: id, at: now)
       return true
     }
+    if request.sponsor != 0, known.row.receipt(request.sponsor) != nil, fault != .lateChildAdmitted
+    {
+      let reason: String = "the call's parent has ended"
+      sendEnded(request.tag, "cancelled", reason, to: id, frees: request.piece.cost)
+      return false
+    }
     let isFree: Bool = known.row.isDeleted || known.row.isRefusedUnseen
     if request.isStrict, request.piece.last, !isFree, known.row.digest != 0,
       known.row.digest != request.digest
@@ -116,7 +122,11 @@ extension QueueEngine {
     }
     if let known { dismissReaders(of: known, with: known.replacementError) }
     var row: QueueCall = makeRow(request, from: id, time: known?.time(now) ?? now.unixMilliseconds)
-    if let known { row.receipts = known.receiptsForSuccessor(at: now) }
+    if let known {
+      row.receipts = known.receiptsForSuccessor(at: now)
+      row.firstDigest = known.row.firstDigestForSuccessor
+      row.lastTurn = known.row.lastTurn
+    }
     let call: Call = try add(request, to: row, bytes: 0, at: now)
     if let rule { scheduler.limits.callerRates.charge(rule, at: now.monotonic) }
     call.region = caller.region
@@ -129,7 +139,7 @@ extension QueueEngine {
   private func confirm(_ request: Submission, of call: Call, to id: UInt64, at now: Now) {
     sendStored(
       call.row.state == .uploading ? call.row.inputs : .max, after: request.piece, tag: request.tag,
-      to: id, isAwaited: request.isKeyed, at: now)
+      to: id, isAwaited: request.isKeyed, laterDigest: call.row.laterDigest, at: now)
     watch(call, Call.Cursor(client: id, tag: request.tag, side: .output))
   }
 
@@ -153,6 +163,11 @@ extension QueueEngine {
     if row.starts > 0 { row.reason = LeaseEnd.queueLost(mayHaveStarted: true).reason }
     if request.isGrouped, request.affinity != 0 { row.place = table.lastPlace + 1 }
     row.address = request.address
+    row.user = request.user
+    if request.isKeyed {
+      row.owner = request.owner
+      row.label = request.label
+    }
     // A member of a group cannot overtake.
     row.control = request.isControl && row.place == 0
     if request.delayMilliseconds > 0 {

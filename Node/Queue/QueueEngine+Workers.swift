@@ -87,13 +87,13 @@ extension QueueEngine {
       write(row, holding: call.holdsUntil, at: now)
       emit(.send(QueueResponse(kind: .begun, tag: tag), to: id))
     case .progress: break
-    case .end(.interrupted, _) where fault == .deploymentRepeatsAttempt:
+    case .end(.interrupted, _, _) where fault == .deploymentRepeatsAttempt:
       endLease(of: call, .unopened, at: now)
-    case .end(let end, let reason):
+    case .end(let end, let reason, let hasBegun):
       if case .retry(_, counts: true) = end {
         scheduler.noteAnswer(to: call, hasFailed: true, at: now.monotonic)
       }
-      endLease(of: call, end, reason, at: now)
+      endLease(of: call, end, reason, hasBegun: hasBegun, at: now)
     case .reject(let reason):
       scheduler.noteAnswer(to: call, hasFailed: true, at: now.monotonic)
       fail(call, "dead_letter", reason, isDead: true, at: now)
@@ -202,7 +202,10 @@ extension QueueEngine {
       row.untilUnixMs = retention(of: call, at: now)
       row.outcome = outcome
       row.code = code
-      if outcome != .unspecified { call.noteFailure(in: &row, isRetryable: true, at: now) }
+      if outcome != .refusal { row.hasBegun = true }
+      if outcome != .unspecified {
+        call.noteFailure(in: &row, isRetryable: !row.isErasedTurn, at: now)
+      }
       call.addOwnReceipt(to: &row, at: now)
       if outcome != .refusal, !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
       // A request that several releases refuse says nothing about the last worker.
@@ -212,6 +215,7 @@ extension QueueEngine {
       table.preserveAttempt(of: call, in: &row)
       unfollow(call) { $0.side == .input }
       totals.completed += 1
+      if !sent.waivesLastTurn { addLastTurn(of: call, endingAs: &row, at: now) }
     }
     let last: CallMeter.LastAttempt = CallMeter.LastAttempt(of: call, adding: piece.data.count)
     meter.noteResult(piece, for: row.tenant)
@@ -219,6 +223,7 @@ extension QueueEngine {
     if piece.last {
       history.noteEnd(of: call, isHolderAlive: true, &totals, at: now)
       meter.noteEnd(of: call, last, logEnd: table.log.next, at: now)
+      noteEndOfLastTurn(call, at: now)
     }
   }
 
@@ -274,6 +279,8 @@ extension QueueEngine {
     }
     precedence = pageInPredecessor(of: call, at: now)
     guard precedence == .none else { return precedence == .pagedIn }
+    precedence = separateLives(before: call, at: now)
+    guard precedence == .none else { return precedence == .pagedIn }
     guard let piece = pieceToSend(call.source(of: 0, .input), as: 0, of: call) else {
       readRequest(of: call)
       return false
@@ -312,6 +319,7 @@ extension QueueEngine {
     call.neighbours = []
     row.beginLeaseNumbering()
     row.notBeforeUnixMs = 0
+    row.awaitsLastTurn = false
     row.lease = lastLease
     row.worker = worker.id
     row.hasControlSlot = call.ticket?.track.slot == .control
@@ -334,6 +342,11 @@ extension QueueEngine {
       group: row.place != 0 ? row.affinity : 0, asksFirst: row.unbegun, alone: isAlone,
       budget: budget.message, leaseMs: row.leaseMs == worker.leaseMilliseconds ? 0 : row.leaseMs,
       policySerial: scheduler.rights.policy?.serial ?? 0, storesState: storesStates || row.hasState)
+    lease.digest = row.digest
+    lease.isLaterRequest = row.laterDigest != 0
+    if hasLastTurns || row.requiresLastTurn || row.isLastTurn { lease.life = row.life }
+    lease.lastTurn = row.turn
+    lease.label = row.answerLabel
     if row.hasControlSlot {
       lease.control = true
       lease.controlUsers = [row.controlUser.tenant, row.controlUser.caller]
@@ -345,7 +358,10 @@ extension QueueEngine {
   }
 
   /// Takes a call from its worker, for another attempt or as a dead letter.
-  func endLease(of call: Call, _ end: LeaseEnd, _ stated: String? = nil, at now: Now) {
+  /// `hasBegun` false: the worker says that no handler has seen the lease.
+  func endLease(
+    of call: Call, _ end: LeaseEnd, _ stated: String? = nil, hasBegun: Bool = true, at now: Now
+  ) {
     let reason = stated ?? end.reason
     let before = call.row
     let next = before.waitingAgain(after: end, reason, table.config, time: call.time(now))
@@ -360,6 +376,7 @@ extension QueueEngine {
       return fail(call, "dead_letter", summary, isDead: true, at: now)
     }
     table.preserveAttempt(of: call, in: &row)
+    if hasBegun, row.starts == before.starts { row.hasBegun = true }
     if row.attempts == before.attempts {
       totals.retries += 1
       row.workerVersion = call.holderVersion

@@ -33,6 +33,8 @@ public final class QueueEngine {
     /// The rule that admits a caller, if it has a rate.
     var ratedRule: PolicyTerms.Caller?
     var refusals: UnseenRefusals = UnseenRefusals()
+    /// Its unanswered requests for lists.
+    var listings: Int = 0
 
     init(identity: QueueClient, features: QueueFeatures, heartbeat: SessionHeartbeat?) {
       self.identity = identity
@@ -69,6 +71,8 @@ public final class QueueEngine {
   }
   /// False: a failover could reach a node that loses saved states, so leases do not offer to store any.
   public var storesStates: Bool = true
+  /// The same for last turns.
+  public var hasLastTurns: Bool = true
   /// A result has not fitted on the disk. No lease is granted, as further calls would run in vain.
   var awaitsSpace = false
   let fault: QueueFault?
@@ -87,6 +91,7 @@ public final class QueueEngine {
   /// Only the first of each is under way.
   var walks = Fifo<CallWalk>()
   var searches = Fifo<PageSearch>()
+  var listings: Fifo<JobListing> = Fifo()
   let scheduler: Scheduler
   /// The revision of `KnownRights` that the clients and the calls have met.
   var appliedRights: Int = 0
@@ -355,6 +360,9 @@ public final class QueueEngine {
       if call.cursors.isEmpty { return delete(call, at: now) }
       // A caller is still reading.
       return timers.setTimer(of: call, to: now.monotonic + .seconds(Limits.queueGraceSeconds))
+    }
+    if call.row.isAsking, call.row.questionLapses, call.row.notBeforeUnixMs <= call.time(now) {
+      return closeQuestion(of: call, at: now)
     }
     if let end = call.holdsUntil, end <= now.monotonic, fault != .leaseNeverExpires {
       return endLease(of: call, .vanished, at: now)

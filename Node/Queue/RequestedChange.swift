@@ -12,8 +12,8 @@ public struct RequestedChange: Sendable {
     guard let kind = QueueChangeKind(rawValue: request.change) else {
       throw Fault(.badRequest, "no change \(request.change.prefix(40))")
     }
-    guard let id = Text.hexDecode(request.id), id.count == 16 || id.isEmpty && kind != .erase else {
-      throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
+    guard let id = request.id.isEmpty && kind != .erase ? [] : CallID.stored(request.id) else {
+      throw Fault(.badRequest, CallID.rule)
     }
     if !kind.hasSelection, request.selection != nil || request.dryRun {
       throw Fault(.badRequest, "\(kind.rawValue) accepts neither a selection nor a dry run")

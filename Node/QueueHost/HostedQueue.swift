@@ -226,7 +226,8 @@ final class HostedQueue: @unchecked Sendable {
     engine.meter.exhaustedAccounts = shard.slowTenants
     engine.diskSpace = log.diskSpace
     engine.defaultLeaseMilliseconds = shard.far?.defaultLeaseMilliseconds ?? 0
-    engine.storesStates = shard.far?.storesStates ?? true
+    engine.storesStates = shard.far?.queues.storeStates ?? true
+    engine.hasLastTurns = shard.far?.queues.haveLastTurns ?? true
     engine.memory = shard.memoryLevels[record.name.tenant]
   }
 

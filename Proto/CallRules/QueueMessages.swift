@@ -45,11 +45,40 @@ package enum CallerMessage {
   case submit(Submission, fence: QueueFence?)
   /// `tag`: of the caller's submission or question.
   case call(id: [UInt8], tag: UInt64, CallAction)
-  /// Cancels a keyed call, whoever has submitted it.
-  case cancel(id: [UInt8], RepeatableRequest)
+  /// Cancels a keyed call, whoever has submitted it. `isSponsor`: the request's tag is the sponsor of submissions that may
+  /// still come.
+  case cancel(id: [UInt8], RepeatableRequest, isSponsor: Bool)
   case erase(id: [UInt8], RepeatableRequest)
   /// `question`: the name at the start of the piece.
-  case answer(id: [UInt8], RepeatableRequest, question: UInt64, QueuePiece)
+  case answer(id: [UInt8], RepeatableRequest, question: UInt64, QueuePiece, label: [UInt8])
+  case list(tag: UInt64, JobQuery)
+}
+
+/// Selects one page of a caller's jobs.
+package struct JobQuery: Equatable, Sendable {
+  package var owner: UInt64
+  /// 0: all users, and none.
+  package var user: UInt64
+  /// The `QueueStage.bit` of each stage.
+  package var stages: UInt32
+  package var limit: Int
+  /// Empty: the first page.
+  package var cursor: [UInt8]
+
+  /// The creation time and the id of a page's last job.
+  package static let cursorBytes: Int = 24
+
+  package init(owner: UInt64, user: UInt64, stages: UInt32, limit: Int, cursor: [UInt8]) {
+    self.owner = owner
+    self.user = user
+    self.stages = stages == 0 ? .max : stages
+    self.limit = limit
+    self.cursor = cursor
+  }
+}
+
+extension QueueStage {
+  package var bit: UInt32 { 1 << UInt32(truncatingIfNeeded: rawValue) }
 }
 
 /// A request that its caller repeats until it has seen the answer.
@@ -93,6 +122,13 @@ package struct Submission {
   /// The address of the only worker that may run the call; 0: any.
   package let address: UInt64
   package let isControl: Bool
+  /// A keyed hash of the user's name; 0: none.
+  package let user: UInt64
+  /// The owner and the sealed label by which lists have the job.
+  package let owner: UInt64
+  package let label: [UInt8]
+  /// Names one life of the call's parent; 0: the call is no child.
+  package let sponsor: UInt64
   let past: Past
 
   /// The call's budget in a queue with this limit.
@@ -157,7 +193,8 @@ package enum LeaseAction {
   case begin
   case progress
   /// `reason`: the worker's own words; nil: it gives none.
-  case end(LeaseEnd, reason: String?)
+  /// `hasBegun`: a handler has seen the call.
+  case end(LeaseEnd, reason: String?, hasBegun: Bool)
   case reject(reason: String)
 }
 

@@ -28,6 +28,9 @@ package struct QueueFeatures: Equatable, Sendable {
   package var hasQuestions: Bool { revision >= 5 }
   /// Addressed calls and control calls.
   package var hasAddresses: Bool { revision >= 5 }
+  /// From version 0.5.0.
+  package var hasLastTurns: Bool { revision >= 6 }
+  package var listsJobs: Bool { revision >= 6 }
 }
 
 // MARK: requests
@@ -68,7 +71,9 @@ extension CallerMessage {
     case .credit: self = .credit(bytes: request.credit)
     case .submit: self = .submit(try Submission(request), fence: request.fence)
     case .cancel where request.tag == 0 && request.cancellation != 0:
-      self = .cancel(id: request.id, request.repeatable(as: request.cancellation))
+      self = .cancel(
+        id: request.id, request.repeatable(as: request.cancellation),
+        isSponsor: request.sponsor == request.cancellation && request.id.count == 16)
     case .erase: self = .erase(id: request.id, request.repeatable(as: request.tag))
     case .answer:
       guard let piece = try request.checkedPiece(), request.id.count == 16, request.tag != 0 else {
@@ -76,7 +81,15 @@ extension CallerMessage {
       }
       self = .answer(
         id: request.id, request.repeatable(as: request.tag), question: try questionName(in: piece),
-        piece)
+        piece, label: try request.checkedLabel())
+    case .list:
+      guard request.cursor.isEmpty || request.cursor.count == JobQuery.cursorBytes,
+        Limits.queueJobsOfPage.contains(Int(clamping: request.limit))
+      else { throw Fault(.badRequest, "LIST requires a limit, and no cursor but the queue's own") }
+      let query: JobQuery = JobQuery(
+        owner: request.owner, user: request.user, stages: request.stages,
+        limit: Int(clamping: request.limit), cursor: request.cursor)
+      self = .list(tag: request.tag, query)
     default: self = .call(id: request.id, tag: request.tag, try CallAction(request))
     }
   }
@@ -118,6 +131,10 @@ extension Submission {
     formerLane = request.formerLane
     address = request.address
     isControl = request.control
+    user = request.user
+    owner = request.owner
+    label = try request.checkedLabel()
+    sponsor = request.sponsor
     if let budget = request.budget {
       past = .budget(AttemptBudget(budget))
     } else {
@@ -204,11 +221,14 @@ extension LeaseAction {
     case .progress: self = .progress
     // A worker of revision 0 does not say whether its handler has started.
     case .release:
-      self = .end(request.begun || !worker.hasJobs ? .interrupted : .unopened, reason: nil)
+      let end: LeaseEnd = request.begun || !worker.hasJobs ? .interrupted : .unopened
+      self = .end(end, reason: nil, hasBegun: request.begun)
     case .retry:
       let pause = Interval.milliseconds(bounded(milliseconds: request.milliseconds))
       let end = LeaseEnd.retry(pause: pause > .seconds(0) ? pause : nil, counts: !request.uncounted)
-      self = .end(end, reason: request.shortReason)
+      // A worker also returns the calls that it may not open as uncounted retries.
+      let hasBegun: Bool = !request.uncounted || request.reason == QueueRequest.handlersRetry
+      self = .end(end, reason: request.shortReason, hasBegun: hasBegun)
     case .reject: self = .reject(reason: request.shortReason)
     default: throw request.refusal(from: "a worker")
     }
@@ -244,6 +264,9 @@ extension LaneMessage {
 }
 
 extension QueueRequest {
+  /// The reason of the retries that handlers ask for.
+  package static let handlersRetry: String = "the handler has asked for a retry"
+
   /// The request of a worker that stops in mid-call. `budget`: of the lease. `node` nil: it has not answered yet.
   package init(interrupting tag: UInt64, _ budget: AttemptBudget, at node: QueueFeatures?) {
     var budget = budget
@@ -283,6 +306,13 @@ extension QueueRequest {
       throw Fault(.tooLarge, "a piece has at most \(most) bytes")
     }
     return piece
+  }
+
+  fileprivate func checkedLabel() throws(Fault) -> [UInt8] {
+    guard label.count <= Limits.queueLabelBytes else {
+      throw Fault(.tooLarge, "a label has at most \(Limits.queueLabelBytes) bytes")
+    }
+    return label
   }
 
   fileprivate func refusal(from sender: String) -> Fault {

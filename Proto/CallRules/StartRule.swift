@@ -39,6 +39,8 @@ package struct CallSummary: Sendable {
   package var usesControlSlot: Bool = false
   /// A handler has saved a state, from which the call goes on.
   package var hasState: Bool = false
+  /// The call is a last turn, or has asked the question of a child.
+  package var needsLastTurns: Bool = false
 
   package init(
     guest: String?, budget: AttemptBudget, refusedBy: [UInt64] = [], isListed: Bool = false
@@ -62,6 +64,8 @@ package struct WorkerTerms: Hashable, Sendable {
   package var followsPolicy: Bool = true
   /// False: the worker would take a saved state for a part of the request.
   package var readsStates: Bool = true
+  /// False: the worker knows neither last turns nor children.
+  package var acceptsLastTurns: Bool = true
 
   package init(_ config: QueueConfig, release: UInt64 = 0) {
     callers = TenantSet(config.callers)
@@ -102,7 +106,9 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
   case paused
   case workerAbsent = "worker_absent"
   case noWorker = "no_worker"
-  case tenant, attempts, state, refused, throttled, rate
+  case tenant, attempts, state
+  case lastTurn = "last_turn"
+  case refused, throttled, rate
   case maxRunning = "max_running"
   case noControlSlot = "no_control_slot"
   case noSlot = "no_slot"
@@ -112,6 +118,7 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
   case late
   // The next cases concern the call alone, whatever the workers do.
   case incomplete, question, delay, backoff, group, fence
+  case earlierLife = "earlier_life"
 
   package static func < (a: Self, b: Self) -> Bool {
     allCases.firstIndex(of: a)! < allCases.firstIndex(of: b)!
@@ -129,6 +136,7 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
     case .tenant: "no healthy worker has the tenant \(tenant) among its callers"
     case .attempts: "no healthy worker's limit of attempts allows another start"
     case .state: "the call has a saved state, which requires a worker of version 0.4.0 or later"
+    case .lastTurn: "a last turn, or a call with children, requires a worker of version 0.5.0"
     case .refused: "a worker has refused the call, which waits for a worker of another release"
     case .throttled: "a handler has paused the skill"
     case .rate: "the skill has reached its rate limit of starts per second"
@@ -145,6 +153,7 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
     case .delay: "its delay has not passed"
     case .backoff: "the pause before the next one has not passed"
     case .group: "an earlier call of its group has not ended"
+    case .earlierLife: "the last turn of the earlier call with its key has not ended"
     case .fence: "its caller has yet to confirm that it still waits"
     }
   }
@@ -178,6 +187,7 @@ package enum StartRule {
     if !terms.callers.admits(call.guest, isListed: isListed) { return .tenant }
     if !call.budget.allowsStart(within: terms.attempts) { return .attempts }
     if call.hasState, !terms.readsStates { return .state }
+    if call.needsLastTurns, !terms.acceptsLastTurns { return .lastTurn }
     return call.refusedBy.contains(terms.release) ? .refused : nil
   }
 }

@@ -8,6 +8,7 @@ import { CallHandle, CallOptions, SubmitOptions } from "./handle";
 import { AgentOptions, openAgent, Opened } from "./home";
 import { check, checkOptions, NONE, Rules, seconds, toBytes, WAIT, WaitOptions } from "./input";
 import { Handle } from "./job";
+import { JobOptions, JobPage, listJobs } from "./lists";
 import { log } from "./log";
 import { Invitation } from "./members";
 import { checkSkill, SkillNames } from "./names";
@@ -118,7 +119,7 @@ export class Agent {
     this.port = new Port(opened.id, opened.port);
     this.names = new SkillNames(opened.id);
     this.calls = new Calls(opened.id, this.port, this.names);
-    this.server = new Server(name, this.port, this.names);
+    this.server = new Server(name, this.port, this.names, this.calls);
     this.fingerprints = this.server.fingerprints;
   }
 
@@ -199,9 +200,23 @@ export class Agent {
     return this.calls.submit(nameOf(skill), input, options);
   }
 
-  /** The handle of the call that an agent of this name has made with this key. It does not ask the relay. */
-  handle<Result = unknown>(skill: SkillTarget, key: string): CallHandle<Result> {
-    return new Handle(this.calls, nameOf(skill), key);
+  /** The handle of the call that an agent of this name has made with this key, and for this user. It does not ask the relay. */
+  handle<Result = unknown>(skill: SkillTarget, key: string, options: { user?: string } = NONE): CallHandle<Result> {
+    const { user } = checkOptions(options, { user: "word" });
+    return new Handle(this.calls, nameOf(skill), check(key, "word", "key"), user);
+  }
+
+  /**
+   * Lists the calls with a key that this agent has made to a skill, from any process, while they are stored. Waits 30 s for the
+   * relay by default.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `search`.
+   * @returns One page of jobs. It lacks those that an SDK before 0.5.0 has submitted.
+   * @throws `PosthouseError` if the limit or the page token is invalid (`bad_request`), or the relay is older than 0.5.0
+   *   (`unimplemented`).
+   */
+  async jobs<Result = unknown>(skill: SkillTarget, options: JobOptions = NONE): Promise<JobPage<Result>> {
+    return listJobs(this.calls, nameOf(skill), options);
   }
 
   /** Begins a session, whose calls all run at one worker: the one with this address, else the one that gets the first call. */
@@ -209,10 +224,10 @@ export class Agent {
     return new Session(this.calls, checkOptions(options, { worker: "address" }).worker);
   }
 
-  /** Cancels the call with this key unless it has ended, and resolves to whether the relay had it. */
-  async cancel(skill: SkillTarget, key: string, options: WaitOptions = NONE): Promise<boolean> {
-    const { signal, timeoutMs } = checkOptions(options, WAIT);
-    return this.handle(skill, key).cancel({ signal, waitMs: timeoutMs });
+  /** Cancels the call with this key and user unless it has ended, and resolves to whether the relay had it. */
+  async cancel(skill: SkillTarget, key: string, options: WaitOptions & { user?: string } = NONE): Promise<boolean> {
+    const { signal, timeoutMs, user } = checkOptions(options, { ...WAIT, user: "word" });
+    return this.handle(skill, key, { user }).cancel({ signal, waitMs: timeoutMs });
   }
 
   /**
@@ -222,9 +237,9 @@ export class Agent {
   skill<Input = unknown, Output = unknown, State = unknown>(
     name: string,
     handler: Handler<Input, Explicit<Output>, State>,
-    options: SkillOptions = NONE,
+    options: SkillOptions<State> = NONE,
   ): this {
-    this.server.add(name, handler as Handler, options);
+    this.server.add(name, handler as Handler, options as SkillOptions);
     return this;
   }
 

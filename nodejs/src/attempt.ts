@@ -1,6 +1,8 @@
 // One run of a skill's handler, for a call that the relay has leased to this agent.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { Calls } from "./calls";
+import { Children } from "./children";
 import { isAsk, isRetry, PosthouseError } from "./errors";
 import { judge } from "./failure";
 import { fromJsonWithFiles } from "./file";
@@ -36,7 +38,7 @@ export interface Skill {
   record: string;
 }
 
-function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadReader): Call {
+function makeCall(skill: Skill, calls: Calls, lease: Line, event: LeaseEvent, reader: PayloadReader): Call {
   const lost = new AbortController();
   lease.onFailure = (error) => lost.abort(error);
   const save = async (state: unknown): Promise<void> => {
@@ -46,13 +48,19 @@ function makeCall(skill: Skill, lease: Line, event: LeaseEvent, reader: PayloadR
     call.state = state ?? undefined;
     await saving;
   };
+  const children = new Children(calls, lease.handle, event.canAsk);
   const call: Call = {
     input: undefined,
     state: undefined,
+    stateVersion: event.stateVersion,
     answer: undefined,
+    answeredBy: event.answeredBy || undefined,
+    abortCode: event.abortCode || undefined,
     canAsk: event.canAsk,
     canSave: event.canSave,
     save,
+    call: (target, input, options) => children.call(target, input, options),
+    submit: (target, input, options) => children.submit(target, input, options),
     worker: event.worker,
     isControl: event.isControl,
     parts: () => reader.parts(),
@@ -132,20 +140,27 @@ function fail(skill: Skill, lease: Line, event: LeaseEvent, call: Call, error: u
     const fields = { afterMs: milliseconds(verdict.afterMs), isUncounted: !verdict.counts, pausesSkill: verdict.pauseSkill };
     return lease.end(Command.Retry, encodeRetry(fields));
   }
-  const sequel = verdict.isRetryable && !event.isLastAttempt ? ", and will be attempted again" : "";
+  const subject = event.abortCode ? "the abort hook" : "a call";
+  const sequel = (verdict.isRetryable || event.abortCode) && !event.isLastAttempt ? ", and will be attempted again" : "";
   // An invalid request is the caller's mistake, and must not fill the worker's log.
   const isInvalid = verdict.code === "invalid_request";
   const level = isInvalid ? "info" : "warning";
-  log({ level, agent: skill.agentName, text: `a call of ${skill.name} has failed${sequel} (call id: ${event.id})`, error });
+  log({ level, agent: skill.agentName, text: `${subject} of ${skill.name} has failed${sequel} (call id: ${event.id})`, error });
   lease.end(Command.Fail, encodeFail({ ...verdict, isRefusal }), Buffer.from(verdict.text).subarray(0, FAILURE_BYTES));
 }
 
+/** The relay requires a result of a last turn, and nobody reads it. */
+async function runAbortHook({ options }: Skill, call: Call): Promise<null> {
+  await options.onAbort?.(call as Call<undefined>);
+  return null;
+}
+
 /** Resolves when the handler has really ended, which frees its slot. It does not reject. */
-export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent, state?: Frame): Promise<void> {
+export async function runAttempt(skill: Skill, calls: Calls, lease: Line, event: LeaseEvent, state?: Frame): Promise<void> {
   const { handler, options, schema } = skill;
   const { maxInput = MAX_INPUT } = options;
   const reader = schema ? new CheckedReader(lease, maxInput, schema) : new PayloadReader(lease, maxInput);
-  const call = makeCall(skill, lease, event, reader);
+  const call = makeCall(skill, calls, lease, event, reader);
   let isLoaded = false;
   try {
     // A call whose download is cut short uses up no attempt. Decoding and checking it belong to the attempt.
@@ -154,12 +169,15 @@ export async function runAttempt(skill: Skill, lease: Line, event: LeaseEvent, s
     await nextTurn();
     if (!lease.claim()) return;
     const claimedAt = performance.now();
-    if (!options.streamInput) call.input = reader.value(true);
+    if (!options.streamInput && !event.abortCode) call.input = reader.value(true);
     isLoaded = true;
     resume(call, event, state);
     if (performance.now() - claimedAt > SLOW_LOAD_MS) await nextTurn();
     if (lease.isOver) return;
-    const run = async (): Promise<void> => sendPayload(lease, bindToCall(await handler(call), call));
+    const run = async (): Promise<void> => {
+      const result = await (event.abortCode ? runAbortHook(skill, call) : handler(call));
+      return sendPayload(lease, bindToCall(result, call));
+    };
     await currentLease.run(event.handle, () => inServerSpan(call, run));
   } catch (error) {
     if (!lease.isOver) fail(skill, lease, event, call, error, !isLoaded);

@@ -9,7 +9,7 @@ import { CallHandle, CallOptions, HandleOptions, SubmitOptions } from "./handle"
 import { checkOptions, limitMilliseconds, milliseconds, Rules, WAIT } from "./input";
 import { Handle } from "./job";
 import { SkillNames } from "./names";
-import { sendPayload, snapshot } from "./payload";
+import { deferStreamError, sendPayload, snapshot } from "./payload";
 import { WorkerPin } from "./pin";
 import { Line, Port } from "./port";
 import { answerData, QuestionHandler, readQuestion } from "./question";
@@ -30,13 +30,17 @@ const SHARED: Rules<Omit<CallOptions, "onQuestion">> = {
   baggage: "text",
   worker: "address",
   control: "flag",
+  user: "word",
 };
 const CALL: Rules<CallOptions> = { ...SHARED, onQuestion: "function" };
 const SUBMIT: Rules<SubmitOptions> = { ...SHARED, delayMs: "time", questions: "flag" };
 /** The library reads this timeout as the longest that it allows. It warns when it shortens any other. */
 const NO_LIMIT_MS = 2 ** 40;
 
-type Order = CallOptions & SubmitOptions;
+interface Order extends CallOptions, SubmitOptions {
+  /** The call is a child of this lease, with the key, the user and `isPerUser` of the event CHILD. */
+  child?: { parent: number; isPerUser: boolean };
+}
 
 /** Resumes a command after the lookup of the tenant, with the error if that has failed. */
 type Turn = (error: unknown) => void;
@@ -52,14 +56,14 @@ export class Calls {
   ) {}
 
   call(mode: Mode, skill: string, input: unknown, options: CallOptions, pin?: WorkerPin): Promise<Reply> {
-    const { key } = checkOptions(options, CALL);
-    return this.begin(mode, skill, input, options, pin, pin && key ? new Handle(this, skill, key) : undefined);
+    const { key, user } = checkOptions(options, CALL);
+    return this.begin(mode, skill, input, options, pin, pin && key ? new Handle(this, skill, key, user) : undefined);
   }
 
   async submit<Result>(skill: string, input: unknown, options: SubmitOptions, pin?: WorkerPin): Promise<CallHandle<Result>> {
     const { key = randomBytes(16).toString("hex"), timeoutMs = 3_600_000, waitMs = 60_000 } = checkOptions(options, SUBMIT);
     const order = { ...options, key, timeoutMs, waitMs, questions: options.questions ?? true };
-    const job = new Handle<Result>(this, skill, key);
+    const job = new Handle<Result>(this, skill, key, options.user);
     try {
       await job.observe(await this.begin(Mode.Submit, skill, input, order, pin, job)).frame();
     } catch (error) {
@@ -70,11 +74,11 @@ export class Calls {
     return job;
   }
 
-  /** Sends a command about a call that has a key. */
+  /** Sends a command about a skill, or about one of its calls that has a key. */
   async query(
-    { skill, key }: CallHandle,
+    { skill, key, user }: { skill: string; key?: string; user?: string },
     code: Command,
-    encode: (fields: { queue: string; key: string; waitMs: number }) => string,
+    encode: (fields: { queue: string; key?: string; user?: string; waitMs: number }) => string,
     options: HandleOptions,
     defaultMs = Infinity,
     data?: Uint8Array,
@@ -83,7 +87,7 @@ export class Calls {
     const limits = new Limits({ signal, timeoutMs: waitMs }, "the agent's tenant", this.agent);
     let queue = this.names.known(skill);
     if (!queue || this.turns) queue = await this.waitForTurn(skill, limits);
-    return this.send(code, encode({ queue, key, waitMs: limitMilliseconds(limits.remainingMs) }), signal, data);
+    return this.send(code, encode({ queue, key, user, waitMs: limitMilliseconds(limits.remainingMs) }), signal, data);
   }
 
   /** Has a function answer the questions of a line. Its error, or an answer that does not fit, gives the line up. */
@@ -129,7 +133,8 @@ export class Calls {
     return turns;
   }
 
-  private async begin(
+  /** Sends a call whose options have been checked. */
+  async begin(
     mode: Mode,
     skill: string,
     input: unknown,
@@ -142,9 +147,7 @@ export class Calls {
     if (order.group && isStandardFile(input)) throw new TypeError("in a group, convert a File with await CallFile.from");
     const { signal, timeoutMs = 60_000, waitMs = Infinity } = order;
     const began = performance.now();
-    // A readable stream that fails before it is read would end the process. Its iterator throws the error later.
-    const emitter = input as { on?: unknown } | null | undefined;
-    if (typeof emitter?.on === "function") emitter.on("error", () => {});
+    deferStreamError(input);
     let queue = this.names.known(skill);
     if (queue && !this.turns && !pin) return this.start(mode, queue, input, order, began);
     if (!queue || this.turns || !pin?.worker) input = snapshot(input);
@@ -155,7 +158,7 @@ export class Calls {
   }
 
   private start(mode: Mode, queue: string, input: unknown, order: Order, began: number, reportsWorker = false): Reply {
-    const { signal, key, strictKey, affinity, group, attempts, worker, control, questions, onQuestion } = order;
+    const { signal, key, strictKey, affinity, group, attempts, worker, control, questions, onQuestion, user, child } = order;
     const { timeoutMs = 60_000, waitMs = Infinity, delayMs = 0 } = order;
     const span = startClientSpan(queue, order);
     const { traceparent, tracestate, baggage } = span?.headers ?? order;
@@ -174,11 +177,14 @@ export class Calls {
       traceparent,
       tracestate,
       baggage,
-      parent: currentLease.getStore(),
+      parent: child?.parent ?? currentLease.getStore(),
       answersQuestions: questions ?? onQuestion !== undefined,
       worker,
       isControl: control,
       reportsWorker,
+      user,
+      isPerUser: child?.isPerUser ?? user !== undefined,
+      isChild: child !== undefined,
     });
     let reply: Reply;
     try {

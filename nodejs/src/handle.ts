@@ -29,6 +29,8 @@ export interface CallOptions extends WaitOptions {
   worker?: string;
   /** The call takes one of its worker's `controlSlots`, if the worker has any. */
   control?: boolean;
+  /** The user for whom this agent calls. Users take turns, and each has its own keys, groups and affinity keys. */
+  user?: string;
   /** Answers the handler's questions. Without it, a question fails the call with the error type `Unanswerable`. */
   onQuestion?: QuestionHandler;
 }
@@ -57,8 +59,14 @@ export interface HandleOptions {
 
 /** The options of `CallHandle.result` and `CallHandle.stream`. */
 export interface ResultOptions extends HandleOptions {
-  /** Answers the handler's questions. Without it, the wait goes on until somebody else has answered. */
+  /** Answers the handler's questions. Without it, the wait goes on until somebody else has answered; a child's throws `Ask`. */
   onQuestion?: QuestionHandler;
+}
+
+/** The options of `CallHandle.answer`. */
+export interface AnswerOptions extends HandleOptions {
+  /** The user who answers, for the handler's `Call.answeredBy`. Default: the handle's. */
+  user?: string;
 }
 
 /** The options of `CallHandle.events`. */
@@ -89,6 +97,11 @@ export interface CallStatus<Progress = unknown> {
   id: string;
   /** With the state `asking`: the open question. */
   question?: Question;
+  /**
+   * `pending` until a worker has cancelled the children of an ended call and has run the skill's `onAbort`, and then `done` or
+   * `failed`. It is empty if the call is open or has required neither.
+   */
+  lastTurn: "" | "pending" | "done" | "failed";
 }
 
 /** A call with a key. No method starts the call. */
@@ -97,6 +110,8 @@ export interface CallHandle<Result = unknown> {
   readonly skill: string;
   /** The call's idempotency key, by which `Agent.handle` finds the call again. */
   readonly key: string;
+  /** The user whose own the key is, if there is one. `Agent.handle` requires it too. */
+  readonly user?: string;
   /** The call's id. A handle from `Agent.handle` has it after the first status, part, question or error. */
   readonly id?: string;
   /** The address of the worker that has run a session's call, once the result is read. */
@@ -119,7 +134,7 @@ export interface CallHandle<Result = unknown> {
    * @throws `PosthouseError` if the answer does not fit the schema (`invalid_request`), which leaves the question open, or if
    *   the question has another answer or its call has ended (`question_closed`).
    */
-  answer(question: Question | string, answer: unknown, options?: HandleOptions): Promise<void>;
+  answer(question: Question | string, answer: unknown, options?: AnswerOptions): Promise<void>;
   /** Cancels the call unless it has ended, and resolves to whether the relay had it. Waits 30 s for the relay by default. */
   cancel(options?: HandleOptions): Promise<boolean>;
   /**

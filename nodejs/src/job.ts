@@ -14,8 +14,9 @@ import {
   parseCancelled,
   parseQuestion,
   parseStatus,
+  QuestionEvent,
 } from "./frames";
-import { CallEvent, CallHandle, CallStatus, EventOptions, HandleOptions, ResultOptions } from "./handle";
+import { AnswerOptions, CallEvent, CallHandle, CallStatus, EventOptions, HandleOptions, ResultOptions } from "./handle";
 import { check, checkOptions, NONE, Rules } from "./input";
 import { checkSkill } from "./names";
 import { decode } from "./payload";
@@ -24,15 +25,16 @@ import { Reply } from "./reply";
 
 const HANDLE: Rules<HandleOptions> = { signal: "signal", waitMs: "time" };
 const RESULT: Rules<ResultOptions> = { ...HANDLE, onQuestion: "function" };
+const ANSWER: Rules<AnswerOptions> = { ...HANDLE, user: "word" };
 const EVENTS: Rules<EventOptions> = { ...HANDLE, after: "text" };
 /** The default wait for a status, an answer or a cancellation. */
-const QUERY_MS = 30_000;
+export const QUERY_MS = 30_000;
 const ENDED = new Set(["succeeded", "failed", "cancelled", "dead_letter"]);
 /** A worker ends a call with these errors. They are sealed, so the call's status does not tell them apart. */
 const WORKER_ERRORS = new Set<unknown>(["call_failed", "invalid_request", "too_large", "unverified_caller"]);
 
 /** Returns a function that gives the options for each further step of one wait. */
-function steps(options: HandleOptions, defaultMs: number): () => HandleOptions & { waitMs: number } {
+export function steps(options: HandleOptions, defaultMs: number): () => HandleOptions & { waitMs: number } {
   const { signal, waitMs = defaultMs } = checkOptions(options, HANDLE);
   const end = performance.now() + waitMs;
   return () => ({ signal, waitMs: end - performance.now() });
@@ -41,17 +43,22 @@ function steps(options: HandleOptions, defaultMs: number): () => HandleOptions &
 export class Handle<Result> implements CallHandle<Result> {
   readonly skill: string;
   readonly key: string;
+  readonly user?: string;
   /** The private fields are hidden from `JSON.stringify`, so that a program can store a handle. */
   readonly #calls: Calls;
+  /** The lease whose child the call is. */
+  readonly #parent?: number;
   #id?: string;
   #worker?: string;
   /** The line of the latest read has come to the result's end, or to its error. */
   #hasEnded = false;
 
-  constructor(calls: Calls, skill: string, key: string) {
+  constructor(calls: Calls, skill: string, key: string, user?: string, parent?: number) {
     this.#calls = calls;
+    this.#parent = parent;
     this.skill = checkSkill(skill);
-    this.key = check(key, "word", "key");
+    this.key = key;
+    if (user !== undefined) this.user = user;
   }
 
   get id(): string | undefined {
@@ -68,22 +75,30 @@ export class Handle<Result> implements CallHandle<Result> {
   }
 
   async status<Progress>(options: HandleOptions = NONE): Promise<CallStatus<Progress>> {
-    const reply = await this.#calls.query(this, Command.Status, encodeStatus, checkOptions(options, HANDLE), QUERY_MS);
+    return this.readStatus(checkOptions(options, HANDLE), readQuestion);
+  }
+
+  /** `read` decodes the call's open question. */
+  async readStatus<Progress>(
+    options: HandleOptions,
+    read: (event: QuestionEvent) => Question | undefined,
+  ): Promise<CallStatus<Progress>> {
+    const reply = await this.#calls.query(this, Command.Status, encodeStatus, options, QUERY_MS);
     const { fields, form, data } = await reply.frame();
     const { callId, questionId, question, schema, ...facts } = parseStatus(fields);
     const progress = form === 0 ? undefined : decode(form, Buffer.from(data));
     const status = { ...facts, id: callId, progress } as CallStatus<Progress>;
-    if (questionId) status.question = readQuestion({ id: questionId, question, schema, callId });
+    if (questionId) status.question = read({ id: questionId, question, schema, callId });
     this.#id = callId;
     return status;
   }
 
   async result(options: ResultOptions = NONE): Promise<Result> {
-    return (await this.follow(Mode.Collect, checkOptions(options, RESULT))).whole();
+    return (await this.readResult(Mode.Collect, checkOptions(options, RESULT))).whole();
   }
 
   async *stream<Part>(options: ResultOptions = NONE): AsyncIterableIterator<Part> {
-    yield* (await this.follow(Mode.Stream, checkOptions(options, RESULT))).parts<Part>();
+    yield* (await this.readResult(Mode.Stream, checkOptions(options, RESULT))).parts<Part>();
   }
 
   async *events<Part>(options: EventOptions = NONE): AsyncIterableIterator<CallEvent<Part>> {
@@ -99,8 +114,9 @@ export class Handle<Result> implements CallHandle<Result> {
     return fields === undefined ? undefined : (readQuestion(parseQuestion(fields)) as Question<Value>);
   }
 
-  async answer(question: Question | string, answer: unknown, options: HandleOptions = NONE): Promise<void> {
-    const rest = steps(options, QUERY_MS);
+  async answer(question: Question | string, answer: unknown, options: AnswerOptions = NONE): Promise<void> {
+    const { user: answeredBy, ...limits } = checkOptions(options, ANSWER);
+    const rest = steps(limits, QUERY_MS);
     const questionId = check(typeof question === "string" ? question : question?.id, "word", "the question's id");
     // A question that has passed through a browser may have lost its schema, so the relay's copy counts.
     const status = await this.status(rest());
@@ -111,7 +127,7 @@ export class Handle<Result> implements CallHandle<Result> {
       throw Object.assign(new PosthouseError(text, code, "ask for the call's status"), { callId: status.id });
     }
     const data = await answerData(status.question, answer);
-    const encode = (fields: object): string => encodeAnswer({ ...fields, questionId });
+    const encode = (fields: object): string => encodeAnswer({ ...fields, questionId, answeredBy });
     await (await this.#calls.query(this, Command.Answer, encode, rest(), QUERY_MS, data)).frame();
   }
 
@@ -148,13 +164,19 @@ export class Handle<Result> implements CallHandle<Result> {
     return reply;
   }
 
-  private async follow(mode: Mode, options: ResultOptions & EventOptions): Promise<Reply> {
-    const { after, onQuestion } = options;
-    const reply = await this.#calls.query(this, Command.Follow, (fields) => encodeFollow({ ...fields, mode, after }), options);
+  /** Follows the call for `result` or `stream`, which do not show its questions to the program. */
+  protected async readResult(mode: Mode, options: ResultOptions): Promise<Reply> {
+    const reply = await this.follow(mode, options);
+    if (options.onQuestion) this.#calls.answerWith(options.onQuestion, reply.line, this.skill);
+    return reply;
+  }
+
+  private async follow(mode: Mode, options: EventOptions): Promise<Reply> {
+    const encode = (fields: object): string => encodeFollow({ ...fields, mode, after: options.after, parent: this.#parent });
+    const reply = await this.#calls.query(this, Command.Follow, encode, options);
     const { line } = this.observe(reply);
     line.onWorker = (worker) => (this.#worker = worker);
     reply.onEnd.push((error) => (this.#hasEnded = line.hasResult || codeOf(error) === "call_failed"));
-    if (onQuestion) this.#calls.answerWith(onQuestion, line, this.skill);
     return reply;
   }
 }

@@ -56,6 +56,12 @@ export function snapshot(value: unknown): unknown {
   return decode(kind, Buffer.from(data));
 }
 
+/** A readable stream that fails before it is read would end the process. Its iterator throws the error later. */
+export function deferStreamError(value: unknown): void {
+  const emitter = value as { on?: unknown } | null | undefined;
+  if (typeof emitter?.on === "function") emitter.on("error", () => {});
+}
+
 /** Sends a whole request or result. */
 export async function sendPayload(line: Line, value: unknown): Promise<void> {
   if (isStandardFile(value)) value = await CallFile.from(value);

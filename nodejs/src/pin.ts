@@ -38,7 +38,7 @@ export class WorkerPin {
         const remedy = "upgrade the skill's workers to 0.4.0, and use no key of a call from outside the session";
         const text = `runtime error: the session's first call has not named its worker (${remedy})`;
         throw new PosthouseError(text, "unimplemented", remedy);
-      } else if (first && (first.skill !== job?.skill || first.key !== job.key)) {
+      } else if (first && (first.skill !== job?.skill || first.key !== job.key || first.user !== job.user)) {
         this.isChoosing = true;
         try {
           await this.learnFrom(first, () => ({ signal, waitMs: limits.remainingMs }));

@@ -28,7 +28,7 @@ const PIECE_COST = 256;
 /** A batch leaves at this size, so that one of many large calls fits the WebAssembly module's memory. */
 const BATCH_BYTES = 4 << 20;
 /** These end a handle, as do a failure and the last piece of a result. */
-const LAST_EVENTS = new Set([Event.Accepted, Event.Stopped, Event.Status, Event.Cancelled]);
+const LAST_EVENTS = new Set([Event.Accepted, Event.Stopped, Event.Status, Event.Cancelled, Event.Child, Event.Jobs]);
 /** The frames of one SERVE must stay together, so only these commands, which have data, end a batch. */
 const DATA_COMMANDS = new Set([Command.Add, Command.Save, Command.Ask, Command.Answer]);
 const PARSERS_WITH_CALL_ID: { [code in Event]?: (fields: string) => { callId: string } } = {

@@ -114,6 +114,15 @@ export function readQuestion({ id, question, schema, callId }: QuestionEvent): Q
   }
 }
 
+/** @internal Parks a call with the question of its child, which then gets the answer. */
+export function childAsk(childKey: string, event: QuestionEvent): Ask {
+  const { id: childQuestionId, question, schema } = event;
+  const ask = new Ask(readQuestion(event).value, { schema: schema || undefined, state: null });
+  // The child's own JSON goes on, as a number may not survive decoding.
+  ask.command.fields = encodeAsk({ question, schema, childKey, childQuestionId });
+  return ask;
+}
+
 /** @internal Returns the form and the data of a state's piece. */
 export function encodeState(state: unknown): [number, Uint8Array] {
   if (state === undefined || state === null) return [0, EMPTY];

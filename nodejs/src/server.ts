@@ -1,6 +1,7 @@
 // The skills that an agent serves, and their workers.
 
 import { Skill } from "./attempt";
+import type { Calls } from "./calls";
 import { check, checkOptions, Rules } from "./input";
 import { log } from "./log";
 import { checkSkill, SkillNames } from "./names";
@@ -39,6 +40,7 @@ const SKILL: Rules<SkillOptions> = {
   attemptTimeoutMs: "period",
   onStart: "function",
   onStop: "function",
+  onAbort: "function",
 };
 
 export class Server {
@@ -55,6 +57,7 @@ export class Server {
     private readonly agentName: string,
     private readonly port: Port,
     private readonly names: SkillNames,
+    private readonly calls: Calls,
   ) {}
 
   add(skill: string, handler: Handler, options: SkillOptions): void {
@@ -80,7 +83,7 @@ export class Server {
   private replace(skill: Skill): void {
     const old = this.workers.get(skill.name);
     if (!old?.isActive) return;
-    const worker = new Worker(this.port, skill, old);
+    const worker = new Worker(this.port, this.calls, skill, old);
     this.workers.set(skill.name, worker);
     this.replacement.notify();
     worker.serving.catch((error) => {
@@ -171,7 +174,7 @@ export class Server {
     }
     for (const [name, definition] of new Map([...this.skills].map(([skill, latest]) => [this.names.known(skill), latest]))) {
       if (!name || this.workers.get(name)?.isActive) continue;
-      this.workers.set(name, new Worker(this.port, { agentName: this.agentName, name, ...definition }));
+      this.workers.set(name, new Worker(this.port, this.calls, { agentName: this.agentName, name, ...definition }));
     }
     return true;
   }

@@ -1,5 +1,9 @@
 // The types of a skill's handler.
 
+import { SkillTarget } from "./catalogue";
+import { ChildCallOptions, ChildOptions } from "./children";
+import { CallHandle } from "./handle";
+
 /** The agent that has made a call. */
 export interface Caller {
   /**
@@ -21,13 +25,13 @@ export interface Caller {
 
 /** A call at its handler. Only the skill's `inputSchema` checks that the request is an `Input`. */
 export interface Call<Input = unknown, State = unknown> {
-  /** The request; undefined with `streamInput`. */
+  /** The request; undefined with `streamInput`, and in `onAbort`. */
   input: Input;
   /** With `streamInput`: the request, part by part. */
   parts(): AsyncIterable<Input>;
   /** The skill's full name. */
   skill: string;
-  /** The call's id, which is the same in every attempt. */
+  /** The call's id, which is the same in every attempt. Another request under a used key gets another one. */
   id: string;
   /** The number of this attempt, from 1. An earlier attempt may have had effects. A question does not end one. */
   attempt: number;
@@ -49,8 +53,14 @@ export interface Call<Input = unknown, State = unknown> {
   baggage: string;
   /** The state of the last `Ask` or `save`, if there is one. */
   state?: State;
+  /** The `version` of the skill that has written the state with which this attempt has begun, or empty. */
+  stateVersion: string;
   /** The answer to the call's last question, or undefined. It stays until the next question. */
   answer?: unknown;
+  /** The user who has given that answer, by the caller's word, if there is one. */
+  answeredBy?: string;
+  /** In `onAbort`: the code with which the call has ended, such as `cancelled` or `timeout`. */
+  abortCode?: string;
   /** Whether the caller answers questions, and the relay stores them. Otherwise `Ask` fails the call at once. */
   canAsk: boolean;
   /** Whether the relay stores states. */
@@ -66,6 +76,24 @@ export interface Call<Input = unknown, State = unknown> {
    * @throws `PosthouseError` if the attempt has ended (`lease_lost`), or `canSave` is false (`unimplemented`).
    */
   save(state: State | null): Promise<void>;
+  /**
+   * Starts a child, and waits for its result. A child is a job that ends with this call, wherever it runs.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `Agent.search`.
+   * @param input As for `Agent.call`.
+   * @throws `Ask` if the child has a question: let it end the handler, which starts again from its saved state after the
+   *   answer. `PosthouseError` as for `Agent.call`.
+   */
+  call<Result = unknown>(skill: SkillTarget, input: unknown, options: ChildCallOptions): Promise<Result>;
+  /**
+   * Starts a child, and resolves once the relay has stored it. The child is cancelled when this call ends in any way.
+   *
+   * @param skill `tenant/skill`, `skill` in the agent's own tenant, or a result of `Agent.search`.
+   * @param input As for `Agent.call`.
+   * @returns The child's handle. Without `onQuestion`, its `result` and `stream` throw `Ask` for the child's questions.
+   * @throws `PosthouseError` as for `Agent.submit`, or if the call has 1,000 open children (`too_large`).
+   */
+  submit<Result = unknown>(skill: SkillTarget, input: unknown, options: ChildOptions): Promise<CallHandle<Result>>;
   /** Sets what `CallHandle.status` shows: bytes, text or a value of JSON, of at most 4 KiB. The relay cannot read it. */
   reportProgress(value: unknown): void;
 }
@@ -110,7 +138,7 @@ export interface Health {
 }
 
 /** The options of `Agent.skill`. */
-export interface SkillOptions {
+export interface SkillOptions<State = unknown> {
   /** What the skill does. The relay reads it, as it does the tags, the version, the examples and the schemas. */
   description?: string;
   /** Tags by which `Agent.search` and `Agent.discover` can find the skill. */
@@ -159,4 +187,9 @@ export interface SkillOptions {
   onStart?: (signal: AbortSignal) => unknown;
   /** Awaited after the last handler for at most 10 s, unless `onStart` has failed. Its error is logged. */
   onStop?: () => unknown;
+  /**
+   * Undoes the saved state of a call that has not succeeded. It is awaited after the call's children are cancelled, is retried
+   * after any error, and may run more than once.
+   */
+  onAbort?: (call: Call<undefined, State>) => unknown;
 }

@@ -1,6 +1,7 @@
 // Serves one skill, from its start hook to its stop hook.
 
 import { MAX_INPUT, runAttempt, Skill } from "./attempt";
+import type { Calls } from "./calls";
 import { describe } from "./errors";
 import { Command, encodeEnd, encodeLimit, encodeServe, encodeSupervise, Event, LeaseEvent, parseServing } from "./frames";
 import { limitMilliseconds, milliseconds } from "./input";
@@ -40,6 +41,7 @@ function superviseFields(options: SkillOptions): string {
     stallsToStderr: true,
     allowsUnverified: requiresVerified === false,
     checks: `${streamInput ? "parts" : "whole"} ${maxInput}`,
+    hasAbortHook: options.onAbort !== undefined,
   });
 }
 
@@ -70,6 +72,7 @@ export class Worker {
 
   constructor(
     private readonly port: Port,
+    private readonly calls: Calls,
     private readonly skill: Skill,
     /** The worker of the skill's earlier definition, until it has drained. */
     private replaced?: Worker,
@@ -148,7 +151,7 @@ export class Worker {
 
   private async answer(lease: Line, event: LeaseEvent, state?: Frame): Promise<void> {
     this.runningAttempts += 1;
-    await runAttempt(this.skill, lease, event, state);
+    await runAttempt(this.skill, this.calls, lease, event, state);
     this.runningAttempts -= 1;
     if (this.runningAttempts === 0) this.idle.notify();
   }

@@ -60,6 +60,7 @@ PAGES = [
         "seconds. Further pages cover [channels](python-channels.md), [channels without asyncio](python-blocking.md), "
         "[integrations and tests](python-integrations.md), and the [compatibility classes](python-compatibility.md).",
         "Agent BlockingAgent Call Caller Retry RetryPolicy HandlerError CallHandle BlockingCallHandle CallStatus "
+        "ChildHandle Job JobPage "
         "Ask Question Part Restart File Session BlockingSession current_call "
         "FoundSkill SkillPage FoundAgent Skill Health SkillHealth ConnectionState CredentialInfo IssuerToken "
         "PosthouseError CallError AuthError TransportError ChannelError QuotaExceededError MlsError",

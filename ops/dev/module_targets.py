@@ -15,9 +15,9 @@ PRIMITIVES = "Agent/Module/Primitives"
 TARGETS: dict[str, tuple[str, ...]] = {
     "Base": (
         "Base/Base",
-        "BigEndian Byte* CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting Limits* "
-        "Names PosthouseVersion QualifiedName ReleasedTexts SavedText SlotSpace SplitMix StandardBase64 Text* "
-        "UnreadyCause Varint Array+Capacity",
+        "BigEndian Byte* CallID CivilDate DerElement DueHeap ExactText Fault* Fifo Instant Invariant JsonQuoting "
+        "Limits* Names PosthouseVersion QualifiedName ReleasedTexts SavedText SlotSpace SplitMix "
+        "StandardBase64 Text* UnreadyCause Varint Array+Capacity",
         *(f"{PRIMITIVES}/Base", "*"),
     ),
     "BaseCrypto": (

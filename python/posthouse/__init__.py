@@ -19,6 +19,7 @@ from .blocking import BlockingAgent
 from .call import Call, Caller, HandlerError, Retry, RetryPolicy, current_call
 from .catalogue import FoundSkill, SkillPage
 from .channel import Channel, MessageIterator
+from .child import ChildHandle
 from .envelope import Envelope, Protocol
 from .errors import (
     AuthError,
@@ -34,6 +35,7 @@ from .errors import (
 from .file import File
 from .handle import BlockingCallHandle, CallHandle, CallStatus
 from .health import Health, SkillHealth
+from .job import Job, JobPage
 from .question import Ask, Part, Question, Restart
 from .session import BlockingSession, Session
 from .skytale import Offer, SkytaleChannelManager, SkytaleClient
@@ -52,6 +54,7 @@ __all__ = [
     "Caller",
     "Channel",
     "ChannelError",
+    "ChildHandle",
     "ConnectionState",
     "CredentialInfo",
     "Envelope",
@@ -62,6 +65,8 @@ __all__ = [
     "Health",
     "Invitation",
     "IssuerToken",
+    "Job",
+    "JobPage",
     "JsonMessage",
     "Member",
     "MemberEvent",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -24,6 +24,7 @@ from .async_channel import Channel
 from .call import Handler
 from .catalogue import FoundSkill, SkillPage
 from .handle import CallHandle
+from .job import PAGE_JOBS, JobPage, list_jobs
 from .session import Session
 
 # The type of a handler, for decorators that wrap `Agent.skill`.
@@ -77,12 +78,13 @@ class Agent(AgentBase, CallMethods):
         """
         return Session(self, worker)
 
-    def handle(self, skill: str | FoundSkill, key: str) -> CallHandle:
+    def handle(self, skill: str | FoundSkill, key: str, *, user: str | None = None) -> CallHandle:
         """Finds a call again, also in another process with this agent's name and skill secret. It sends nothing.
 
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
+            user: The user for whom the call was made.
 
         Returns:
             The handle, whether or not there is such a call.
@@ -90,15 +92,47 @@ class Agent(AgentBase, CallMethods):
         Raises:
             ValueError: The name or the key is empty.
         """
-        return CallHandle(self._calls, _search.name_to_call(skill), key)
+        return CallHandle(self._calls, _search.name_to_call(skill), key, user=user)
 
-    async def cancel(self, skill: str | FoundSkill, key: str, timeout: float | None = 30.0) -> bool:
+    async def jobs(
+        self,
+        skill: str | FoundSkill,
+        *,
+        state: str | Sequence[str] = (),
+        user: str | None = None,
+        limit: int = PAGE_JOBS,
+        page_token: str | None = None,
+        timeout: float | None = 30.0,
+    ) -> JobPage[CallHandle]:
+        """Lists the calls with a key that this agent has made to a skill, from any process, while they are stored.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            state: One or more states of ``CallStatus``, such as ``asking`` for the open questions. Default: all.
+            user: The user whose jobs are meant. Default: all jobs.
+            limit: The largest number of jobs on the page, up to 200.
+            page_token: The ``next_page_token`` of the previous page of the same list.
+            timeout: Seconds to wait for the relay. None waits without a limit.
+
+        Returns:
+            A list of jobs, the newest first. It lacks those that an SDK before 0.5.0 has submitted.
+
+        Raises:
+            TransportError: The relay has not answered in time.
+            PosthouseError: An argument is invalid, or the relay is older than 0.5.0 (``unimplemented``).
+        """
+        return await list_jobs(self._calls, _search.name_to_call(skill), state, user, limit, page_token, timeout)
+
+    async def cancel(
+        self, skill: str | FoundSkill, key: str, timeout: float | None = 30.0, *, user: str | None = None
+    ) -> bool:
         """Cancels the call with this key, unless it has ended.
 
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             key: The call's idempotency key.
             timeout: Seconds to wait for the relay. None waits without a limit.
+            user: The user for whom the call was made.
 
         Returns:
             Whether the relay had a call with this key.
@@ -106,7 +140,7 @@ class Agent(AgentBase, CallMethods):
         Raises:
             TransportError: The relay has not answered in time.
         """
-        return await self.handle(skill, key).cancel(timeout)
+        return await self.handle(skill, key, user=user).cancel(timeout)
 
     async def start(self) -> None:
         """Runs the start hooks, begins to serve the skills, and returns once calls can come.

@@ -252,6 +252,7 @@ class AgentBase:
         attempt_timeout: float | None = None,
         on_start: Hook | None = None,
         on_stop: Hook | None = None,
+        on_abort: Handler | None = None,
     ) -> Callable[[HandlerType], HandlerType]:
         """Decorates the handler of a skill. It gets a ``Call``, and returns the result or yields its parts; a plain
         function runs in a thread. An exception fails the call, ``Retry`` has it attempted again, and ``Ask`` parks it.
@@ -290,6 +291,8 @@ class AgentBase:
             attempt_timeout: Seconds after which an attempt is cancelled and retried. None sets no limit.
             on_start: A function without arguments, plain or async, that runs before the skill gets calls.
             on_stop: A function of the same kind that runs after the skill's handlers have ended, for up to 30 s.
+            on_abort: A function of a ``Call``, plain or async, that undoes the saved state of a call that has not
+                succeeded. It runs after the call's children are cancelled, is retried, and may run more than once.
 
         Returns:
             The decorator, which returns the handler unchanged.
@@ -299,8 +302,8 @@ class AgentBase:
             TypeError: A hook is not a function, ``retry`` is not a ``RetryPolicy``, or an example has no JSON form.
         """
         name = _arguments.word(name, 'the name in @agent.skill("NAME")')
-        if not all(hook is None or callable(hook) for hook in (on_start, on_stop)):
-            raise TypeError("on_start and on_stop must be functions")
+        if not all(hook is None or callable(hook) for hook in (on_start, on_stop, on_abort)):
+            raise TypeError("on_start, on_stop and on_abort must be functions")
         listing = Listing(
             name=name,
             description=description,
@@ -327,6 +330,7 @@ class AgentBase:
             max_input=max_input,
             retry=retry,
             attempt_timeout=attempt_timeout,
+            on_abort=on_abort,
         )
 
         def offer(handler: HandlerType) -> HandlerType:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
 import time
 import weakref
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import Any, Generic, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple
 from urllib.parse import quote
 
 from . import _arguments
@@ -16,10 +15,17 @@ from ._backend.frames import LeaseEvent
 from ._calls.payload import END, Reader, Value, decode, encode, encode_state
 from ._calls.request_check import RequestCheck
 from ._calls.service import Service
+from ._calls.threads import in_loop, wait_in_thread
 from ._typing import results
 from ._typing.shapes import Mismatch
-from ._typing.type_variables import Input, Result, TypeForm
+from ._typing.type_variables import UNTYPED, Input, Result, TypeForm
 from .errors import PosthouseError
+
+if TYPE_CHECKING:
+    from ._calls.children import Children
+    from .catalogue import FoundSkill
+    from .child import ChildHandle
+    from .question import QuestionHandler
 
 PROGRESS_BYTES = 4 << 10
 # A call's input until the request has been read.
@@ -111,9 +117,9 @@ class Call(Generic[Input]):
     """A call at its handler. With the annotation ``Call[Order]``, the request is checked and arrives as an ``Order``.
 
     Attributes:
-        input: The request. It is None with ``stream_input``.
+        input: The request. It is None with ``stream_input``, and in ``on_abort``.
         skill: The skill's full name.
-        id: The call's id, which is the same in every attempt.
+        id: The call's id, which is the same in every attempt. Another request under a used key gets another one.
         caller: The agent that has made the call.
         attempt: The number of this attempt, from 1. An earlier attempt may have had effects. A question ends none.
         is_last_attempt: Whether a counted retry would make the call a dead letter.
@@ -124,14 +130,24 @@ class Call(Generic[Input]):
         traceparent: The caller's W3C trace context, with ``tracestate``.
         baggage: The caller's W3C baggage, or empty.
         state: The state of the last ``Ask`` or ``save``, or None.
+        state_version: The ``version`` of the skill that has written the state with which this attempt has begun.
         answer: The answer to the call's last question, or None. It stays until the next question.
+        answered_by: The user who has given that answer, by the caller's word, or None.
+        abort_code: In ``on_abort``, the code with which the call has ended, such as ``cancelled`` or ``timeout``.
         can_ask: Whether the caller answers questions, and the relay stores them.
         can_save: Whether the relay stores states.
         worker: This worker's address, which all skills of the open agent share.
         is_control: Whether the call has one of the skill's ``control_slots``.
     """
 
-    def __init__(self, skill: str, fields: LeaseEvent, reader: Reader, check: RequestCheck | None = None) -> None:
+    def __init__(
+        self,
+        skill: str,
+        fields: LeaseEvent,
+        reader: Reader,
+        check: RequestCheck | None = None,
+        children: Children | None = None,
+    ) -> None:
         self.input: Input = _UNREAD
         self.skill = skill
         self.id = fields.id
@@ -148,13 +164,17 @@ class Call(Generic[Input]):
         self.tracestate = fields.tracestate
         self.baggage = fields.baggage
         self.state: Value = None
+        self.state_version = fields.state_version
         self.answer: Value = None
+        self.answered_by = fields.answered_by or None
+        self.abort_code = fields.abort_code or None
         self.can_ask = fields.can_ask
         self.can_save = fields.can_save
         self.worker = fields.worker
         self.is_control = fields.is_control
         self._reader = reader
         self._check = check
+        self._children = children
         self._service: Service | None = None
 
     async def parts(self) -> AsyncIterator[Input]:
@@ -196,12 +216,7 @@ class Call(Generic[Input]):
             TypeError: The state cannot be written as JSON.
             PosthouseError: The attempt has ended (``lease_lost``), or ``can_save`` is false (``unimplemented``).
         """
-        loop = self._reader.exchange.loop
-        saving = self._store(state, *encode_state(state))
-        if asyncio.get_running_loop() is loop:
-            return await saving
-        # A handler in a thread may run an event loop of its own.
-        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(saving, loop))
+        await in_loop(self._reader.exchange.loop, self._store(state, *encode_state(state)))
 
     def save_blocking(self, state: Value) -> None:
         """Does the same as ``save`` for a handler that is a plain function.
@@ -212,10 +227,7 @@ class Call(Generic[Input]):
         Raises:
             RuntimeError: The handler is async.
         """
-        loop = self._reader.exchange.loop
-        if asyncio._get_running_loop() is loop:
-            raise RuntimeError("save_blocking would block the event loop: use `await call.save(state)`")
-        asyncio.run_coroutine_threadsafe(self._store(state, *encode_state(state)), loop).result()
+        wait_in_thread(self._reader.exchange.loop, self._store(state, *encode_state(state)), "save")
 
     async def _store(self, state: Value, form: int, data: bytes) -> None:
         if not self.can_save:
@@ -224,6 +236,125 @@ class Call(Generic[Input]):
         if not await self._reader.exchange.save(form, data):
             raise PosthouseError("runtime error: the attempt has ended before its state was confirmed", "lease_lost")
         self.state = state
+
+    async def call(
+        self,
+        skill: str | FoundSkill,
+        request: Value = None,
+        *,
+        name: str,
+        timeout: float | None = None,
+        user: str | None = None,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
+    ) -> Result:
+        """Starts a child, and waits for its result. A child is a job that ends with this call, wherever it runs.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: As for ``Agent.call``.
+            name: Tells the child from this call's other children of the skill. A later attempt finds the job by it.
+            timeout: Seconds until the child's deadline, which is never later than this call's.
+            user: The child's user, or ``""`` for none. Default: this call's, unless another tenant is involved.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
+            on_question: A function that answers the child's questions. Default: they go to this call's caller.
+
+        Returns:
+            The child's result.
+
+        Raises:
+            Ask: The child has a question. Let it end the handler, which starts again after the answer.
+            PosthouseError: As for ``Agent.call``.
+        """
+        assert self._children
+        load = results.loader(result_type)
+        lease = self._reader.exchange
+        calling = self._children.call(lease.handle, skill, request, name, user, timeout, self.can_ask, on_question)
+        return (await in_loop(lease.loop, calling)).load(load)
+
+    def call_blocking(
+        self,
+        skill: str | FoundSkill,
+        request: Value = None,
+        *,
+        name: str,
+        timeout: float | None = None,
+        user: str | None = None,
+        result_type: TypeForm[Result] = UNTYPED,
+        on_question: QuestionHandler | None = None,
+    ) -> Result:
+        """Does the same as ``call`` for a handler that is a plain function.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: As for ``Agent.call``.
+            name: Tells the child from this call's other children of the skill. A later attempt finds the job by it.
+            timeout: Seconds until the child's deadline, which is never later than this call's.
+            user: The child's user, or ``""`` for none. Default: this call's, unless another tenant is involved.
+            result_type: The type that the result is checked against and converted to, such as a dataclass.
+            on_question: A function that answers the child's questions. Default: they go to this call's caller.
+
+        Returns:
+            The child's result.
+        """
+        calling = self.call(
+            skill, request, name=name, timeout=timeout, user=user, result_type=result_type, on_question=on_question
+        )
+        return wait_in_thread(self._reader.exchange.loop, calling, "call")
+
+    async def submit(
+        self,
+        skill: str | FoundSkill,
+        request: Value = None,
+        *,
+        name: str,
+        timeout: float | None = None,
+        user: str | None = None,
+    ) -> ChildHandle:
+        """Starts a child, and returns once the relay has stored it. It is cancelled when this call ends in any way.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: As for ``Agent.call``.
+            name: Tells the child from this call's other children of the skill. A later attempt finds the job by it.
+            timeout: Seconds until the child's deadline, which is never later than this call's.
+            user: The child's user, or ``""`` for none. Default: this call's, unless another tenant is involved.
+
+        Returns:
+            The child's handle.
+
+        Raises:
+            PosthouseError: As for ``Agent.submit``, or the call has 1,000 open children (``too_large``).
+        """
+        assert self._children
+        lease = self._reader.exchange
+        return await in_loop(
+            lease.loop, self._children.submit(lease.handle, skill, request, name, user, timeout, self.can_ask)
+        )
+
+    def submit_blocking(
+        self,
+        skill: str | FoundSkill,
+        request: Value = None,
+        *,
+        name: str,
+        timeout: float | None = None,
+        user: str | None = None,
+    ) -> ChildHandle:
+        """Does the same as ``submit`` for a handler that is a plain function.
+
+        Args:
+            skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
+            request: As for ``Agent.call``.
+            name: Tells the child from this call's other children of the skill. A later attempt finds the job by it.
+            timeout: Seconds until the child's deadline, which is never later than this call's.
+            user: The child's user, or ``""`` for none. Default: this call's, unless another tenant is involved.
+
+        Returns:
+            The child's handle.
+        """
+        submitting = self.submit(skill, request, name=name, timeout=timeout, user=user)
+        return wait_in_thread(self._reader.exchange.loop, submitting, "submit")
 
     def state_as(self, state_type: TypeForm[Result]) -> Result | None:
         """Converts ``state``, which arrives as plain JSON.

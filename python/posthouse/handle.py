@@ -9,7 +9,7 @@ from typing import overload
 
 from . import _arguments
 from ._backend import frames
-from ._calls.calls import Calls, Delivery
+from ._calls.calls import Calls, Delivery, user_name
 from ._calls.payload import END, Reader, Value, decode
 from ._calls.pin import WorkerPin
 from ._calls.port import Exchange
@@ -37,6 +37,8 @@ class CallStatus:
         code: The error code of a call that has failed, or empty.
         id: The call's id.
         question: The open question in the state ``asking``, otherwise None.
+        last_turn: ``pending`` until a worker has cancelled the children of an ended call and has run the skill's
+            ``on_abort``, and then ``done`` or ``failed``. It is empty if the call is open or has required neither.
     """
 
     state: str
@@ -46,6 +48,7 @@ class CallStatus:
     code: str
     id: str = field(default="", compare=False)
     question: Question | None = None
+    last_turn: str = field(default="", compare=False)
 
 
 class CallHandle:
@@ -54,13 +57,24 @@ class CallHandle:
     Attributes:
         skill: The skill's name, as it was given.
         key: The call's idempotency key.
+        user: The user whose own the key is, or None.
         id: The call's id. A handle from ``Agent.handle`` has None until it has read a status or a result.
         worker: The address of the worker that has run a session's call. It is None until the result is read.
     """
 
-    def __init__(self, calls: Calls, skill: str, key: str, call_id: str = "", pin: WorkerPin | None = None) -> None:
+    def __init__(
+        self,
+        calls: Calls,
+        skill: str,
+        key: str,
+        call_id: str = "",
+        pin: WorkerPin | None = None,
+        user: str | None = None,
+    ) -> None:
         self.skill = _arguments.word(skill, "a skill's name")
         self.key = _arguments.key(key, "key")
+        self.user = user
+        self._user = user_name(user)
         self.id = call_id or None
         self.worker: str | None = None
         self._calls = calls
@@ -78,7 +92,7 @@ class CallHandle:
         Raises:
             TransportError: The relay has not answered in time.
         """
-        event = await self._calls.status(self.skill, self.key, wait)
+        event = await self._calls.status(self.skill, self.key, wait, self._user)
         status = frames.StatusEvent(event.fields)
         progress = None
         if kind := event.form & frames.FORM_KIND:
@@ -90,7 +104,16 @@ class CallHandle:
             with contextlib.suppress(CallError):
                 question = read_question(status.question_id, status.question, status.schema, status.call_id)
         self.id = status.call_id or self.id
-        return CallStatus(status.state, status.attempt, progress, status.detail, status.code, status.call_id, question)
+        return CallStatus(
+            status.state,
+            status.attempt,
+            progress,
+            status.detail,
+            status.code,
+            status.call_id,
+            question,
+            status.last_turn,
+        )
 
     async def result(
         self,
@@ -126,13 +149,16 @@ class CallHandle:
     async def _following(
         self, mode: int, wait: float | None, on_question: QuestionHandler | None = None, after: str = ""
     ) -> AsyncIterator[Exchange]:
-        with await self._calls.follow(mode, self.skill, self.key, wait, after, on_question) as exchange:
+        with await self._follow(mode, wait, after, on_question) as exchange:
             try:
                 yield exchange
             finally:
                 self._learn(exchange)
         if self._pin and exchange.worker:
-            self._pin.end_job((await self._calls.full_name(self.skill), self.key), exchange)
+            self._pin.end_job((await self._calls.full_name(self.skill), self.key, self._user), exchange)
+
+    async def _follow(self, mode: int, wait: float | None, after: str, on_question: QuestionHandler | None) -> Exchange:
+        return await self._calls.follow(mode, self.skill, self.key, wait, after, on_question, self._user)
 
     def _learn(self, exchange: Exchange) -> None:
         self.id = self.id or exchange.call_id or None
@@ -261,13 +287,16 @@ class CallHandle:
             raise make_error("", "not_found", f"runtime error: {self.skill} has no call with this key", "")
         return status
 
-    async def answer(self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS) -> None:
+    async def answer(
+        self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS, *, user: str | None = None
+    ) -> None:
         """Answers a question, and returns once the relay has stored the answer. The first answer wins.
 
         Args:
             question: The question, or its id.
             value: Any value of JSON but None, up to 1 MiB.
             wait: Seconds to wait for the relay. None waits without a limit.
+            user: The user who answers, for the handler's ``answered_by``. Default: the handle's.
 
         Raises:
             CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
@@ -284,7 +313,9 @@ class CallHandle:
                 text = f"runtime error: the call does not wait for this question (its state is {status.state})"
                 raise CallError(text, "question_closed")._of_call(self.id)
             question = status.question
-        await self._calls.answer(self.skill, self.key, _arguments.remaining(end), question, value)
+        await self._calls.answer(
+            self.skill, self.key, _arguments.remaining(end), question, value, self._user, user_name(user)
+        )
 
     async def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.
@@ -298,7 +329,7 @@ class CallHandle:
         Raises:
             TransportError: The relay has not answered in time.
         """
-        return await self._calls.cancel(self.skill, self.key, wait)
+        return await self._calls.cancel(self.skill, self.key, wait, self._user)
 
     async def erase(self, wait: float | None = ASK_SECONDS) -> bool:
         """Erases the call at the relay with its request, result and progress, and frees its key.
@@ -315,10 +346,13 @@ class CallHandle:
             TransportError: The relay has not answered in time.
             PosthouseError: The relay is older than 0.4.0 (``unimplemented``).
         """
-        return await self._calls.erase(self.skill, self.key, wait)
+        return await self._calls.erase(self.skill, self.key, wait, self._user)
 
     def __repr__(self) -> str:
-        return f"CallHandle(skill={self.skill!r}, key={self.key!r})"
+        return f"CallHandle({self._describe()})"
+
+    def _describe(self) -> str:
+        return f"skill={self.skill!r}, key={self.key!r}" + (f", user={self.user!r}" if self.user else "")
 
 
 class BlockingCallHandle:
@@ -327,11 +361,13 @@ class BlockingCallHandle:
     Attributes:
         skill: The skill's name, as it was given.
         key: The call's idempotency key.
+        user: The user whose own the key is, or None.
     """
 
     def __init__(self, handle: CallHandle) -> None:
         self.skill = handle.skill
         self.key = handle.key
+        self.user = handle.user
         self._handle = handle
 
     @property
@@ -467,13 +503,16 @@ class BlockingCallHandle:
         """
         return run_blocking(self._handle.question(wait))
 
-    def answer(self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS) -> None:
+    def answer(
+        self, question: Question | str, value: Value, wait: float | None = ASK_SECONDS, *, user: str | None = None
+    ) -> None:
         """Answers a question, and returns once the relay has stored the answer. The first answer wins.
 
         Args:
             question: The question, or its id.
             value: Any value of JSON but None, up to 1 MiB.
             wait: Seconds to wait for the relay. None waits without a limit.
+            user: The user who answers, for the handler's ``answered_by``. Default: the handle's.
 
         Raises:
             CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
@@ -482,7 +521,7 @@ class BlockingCallHandle:
             PosthouseError: The relay has no call with this key (``not_found``).
             ValueError: The value is too large.
         """
-        run_blocking(self._handle.answer(question, value, wait))
+        run_blocking(self._handle.answer(question, value, wait, user=user))
 
     def cancel(self, wait: float | None = ASK_SECONDS) -> bool:
         """Cancels the call, unless it has ended.
@@ -516,4 +555,4 @@ class BlockingCallHandle:
         return run_blocking(self._handle.erase(wait))
 
     def __repr__(self) -> str:
-        return f"BlockingCallHandle(skill={self.skill!r}, key={self.key!r})"
+        return f"BlockingCallHandle({self._handle._describe()})"

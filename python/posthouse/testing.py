@@ -246,8 +246,10 @@ class Relay:
         self._run(f"no tenant {tenant}", "tenant", "create", tenant)
         other = self._root(tenant)
         own_fingerprint, fingerprint = (self._run("no root", "root", "show", one, "-o", "name") for one in (own, other))
-        admit = ["policy", "admit", f"{self.tenant}/*", "--fingerprint", own_fingerprint, *_repeated("--skill", admits)]
-        self._run(f"no policy of {tenant}", *admit, "--root", other)
+        admit = ["policy", "admit", *_repeated("--skill", admits), "--root", other]
+        # The first list of a pattern's callers has to name the skills' own tenant too.
+        self._run(f"no policy of {tenant}", *admit, f"{tenant}/*", "--only", "--yes")
+        self._run(f"no policy of {tenant}", *admit, f"{self.tenant}/*", "--fingerprint", own_fingerprint)
         self._run(f"no policy of {self.tenant}", "policy", "trust", tenant, fingerprint, "--root", own)
         return Partner(self, tenant)
 

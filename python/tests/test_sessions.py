@@ -92,8 +92,8 @@ def test_a_first_call_that_leaves_its_session_fails(skill, serving, new_agent):
 
 @pytest.mark.parametrize("given", [None, "fail"])
 def test_a_failed_read_of_the_first_job_chooses_no_worker(skill, workers, new_agent, given):
-    async def refuse(calls, *arguments):
-        exchange = await follow(calls, *arguments)
+    async def refuse(calls, *arguments, **options):
+        exchange = await follow(calls, *arguments, **options)
         exchange.end()
         exchange.fail(PosthouseError("refused", "rate_limited"))
         return exchange

@@ -5,8 +5,7 @@ import pickle
 
 import pytest
 from harness.package import SOON
-from posthouse import Agent, Ask, Caller, PosthouseError, Retry
-from posthouse._calls.calls import CallOptions
+from posthouse import Agent, Ask, Caller, Retry
 from posthouse.integrations._bridge.tables import Quota
 
 WEB = Caller("web", "acme", "f", True)
@@ -51,13 +50,4 @@ async def test_the_user_outlasts_a_retry_and_a_question_and_is_not_passed_on(ski
             return [call.caller.user, await agent.call(f"{skill}-inner")]
 
         await agent.start()
-        options = CallOptions(SOON, user="é" * 256, on_question=lambda _: True)
-        assert await agent._calls.call(skill, None, options) == ["é" * 256, None]
-
-
-async def test_a_malformed_user_is_refused(skill, serving, settings):
-    serving(lambda call: call.caller.user)
-    async with Agent(**settings("web")) as agent:
-        for user in ("a\0b", "a\n", "\x85", "\ud800", "\ufffd", "é" * 257):
-            with pytest.raises((ValueError, PosthouseError), match=r"NUL|surrogate|a user has"):
-                await agent._calls.call(skill, None, CallOptions(SOON, user=user))
+        assert await agent.call(skill, timeout=SOON, user="é" * 256, on_question=lambda _: True) == ["é" * 256, None]

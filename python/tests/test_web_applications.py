@@ -163,3 +163,15 @@ def test_a_partner_serves_the_skills_that_it_admits_to(relay):
         assert code_of(desk.call, "bank/audit", timeout=SOON) == "forbidden"
     with pytest.raises(RuntimeError, match="no tenant bank"):
         relay.partner("bank", admits="refund")
+
+
+@pytest.mark.own_relay
+def test_a_partner_can_admit_to_all_its_skills(relay):
+    bank = relay.partner("bank", admits="*")
+    with (
+        BlockingAgent(credential=bank.credential("cashier", "refund")) as cashier,
+        BlockingAgent(credential=relay.credential("desk")) as desk,
+    ):
+        cashier.skill("refund")(lambda call: call.caller.id)
+        cashier.start()
+        assert [one.call("bank/refund", timeout=SOON) for one in (desk, cashier)] == ["acme/desk", "bank/cashier"]

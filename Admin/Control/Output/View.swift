@@ -69,7 +69,7 @@ package struct Note: Sendable, Equatable {
 
 /// How values are written for people.
 package enum Shown {
-  static func time(_ unixNanoseconds: Int64) -> String { Readable.time(unixNanoseconds) }
+  package static func time(_ unixNanoseconds: Int64) -> String { Readable.time(unixNanoseconds) }
   static func exactTime(_ unixNanoseconds: Int64) -> String { Readable.exactTime(unixNanoseconds) }
   static func size(_ bytes: UInt64) -> String { Readable.size(bytes) }
   static func limit(_ value: UInt64) -> String { value == 0 ? "no limit" : "\(value)" }
@@ -97,7 +97,7 @@ package enum Shown {
   }
 
   /// JSON: RFC 3339 with milliseconds, null for none.
-  static func timeJson(_ unixNanoseconds: Int64) -> JsonValue {
+  package static func timeJson(_ unixNanoseconds: Int64) -> JsonValue {
     unixNanoseconds == 0 ? .null : .string(exactTime(unixNanoseconds))
   }
 }

@@ -149,6 +149,8 @@ struct FiguresView {
       ("asking", .unsigned(figures.asking)),
       ("paused", .bool(figures.paused)), ("failed_jobs", .unsigned(figures.failedJobs)),
       ("overloaded", .unsigned(figures.overloaded)),
+      ("open_last_turns", .unsigned(figures.openLastTurns)),
+      ("failed_last_turns", .unsigned(figures.failedLastTurns)),
       ("obstacles", .array(figures.obstacles.map(Self.json))),
       ("set_aside", .array(figures.setAside.map { WorkerView.row($0).json })),
     ]

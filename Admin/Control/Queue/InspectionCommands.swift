@@ -104,10 +104,8 @@ enum QueueCallShow: Command {
     ], examples: ["posthouse queue call 5f0c1d7e9a2b4c68b3e1f7a09d4c2e81"])
 
   static func run(_ call: Call) throws(Fault) {
-    let id = call.word(0).lowercased()
-    guard Text.hexDecode(id)?.count == 16 else {
-      throw Fault(
-        .usage, "a call's id has 32 hexadecimal digits; `posthouse queue calls QUEUE` lists ids")
+    guard let id = CallID.stored(call.word(0).lowercased()).map({ Text.hex($0) }) else {
+      throw Fault(.usage, "\(CallID.rule); `posthouse queue calls QUEUE` lists ids")
     }
     try QueueSource.open(for: call) { source in
       let found = try find(id, in: call.parsed.value("--queue"), at: source)

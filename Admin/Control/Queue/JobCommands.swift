@@ -92,11 +92,9 @@ enum QueueErase: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let queue: String = call.word(0)
-    let id: String = call.word(1)
     guard QueueName(queue) != nil else { throw QueueName.fault(queue) }
-    guard Text.hexDecode(id)?.count == 16 else {
-      throw Fault(
-        .usage, "a call's id has 32 hexadecimal digits: `posthouse queue calls` lists them")
+    guard let id = CallID.stored(call.word(1)).map({ Text.hex($0) }) else {
+      throw Fault(.usage, "\(CallID.rule): `posthouse queue calls` lists them")
     }
     try call.confirm("Erasing call \(id) of \(queue)", name: queue)
     try QueueSource.open(for: call) { source in

@@ -51,10 +51,10 @@ struct JobFilter {
     }
     if parsed.argument(1) == "" { throw Fault(.usage, "the call's id is empty") }
     queue = call.word(0)
-    id = call.word(1).lowercased()
-    guard id.isEmpty || Text.hexDecode(id)?.count == 16 else {
-      throw Fault(.badRequest, "a call's id has 32 hexadecimal digits")
+    guard let stored = call.word(1).isEmpty ? [] : CallID.stored(call.word(1).lowercased()) else {
+      throw Fault(.badRequest, CallID.rule)
     }
+    id = Text.hex(stored)
     isDryRun = parsed.has("--dry-run")
     let named = try Self.states(in: parsed)
     namesStates = !named.isEmpty

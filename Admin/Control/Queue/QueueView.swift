@@ -62,6 +62,8 @@ enum QueueView {
   static func record(_ queue: AdminQueue, again: (String) -> String) -> View {
     let figures = FiguresView(queue)
     let failedJobs = queue.figures?.failedJobs ?? 0
+    let lastTurns: String =
+      "\(queue.figures?.openLastTurns ?? 0) open, \(queue.figures?.failedLastTurns ?? 0) failed"
     let tenant = String(queue.name.prefix { $0 != "/" })
     let callers: String =
       queue.callers.contains("*") ? "all tenants" : Shown.list([tenant] + queue.callers)
@@ -73,7 +75,8 @@ enum QueueView {
       Field("Waiting", "\(queue.waiting)"), Field("Oldest", oldest(queue)),
       Field("Running", "\(queue.running)"), Field("Asking", "\(queue.figures?.asking ?? 0)"),
       Field("Stored results", "\(queue.finished)"), Field("Dead letters", "\(queue.dead)"),
-      Field("Failed jobs", "\(failedJobs)"), Field("Limits", limits(queue)),
+      Field("Failed jobs", "\(failedJobs)"), Field("Last turns", lastTurns),
+      Field("Limits", limits(queue)),
       Field("Attempts", "at most \(queue.maxAttempts)"),
       Field("Size", Shown.size(queue.bytes)),
     ]

@@ -24,15 +24,18 @@ public struct CallOptions: Sendable {
   public var worker: String?
   /// The call takes one of its worker's control slots, if the worker has any.
   public var isControl: Bool
-  /// The user for whom this agent calls, which the handler reads as `Caller.user`. Idempotency keys, groups and affinity keys
-  /// remain the agent's, so the program must keep those of its users apart.
+  /// The user for whom this agent calls, which the handler reads as `Caller.user`. An agent's users take turns.
   public var user: String?
+  /// The idempotency key, the group and the affinity key are the user's own. Otherwise all users of the agent share them.
+  public var isPerUser: Bool
+  /// The program has made the group or the affinity key the user's own.
+  package var hasUsersGroup: Bool = false
 
   public init(
     timeout: Duration = .seconds(60), idempotencyKey: String? = nil,
     trace: TraceContext = TraceContext(), wait: Duration? = nil, delay: Duration = .zero,
     affinity: String? = nil, group: String? = nil, strictKey: Bool = false, attempts: Int? = nil,
-    worker: String? = nil, isControl: Bool = false, user: String? = nil
+    worker: String? = nil, isControl: Bool = false, user: String? = nil, isPerUser: Bool = false
   ) {
     self.timeout = timeout
     self.idempotencyKey = idempotencyKey
@@ -46,6 +49,7 @@ public struct CallOptions: Sendable {
     self.worker = worker
     self.isControl = isControl
     self.user = user
+    self.isPerUser = isPerUser
   }
 
   package func check() throws(AgentError) {
@@ -61,6 +65,8 @@ public struct CallOptions: Sendable {
     if let user { try require(UserName.isValid(user), UserName.rule) }
   }
 
+  /// The user whose own the idempotency key is; nil: it is the agent's.
+  package var keyUser: String? { isPerUser ? user : nil }
   package var address: WorkerAddress? { worker.flatMap { WorkerAddress(text: $0) } }
 }
 

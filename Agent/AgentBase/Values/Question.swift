@@ -23,6 +23,10 @@ package struct Resumption: Sendable, Equatable {
   package var answer: String?
   /// The program checks the answer against this schema, as a caller can send any value.
   package var answerSchema: String?
+  /// The user who has given the answer, by the caller's word.
+  package var answeredBy: String?
+  /// The version of the skill that has written the state.
+  package var stateVersion: String = ""
 
   package init(state: Payload? = nil, answer: String? = nil, answerSchema: String? = nil) {
     self.state = state

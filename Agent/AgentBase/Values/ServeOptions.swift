@@ -56,6 +56,8 @@ public struct ServeOptions: Sendable {
     /// Runs after the last handler, unless `onStart` has thrown.
     public var onStop: (@Sendable () async -> Void)?
   #endif
+  /// The program gets the last turns of the calls that have not succeeded.
+  package var hasAbortHook: Bool = false
   /// The program claims each lease, says when its handler has ended, and takes heartbeats.
   package var isSupervised = false
   package var logsStallsToStderr = false

@@ -7,6 +7,14 @@ public struct Ask: Error {
   private let schema: String?
   private var state: Payload?
   private var replacesState: Bool = false
+  /// The child whose question this is.
+  private var origin: (key: String, question: Question)?
+
+  init(_ question: Question, ofChild key: String) {
+    json = question.json
+    schema = question.schema
+    origin = (key, question)
+  }
 
   /// Asks a text or any other JSON value, and keeps the call's state. `schema` is the JSON Schema of the answer.
   /// - Throws: `bad_request` for a value without JSON, or an unusable schema; `too_large` beyond 1 MiB.
@@ -36,7 +44,8 @@ public struct Ask: Error {
   }
 
   func command(presentState: Payload?) -> SkillCommand {
-    .ask(json, schema: schema, state: replacesState ? state : presentState)
+    if let origin { return .askForChild(key: origin.key, origin.question) }
+    return .ask(json, schema: schema, state: replacesState ? state : presentState)
   }
 }
 

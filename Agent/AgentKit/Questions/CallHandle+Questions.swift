@@ -22,7 +22,7 @@ extension CallHandle {
   public func events(after cursor: String? = nil, wait: Duration? = nil) async throws(AgentError)
     -> CallEvents
   {
-    var order: CallOrder = CallOrder(.follow, key: key, wait: wait, mode: .events)
+    var order: CallOrder = CallOrder(.follow, key: key, user: user, wait: wait, mode: .events)
     order.after = cursor?.isEmpty == true ? nil : cursor
     return CallEvents(line: try await begin(order))
   }
@@ -45,17 +45,24 @@ extension CallHandle {
     }
   }
 
-  /// Answers a question, and returns once the relay has stored the answer. The first answer wins.
+  /// Answers a question, and returns once the relay has stored the answer. The first answer wins. The handler learns that
+  /// `answerer` has given it; nil: the handle's user.
   /// - Throws: `invalid_request` if the answer does not fit, and the question stays open; `question_closed`; `not_found`.
   public func answer(
-    _ question: Question, with answer: some Encodable, wait: Duration = .seconds(30)
+    _ question: Question, with answer: some Encodable, by answerer: String? = nil,
+    wait: Duration = .seconds(30)
   ) async throws(AgentError) {
     let json: [UInt8] = try question.encode(answer: answer)
-    _ = try await begin(CallOrder(answering: question.id, json: json, key: key, wait: wait)).next()
+    let order: CallOrder = CallOrder(
+      answering: question.id, json: json, key: key, user: user, by: answerer, wait: wait)
+    _ = try await begin(order).next()
   }
 
   /// Answers the question with this id, whose schema it fetches first.
-  public func answer(_ id: String, with answer: some Encodable, wait: Duration = .seconds(30))
+  public func answer(
+    _ id: String, with answer: some Encodable, by answerer: String? = nil,
+    wait: Duration = .seconds(30)
+  )
     async throws(AgentError)
   {
     let present: CallStatus = try await status(wait: wait)
@@ -69,7 +76,7 @@ extension CallHandle {
         remedy: "ask for the call's status, which has its present question, if any"
       ).ofCall(present.id)
     }
-    try await self.answer(question, with: answer, wait: wait)
+    try await self.answer(question, with: answer, by: answerer, wait: wait)
   }
 }
 

@@ -32,29 +32,30 @@ extension Agent {
 
   /// Returns once the relay has stored the call. Without a `key` it gets a random one. `timeout` is the call's deadline, and
   /// `wait` the time to wait for the relay; `CallOptions` explains the rest. With `questions`, the handler may ask, and the
-  /// call then waits for `CallHandle.answer`.
+  /// call then waits for `CallHandle.answer`. With a `user`, the key, the group and the affinity key are that user's own.
   @discardableResult
   public func submit(
     _ skill: String, _ request: Payload, key: String? = nil, timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
     group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
-    attempts: Int? = nil, questions: Bool = true, worker: String? = nil, isControl: Bool = false
+    attempts: Int? = nil, questions: Bool = true, worker: String? = nil, isControl: Bool = false,
+    user: String? = nil
   ) async throws(AgentError) -> CallHandle {
     let key = key ?? Text.hex(Random.bytes(16))
     let options = CallOptions(
       timeout: timeout, idempotencyKey: key, trace: trace, wait: wait, delay: delay,
       affinity: affinity, group: group, strictKey: strictKey, attempts: attempts, worker: worker,
-      isControl: isControl)
+      isControl: isControl, user: user, isPerUser: true)
     var order: CallOrder = CallOrder(options, .submit)
     order.answersQuestions = questions
-    let job: CallHandle = handle(skill, key: key)
+    let job: CallHandle = handle(skill, key: key, user: user)
     try await job.submit(request, order)
     return job
   }
 
-  /// Returns the handle of the call with this idempotency key. Nothing is sent.
-  public nonisolated func handle(_ skill: String, key: String) -> CallHandle {
-    CallHandle(skill: skill, key: key, agent: self)
+  /// Returns the handle of the call with this idempotency key, which is the `user`'s own. Nothing is sent.
+  public nonisolated func handle(_ skill: String, key: String, user: String? = nil) -> CallHandle {
+    CallHandle(skill: skill, key: key, user: user, agent: self)
   }
 
   /// Cancels the call with this idempotency key, unless it has ended. Returns whether the relay had the call.
@@ -70,7 +71,7 @@ extension Agent {
     watcher: CallRouter.Watcher? = nil
   ) async throws(AgentError) -> CallLine {
     var order = order
-    order.parent = SkillRunner.currentLease
+    if order.parent == 0 { order.parent = SkillRunner.currentLease }
     if onQuestion != nil { order.answersQuestions = true }
     if knownTenant == nil, link.api.hasKey, !skill.contains("/") {
       let wait = (order.options.wait ?? order.options.timeout).boundedInterval
@@ -102,20 +103,23 @@ extension Agent {
   ///
   /// The handler returns the result, or nil after the parts that it has yielded. Its task is cancelled when the call is, or when
   /// its lease is lost, and holds its slot until it ends. `onServing` gets the skill's fingerprint once calls can come.
+  ///
+  /// `onAbort` runs for each call with a saved state that has not succeeded, once the call's children are cancelled. It gets the
+  /// state and `SkillCall.abortCode`, but no request. It may run more than once, and is retried if it throws.
   /// - Throws: `wrong_skill_secret`, `forbidden`, `bad_request`, `start_failed`, `key_revoked`, `bad_credential`,
   ///   `credential_outdated`. Once it has served, the worker outlasts any refusal that can end.
   public func serve(
     _ skill: String, _ options: ServeOptions = ServeOptions(),
-    onServing: @Sendable (String) -> Void = { _ in },
+    onServing: @Sendable (String) -> Void = { _ in }, onAbort: AbortHook? = nil,
     handler: @escaping @Sendable (SkillCall) async throws -> Payload?
   ) async throws(AgentError) {
     let gate = try RequestGate(options, handler)
-    try await run(skill, options, gate, onServing: onServing)
+    try await run(skill, options, gate, onServing: onServing, onAbort: onAbort)
   }
 
   func run(
     _ skill: String, _ options: ServeOptions, _ gate: RequestGate,
-    onServing: @Sendable (String) -> Void
+    onServing: @Sendable (String) -> Void, onAbort: AbortHook? = nil
   ) async throws(AgentError) {
     let naming: SkillRunner.Naming = { () async throws(AgentError) in
       try await self.awaitTenant(for: skill)
@@ -123,7 +127,7 @@ extension Agent {
     }
     var options = options
     options.maxInput = [options.maxInput, gate.maxInput].compactMap { $0 }.min()
-    try await SkillRunner(skill, options, router, gate).run(
+    try await SkillRunner(skill, options, router, gate, onAbort: onAbort, of: self).run(
       on: self, naming: naming, onServing: onServing)
   }
 
@@ -202,6 +206,10 @@ extension Agent {
     if isClosed { made.close() }
     return made
   }
+}
+
+extension Agent: ChildCaller {
+  func begin(_ child: ChildOrder) -> CallLine { router.begin(.child(child)) }
 }
 
 extension CallOptions {

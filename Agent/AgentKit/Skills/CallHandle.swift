@@ -5,6 +5,8 @@ internal import class Report.Lock
 public struct CallHandle: Sendable {
   public let skill: String
   public let key: String
+  /// The user whose own the key is.
+  public let user: String?
   let agent: Agent
   private let learnt: Lock<(id: String?, worker: String?)> = Lock((nil, nil))
 
@@ -62,7 +64,8 @@ public struct CallHandle: Sendable {
     _ purpose: CallOrder.Purpose, _ mode: CallOrder.Mode = .collect, wait: Duration?,
     onQuestion: QuestionHandler? = nil
   ) async throws(AgentError) -> CallLine {
-    try await begin(CallOrder(purpose, key: key, wait: wait, mode: mode), onQuestion: onQuestion)
+    try await begin(
+      CallOrder(purpose, key: key, user: user, wait: wait, mode: mode), onQuestion: onQuestion)
   }
 
   func begin(_ order: CallOrder, onQuestion: QuestionHandler? = nil) async throws(AgentError)

@@ -124,6 +124,9 @@ final class CallLine: @unchecked Sendable {
   private var failure: AgentError?
   /// Without an answerer, the reader sees questions or skips them.
   var answerer: Answerer?
+  /// Without an answerer, a question ends the reading, and is then in `climbingQuestion`.
+  var passesQuestionsUp: Bool = false
+  private(set) var climbingQuestion: Question?
   private var answering: Task<Void, Never>?
   /// The newest state of a lease's call.
   var state: Payload?
@@ -241,6 +244,10 @@ final class CallLine: @unchecked Sendable {
       case .restart: hasRestarted = true
       case .question(let question):
         callID = question.callID
+        if passesQuestionsUp, answerer == nil {
+          climbingQuestion = question
+          throw .cancelled
+        }
         answering = answerer?.start(question, of: handle, in: router)
       }
     }

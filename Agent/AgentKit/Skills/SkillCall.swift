@@ -1,5 +1,8 @@
 internal import Base
 
+/// Undoes what the saved state of a call describes, after that call has ended without success.
+public typealias AbortHook = @Sendable (SkillCall) async throws -> Void
+
 /// A call at its worker. One task at a time reads and writes it.
 public struct SkillCall: Sendable {
   public let id: String
@@ -15,6 +18,12 @@ public struct SkillCall: Sendable {
   public let group: String?
   /// The JSON value that has answered the call's last question, and fits its schema; nil: the call has not asked.
   public let answer: Payload?
+  /// The user who has given that answer, by the caller's word.
+  public let answeredBy: String?
+  /// The `ServeOptions.version` that has written the state with which this attempt has begun.
+  public let stateVersion: String
+  /// In an `AbortHook`: the code with which the call has ended, such as `cancelled` or `timeout`.
+  public let abortCode: String?
   /// The caller answers questions, and the relay stores them. Otherwise `Ask` fails the call.
   public let canAsk: Bool
   /// The relay stores states, which it does from version 0.4.0.
@@ -23,12 +32,17 @@ public struct SkillCall: Sendable {
   public let worker: String
   /// The call holds one of `ServeOptions.controlSlots`.
   public let isControl: Bool
-  private let line: CallLine
+  let line: CallLine
+  let agent: any ChildCaller
 
   /// The newest state from `save` or `Ask`, also from an earlier attempt; nil: the call has none.
   public var state: Payload? { line.state }
 
-  init(_ facts: CallFacts, _ line: CallLine) {
+  init(_ facts: CallFacts, _ line: CallLine, of agent: any ChildCaller) {
+    self.agent = agent
+    answeredBy = facts.resumption.answeredBy
+    stateVersion = facts.resumption.stateVersion
+    abortCode = facts.abortCode
     id = facts.id
     caller = facts.caller
     attempt = facts.attempt

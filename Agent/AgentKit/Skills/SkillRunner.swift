@@ -24,14 +24,22 @@ final class SkillRunner: Sendable {
   private let skill: String
   private let options: ServeOptions
   private let gate: RequestGate
+  private let onAbort: AbortHook?
+  private let agent: any ChildCaller
   private let router: CallRouter
   private let handlers = WaitGroup()
   private let state = Lock(State())
 
-  init(_ skill: String, _ options: ServeOptions, _ router: CallRouter, _ gate: RequestGate) {
+  init(
+    _ skill: String, _ options: ServeOptions, _ router: CallRouter, _ gate: RequestGate,
+    onAbort: AbortHook?, of agent: any ChildCaller
+  ) {
+    self.onAbort = onAbort
+    self.agent = agent
     self.skill = skill
     var supervised = options
     supervised.isSupervised = true
+    supervised.hasAbortHook = onAbort != nil
     self.options = supervised
     self.router = router
     self.gate = gate
@@ -146,12 +154,13 @@ final class SkillRunner: Sendable {
 
   private func start(_ lease: Int64, _ facts: CallFacts) {
     guard let line = router.open(lease: lease), let claim = LeaseClaim.find(lease) else { return }
-    let call = SkillCall(facts, line)
+    let call = SkillCall(facts, line, of: agent)
     let schema: String? = facts.resumption.answerSchema
     handlers.enter()
     let task = Task.detached { [self] in
       defer { handlers.leave() }
-      let verdict = await gate.judge(requestOn: line, claim)
+      let verdict =
+        await call.abortCode == nil ? gate.judge(requestOn: line, claim) : admitLastTurn(claim)
       if case .refused(let failure) = verdict { line.send(.refuse(failure)) }
       guard case .admitted(let handler) = verdict, !claim.isLost else { return }
       await Self.$currentRouter.withValue(router) {
@@ -161,6 +170,14 @@ final class SkillRunner: Sendable {
       }
     }
     if !claim.addListener(0, onLoss: { task.cancel() }) { task.cancel() }
+  }
+
+  private func admitLastTurn(_ claim: LeaseClaim) -> RequestGate.Verdict? {
+    guard claim.begin() else { return nil }
+    return .admitted { [onAbort] call in
+      try await onAbort?(call)
+      return nil
+    }
   }
 
   /// Every path sends one closing command, which frees the slot of a lost lease too.

@@ -8,6 +8,7 @@ final class WorkerPin: Sendable {
   struct Job: Equatable, Sendable {
     let skill: String
     let key: String
+    var user: String?
   }
 
   enum Turn {

@@ -41,25 +41,25 @@ public struct WorkerSession: Sendable {
     _ skill: String, _ request: Payload, key: String? = nil, timeout: Duration = .seconds(3_600),
     wait: Duration = .seconds(60), delay: Duration = .zero, affinity: String? = nil,
     group: String? = nil, strictKey: Bool = false, trace: TraceContext = TraceContext(),
-    attempts: Int? = nil, questions: Bool = true, isControl: Bool = false
+    attempts: Int? = nil, questions: Bool = true, isControl: Bool = false, user: String? = nil
   ) async throws(AgentError) -> CallHandle {
-    let handle: CallHandle = agent.handle(skill, key: key ?? Text.hex(Random.bytes(16)))
+    let handle: CallHandle = agent.handle(skill, key: key ?? Text.hex(Random.bytes(16)), user: user)
     let options: CallOptions = CallOptions(
       timeout: timeout, idempotencyKey: handle.key, trace: trace, wait: wait, delay: delay,
       affinity: affinity, group: group, strictKey: strictKey, attempts: attempts,
-      isControl: isControl)
+      isControl: isControl, user: user, isPerUser: true)
     var order: CallOrder = CallOrder(options, .submit)
     order.answersQuestions = questions
     let watcher: CallRouter.Watcher? = try await address(&order, to: skill)
     try await handle.submit(request, order)
-    if let watcher { follow(WorkerPin.Job(skill: skill, key: handle.key), watcher) }
+    if let watcher { follow(WorkerPin.Job(skill: skill, key: handle.key, user: user), watcher) }
     return handle
   }
 
   /// The address is in the job's result, which the program may never read.
   private func follow(_ job: WorkerPin.Job, _ watcher: @escaping CallRouter.Watcher) {
     Task.detached { [agent] in
-      let order: CallOrder = CallOrder(.follow, key: job.key, wait: nil)
+      let order: CallOrder = CallOrder(.follow, key: job.key, user: job.user, wait: nil)
       guard let line = try? await agent.begin(job.skill, order, watcher: watcher) else { return }
       while (try? await line.skipToQuestion()) != nil {}
     }
@@ -82,7 +82,7 @@ public struct WorkerSession: Sendable {
       "a session's call has no worker of its own: pass it to session(worker:)")
     order.reportsWorker = true
     let job: WorkerPin.Job? = order.options.idempotencyKey.map {
-      WorkerPin.Job(skill: skill, key: $0)
+      WorkerPin.Job(skill: skill, key: $0, user: order.options.keyUser)
     }
     let began: ContinuousClock.Instant = .now
     defer { order.options.deduct(seconds: began.duration(to: .now).components.seconds) }

@@ -25,11 +25,11 @@ extension Agent {
   /// decode, fails with `invalid_request` before the handler runs. All else is as in `serve` with payloads.
   public func serve<Input: Decodable & Sendable, Output: Encodable & SendableMetatype>(
     _ skill: String, _ options: ServeOptions = ServeOptions(),
-    onServing: @Sendable (String) -> Void = { _ in },
+    onServing: @Sendable (String) -> Void = { _ in }, onAbort: AbortHook? = nil,
     handler: @escaping @Sendable (Input, SkillCall) async throws -> Output
   ) async throws(AgentError) {
     let gate = try RequestGate(options, typed: handler)
-    try await run(skill, options, gate, onServing: onServing)
+    try await run(skill, options, gate, onServing: onServing, onAbort: onAbort)
   }
 }
 

@@ -11,6 +11,13 @@ public struct CallStatus: Sendable, Equatable {
     case waiting, running, succeeded, failed, cancelled
     case deadLetter = "dead_letter"
   }
+  /// The last turn of a call cancels its children, and runs its skill's abort hook.
+  public enum LastTurn: String, Sendable {
+    /// The children may still run, as no worker of the skill has finished the turn.
+    case pending
+    case done, failed
+  }
+
   public var state: State
   /// The number of attempts so far.
   public var attempt: Int
@@ -24,6 +31,8 @@ public struct CallStatus: Sendable, Equatable {
   public var id: String
   /// The question for whose answer the call waits.
   public var question: Question?
+  /// nil: the call is open, or has needed no last turn.
+  public var lastTurn: LastTurn?
 
   init(_ response: QueueResponse, id: String = "", progress: Payload?, question: Question? = nil) {
     self.id = id
@@ -38,6 +47,13 @@ public struct CallStatus: Sendable, Equatable {
       case .cancelled: .cancelled
       case .deadLetter: .deadLetter
       default: .unknown
+      }
+    lastTurn =
+      switch response.lastTurnStage {
+      case .unspecified: nil
+      case .succeeded: .done
+      case .failed, .cancelled, .deadLetter: .failed
+      default: .pending
       }
     attempt = Int(clamping: response.attempt)
     self.progress = progress

@@ -12,6 +12,8 @@ final class OutgoingCall {
   let deadline: Instant
   /// The lease whose handler has made the call.
   let parent: LeaseClaim?
+  /// The children of that lease, if the call is one of them.
+  let siblings: LeaseChildren?
   private let begunAt: Instant
   /// Set by `identify`, as is `result`. They stay when the call moves, so another attempt can continue a stream.
   private var keys: CallKeys?
@@ -23,13 +25,21 @@ final class OutgoingCall {
   /// The request so far, while the call waits for a queue or may move to another.
   var unsealed: [Piece] = []
   /// Only a call with an idempotency key has one.
-  private(set) var digest: RequestDigest?
+  private var hasher: RequestDigest?
+  /// The hash of the whole request, once that is sealed.
+  private(set) var digest: UInt64 = 0
+  /// The digest that the queue has said to belong to the call's id; 0: none.
+  var laterDigest: UInt64 = 0
   /// The program has got a piece of the result, and with it the call's id.
   var hasDelivered = false
   /// The id of the last question that the program has got.
   var question: String?
 
-  init(_ handle: Int64, _ order: CallOrder, _ random: RandomPool, at now: Instant) {
+  init(
+    _ handle: Int64, _ order: CallOrder, _ random: RandomPool, among siblings: LeaseChildren?,
+    at now: Instant
+  ) {
+    self.siblings = siblings
     self.handle = handle
     self.order = order
     self.random = random
@@ -41,18 +51,18 @@ final class OutgoingCall {
     parent = claim?.isLost == false ? claim : nil
     let life = order.options.delay.wholeMilliseconds + order.options.timeout.wholeMilliseconds
     let own = now + .milliseconds(min(life, Limits.queueKeepSeconds * 1_000))
-    let inherited = order.options.idempotencyKey == nil ? parent?.deadline : nil
+    let inherited = order.options.idempotencyKey == nil || order.isChild ? parent?.deadline : nil
     deadline = order.purpose == .start ? min(own, inherited ?? own) : .distantFuture
   }
 
   var wait: Interval? { order.options.wait?.boundedInterval }
-  var key: IdempotencyKey? { order.options.idempotencyKey.map(IdempotencyKey.init) }
+  var key: IdempotencyKey? { order.options.scopedKey.map(IdempotencyKey.init) }
   var wasSubmitted: Bool { request != nil }
 
   /// The program has asked for more time than a queue allows. A timeout of decades stands for no limit.
   var isTimeoutShortened: Bool {
     let timeout: Int64 = order.options.timeout.wholeMilliseconds
-    return timeout < 1 << 40
+    return timeout < 1 << 40 && !order.isChild
       && timeout + order.options.delay.wholeMilliseconds > Limits.queueKeepSeconds * 1_000
   }
 
@@ -70,7 +80,7 @@ final class OutgoingCall {
   func identify(to skill: SkillAddress, _ context: SkillContext) throws(AgentError) -> CallKeys {
     if let keys { return keys }
     let made = try context.secrets.keys(
-      ofCallTo: skill, key: order.options.idempotencyKey, random: random)
+      ofCallTo: skill, key: order.options.scopedKey, random: random)
     use(made)
     return made
   }
@@ -91,7 +101,7 @@ final class OutgoingCall {
   /// Begins a submission, whose pieces `seal` then expects from the first on. `lane` nil: to the main queue.
   func prepare(
     _ tag: UInt64, for skill: SkillAddress, lane: String?, in session: CallSession,
-    _ context: SkillContext
+    labels: JobLabels?, _ context: SkillContext
   ) throws(AgentError) -> CallPlan {
     let keys = try identify(to: skill, context)
     let options = order.options
@@ -104,7 +114,15 @@ final class OutgoingCall {
     plan.address = options.address?.number ?? 0
     plan.isControl = options.isControl
     if options.delay > .zero { plan.notBefore = begunAt + options.delay.boundedInterval }
-    if let affinity = options.group ?? options.affinity {
+    if let user = options.user { plan.user = try context.secrets.hash(user: user, for: skill) }
+    if let key = options.idempotencyKey, let labels {
+      plan.owner = labels.owner
+      plan.label = try labels.seal(
+        JobLabel(key: key, user: options.user ?? "", isPerUser: options.keyUser != nil),
+        of: keys.id, random: random)
+      plan.sponsor = try sponsor(life: siblings?.life ?? 0, for: skill, context)
+    }
+    if let affinity = options.scopedAffinity {
       plan.affinity = try context.secrets.hash(affinity: affinity, for: skill)
       plan.isGrouped = options.group != nil
     }
@@ -114,21 +132,27 @@ final class OutgoingCall {
     let chain = PieceChain(key: session.key, id: plan.id, authentication: session.authentication)
     if wasSubmitted { submission += 1 }
     request = (chain, session, lane)
-    if plan.isKeyed { digest = RequestDigest(resultKey: keys.digestKey) }
+    if plan.isKeyed { hasher = RequestDigest(resultKey: keys.digestKey) }
+    digest = 0
     return plan
+  }
+
+  /// `life`: of the call's parent; 0: the call is no child, or its parent's queue has no last turns.
+  func sponsor(life: UInt64, for skill: SkillAddress, _ context: SkillContext) throws(AgentError)
+    -> UInt64
+  {
+    guard life != 0, let key = order.options.idempotencyKey else { return 0 }
+    return try context.secrets.sponsor(ofKey: key, life: life, for: skill)
   }
 
   /// Returns nil if the piece cannot be encrypted.
   func seal(_ piece: Piece, replayWindow: Duration, at now: Now) -> [UInt8]? {
     guard let session = request?.session else { return nil }
+    hasher?.add(piece)
+    if piece.isLast { digest = hasher?.value ?? 0 }
     let head = request?.chain.count == 0 ? head(in: session, replayWindow, at: now) : nil
     let prefix = head == nil ? [] : session.encapsulated
-    guard let sealed = try? request?.chain.seal(piece, head: head, after: prefix, random: random)
-    else {
-      return nil
-    }
-    digest?.add(piece)
-    return sealed
+    return try? request?.chain.seal(piece, head: head, after: prefix, random: random)
   }
 
   private func head(in session: CallSession, _ replayWindow: Duration, at now: Now) -> CallHead {
@@ -140,6 +164,10 @@ final class OutgoingCall {
     head.tracestate = options.trace.tracestate
     head.baggage = options.trace.baggage
     head.user = options.user ?? ""
+    head.digest = digest
+    head.hasNoKey = options.idempotencyKey == nil
+    // A job that a handler only submits is independent of it.
+    if let parent, order.mode != .submit || order.isChild { head.depth = parent.depth + 1 }
     head.affinity = options.group ?? options.affinity ?? ""
     head.grouped = options.group != nil
     head.readsBundles = true

@@ -4,6 +4,7 @@ import BaseCrypto
 import CallCrypto
 import Calls
 import ChannelMessages
+import Codec
 
 /// The host of a `CallDispatcher`: keeps its streams, seals requests and opens results. On the agent's loop.
 /// SAFETY: other threads only post to the loop.
@@ -23,6 +24,8 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   /// The handles of the open probes.
   private var probes: Set<Int64> = []
   private var sessions: SessionSource
+  /// Made for the first job, and again after a change of the credential.
+  private var madeLabels: JobLabels?
   private var usedAt: Instant
   private var isClosed = false
   /// Since when the program has waited without a response of the relay; nil: that is logged.
@@ -54,7 +57,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   func begin(_ handle: Int64, _ order: CallOrder) throws(AgentError) {
     let tag = hub.context.loop.random() | 1
-    let call = OutgoingCall(handle, order, hub.random, at: now)
+    let call = OutgoingCall(handle, order, hub.random, among: try siblings(of: order), at: now)
     if let answer = order.answer, order.options.idempotencyKey == nil {
       guard let open = openCall(answer.call), call.identify(as: open)
       else { throw failure("question_closed", "the call has ended", of: call) }
@@ -70,6 +73,9 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       }
       guard isLive else { throw .parentLost }
     }
+    call.siblings?.watch(tag, order, deadlineUnix: unixSeconds(at: call.deadline)) {
+      [self, loop = hub.context.loop] in loop.post { self.cancelNested(tag) }
+    }
     if order.purpose.cancels, let key = call.key { withdraw(key: key) }
     noteUse()
     calls[tag] = call
@@ -77,6 +83,29 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     dispatcher.begin(
       tag, call.scope(in: skill.queue), deadline: call.deadline, wait: call.wait, at: usedAt)
     answerOffers()
+  }
+
+  /// Returns the children of the order's handler, if the order submits or follows one of them.
+  private func siblings(of order: CallOrder) throws(AgentError) -> LeaseChildren? {
+    guard order.isChild || order.purpose == .follow, let key = order.options.idempotencyKey else {
+      return nil
+    }
+    if let children = hub.handles.lease(order.parent)?.children, children.has(key) {
+      return children
+    }
+    if order.purpose == .start { throw .parentLost }
+    return nil
+  }
+
+  private func unixSeconds(at time: Instant) -> Int64 {
+    hub.now.wallSeconds + (min(time, now + .seconds(Limits.queueKeepSeconds)) - now).wholeSeconds
+  }
+
+  private func labels() throws(AgentError) -> JobLabels {
+    if let madeLabels { return madeLabels }
+    let made: JobLabels = try hub.context.secrets.labels(ofJobsOf: resolved)
+    madeLabels = made
+    return made
   }
 
   private func openCall(_ handle: Int64) -> OutgoingCall? {
@@ -110,8 +139,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     guard let sealed = call.seal(piece, replayWindow: window, at: hub.now) else {
       return abandon(tag, .sealing)
     }
-    let digest = piece.isLast ? call.digest?.value ?? 0 : 0
-    let mayMove = dispatcher.add(sealed, isLast: piece.isLast, digest: digest, to: tag)
+    let mayMove = dispatcher.add(sealed, isLast: piece.isLast, digest: call.digest, to: tag)
     if mayMove { call.unsealed.append(piece) } else { call.unsealed = [] }
   }
 
@@ -135,6 +163,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   private func end(_ tag: UInt64, _ event: SkillEvent?) {
     guard let call = calls.removeValue(forKey: tag) else { return }
     call.parent?.removeListener(tag)
+    call.siblings?.endWatch(tag, after: event)
     // A restored queue may have lost the answer, and then asks the same question again.
     if let answer = call.order.answer, let open = openCall(answer.call),
       open.question == answer.question
@@ -142,20 +171,33 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       open.question = nil
     }
     guard case .failed(let error)? = event else { return hub.handles.end(call.handle, event) }
-    hub.handles.end(call.handle, .failed(error.ofCall(id(of: call).map { Text.hex($0) })))
+    hub.handles.end(call.handle, .failed(error.ofCall(shownID(of: call))))
   }
 
   /// Returns nil if the id cannot be derived from the call's idempotency key, as before the skill's cluster is known.
   private func id(of call: OutgoingCall) -> [UInt8]? {
-    guard isResolved || call.order.options.idempotencyKey == nil else { return nil }
+    guard isResolved || call.order.options.idempotencyKey == nil, call.order.purpose != .list
+    else { return nil }
     return try? call.identify(to: resolved, hub.context).id
+  }
+
+  private func shownID(of call: OutgoingCall) -> String? {
+    id(of: call).map { CallID.text($0, laterDigest: call.laterDigest) }
+  }
+
+  private func open(question sealed: [UInt8], of call: OutgoingCall) throws(AgentError) -> Question
+  {
+    let question: Question = try call.result.open(question: sealed)
+    return Question(
+      id: question.id, callID: shownID(of: call) ?? question.callID, json: question.json,
+      schema: question.schema)
   }
 
   /// Fails the calls with this key that no queue has yet: they would follow their own cancellation. Questions stay, as
   /// only the queue knows whether the call has ended before.
   private func withdraw(key: IdempotencyKey) {
     for tag in dispatcher.waiting
-    where calls[tag]?.key == key && calls[tag]?.order.purpose == .start {
+    where calls[tag]?.order.purpose == .start && calls[tag]?.key == key {
       abandon(tag, failure("cancelled", "the caller has cancelled the call"))
     }
   }
@@ -188,6 +230,7 @@ final class SkillCaller: HubMember, @unchecked Sendable {
   /// Checks the queues' keys again, as the program has changed whom it trusts.
   func recheck() {
     sessions.forget()
+    madeLabels = nil
     isRootKnown = false
     for stream in streams { stream.keyCheck.restart() }
     dispatcher.recheckKeys()
@@ -214,25 +257,38 @@ final class SkillCaller: HubMember, @unchecked Sendable {
       return dispatcher.refuseKey(of: offer, reason: stream.keyCheck.obstacle?.text ?? "")
     }
     let plan = try call.prepare(
-      offer.tag, for: resolved, lane: offer.lane, in: session, hub.context)
+      offer.tag, for: resolved, lane: offer.lane, in: session,
+      labels: call.order.options.idempotencyKey == nil ? nil : labels(), hub.context)
     dispatcher.submit(offer, plan, at: now)
     for piece in exchange(&call.unsealed, with: []) { add(piece, to: offer.tag) }
   }
 
   private func inquire(_ offer: CallDispatcher.Offer, about call: OutgoingCall) throws(AgentError) {
-    let id: [UInt8] = try call.identify(to: resolved, hub.context).id
     let order: CallOrder = call.order
+    if let selection = order.selection {
+      var user: UInt64 = 0
+      if let name = order.options.user {
+        user = try hub.context.secrets.hash(user: name, for: resolved)
+      }
+      return dispatcher.inquire(
+        offer, .list(selection.query(owner: try labels().owner, user: user)))
+    }
+    let id: [UInt8] = try call.identify(to: resolved, hub.context).id
     if let answer = order.answer {
-      dispatcher.answer(
-        offer, id: id, with: try call.result.seal(answer: answer.json, to: answer.question))
+      // The user of an open call answers its questions.
+      let user: String? = answer.user ?? openCall(answer.call)?.order.options.user
+      let (sealed, label) = try call.result.seal(answer: answer.json, by: user, to: answer.question)
+      dispatcher.inquire(offer, .answer(id: id, sealed: sealed, label: label))
     } else if let after = order.after {
       let cursor: ResultCursor = try call.result.resume(after: after)
       dispatcher.follow(offer, id: id, from: (cursor.lease, cursor.index))
     } else if order.purpose == .follow {
       dispatcher.follow(offer, id: id)
+    } else if order.purpose == .cancel {
+      let sponsor: UInt64 = try call.sponsor(life: order.endedLife, for: resolved, hub.context)
+      dispatcher.inquire(offer, .cancel(id: id, sponsor: sponsor))
     } else {
-      dispatcher.inquire(
-        offer, id: id, cancels: order.purpose.cancels, erases: order.purpose == .erase)
+      dispatcher.inquire(offer, order.purpose == .erase ? .erase(id: id) : .status(id: id))
     }
   }
 
@@ -262,6 +318,8 @@ final class SkillCaller: HubMember, @unchecked Sendable {
 
   func receive(_ response: QueueResponse, on stream: CallerStream) {
     if response.kind != .nearest, response.kind != .unspecified { silentSince = now }
+    // A call with a key never moves, so the queue has its own tag.
+    if response.isLaterRequest { calls[response.tag]?.laterDigest = response.digest }
     dispatcher.receive(response, on: stream.id, at: now)
     if response.kind == .config { answerOffers() }
     wake()
@@ -381,28 +439,48 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     switch event {
     case .stored(_, let pieces): hub.handles.emit(call.handle, .stored(pieces: pieces))
     case .accepted(let tag):
+      call.siblings?.note(.stored, of: tag)
       guard call.order.mode == .submit else { return }
-      hub.handles.emit(call.handle, .accepted(callID: Text.hex(id(of: call) ?? [])))
+      hub.handles.emit(call.handle, .accepted(callID: shownID(of: call) ?? ""))
       abandon(tag, nil)
     case .failed(_, let code, let reason, let detail):
       throw failure(AgentError.code(fromRelay: code), reason, of: call).with(detail)
     case .status(let tag, let response):
       var status: CallStatus = CallStatus(
-        response, id: Text.hex(id(of: call) ?? []),
+        response, id: shownID(of: call) ?? "",
         progress: call.result.open(progress: response.progress))
       if response.stage == .asking {
-        status.question = try call.result.open(question: response.piece?.data ?? [])
+        status.question = try open(question: response.piece?.data ?? [], of: call)
       }
       end(tag, .status(status))
     case .cancelled(let tag, let wasFound): end(tag, .cancelled(wasFound: wasFound))
+    case .jobs(let tag, let bytes): end(tag, try open(jobs: bytes, of: call.order.options.user))
     case .result(_, let lease):
       if call.result.noteResult(named: lease) { hub.handles.emit(call.handle, .restart) }
     case .question(_, let sealed):
-      let question: Question = try call.result.open(question: sealed)
+      let question: Question = try open(question: sealed, of: call)
       guard exchange(&call.question, with: question.id) != question.id else { return }
       hub.handles.emit(call.handle, .question(question))
     case .piece(let tag, let sealed): try deliver(sealed, to: call, tag)
     }
+  }
+
+  /// A job of a generation that the credential lacks is left out, as its result could not be read either.
+  private func open(jobs bytes: [UInt8], of user: String?) throws(AgentError) -> SkillEvent {
+    guard let page = try? QueueJobs(decoding: bytes) else {
+      throw AgentError(.runtime, "damaged", "the relay's list of the jobs of \(skill) is malformed")
+    }
+    let labels: JobLabels = try labels()
+    let jobs: [ListedJob] = page.jobs.compactMap { job in
+      // The relay must not put a job into another user's list.
+      guard let label = labels.open(job), isSameText(user ?? label.user, label.user) else {
+        return nil
+      }
+      return ListedJob(
+        key: label.key, user: label.isPerUser ? label.user : nil,
+        createdUnixMilliseconds: job.createdUnixMs)
+    }
+    return .jobs(jobs, nextPageToken: page.cursor.isEmpty ? nil : Text.hex(page.cursor))
   }
 
   private func deliver(_ sealed: QueuePiece, to call: OutgoingCall, _ tag: UInt64)
@@ -414,17 +492,24 @@ final class SkillCaller: HubMember, @unchecked Sendable {
     guard let first = opened.pieces.first else { return dispatcher.take(from: tag, at: now) }
     if first.isFailure { throw AgentError(failure: first.data, of: skill) }
     for (offset, piece) in opened.pieces.enumerated() {
-      let newID = exchange(&call.hasDelivered, with: true) ? nil : id(of: call)
+      let newID = exchange(&call.hasDelivered, with: true) ? nil : shownID(of: call)
       let cursor: String? = offset < opened.cursors.count ? opened.cursors[offset] : nil
       hub.handles.emit(
-        call.handle, .piece(piece, callID: newID.map { Text.hex($0) }, cursor: cursor))
+        call.handle, .piece(piece, callID: newID, cursor: cursor))
     }
-    if sealed.last { abandon(tag, nil) }
+    guard sealed.last else { return }
+    call.siblings?.note(.succeeded, of: tag)
+    abandon(tag, nil)
   }
 
   private func failure(_ code: String, _ reason: String, of call: OutgoingCall? = nil) -> AgentError
   {
-    let subject: String = call?.order.purpose == .answer ? "the answer to" : "the call of"
+    let subject: String =
+      switch call?.order.purpose {
+      case .answer: "the answer to"
+      case .list: "the list of the jobs of"
+      default: "the call of"
+      }
     let text = "\(subject) \(skill) has failed: \(reason)"
     if code == "token_expired", hub.context.settings.current != nil {
       return AgentError(

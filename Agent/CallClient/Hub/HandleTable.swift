@@ -35,6 +35,12 @@ final class HandleTable {
 
   func subject(of handle: Int64) -> Subject? { open[handle]?.subject }
 
+  /// Returns nil unless the handle is that of a lease whose handler has not lost it.
+  func lease(_ handle: Int64) -> WorkerLease? {
+    guard case .lease(let lease)? = open[handle]?.subject, lease.lostAt == nil else { return nil }
+    return lease
+  }
+
   /// Returns false if the handle is not open.
   @discardableResult
   func run(_ command: SkillCommand, for handle: Int64) -> Bool {

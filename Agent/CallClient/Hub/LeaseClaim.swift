@@ -25,11 +25,16 @@ package final class LeaseClaim: Sendable {
   package let queue: QueueName
   let tag: UInt64
   let deadline: Instant
+  /// The number of handlers above the lease's call.
+  let depth: UInt32
   private let loop: any HostLoop
   private let state = Lock(State())
 
   /// `find` knows the claim until `close`.
-  init(_ tag: UInt64, in queue: QueueName, deadline: Instant, on loop: any HostLoop) {
+  init(
+    _ tag: UInt64, in queue: QueueName, deadline: Instant, depth: UInt32 = 0, on loop: any HostLoop
+  ) {
+    self.depth = depth
     self.loop = loop
     self.tag = tag
     self.queue = queue

@@ -92,6 +92,9 @@ package final class SkillHub: @unchecked Sendable {
         if let key { try caller.cancel(key: key) }
         caller.probe(handle, timeout: timeout)
       case .serve(let name, let options): try serve(QueueName(checking: name), options, handle)
+      case .child(let order):
+        guard services.handles.lease(order.parent) != nil else { throw .parentLost }
+        services.handles.run(.addChild(order, reply: handle), for: order.parent)
       default: break
       }
     } catch {
@@ -131,6 +134,9 @@ package final class SkillHub: @unchecked Sendable {
     noteStart()
     let hooks = SkillWorker.Hooks(
       askForSecret: { [self] in askForSecret(of: queue, $0) },
+      inquire: { [self] skill, order, done in
+        run(.call(skill, order), for: services.handles.make(done))
+      },
       onClose: { [self, isSupervised = options.isSupervised] in
         workers[handle] = nil
         if isSupervised { supervised -= 1 }

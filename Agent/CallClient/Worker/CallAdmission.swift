@@ -70,6 +70,12 @@ final class CallAdmission {
         .refusedCall, "a call of \(queue) is refused: \(refusal.debugDescription)", at: now)
       return Piece(failure: refusal, code: "unverified_caller")
     }
+    if request.head.depth > AgentLimits.callDepth {
+      let text: String =
+        "\(AgentLimits.callDepth) handlers have called one another before this call, probably in a circle"
+      hub.log.warn(.refusedCall, "a call of \(queue) is refused: \(text)", at: now)
+      return Piece(failure: HandlerError(text, type: "TooDeep"))
+    }
     guard request.head.wantsSecret else { return nil }
     hub.context.warn(
       "the secret of \(queue) is handed to the worker with the fingerprint \(caller.fingerprint)")

@@ -17,6 +17,8 @@ struct LeaseSaves {
   private var stored: Int64 = 0
   /// The value of `sent` after each state that is not durable yet.
   private var unconfirmed: Fifo<Int64> = Fifo()
+  /// The same for the library's own state.
+  private var interimEnd: Int64?
 
   init(canSave: Bool, isAnswered: Bool) {
     self.canSave = canSave
@@ -53,9 +55,15 @@ struct LeaseSaves {
   /// Returns the next state that may leave.
   mutating func next() -> Payload?? { isInPayload ? .none : waiting.pop() }
 
-  mutating func noteSent(_ role: QueueRole) {
+  mutating func noteSent(_ role: QueueRole, isInterim: Bool = false) {
     sent += 1
-    if role == .stateEnd { unconfirmed.append(sent) }
+    guard role == .stateEnd else { return }
+    if isInterim { interimEnd = sent } else { unconfirmed.append(sent) }
+  }
+
+  /// Follows `receiveStored`. Returns true once for each interim state that has become durable.
+  mutating func takeStoredInterim() -> Bool {
+    interimEnd ?? .max <= stored && interimEnd.take() != nil
   }
 
   /// Takes the number of further pieces that the relay has stored, and returns the number of states that they complete.

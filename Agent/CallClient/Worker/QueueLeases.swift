@@ -15,9 +15,14 @@ final class QueueLeases {
   private let hub: HubServices
   private let options: ServeOptions
   private let admission: CallAdmission
+  private let childLine: ChildLine
   /// By tag.
   private var leases: [UInt64: WorkerLease] = [:]
   private var arriving: [UInt64: ArrivingLease] = [:]
+  /// By tag: the children of the leases whose end the relay has not confirmed.
+  private var families: [UInt64: LeaseChildren] = [:]
+  /// The tags of the last turns that wait for the cancellation of their children.
+  private var cancelling: Set<UInt64> = []
   /// Under a rate: the leases whose handlers may not have begun, the oldest first.
   private var handedOver: Fifo<(tag: UInt64, at: Instant)> = Fifo()
   /// The features that the node lacks, and that the log has named.
@@ -28,8 +33,10 @@ final class QueueLeases {
   private var now: Instant { hub.now.monotonic }
 
   init(
-    _ queue: ServedQueue, _ options: ServeOptions, _ admission: CallAdmission, in hub: HubServices
+    _ queue: ServedQueue, _ options: ServeOptions, _ admission: CallAdmission, in hub: HubServices,
+    _ inquire: @escaping ChildLine.Inquire
   ) {
+    childLine = ChildLine(inquire: inquire)
     self.queue = queue
     self.hub = hub
     self.options = options
@@ -39,7 +46,7 @@ final class QueueLeases {
       callers: options.callers)
   }
 
-  var isEmpty: Bool { leases.isEmpty && arriving.isEmpty }
+  var isEmpty: Bool { leases.isEmpty && arriving.isEmpty && cancelling.isEmpty }
 
   /// The handlers that have ignored their cancellation for a whole lease.
   var stuckHandlers: Int {
@@ -64,6 +71,8 @@ final class QueueLeases {
     case .save(let state): return save(state, of: lease)
     case .ask(let value, let schema, let state):
       ask(CallQuestion(value: value, schema: schema ?? ""), with: state, lease)
+    case .askForChild(let key, let question): ask(question, forChild: key, lease)
+    case .addChild(let order, let handle): return addChild(order, for: handle, to: lease)
     case .retire, .resize: return
     case .releaseBundle: return reviewBundle(of: lease)
     case .take: return queue.engine.take(from: lease.tag)
@@ -71,7 +80,8 @@ final class QueueLeases {
     case .fail(let piece, _) where lease.claim.withdraw(), .refuse(let piece):
       admission.replays?.withdraw(lease.tag, in: lane)
       add(piece, outcome: .refusal, to: lease)
-    case .fail(_, isRetryable: true) where !lease.isLastAttempt:
+    case .fail(_, let isRetryable)
+    where (isRetryable || lease.origin.isLastTurn) && !lease.isLastAttempt:
       releaseBundle(of: lease)
       queue.engine.giveBack(
         lease.tag, retry(of: lease, "the handler has failed with a retryable error"))
@@ -80,7 +90,7 @@ final class QueueLeases {
     case .retry(let pause, let counts, let pausesSkill):
       if pausesSkill { noteUse(of: "pausing a skill", { $0.hasLimits }, since: "0.4.0") }
       if !counts { noteUse(of: "retries that use up no attempt", { $0.hasJobs }, since: "0.3.0") }
-      let reason = "the handler has asked for a retry"
+      let reason = QueueRequest.handlersRetry
       releaseBundle(of: lease)
       queue.engine.giveBack(lease.tag, retry(of: lease, reason, after: pause, counts: counts))
     default:
@@ -131,8 +141,14 @@ final class QueueLeases {
       return abortSealing(of: lease)
     }
     lease.saves.noteSent(.unspecified)
-    queue.engine.add(
-      sealed, isLast: piece.isLast, outcome: outcome, code: piece.failureCode, to: lease.tag)
+    var sent: QueuePiece = QueuePiece(data: sealed, last: piece.isLast)
+    if piece.isLast, outcome != .refusal {
+      lease.children?.hasResult = true
+      let needsHook: Bool =
+        outcome == .error && (options.hasAbortHook || lease.result.saved.hasAbortHook)
+      sent.waivesLastTurn = !needsHook && !lease.hasOpenChildren
+    }
+    queue.engine.add(sent, outcome: outcome, code: piece.failureCode, to: lease.tag)
   }
 
   private func abortSealing(of lease: WorkerLease) {
@@ -193,28 +209,150 @@ final class QueueLeases {
 
   private func sendWaitingStates(of lease: WorkerLease) {
     while let state = lease.saves.next() {
-      sendState(of: lease) { try? $0.seal(state: state) }
+      sendState(of: lease) { try? $0.seal(state: state, $1) }
     }
   }
 
   private func ask(_ question: CallQuestion, with state: Payload?, _ lease: WorkerLease) {
+    guard beginQuestion(question, with: state, of: lease) else { return }
+    sendState(of: lease) { try? $0.seal(question, state: state, $1) }
+  }
+
+  /// Returns false if the call fails instead.
+  private func beginQuestion(_ question: CallQuestion, with state: Payload?, of lease: WorkerLease)
+    -> Bool
+  {
     if let error = lease.saves.refusal(of: question, with: state) {
-      return add(Piece(failure: error), outcome: .error, to: lease)
+      add(Piece(failure: error), outcome: .error, to: lease)
+      return false
     }
     admission.replays?.allowLaterAttempt(of: lease.tag, in: lane)
     if lease.isInSession { queue.engine.channel.setAddress(hub.address.number, of: lease.tag) }
-    sendState(of: lease) { try? $0.seal(question, state: state) }
+    return true
   }
 
-  /// Sends the result so far, and then the state that `seal` makes of it.
-  private func sendState(of lease: WorkerLease, seal: (ResultWriter) -> [QueuePiece]?) {
+  /// Sends the result so far, and then the state that `seal` makes of it. `lapse`: of its question, in milliseconds.
+  private func sendState(
+    of lease: WorkerLease, lapse: UInt32 = 0,
+    seal: (inout ResultWriter, StateNotes) -> [QueuePiece]?
+  ) {
     sendAddress(for: lease)
     releaseBundle(of: lease)
-    guard let pieces = seal(lease.result) else { return abortSealing(of: lease) }
+    let notes: StateNotes = notes(of: lease)
+    guard var pieces = seal(&lease.result, notes) else { return abortSealing(of: lease) }
+    pieces[pieces.count - 1].asksLastTurn =
+      notes.life != 0 && (notes.hasAbortHook || notes.children.contains { $0.stage != .succeeded })
+    pieces[pieces.count - 1].lapseMs = lapse
     for piece in pieces {
       lease.bundler.noteOtherPiece()
-      lease.saves.noteSent(piece.role)
-      queue.engine.add(piece.data, isLast: piece.last, role: piece.role, to: lease.tag)
+      lease.saves.noteSent(piece.role, isInterim: piece.isInterim)
+      queue.engine.add(piece, to: lease.tag)
+    }
+  }
+
+  private func notes(of lease: WorkerLease) -> StateNotes {
+    var notes: StateNotes = StateNotes()
+    notes.version = options.version
+    notes.children = lease.children?.records.all ?? []
+    notes.life = lease.origin.life
+    notes.digest = lease.origin.digest
+    notes.deadlineUnix = hub.now.wallSeconds + (lease.claim.deadline - now).wholeSeconds + 1
+    notes.hasAbortHook = options.hasAbortHook
+    return notes
+  }
+
+  // MARK: children
+
+  private func addChild(_ order: ChildOrder, for handle: Int64, to lease: WorkerLease) {
+    do throws(AgentError) {
+      let child: SavedChild = try lease.origin.child(
+        order, of: skill, submitter: submitter())
+      try (lease.children ?? adoptChildren(of: lease)).add(child, for: handle)
+    } catch {
+      return hub.handles.refuse(handle, error)
+    }
+    noteUse(of: "children that end with a stopped parent", { $0.hasLastTurns }, since: "0.5.0")
+    saveChildren(of: lease)
+  }
+
+  /// Equal for the workers whose keys name the same jobs.
+  private func submitter() throws(AgentError) -> UInt64 {
+    try hub.context.secrets.labels(ofJobsOf: SkillAddress(checking: skill.description)).owner
+  }
+
+  private func adoptChildren(of lease: WorkerLease) -> LeaseChildren {
+    let saved: SavedState = lease.result.saved
+    let records: ChildRecords = ChildRecords(
+      saved.children, isRetried: lease.origin.isRetried(since: saved))
+    let children: LeaseChildren = LeaseChildren(
+      records, life: lease.saves.canSave ? lease.origin.life : 0, hub.handles)
+    lease.children = children
+    families[lease.tag] = children
+    return children
+  }
+
+  private func saveChildren(of lease: WorkerLease) {
+    guard lease.children?.takeDueState() == true else { return }
+    sendState(of: lease) { try? $0.sealInterim($1) }
+  }
+
+  private func ask(_ asked: Question, forChild key: String, _ lease: WorkerLease) {
+    let question: CallQuestion = CallQuestion(value: asked.json, schema: asked.schema ?? "")
+    guard beginQuestion(question, with: nil, of: lease) else { return }
+    guard let child = lease.children?.ask(asked.id, for: key) else {
+      let error: HandlerError = HandlerError("the handler has asked for another call's child")
+      return add(Piece(failure: error), outcome: .error, to: lease)
+    }
+    // The child's queue counts its deadline from a later moment than this worker does.
+    let seconds: Int64 =
+      min(max(child.deadlineUnix - hub.now.wallSeconds, 0), Limits.queueKeepSeconds) + 2
+    sendState(of: lease, lapse: UInt32(seconds * 1_000)) {
+      try? $0.seal(ofChild: question, isInterim: $1.life != 0, $1)
+    }
+  }
+
+  /// The worker that learns of a call's end stops its children at once. The last turn does so again, as this may fail.
+  private func endChildren(after response: QueueResponse) {
+    guard let children = families.removeValue(forKey: response.tag),
+      response.kind == .stored ? children.hasResult : response.code != "lease_lost"
+    else { return }
+    let ending: [SavedChild] = children.records.all.toCancel(after: response.code)
+    childLine.cancel(ending, life: children.life, at: hub.now.wallSeconds) { [self] failure in
+      guard let failure, children.life == 0 else { return }
+      hub.context.warn("a child of \(skill) goes on until its deadline: \(failure.text)")
+    }
+  }
+
+  private func beginLastTurn(_ grant: QueueResponse, state: [UInt8], for worker: SkillWorker)
+    throws(CryptoFault)
+  {
+    let turn: LastTurn = try LastTurn(
+      grant, state: state, &opener, admission.keyring, at: hub.now.wallSeconds)
+    let origin: LeaseOrigin = try LeaseOrigin(turn.grant, turn.request, saved: turn.saved)
+    cancelling.insert(grant.tag)
+    childLine.cancel(turn.childrenToCancel, life: grant.life, at: hub.now.wallSeconds) {
+      [self] failure in
+      guard cancelling.remove(grant.tag) != nil else { return }
+      worker.wake()
+      if let failure {
+        let text: String =
+          "cannot cancel a child of \(skill): \(failure.text) (call id: \(origin.callID))"
+        hub.log.warn(.refusedCall, text, at: now)
+      }
+      let step: LastTurn.Step = turn.step(
+        after: failure, submitter: turn.saved.children.isEmpty ? nil : try? submitter(),
+        hasHook: options.hasAbortHook,
+        at: hub.now.wallSeconds)
+      switch step {
+      case .finish: queue.engine.add([], isLast: true, to: grant.tag)
+      case .giveBack(let parting): queue.engine.giveBack(grant.tag, parting)
+      case .runHook(let code):
+        // Under the call's own key, the relay could pass the hook's result off as the call's.
+        let chain: PieceChain = PieceChain(key: Secret(hub.random.bytes(16)), id: grant.id)
+        handOver(
+          turn.grant, turn.request, ResultWriter(chain, turn.request.stateKey), origin,
+          Resumption(turn.saved), attempt: grant.attempt, abortCode: code, to: worker)
+      }
     }
   }
 
@@ -225,6 +363,7 @@ final class QueueLeases {
     guard lease.lostAt == nil else { return }
     lease.lostAt = now
     lease.claim.lose()
+    lease.children?.endLease()
     hub.handles.emit(lease.handle, .failed(error.ofCall(lease.callID)))
     if !options.isSupervised || lease.claim.begunAt == nil { forget(lease) }
   }
@@ -232,6 +371,7 @@ final class QueueLeases {
   private func forget(_ lease: WorkerLease) {
     leases[lease.tag] = nil
     lease.claim.close()
+    lease.children?.endLease()
     queue.engine.endHandler(lease.tag)
     hub.handles.end(lease.handle, nil)
   }
@@ -242,7 +382,9 @@ final class QueueLeases {
   }
 
   func giveBackUnbegun(_ error: AgentError) {
-    for tag in exchange(&arriving, with: [:]).keys.sorted() { queue.engine.giveBack(tag, .unbegun) }
+    let early: [UInt64] =
+      Array(exchange(&arriving, with: [:]).keys) + exchange(&cancelling, with: [])
+    for tag in early.sorted() { queue.engine.giveBack(tag, .unbegun) }
     for lease in orderedLeases where lease.claim.withdraw() {
       giveBack(unbegun: lease)
       lose(lease, error)
@@ -267,6 +409,7 @@ final class QueueLeases {
 
   /// Ends all leases for the program, as the worker has closed.
   func close(_ error: AgentError) {
+    cancelling = []
     for lease in orderedLeases {
       lose(lease, error)
       forget(lease)
@@ -282,6 +425,7 @@ final class QueueLeases {
       let unanswered: ReplayGuard.Ending = response.code == "cancelled" ? .cancelled : .returned
       admission.replays?.endLease(
         response.tag, in: lane, response.kind == .stored ? .answered : unanswered)
+      if !families.isEmpty { endChildren(after: response) }
     }
   }
 
@@ -312,8 +456,12 @@ final class QueueLeases {
       let own: Int = lease.bundler.receiveStored(pieces)
       if own > 0 { hub.handles.emit(lease.handle, .stored(pieces: own)) }
       for _ in 0..<lease.saves.receiveStored(pieces) { hub.handles.emit(lease.handle, .saved) }
+      guard lease.saves.takeStoredInterim() else { return }
+      lease.children?.noteStoredState()
+      saveChildren(of: lease)
     case .lost(let tag, let code, let reason):
       arriving[tag] = nil
+      cancelling.remove(tag)
       guard let lease = leases[tag] else { return queue.engine.endHandler(tag) }
       lose(lease, AgentError(.runtime, code, reason))
     }
@@ -370,6 +518,9 @@ final class QueueLeases {
     if !grant.control, !admitUnderRate(grant.tag) {
       return queue.engine.giveBack(grant.tag, .unbegun)
     }
+    guard grant.lastTurn.isEmpty else {
+      return try beginLastTurn(grant, state: saved?.state ?? [], for: worker)
+    }
     if let reason = admission.missingPolicy(for: grant) { return postpone(grant, because: reason) }
     let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
     if let reason = admission.objection(to: request) { return postpone(grant, because: reason) }
@@ -379,12 +530,20 @@ final class QueueLeases {
       PieceChain(key: Secret(head.resultKey), id: grant.id), request.stateKey)
     var resumption: Resumption = Resumption()
     if let saved {
-      guard let opened = try? result.resume(from: saved.state, answer: saved.answer) else {
+      guard
+        let opened = try? result.resume(from: saved.state, answer: saved.answer, label: grant.label)
+      else {
         let reason: String =
           "the worker cannot decrypt the call's saved state, or the answer to its question"
         return queue.engine.giveBack(grant.tag, .reject(reason: reason))
       }
       resumption = opened
+    }
+    let origin: LeaseOrigin = try LeaseOrigin(grant, request, saved: result.saved)
+    if result.saved.hasAbortHook, resumption.state != nil, origin.isRetried(since: result.saved) {
+      let reason: String =
+        "the skill's abort hook has undone the call's saved state, so its caller has to submit it again"
+      return queue.engine.giveBack(grant.tag, .reject(reason: reason))
     }
     if let answer = admission.ownAnswer(to: request) {
       let outcome: QueueOutcome = answer.isFailure ? .refusal : .unspecified
@@ -403,11 +562,22 @@ final class QueueLeases {
     case .starts(let counted): attempt = counted
     case nil: break
     }
+    handOver(grant, request, result, origin, resumption, attempt: attempt, to: worker)
+  }
+
+  /// Gives a lease to the program. A last turn has no request.
+  private func handOver(
+    _ grant: QueueResponse, _ request: RequestOpener.Request, _ result: ResultWriter,
+    _ origin: LeaseOrigin, _ resumption: Resumption, attempt: UInt32, abortCode: String? = nil,
+    to worker: SkillWorker
+  ) {
+    let head: CallHead = request.head
     let milliseconds = Int64(min(grant.milliseconds, 1 << 40))
     let claim = LeaseClaim(
-      grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds), on: hub.context.loop)
+      grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds), depth: head.depth,
+      on: hub.context.loop)
     if !options.isSupervised { _ = claim.begin() }
-    let lease = WorkerLease(grant, request, result, claim)
+    let lease = WorkerLease(grant, request, result, origin, claim)
     leases[grant.tag] = lease
     hub.handles.add(lease.handle, .lease(lease), of: worker)
     let affinity = head.affinity.isEmpty ? nil : head.affinity
@@ -419,9 +589,13 @@ final class QueueLeases {
         traceparent: head.traceparent, tracestate: head.tracestate, baggage: head.baggage),
       isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,
       group: head.grouped ? affinity : nil, resumption: resumption, canAsk: lease.saves.canAsk,
-      canSave: lease.saves.canSave, worker: hub.address.text, isControl: grant.control)
+      canSave: lease.saves.canSave, worker: hub.address.text, isControl: grant.control,
+      abortCode: abortCode)
     hub.handles.emit(worker.handle, .call(lease.handle, call))
-    hub.handles.emit(lease.handle, .piece(request.first))
+    let first: Piece = origin.isLastTurn ? Piece(form: 0, data: [], isLast: true) : request.first
+    hub.handles.emit(lease.handle, .piece(first))
+    guard !result.saved.children.isEmpty else { return }
+    adoptChildren(of: lease).forwardAnswers(over: childLine, wait: .milliseconds(milliseconds))
   }
 }
 

@@ -16,6 +16,7 @@ final class SkillWorker: HubMember, QueueEnd {
   struct Hooks {
     /// Asks the queue's running workers for its secret.
     var askForSecret: (@escaping (Result<[UInt8], AgentError>) -> Void) -> Void
+    var inquire: ChildLine.Inquire
     var onClose: () -> Void
   }
 
@@ -83,7 +84,7 @@ final class SkillWorker: HubMember, QueueEnd {
       isLeaseDefault: options.isLeaseDefault,
       slots: options.concurrency, label: label, address: hub.address.number,
       controlSlots: options.controlSlots)
-    main = QueueLeases(queues.main, options, admission, in: hub)
+    main = QueueLeases(queues.main, options, admission, in: hub, hooks.inquire)
     stream = QueueStream(
       hub.context.sessions, to: queue, heartbeat: queues.heartbeatPause, warn: hub.warnOfOwner)
     stream.open(for: self)
@@ -368,7 +369,7 @@ final class SkillWorker: HubMember, QueueEnd {
   private func run(_ event: WorkerQueues.Event) {
     switch event {
     case .attach(let served):
-      let leases = QueueLeases(served, options, admission, in: hub)
+      let leases = QueueLeases(served, options, admission, in: hub, hooks.inquire)
       let stream = QueueStream(
         hub.context.sessions, to: served.name, heartbeat: queues.heartbeatPause,
         warn: hub.warnOfOwner)

@@ -9,6 +9,9 @@ import MLSCrypto
 final class WorkerLease {
   let claim: LeaseClaim
   let callID: String
+  let origin: LeaseOrigin
+  /// nil: the call has had no child.
+  var children: LeaseChildren?
   /// The attempts that count against the limit, with this one.
   let countedAttempts: Int
   let isLastAttempt: Bool
@@ -29,13 +32,15 @@ final class WorkerLease {
 
   var tag: UInt64 { claim.tag }
   var handle: Int64 { claim.handle }
+  var hasOpenChildren: Bool { children?.records.all.contains { $0.isOpen } == true }
 
   init(
     _ grant: QueueResponse, _ opened: RequestOpener.Request, _ result: ResultWriter,
-    _ claim: LeaseClaim
+    _ origin: LeaseOrigin, _ claim: LeaseClaim
   ) {
     self.claim = claim
-    callID = Text.hex(grant.id)
+    self.origin = origin
+    callID = origin.callID
     let budget = grant.leaseBudget()
     countedAttempts = Int(clamping: budget.counted)
     isLastAttempt = budget.isSpent
@@ -43,7 +48,7 @@ final class WorkerLease {
     bundler = ResultBundler(isEnabled: opened.head.readsBundles, deadline: claim.deadline)
     self.result = result
     saves = LeaseSaves(
-      canSave: grant.storesState,
+      canSave: grant.storesState && !origin.isLastTurn,
       isAnswered: opened.head.answersQuestions && claim.queue.lane == nil)
     isInSession = opened.head.requiresAddress
     owesAddress = opened.head.requiresAddress

@@ -55,9 +55,13 @@ package struct ResultReader {
     throw undecryptable("question", mayBeOutdated: mayBeOfOtherGeneration)
   }
 
-  package func seal(answer: [UInt8], to question: String) throws(AgentError) -> [UInt8] {
+  /// Returns the sealed answer, and its label with the user who gives it.
+  package func seal(answer: [UInt8], by user: String?, to question: String) throws(AgentError) -> (
+    answer: [UInt8], label: [UInt8]
+  ) {
     for candidate in candidates {
-      if let sealed = candidate.seal(answer: answer, to: question) { return sealed }
+      guard let sealed = candidate.seal(answer: answer, to: question) else { continue }
+      return (sealed, user.flatMap { candidate.seal(answerer: $0, of: sealed) } ?? [])
     }
     throw AgentError(
       .runtime, "bad_request", "the id is not that of a question of this call",

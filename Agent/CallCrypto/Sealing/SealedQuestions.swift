@@ -10,6 +10,7 @@ import MLSCrypto
 
 private let questionLabel: String = "call question"
 private let answerLabel: String = "call answer"
+private let answererLabel: String = "call answerer"
 /// Answers are padded with spaces to a multiple of this size, or the relay could tell `true` from `false`.
 private let answerBlockBytes: Int = 256
 private let space: UInt8 = UInt8(ascii: " ")
@@ -32,7 +33,21 @@ extension PieceChain {
     Text.hex(name + derivedKey(for: "call question id", name).readable(0..<4))
   }
 
+  /// The name of the user who answers stands beside the answer, as an earlier worker could not skip it inside.
+  private func chain(besideAnswer sealed: [UInt8]) -> PieceChain {
+    PieceChain(key: derivedKey(for: answererLabel, CipherSuite.calls.hash(sealed)), id: id)
+  }
+
   // MARK: at a worker
+
+  /// Returns nil unless the label names the user of this answer.
+  func open(answerer label: [UInt8], of sealed: [UInt8]) -> String? {
+    guard !label.isEmpty else { return nil }
+    var opener: PieceChain = chain(besideAnswer: sealed)
+    guard let piece = try? opener.open(label[...], isLast: true) else { return nil }
+    let user: String = String(decoding: piece.unpadded, as: UTF8.self)
+    return UserName.isValid(user) ? user : nil
+  }
 
   func seal(question: CallQuestion, named name: [UInt8]) throws(CryptoFault) -> [UInt8] {
     try seal(question.encoded(), as: questionLabel, named: name)
@@ -57,6 +72,11 @@ extension PieceChain {
     return Question(
       id: questionID(named: name), callID: Text.hex(id), json: question.value,
       schema: question.schema.isEmpty ? nil : question.schema)
+  }
+
+  func seal(answerer user: String, of sealed: [UInt8]) -> [UInt8]? {
+    var sealer: PieceChain = chain(besideAnswer: sealed)
+    return try? sealer.seal(Piece(padding: Array(user.utf8)))
   }
 
   /// Returns nil unless the id is that of a question of this call.

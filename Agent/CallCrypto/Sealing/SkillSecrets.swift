@@ -172,13 +172,24 @@ package final class SkillSecrets: Sendable {
         id: Array(bytes[..<16]), resultKeys: [Array(bytes[16...])], digestKey: [],
         hasGenerations: false)
     }
-    let first = derive("call", key, for: skill, from: try secretOfCalls())
+    return try keys("call", key, for: skill)
+  }
+
+  /// Returns the keys that seal the labels of this agent's jobs.
+  package func labels(ofJobsOf skill: SkillAddress) throws(AgentError) -> JobLabels {
+    JobLabels(try keys("job label", "", for: skill))
+  }
+
+  private func keys(_ label: String, _ key: String, for skill: SkillAddress) throws(AgentError)
+    -> CallKeys
+  {
+    let first = derive(label, key, for: skill, from: try secretOfCalls())
     let credential: AgentCredential? = settings.credential
     let accepted: [[UInt8]] = (credential?.terms.generations ?? 1...1).reversed().compactMap {
       generation in
       if generation == 1 { return first }
       return rotatedSecret(generation, of: credential).map {
-        derive("call", key, for: skill, from: $0)
+        derive(label, key, for: skill, from: $0)
       }
     }
     return CallKeys(
@@ -201,6 +212,18 @@ package final class SkillSecrets: Sendable {
   /// Returns the keyed hash by which the relay knows an affinity key or a group.
   package func hash(affinity: String, for skill: SkillAddress) throws(AgentError) -> UInt64 {
     UInt64(shortening: derive("affinity", affinity, for: skill, from: try secretOfCalls()))
+  }
+
+  /// Returns the keyed hash by which the relay knows a user.
+  package func hash(user: String, for skill: SkillAddress) throws(AgentError) -> UInt64 {
+    UInt64(shortening: derive("user", user, for: skill, from: try secretOfCalls()))
+  }
+
+  /// Returns the value by which a child's queue knows one life of its parent. No relay can tell the parent from it.
+  package func sponsor(ofKey key: String, life: UInt64, for skill: SkillAddress) throws(AgentError)
+    -> UInt64
+  {
+    UInt64(shortening: derive("sponsor", "\(life) \(key)", for: skill, from: try secretOfCalls()))
   }
 
   private func derive(_ label: String, _ key: String, for skill: SkillAddress, from secret: Secret)

@@ -78,32 +78,61 @@ package enum CommandReader {
       let follow = try FollowCommand(fields)
       guard follow.mode != .submit else { throw MalformedFrame() }
       var order: CallOrder = CallOrder(
-        .follow, key: follow.key, wait: given(follow.wait), mode: mode(follow.mode))
+        .follow, key: follow.key, user: given(follow.user), wait: given(follow.wait),
+        mode: mode(follow.mode))
       order.after = given(follow.after)
+      order.parent = follow.parent
       return .call(follow.queue, order)
     case .status:
       let status = StatusCommand(fields)
-      return .call(status.queue, CallOrder(.status, key: status.key, wait: given(status.wait)))
+      return inquiry(.status, status.queue, key: status.key, user: status.user, wait: status.wait)
     case .cancel:
       let cancel = CancelCommand(fields)
-      return .call(cancel.queue, CallOrder(.cancel, key: cancel.key, wait: given(cancel.wait)))
+      return inquiry(.cancel, cancel.queue, key: cancel.key, user: cancel.user, wait: cancel.wait)
     case .erase:
       let erase: EraseCommand = EraseCommand(fields)
-      return .call(erase.queue, CallOrder(.erase, key: erase.key, wait: given(erase.wait)))
+      return inquiry(.erase, erase.queue, key: erase.key, user: erase.user, wait: erase.wait)
+    case .jobs:
+      let jobs: JobsCommand = JobsCommand(fields)
+      let selection: JobSelection = JobSelection(
+        states: jobs.states, limit: jobs.limit, pageToken: jobs.pageToken)
+      return .call(
+        jobs.queue, CallOrder(listing: selection, user: given(jobs.user), wait: given(jobs.wait)))
+    case .child:
+      let child: ChildCommand = ChildCommand(fields)
+      var order: ChildOrder = ChildOrder(
+        of: child.parent, skill: child.queue, child.isKey ? .key(child.name) : .derived(child.name),
+        user: child.inheritsUser ? nil : child.user)
+      order.isStored = child.isStored
+      return .child(order)
     case .save: return .save(try state(in: piece))
     case .ask:
       let ask: AskCommand = AskCommand(fields)
       guard !ask.question.isEmpty else { throw MalformedFrame() }
-      return .ask(ask.question, schema: given(ask.schema), state: try state(in: piece))
+      guard let key = given(ask.childKey) else {
+        return .ask(ask.question, schema: given(ask.schema), state: try state(in: piece))
+      }
+      guard !ask.childQuestionId.isEmpty else { throw MalformedFrame() }
+      return .askForChild(
+        key: key,
+        Question(id: ask.childQuestionId, callID: "", json: ask.question, schema: given(ask.schema))
+      )
     case .answer:
       let answer: AnswerCommand = AnswerCommand(fields)
       let order: CallOrder = CallOrder(
-        answering: answer.questionId, json: piece.data, key: given(answer.key), call: answer.call,
+        answering: answer.questionId, json: piece.data, key: given(answer.key),
+        user: given(answer.user), call: answer.call, by: given(answer.answeredBy),
         wait: given(answer.wait))
       return .call(answer.queue, order)
     case .retire: return .retire
     case .resize: return .resize(concurrency: ResizeCommand(fields).concurrency)
     }
+  }
+
+  private static func inquiry(
+    _ purpose: CallOrder.Purpose, _ queue: String, key: String, user: String, wait: Duration
+  ) -> SkillCommand {
+    .call(queue, CallOrder(purpose, key: key, user: given(user), wait: given(wait)))
   }
 
   private static func state(in piece: Piece) throws(MalformedFrame) -> Payload? {
@@ -119,8 +148,11 @@ package enum CommandReader {
         traceparent: call.traceparent, tracestate: call.tracestate, baggage: call.baggage),
       wait: given(call.wait), delay: call.delay, affinity: given(call.affinity),
       group: given(call.group), strictKey: call.isStrict, attempts: given(call.attempts),
-      worker: given(call.worker), isControl: call.isControl, user: given(call.user))
+      worker: given(call.worker), isControl: call.isControl, user: given(call.user),
+      isPerUser: call.isPerUser)
     var order = CallOrder(options, mode(call.mode))
+    order.options.hasUsersGroup = call.hasUsersGroup
+    order.isChild = call.isChild
     order.parent = call.parent
     order.reportsLoss = call.reportsLoss
     order.answersQuestions = call.answersQuestions
@@ -149,6 +181,7 @@ package enum CommandReader {
     options.allowsUnverified = command.allowsUnverified
     options.logsStallsToStderr = command.stallsToStderr
     options.checks = command.checks
+    options.hasAbortHook = command.hasAbortHook
     options.attemptTimeout = given(command.attemptTimeout)
     if let initial = given(command.backoffInitial) {
       // The program matches errors itself, and says so in FAIL.

@@ -2,6 +2,7 @@ internal import AgentBase
 internal import Base
 package import CallClient
 internal import CallCrypto
+internal import Json
 
 /// Gathers the events of a hub as frames for its program.
 package struct EventWriter {
@@ -78,7 +79,9 @@ package struct EventWriter {
         isLastAttempt: call.isLastAttempt, affinity: call.affinity ?? "", group: call.group ?? "",
         baggage: call.trace.baggage, canAsk: call.canAsk, canSave: call.canSave,
         answer: call.resumption.answer ?? "", answerSchema: call.resumption.answerSchema ?? "",
-        worker: call.worker, isControl: call.isControl, user: call.caller.user ?? "")
+        worker: call.worker, isControl: call.isControl, user: call.caller.user ?? "",
+        stateVersion: call.resumption.stateVersion, answeredBy: call.resumption.answeredBy ?? "",
+        abortCode: call.abortCode ?? "")
       write(fields, handle, call.resumption.state.map(Self.piece))
     case .stopped: frame(.stopped, handle)
     case .status(let status):
@@ -87,11 +90,27 @@ package struct EventWriter {
         state: question == nil ? status.state.rawValue : "asking", attempt: status.attempt,
         code: status.code,
         detail: status.detail, callId: status.id, questionId: question?.id ?? "",
-        question: question?.json ?? "", schema: question?.schema ?? "")
+        question: question?.json ?? "", schema: question?.schema ?? "",
+        lastTurn: status.lastTurn?.rawValue ?? "")
       write(fields, handle, status.progress.map(Self.piece))
     case .cancelled(let wasFound): write(CancelledEvent(wasFound: wasFound), handle)
+    case .child(let child):
+      let fields: ChildEvent = ChildEvent(
+        key: child.key, user: child.user ?? "", isPerUser: child.isPerUser, isStored: child.isStored
+      )
+      write(fields, handle)
+    case .jobs(let jobs, let token):
+      let list: Payload = Payload(JsonValue.array(jobs.map(Self.json)).bytes, kind: .json)
+      write(JobsEvent(nextPageToken: token ?? ""), handle, Self.piece(of: list))
     case .heartbeat: frame(.heartbeat, handle)
     }
+  }
+
+  private static func json(of job: ListedJob) -> JsonValue {
+    .object([
+      ("key", .string(job.key)), ("user", job.user.map { .string($0) } ?? .null),
+      ("created_unix_ms", .integer(job.createdUnixMilliseconds)),
+    ])
   }
 
   private static func piece(of whole: Payload) -> Piece {

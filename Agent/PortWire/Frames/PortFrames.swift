@@ -2,7 +2,7 @@
 // swift-format-ignore-file
 
 /// The version of the C interface.
-package let interfaceVersion: Int32 = 8
+package let interfaceVersion: Int32 = 9
 
 /// The codes of the frames that a program sends.
 enum PortCommand: UInt8 {
@@ -59,6 +59,10 @@ enum PortCommand: UInt8 {
   case retire = 20
   /// Changes a worker's concurrency. Running calls go on.
   case resize = 21
+  /// Records a child in a lease's state, under a new handle. CHILD answers. The child ends with the lease's call.
+  case child = 22
+  /// Asks for one page of the agent's jobs of a skill, the newest first. JOBS answers.
+  case jobs = 23
 }
 
 /// The codes of the frames that the library sends.
@@ -96,6 +100,11 @@ enum PortEvent: UInt8 {
   case saved = 15
   /// Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none.
   case worker = 16
+  /// Answers CHILD, and ends the handle. The program then sends CALL with is_child, or FOLLOW if the job is stored.
+  case child = 17
+  /// Answers JOBS, and ends the handle. The data is a JSON array of objects with key, user (or null) and
+  /// created_unix_ms.
+  case jobs = 18
 }
 
 /// What a caller does with the result.
@@ -153,6 +162,12 @@ struct CallCommand {
   let reportsWorker: Bool
   /// The user for whom the agent calls, or empty. At most 512 bytes, without control characters or U+FFFD.
   let user: String
+  /// The key, the group and the affinity key are the user's own.
+  let isPerUser: Bool
+  /// With is_per_user: the program has made the group or the affinity key the user's own.
+  let hasUsersGroup: Bool
+  /// The call is a child of `parent`. The key, the user and is_per_user are those of the event CHILD.
+  let isChild: Bool
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -175,6 +190,9 @@ struct CallCommand {
     isControl = fields.flag(at: 17)
     reportsWorker = fields.flag(at: 18)
     user = fields.text(at: 19)
+    isPerUser = fields.flag(at: 20)
+    hasUsersGroup = fields.flag(at: 21)
+    isChild = fields.flag(at: 22)
   }
 }
 
@@ -272,6 +290,8 @@ struct SuperviseCommand {
   /// Describes the program's checks beside the input schema, such as a size limit. A refused call is offered to a
   /// worker with another text.
   let checks: String
+  /// The program gets a LEASE with abort_code for each call with a saved state that has not succeeded.
+  let hasAbortHook: Bool
 
   init(_ fields: PortFields) {
     backoffInitial = fields.time(at: 0)
@@ -281,6 +301,7 @@ struct SuperviseCommand {
     stallsToStderr = fields.flag(at: 4)
     allowsUnverified = fields.flag(at: 5)
     checks = fields.text(at: 6)
+    hasAbortHook = fields.flag(at: 7)
   }
 }
 
@@ -317,6 +338,10 @@ struct FollowCommand {
   /// With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes first if another attempt
   /// has replaced that result.
   let after: String
+  /// The user whose own the key is, or empty.
+  let user: String
+  /// The lease whose child the call is, or 0.
+  let parent: Int64
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -324,6 +349,8 @@ struct FollowCommand {
     wait = fields.time(at: 2)
     mode = try fields.choice(at: 3)
     after = fields.text(at: 4)
+    user = fields.text(at: 5)
+    parent = fields.handle(at: 6)
   }
 }
 
@@ -334,11 +361,14 @@ struct StatusCommand {
   let key: String
   /// The time that the program waits, or 0 for no limit.
   let wait: Duration
+  /// The user whose own the key is, or empty.
+  let user: String
 
   init(_ fields: PortFields) {
     queue = fields.text(at: 0)
     key = fields.text(at: 1)
     wait = fields.time(at: 2)
+    user = fields.text(at: 3)
   }
 }
 
@@ -349,11 +379,14 @@ struct CancelCommand {
   let key: String
   /// The time that the program waits, or 0 for no limit.
   let wait: Duration
+  /// The user whose own the key is, or empty.
+  let user: String
 
   init(_ fields: PortFields) {
     queue = fields.text(at: 0)
     key = fields.text(at: 1)
     wait = fields.time(at: 2)
+    user = fields.text(at: 3)
   }
 }
 
@@ -417,11 +450,14 @@ struct EraseCommand {
   let key: String
   /// The time that the program waits, or 0 for no limit.
   let wait: Duration
+  /// The user whose own the key is, or empty.
+  let user: String
 
   init(_ fields: PortFields) {
     queue = fields.text(at: 0)
     key = fields.text(at: 1)
     wait = fields.time(at: 2)
+    user = fields.text(at: 3)
   }
 }
 
@@ -430,10 +466,16 @@ struct AskCommand {
   let question: String
   /// The JSON Schema of the answer, or empty.
   let schema: String
+  /// The key of the child whose question this is, or empty. The child gets the answer, and the piece is ignored.
+  let childKey: String
+  /// With child_key: the id of the child's question.
+  let childQuestionId: String
 
   init(_ fields: PortFields) {
     question = fields.text(at: 0)
     schema = fields.text(at: 1)
+    childKey = fields.text(at: 2)
+    childQuestionId = fields.text(at: 3)
   }
 }
 
@@ -448,6 +490,10 @@ struct AnswerCommand {
   let questionId: String
   /// The open handle that has got the question, or 0 with `key`.
   let call: Int64
+  /// The user whose own the key is, or empty.
+  let user: String
+  /// The user who answers, or empty for the call's own.
+  let answeredBy: String
 
   init(_ fields: PortFields) {
     queue = fields.text(at: 0)
@@ -455,6 +501,8 @@ struct AnswerCommand {
     wait = fields.time(at: 2)
     questionId = fields.text(at: 3)
     call = fields.handle(at: 4)
+    user = fields.text(at: 5)
+    answeredBy = fields.text(at: 6)
   }
 }
 
@@ -464,6 +512,57 @@ struct ResizeCommand {
 
   init(_ fields: PortFields) {
     concurrency = fields.integer(at: 0)
+  }
+}
+
+struct ChildCommand {
+  /// A lease of this port.
+  let parent: Int64
+  /// The child's skill.
+  let queue: String
+  /// The child's name, from which its key derives. A later attempt finds the child by it.
+  let name: String
+  /// The name is the key itself.
+  let isKey: Bool
+  /// The child's user, or empty for none.
+  let user: String
+  /// The child has its parent's user instead, if the caller, the parent and the child are of one tenant.
+  let inheritsUser: Bool
+  /// An earlier attempt has submitted the job without this command.
+  let isStored: Bool
+
+  init(_ fields: PortFields) {
+    parent = fields.handle(at: 0)
+    queue = fields.text(at: 1)
+    name = fields.text(at: 2)
+    isKey = fields.flag(at: 3)
+    user = fields.text(at: 4)
+    inheritsUser = fields.flag(at: 5)
+    isStored = fields.flag(at: 6)
+  }
+}
+
+struct JobsCommand {
+  /// The skill.
+  let queue: String
+  /// The time that the program waits, or 0 for no limit.
+  let wait: Duration
+  /// The jobs' user, or empty for all jobs.
+  let user: String
+  /// The largest number of jobs: 1 to 200.
+  let limit: Int
+  /// The token of the page before, or empty.
+  let pageToken: String
+  /// The jobs' states, as in STATUS, or none for all.
+  let states: [String]
+
+  init(_ fields: PortFields) {
+    queue = fields.text(at: 0)
+    wait = fields.time(at: 1)
+    user = fields.text(at: 2)
+    limit = fields.integer(at: 3)
+    pageToken = fields.text(at: 4)
+    states = fields.texts(at: 5)
   }
 }
 
@@ -611,6 +710,13 @@ struct LeaseEvent: EventFields {
   let isControl: Bool
   /// The user for whom the caller says that it acts, or empty.
   let user: String
+  /// The version of the skill that has written the state.
+  let stateVersion: String
+  /// The user who has given the answer, or empty.
+  let answeredBy: String
+  /// Empty for an attempt. Otherwise the call has ended with this code, and the lease is for the abort hook: its
+  /// request is empty, and each failure is retried.
+  let abortCode: String
 
   static let event = PortEvent.lease
 
@@ -636,6 +742,9 @@ struct LeaseEvent: EventFields {
     if fields.version >= 8 { fields.append(worker) }
     if fields.version >= 8 { fields.append(isControl) }
     if fields.version >= 8 { fields.append(user) }
+    if fields.version >= 9 { fields.append(stateVersion) }
+    if fields.version >= 9 { fields.append(answeredBy) }
+    if fields.version >= 9 { fields.append(abortCode) }
   }
 }
 
@@ -656,6 +765,8 @@ struct StatusEvent: EventFields {
   let question: String
   /// As in QUESTION.
   let schema: String
+  /// pending, done or failed, or empty if the call has had no last turn.
+  let lastTurn: String
 
   static let event = PortEvent.status
 
@@ -668,6 +779,7 @@ struct StatusEvent: EventFields {
     if fields.version >= 8 { fields.append(questionId) }
     if fields.version >= 8 { fields.append(question) }
     if fields.version >= 8 { fields.append(schema) }
+    if fields.version >= 9 { fields.append(lastTurn) }
   }
 }
 
@@ -727,5 +839,36 @@ struct WorkerEvent: EventFields {
 
   func write(to fields: inout FieldWriter) {
     fields.append(address)
+  }
+}
+
+struct ChildEvent: EventFields {
+  /// The child's idempotency key.
+  let key: String
+  /// The child's user, or empty.
+  let user: String
+  /// The key is that user's own.
+  let isPerUser: Bool
+  /// An earlier attempt has submitted the job.
+  let isStored: Bool
+
+  static let event = PortEvent.child
+
+  func write(to fields: inout FieldWriter) {
+    fields.append(key)
+    fields.append(user)
+    fields.append(isPerUser)
+    fields.append(isStored)
+  }
+}
+
+struct JobsEvent: EventFields {
+  /// Empty if no page follows.
+  let nextPageToken: String
+
+  static let event = PortEvent.jobs
+
+  func write(to fields: inout FieldWriter) {
+    fields.append(nextPageToken)
   }
 }

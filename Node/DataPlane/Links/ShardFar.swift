@@ -59,8 +59,8 @@ package final class ShardFar: @unchecked Sendable {
   private(set) var stray = 0
   /// The lease that outlasts a region's failover, by the newest map; 0: workers' own defaults hold.
   package private(set) var defaultLeaseMilliseconds: UInt32 = 0
-  /// Every node of the cluster can take over a queue with saved states.
-  package private(set) var storesStates: Bool = false
+  /// Every node of the cluster can take over a queue with these features.
+  package private(set) var queues: (storeStates: Bool, haveLastTurns: Bool) = (false, false)
   /// The requests that wait for slots on their way.
   @LoopBound var held: [UInt16: HeldSlot]
 
@@ -165,7 +165,7 @@ package final class ShardFar: @unchecked Sendable {
     let before = (shard.regions, shard.ownRegion)
     guard routes.receive(next) else { return }
     shard.receive(next.regions)
-    storesStates = next.clusterVersion >= .savedStates
+    queues = (next.clusterVersion >= .savedStates, next.clusterVersion >= .lastTurns)
     defaultLeaseMilliseconds =
       shard.node.settings.cluster?.failoverTimes.leaseMilliseconds(among: next.nodes) ?? 0
     shard.queueStreamBudget.scale = 1 + next.regions.laneNames.count

@@ -74,7 +74,7 @@ extension QueueEngine {
     Backlog(tenant: name.tenant, table: table, scheduler: scheduler, lines: lines)
   }
 
-  private func lacksMemory(for caller: QueueClient) -> Bool {
+  func lacksMemory(for caller: QueueClient) -> Bool {
     guard memory == .short else { return memory == .exhausted }
     return table.guestBytes[accountName(of: caller.tenant)] ?? 0 >= Self.guestBytesWhileShort
   }

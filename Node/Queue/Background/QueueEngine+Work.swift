@@ -5,7 +5,7 @@ import ChannelMessages
 struct BackgroundWork {
   enum Task: CaseIterable {
     case chores, duePages, leaderSearch, walk, pageSearch, retriedJobs, compaction, checkpoint
-    case singleChange, erasure, routes
+    case singleChange, erasure, routes, lastTurns, listing
   }
 
   /// A check of one call in memory. Very many of them can fall due at once.
@@ -23,6 +23,8 @@ struct BackgroundWork {
   /// Operators' changes that name a call. They do not wait for the walk that is under way.
   var singleChanges = Fifo<CallWalk>()
   var erasures: Fifo<(id: [UInt8], token: UInt64)> = Fifo()
+  /// The last turns that have yet to copy their pieces.
+  var lastTurns: Fifo<Call> = Fifo()
   var hasDuePages = false
   /// Every task waits for a read or a commit.
   var isStalled = false
@@ -67,7 +69,9 @@ extension QueueEngine {
     for _ in Self.tasks {
       background.turn = (background.turn + 1) % Self.tasks.count
       let task = Self.tasks[background.turn]
-      guard isPending(task), mayWrite || task == .pageSearch, runSlice(of: task, at: now) else {
+      guard isPending(task), mayWrite || task == .pageSearch || task == .listing,
+        runSlice(of: task, at: now)
+      else {
         continue
       }
       background.writtenEnd = table.log.next
@@ -79,9 +83,11 @@ extension QueueEngine {
   private func isPending(_ task: BackgroundWork.Task) -> Bool {
     switch task {
     case .chores: !background.chores.isEmpty
-    case .duePages: background.hasDuePages
+    case .duePages: background.hasDuePages && !hasManyIncompleteTurns
     case .leaderSearch: lines.isSearching
-    case .walk: !walks.isEmpty
+    case .walk: !walks.isEmpty && !hasManyIncompleteTurns
+    case .lastTurns: !background.lastTurns.isEmpty
+    case .listing: !listings.isEmpty
     case .singleChange: !background.singleChanges.isEmpty
     case .erasure: !background.erasures.isEmpty
     case .pageSearch: !searches.isEmpty
@@ -99,6 +105,8 @@ extension QueueEngine {
     case .duePages: expirePagedSlice(at: now)
     case .leaderSearch: pageInLeader(for: .search, at: now) != .awaitsRead
     case .walk: walkSlice(at: now)
+    case .lastTurns: completeLastTurns(at: now)
+    case .listing: listSlice(at: now)
     case .singleChange: changeSingleCall(at: now)
     case .erasure: eraseNextCall(at: now)
     case .pageSearch: searchSlice(at: now)

@@ -30,6 +30,8 @@ extension QueueEngine {
     figures.paused = table.config.paused
     figures.obstacles = obstacles(at: now)
     figures.failedJobs = UInt64(table.sums.retainedCount)
+    figures.openLastTurns = UInt64(table.sums.openLastTurns)
+    figures.failedLastTurns = UInt64(table.sums.failedLastTurns)
     figures.asking = UInt64(table.sums.askingCount)
     figures.overloaded = overloadedCalls
     return figures

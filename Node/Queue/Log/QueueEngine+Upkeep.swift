@@ -52,7 +52,9 @@ extension QueueEngine {
       calls = pageIn(page.liveSlots, of: page, contents, at: now).sorted { $0.floor < $1.floor }
     } else {
       let limit = min(page?.floor ?? .end, table.configPlace ?? .end)
+      // A last turn is about to move its pieces itself.
       calls = table.calls.oldest(4 * sizes.sliceCalls, before: limit.sequence)
+        .prefix { $0.borrowedFloor == .end }
     }
     // A page's calls move together, as the rest would need a new page.
     if page?.floor != floor || diskSpace != .enough {

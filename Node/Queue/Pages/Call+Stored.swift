@@ -14,7 +14,8 @@ extension Call {
 
   var memoryBytes: Int {
     Self.baseBytes + pieceCount * Self.pieceBytes + row.progress.count + row.reason.utf8.count
-      + row.receipts.count * MemoryLayout<QueueReceipt>.stride
+      + row.receipts.count * MemoryLayout<QueueReceipt>.stride + row.label.count
+      + row.answerLabel.count + row.turn.count
   }
 
   /// The call's memory in multiples of a small call's.

@@ -7,6 +7,7 @@ struct LineKey: Hashable {
   private(set) var tenant = ""
   private var agent = AgentName("")
   private var share: UInt64 = 0
+  private var user: UInt64 = 0
   /// A group's affinity, or a hash of whatever limits the workers that may take the calls.
   private(set) var track: UInt64 = 0
 
@@ -26,10 +27,13 @@ struct LineKey: Hashable {
       kind = call.lateSince == nil ? .ready : .late
       agent = AgentName(call.row.agent)
       share = call.row.share
+      user = call.row.user
       let past = UInt64(call.row.attemptNumber) << 32 | UInt64(call.row.losses) << 1
       let worker: UInt64 =
         call.row.address != 0 ? splitMix(call.row.address) : call.ticket?.track.worker ?? 0
-      let needs: UInt64 = (call.row.control ? 1 << 31 : 0) | (call.row.hasState ? 1 << 30 : 0)
+      let needs: UInt64 =
+        (call.row.control ? 1 << 31 : 0) | (call.row.hasState ? 1 << 30 : 0)
+        | (call.row.needsLastTurns ? 1 << 29 : 0)
       track = worker ^ splitMix(past | needs | min(call.row.parent, 1))
       for release in call.refusedBy { track = splitMix(track ^ release) }
     }
@@ -40,14 +44,23 @@ struct LineKey: Hashable {
     tenant = message.tenant
     agent = AgentName(message.agent)
     share = message.share
+    user = message.user
     track = message.track
   }
 
   var message: QueueLine {
-    QueueLine(kind: kind, tenant: tenant, agent: agent.text, share: share, track: track)
+    QueueLine(kind: kind, tenant: tenant, agent: agent.text, share: share, track: track, user: user)
   }
 
-  var isOfOneCaller: Bool { share != 0 || !agent.text.isEmpty }
+  var isOfOneUser: Bool { user != 0 }
+  var isOfOneCaller: Bool { !isOfOneUser && (share != 0 || !agent.text.isEmpty) }
+
+  /// The line for those of a caller's users that get none of their own.
+  var ofCaller: LineKey {
+    var key: LineKey = self
+    key.user = 0
+    return key
+  }
 
   /// The line for the callers that get none of their own.
   var shared: LineKey { LineKey(QueueLine(kind: kind, tenant: tenant, track: track)) }

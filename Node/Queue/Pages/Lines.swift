@@ -29,6 +29,7 @@ struct Lines {
   /// The calls in memory that wait in their groups' own lines.
   private var groupedCount = 0
   private var callerLineCount = 0
+  private var userLineCount: Int = 0
 
   var demand = Demand() {
     didSet { if demand != oldValue { reviewAll() } }
@@ -46,6 +47,7 @@ struct Lines {
     let line = Line(key, number: lastNumber)
     lines[key] = line
     if key.isOfOneCaller { callerLineCount += 1 }
+    if key.isOfOneUser { userLineCount += 1 }
     return line
   }
 
@@ -53,6 +55,7 @@ struct Lines {
     guard line.isEmpty else { return }
     lines[line.key] = nil
     if line.key.isOfOneCaller { callerLineCount -= 1 }
+    if line.key.isOfOneUser { userLineCount -= 1 }
   }
 
   // MARK: calls in memory
@@ -95,7 +98,9 @@ struct Lines {
   private func key(of call: Call) -> LineKey {
     let isWithGroup =
       call.isInGroup && (call.staysWithGroup || pagedGroups[call.row.affinity] != nil)
-    let key = LineKey(of: call, isWithGroup: isWithGroup)
+    let own = LineKey(of: call, isWithGroup: isWithGroup)
+    if own.isOfOneUser, userLineCount < sizes.callerLines || lines[own] != nil { return own }
+    let key: LineKey = own.ofCaller
     return callerLineCount < sizes.callerLines || lines[key] != nil ? key : key.shared
   }
 

@@ -29,6 +29,8 @@ final class Page {
   /// 0: no call is in a group.
   let firstPlace: UInt64
 
+  /// nil: no list has a job of this page.
+  let jobs: QueuePageJobs?
   var keys: Keys
   /// Its place in the `PageTable`.
   var number = 0
@@ -52,6 +54,7 @@ final class Page {
     dueUnixMs = state.dueUnixMs
     firstOrder = state.firstOrder
     firstPlace = state.firstPlace
+    jobs = state.jobs
     keys = state.keys.map(Keys.unwritten) ?? .stored(sequence: state.keysSequence)
     for word in live.indices {
       let slots = ~(UInt64.max << max(count - 64 * word, 0))
@@ -65,7 +68,7 @@ final class Page {
     var state = QueuePageState(
       sequence: sequence, bytes: UInt32(bytes), line: line.message, count: UInt32(count),
       live: liveCount == count ? [] : live.indices.map { live[$0] }, floor: floor.numbers,
-      dueUnixMs: dueUnixMs, firstOrder: firstOrder, firstPlace: firstPlace)
+      dueUnixMs: dueUnixMs, firstOrder: firstOrder, firstPlace: firstPlace, jobs: jobs)
     switch keys {
     case .unwritten(let keys): state.keys = keys
     case .stored(let sequence): state.keysSequence = sequence

@@ -32,6 +32,8 @@ struct PageTable {
   private var newPages: [Page] = []
   /// The bytes of the pages' entries.
   private(set) var entryBytes = 0
+  /// The bytes of the pages' marks for lists.
+  private var markBytes: Int = 0
 
   init(seed: UInt64, hashMask: UInt32) {
     self.seed = seed
@@ -49,9 +51,10 @@ struct PageTable {
   var callCount: Int { byID.count }
   var memoryBytes: Int {
     count * Self.pageMemoryBytes + byID.bytes + byGroup.bytes + cache.bytes + roster.memoryBytes
+      + markBytes
   }
   /// An estimate of the bytes that the pages add to a checkpoint.
-  var checkpointBytes: Int { count * 96 + newPages.reduce(0) { $0 + 8 * $1.count } }
+  var checkpointBytes: Int { count * 96 + markBytes + newPages.reduce(0) { $0 + 8 * $1.count } }
 
   var oldest: Page? { page(withLeast: floors) }
   var nextDue: Page? { page(withLeast: dueMilliseconds) }
@@ -119,6 +122,7 @@ struct PageTable {
     floors[page.number] = page.floor.sequence
     setDue(of: page, unixMilliseconds: page.dueUnixMs)
     entryBytes += page.bytes
+    markBytes += page.jobs?.marks.count ?? 0
     guard case .unwritten(let keys) = page.keys else { return }
     index(page, by: keys)
     newPages.append(page)
@@ -160,6 +164,7 @@ struct PageTable {
     dueMilliseconds[page.number] = .max
     freeNumbers.append(page.number)
     entryBytes -= page.bytes
+    markBytes -= page.jobs?.marks.count ?? 0
     cache.remove(page.sequence)
     if case .unwritten = page.keys { newPages.removeAll { $0 === page } }
     if count == 0 { self = PageTable(seed: seed, hashMask: hashMask) }

@@ -6,7 +6,7 @@ public struct PagingSizes: Sendable {
   public var frontCalls = 512
   /// The calls of all lines together that may wait in memory for their pages to fill.
   public var fillingCalls = 32_768
-  /// The lines of single callers. Further callers share a line, as a line needs some calls in memory.
+  /// The lines of single callers, and as many of single users. Further ones share a line, as a line needs some calls in memory.
   public var callerLines = 1_024
   /// The calls of one group that are paged among other calls. Further ones get pages of their own, which need no index.
   public var indexedGroupCalls = 512

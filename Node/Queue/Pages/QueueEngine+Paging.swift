@@ -16,6 +16,7 @@ extension QueueEngine {
     call.clockOffset = call.clockOffset ?? now.clockOffset
     history.noteReload(of: call, holder: scheduler.workers[call.row.worker], at: now)
     callerLeases.update(call)
+    if call.row.isLastTurn, call.row.state == .uploading { background.lastTurns.append(call) }
     let neighbour = scheduler.groups.update(call)
     reschedule(call, at: now)
     if let neighbour { reschedule(neighbour, at: now) }
@@ -96,6 +97,7 @@ extension QueueEngine {
       if page.line.kind == .late { call.lateSince = 0 }
       call.staysWithGroup = page.line.kind == .group
       walks.first?.noteReturn(of: call)
+      listings.first?.noteReturn(of: call.row, time: call.time(now))
       schedule(call, at: now)
       // A cancelled call must not hold up its line until a walk gets there.
       if call.admission?.1 == .cancelled { background.chores.append((call, .changedRights)) }
@@ -138,7 +140,7 @@ extension QueueEngine {
   /// The answer to the question whether a paged call has to go before those in memory.
   enum Precedence {
     case none
-    /// Such calls have returned to memory, and the scheduler has to choose again.
+    /// Such calls have returned to memory, or the call has changed, and the scheduler has to choose again.
     case pagedIn
     case awaitsRead
   }

@@ -27,6 +27,9 @@ extension QueueCall {
       createdUnixMs: createdUnixMs, untilUnixMs: untilUnixMs, code: code, reason: reason)
     row.erased = true
     row.receipts = receipts
+    row.firstDigest = firstDigestForSuccessor
+    row.lastTurn = lastTurn
+    row.revivals = revivals
     return row
   }
 }
@@ -80,7 +83,9 @@ extension Call {
 
   /// Adds the submission's receipt to the row with which the call ends, or is erased. Other calls wait for their callers anyway.
   func addOwnReceipt(to ended: inout QueueCall, at now: Now) {
-    guard row.keyed || ended.state == .dead, !finishedTags.contains(row.submission) else { return }
+    guard row.keyed || ended.state == .dead, !row.isLastTurn,
+      !finishedTags.contains(row.submission)
+    else { return }
     addReceipt(row.submission, lasting: row.untilUnixMs - time(now), to: &ended, at: now)
   }
 
@@ -108,7 +113,12 @@ extension QueueEngine {
   /// A caller that is cut off for a moment still gets the outcome. After that, only a tombstone stays.
   func delete(_ call: Call, purgeReason: String? = nil, at now: Now) {
     let receipts: [QueueReceipt] = call.openReceipts(at: now)
-    guard let end = receipts.lazy.map(\.untilUnixMs).max() else { return remove(call, at: now) }
+    var ends: [Int64] = receipts.map(\.untilUnixMs)
+    // An erasure, and the next call with this id, have to find the last turn.
+    if call.row.keyed, table.storesLastTurn(of: call.row) {
+      ends.append(call.time(now) + Self.tombstoneMilliseconds)
+    }
+    guard let end = ends.max() else { return remove(call, at: now) }
     var row: QueueCall = call.row
     if let purgeReason {
       row = row.tombstone(code: "cancelled", reason: purgeReason, untilUnixMs: end)

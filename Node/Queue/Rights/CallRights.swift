@@ -99,6 +99,8 @@ struct CallRights {
   }
 
   private func judge(_ call: Call) -> Admission {
+    // A last turn is the skill's own work, whatever has become of its caller.
+    if call.row.isLastTurn { return .admitted(isListed: false) }
     let ruling: Ruling = known.table.decide(call.row, in: name, grants)
     if !ruling.isAllowed || !withdrawals.isEmpty, cancellation(of: call) != nil {
       return .cancelled
@@ -135,6 +137,7 @@ struct CallRights {
 extension RightsTable {
   /// A new owner may lack the policy that has admitted a call. Its older policy cancels no such call.
   fileprivate func cancellation(of row: QueueCall, in queue: QueueName) -> Ruling? {
+    if row.isLastTurn { return nil }
     let ruling: Ruling = decide(row, in: queue)
     switch ruling {
     case .notListed, .revoked(by: queue.tenant, _):

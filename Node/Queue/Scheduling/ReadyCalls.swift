@@ -46,7 +46,8 @@ struct Track: Hashable, Comparable {
   }
 }
 
-/// The calls that may run, in fair order: tenants in turn, a tenant's callers in turn, and a caller's calls by age.
+/// The calls that may run, in fair order: tenants in turn, a tenant's callers in turn, a caller's users in turn, and a user's
+/// calls by age.
 ///
 /// One round decides between the tracks, so a caller gains nothing by using several. The tracks of one worker are ordered by a
 /// round of their own, so that a caller's turns at other workers cannot starve its calls there. Operations
@@ -73,9 +74,14 @@ struct ReadyCalls {
       return track.isLate == other.track.isLate ? rank < other.rank : other.track.isLate
     }
 
-    private var rank: (tenant: Instant, kind: Int, caller: Instant, order: Instant, number: Int) {
+    private var rank:
+      (tenant: Instant, kind: Int, caller: Instant, user: Instant, order: Instant, number: Int)
+    {
       let goesFirst: Bool = track.isNested && track.kind == .plain
-      return (seat.tenant.servedAt, goesFirst ? 0 : 1, seat.caller.servedAt, order, number)
+      return (
+        seat.tenant.servedAt, goesFirst ? 0 : 1, seat.caller.servedAt, seat.user.servedAt, order,
+        number
+      )
     }
   }
 
@@ -103,7 +109,7 @@ struct ReadyCalls {
   private var roundsAtWorkers: [UInt64: Turn] = [:]
   /// Each track of control calls has its own round, so that they cost their caller no other turn. Each round has waiting calls.
   private var controlRounds: [Track: Turn] = [:]
-  private var byTrack: [Track: TurnOrder<TurnOrder<Line>>] = [:]
+  private var byTrack: [Track: TurnOrder<TurnOrder<TurnOrder<Line>>>] = [:]
   private var all = Line()
   /// Entries in all lines: two for each call, and those left behind.
   private var entries = 0
@@ -121,23 +127,27 @@ struct ReadyCalls {
   mutating func first(in track: Track, skipping skipped: Set<Turn.Name> = []) -> Call? {
     guard let tenants = byTrack[track] else { return nil }
     let call = tenants.first(skipping: skipped, stays: { !$0.isEmpty }) { callers in
-      callers.first(skipping: skipped) { $0.first(entries: &entries) }
+      callers.first(skipping: skipped) { users in
+        users.first(skipping: []) { $0.first(entries: &entries) }
+      }
     }
     if tenants.isEmpty { byTrack[track] = nil }
     return call
   }
 
   /// Adds a call, or moves it to another track.
-  mutating func set(_ call: Call, of name: Turn.Name, in track: Track, at now: Now) {
+  mutating func set(
+    _ call: Call, of name: Turn.Name, user: UInt64 = 0, in track: Track, at now: Now
+  ) {
     if call.ticket?.track == track { return }
     let isControl: Bool = track.slot == .control
-    let seat = Seat(of: name, in: isControl ? controlRounds[track] ?? Turn() : round)
+    let seat = Seat(of: name, user: user, in: isControl ? controlRounds[track] ?? Turn() : round)
     if isControl { controlRounds[track] = seat.round }
     if track.slot != .ordinary { controlCount += 1 }
     if seat.caller.calls == 1 { callerCount += 1 }
     var seatAtWorker: Seat?
     if track.worker != 0, !isControl {
-      seatAtWorker = Seat(of: name, in: roundsAtWorkers[track.worker] ?? Turn())
+      seatAtWorker = Seat(of: name, user: user, in: roundsAtWorkers[track.worker] ?? Turn())
       roundsAtWorkers[track.worker] = seatAtWorker?.round
     }
     remove(call)
@@ -180,7 +190,8 @@ struct ReadyCalls {
     byTrack[ticket.track] = order
     let seat = ticket.seatAtWorker ?? ticket.seat
     let callers = order.value(of: seat.tenant, orMake: TurnOrder.init)
-    callers.value(of: seat.caller, orMake: Line.init).add(call, ticket, by: ticket.order)
+    let users = callers.value(of: seat.caller, orMake: TurnOrder.init)
+    users.value(of: seat.user, orMake: Line.init).add(call, ticket, by: ticket.order)
     all.add(call, ticket, by: ticket.since)
     entries += 2
   }

@@ -93,7 +93,9 @@ final class Scheduler {
     let name = Turn.Name(
       tenant: call.row.tenant, agent: AgentName(call.row.agent), share: call.row.share)
     let track = track(of: call, in: table, at: now.monotonic)
-    ready.set(call, of: fault == .firstComeFirstServed ? Turn.Name() : name, in: track, at: now)
+    let isFair: Bool = fault != .firstComeFirstServed
+    ready.set(
+      call, of: isFair ? name : Turn.Name(), user: isFair ? call.row.user : 0, in: track, at: now)
     return call.sharesAt.flatMap { $0 > now.monotonic ? $0 : nil }
   }
 
@@ -212,6 +214,7 @@ final class Scheduler {
     if found <= .suspended { return found }
     if call.row.isAsking { return .question }
     if call.row.notBeforeUnixMs > call.time(now) {
+      if call.row.awaitsLastTurn { return .earlierLife }
       return call.row.attemptNumber == 0 ? .delay : .backoff
     }
     if found <= .noWorker || call.ticket != nil { return found }
@@ -272,7 +275,8 @@ final class Scheduler {
     return limits.condition(running: table.ordinaryLeases + workers.lingering, at: now)
   }
 
-  /// Refusals count only while another release is present. Otherwise the caller should get a worker's sealed refusal.
+  /// Refusals of a call that has not begun count only while another release is present. Otherwise the caller should get a
+  /// worker's sealed refusal.
   func summary(of call: Call, in table: CallTable) -> CallSummary {
     let admission: Admission = rights.admission(of: call)
     var summary = CallSummary(
@@ -280,8 +284,11 @@ final class Scheduler {
       refusedBy: call.refusedBy, isListed: admission == .admitted(isListed: true))
     summary.isAddressed = call.row.address != 0
     summary.hasState = call.row.hasState
+    summary.needsLastTurns = call.row.needsLastTurns
     summary.hold = rights.known.isCurrent ? admission.hold : .stalePolicy
-    if !call.refusedBy.isEmpty, !hasSoundWorker(for: summary, of: caller(of: call)) {
+    if !call.refusedBy.isEmpty, !call.row.mayHaveEffects,
+      !hasSoundWorker(for: summary, of: caller(of: call))
+    {
       summary.refusedBy = []
     }
     return summary
@@ -354,8 +361,14 @@ final class Scheduler {
     runTimes.add(cutOff: now - attempt.startedAt, of: attempt.caller, at: now)
   }
 
-  /// Takes a worker's refusal of a leased call. Returns whether the call goes on to a worker of another release.
+  /// Takes a worker's refusal of a leased call. Returns whether the call goes on to a worker of another release. A call that
+  /// has begun waits for one, as a refusal would tell its caller that no handler has run.
   func passOn(_ call: Call, refusedBy worker: Worker, in table: CallTable) -> Bool {
+    if call.row.mayHaveEffects {
+      let earlier: [UInt64] = call.refusedBy.suffix(Self.mostRefusals - 1)
+      call.refusedBy = Set(earlier + [worker.terms?.release].compactMap { $0 }).sorted()
+      return true
+    }
     guard call.row.address == 0, let release = worker.terms?.release else { return false }
     var summary = summary(of: call, in: table)
     _ = summary.budget.end(.unopened)

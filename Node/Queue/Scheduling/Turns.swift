@@ -1,10 +1,12 @@
 import Base
 
-/// The turn of a tenant, or of a caller within its tenant. It exists while calls wait under it, or it was served last.
+/// The turn of a tenant, of a caller within its tenant, or of a caller's user. It exists while calls wait under it, or it was
+/// served last.
 final class Turn {
   struct Name: Hashable {
     var tenant = ""
     var agent = AgentName("")
+    /// Tells the callers with one name apart. In a user's turn: the user.
     var share: UInt64 = 0
   }
 
@@ -54,26 +56,30 @@ struct Seat {
   let round: Turn
   let tenant: Turn
   let caller: Turn
+  let user: Turn
 
-  init(of name: Turn.Name, in round: Turn) {
+  init(of name: Turn.Name, user: UInt64, in round: Turn) {
     self.round = round
     round.calls += 1
     tenant = round.join(Turn.Name(tenant: accountName(of: name.tenant)))
     caller = tenant.join(name)
+    self.user = caller.join(Turn.Name(share: user))
   }
 
   func leave() {
+    caller.leave(user)
     tenant.leave(caller)
     round.leave(tenant)
     round.calls -= 1
   }
 
-  /// Sends the tenant, and the caller, to the end of their rounds.
+  /// Sends the tenant, the caller and the user to the end of their rounds.
   func endTurn() {
     // The gap leaves a place for newcomers.
     round.servedAt.nanoseconds += 2
     round.serve(tenant)
     tenant.serve(caller)
+    caller.serve(user)
   }
 }
 

@@ -70,6 +70,8 @@ public struct QueueStub {
     guard let details else { return figures }
     figures.paused = isPaused
     figures.failedJobs = UInt64(details.facts.failedJobs)
+    figures.openLastTurns = UInt64(details.facts.openLastTurns)
+    figures.failedLastTurns = UInt64(details.facts.failedLastTurns)
     figures.asking = UInt64(details.facts.asking)
     figures.obstacles = details.obstacles
     if details.longestWaitNanoseconds > 0 {

@@ -7,6 +7,8 @@ extension QueueCall {
   static let askedReason: String = "the handler has asked a question"
 
   var hasState: Bool { statePieces > 0 }
+  /// A handler has run in an earlier lease, or may have.
+  var mayHaveEffects: Bool { hasBegun || hasState }
   /// A worker has refused the call, and no state shows that a handler has run before. Its idempotency key is free again.
   var isRefusedUnseen: Bool { outcome == .refusal && !hasState }
   /// The call is parked. Its row looks like that of a call that is delayed until its deadline.
@@ -56,14 +58,20 @@ extension QueueCall {
     draftPieces = 0
   }
 
-  /// Makes the draft the saved state, and preserves the result so far. `name`: of the question behind the state, if any.
-  mutating func commitDraft(outputCost: Int, question name: UInt64?) {
+  /// Makes the draft the saved state, and preserves the result so far unless the state is an interim one.
+  /// `end`: the state's last piece, or its question. `name`: of that question.
+  mutating func commitDraft(endedBy end: QueuePiece, outputCost: Int, question name: UInt64?) {
     let request: UInt32 = requestPieces
     saves &+= 1
     statePieces = exchange(&draftPieces, with: 0)
-    if result == 0 { result = lease }
-    savedOutputs = outputs
-    savedOutputCost = UInt32(clamping: outputCost)
+    if !end.isInterim {
+      if result == 0 { result = lease }
+      savedOutputs = outputs
+      savedOutputCost = UInt32(clamping: outputCost)
+    }
+    requiresLastTurn = end.asksLastTurn
+    questionLapses = name != nil && end.lapseMs > 0
+    answerLabel = []
     unbegun = false
     unanswered = name != nil
     askingStart = unanswered ? starts : 0
@@ -71,11 +79,12 @@ extension QueueCall {
     requestPieces = request
   }
 
-  mutating func acceptAnswer(tag: UInt64, time: Int64) {
+  mutating func acceptAnswer(tag: UInt64, label: [UInt8] = [], time: Int64) {
     let request: UInt32 = requestPieces
     unanswered = false
     answers &+= 1
     answerTag = tag
+    answerLabel = label
     notBeforeUnixMs = time
     reason = "the handler's question has an answer"
     requestPieces = request

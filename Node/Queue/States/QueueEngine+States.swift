@@ -11,6 +11,7 @@ extension QueueEngine {
   func save(
     _ piece: QueuePiece, _ part: StatePart, of call: Call, _ worker: Worker, at now: Now
   ) throws(Fault) {
+    if call.row.isLastTurn { throw Fault(.badRequest, "a last turn has no state of its own") }
     try makeSpace(for: piece, of: call, at: now)
     var row: QueueCall = call.row
     let stored: QueuePiece = QueuePiece(index: row.draftPieces, data: piece.data)
@@ -22,31 +23,37 @@ extension QueueEngine {
       guard row.draftPieces > 0, !isLane else {
         throw Fault(.badRequest, "a question requires a state before it, and the main queue")
       }
-      row.commitDraft(outputCost: call.output.cost, question: question)
+      row.commitDraft(endedBy: piece, outputCost: call.output.cost, question: question)
       if staysWithWorker { row.address = worker.address }
-      return ask(stored, of: call, as: row, worker, at: now)
+      return ask(stored, for: piece.lapseMs, of: call, as: row, worker, at: now)
     }
     guard row.draftPieces < Limits.queueStatePieces else {
       throw Fault(.tooLarge, "a saved state has at most \(Limits.queueStatePieces) pieces")
     }
     row.draftPieces += 1
-    if part == .last { row.commitDraft(outputCost: call.output.cost, question: nil) }
+    if part == .last {
+      row.commitDraft(endedBy: piece, outputCost: call.output.cost, question: nil)
+    }
     write(QueueEntry(stored, part == .last ? .saved : .draft, of: row), at: now)
   }
 
   /// Ends the lease and parks the call, in the entry that completes the state.
   private func ask(
-    _ question: QueuePiece, of call: Call, as leased: QueueCall, _ worker: Worker, at now: Now
+    _ question: QueuePiece, for milliseconds: UInt32, of call: Call, as leased: QueueCall,
+    _ worker: Worker, at now: Now
   ) {
     let end: LeaseEnd = .retry(pause: .seconds(0), counts: false)
     guard
       var row = leased.waitingAgain(
         after: end, QueueCall.askedReason, table.config, time: call.time(now))
     else { invariantFailure("a question uses up an attempt") }
-    row.notBeforeUnixMs = row.untilUnixMs
+    let lapse: Int64 = row.questionLapses ? call.time(now) + Int64(milliseconds) : .max
+    row.notBeforeUnixMs = min(row.untilUnixMs, lapse)
     // The scheduler avoids a call's last worker, and this one has not failed.
     row.worker = 0
     table.preserveAttempt(of: call, in: &row)
+    // The question is about the parts so far, also if the next attempt replaces them.
+    row.keepUnsavedOutput(of: call.row)
     if !call.refusedBy.isEmpty { route(call, to: worker, at: now) }
     scheduler.noteAnswer(to: call, hasFailed: false, at: now.monotonic)
     unfollow(call) { $0.side == .input }
@@ -55,11 +62,24 @@ extension QueueEngine {
     history.noteQuestion(of: call, &totals, at: now)
   }
 
+  /// Ends the wait for a question whose original, in a child, has expired. The worker gets an answer that has only the name.
+  func closeQuestion(of call: Call, at now: Now) {
+    var row: QueueCall = call.row
+    let name: QueuePiece = QueuePiece(
+      index: row.statePieces + 1, data: bigEndianBytes(row.question))
+    row.acceptAnswer(tag: row.answerTag, time: call.time(now))
+    row.reason = "the question has closed, as the child that has asked it has ended"
+    write(QueueEntry(name, .saved, of: row), at: now)
+    noteChange(of: call, holding: nil, at: now)
+    history.noteAnswer(to: call, at: now)
+  }
+
   // MARK: callers
 
   /// Answers a caller's ANSWER.
   func receiveAnswer(
-    _ piece: QueuePiece, to question: UInt64, of callID: [UInt8], _ request: RepeatableRequest,
+    _ piece: QueuePiece, _ label: [UInt8], to question: UInt64, of callID: [UInt8],
+    _ request: RepeatableRequest,
     from id: UInt64,
     at now: Now
   ) {
@@ -68,8 +88,8 @@ extension QueueEngine {
       "question_closed", "the question has another answer, or its call has ended"
     )
     do throws(Fault) {
-      if try answer(question, of: callID, with: piece, request, by: clients[id]!.identity, at: now)
-      {
+      let caller: QueueClient = clients[id]!.identity
+      if try answer(question, of: callID, with: piece, label, request, by: caller, at: now) {
         return sendStored(1, after: piece, tag: tag, to: id, isAwaited: true, at: now)
       }
     } catch {
@@ -82,7 +102,8 @@ extension QueueEngine {
 
   /// Returns false if the question is not open. A repetition of an accepted answer succeeds, whatever has happened since.
   private func answer(
-    _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, _ request: RepeatableRequest,
+    _ question: UInt64, of callID: [UInt8], with piece: QueuePiece, _ label: [UInt8],
+    _ request: RepeatableRequest,
     by caller: QueueClient,
     at now: Now
   ) throws(Fault) -> Bool {
@@ -109,7 +130,7 @@ extension QueueEngine {
     let stored: QueuePiece = QueuePiece(index: row.statePieces + 1, data: piece.data)
     if piece.data.count > DiskSpace.resultSlackBytes { try admit(stored, bytes: 0, of: row.tenant) }
     try meter.admit(stored, of: row.tenant, table.sums)
-    row.acceptAnswer(tag: tag, time: call.time(now))
+    row.acceptAnswer(tag: tag, label: label, time: call.time(now))
     call.addReceipt(tag, lasting: request.milliseconds, to: &row, at: now)
     write(QueueEntry(stored, .saved, of: row), at: now)
     noteChange(of: call, holding: nil, at: now)
@@ -124,17 +145,19 @@ extension QueueEngine {
       let piece = takePiece(call.questionSource, as: 0, of: call, for: cursor.client)
     else { return }
     cursor.askingStart = call.row.askingStart
-    let response: QueueResponse = QueueResponse(
+    var response: QueueResponse = QueueResponse(
       kind: .question, tag: cursor.tag, piece: piece, lease: cursor.shownLease)
+    response.state(laterDigest: call.row.laterDigest)
     emit(.send(response, to: cursor.client))
   }
 
   /// Returns false if a caller's request has to wait: for a page, for its group, or for the question and the credit that a
   /// STATUS needs.
   func prepare(_ request: QueueRequest, from id: UInt64, at now: Now) -> Bool {
-    guard pageIn(request.id, at: now), !awaitsRefusal(request, from: id, at: now) else {
-      return false
-    }
+    let needsLastTurn: Bool = request.kind == .status || request.kind == .erase
+    guard needsLastTurn ? pageInWithLastTurn(request.id, at: now) : pageIn(request.id, at: now),
+      !awaitsRefusal(request, from: id, at: now)
+    else { return false }
     guard request.kind == .status, let call = table.calls[request.id], call.row.isAsking,
       let client = clients[id], client.features.hasQuestions, client.identity.owns(call.row),
       !heldRequests.hasEnded(id)

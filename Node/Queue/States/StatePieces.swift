@@ -33,6 +33,11 @@ extension Call {
   /// The side `input` stands for the download of the call's lease, or of the next lease if the call waits.
   func source(of index: Int, _ side: Side) -> Source {
     guard side == .input else { return Source(side: side, index: index) }
+    if row.isLastTurn {
+      let left: Int = input.count - 1 - index
+      return Source(
+        side: .input, index: index, role: left > 1 ? .state : left == 1 ? .stateEnd : .unspecified)
+    }
     let resumed: Int = Int(row.state == .leased ? row.resumePieces : row.nextResumePieces)
     if index >= resumed { return Source(side: .input, index: index - resumed) }
     if index == row.questionIndex { return Source(side: .saved, index: index + 1, role: .answer) }

@@ -76,7 +76,9 @@ public struct CallMeter {
   }
 
   mutating func noteEnd(of call: Call, _ last: LastAttempt, logEnd: UInt64, at now: Now) {
-    guard isEnabled, let ended = FinishedCall(call, last, at: now) else { return }
+    guard isEnabled, !call.row.isLastTurn, let ended = FinishedCall(call, last, at: now) else {
+      return
+    }
     finished.append((logEnd, ended))
     guard ended.tenant != host, last.resultBytes > 0, !last.isRevived else { return }
     charge(last.resultBytes, to: ended.tenant)

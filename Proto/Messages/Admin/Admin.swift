@@ -9570,6 +9570,10 @@ public struct AdminQueueFigures: ProtoMessage {
   public var overloaded: UInt64 = 0
   /// `asking`, field 20. Calls that wait for an answer. They are not among the waiting ones.
   public var asking: UInt64 = 0
+  /// `open_last_turns`, field 21. They also count as waiting or running calls.
+  public var openLastTurns: UInt64 = 0
+  /// `failed_last_turns`, field 22. They also count as dead letters or failed jobs.
+  public var failedLastTurns: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueFigures" }
 
@@ -9591,7 +9595,9 @@ public struct AdminQueueFigures: ProtoMessage {
     obstacles: [AdminQueueObstacle] = [],
     failedJobs: UInt64 = 0,
     overloaded: UInt64 = 0,
-    asking: UInt64 = 0
+    asking: UInt64 = 0,
+    openLastTurns: UInt64 = 0,
+    failedLastTurns: UInt64 = 0
   ) {
     self.outcomes = outcomes
     self.waited = waited
@@ -9610,6 +9616,8 @@ public struct AdminQueueFigures: ProtoMessage {
     self.failedJobs = failedJobs
     self.overloaded = overloaded
     self.asking = asking
+    self.openLastTurns = openLastTurns
+    self.failedLastTurns = failedLastTurns
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -9650,6 +9658,8 @@ public struct AdminQueueFigures: ProtoMessage {
       case 120: failedJobs = try r.uint64()
       case 128: overloaded = try r.uint64()
       case 160: asking = try r.uint64()
+      case 168: openLastTurns = try r.uint64()
+      case 176: failedLastTurns = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -9674,6 +9684,8 @@ public struct AdminQueueFigures: ProtoMessage {
     if failedJobs != 0 { n &+= 1 &+ WireSize.uint64(failedJobs) }
     if overloaded != 0 { n &+= 2 &+ WireSize.uint64(overloaded) }
     if asking != 0 { n &+= 2 &+ WireSize.uint64(asking) }
+    if openLastTurns != 0 { n &+= 2 &+ WireSize.uint64(openLastTurns) }
+    if failedLastTurns != 0 { n &+= 2 &+ WireSize.uint64(failedLastTurns) }
     return n
   }
 
@@ -9746,6 +9758,14 @@ public struct AdminQueueFigures: ProtoMessage {
       w.tag(160)
       w.uint64(asking)
     }
+    if openLastTurns != 0 {
+      w.tag(168)
+      w.uint64(openLastTurns)
+    }
+    if failedLastTurns != 0 {
+      w.tag(176)
+      w.uint64(failedLastTurns)
+    }
   }
 }
 
@@ -9753,7 +9773,7 @@ public struct AdminQueueFigures: ProtoMessage {
 public struct AdminQueueObstacle: ProtoMessage {
   /// `kind`, field 1. Forbidden, paused, throttled, rate, max_running, no_worker, tenant, attempts,
   /// refused, set_aside, warming_up, no_slot, late, suspended, stale_policy, credential,
-  /// worker_absent, no_control_slot, state, isolated.
+  /// worker_absent, no_control_slot, state, isolated, last_turn.
   public var kind: String = ""
   /// `reason`, field 2.
   public var reason: String = ""

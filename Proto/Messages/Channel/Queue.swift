@@ -165,6 +165,17 @@ public struct QueuePiece: ProtoMessage {
   public var last: Bool = false
   /// `role`, field 4. Revision 5.
   public var role: QueueRole = QueueRole()
+  /// `asks_last_turn`, field 5. Revision 6. A worker sets these fields. STATE_END or QUESTION: the
+  /// end of the call requires a last turn, until the next state.
+  public var asksLastTurn: Bool = false
+  /// `waives_last_turn`, field 6. The last piece of a result: this end requires none.
+  public var waivesLastTurn: Bool = false
+  /// `is_interim`, field 7. STATE_END or QUESTION: the next attempt replaces the parts since the
+  /// earlier state.
+  public var isInterim: Bool = false
+  /// `lapse_ms`, field 8. QUESTION: after this time the queue answers with the question's name
+  /// alone; 0: never.
+  public var lapseMs: UInt32 = 0
 
   public static var fullName: String { "posthouse.v1.QueuePiece" }
 
@@ -173,12 +184,20 @@ public struct QueuePiece: ProtoMessage {
     index: UInt32 = 0,
     data: [UInt8] = [],
     last: Bool = false,
-    role: QueueRole = QueueRole()
+    role: QueueRole = QueueRole(),
+    asksLastTurn: Bool = false,
+    waivesLastTurn: Bool = false,
+    isInterim: Bool = false,
+    lapseMs: UInt32 = 0
   ) {
     self.index = index
     self.data = data
     self.last = last
     self.role = role
+    self.asksLastTurn = asksLastTurn
+    self.waivesLastTurn = waivesLastTurn
+    self.isInterim = isInterim
+    self.lapseMs = lapseMs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -188,6 +207,10 @@ public struct QueuePiece: ProtoMessage {
       case 18: data = try r.bytes()
       case 24: last = try r.bool()
       case 32: role = QueueRole(rawValue: try r.int32())
+      case 40: asksLastTurn = try r.bool()
+      case 48: waivesLastTurn = try r.bool()
+      case 56: isInterim = try r.bool()
+      case 64: lapseMs = try r.uint32()
       default: try r.skip(_tag)
       }
     }
@@ -199,6 +222,10 @@ public struct QueuePiece: ProtoMessage {
     if !data.isEmpty { n &+= 1 &+ WireSize.bytes(data) }
     if last { n &+= 1 &+ WireSize.bool(last) }
     if role.rawValue != 0 { n &+= 1 &+ WireSize.int32(role.rawValue) }
+    if asksLastTurn { n &+= 1 &+ WireSize.bool(asksLastTurn) }
+    if waivesLastTurn { n &+= 1 &+ WireSize.bool(waivesLastTurn) }
+    if isInterim { n &+= 1 &+ WireSize.bool(isInterim) }
+    if lapseMs != 0 { n &+= 1 &+ WireSize.uint32(lapseMs) }
     return n
   }
 
@@ -218,6 +245,22 @@ public struct QueuePiece: ProtoMessage {
     if role.rawValue != 0 {
       w.tag(32)
       w.int32(role.rawValue)
+    }
+    if asksLastTurn {
+      w.tag(40)
+      w.bool(asksLastTurn)
+    }
+    if waivesLastTurn {
+      w.tag(48)
+      w.bool(waivesLastTurn)
+    }
+    if isInterim {
+      w.tag(56)
+      w.bool(isInterim)
+    }
+    if lapseMs != 0 {
+      w.tag(64)
+      w.uint32(lapseMs)
     }
   }
 }
@@ -243,6 +286,20 @@ public struct SavedState: ProtoMessage {
   public var schema: String = ""
   /// `answer`, field 9. JSON: the answer to the last question, if this state waits for none.
   public var answer: String = ""
+  /// `answered_by`, field 10. The user who has given `answer`.
+  public var answeredBy: String = ""
+  /// `version`, field 11. Of the skill whose handler has written `data`.
+  public var version: String = ""
+  /// `children`, field 12.
+  public var children: [SavedChild] = []
+  /// `life`, field 13. As in the lease that has written the state.
+  public var life: UInt64 = 0
+  /// `deadline_unix`, field 14. Of the call, and so the latest of any child.
+  public var deadlineUnix: Int64 = 0
+  /// `has_abort_hook`, field 15. A last turn undoes what `data` describes.
+  public var hasAbortHook: Bool = false
+  /// `digest`, field 16. Of the request, as it has entered the children's keys.
+  public var digest: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.SavedState" }
 
@@ -256,7 +313,14 @@ public struct SavedState: ProtoMessage {
     questions: UInt32 = 0,
     question: [UInt8] = [],
     schema: String = "",
-    answer: String = ""
+    answer: String = "",
+    answeredBy: String = "",
+    version: String = "",
+    children: [SavedChild] = [],
+    life: UInt64 = 0,
+    deadlineUnix: Int64 = 0,
+    hasAbortHook: Bool = false,
+    digest: UInt64 = 0
   ) {
     self.form = form
     self.data = data
@@ -267,6 +331,13 @@ public struct SavedState: ProtoMessage {
     self.question = question
     self.schema = schema
     self.answer = answer
+    self.answeredBy = answeredBy
+    self.version = version
+    self.children = children
+    self.life = life
+    self.deadlineUnix = deadlineUnix
+    self.hasAbortHook = hasAbortHook
+    self.digest = digest
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -281,6 +352,16 @@ public struct SavedState: ProtoMessage {
       case 58: question = try r.bytes()
       case 66: schema = try r.string()
       case 74: answer = try r.string()
+      case 82: answeredBy = try r.string()
+      case 90: version = try r.string()
+      case 98:
+        var value = SavedChild()
+        try r.merge(into: &value)
+        children.append(value)
+      case 105: life = try r.fixed64()
+      case 112: deadlineUnix = try r.int64()
+      case 120: hasAbortHook = try r.bool()
+      case 129: digest = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -297,6 +378,13 @@ public struct SavedState: ProtoMessage {
     if !question.isEmpty { n &+= 1 &+ WireSize.bytes(question) }
     if !schema.isEmpty { n &+= 1 &+ WireSize.string(schema) }
     if !answer.isEmpty { n &+= 1 &+ WireSize.string(answer) }
+    if !answeredBy.isEmpty { n &+= 1 &+ WireSize.string(answeredBy) }
+    if !version.isEmpty { n &+= 1 &+ WireSize.string(version) }
+    for value in children { n &+= 1 &+ WireSize.message(value) }
+    if life != 0 { n &+= 1 &+ WireSize.fixed64(life) }
+    if deadlineUnix != 0 { n &+= 1 &+ WireSize.int64(deadlineUnix) }
+    if hasAbortHook { n &+= 1 &+ WireSize.bool(hasAbortHook) }
+    if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
     return n
   }
 
@@ -336,6 +424,457 @@ public struct SavedState: ProtoMessage {
     if !answer.isEmpty {
       w.tag(74)
       w.string(answer)
+    }
+    if !answeredBy.isEmpty {
+      w.tag(82)
+      w.string(answeredBy)
+    }
+    if !version.isEmpty {
+      w.tag(90)
+      w.string(version)
+    }
+    for value in children {
+      w.tag(98)
+      w.message(value)
+    }
+    if life != 0 {
+      w.tag(105)
+      w.fixed64(life)
+    }
+    if deadlineUnix != 0 {
+      w.tag(112)
+      w.int64(deadlineUnix)
+    }
+    if hasAbortHook {
+      w.tag(120)
+      w.bool(hasAbortHook)
+    }
+    if digest != 0 {
+      w.tag(129)
+      w.fixed64(digest)
+    }
+  }
+}
+
+/// `posthouse.v1.SavedChild`. A job that a handler has started through its call.
+public struct SavedChild: ProtoMessage {
+  /// `skill`, field 1.
+  public var skill: String = ""
+  /// `key`, field 2.
+  public var key: String = ""
+  /// `user`, field 3.
+  public var user: String = ""
+  /// `is_per_user`, field 4. The key is the user's own.
+  public var isPerUser: Bool = false
+  /// `stage`, field 5.
+  public var stage: SavedChildStage = SavedChildStage()
+  /// `deadline_unix`, field 6.
+  public var deadlineUnix: Int64 = 0
+  /// `question`, field 7. The id of the child's question that the parent has asked in its turn.
+  /// Without `answer`, the state waits for that question.
+  public var question: String = ""
+  /// `answer`, field 8. JSON that the child's queue has yet to confirm.
+  public var answer: String = ""
+  /// `answered_by`, field 9.
+  public var answeredBy: String = ""
+  /// `submitter`, field 10. A keyed hash of the name and the secret from which the job's id
+  /// derives.
+  public var submitter: UInt64 = 0
+
+  public static var fullName: String { "posthouse.v1.SavedChild" }
+
+  public init() {}
+  public init(
+    skill: String = "",
+    key: String = "",
+    user: String = "",
+    isPerUser: Bool = false,
+    stage: SavedChildStage = SavedChildStage(),
+    deadlineUnix: Int64 = 0,
+    question: String = "",
+    answer: String = "",
+    answeredBy: String = "",
+    submitter: UInt64 = 0
+  ) {
+    self.skill = skill
+    self.key = key
+    self.user = user
+    self.isPerUser = isPerUser
+    self.stage = stage
+    self.deadlineUnix = deadlineUnix
+    self.question = question
+    self.answer = answer
+    self.answeredBy = answeredBy
+    self.submitter = submitter
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: skill = try r.string()
+      case 18: key = try r.string()
+      case 26: user = try r.string()
+      case 32: isPerUser = try r.bool()
+      case 40: stage = SavedChildStage(rawValue: try r.int32())
+      case 48: deadlineUnix = try r.int64()
+      case 58: question = try r.string()
+      case 66: answer = try r.string()
+      case 74: answeredBy = try r.string()
+      case 81: submitter = try r.fixed64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !skill.isEmpty { n &+= 1 &+ WireSize.string(skill) }
+    if !key.isEmpty { n &+= 1 &+ WireSize.string(key) }
+    if !user.isEmpty { n &+= 1 &+ WireSize.string(user) }
+    if isPerUser { n &+= 1 &+ WireSize.bool(isPerUser) }
+    if stage.rawValue != 0 { n &+= 1 &+ WireSize.int32(stage.rawValue) }
+    if deadlineUnix != 0 { n &+= 1 &+ WireSize.int64(deadlineUnix) }
+    if !question.isEmpty { n &+= 1 &+ WireSize.string(question) }
+    if !answer.isEmpty { n &+= 1 &+ WireSize.string(answer) }
+    if !answeredBy.isEmpty { n &+= 1 &+ WireSize.string(answeredBy) }
+    if submitter != 0 { n &+= 1 &+ WireSize.fixed64(submitter) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !skill.isEmpty {
+      w.tag(10)
+      w.string(skill)
+    }
+    if !key.isEmpty {
+      w.tag(18)
+      w.string(key)
+    }
+    if !user.isEmpty {
+      w.tag(26)
+      w.string(user)
+    }
+    if isPerUser {
+      w.tag(32)
+      w.bool(isPerUser)
+    }
+    if stage.rawValue != 0 {
+      w.tag(40)
+      w.int32(stage.rawValue)
+    }
+    if deadlineUnix != 0 {
+      w.tag(48)
+      w.int64(deadlineUnix)
+    }
+    if !question.isEmpty {
+      w.tag(58)
+      w.string(question)
+    }
+    if !answer.isEmpty {
+      w.tag(66)
+      w.string(answer)
+    }
+    if !answeredBy.isEmpty {
+      w.tag(74)
+      w.string(answeredBy)
+    }
+    if submitter != 0 {
+      w.tag(81)
+      w.fixed64(submitter)
+    }
+  }
+}
+
+/// `posthouse.v1.SavedChild.Stage`.
+public struct SavedChildStage: ProtoEnum {
+  public var rawValue: Int32
+  @inlinable public init(rawValue: Int32) { self.rawValue = rawValue }
+  /// `STAGE_UNSPECIFIED`. Its queue may have the job.
+  @inlinable public static var unspecified: Self { Self(rawValue: 0) }
+  /// `STAGE_STORED`.
+  @inlinable public static var stored: Self { Self(rawValue: 1) }
+  /// `STAGE_FAILED`.
+  @inlinable public static var failed: Self { Self(rawValue: 2) }
+  /// `STAGE_SUCCEEDED`.
+  @inlinable public static var succeeded: Self { Self(rawValue: 3) }
+  public var name: String? {
+    switch rawValue {
+    case 0: "STAGE_UNSPECIFIED"
+    case 1: "STAGE_STORED"
+    case 2: "STAGE_FAILED"
+    case 3: "STAGE_SUCCEEDED"
+    default: nil
+    }
+  }
+}
+
+/// `posthouse.v1.QueueLastTurn`. A lease or a row that is the last turn of a call. Its pieces are
+/// the call's state, and the first piece of the call's request.
+public struct QueueLastTurn: ProtoMessage {
+  /// `id`, field 1. Of the call, as the next three.
+  public var id: [UInt8] = []
+  /// `tenant`, field 2.
+  public var tenant: String = ""
+  /// `agent`, field 3.
+  public var agent: String = ""
+  /// `code`, field 4. Empty: the call has succeeded.
+  public var code: String = ""
+  /// `is_request_whole`, field 5. The request has one piece.
+  public var isRequestWhole: Bool = false
+  /// `sources`, field 6. Only in the queue's log. the entries with the pieces, until the turn has
+  /// its own.
+  public var sources: [UInt64] = []
+  /// `is_erased`, field 7. The call has been erased.
+  public var isErased: Bool = false
+
+  public static var fullName: String { "posthouse.v1.QueueLastTurn" }
+
+  public init() {}
+  public init(
+    id: [UInt8] = [],
+    tenant: String = "",
+    agent: String = "",
+    code: String = "",
+    isRequestWhole: Bool = false,
+    sources: [UInt64] = [],
+    isErased: Bool = false
+  ) {
+    self.id = id
+    self.tenant = tenant
+    self.agent = agent
+    self.code = code
+    self.isRequestWhole = isRequestWhole
+    self.sources = sources
+    self.isErased = isErased
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.bytes()
+      case 18: tenant = try r.string()
+      case 26: agent = try r.string()
+      case 34: code = try r.string()
+      case 40: isRequestWhole = try r.bool()
+      case 48: sources.append(try r.uint64())
+      case 50:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        sources += values
+      case 56: isErased = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
+    if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !code.isEmpty { n &+= 1 &+ WireSize.string(code) }
+    if isRequestWhole { n &+= 1 &+ WireSize.bool(isRequestWhole) }
+    if !sources.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(sources) { WireSize.uint64($0) })
+    }
+    if isErased { n &+= 1 &+ WireSize.bool(isErased) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.bytes(id)
+    }
+    if !tenant.isEmpty {
+      w.tag(18)
+      w.string(tenant)
+    }
+    if !agent.isEmpty {
+      w.tag(26)
+      w.string(agent)
+    }
+    if !code.isEmpty {
+      w.tag(34)
+      w.string(code)
+    }
+    if isRequestWhole {
+      w.tag(40)
+      w.bool(isRequestWhole)
+    }
+    if !sources.isEmpty {
+      w.tag(50)
+      w.length(WireSize.packed(sources) { WireSize.uint64($0) })
+      for value in sources { w.uint64(value) }
+    }
+    if isErased {
+      w.tag(56)
+      w.bool(isErased)
+    }
+  }
+}
+
+/// `posthouse.v1.JobLabel`. What a list says about a job, inside its encryption. Only the job's
+/// caller has the key.
+public struct JobLabel: ProtoMessage {
+  /// `key`, field 1.
+  public var key: String = ""
+  /// `user`, field 2.
+  public var user: String = ""
+  /// `is_per_user`, field 3. The key is the user's own.
+  public var isPerUser: Bool = false
+
+  public static var fullName: String { "posthouse.v1.JobLabel" }
+
+  public init() {}
+  public init(
+    key: String = "",
+    user: String = "",
+    isPerUser: Bool = false
+  ) {
+    self.key = key
+    self.user = user
+    self.isPerUser = isPerUser
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: key = try r.string()
+      case 18: user = try r.string()
+      case 24: isPerUser = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !key.isEmpty { n &+= 1 &+ WireSize.string(key) }
+    if !user.isEmpty { n &+= 1 &+ WireSize.string(user) }
+    if isPerUser { n &+= 1 &+ WireSize.bool(isPerUser) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !key.isEmpty {
+      w.tag(10)
+      w.string(key)
+    }
+    if !user.isEmpty {
+      w.tag(18)
+      w.string(user)
+    }
+    if isPerUser {
+      w.tag(24)
+      w.bool(isPerUser)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueJobs`. One page of a caller's jobs, the newest first.
+public struct QueueJobs: ProtoMessage {
+  /// `jobs`, field 1.
+  public var jobs: [QueueJob] = []
+  /// `cursor`, field 2. Empty: no page follows.
+  public var cursor: [UInt8] = []
+
+  public static var fullName: String { "posthouse.v1.QueueJobs" }
+
+  public init() {}
+  public init(
+    jobs: [QueueJob] = [],
+    cursor: [UInt8] = []
+  ) {
+    self.jobs = jobs
+    self.cursor = cursor
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = QueueJob()
+        try r.merge(into: &value)
+        jobs.append(value)
+      case 18: cursor = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in jobs { n &+= 1 &+ WireSize.message(value) }
+    if !cursor.isEmpty { n &+= 1 &+ WireSize.bytes(cursor) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in jobs {
+      w.tag(10)
+      w.message(value)
+    }
+    if !cursor.isEmpty {
+      w.tag(18)
+      w.bytes(cursor)
+    }
+  }
+}
+
+/// `posthouse.v1.QueueJob`.
+public struct QueueJob: ProtoMessage {
+  /// `id`, field 1.
+  public var id: [UInt8] = []
+  /// `label`, field 2. A sealed JobLabel.
+  public var label: [UInt8] = []
+  /// `created_unix_ms`, field 3.
+  public var createdUnixMs: Int64 = 0
+
+  public static var fullName: String { "posthouse.v1.QueueJob" }
+
+  public init() {}
+  public init(
+    id: [UInt8] = [],
+    label: [UInt8] = [],
+    createdUnixMs: Int64 = 0
+  ) {
+    self.id = id
+    self.label = label
+    self.createdUnixMs = createdUnixMs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.bytes()
+      case 18: label = try r.bytes()
+      case 24: createdUnixMs = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.bytes(id) }
+    if !label.isEmpty { n &+= 1 &+ WireSize.bytes(label) }
+    if createdUnixMs != 0 { n &+= 1 &+ WireSize.int64(createdUnixMs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.bytes(id)
+    }
+    if !label.isEmpty {
+      w.tag(18)
+      w.bytes(label)
+    }
+    if createdUnixMs != 0 {
+      w.tag(24)
+      w.int64(createdUnixMs)
     }
   }
 }
@@ -818,6 +1357,12 @@ public struct CallHead: ProtoMessage {
   public var requiresAddress: Bool = false
   /// `user`, field 23. The user for whom the caller acts, by the caller's word; empty: none.
   public var user: String = ""
+  /// `depth`, field 24. The number of handlers above the call.
+  public var depth: UInt32 = 0
+  /// `digest`, field 25. As in SUBMIT, if the request has one piece.
+  public var digest: UInt64 = 0
+  /// `has_no_key`, field 26. The call has no idempotency key, and so no digest.
+  public var hasNoKey: Bool = false
 
   public static var fullName: String { "posthouse.v1.CallHead" }
 
@@ -845,7 +1390,10 @@ public struct CallHead: ProtoMessage {
     address: UInt64 = 0,
     control: Bool = false,
     requiresAddress: Bool = false,
-    user: String = ""
+    user: String = "",
+    depth: UInt32 = 0,
+    digest: UInt64 = 0,
+    hasNoKey: Bool = false
   ) {
     self.agent = agent
     self.publicKey = publicKey
@@ -870,6 +1418,9 @@ public struct CallHead: ProtoMessage {
     self.control = control
     self.requiresAddress = requiresAddress
     self.user = user
+    self.depth = depth
+    self.digest = digest
+    self.hasNoKey = hasNoKey
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -898,6 +1449,9 @@ public struct CallHead: ProtoMessage {
       case 168: control = try r.bool()
       case 176: requiresAddress = try r.bool()
       case 186: user = try r.string()
+      case 192: depth = try r.uint32()
+      case 201: digest = try r.fixed64()
+      case 208: hasNoKey = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -928,6 +1482,9 @@ public struct CallHead: ProtoMessage {
     if control { n &+= 2 &+ WireSize.bool(control) }
     if requiresAddress { n &+= 2 &+ WireSize.bool(requiresAddress) }
     if !user.isEmpty { n &+= 2 &+ WireSize.string(user) }
+    if depth != 0 { n &+= 2 &+ WireSize.uint32(depth) }
+    if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
+    if hasNoKey { n &+= 2 &+ WireSize.bool(hasNoKey) }
     return n
   }
 
@@ -1023,6 +1580,18 @@ public struct CallHead: ProtoMessage {
     if !user.isEmpty {
       w.tag(186)
       w.string(user)
+    }
+    if depth != 0 {
+      w.tag(192)
+      w.uint32(depth)
+    }
+    if digest != 0 {
+      w.tag(201)
+      w.fixed64(digest)
+    }
+    if hasNoKey {
+      w.tag(208)
+      w.bool(hasNoKey)
     }
   }
 }
@@ -1599,6 +2168,65 @@ public struct QueueRequest: ProtoMessage {
       yield &_storage.stoppingHandlers
     }
   }
+  /// `user`, field 61. Revision 6. SUBMIT or LIST: a keyed hash of the user's name; 0: none, or
+  /// all.
+  @inlinable public var user: UInt64 {
+    get { _storage.user }
+    _modify {
+      _unshare()
+      yield &_storage.user
+    }
+  }
+  /// `owner`, field 62. SUBMIT with a label, or LIST: equal for the agents that can open each
+  /// other's labels.
+  @inlinable public var owner: UInt64 {
+    get { _storage.owner }
+    _modify {
+      _unshare()
+      yield &_storage.owner
+    }
+  }
+  /// `label`, field 63. SUBMIT: a sealed JobLabel. ANSWER: the sealed name of the user who answers.
+  @inlinable public var label: [UInt8] {
+    get { _storage.label }
+    _modify {
+      _unshare()
+      yield &_storage.label
+    }
+  }
+  /// `sponsor`, field 64. SUBMIT of a child: names one life of its parent. A CANCEL with this
+  /// value, which is also its `cancellation`, refuses later submissions that have it.
+  @inlinable public var sponsor: UInt64 {
+    get { _storage.sponsor }
+    _modify {
+      _unshare()
+      yield &_storage.sponsor
+    }
+  }
+  /// `stages`, field 65. LIST: a bit for each QueueStage; 0: all.
+  @inlinable public var stages: UInt32 {
+    get { _storage.stages }
+    _modify {
+      _unshare()
+      yield &_storage.stages
+    }
+  }
+  /// `limit`, field 66. LIST.
+  @inlinable public var limit: UInt32 {
+    get { _storage.limit }
+    _modify {
+      _unshare()
+      yield &_storage.limit
+    }
+  }
+  /// `cursor`, field 67. LIST: from the page before.
+  @inlinable public var cursor: [UInt8] {
+    get { _storage.cursor }
+    _modify {
+      _unshare()
+      yield &_storage.cursor
+    }
+  }
 
   public init() { self.init(kind: QueueRequestKind()) }
   public init(
@@ -1659,7 +2287,14 @@ public struct QueueRequest: ProtoMessage {
     cancellation: UInt64 = 0,
     listsUploads: Bool = false,
     uploads: [UInt64] = [],
-    stoppingHandlers: UInt32 = 0
+    stoppingHandlers: UInt32 = 0,
+    user: UInt64 = 0,
+    owner: UInt64 = 0,
+    label: [UInt8] = [],
+    sponsor: UInt64 = 0,
+    stages: UInt32 = 0,
+    limit: UInt32 = 0,
+    cursor: [UInt8] = []
   ) {
     _storage = Storage(
       kind: kind,
@@ -1719,7 +2354,14 @@ public struct QueueRequest: ProtoMessage {
       cancellation: cancellation,
       listsUploads: listsUploads,
       uploads: uploads,
-      stoppingHandlers: stoppingHandlers
+      stoppingHandlers: stoppingHandlers,
+      user: user,
+      owner: owner,
+      label: label,
+      sponsor: sponsor,
+      stages: stages,
+      limit: limit,
+      cursor: cursor
     )
   }
 
@@ -1794,6 +2436,13 @@ public struct QueueRequest: ProtoMessage {
     @usableFromInline var listsUploads: Bool
     @usableFromInline var uploads: [UInt64]
     @usableFromInline var stoppingHandlers: UInt32
+    @usableFromInline var user: UInt64
+    @usableFromInline var owner: UInt64
+    @usableFromInline var label: [UInt8]
+    @usableFromInline var sponsor: UInt64
+    @usableFromInline var stages: UInt32
+    @usableFromInline var limit: UInt32
+    @usableFromInline var cursor: [UInt8]
 
     @inline(__always) init(
       kind: QueueRequestKind,
@@ -1853,7 +2502,14 @@ public struct QueueRequest: ProtoMessage {
       cancellation: UInt64,
       listsUploads: Bool,
       uploads: [UInt64],
-      stoppingHandlers: UInt32
+      stoppingHandlers: UInt32,
+      user: UInt64,
+      owner: UInt64,
+      label: [UInt8],
+      sponsor: UInt64,
+      stages: UInt32,
+      limit: UInt32,
+      cursor: [UInt8]
     ) {
       self.kind = kind
       self.queue = queue
@@ -1913,6 +2569,13 @@ public struct QueueRequest: ProtoMessage {
       self.listsUploads = listsUploads
       self.uploads = uploads
       self.stoppingHandlers = stoppingHandlers
+      self.user = user
+      self.owner = owner
+      self.label = label
+      self.sponsor = sponsor
+      self.stages = stages
+      self.limit = limit
+      self.cursor = cursor
     }
 
     @inline(never) func copy() -> Storage {
@@ -1974,7 +2637,14 @@ public struct QueueRequest: ProtoMessage {
         cancellation: cancellation,
         listsUploads: listsUploads,
         uploads: uploads,
-        stoppingHandlers: stoppingHandlers
+        stoppingHandlers: stoppingHandlers,
+        user: user,
+        owner: owner,
+        label: label,
+        sponsor: sponsor,
+        stages: stages,
+        limit: limit,
+        cursor: cursor
       )
     }
 
@@ -2037,6 +2707,13 @@ public struct QueueRequest: ProtoMessage {
       if a.listsUploads != b.listsUploads { return false }
       if a.uploads != b.uploads { return false }
       if a.stoppingHandlers != b.stoppingHandlers { return false }
+      if a.user != b.user { return false }
+      if a.owner != b.owner { return false }
+      if a.label != b.label { return false }
+      if a.sponsor != b.sponsor { return false }
+      if a.stages != b.stages { return false }
+      if a.limit != b.limit { return false }
+      if a.cursor != b.cursor { return false }
       return true
     }
 
@@ -2124,6 +2801,13 @@ public struct QueueRequest: ProtoMessage {
           try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
           uploads += values
         case 480: stoppingHandlers = try r.uint32()
+        case 489: user = try r.fixed64()
+        case 497: owner = try r.fixed64()
+        case 506: label = try r.bytes()
+        case 513: sponsor = try r.fixed64()
+        case 520: stages = try r.uint32()
+        case 528: limit = try r.uint32()
+        case 538: cursor = try r.bytes()
         default: try r.skip(_tag)
         }
       }
@@ -2193,6 +2877,13 @@ public struct QueueRequest: ProtoMessage {
         n &+= 2 &+ WireSize.delimited(WireSize.packed(uploads) { WireSize.fixed64($0) })
       }
       if stoppingHandlers != 0 { n &+= 2 &+ WireSize.uint32(stoppingHandlers) }
+      if user != 0 { n &+= 2 &+ WireSize.fixed64(user) }
+      if owner != 0 { n &+= 2 &+ WireSize.fixed64(owner) }
+      if !label.isEmpty { n &+= 2 &+ WireSize.bytes(label) }
+      if sponsor != 0 { n &+= 2 &+ WireSize.fixed64(sponsor) }
+      if stages != 0 { n &+= 2 &+ WireSize.uint32(stages) }
+      if limit != 0 { n &+= 2 &+ WireSize.uint32(limit) }
+      if !cursor.isEmpty { n &+= 2 &+ WireSize.bytes(cursor) }
       return n
     }
 
@@ -2431,6 +3122,34 @@ public struct QueueRequest: ProtoMessage {
         w.tag(480)
         w.uint32(stoppingHandlers)
       }
+      if user != 0 {
+        w.tag(489)
+        w.fixed64(user)
+      }
+      if owner != 0 {
+        w.tag(497)
+        w.fixed64(owner)
+      }
+      if !label.isEmpty {
+        w.tag(506)
+        w.bytes(label)
+      }
+      if sponsor != 0 {
+        w.tag(513)
+        w.fixed64(sponsor)
+      }
+      if stages != 0 {
+        w.tag(520)
+        w.uint32(stages)
+      }
+      if limit != 0 {
+        w.tag(528)
+        w.uint32(limit)
+      }
+      if !cursor.isEmpty {
+        w.tag(538)
+        w.bytes(cursor)
+      }
     }
   }
 }
@@ -2484,6 +3203,9 @@ public struct QueueRequestKind: ProtoEnum {
   /// `KIND_ANSWER`. Revision 5. caller: id, tag, piece. STORED answers, also to a repetition with
   /// that tag; or ENDED.
   @inlinable public static var answer: Self { Self(rawValue: 20) }
+  /// `KIND_LIST`. Revision 6. caller: tag, owner, user, stages, limit, cursor. JOBS or ENDED
+  /// answers.
+  @inlinable public static var list: Self { Self(rawValue: 21) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -2507,6 +3229,7 @@ public struct QueueRequestKind: ProtoEnum {
     case 18: "KIND_THROTTLE"
     case 19: "KIND_ERASE"
     case 20: "KIND_ANSWER"
+    case 21: "KIND_LIST"
     default: nil
     }
   }
@@ -2867,6 +3590,56 @@ public struct QueueResponse: ProtoMessage {
       yield &_storage.addresses
     }
   }
+  /// `digest`, field 44. Revision 6. LEASE, or any response with `is_later_request`: as in SUBMIT.
+  @inlinable public var digest: UInt64 {
+    get { _storage.digest }
+    _modify {
+      _unshare()
+      yield &_storage.digest
+    }
+  }
+  /// `is_later_request`, field 45. An earlier call with this id has had another request. Programs
+  /// see the id and the digest.
+  @inlinable public var isLaterRequest: Bool {
+    get { _storage.isLaterRequest }
+    _modify {
+      _unshare()
+      yield &_storage.isLaterRequest
+    }
+  }
+  /// `life`, field 46. LEASE: changes with each submission and each operator's retry; 0: there are
+  /// no last turns.
+  @inlinable public var life: UInt64 {
+    get { _storage.life }
+    _modify {
+      _unshare()
+      yield &_storage.life
+    }
+  }
+  /// `last_turn`, field 47. LEASE: a QueueLastTurn.
+  @inlinable public var lastTurn: [UInt8] {
+    get { _storage.lastTurn }
+    _modify {
+      _unshare()
+      yield &_storage.lastTurn
+    }
+  }
+  /// `last_turn_stage`, field 48. STATUS of a call that has ended.
+  @inlinable public var lastTurnStage: QueueStage {
+    get { _storage.lastTurnStage }
+    _modify {
+      _unshare()
+      yield &_storage.lastTurnStage
+    }
+  }
+  /// `label`, field 49. LEASE: that of the answer.
+  @inlinable public var label: [UInt8] {
+    get { _storage.label }
+    _modify {
+      _unshare()
+      yield &_storage.label
+    }
+  }
 
   public init() { self.init(kind: QueueResponseKind()) }
   public init(
@@ -2912,7 +3685,13 @@ public struct QueueResponse: ProtoMessage {
     storesState: Bool = false,
     control: Bool = false,
     controlUsers: [UInt64] = [],
-    addresses: [UInt64] = []
+    addresses: [UInt64] = [],
+    digest: UInt64 = 0,
+    isLaterRequest: Bool = false,
+    life: UInt64 = 0,
+    lastTurn: [UInt8] = [],
+    lastTurnStage: QueueStage = QueueStage(),
+    label: [UInt8] = []
   ) {
     _storage = Storage(
       kind: kind,
@@ -2957,7 +3736,13 @@ public struct QueueResponse: ProtoMessage {
       storesState: storesState,
       control: control,
       controlUsers: controlUsers,
-      addresses: addresses
+      addresses: addresses,
+      digest: digest,
+      isLaterRequest: isLaterRequest,
+      life: life,
+      lastTurn: lastTurn,
+      lastTurnStage: lastTurnStage,
+      label: label
     )
   }
 
@@ -3017,6 +3802,12 @@ public struct QueueResponse: ProtoMessage {
     @usableFromInline var control: Bool
     @usableFromInline var controlUsers: [UInt64]
     @usableFromInline var addresses: [UInt64]
+    @usableFromInline var digest: UInt64
+    @usableFromInline var isLaterRequest: Bool
+    @usableFromInline var life: UInt64
+    @usableFromInline var lastTurn: [UInt8]
+    @usableFromInline var lastTurnStage: QueueStage
+    @usableFromInline var label: [UInt8]
 
     @inline(__always) init(
       kind: QueueResponseKind,
@@ -3061,7 +3852,13 @@ public struct QueueResponse: ProtoMessage {
       storesState: Bool,
       control: Bool,
       controlUsers: [UInt64],
-      addresses: [UInt64]
+      addresses: [UInt64],
+      digest: UInt64,
+      isLaterRequest: Bool,
+      life: UInt64,
+      lastTurn: [UInt8],
+      lastTurnStage: QueueStage,
+      label: [UInt8]
     ) {
       self.kind = kind
       self.tag = tag
@@ -3106,6 +3903,12 @@ public struct QueueResponse: ProtoMessage {
       self.control = control
       self.controlUsers = controlUsers
       self.addresses = addresses
+      self.digest = digest
+      self.isLaterRequest = isLaterRequest
+      self.life = life
+      self.lastTurn = lastTurn
+      self.lastTurnStage = lastTurnStage
+      self.label = label
     }
 
     @inline(never) func copy() -> Storage {
@@ -3152,7 +3955,13 @@ public struct QueueResponse: ProtoMessage {
         storesState: storesState,
         control: control,
         controlUsers: controlUsers,
-        addresses: addresses
+        addresses: addresses,
+        digest: digest,
+        isLaterRequest: isLaterRequest,
+        life: life,
+        lastTurn: lastTurn,
+        lastTurnStage: lastTurnStage,
+        label: label
       )
     }
 
@@ -3200,6 +4009,12 @@ public struct QueueResponse: ProtoMessage {
       if a.control != b.control { return false }
       if a.controlUsers != b.controlUsers { return false }
       if a.addresses != b.addresses { return false }
+      if a.digest != b.digest { return false }
+      if a.isLaterRequest != b.isLaterRequest { return false }
+      if a.life != b.life { return false }
+      if a.lastTurn != b.lastTurn { return false }
+      if a.lastTurnStage != b.lastTurnStage { return false }
+      if a.label != b.label { return false }
       return true
     }
 
@@ -3273,6 +4088,12 @@ public struct QueueResponse: ProtoMessage {
           var values: [UInt64] = []
           try r.packed { r throws(WireError) in values.append(try r.fixed64()) }
           addresses += values
+        case 353: digest = try r.fixed64()
+        case 360: isLaterRequest = try r.bool()
+        case 369: life = try r.fixed64()
+        case 378: lastTurn = try r.bytes()
+        case 384: lastTurnStage = QueueStage(rawValue: try r.int32())
+        case 394: label = try r.bytes()
         default: try r.skip(_tag)
         }
       }
@@ -3329,6 +4150,12 @@ public struct QueueResponse: ProtoMessage {
       if !addresses.isEmpty {
         n &+= 2 &+ WireSize.delimited(WireSize.packed(addresses) { WireSize.fixed64($0) })
       }
+      if digest != 0 { n &+= 2 &+ WireSize.fixed64(digest) }
+      if isLaterRequest { n &+= 2 &+ WireSize.bool(isLaterRequest) }
+      if life != 0 { n &+= 2 &+ WireSize.fixed64(life) }
+      if !lastTurn.isEmpty { n &+= 2 &+ WireSize.bytes(lastTurn) }
+      if lastTurnStage.rawValue != 0 { n &+= 2 &+ WireSize.int32(lastTurnStage.rawValue) }
+      if !label.isEmpty { n &+= 2 &+ WireSize.bytes(label) }
       return n
     }
 
@@ -3508,6 +4335,30 @@ public struct QueueResponse: ProtoMessage {
         w.length(WireSize.packed(addresses) { WireSize.fixed64($0) })
         for value in addresses { w.fixed64(value) }
       }
+      if digest != 0 {
+        w.tag(353)
+        w.fixed64(digest)
+      }
+      if isLaterRequest {
+        w.tag(360)
+        w.bool(isLaterRequest)
+      }
+      if life != 0 {
+        w.tag(369)
+        w.fixed64(life)
+      }
+      if !lastTurn.isEmpty {
+        w.tag(378)
+        w.bytes(lastTurn)
+      }
+      if lastTurnStage.rawValue != 0 {
+        w.tag(384)
+        w.int32(lastTurnStage.rawValue)
+      }
+      if !label.isEmpty {
+        w.tag(394)
+        w.bytes(label)
+      }
     }
   }
 }
@@ -3545,6 +4396,8 @@ public struct QueueResponseKind: ProtoEnum {
   /// `KIND_QUESTION`. Revision 5. tag, piece, lease. A reader gets it after the result so far, once
   /// for each FOLLOW or SUBMIT.
   @inlinable public static var question: Self { Self(rawValue: 11) }
+  /// `KIND_JOBS`. Revision 6. tag, piece: a QueueJobs.
+  @inlinable public static var jobs: Self { Self(rawValue: 12) }
   public var name: String? {
     switch rawValue {
     case 0: "KIND_UNSPECIFIED"
@@ -3559,6 +4412,7 @@ public struct QueueResponseKind: ProtoEnum {
     case 9: "KIND_NEAREST"
     case 10: "KIND_POLICY"
     case 11: "KIND_QUESTION"
+    case 12: "KIND_JOBS"
     default: nil
     }
   }
@@ -3684,7 +4538,7 @@ public enum QueueService {
   /// of revision 0 (Posthouse 0.2.0) ignores the fields of revision 1, and closes the stream at one
   /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md. Revision 3 adds budgets and
   /// limits: docs/internals/dispatch.md. Revision 5 adds saved states, questions and addressed
-  /// calls.
+  /// calls. Revision 6 adds last turns, users and lists of jobs.
   public static let attach = MethodDescriptor(
     path: "/posthouse.v1.QueueService/Attach",
     clientStreaming: true, serverStreaming: true)

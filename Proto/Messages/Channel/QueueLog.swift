@@ -1000,6 +1000,104 @@ public struct QueueCall: ProtoMessage {
       yield &_storage.expired
     }
   }
+  /// `first_digest`, field 85. Version 0.4.0 ignores the rest too. of the first request with this
+  /// id, if that was an earlier call's.
+  @inlinable public var firstDigest: UInt64 {
+    get { _storage.firstDigest }
+    _modify {
+      _unshare()
+      yield &_storage.firstDigest
+    }
+  }
+  /// `has_begun`, field 86. A handler may have run in an attempt that has ended.
+  @inlinable public var hasBegun: Bool {
+    get { _storage.hasBegun }
+    _modify {
+      _unshare()
+      yield &_storage.hasBegun
+    }
+  }
+  /// `user`, field 87.
+  @inlinable public var user: UInt64 {
+    get { _storage.user }
+    _modify {
+      _unshare()
+      yield &_storage.user
+    }
+  }
+  /// `owner`, field 88.
+  @inlinable public var owner: UInt64 {
+    get { _storage.owner }
+    _modify {
+      _unshare()
+      yield &_storage.owner
+    }
+  }
+  /// `label`, field 89.
+  @inlinable public var label: [UInt8] {
+    get { _storage.label }
+    _modify {
+      _unshare()
+      yield &_storage.label
+    }
+  }
+  /// `answer_label`, field 90.
+  @inlinable public var answerLabel: [UInt8] {
+    get { _storage.answerLabel }
+    _modify {
+      _unshare()
+      yield &_storage.answerLabel
+    }
+  }
+  /// `question_lapses`, field 91. The latest question is open only until `not_before_unix_ms`.
+  @inlinable public var questionLapses: Bool {
+    get { _storage.questionLapses }
+    _modify {
+      _unshare()
+      yield &_storage.questionLapses
+    }
+  }
+  /// `revivals`, field 92. An operator's retries.
+  @inlinable public var revivals: UInt32 {
+    get { _storage.revivals }
+    _modify {
+      _unshare()
+      yield &_storage.revivals
+    }
+  }
+  /// `requires_last_turn`, field 93.
+  @inlinable public var requiresLastTurn: Bool {
+    get { _storage.requiresLastTurn }
+    _modify {
+      _unshare()
+      yield &_storage.requiresLastTurn
+    }
+  }
+  /// `last_turn`, field 94. The second half of the id of the latest last turn that a call with this
+  /// id has had.
+  @inlinable public var lastTurn: UInt64 {
+    get { _storage.lastTurn }
+    _modify {
+      _unshare()
+      yield &_storage.lastTurn
+    }
+  }
+  /// `awaits_last_turn`, field 96. `not_before_unix_ms` is a pause until that turn may have ended.
+  @inlinable public var awaitsLastTurn: Bool {
+    get { _storage.awaitsLastTurn }
+    _modify {
+      _unshare()
+      yield &_storage.awaitsLastTurn
+    }
+  }
+  /// `turn`, field 95. The row is a last turn: a QueueLastTurn.
+  @inlinable public var turn: [UInt8] {
+    get { _storage.turn }
+    _modify {
+      _unshare()
+      yield &_storage.turn
+    }
+  }
 
   public init() { self.init(id: []) }
   public init(
@@ -1065,7 +1163,19 @@ public struct QueueCall: ProtoMessage {
     rolePieces: UInt32 = 0,
     draftPieces: UInt32 = 0,
     receipts: [QueueReceipt] = [],
-    expired: Bool = false
+    expired: Bool = false,
+    firstDigest: UInt64 = 0,
+    hasBegun: Bool = false,
+    user: UInt64 = 0,
+    owner: UInt64 = 0,
+    label: [UInt8] = [],
+    answerLabel: [UInt8] = [],
+    questionLapses: Bool = false,
+    revivals: UInt32 = 0,
+    requiresLastTurn: Bool = false,
+    lastTurn: UInt64 = 0,
+    awaitsLastTurn: Bool = false,
+    turn: [UInt8] = []
   ) {
     _storage = Storage(
       id: id,
@@ -1130,7 +1240,19 @@ public struct QueueCall: ProtoMessage {
       rolePieces: rolePieces,
       draftPieces: draftPieces,
       receipts: receipts,
-      expired: expired
+      expired: expired,
+      firstDigest: firstDigest,
+      hasBegun: hasBegun,
+      user: user,
+      owner: owner,
+      label: label,
+      answerLabel: answerLabel,
+      questionLapses: questionLapses,
+      revivals: revivals,
+      requiresLastTurn: requiresLastTurn,
+      lastTurn: lastTurn,
+      awaitsLastTurn: awaitsLastTurn,
+      turn: turn
     )
   }
 
@@ -1210,6 +1332,18 @@ public struct QueueCall: ProtoMessage {
     @usableFromInline var draftPieces: UInt32
     @usableFromInline var receipts: [QueueReceipt]
     @usableFromInline var expired: Bool
+    @usableFromInline var firstDigest: UInt64
+    @usableFromInline var hasBegun: Bool
+    @usableFromInline var user: UInt64
+    @usableFromInline var owner: UInt64
+    @usableFromInline var label: [UInt8]
+    @usableFromInline var answerLabel: [UInt8]
+    @usableFromInline var questionLapses: Bool
+    @usableFromInline var revivals: UInt32
+    @usableFromInline var requiresLastTurn: Bool
+    @usableFromInline var lastTurn: UInt64
+    @usableFromInline var awaitsLastTurn: Bool
+    @usableFromInline var turn: [UInt8]
 
     @inline(__always) init(
       id: [UInt8],
@@ -1274,7 +1408,19 @@ public struct QueueCall: ProtoMessage {
       rolePieces: UInt32,
       draftPieces: UInt32,
       receipts: [QueueReceipt],
-      expired: Bool
+      expired: Bool,
+      firstDigest: UInt64,
+      hasBegun: Bool,
+      user: UInt64,
+      owner: UInt64,
+      label: [UInt8],
+      answerLabel: [UInt8],
+      questionLapses: Bool,
+      revivals: UInt32,
+      requiresLastTurn: Bool,
+      lastTurn: UInt64,
+      awaitsLastTurn: Bool,
+      turn: [UInt8]
     ) {
       self.id = id
       self.state = state
@@ -1339,6 +1485,18 @@ public struct QueueCall: ProtoMessage {
       self.draftPieces = draftPieces
       self.receipts = receipts
       self.expired = expired
+      self.firstDigest = firstDigest
+      self.hasBegun = hasBegun
+      self.user = user
+      self.owner = owner
+      self.label = label
+      self.answerLabel = answerLabel
+      self.questionLapses = questionLapses
+      self.revivals = revivals
+      self.requiresLastTurn = requiresLastTurn
+      self.lastTurn = lastTurn
+      self.awaitsLastTurn = awaitsLastTurn
+      self.turn = turn
     }
 
     @inline(never) func copy() -> Storage {
@@ -1405,7 +1563,19 @@ public struct QueueCall: ProtoMessage {
         rolePieces: rolePieces,
         draftPieces: draftPieces,
         receipts: receipts,
-        expired: expired
+        expired: expired,
+        firstDigest: firstDigest,
+        hasBegun: hasBegun,
+        user: user,
+        owner: owner,
+        label: label,
+        answerLabel: answerLabel,
+        questionLapses: questionLapses,
+        revivals: revivals,
+        requiresLastTurn: requiresLastTurn,
+        lastTurn: lastTurn,
+        awaitsLastTurn: awaitsLastTurn,
+        turn: turn
       )
     }
 
@@ -1473,6 +1643,18 @@ public struct QueueCall: ProtoMessage {
       if a.draftPieces != b.draftPieces { return false }
       if a.receipts != b.receipts { return false }
       if a.expired != b.expired { return false }
+      if a.firstDigest != b.firstDigest { return false }
+      if a.hasBegun != b.hasBegun { return false }
+      if a.user != b.user { return false }
+      if a.owner != b.owner { return false }
+      if a.label != b.label { return false }
+      if a.answerLabel != b.answerLabel { return false }
+      if a.questionLapses != b.questionLapses { return false }
+      if a.revivals != b.revivals { return false }
+      if a.requiresLastTurn != b.requiresLastTurn { return false }
+      if a.lastTurn != b.lastTurn { return false }
+      if a.awaitsLastTurn != b.awaitsLastTurn { return false }
+      if a.turn != b.turn { return false }
       return true
     }
 
@@ -1545,6 +1727,18 @@ public struct QueueCall: ProtoMessage {
           try r.merge(into: &value)
           receipts.append(value)
         case 672: expired = try r.bool()
+        case 681: firstDigest = try r.fixed64()
+        case 688: hasBegun = try r.bool()
+        case 697: user = try r.fixed64()
+        case 705: owner = try r.fixed64()
+        case 714: label = try r.bytes()
+        case 722: answerLabel = try r.bytes()
+        case 728: questionLapses = try r.bool()
+        case 736: revivals = try r.uint32()
+        case 744: requiresLastTurn = try r.bool()
+        case 753: lastTurn = try r.fixed64()
+        case 768: awaitsLastTurn = try r.bool()
+        case 762: turn = try r.bytes()
         default: try r.skip(_tag)
         }
       }
@@ -1615,6 +1809,18 @@ public struct QueueCall: ProtoMessage {
       if draftPieces != 0 { n &+= 2 &+ WireSize.uint32(draftPieces) }
       for value in receipts { n &+= 2 &+ WireSize.message(value) }
       if expired { n &+= 2 &+ WireSize.bool(expired) }
+      if firstDigest != 0 { n &+= 2 &+ WireSize.fixed64(firstDigest) }
+      if hasBegun { n &+= 2 &+ WireSize.bool(hasBegun) }
+      if user != 0 { n &+= 2 &+ WireSize.fixed64(user) }
+      if owner != 0 { n &+= 2 &+ WireSize.fixed64(owner) }
+      if !label.isEmpty { n &+= 2 &+ WireSize.bytes(label) }
+      if !answerLabel.isEmpty { n &+= 2 &+ WireSize.bytes(answerLabel) }
+      if questionLapses { n &+= 2 &+ WireSize.bool(questionLapses) }
+      if revivals != 0 { n &+= 2 &+ WireSize.uint32(revivals) }
+      if requiresLastTurn { n &+= 2 &+ WireSize.bool(requiresLastTurn) }
+      if lastTurn != 0 { n &+= 2 &+ WireSize.fixed64(lastTurn) }
+      if awaitsLastTurn { n &+= 2 &+ WireSize.bool(awaitsLastTurn) }
+      if !turn.isEmpty { n &+= 2 &+ WireSize.bytes(turn) }
       return n
     }
 
@@ -1870,6 +2076,54 @@ public struct QueueCall: ProtoMessage {
       if expired {
         w.tag(672)
         w.bool(expired)
+      }
+      if firstDigest != 0 {
+        w.tag(681)
+        w.fixed64(firstDigest)
+      }
+      if hasBegun {
+        w.tag(688)
+        w.bool(hasBegun)
+      }
+      if user != 0 {
+        w.tag(697)
+        w.fixed64(user)
+      }
+      if owner != 0 {
+        w.tag(705)
+        w.fixed64(owner)
+      }
+      if !label.isEmpty {
+        w.tag(714)
+        w.bytes(label)
+      }
+      if !answerLabel.isEmpty {
+        w.tag(722)
+        w.bytes(answerLabel)
+      }
+      if questionLapses {
+        w.tag(728)
+        w.bool(questionLapses)
+      }
+      if revivals != 0 {
+        w.tag(736)
+        w.uint32(revivals)
+      }
+      if requiresLastTurn {
+        w.tag(744)
+        w.bool(requiresLastTurn)
+      }
+      if lastTurn != 0 {
+        w.tag(753)
+        w.fixed64(lastTurn)
+      }
+      if awaitsLastTurn {
+        w.tag(768)
+        w.bool(awaitsLastTurn)
+      }
+      if !turn.isEmpty {
+        w.tag(762)
+        w.bytes(turn)
       }
     }
   }

@@ -458,6 +458,8 @@ public struct QueueLine: ProtoMessage {
   public var share: UInt64 = 0
   /// `track`, field 5.
   public var track: UInt64 = 0
+  /// `user`, field 6.
+  public var user: UInt64 = 0
 
   public static var fullName: String { "posthouse.queue.v1.Line" }
 
@@ -467,13 +469,15 @@ public struct QueueLine: ProtoMessage {
     tenant: String = "",
     agent: String = "",
     share: UInt64 = 0,
-    track: UInt64 = 0
+    track: UInt64 = 0,
+    user: UInt64 = 0
   ) {
     self.kind = kind
     self.tenant = tenant
     self.agent = agent
     self.share = share
     self.track = track
+    self.user = user
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -484,6 +488,7 @@ public struct QueueLine: ProtoMessage {
       case 26: agent = try r.string()
       case 33: share = try r.fixed64()
       case 41: track = try r.fixed64()
+      case 49: user = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -496,6 +501,7 @@ public struct QueueLine: ProtoMessage {
     if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
     if share != 0 { n &+= 1 &+ WireSize.fixed64(share) }
     if track != 0 { n &+= 1 &+ WireSize.fixed64(track) }
+    if user != 0 { n &+= 1 &+ WireSize.fixed64(user) }
     return n
   }
 
@@ -520,6 +526,10 @@ public struct QueueLine: ProtoMessage {
       w.tag(41)
       w.fixed64(track)
     }
+    if user != 0 {
+      w.tag(49)
+      w.fixed64(user)
+    }
   }
 }
 
@@ -537,7 +547,7 @@ public struct QueueLineKind: ProtoEnum {
   @inlinable public static var delayed: Self { Self(rawValue: 3) }
   /// `KIND_BACKING_OFF`. Tenant.
   @inlinable public static var backingOff: Self { Self(rawValue: 4) }
-  /// `KIND_READY`. Tenant, agent, share, track.
+  /// `KIND_READY`. Tenant, agent, share, track, user.
   @inlinable public static var ready: Self { Self(rawValue: 5) }
   /// `KIND_LATE`. The same, for calls that are unlikely to finish.
   @inlinable public static var late: Self { Self(rawValue: 6) }
@@ -583,6 +593,8 @@ public struct QueuePageState: ProtoMessage {
   public var keysSequence: UInt64 = 0
   /// `keys`, field 11.
   public var keys: QueuePageKeys?
+  /// `jobs`, field 12. Absent: no call has a label.
+  public var jobs: QueuePageJobs?
 
   public static var fullName: String { "posthouse.queue.v1.PageState" }
 
@@ -598,7 +610,8 @@ public struct QueuePageState: ProtoMessage {
     firstOrder: Int64 = 0,
     firstPlace: UInt64 = 0,
     keysSequence: UInt64 = 0,
-    keys: QueuePageKeys? = nil
+    keys: QueuePageKeys? = nil,
+    jobs: QueuePageJobs? = nil
   ) {
     self.sequence = sequence
     self.bytes = bytes
@@ -611,6 +624,7 @@ public struct QueuePageState: ProtoMessage {
     self.firstPlace = firstPlace
     self.keysSequence = keysSequence
     self.keys = keys
+    self.jobs = jobs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -641,6 +655,10 @@ public struct QueuePageState: ProtoMessage {
         var value = keys ?? QueuePageKeys()
         try r.merge(into: &value)
         keys = value
+      case 98:
+        var value = jobs ?? QueuePageJobs()
+        try r.merge(into: &value)
+        jobs = value
       default: try r.skip(_tag)
       }
     }
@@ -663,6 +681,7 @@ public struct QueuePageState: ProtoMessage {
     if firstPlace != 0 { n &+= 1 &+ WireSize.uint64(firstPlace) }
     if keysSequence != 0 { n &+= 1 &+ WireSize.uint64(keysSequence) }
     if let value = keys { n &+= 1 &+ WireSize.message(value) }
+    if let value = jobs { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -712,6 +731,77 @@ public struct QueuePageState: ProtoMessage {
     if let value = keys {
       w.tag(90)
       w.message(value)
+    }
+    if let value = jobs {
+      w.tag(98)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.queue.v1.PageJobs`. Tells a list whether a page may have a job for it.
+public struct QueuePageJobs: ProtoMessage {
+  /// `stages`, field 1. A bit for each QueueStage.
+  public var stages: UInt32 = 0
+  /// `oldest_unix_ms`, field 2.
+  public var oldestUnixMs: Int64 = 0
+  /// `newest_unix_ms`, field 3.
+  public var newestUnixMs: Int64 = 0
+  /// `marks`, field 4. Two bytes of each owner and each user, sorted.
+  public var marks: [UInt8] = []
+
+  public static var fullName: String { "posthouse.queue.v1.PageJobs" }
+
+  public init() {}
+  public init(
+    stages: UInt32 = 0,
+    oldestUnixMs: Int64 = 0,
+    newestUnixMs: Int64 = 0,
+    marks: [UInt8] = []
+  ) {
+    self.stages = stages
+    self.oldestUnixMs = oldestUnixMs
+    self.newestUnixMs = newestUnixMs
+    self.marks = marks
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: stages = try r.uint32()
+      case 16: oldestUnixMs = try r.int64()
+      case 24: newestUnixMs = try r.int64()
+      case 34: marks = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if stages != 0 { n &+= 1 &+ WireSize.uint32(stages) }
+    if oldestUnixMs != 0 { n &+= 1 &+ WireSize.int64(oldestUnixMs) }
+    if newestUnixMs != 0 { n &+= 1 &+ WireSize.int64(newestUnixMs) }
+    if !marks.isEmpty { n &+= 1 &+ WireSize.bytes(marks) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if stages != 0 {
+      w.tag(8)
+      w.uint32(stages)
+    }
+    if oldestUnixMs != 0 {
+      w.tag(16)
+      w.int64(oldestUnixMs)
+    }
+    if newestUnixMs != 0 {
+      w.tag(24)
+      w.int64(newestUnixMs)
+    }
+    if !marks.isEmpty {
+      w.tag(34)
+      w.bytes(marks)
     }
   }
 }
@@ -796,6 +886,10 @@ public struct QueueCheckpoint: ProtoMessage {
   public var retained: UInt64 = 0
   /// `asking`, field 20.
   public var asking: UInt64 = 0
+  /// `open_last_turns`, field 21.
+  public var openLastTurns: UInt64 = 0
+  /// `failed_last_turns`, field 22.
+  public var failedLastTurns: UInt64 = 0
   /// `entry_bytes`, field 12.
   public var entryBytes: UInt64 = 0
   /// `key_uses`, field 13. Pairs of a key's id and the number of its requests.
@@ -821,6 +915,8 @@ public struct QueueCheckpoint: ProtoMessage {
     counts: [UInt64] = [],
     retained: UInt64 = 0,
     asking: UInt64 = 0,
+    openLastTurns: UInt64 = 0,
+    failedLastTurns: UInt64 = 0,
     entryBytes: UInt64 = 0,
     keyUses: [UInt64] = [],
     accounts: [QueueAccountUse] = [],
@@ -838,6 +934,8 @@ public struct QueueCheckpoint: ProtoMessage {
     self.counts = counts
     self.retained = retained
     self.asking = asking
+    self.openLastTurns = openLastTurns
+    self.failedLastTurns = failedLastTurns
     self.entryBytes = entryBytes
     self.keyUses = keyUses
     self.accounts = accounts
@@ -879,6 +977,8 @@ public struct QueueCheckpoint: ProtoMessage {
         counts += values
       case 88: retained = try r.uint64()
       case 160: asking = try r.uint64()
+      case 168: openLastTurns = try r.uint64()
+      case 176: failedLastTurns = try r.uint64()
       case 96: entryBytes = try r.uint64()
       case 104: keyUses.append(try r.uint64())
       case 106:
@@ -922,6 +1022,8 @@ public struct QueueCheckpoint: ProtoMessage {
     }
     if retained != 0 { n &+= 1 &+ WireSize.uint64(retained) }
     if asking != 0 { n &+= 2 &+ WireSize.uint64(asking) }
+    if openLastTurns != 0 { n &+= 2 &+ WireSize.uint64(openLastTurns) }
+    if failedLastTurns != 0 { n &+= 2 &+ WireSize.uint64(failedLastTurns) }
     if entryBytes != 0 { n &+= 1 &+ WireSize.uint64(entryBytes) }
     if !keyUses.isEmpty {
       n &+= 1 &+ WireSize.delimited(WireSize.packed(keyUses) { WireSize.uint64($0) })
@@ -984,6 +1086,14 @@ public struct QueueCheckpoint: ProtoMessage {
     if asking != 0 {
       w.tag(160)
       w.uint64(asking)
+    }
+    if openLastTurns != 0 {
+      w.tag(168)
+      w.uint64(openLastTurns)
+    }
+    if failedLastTurns != 0 {
+      w.tag(176)
+      w.uint64(failedLastTurns)
     }
     if entryBytes != 0 {
       w.tag(96)

@@ -56,6 +56,7 @@ package final class CallLedger {
   /// A release that accepts every call of the other two. Its `callers` differ from theirs, so its terms are the newest.
   package var finalRelease: Release {
     var release = releases[0].unhindered
+    release.dropChecks()
     release.config.callers = ["globex", "hooli"]
     release.config.maxAttempts = excuses.attempts.upperBound
     return release

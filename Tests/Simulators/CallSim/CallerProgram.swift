@@ -219,7 +219,7 @@ package final class CallerProgram: @unchecked Sendable {
       guard wasFound else { break }
       call.isCancellationConfirmed = true
       plan(.status, call)
-    case .queue, .serving, .call, .saved, .stopped, .heartbeat:
+    case .queue, .serving, .call, .saved, .stopped, .heartbeat, .child, .jobs:
       ledger.violate("\(call) has the event \(event)")
     }
     open[request.handle] = nil

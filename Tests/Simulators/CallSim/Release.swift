@@ -93,6 +93,11 @@ package struct Release: CustomStringConvertible {
     return release
   }
 
+  mutating func dropChecks() {
+    refusedDivisor = nil
+    record.inputSchema = nil
+  }
+
   package func refuses(_ call: SimCall) -> Bool {
     if call.exceedsLimit(of: config) { return true }
     let breaksSchema = record.inputSchema != nil && call.number % 8 == 0

@@ -50,6 +50,8 @@ package final class SimCall: CustomStringConvertible, @unchecked Sendable {
   package internal(set) var spentAttempts = 0
   /// The starts that no limit forbids to repeat: refusals, and the questions and retries that the handler has not counted.
   var refusals = 0
+  /// A refusal does not end a call of which a handler may have run.
+  package var mayAwaitRelease: Bool { refusals > 0 }
   var freeRetries = 0
   /// The lowest limit among the workers whose handlers have had the call.
   var strictestAttempts = UInt32.max

@@ -35,10 +35,15 @@ package enum SimOption: String, CaseIterable, Sendable {
     !(limits + modelledSituations + [.reportsLoss]).contains($0)
   }
 
+  /// The options that every seed of the world `chains` uses.
+  package static let ofChains: [String] = [
+    "user", "isPerUser", "isChild", "endedLife", "hasAbortHook", "list", "selection",
+  ]
+
   /// The options that no seed varies, each with its reason.
   package static let exemptions = [
     "trace": "every call carries its number in it",
-    "user": "the core only carries it, in the same head as the trace",
+    "hasUsersGroup": "it only leaves out a hash of the group's name",
     "erase": "the core treats it as a cancellation, and ErasedCallTests has the queue's side",
     "wantsSecret": "all simulated workers have the skill's secret",
     "requiresVerified": "it leads to a refusal, which inputSchema draws",

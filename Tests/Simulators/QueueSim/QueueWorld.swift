@@ -208,10 +208,9 @@ package final class QueueWorld {
       advance()
       guard isCalm else { continue }
       // Some calls may fit none of the workers that are left, so the rollout is completed.
-      if now.monotonic - calmSince > .seconds(20), ledger.releasesDisagree,
-        !exchange(&isRolloutOver, with: true)
-      {
-        ledger.excused.count("calls are open after 20 calm seconds: the releases disagree")
+      if now.monotonic - calmSince > .seconds(20), !isRolloutOver, let cause = causeOfRollout {
+        isRolloutOver = true
+        ledger.excused.count("calls are open after 20 calm seconds: \(cause)")
         startWorker()
       }
       if callers.allSatisfy(\.program.isIdle) { return }
@@ -220,6 +219,12 @@ package final class QueueWorld {
         violate("\(open) are open after three calm minutes")
       }
     }
+  }
+
+  private var causeOfRollout: String? {
+    if ledger.releasesDisagree { return "the releases disagree" }
+    let isRefused: Bool = callers.flatMap(\.program.openCalls).contains(where: \.mayAwaitRelease)
+    return isRefused ? "a call that has begun waits for a release that accepts it" : nil
   }
 
   func advance(endsFormerOwners: Bool = true) {

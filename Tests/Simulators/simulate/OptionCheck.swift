@@ -7,7 +7,7 @@ enum OptionCheck {
   static func run() {
     let offered = offeredOptions
     let drawn = Set(SimOption.allCases).subtracting(SimOption.situations)
-    let known = Set(drawn.map(\.rawValue)).union(SimOption.exemptions.keys)
+    let known = Set(drawn.map(\.rawValue) + SimOption.ofChains).union(SimOption.exemptions.keys)
     for name in offered.subtracting(known).sorted() {
       print(
         "no simulator draws the option \(name): add it to Tests/Simulators/CallSim/SimOption.swift")
@@ -38,7 +38,8 @@ enum OptionCheck {
     case .status: .cancel
     case .cancel: .erase
     case .erase: .answer
-    case .answer: nil
+    case .answer: .list
+    case .list: nil
     }
   }
 }

@@ -10,6 +10,7 @@ import TestKit
 /// `simulate lanes [--seed N] [--seeds M] [--plant NAME] [--trace]`: its lanes in three regions.
 /// `simulate backlog [--seed N] [--seeds M] [--plant NAME] [--trace]`: a queue with a paged backlog.
 /// `simulate questions [--seed N] [--seeds M] [--plant NAME]`: jobs that save states and ask.
+/// `simulate chains [--seed N] [--seeds M] [--plant NAME] [--trace]`: users' jobs with children and last turns.
 /// `simulate rights [--seed N] [--seeds M] [--plant NAME] [--trace]`: a queue under changing policies.
 /// `simulate options`: checks that the simulators know every option of calls and skills.
 /// Exit status 1: some seeds have broken a promise. 2: anything else has gone wrong.
@@ -22,7 +23,7 @@ import TestKit
     if words.first == "agents" { return AgentRuns(words.dropFirst()).run() }
     if words == ["options"] { return OptionCheck.run() }
     if let world = words.first,
-      ["queue", "lanes", "backlog", "questions", "rights"].contains(world)
+      ["queue", "lanes", "backlog", "questions", "chains", "rights"].contains(world)
     {
       return QueueRuns(world, words.dropFirst()).run()
     }

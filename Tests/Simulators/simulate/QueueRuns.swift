@@ -2,7 +2,7 @@ import CallSim
 import Queue
 import QueueSim
 
-/// `simulate queue`, `lanes`, `backlog`, `questions` and `rights`: queues with their callers and workers under a seed.
+/// `simulate queue`, `lanes`, `backlog`, `questions`, `chains` and `rights`: queues with their callers and workers under a seed.
 struct QueueRuns {
   /// A run of so many seeds must reach every `PagingMark`.
   private static let seedsForMarks: UInt64 = 12
@@ -48,6 +48,7 @@ struct QueueRuns {
         case "lanes": LaneWorld.run(seed: n, fault: plant, trace: trace)
         case "backlog": BacklogWorld.run(seed: n, fault: plant, trace: trace)
         case "questions": QuestionWorld.run(seed: n, fault: plant)
+        case "chains": ChainWorld.run(seed: n, fault: plant, trace: trace)
         case "rights": RightsWorld.run(seed: n, fault: plant, trace: trace)
         default: QueueWorld.run(seed: n, fault: plant, trace: trace)
         }
@@ -75,12 +76,12 @@ struct QueueRuns {
   /// A backlog has no options of the SDK, and few calls of `lanes` can be paged. The loads of `questions` are short.
   private func checkCoverage(_ options: Set<String>, _ marks: Set<PagingMark>) -> String? {
     var wanted: [PagingMark] =
-      world == "lanes" || world == "rights" ? [.pageOut] : PagingMark.allCases
+      ["lanes", "chains", "rights"].contains(world) ? [.pageOut] : PagingMark.allCases
     if world == "questions" { wanted.removeAll { $0 == .crashDuringLoad } }
     if seeds >= Self.seedsForMarks, let mark = wanted.first(where: { !marks.contains($0) }) {
       return "no seed reaches the mark \(mark.rawValue)"
     }
-    return world == "backlog" || world == "questions" || world == "rights"
+    return ["backlog", "questions", "chains", "rights"].contains(world)
       ? nil : SimOption.checkAll(areIn: options, seeds: seeds)
   }
 }

@@ -81,6 +81,7 @@ WORLDS = {
         World("queue", "simulate queue", 1000),
         World("backlog", "simulate backlog", 500, group="queue", divisor=5),
         World("questions", "simulate questions", 500, group="queue", divisor=5),
+        World("chains", "simulate chains", 300, group="queue", divisor=10),
         World("rights", "simulate rights", 1000, group="queue"),
         World("lanes", "simulate lanes", 500, group="queue", divisor=10),
     )

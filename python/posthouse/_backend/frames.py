@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 # fmt: off
 # The oldest library that has all of these frames.
-VERSION = 8
+VERSION = 9
 
 # Begins a call. The request's pieces follow.
 COMMAND_CALL = 1
@@ -59,6 +59,10 @@ COMMAND_ANSWER = 19
 COMMAND_RETIRE = 20
 # Changes a worker's concurrency. Running calls go on.
 COMMAND_RESIZE = 21
+# Records a child in a lease's state, under a new handle. CHILD answers. The child ends with the lease's call.
+COMMAND_CHILD = 22
+# Asks for one page of the agent's jobs of a skill, the newest first. JOBS answers.
+COMMAND_JOBS = 23
 
 # The next piece of a call's result or a lease's request. The last piece of a result ends the handle.
 EVENT_PIECE = 1
@@ -93,6 +97,10 @@ EVENT_QUESTION = 14
 EVENT_SAVED = 15
 # Names the worker whose pieces or error follow. A worker of 0.3.0 has no address, and a refusal names none.
 EVENT_WORKER = 16
+# Answers CHILD, and ends the handle. The program then sends CALL with is_child, or FOLLOW if the job is stored.
+EVENT_CHILD = 17
+# Answers JOBS, and ends the handle. The data is a JSON array of objects with key, user (or null) and created_unix_ms.
+EVENT_JOBS = 18
 
 # The payload is bytes.
 FORM_BYTES = 1
@@ -163,6 +171,12 @@ def encode_call(
     reports_worker: bool = False,
     # The user for whom the agent calls, or empty. At most 512 bytes, without control characters or U+FFFD.
     user: str = "",
+    # The key, the group and the affinity key are the user's own.
+    is_per_user: bool = False,
+    # With is_per_user: the program has made the group or the affinity key the user's own.
+    has_users_group: bool = False,
+    # The call is a child of `parent`. The key, the user and is_per_user are those of the event CHILD.
+    is_child: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
     encoded = (
@@ -186,8 +200,11 @@ def encode_call(
         f"\0{'1' if is_control else '0'}"
         f"\0{'1' if reports_worker else '0'}"
         f"\0{user}"
+        f"\0{'1' if is_per_user else '0'}"
+        f"\0{'1' if has_users_group else '0'}"
+        f"\0{'1' if is_child else '0'}"
     ).encode()
-    if encoded.count(0) != 19:
+    if encoded.count(0) != 22:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -306,6 +323,8 @@ def encode_supervise(
     # Describes the program's checks beside the input schema, such as a size limit. A refused call is offered to a
     # worker with another text.
     checks: str = "",
+    # The program gets a LEASE with abort_code for each call with a saved state that has not succeeded.
+    has_abort_hook: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_SUPERVISE."""
     encoded = (
@@ -316,8 +335,9 @@ def encode_supervise(
         f"\0{'1' if stalls_to_stderr else '0'}"
         f"\0{'1' if allows_unverified else '0'}"
         f"\0{checks}"
+        f"\0{'1' if has_abort_hook else '0'}"
     ).encode()
-    if encoded.count(0) != 6:
+    if encoded.count(0) != 7:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -361,6 +381,10 @@ def encode_follow(
     # With EVENTS: the cursor of the last piece that the program has, or empty. RESTART comes first if another attempt
     # has replaced that result.
     after: str = "",
+    # The user whose own the key is, or empty.
+    user: str = "",
+    # The lease whose child the call is, or 0.
+    parent: int = 0,
 ) -> bytes:
     """Returns the fields of COMMAND_FOLLOW."""
     encoded = (
@@ -369,8 +393,10 @@ def encode_follow(
         f"\0{wait_ms}"
         f"\0{mode}"
         f"\0{after}"
+        f"\0{user}"
+        f"\0{parent}"
     ).encode()
-    if encoded.count(0) != 4:
+    if encoded.count(0) != 6:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -383,14 +409,17 @@ def encode_status(
     key: str = "",
     # The time that the program waits, or 0 for no limit.
     wait_ms: int = 0,
+    # The user whose own the key is, or empty.
+    user: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_STATUS."""
     encoded = (
         f"{queue}"
         f"\0{key}"
         f"\0{wait_ms}"
+        f"\0{user}"
     ).encode()
-    if encoded.count(0) != 2:
+    if encoded.count(0) != 3:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -403,14 +432,17 @@ def encode_cancel(
     key: str = "",
     # The time that the program waits, or 0 for no limit.
     wait_ms: int = 0,
+    # The user whose own the key is, or empty.
+    user: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_CANCEL."""
     encoded = (
         f"{queue}"
         f"\0{key}"
         f"\0{wait_ms}"
+        f"\0{user}"
     ).encode()
-    if encoded.count(0) != 2:
+    if encoded.count(0) != 3:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -486,14 +518,17 @@ def encode_erase(
     key: str = "",
     # The time that the program waits, or 0 for no limit.
     wait_ms: int = 0,
+    # The user whose own the key is, or empty.
+    user: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_ERASE."""
     encoded = (
         f"{queue}"
         f"\0{key}"
         f"\0{wait_ms}"
+        f"\0{user}"
     ).encode()
-    if encoded.count(0) != 2:
+    if encoded.count(0) != 3:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -504,13 +539,19 @@ def encode_ask(
     question: str = "",
     # The JSON Schema of the answer, or empty.
     schema: str = "",
+    # The key of the child whose question this is, or empty. The child gets the answer, and the piece is ignored.
+    child_key: str = "",
+    # With child_key: the id of the child's question.
+    child_question_id: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_ASK."""
     encoded = (
         f"{question}"
         f"\0{schema}"
+        f"\0{child_key}"
+        f"\0{child_question_id}"
     ).encode()
-    if encoded.count(0) != 1:
+    if encoded.count(0) != 3:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -527,6 +568,10 @@ def encode_answer(
     question_id: str = "",
     # The open handle that has got the question, or 0 with `key`.
     call: int = 0,
+    # The user whose own the key is, or empty.
+    user: str = "",
+    # The user who answers, or empty for the call's own.
+    answered_by: str = "",
 ) -> bytes:
     """Returns the fields of COMMAND_ANSWER."""
     encoded = (
@@ -535,8 +580,10 @@ def encode_answer(
         f"\0{wait_ms}"
         f"\0{question_id}"
         f"\0{call}"
+        f"\0{user}"
+        f"\0{answered_by}"
     ).encode()
-    if encoded.count(0) != 4:
+    if encoded.count(0) != 6:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
@@ -550,6 +597,67 @@ def encode_resize(
     encoded = (
         f"{concurrency}"
     ).encode()
+    return encoded
+
+
+def encode_child(
+    *,
+    # A lease of this port.
+    parent: int = 0,
+    # The child's skill.
+    queue: str = "",
+    # The child's name, from which its key derives. A later attempt finds the child by it.
+    name: str = "",
+    # The name is the key itself.
+    is_key: bool = False,
+    # The child's user, or empty for none.
+    user: str = "",
+    # The child has its parent's user instead, if the caller, the parent and the child are of one tenant.
+    inherits_user: bool = False,
+    # An earlier attempt has submitted the job without this command.
+    is_stored: bool = False,
+) -> bytes:
+    """Returns the fields of COMMAND_CHILD."""
+    encoded = (
+        f"{parent}"
+        f"\0{queue}"
+        f"\0{name}"
+        f"\0{'1' if is_key else '0'}"
+        f"\0{user}"
+        f"\0{'1' if inherits_user else '0'}"
+        f"\0{'1' if is_stored else '0'}"
+    ).encode()
+    if encoded.count(0) != 6:
+        raise ValueError("a name or a key has a NUL character in it")
+    return encoded
+
+
+def encode_jobs(
+    *,
+    # The skill.
+    queue: str = "",
+    # The time that the program waits, or 0 for no limit.
+    wait_ms: int = 0,
+    # The jobs' user, or empty for all jobs.
+    user: str = "",
+    # The largest number of jobs: 1 to 200.
+    limit: int = 0,
+    # The token of the page before, or empty.
+    page_token: str = "",
+    # The jobs' states, as in STATUS, or none for all.
+    states: Sequence[str] = (),
+) -> bytes:
+    """Returns the fields of COMMAND_JOBS."""
+    encoded = (
+        f"{queue}"
+        f"\0{wait_ms}"
+        f"\0{user}"
+        f"\0{limit}"
+        f"\0{page_token}"
+        + "".join("\0" + text for text in states)
+    ).encode()
+    if encoded.count(0) != 4 + len(states):
+        raise ValueError("a name or a key has a NUL character in it")
     return encoded
 
 
@@ -695,11 +803,14 @@ class LeaseEvent:
         "worker",
         "is_control",
         "user",
+        "state_version",
+        "answered_by",
+        "abort_code",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 11
+        fields += ("",) * 14
         # The lease's handle.
         self.handle = int(fields[0])
         # The call's id, in hex.
@@ -742,6 +853,13 @@ class LeaseEvent:
         self.is_control = fields[19] == "1"
         # The user for whom the caller says that it acts, or empty.
         self.user = fields[20]
+        # The version of the skill that has written the state.
+        self.state_version = fields[21]
+        # The user who has given the answer, or empty.
+        self.answered_by = fields[22]
+        # Empty for an attempt. Otherwise the call has ended with this code, and the lease is for the abort hook: its
+        # request is empty, and each failure is retried.
+        self.abort_code = fields[23]
 
 
 class StatusEvent:
@@ -756,11 +874,12 @@ class StatusEvent:
         "question_id",
         "question",
         "schema",
+        "last_turn",
     )
 
     def __init__(self, encoded: bytes) -> None:
         fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 4
+        fields += ("",) * 5
         # unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
         self.state = fields[0]
         # The number of attempts so far.
@@ -777,6 +896,8 @@ class StatusEvent:
         self.question = fields[6]
         # As in QUESTION.
         self.schema = fields[7]
+        # pending, done or failed, or empty if the call has had no last turn.
+        self.last_turn = fields[8]
 
 
 class CancelledEvent:
@@ -844,3 +965,38 @@ class WorkerEvent:
         fields = encoded.decode("utf-8", "replace").split("\0")
         # The worker's address: 16 hexadecimal digits.
         self.address = fields[0]
+
+
+class ChildEvent:
+    """The fields of EVENT_CHILD."""
+
+    __slots__ = (
+        "key",
+        "user",
+        "is_per_user",
+        "is_stored",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        # The child's idempotency key.
+        self.key = fields[0]
+        # The child's user, or empty.
+        self.user = fields[1]
+        # The key is that user's own.
+        self.is_per_user = fields[2] == "1"
+        # An earlier attempt has submitted the job.
+        self.is_stored = fields[3] == "1"
+
+
+class JobsEvent:
+    """The fields of EVENT_JOBS."""
+
+    __slots__ = (
+        "next_page_token",
+    )
+
+    def __init__(self, encoded: bytes) -> None:
+        fields = encoded.decode("utf-8", "replace").split("\0")
+        # Empty if no page follows.
+        self.next_page_token = fields[0]

@@ -9,8 +9,9 @@ import io
 import math
 import time
 import uuid
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from .. import _arguments
 from .._agent.requests import AgentRequests
@@ -25,11 +26,14 @@ from ..errors import PosthouseError
 from ..question import Question, QuestionHandler
 from . import trace as _trace
 from .payload import END, PENDING, PLAIN_TYPES, Encoded, Reader, Value, encode, peek_whole, send_parts
-from .pin import WorkerPin
+from .pin import Job, WorkerPin
 from .port import PIECE_BYTES, Event, Exchange, Port
 from .questions import write_answer
 from .threads import run_callback
 from .worker import SkillOptions, Worker, current_lease
+
+if TYPE_CHECKING:
+    from .children import Children
 
 # A request's form and data, or else its parts.
 _Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
@@ -67,6 +71,24 @@ class CallOptions:
     trace: dict[str, str] | None = None
     # The caller claims to act for this user.
     user: str = ""
+    # The key, the group and the affinity key are that user's own.
+    is_per_user: bool = False
+    # The program has made the group or the affinity key the user's own.
+    has_users_group: bool = False
+    # The lease whose child the call is, or 0.
+    parent: int = 0
+
+    def act_for(self, user: str | None) -> None:
+        self.user = user_name(user)
+        self.is_per_user = True
+
+    @property
+    def key_user(self) -> str:
+        """The user whose own the key is, or empty."""
+        return self.user if self.is_per_user else ""
+
+    def job(self, skill: str) -> Job | None:
+        return (skill, self.key, self.key_user) if self.key else None
 
     def route(self, worker: str | None, is_control: bool, pin: WorkerPin | None) -> None:
         self.worker = worker
@@ -104,7 +126,7 @@ class CallOptions:
             affinity="" if self.affinity is None else _arguments.key(self.affinity, "affinity"),
             group="" if self.group is None else _arguments.key(self.group, "group"),
             is_strict=self.strict_key,
-            parent=current_lease.get(),
+            parent=self.parent or current_lease.get(),
             attempts=_arguments.limit(self.attempts, "attempts", _arguments.MOST_ATTEMPTS),
             reports_loss=self.reports_loss,
             answers_questions=self.answers_questions or self.on_question is not None,
@@ -113,7 +135,15 @@ class CallOptions:
             is_control=self.is_control,
             reports_worker=self.reports_worker,
             user=self.user,
+            is_per_user=self.is_per_user,
+            has_users_group=self.has_users_group,
+            is_child=bool(self.parent),
         )
+
+
+def user_name(user: str | None) -> str:
+    """An empty name must not pass for no user, whose jobs are those of the whole agent."""
+    return "" if user is None else _arguments.key(user, "user")
 
 
 def _check_callback(on_question: QuestionHandler | None) -> None:
@@ -214,7 +244,7 @@ class Calls:
         with (
             _trace.calling(name) as span,
             self._open_call(mode, name, options, span) as exchange,
-            pin.choosing(exchange, name, options.key) if pin and not options.worker else contextlib.nullcontext(),
+            pin.choosing(exchange, options.job(name)) if pin and not options.worker else contextlib.nullcontext(),
         ):
             await _send_request(exchange, payload)
             yield exchange
@@ -231,22 +261,22 @@ class Calls:
         if options.worker is not None:
             raise ValueError("a session's call cannot name a worker: pass the address to agent.session()")
         began = time.monotonic()
-        worker = await pin.address(name, options.key, options.lookup_limit(), self._read_to_end)
+        worker = await pin.address(options.job(name), options.lookup_limit(), self._read_to_end)
         return replace(options.after(time.monotonic() - began), worker=worker, reports_worker=True)
 
-    async def _read_to_end(self, name: str, key: str) -> Exchange:
+    async def _read_to_end(self, name: str, key: str, user: str) -> Exchange:
         """Waits for the end of a call, and drops its result or its own error. Raises an error of the read."""
-        with await self.follow(frames.MODE_COLLECT, name, key, None) as exchange:
+        with await self.follow(frames.MODE_COLLECT, name, key, None, user=user) as exchange:
             try:
                 while not (await exchange.next()).is_last:
                     continue
             except PosthouseError as error:
-                if error.code not in _WORKER_ERRORS and not await self._has_ended_with(name, key, error.code):
+                if error.code not in _WORKER_ERRORS and not await self._has_ended_with(name, key, user, error.code):
                     raise
         return exchange
 
-    async def _has_ended_with(self, name: str, key: str, code: str) -> bool:
-        status = frames.StatusEvent((await self.status(name, key, None)).fields)
+    async def _has_ended_with(self, name: str, key: str, user: str, code: str) -> bool:
+        status = frames.StatusEvent((await self.status(name, key, None, user)).fields)
         return code in (status.code, status.state)
 
     async def _answer_by(self, on_question: QuestionHandler, name: str, call: Exchange, question: Question) -> None:
@@ -259,11 +289,15 @@ class Calls:
             if error.code not in ("question_closed", "not_found") and not call.is_over:
                 raise
 
-    async def answer(self, skill: str, key: str, wait: float | None, question: Question, value: Value) -> None:
+    async def answer(
+        self, skill: str, key: str, wait: float | None, question: Question, value: Value, user: str = "", by: str = ""
+    ) -> None:
         answer = write_answer(question, value)
         name, spent = await self._resolve(skill, wait)
         wait_ms = limit_milliseconds(_less(wait, spent), "wait")
-        fields = frames.encode_answer(queue=name, key=key, wait_ms=wait_ms, question_id=question.id)
+        fields = frames.encode_answer(
+            queue=name, key=key, wait_ms=wait_ms, question_id=question.id, user=user, answered_by=by
+        )
         await self._ask(frames.COMMAND_ANSWER, fields, frames.FORM_JSON, answer)
 
     def collecting(
@@ -346,38 +380,56 @@ class Calls:
         wait: float | None,
         after: str = "",
         on_question: QuestionHandler | None = None,
+        user: str = "",
+        parent: int = 0,
     ) -> Exchange:
         """Begins to read the result of the call with this key. The caller ends the exchange."""
         _check_callback(on_question)
         name, spent = await self._resolve(skill, wait)
         wait = _less(wait, spent)
         fields = frames.encode_follow(
-            queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"), mode=mode, after=after
+            queue=name,
+            key=key,
+            wait_ms=limit_milliseconds(wait, "wait"),
+            mode=mode,
+            after=after,
+            user=user,
+            parent=parent,
         )
         exchange = self.port.begin(frames.COMMAND_FOLLOW, fields)
         if on_question is not None:
             exchange.on_question = functools.partial(self._answer_by, on_question, name)
         return exchange
 
-    async def status(self, skill: str, key: str, wait: float | None) -> Event:
+    async def status(self, skill: str, key: str, wait: float | None, user: str = "") -> Event:
         name, spent = await self._resolve(skill, wait)
         wait = _less(wait, spent)
-        fields = frames.encode_status(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        fields = frames.encode_status(queue=name, key=key, user=user, wait_ms=limit_milliseconds(wait, "wait"))
         return await self._ask(frames.COMMAND_STATUS, fields)
 
-    async def cancel(self, skill: str, key: str, wait: float | None) -> bool:
+    async def cancel(self, skill: str, key: str, wait: float | None, user: str = "") -> bool:
         name, spent = await self._resolve(skill, wait)
         wait = _less(wait, spent)
-        fields = frames.encode_cancel(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        fields = frames.encode_cancel(queue=name, key=key, user=user, wait_ms=limit_milliseconds(wait, "wait"))
         event = await self._ask(frames.COMMAND_CANCEL, fields)
         return frames.CancelledEvent(event.fields).was_found
 
-    async def erase(self, skill: str, key: str, wait: float | None) -> bool:
+    async def erase(self, skill: str, key: str, wait: float | None, user: str = "") -> bool:
         name, spent = await self._resolve(skill, wait)
         wait = _less(wait, spent)
-        fields = frames.encode_erase(queue=name, key=key, wait_ms=limit_milliseconds(wait, "wait"))
+        fields = frames.encode_erase(queue=name, key=key, user=user, wait_ms=limit_milliseconds(wait, "wait"))
         event = await self._ask(frames.COMMAND_ERASE, fields)
         return frames.CancelledEvent(event.fields).was_found
+
+    async def jobs(
+        self, skill: str, wait: float | None, user: str, states: Sequence[str], limit: int, page_token: str
+    ) -> Event:
+        name, spent = await self._resolve(skill, wait)
+        wait_ms = limit_milliseconds(_less(wait, spent), "wait")
+        fields = frames.encode_jobs(
+            queue=name, wait_ms=wait_ms, user=user, limit=limit, page_token=page_token, states=states
+        )
+        return await self._ask(frames.COMMAND_JOBS, fields)
 
     async def probe(self, skill: str, timeout: float | None) -> frames.QueueEvent:
         name, spent = await self._resolve(skill, timeout)
@@ -392,8 +444,10 @@ class Calls:
         finally:
             exchange.end()
 
-    async def serve(self, skill: str, handler: Handler, options: SkillOptions) -> Worker:
-        return Worker(self.port, await self.full_name(skill), handler, options)
+    async def serve(
+        self, skill: str, handler: Handler, options: SkillOptions, children: Children | None = None
+    ) -> Worker:
+        return Worker(self.port, await self.full_name(skill), handler, options, children)
 
 
 def _prepare(request: Value) -> _Payload:

@@ -45,7 +45,9 @@ def report(lease: Exchange, call: Call, raised: BaseException, policy: RetryPoli
         return lease.end(frames.COMMAND_RETRY, _retry_fields(retries, counts))
     first = (final or errors)[0]
     text = "; ".join(map(_describe, final or errors))
-    if final or call.is_last_attempt:
+    if call.abort_code:
+        logger.error("on_abort of %s has failed (call id: %s)", call.skill, call.id, exc_info=raised)
+    elif final or call.is_last_attempt:
         trace = None if isinstance(raised, HandlerError) else raised.__traceback__
         logger.error(
             "a call of %s has failed (call id: %s)", call.skill, call.id, exc_info=(type(raised), raised, trace)

@@ -30,7 +30,7 @@ class _HasCalls:
 
 async def _submit(calls: Calls, skill: str | FoundSkill, request: Value, options: CallOptions) -> CallHandle:
     key, call_id = await calls.store(skill, request, options)
-    return CallHandle(calls, name_to_call(skill), key, call_id, options.pin)
+    return CallHandle(calls, name_to_call(skill), key, call_id, options.pin, options.user or None)
 
 
 class CallMethods(_HasCalls):
@@ -50,6 +50,7 @@ class CallMethods(_HasCalls):
         on_question: QuestionHandler | None = None,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> Result:
         """Calls a skill, and waits for its result.
 
@@ -68,6 +69,7 @@ class CallMethods(_HasCalls):
                 meanwhile. Without a function, a question fails the call with the type ``Unanswerable``.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
@@ -81,11 +83,12 @@ class CallMethods(_HasCalls):
         load = results.loader(result_type)
         is_plain = key is None and wait is None and affinity is None and group is None and attempts is None
         is_plain = is_plain and on_question is None and worker is None and self._pin is None
-        if is_plain and not strict_key and not control:
+        if is_plain and not strict_key and not control and user is None:
             return await self._calls.call_plain(skill, request, timeout, load)
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
         options.on_question = on_question
         options.route(worker, control, self._pin)
+        options.act_for(user)
         return (await self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
@@ -104,6 +107,7 @@ class CallMethods(_HasCalls):
         on_question: QuestionHandler | None = None,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> AsyncGenerator[Result, None]:
         """Calls a skill, and reads its result part by part.
 
@@ -122,6 +126,7 @@ class CallMethods(_HasCalls):
                 meanwhile. Without a function, a question fails the call with the type ``Unanswerable``.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Returns:
             The parts as they come. The call begins when the first is asked for.
@@ -134,6 +139,7 @@ class CallMethods(_HasCalls):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
         options.on_question = on_question
         options.route(worker, control, self._pin)
+        options.act_for(user)
         return self._calls.stream(skill, request, options, results.loader(result_type))
 
     async def submit(
@@ -152,6 +158,7 @@ class CallMethods(_HasCalls):
         questions: bool = True,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> CallHandle:
         """Stores a call at the relay, where it goes on without this program.
 
@@ -169,6 +176,7 @@ class CallMethods(_HasCalls):
             questions: Whether the call may wait for ``CallHandle.answer``. Otherwise a question fails it.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Returns:
             The call's handle, once the relay has stored the request.
@@ -182,6 +190,7 @@ class CallMethods(_HasCalls):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay, attempts)
         options.answers_questions = questions
         options.route(worker, control, self._pin)
+        options.act_for(user)
         return await _submit(self._calls, skill, request, options)
 
 
@@ -202,6 +211,7 @@ class BlockingCallMethods(_HasCalls):
         on_question: QuestionHandler | None = None,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> Result:
         """Calls a skill, and waits for its result.
 
@@ -220,6 +230,7 @@ class BlockingCallMethods(_HasCalls):
                 meanwhile. Without a function, a question fails the call with the type ``Unanswerable``.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Returns:
             The result. That of a handler that yields is the list of its parts.
@@ -233,6 +244,7 @@ class BlockingCallMethods(_HasCalls):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
         options.on_question = on_question
         options.route(worker, control, self._pin)
+        options.act_for(user)
         load = results.loader(result_type)
         return run_blocking(self._calls.deliver(skill, request, options)).load(load)
 
@@ -252,6 +264,7 @@ class BlockingCallMethods(_HasCalls):
         on_question: QuestionHandler | None = None,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> Iterator[Result]:
         """Calls a skill, and reads its result part by part.
 
@@ -270,6 +283,7 @@ class BlockingCallMethods(_HasCalls):
                 meanwhile. Without a function, a question fails the call with the type ``Unanswerable``.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Yields:
             The parts as they come. The call begins when the first is asked for.
@@ -282,6 +296,7 @@ class BlockingCallMethods(_HasCalls):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
         options.on_question = on_question
         options.route(worker, control, self._pin)
+        options.act_for(user)
         yield from iterate_blocking(self._calls.stream(skill, request, options, results.loader(result_type)))
 
     def submit(
@@ -300,6 +315,7 @@ class BlockingCallMethods(_HasCalls):
         questions: bool = True,
         worker: str | None = None,
         control: bool = False,
+        user: str | None = None,
     ) -> BlockingCallHandle:
         """Stores a call at the relay, where it goes on without this program.
 
@@ -317,6 +333,7 @@ class BlockingCallMethods(_HasCalls):
             questions: Whether the call may wait for ``CallHandle.answer``. Otherwise a question fails it.
             worker: The address of the only worker that may run the call. If it is gone, the error is ``worker_gone``.
             control: Whether the call takes one of the worker's ``control_slots``, so that it need not wait for others.
+            user: The user for whom this agent calls. Users take turns, and each has its own keys and groups.
 
         Returns:
             The call's handle, once the relay has stored the request.
@@ -330,4 +347,5 @@ class BlockingCallMethods(_HasCalls):
         options = CallOptions(timeout, key, wait, affinity, group, strict_key, delay, attempts)
         options.answers_questions = questions
         options.route(worker, control, self._pin)
+        options.act_for(user)
         return BlockingCallHandle(run_blocking(_submit(self._calls, skill, request, options)))

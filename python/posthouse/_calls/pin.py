@@ -10,6 +10,9 @@ from .. import _arguments
 from ..errors import CallError, PosthouseError, TransportError
 from .port import Exchange
 
+# A skill, a key, and the user whose own the key is.
+Job = tuple[str, str, str]
+
 
 class WorkerPin:
     """Until the worker is known, one call at a time chooses it, and the others wait."""
@@ -21,12 +24,12 @@ class WorkerPin:
         self._has_result_without_address = False
         # The event is set when the call that chooses has named its worker, or has ended.
         self._choice: asyncio.Event | None = None
-        # The skill and key of a first call that goes on without its caller.
-        self._job: tuple[str, str] | None = None
+        # A first call that goes on without its caller.
+        self._job: Job | None = None
         self._is_job_stored = False
 
     async def address(
-        self, skill: str, key: str | None, limit: float | None, wait_for_job: Callable[[str, str], Awaitable[Exchange]]
+        self, job: Job | None, limit: float | None, wait_for_job: Callable[[str, str, str], Awaitable[Exchange]]
     ) -> str | None:
         """The address for a call. With None, the call enters ``choosing`` before its next await."""
         try:
@@ -34,7 +37,7 @@ class WorkerPin:
                 while self.worker is None:
                     if self._choice:
                         await self._choice.wait()
-                    elif self._job and self._job != (skill, key):
+                    elif self._job and self._job != job:
                         with self._turn():
                             await self._learn_from(self._job, wait_for_job)
                     else:
@@ -50,7 +53,7 @@ class WorkerPin:
         self._is_fixed = self.worker is not None
         return self.worker
 
-    async def _learn_from(self, job: tuple[str, str], wait_for_job: Callable[[str, str], Awaitable[Exchange]]) -> None:
+    async def _learn_from(self, job: Job, wait_for_job: Callable[[str, str, str], Awaitable[Exchange]]) -> None:
         try:
             self.end_job(job, await wait_for_job(*job))
         except PosthouseError as error:
@@ -72,7 +75,7 @@ class WorkerPin:
             choice.set()
 
     @contextlib.contextmanager
-    def choosing(self, exchange: Exchange, skill: str, key: str | None) -> Iterator[None]:
+    def choosing(self, exchange: Exchange, job: Job | None) -> Iterator[None]:
         """Surrounds a call without an address."""
 
         def adopt() -> None:
@@ -81,11 +84,11 @@ class WorkerPin:
             choice.set()
 
         with self._turn() as choice:
-            self._job = (skill, key) if key else None
+            self._job = job
             exchange.on_worker = adopt
             try:
                 yield
-                self._is_job_stored = key is not None
+                self._is_job_stored = job is not None
             finally:
                 exchange.on_worker = None
                 self._has_result_without_address = exchange.has_result and not exchange.worker
@@ -94,7 +97,7 @@ class WorkerPin:
             text = f"runtime error: the session's first call has finished at another worker than its others ({remedy})"
             raise CallError(text, "worker_gone", remedy)
 
-    def end_job(self, job: tuple[str, str], exchange: Exchange) -> None:
+    def end_job(self, job: Job, exchange: Exchange) -> None:
         """Learns the worker from an exchange that has read a call to its end."""
         if job == self._job and self.worker is None:
             self._job = None

@@ -25,6 +25,8 @@ _HEAD = struct.Struct("<qIIBB?")
 _LAST_EVENTS = {
     _frames.EVENT_ACCEPTED,
     _frames.EVENT_CANCELLED,
+    _frames.EVENT_CHILD,
+    _frames.EVENT_JOBS,
     _frames.EVENT_QUEUE,
     _frames.EVENT_STATUS,
     _frames.EVENT_STOPPED,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+from typing import NoReturn
 
 from .._backend import frames
 from .._typing.json_values import UNICODE, to_json
@@ -11,7 +12,7 @@ from .._typing.read_back import ERROR_DATA
 from .._typing.shapes import Value
 from ..errors import CallError
 from ..file import loads
-from ..question import Ask, Question
+from ..question import Ask, Question, QuestionHandler
 from .request_check import CompiledSchema, InvalidRequest
 
 QUESTION_BYTES = 1 << 20
@@ -24,6 +25,24 @@ class InvalidAnswer(InvalidRequest):
     """A worker has got an answer that its caller has not checked."""
 
     subject = "the answer does not fit the question's schema"
+
+
+class ChildAsk(Ask):
+    """Parks a call with the question of its child, which then gets the answer."""
+
+    def __init__(self, key: str, question: Question) -> None:
+        super().__init__(question.value, question.schema)
+        self.key = key
+        self.question_id = question.id
+
+
+def pass_up(key: str) -> QuestionHandler:
+    """An ``on_question`` that ends the handler with the question of the child with this key."""
+
+    async def ask(question: Question) -> NoReturn:
+        raise ChildAsk(key, question)
+
+    return ask
 
 
 def _utf8_json(value: Value, encoder: json.JSONEncoder = ERROR_DATA) -> bytes:
@@ -42,7 +61,10 @@ def ask_fields(ask: Ask) -> bytes:
             _compiled(schema.decode())
         except ValueError as error:
             raise ValueError(f"the question's schema cannot be used: {error}") from None
-    return frames.encode_ask(question=question.decode(), schema=schema.decode())
+    key, question_id = (ask.key, ask.question_id) if isinstance(ask, ChildAsk) else ("", "")
+    return frames.encode_ask(
+        question=question.decode(), schema=schema.decode(), child_key=key, child_question_id=question_id
+    )
 
 
 def read_question(question_id: str, value: str, schema: str, call_id: str) -> Question:

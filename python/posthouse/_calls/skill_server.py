@@ -18,6 +18,7 @@ from ..errors import PosthouseError
 from ..health import SkillHealth
 from . import service as _service
 from .calls import Calls
+from .children import Children
 from .listing import Listing
 from .request_check import RequestCheck
 from .sigterm import SigtermListener
@@ -233,7 +234,7 @@ class SkillServer:
             if skill.worker and skill.worker.exchange.is_over:
                 await skill.worker.wait_until_stopped()
                 skill.worker = None
-            skill.worker = skill.worker or await calls.serve(name, skill.handler, skill.options)
+            skill.worker = skill.worker or await calls.serve(name, skill.handler, skill.options, Children(calls))
             if skill.listing.is_listed and len(listed) < REGISTRY_SKILLS:
                 listed.append(skill.registry_entry(skill.worker.skill))
         for worker in self._workers():

@@ -79,6 +79,21 @@ def _close_django_connections(is_thread_ending: bool) -> None:
                     connection.close()
 
 
+async def in_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+    """Runs the work in this event loop. A handler in a thread may run an event loop of its own."""
+    if asyncio.get_running_loop() is loop:
+        return await work
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
+
+
+def wait_in_thread(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T], method: str) -> T:
+    """Runs the work of an async method in the event loop, for a handler that is a plain function."""
+    if asyncio._get_running_loop() is loop:
+        work.close()
+        raise RuntimeError(f"{method}_blocking would block the event loop: use `await` with `{method}`")
+    return asyncio.run_coroutine_threadsafe(work, loop).result()
+
+
 async def run_callback(function: Callable[..., object], *arguments: object) -> object:
     """Runs a function of the program. A plain one may block, so it gets a thread."""
     work = functools.partial(function, *arguments)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import logging
 import math
@@ -12,7 +13,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from types import CoroutineType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .. import _arguments
 from .._arguments import milliseconds
@@ -26,6 +27,9 @@ from .port import Event, Exchange, Port
 from .request_check import RequestCheck
 from .service import Service
 from .threads import in_thread
+
+if TYPE_CHECKING:
+    from .children import Children
 
 logger = logging.getLogger("posthouse")
 
@@ -62,6 +66,7 @@ class SkillOptions:
     retry: RetryPolicy | None = None
     attempt_timeout: float | None = None
     idle_life: float | None = None
+    on_abort: Handler | None = None
     # The fields of the command LIST. Without them, the catalogue has the skill's name alone.
     list_fields: bytes = b""
     check: RequestCheck | None = None
@@ -101,9 +106,10 @@ class SkillOptions:
         timeout = _arguments.limit_milliseconds(self.attempt_timeout, "attempt_timeout")
         allows_unverified = self.requires_verified is False
         checks = f"{'parts' if self.stream_input else 'whole'} {self.max_input}"
+        has_hook = self.on_abort is not None
         if self.retry is None:
             return frames.encode_supervise(
-                attempt_timeout_ms=timeout, allows_unverified=allows_unverified, checks=checks
+                attempt_timeout_ms=timeout, allows_unverified=allows_unverified, checks=checks, has_abort_hook=has_hook
             )
         return frames.encode_supervise(
             backoff_initial_ms=_arguments.limit_milliseconds(self.retry.initial, "initial"),
@@ -112,14 +118,18 @@ class SkillOptions:
             attempt_timeout_ms=timeout,
             allows_unverified=allows_unverified,
             checks=checks,
+            has_abort_hook=has_hook,
         )
 
 
 class Worker:
     """Serves one skill. ``serving`` gets the skill's fingerprint; ``ended`` is done when the worker has stopped."""
 
-    def __init__(self, port: Port, skill: str, handler: Handler, options: SkillOptions) -> None:
+    def __init__(
+        self, port: Port, skill: str, handler: Handler, options: SkillOptions, children: Children | None
+    ) -> None:
         self.port = port
+        self.children = children
         self.skill = skill
         self.handler = handler
         self.options = options
@@ -217,7 +227,9 @@ class Attempt:
     def __init__(self, worker: Worker, lease: Exchange, fields: frames.LeaseEvent, state: Event) -> None:
         self._worker = worker
         self._lease = lease
-        self._call = Call(worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check)
+        self._call = Call(
+            worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check, worker.children
+        )
         self._has_thread = False
         self._has_task = True
         self._task = worker.port.loop.create_task(self._answer(fields, state))
@@ -239,7 +251,7 @@ class Attempt:
             if not self._lease.claim():
                 return
             claimed_at = time.monotonic()
-            if not options.stream_input:
+            if not options.stream_input and not call.abort_code:
                 call.input = call._reader.value(joins=True)
                 if options.service and call.caller.user:
                     call.input = options.service.unwrap(call.input)
@@ -257,7 +269,7 @@ class Attempt:
             running_call.set(weakref.ref(call))
             call._service = options.service
             with trace.answering(call):
-                await self._run()
+                await (self._run_abort_hook() if call.abort_code else self._run())
             # As a callback this would cost another turn of the loop.
             self._task.remove_done_callback(self._end_task)
             self._end_task()
@@ -289,6 +301,15 @@ class Attempt:
             form, data = encode(result)
             if not self._lease.try_send(form, data, True):
                 await self._lease.send(form, data, True)
+
+    async def _run_abort_hook(self) -> None:
+        hook = self._worker.options.on_abort
+        assert hook
+        work = functools.partial(hook, self._call)
+        result = work() if inspect.iscoroutinefunction(hook) else await self._in_thread(work)
+        if inspect.isawaitable(result):
+            await result
+        await end_parts(self._lease)
 
     def _run_plain(self) -> Value:
         """An iterator is read in the handler's own thread, as it may use that thread's connection to a database."""

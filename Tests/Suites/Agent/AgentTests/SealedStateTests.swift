@@ -28,13 +28,14 @@ struct SealedStateTests {
   }
 
   private func ask(_ writer: ResultWriter) throws -> (state: [UInt8], question: Question) {
+    var writer = writer
     let pieces = try writer.seal(
       CallQuestion(value: "1", schema: "{}"), state: Payload(text: "draft"))
     return (pieces.dropLast().flatMap(\.data), try reader.open(question: pieces.last!.data))
   }
 
   private func answer(_ json: String, to question: Question) throws -> [UInt8] {
-    try reader.seal(answer: Array(json.utf8), to: question.id)
+    try reader.seal(answer: Array(json.utf8), by: nil, to: question.id).answer
   }
 
   @Test("Another worker continues the result after a question, and a later state keeps the answer")
@@ -74,13 +75,14 @@ struct SealedStateTests {
     let question = try ask(writer()).question
     #expect(try answer("true", to: question).count == answer("false", to: question).count)
     for id in ["", "zz", String(question.id.reversed()), question.id + "00"] {
-      #expect((try? reader.seal(answer: [49], to: id)) == nil)
+      #expect((try? reader.seal(answer: [49], by: nil, to: id)) == nil)
     }
   }
 
   @Test("The largest state fits into its pieces, with the largest schema")
   func largest() throws {
-    let pieces = try writer().seal(
+    var writer = writer()
+    let pieces = try writer.seal(
       CallQuestion(schema: String(repeating: " ", count: Limits.queuePieceBytes)),
       state: Payload([UInt8](repeating: 0, count: Limits.queueStateBytes)))
     #expect(pieces.count == Limits.queueStatePieces + 1)
@@ -123,7 +125,8 @@ struct SealedStateTests {
         _ = try reader.open(QueuePiece(index: UInt32(index), data: try writer.seal(part(number))))
       }
     }
-    let sealed = try writer().seal(CallQuestion(value: "1"), state: nil).last!.data
+    var asker = writer()
+    let sealed = try asker.seal(CallQuestion(value: "1"), state: nil).last!.data
     #expect(((try? reader.open(question: sealed)) != nil) == (parts == [1, 2]))
   }
 

@@ -40,7 +40,7 @@ final class SkillScene: @unchecked Sendable {
   @discardableResult
   func serve(
     _ skill: String = "work", with change: (inout ServeOptions) -> Void = { _ in },
-    handler: @escaping SkillRunner.Handler
+    onAbort: AbortHook? = nil, handler: @escaping SkillRunner.Handler
   ) async throws -> Task<Void, any Error> {
     var options = ServeOptions()
     options.drainsOnSigterm = false
@@ -48,7 +48,8 @@ final class SkillScene: @unchecked Sendable {
     let serving = Race<Void>()
     let task = Task { [options] in
       try await worker.serve(
-        skill, options, onServing: { _ in serving.end(.success(())) }, handler: handler)
+        skill, options, onServing: { _ in serving.end(.success(())) }, onAbort: onAbort,
+        handler: handler)
     }
     try await serving.result(within: .seconds(30), "serving")
     return task

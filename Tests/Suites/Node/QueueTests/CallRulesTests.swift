@@ -57,8 +57,10 @@ import Testing
     call.hold = .forbidden
     call.isAddressed = true
     call.hasState = true
+    call.needsLastTurns = true
     var older: WorkerTerms = WorkerTerms(QueueConfig(maxAttempts: 1), release: 7)
     older.readsStates = false
+    older.acceptsLastTurns = false
     var terms: WorkerTerms?
     var worker = WorkerCondition()
     worker.hasFreeSlot = false
@@ -80,6 +82,7 @@ import Testing
       (.tenant, { terms?.callers = TenantSet(["globex"]) }),
       (.attempts, { terms?.attempts = 2 }),
       (.state, { call.hasState = false }),
+      (.lastTurn, { call.needsLastTurns = false }),
       (.refused, { terms?.release = 8 }),
       (.throttled, { queue.isThrottled = false }),
       (.rate, { queue.isAtRate = false }),
@@ -125,7 +128,7 @@ import Testing
 
   private func end(of request: QueueRequest, revision: UInt32 = 2) throws -> LeaseEnd? {
     let message = try WorkerMessage(request, from: features(revision))
-    guard case .lease(_, .end(let end, _), _) = message else { return nil }
+    guard case .lease(_, .end(let end, _, _), _) = message else { return nil }
     return end
   }
 

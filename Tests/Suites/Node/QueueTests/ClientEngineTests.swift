@@ -205,7 +205,7 @@ struct CallerEngineTests {
   @Test("submits no call behind its cancellation")
   mutating func cancelled() {
     call(1)
-    engine.inquire(2, id: Rig.id(1), cancels: true, deadline: .distantFuture)
+    engine.inquire(2, .cancel(id: Rig.id(1)), deadline: .distantFuture)
     connect(revision: 1)
     #expect(submitted.isEmpty && failures.first?.hasPrefix("cancelled") == true)
   }

@@ -248,7 +248,7 @@ struct SubmissionRulesTests {
   @Test("A question is repeated on a new stream, unless it was given up")
   mutating func questions() {
     for tag: UInt8 in 1...2 {
-      engine.inquire(UInt64(tag), id: Rig.id(tag), cancels: true, deadline: .distantFuture)
+      engine.inquire(UInt64(tag), .cancel(id: Rig.id(tag)), deadline: .distantFuture)
     }
     engine.abandon(1)
     reconnect()

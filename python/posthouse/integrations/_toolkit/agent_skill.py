@@ -94,7 +94,7 @@ def add_runs(
 
 
 async def _attempt(run: Run, jobs: ToolJobs, policy: RetryPolicy | None, emit: Emit | None) -> Value:
-    """The tools' jobs outlive an attempt, and end with the call."""
+    """The jobs of another agent's tools are no children, so they are cancelled here if the call ends."""
     call = jobs.run.call
     is_final = True
     token = current_jobs.set(jobs)
@@ -111,10 +111,11 @@ async def _attempt(run: Run, jobs: ToolJobs, policy: RetryPolicy | None, emit: E
     finally:
         current_jobs.reset(token)
         if is_final:
-            await jobs.cancel_all()
+            await jobs.cancel_foreign()
 
 
 async def _result_or_question(run: Run, jobs: ToolJobs, emit: Emit | None) -> Value:
+    await jobs.adopt_asking_jobs()
     try:
         jobs.run.check_no_questions()
         result = await run(jobs, emit)

@@ -13,11 +13,11 @@ from typing import Any, TypeAlias, TypedDict, TypeVar
 
 from ... import _arguments
 from ..._backend import frames, library
-from ..._calls.calls import CallOptions
+from ..._calls.calls import CallOptions, Calls
 from ..._calls.payload import Reader
 from ..._calls.port import Exchange
 from ..._calls.request_check import RequestCheck
-from ..._calls.threads import run_blocking
+from ..._calls.threads import in_loop, run_blocking
 from ..._system.threads import result_of
 from ...agent_base import AgentBase
 from ...blocking import BlockingAgent
@@ -32,7 +32,6 @@ from .tool_schemas import WRAPPER, check_expansion
 logger = logging.getLogger("posthouse")
 
 Tool = TypeVar("Tool")
-Outcome = TypeVar("Outcome")
 PendingTools: TypeAlias = Coroutine[Any, Any, list[Tool]]
 
 # A skill that runs a model needs longer than the usual deadline of a call.
@@ -88,7 +87,7 @@ class ToolCaller:
         """Raises ``ToolCallError``, and with a place also ``RunPaused``. Cancelling the task cancels the call."""
         self._check_open()
         if place and place.jobs.run.can_save:
-            return await _in_loop(place.jobs.run.loop, place.jobs.call(self, arguments, place))
+            return await in_loop(place.jobs.run.loop, place.jobs.call(self, arguments, place))
         return await self.send(arguments, CallOptions(self.timeout, on_question=self.on_question), self.sessions)
 
     def call_blocking(self, arguments: object, place: Place | None = None) -> Shown:
@@ -106,6 +105,9 @@ class ToolCaller:
             return result_of(outcome)
         finally:
             outcome.cancel()
+
+    def belongs_to(self, calls: Calls) -> bool:
+        return self._calls is calls
 
     def _check_open(self) -> None:
         library.check_fork()
@@ -128,7 +130,7 @@ class ToolCaller:
                 return await self._read(exchange)
 
         try:
-            shown = await _in_loop(self._loop, sessions.run(self.tool.skill, options, attempt))
+            shown = await in_loop(self._loop, sessions.run(self.tool.skill, options, attempt))
         except (PosthouseError, TypeError, ValueError) as error:
             is_lost = follows and getattr(error, "code", "") == "not_found"
             cause = PosthouseError("the relay no longer has the call", "call_lost") if is_lost else error
@@ -139,11 +141,13 @@ class ToolCaller:
     async def _follow(self, options: CallOptions) -> Exchange:
         skill = self.tool.skill.name
         key = options.key or ""
-        return await self._calls.follow(frames.MODE_COLLECT, skill, key, options.wait, on_question=options.on_question)
+        return await self._calls.follow(
+            frames.MODE_COLLECT, skill, key, options.wait, on_question=options.on_question, parent=options.parent
+        )
 
     async def cancel(self, key: str, wait: float) -> None:
         self._check_open()
-        await _in_loop(self._loop, self._calls.cancel(self.tool.skill.name, key, wait))
+        await in_loop(self._loop, self._calls.cancel(self.tool.skill.name, key, wait))
 
     async def _read(self, exchange: Exchange) -> Shown:
         reader = Reader(exchange, RESULT_BYTES)
@@ -158,12 +162,6 @@ class ToolCaller:
             return self.tool.show(reader.value())
         except (ValueError, RecursionError):
             raise PosthouseError("the skill has run, but its result is malformed", "invalid_result") from None
-
-
-async def _in_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, Outcome]) -> Outcome:
-    if asyncio.get_running_loop() is loop:
-        return await work
-    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
 
 
 def _usable(tool: SkillTool) -> SkillTool:

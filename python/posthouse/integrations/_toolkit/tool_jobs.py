@@ -1,4 +1,4 @@
-"""Runs a served agent's tool calls as jobs, which a later attempt finds by their keys and whose questions climb."""
+"""Runs a served agent's tool calls as children of its call, which a later attempt finds by their keys."""
 
 from __future__ import annotations
 
@@ -11,11 +11,14 @@ import time
 from typing import TYPE_CHECKING
 
 from ..._calls.calls import CallOptions, Calls
+from ..._calls.children import Children
 from ..._calls.payload import Value
+from ...errors import PosthouseError
 from ...question import Ask, Question
 from .results import Shown
 from .served_run import OpenQuestion, RunPaused, ServedRun, digest
 from .sessions import ToolSessions
+from .skill_tools import error_text
 
 if TYPE_CHECKING:
     from .tool_calls import ToolCaller
@@ -70,8 +73,8 @@ class ToolJobs:
         self._activity = Activity()
         # Equal calls at one place are separate jobs, as in a node with a loop.
         self.repetitions: collections.Counter[str] = collections.Counter()
-        # By key: the jobs that this attempt has begun or followed, and that have not ended.
-        self._open: dict[str, ToolCaller] = {}
+        # By key: the open jobs of tools that another agent has made. Only that agent can cancel them.
+        self._foreign: dict[str, ToolCaller] = {}
         self._sessions: ToolSessions | None = None
         # Whether the framework stores its steps elsewhere, so that no save of the run follows a tool.
         self.must_save_sessions = False
@@ -108,28 +111,49 @@ class ToolJobs:
     async def _outcome(self, caller: ToolCaller, arguments: object, key: str) -> dict[str, Value]:
         record = self.run.record
         sessions = self._sessions_for(caller)
-        self._open[key] = caller
+        options = self._options(caller, key)
         try:
+            is_stored = await self._record(caller, key, options)
             # A job that has asked is never submitted again: if it was cancelled meanwhile, it would start anew.
-            shown = await caller.send(arguments, self._options(caller, key), sessions, key in record.asking_jobs)
+            shown = await caller.send(arguments, options, sessions, is_stored and key in record.asking_jobs)
         except _Asked as asked:
             record.asking_jobs[key] = caller.tool.skill.name
             self.run.add_questions([asked.open])
             raise RunPaused from None
         except ToolCallError as error:
             if getattr(error.__cause__, "code", "") in ("timeout", "too_large"):
-                await self._cancel(key)
+                await self._cancel(caller, key)
             self._forget(key)
             return {"error": str(error)}
         except asyncio.CancelledError:
             # The framework has given up this tool, as at a timeout of its own.
             if not (self.is_leaving or record.questions):
-                await self._cancel(key)
+                await self._cancel(caller, key)
             raise
         finally:
             record.sessions = dict(sessions.addresses)
         self._forget(key)
         return {"text": shown.text, "files": shown.files}
+
+    async def adopt_asking_jobs(self) -> None:
+        """A run that version 0.4.0 has parked has these jobs in its record alone."""
+        for key, skill in self.run.record.asking_jobs.items():
+            await self._record_child(skill, key, CallOptions(None))
+
+    async def _record(self, caller: ToolCaller, key: str, options: CallOptions) -> bool:
+        """Returns whether the job may only be followed."""
+        if not caller.belongs_to(self._calls):
+            self._foreign[key] = caller
+            return True
+        try:
+            return await self._record_child(caller.tool.skill.name, key, options)
+        except PosthouseError as error:
+            raise ToolCallError(error_text(error)) from error
+
+    async def _record_child(self, skill: str, key: str, options: CallOptions) -> bool:
+        lease = self.run.call._reader.exchange.handle
+        has_asked = key in self.run.record.asking_jobs
+        return await Children(self._calls).record(lease, skill, key, options, is_key=True, is_stored=has_asked)
 
     async def _save_sessions(self) -> None:
         sessions = self.run.record.sessions
@@ -159,24 +183,21 @@ class ToolJobs:
 
     def _forget(self, key: str) -> None:
         record = self.run.record
-        self._open.pop(key, None)
+        self._foreign.pop(key, None)
         record.asking_jobs.pop(key, None)
         for name in [one for one in record.answers if one.startswith(f"{key}/")]:
             del record.answers[name]
 
-    async def _cancel(self, key: str) -> None:
+    async def _cancel(self, caller: ToolCaller, key: str) -> None:
         try:
-            if caller := self._open.get(key):
-                await caller.cancel(key, CANCEL_SECONDS)
-            elif skill := self.run.record.asking_jobs.get(key):
-                await self._calls.cancel(skill, key, CANCEL_SECONDS)
+            await caller.cancel(key, CANCEL_SECONDS)
         except RuntimeError as error:
             text = "cannot cancel the job of a tool of %s, which goes on until its deadline: %s (call id: %s)"
             logger.warning(text, self.run.call.skill, error, self.run.call.id)
         self._forget(key)
 
-    async def cancel_all(self) -> None:
-        await asyncio.gather(*map(self._cancel, self._open.keys() | self.run.record.asking_jobs.keys()))
+    async def cancel_foreign(self) -> None:
+        await asyncio.gather(*(self._cancel(caller, key) for key, caller in self._foreign.items()))
 
 
 class _Asked(Ask):
