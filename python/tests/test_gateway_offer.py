@@ -11,7 +11,7 @@ from posthouse._calls.calls import Calls
 from posthouse.integrations._gateway import offer
 from posthouse.integrations._gateway.patterns import SkillPattern
 from posthouse.integrations._gateway.plain.components import PREFIX, as_components
-from posthouse.integrations._gateway.user_agent import UserAgent, UserCalls, key_of_user
+from posthouse.integrations._gateway.user_agent import UserAgent, UserCalls, group_of_user
 
 NAMES = ["acme/pdf", "acme/pdf@peer", "globex/pdf", "globex/pdf@peer", "pdf", "acme/*", "acme/pdf\n", "acme/pdf/x"]
 
@@ -27,14 +27,15 @@ def test_a_pattern_names_its_tenant(text):
         SkillPattern.parse(text)
 
 
-def test_stored_jobs_keep_their_keys():
-    assert key_of_user("ann", "k") == hashlib.sha256(b"ann\0k").hexdigest()
+@pytest.mark.parametrize("group, data", [("k", b"k"), ("a\0b", b"a\0b"), ("\ud800", b"\xed\xa0\x80")])
+def test_stored_conversations_keep_their_groups(group, data):
+    assert group_of_user("ann", group) == hashlib.sha256(b"ann\0" + data).hexdigest()
 
 
-def test_each_method_with_a_key_is_tied_to_the_user():
+def test_each_method_with_a_key_or_a_user_is_tied_to_the_user():
     methods = inspect.getmembers(Calls, inspect.isfunction)
-    keyed = {name for name, one in methods if "key" in inspect.signature(one).parameters and name[0] != "_"}
-    assert keyed and keyed <= vars(UserCalls).keys()
+    keyed = {name for name, one in methods if {"key", "user"} & inspect.signature(one).parameters.keys()}
+    assert "jobs" in keyed and {name for name in keyed if name[0] != "_"} <= vars(UserCalls).keys()
 
 
 async def test_a_call_without_options_stays_within_the_offer():

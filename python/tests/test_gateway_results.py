@@ -73,6 +73,7 @@ async def test_no_response_invites_the_repetition_of_a_stored_job(code, monkeypa
 async def test_a_silent_relay_does_not_read_as_the_jobs_deadline(action):
     visit = mock.MagicMock(skill="acme/refund")
     visit.request.body = mock.AsyncMock(return_value=b'{"question": "1", "value": true}')
+    visit.agent.handle.return_value.status = mock.AsyncMock()
     setattr(visit.agent.handle.return_value, action, mock.AsyncMock(side_effect=PosthouseError("silence", "timeout")))
     with pytest.raises(PosthouseError) as raised:
         await getattr(Job(visit, "a" * 32), action)()

@@ -336,6 +336,14 @@ class Checks:
         web.post(job["cancel_url"])
         a2a(web, "hold", "CancelTask", id=task_id)
 
+    def logged_calls(self):
+        lines = [json.loads(one) for one in self.gateway.log().splitlines() if one.startswith("{")]
+        logged = {(one["skill"], one["call_id"], one["user"]) for one in lines}
+        calls = [one.args[0] for one in self.calls.call_args_list]
+        for skill in ("acme/desk", "acme/tools"):
+            received = {(one.skill, one.id, one.caller.user) for one in calls if one.skill == skill}
+            self.check(f"the log has the calls of the bridge {skill}", received & logged, (received, logged))
+
     def secrets(self):
         received = str([(one.args, one.args[0].input) for one in self.calls.call_args_list])
         log = self.gateway.log()
@@ -360,6 +368,7 @@ def access(case):
     checks.sessions()
     checks.bodies()
     checks.revocation()
+    checks.logged_calls()
     checks.secrets()
 
 

@@ -48,7 +48,7 @@ def generated_api(case):
     schemathesis.openapi.from_dict(document).validate()
     schemas = document["components"]["schemas"]
     case.check("a skill's types are components", "weight" in str(schemas["acme__weigh.input.Tree"]), list(schemas))
-    case.same("only the offered skills have paths", len(document["paths"]), 1 + 6 * len(offered))
+    case.same("only the offered skills have paths", len(document["paths"]), 1 + 8 * len(offered))
     (gateway.home / "schemathesis.toml").write_text(CONFIG)
     line = [pathlib.Path(sys.executable).with_name("schemathesis"), "run", f"{gateway.url}/openapi.json"]
     line += ["--checks", CHECKS, "--max-examples", ARGUMENTS.examples, "--suppress-health-check", "all"]

@@ -39,8 +39,10 @@ _TASK_ID = re.compile(r"[0-9a-f]{32}([.~])([\w.-]{1,700})", re.ASCII)
 _PART_BYTES = 128
 _ARTIFACT = "result"
 _STATE = types.TaskState
-_STATES = {
+TASK_STATES = {
     "waiting": _STATE.TASK_STATE_SUBMITTED,
+    "delayed": _STATE.TASK_STATE_WORKING,
+    "running": _STATE.TASK_STATE_WORKING,
     "asking": _STATE.TASK_STATE_INPUT_REQUIRED,
     "succeeded": _STATE.TASK_STATE_COMPLETED,
     "failed": _STATE.TASK_STATE_FAILED,
@@ -78,7 +80,7 @@ def _digest(message: Message) -> str:
     return hashlib.sha256(json.dumps(MessageToDict(message), sort_keys=True).encode()).hexdigest()
 
 
-def _context_of(task_id: str) -> str:
+def context_of(task_id: str) -> str:
     if found := _TASK_ID.fullmatch(task_id):
         with contextlib.suppress(ValueError):
             return found[2] if found[1] == "." else base64.urlsafe_b64decode(found[2] + "==").decode()
@@ -128,6 +130,13 @@ class PlainSkillClient:
     def explain(self, error: PosthouseError) -> str:
         """The text in the status of a task that has failed."""
         return str(error)
+
+    async def summary(self, task_id: str) -> Message:
+        """The task with its state and its open question. Its result is not read."""
+        job = _Job(self, task_id, collects=False)
+        if question := await job.refresh():
+            job.show_question(question)
+        return job.task
 
     async def ask(self, method: str, request: Message, context: Message) -> Message:
         return [response async for response in self.stream(method, request, context)][0]
@@ -212,7 +221,7 @@ class PlainSkillClient:
 
 class _Job:
     def __init__(self, client: PlainSkillClient, task_id: str, *, collects: bool) -> None:
-        context_id = _context_of(task_id)
+        context_id = context_of(task_id)
         self.handle = CallHandle(client._agent._calls, client._skill, task_id)
         self._client = client
         # The task gathers the result. A stream only passes it on.
@@ -225,8 +234,14 @@ class _Job:
         status = await self.handle.status()
         if status.state == "unknown":
             raise errors.TaskNotFoundError
-        self.task.status.state = _STATES.get(status.state, _STATE.TASK_STATE_WORKING)
+        self.task.status.state = TASK_STATES.get(status.state, _STATE.TASK_STATE_WORKING)
         return status.question
+
+    def show_question(self, question: Question) -> None:
+        self.task.status.state = _STATE.TASK_STATE_INPUT_REQUIRED
+        self._say(question.value, {parts.QUESTION: question.id, parts.SCHEMA: question.schema})
+        if isinstance(question.value, dict):
+            self.task.status.message.parts.insert(0, types.Part(text=question.text))
 
     async def answer(self, question: Question, value: Value) -> bool:
         """Returns False if another answer has come first."""
@@ -247,10 +262,7 @@ class _Job:
                 reader = self._client.reader(exchange)
                 while (event := await reader.next()) is not END:
                     if isinstance(event, Question):
-                        self.task.status.state = _STATE.TASK_STATE_INPUT_REQUIRED
-                        self._say(event.value, {parts.QUESTION: event.id, parts.SCHEMA: event.schema})
-                        if isinstance(event.value, dict):
-                            self.task.status.message.parts.insert(0, types.Part(text=event.text))
+                        self.show_question(event)
                         break
                     if isinstance(event, Part):
                         yield self._add(event.value, reader)

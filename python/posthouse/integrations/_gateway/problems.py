@@ -7,7 +7,8 @@ import json
 import logging
 import math
 import time
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
+from typing import TypeVar
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -52,6 +53,8 @@ _OTHER = 502, "the gateway cannot call the skill: its operator finds the cause i
 
 _next_log: dict[str, float] = {}
 
+_Reply = TypeVar("_Reply")
+
 
 class Problem(Exception):
     """A route raises or returns this response. Members whose value is None are left out."""
@@ -94,6 +97,16 @@ class Problem(Exception):
         await Response(body, self.status, {"Cache-Control": "no-store", **self.headers}, MEDIA_TYPE)(
             scope, receive, send
         )
+
+
+async def from_relay(request: Awaitable[_Reply]) -> _Reply:
+    """Awaits a request that is safe to repeat. The request's timeout must not read as the job's own, which is final."""
+    try:
+        return await request
+    except PosthouseError as error:
+        if error.code == "timeout":
+            error.code = "unavailable"
+        raise
 
 
 def _log_hidden(error: PosthouseError) -> None:

@@ -1,34 +1,47 @@
 """The gateway's agent as one user has it. Each front reaches the relay only through this view.
 
-Invariant: every key, group and affinity key that leaves here is hashed with the user's name. So no request can name
-another user's job, and no table of owners is required."""
+Invariant: every command that leaves here names the user, whose own its key is. So no request can name another user's
+job, and no table of owners is required.
+
+The port carries no NUL and no lone surrogate. So a front derives each key in ASCII, and a group or an affinity key,
+which can be any text of a client, is hashed here."""
 
 from __future__ import annotations
 
 import asyncio
 import dataclasses
 import hashlib
+import json
+from collections.abc import Sequence
 
 from ..._agent.requests import AgentRequests
 from ..._agent.search import name_to_call
+from ..._backend import frames
 from ..._calls.calls import CallOptions, Calls
 from ..._calls.methods import CallMethods
 from ..._calls.payload import Value
 from ..._calls.port import Event, Exchange, Port
 from ..._calls.trace import ClientSpan
 from ...catalogue import FoundSkill
+from ...errors import PosthouseError
 from ...handle import CallHandle
 from ...question import Question, QuestionHandler
-from .offer import Offer, not_offered
+from . import subject
+from .offer import RELAY_SECONDS, Offer, not_offered
+from .problems import from_relay
 from .unread import UnreadResults
 
 # One user may have so many large results in the gateway's memory.
 LARGE_RESULTS = 4
+# One user's requests read so many lists at a time, as a queue answers the lists of all users one after the other.
+LISTS = 2
+# The relay's largest page.
+PAGE_KEYS = 200
 
 
-def key_of_user(user: str, key: str) -> str:
-    """Stored jobs are found by this value, so its form must never change. A user's name has no NUL."""
-    return hashlib.sha256(f"{user}\0{key}".encode(errors="surrogatepass")).hexdigest()
+def group_of_user(user: str, group: str) -> str:
+    """Stored conversations are found by this value, so its form must never change. A user's name has no NUL."""
+    return hashlib.sha256(f"{user}\0{group}".encode(errors="surrogatepass")).hexdigest()
 
 
 class UserCalls(Calls):
@@ -37,9 +50,6 @@ class UserCalls(Calls):
         self._offer = offer
         self._user = user
         self._unread = UnreadResults()
-
-    def _own(self, key: str) -> str:
-        return key_of_user(self._user, key)
 
     def _known_name(self, skill: str | FoundSkill) -> None:
         """No name is known without the offer, so each call passes ``_resolve`` and ``_open_call``."""
@@ -56,11 +66,14 @@ class UserCalls(Calls):
         own = dataclasses.replace(
             options,
             user=self._user,
-            key=options.key and self._own(options.key),
-            group=options.group and self._own(options.group),
-            affinity=options.affinity and self._own(options.affinity),
+            is_per_user=True,
+            has_users_group=True,
+            group=options.group and group_of_user(self._user, options.group),
+            affinity=options.affinity and group_of_user(self._user, options.affinity),
         )
-        return self._unread.watch(super()._open_call(mode, name, own, span))
+        exchange = super()._open_call(mode, name, own, span)
+        subject.note(name, exchange, has_started=True)
+        return self._unread.watch(exchange)
 
     async def follow(
         self,
@@ -70,20 +83,36 @@ class UserCalls(Calls):
         wait: float | None,
         after: str = "",
         on_question: QuestionHandler | None = None,
+        user: str = "",
+        parent: int = 0,
     ) -> Exchange:
-        return self._unread.watch(await super().follow(mode, skill, self._own(key), wait, after, on_question))
+        exchange = await super().follow(mode, skill, key, wait, after, on_question, self._user)
+        subject.note(skill, exchange)
+        return self._unread.watch(exchange)
 
-    async def status(self, skill: str, key: str, wait: float | None) -> Event:
-        return await super().status(skill, self._own(key), wait)
+    async def status(self, skill: str, key: str, wait: float | None, user: str = "") -> Event:
+        event = await super().status(skill, key, wait, self._user)
+        status = frames.StatusEvent(event.fields)
+        subject.note(skill, "" if status.state == "unknown" else status.call_id)
+        return event
 
-    async def answer(self, skill: str, key: str, wait: float | None, question: Question, value: Value) -> None:
-        await super().answer(skill, self._own(key), wait, question, value)
+    async def answer(
+        self, skill: str, key: str, wait: float | None, question: Question, value: Value, user: str = "", by: str = ""
+    ) -> None:
+        await super().answer(skill, key, wait, question, value, self._user)
 
-    async def cancel(self, skill: str, key: str, wait: float | None) -> bool:
-        return await super().cancel(skill, self._own(key), wait)
+    async def cancel(self, skill: str, key: str, wait: float | None, user: str = "") -> bool:
+        return await super().cancel(skill, key, wait, self._user)
 
-    async def erase(self, skill: str, key: str, wait: float | None) -> bool:
-        return await super().erase(skill, self._own(key), wait)
+    async def erase(self, skill: str, key: str, wait: float | None, user: str = "") -> bool:
+        return await super().erase(skill, key, wait, self._user)
+
+    async def jobs(
+        self, skill: str, wait: float | None, user: str, states: Sequence[str], limit: int, page_token: str
+    ) -> Event:
+        if not page_token.isprintable():
+            raise PosthouseError("the page token is not one of a list of jobs", "bad_request")
+        return await super().jobs(skill, wait, self._user, states, limit, page_token)
 
 
 class UserAgent(CallMethods):
@@ -95,6 +124,7 @@ class UserAgent(CallMethods):
         self.user = user
         self.requests = requests
         self.large_results = asyncio.Semaphore(LARGE_RESULTS)
+        self.lists = asyncio.Semaphore(LISTS)
         self._offer = offer
         self._user_calls = UserCalls(requests, port, offer, user)
 
@@ -104,6 +134,12 @@ class UserAgent(CallMethods):
 
     def handle(self, skill: str | FoundSkill, key: str) -> CallHandle:
         return CallHandle(self._calls, name_to_call(skill), key)
+
+    async def job_keys(self, skill: str, states: Sequence[str], limit: int, page_token: str) -> tuple[list[str], str]:
+        """Returns one page of the user's keys without their statuses, and the next page's token or empty text."""
+        event = await from_relay(self._calls.jobs(skill, RELAY_SECONDS, self.user, states, limit, page_token))
+        keys = [entry["key"] for entry in json.loads(event.data) if entry["user"] == self.user]
+        return keys, frames.JobsEvent(event.fields).next_page_token
 
     async def describe(self, skill: str | FoundSkill, *, timeout: float | None = None) -> FoundSkill:
         return await self._offer.find(await self._calls.full_name(skill, timeout))

@@ -19,15 +19,17 @@ from ....handle import CallHandle
 from ....question import Question
 from ..._a2a_bridge.client import SkillClient
 from ..._a2a_bridge.plain_skill import PlainSkillClient
-from ..._a2a_bridge.wire import Message
+from ..._a2a_bridge.wire import Message, client_error
 from ..._bridge.link import Link, Replica
 from ..._bridge.tables import Recent
 from ..._bridge.wire import state_name
+from .. import subject
 from ..options import Options
 from ..plain.results import ResultReader
 from ..problems import Problem
 from ..raw_requests import refuse_raw_request
 from ..user_agent import UserAgent
+from .task_list import TaskList
 
 # A receipt waits for this long at most, if its gateway is killed before it cancels the receipt.
 RECEIPT_SECONDS = 60.0
@@ -82,10 +84,14 @@ class JobClient(PlainSkillClient):
         super().__init__(agent, skill, options.wait_seconds)
         self._user = agent
         self._job_seconds = options.timeout_seconds
+        self._result_bytes = options.max_result_bytes
         self._readers = readers
 
     async def stream(self, method: str, request: Message, context: Message) -> AsyncGenerator[Message, None]:
         """A message that has waited too long gets its running task, before a proxy gives up on the request."""
+        if method == "list_tasks":
+            yield await self._list(request)
+            return
         try:
             async with contextlib.aclosing(super().stream(method, request, context)) as responses:
                 async for response in responses:
@@ -97,6 +103,15 @@ class JobClient(PlainSkillClient):
                 yield await self.ask("get_task", types.GetTaskRequest(id=late.data["taskId"]), context)
             except errors.TaskNotFoundError:
                 raise late from late.__cause__
+
+    async def _list(self, query: Message) -> Message:
+        try:
+            with subject.noting_in(None):
+                return await TaskList(self, self._user, self._skill, query).page(self._result_bytes)
+        except PosthouseError as error:
+            if error.code == "unimplemented":
+                raise errors.UnsupportedOperationError("ListTasks requires a relay of version 0.5.0") from None
+            raise client_error(error, "") from error
 
     async def submit(self, value: Value, options: CallOptions) -> None:
         await refuse_raw_request(self._user, await self._user.describe(self._skill), value)
@@ -114,7 +129,8 @@ class JobClient(PlainSkillClient):
         The receipt is addressed to no worker, so it cannot run even if the gateway is killed before it cancels."""
         receipt = self._receipt(digest)
         options = CallOptions(RECEIPT_SECONDS, key=receipt.key, worker=secrets.token_hex(_ADDRESS_BYTES))
-        await self._user._calls.store(self._skill, None, options)
+        with subject.noting_in(None):
+            await self._user._calls.store(self._skill, None, options)
         await receipt.cancel()
 
     def reader(self, exchange: Exchange) -> Reader:

@@ -80,6 +80,9 @@ class Visit(contextlib.AsyncExitStack):
         return events
 
     async def _events(self, method: str, params: Message, context: Message) -> AsyncGenerator[Message, None]:
+        if method == "list_tasks" and not self._is_bridged:
+            # The turn lasts until the client has the page, which bounds the memory of one user's pages.
+            await self.enter_async_context(self._agent.lists)
         responses = self._client(method).stream(method, params, client_context(context))
         try:
             async with contextlib.aclosing(responses):

@@ -20,7 +20,7 @@ from ..context import Gateway
 from ..offer import RELAY_SECONDS
 from ..problems import Problem
 from ..raw_requests import refuse_raw_request
-from . import call_request, openapi
+from . import call_request, job_lists, openapi
 from .call_request import JSON, Preferences, Query
 from .job_events import JobEvents, Position
 from .jobs import Job
@@ -155,6 +155,8 @@ async def routes(gateway: Gateway) -> AsyncIterator[list[Route]]:
     job = "/skills/{tenant}/{skill}/jobs/{job}"
     paths: dict[str, dict[str, Action]] = {
         "/skills/{tenant}/{skill}": {"POST": _call, "GET": _describe},
+        "/skills/{tenant}/{skill}/jobs": {"GET": job_lists.show_page},
+        "/skills/{tenant}/{skill}/cancel": {"POST": job_lists.cancel_all},
         job: {"GET": _of_job(Job.show), "DELETE": _of_job(Job.erase)},
         f"{job}/result": {"GET": _of_job(Job.result)},
         f"{job}/events": {"GET": _of_job(lambda one: JobEvents(one).respond())},

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Awaitable
-from typing import TypeVar
 
 from ...._backend import frames
 from ...._calls.payload import Value
@@ -13,13 +11,14 @@ from ....errors import PosthouseError
 from ....handle import CallStatus
 from ....question import Question
 from ..offer import RELAY_SECONDS
-from ..problems import Problem
+from ..problems import Problem, from_relay
 from .call_request import Preferences, bad_request, json_text
 from .visit import Visit, skill_path
 
 JOB_ID = "[0-9a-f]{32}"
 OPEN_STATES = ("waiting", "delayed", "running", "asking")
 FAILED_STATES = ("failed", "cancelled", "dead_letter")
+STATES = (*OPEN_STATES, "succeeded", *FAILED_STATES)
 LINKS = ("result", "events", "answer", "cancel")
 # Seconds for reading a result that the relay has stored.
 READ_SECONDS = 60.0
@@ -35,25 +34,12 @@ async def _stop_waiting(_: Question) -> Value:
     raise _Asked
 
 
-_Reply = TypeVar("_Reply")
-
-
 def _no_job() -> Problem:
     return Problem(404, "not_found", "you have no job with this id: it is mistyped, erased or expired")
 
 
 def question_json(question: Question) -> dict[str, Value]:
     return {"id": question.id, "text": question.text, "value": question.value, "schema": question.schema}
-
-
-async def _from_relay(request: Awaitable[_Reply]) -> _Reply:
-    """Awaits a request that is safe to repeat. The request's timeout must not read as the job's own, which is final."""
-    try:
-        return await request
-    except PosthouseError as error:
-        if error.code == "timeout":
-            error.code = "unavailable"
-        raise
 
 
 class Job:
@@ -66,7 +52,7 @@ class Job:
         self._handle = visit.agent.handle(visit.skill, job_id)
 
     async def status(self) -> CallStatus:
-        status = await _from_relay(self._handle.status(RELAY_SECONDS))
+        status = await from_relay(self._handle.status(RELAY_SECONDS))
         if status.state == "unknown":
             raise _no_job()
         return status
@@ -80,6 +66,7 @@ class Job:
             "progress": status.progress,
             "question": question_json(status.question) if status.question else None,
             "code": status.code or None,
+            "last_turn": status.last_turn or None,
             "url": self.url,
             **{f"{name}_url": f"{self.url}/{name}" for name in LINKS},
         }
@@ -132,7 +119,7 @@ class Job:
         try:
             match json.loads(text):
                 case {"question": str(question), "value": value} if question.isprintable() and question.strip():
-                    await _from_relay(self._handle.answer(question, value, RELAY_SECONDS))
+                    await from_relay(self._handle.answer(question, value, RELAY_SECONDS))
                 case _:
                     raise bad_request('the body must be {"question": ID, "value": ANSWER}')
         except (ValueError, RecursionError) as error:
@@ -140,10 +127,12 @@ class Job:
         await self.visit.respond(204)
 
     async def cancel(self) -> None:
-        await _from_relay(self._handle.cancel(RELAY_SECONDS))
+        await from_relay(self._handle.cancel(RELAY_SECONDS))
         await self.show()
 
     async def erase(self) -> None:
-        if not await _from_relay(self._handle.erase(RELAY_SECONDS)):
+        # Only a status gives the access log the call's id.
+        await self.status()
+        if not await from_relay(self._handle.erase(RELAY_SECONDS)):
             raise _no_job()
         await self.visit.respond(204)

@@ -7,18 +7,21 @@ from collections.abc import Sequence
 from ...._calls.payload import Value
 from ...._version import __version__
 from ....catalogue import FoundSkill
+from ....job import PAGE_JOBS
 from ..._assistant.definitions import Json
 from ..._toolkit.skill_tools import tool_name
 from .. import events, problems
 from ..options import Options
 from .call_request import BYTES, JSON, KEY_CHARACTERS, TEXT
 from .components import PREFIX, as_components
-from .jobs import FAILED_STATES, JOB_ID, LINKS, OPEN_STATES
+from .job_lists import MOST_JOBS
+from .jobs import JOB_ID, LINKS, STATES
 from .visit import skill_path
 
 _STRING = {"type": "string"}
 _INTEGER = {"type": "integer"}
 _KEY = {"type": "string", "minLength": 1, "maxLength": KEY_CHARACTERS}
+_STATE = {"type": "string", "enum": list(STATES)}
 _RAW = {TEXT: {"schema": _STRING}, BYTES: {"schema": {"type": "string", "format": "binary"}}}
 _EVENTS: Json = {events.MEDIA_TYPE: {}}
 # The verbs in the ids of the operations on a job.
@@ -54,12 +57,17 @@ _SCHEMAS: Json = {
     "Job": _object(
         {
             **dict.fromkeys(("id", "call_id", "url", *(f"{name}_url" for name in LINKS)), _STRING),
-            "state": {"type": "string", "enum": [*OPEN_STATES, "succeeded", *FAILED_STATES]},
+            "state": _STATE,
             "attempt": _INTEGER,
             "progress": {},
             "question": {"anyOf": [_schema("Question"), {"type": "null"}]},
             "code": {"type": ["string", "null"]},
-        }
+            "last_turn": {"type": ["string", "null"], "enum": ["pending", "done", "failed", None]},
+        },
+        {"created": {"type": "string", "format": "date-time", "description": "Only a job in a list has it."}},
+    ),
+    "Jobs": _object(
+        {"jobs": {"type": "array", "items": _schema("Job")}, "next_page_token": {"type": ["string", "null"]}}
     ),
     "Problem": _object(
         {"title": _STRING, "status": _INTEGER, "code": _STRING, "detail": _STRING},
@@ -76,6 +84,7 @@ _PROBLEM = {
 def _parameters(longest: int) -> Json:
     seconds = {"type": "integer", "maximum": longest}
     prefer = _STRING | {"examples": ["respond-async", "respond-async, wait=5"]}
+    limit = {"type": "integer", "minimum": 1, "maximum": MOST_JOBS, "default": PAGE_JOBS}
     rows: list[tuple[str, str, Json, str]] = [
         ("job", "path", _STRING | {"pattern": f"^{JOB_ID}$"}, "The job's id."),
         ("Idempotency-Key", "header", _KEY, "Requests with one key are one job."),
@@ -85,6 +94,9 @@ def _parameters(longest: int) -> Json:
         ("delay", "query", seconds | {"minimum": 0}, "Seconds before a job may run."),
         ("group", "query", _KEY, "Calls of one group run one at a time, in order. A group is also a conversation."),
         ("affinity", "query", _KEY, "Calls with one affinity key go to the same worker. It excludes `group`."),
+        ("state", "query", {"type": "array", "items": _STATE}, "Only jobs in these states. `asking` has a question."),
+        ("limit", "query", limit, "The largest number of jobs. A page that is not the last can have fewer, or none."),
+        ("page_token", "query", _STRING, "The `next_page_token` of the previous page."),
     ]
     return {
         name: {"name": name, "in": place, "required": place == "path", "description": text, "schema": schema}
@@ -128,12 +140,16 @@ def _paths(skill: FoundSkill, name: str) -> Json:
     }
     done = {"204": {"description": "The relay has stored the change."}}
     answer = _json("The answer, which must fit the question's schema.", "Answer") | {"required": True}
-    job = skill_path(skill.name) + "/jobs/{job}"
+    page = {"200": _json("One page, the newest job first.", "Jobs")}
+    path = skill_path(skill.name)
+    job = path + "/jobs/{job}"
     return {
-        skill_path(skill.name): {
+        path: {
             "post": call,
             "get": operation("describe", "Describe the skill", {"200": _json("The skill's record.", "Skill")}),
         },
+        f"{path}/jobs": {"get": operation("jobs", "List your jobs", page, "state", "limit", "page_token")},
+        f"{path}/cancel": {"post": operation("stop", "Cancel all of your open jobs", done)},
         job: {
             "get": operation("status", "Get a job's status", status, "job"),
             "delete": operation("erase", "Erase a job with its request and its result", done, "job"),

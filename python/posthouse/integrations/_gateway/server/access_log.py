@@ -10,8 +10,15 @@ import time
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from ..context import USER
+from ..subject import Subject, noting_in
 
 PATH_BYTES = 1024
+
+
+def _skill_in_path(scope: Scope) -> str | None:
+    """The router has put the path's parameters into the scope. The A2A routes call the tenant ``owner``."""
+    found = scope.get("path_params", {})
+    return f"{found.get('tenant') or found['owner']}/{found['skill']}" if "skill" in found else None
 
 
 class AccessLog:
@@ -24,6 +31,7 @@ class AccessLog:
         began = time.monotonic()
         status: int | None = None
         size = 0
+        subject = Subject()
 
         async def observe(message: Message) -> None:
             nonlocal status, size
@@ -32,17 +40,21 @@ class AccessLog:
             await send(message)
 
         try:
-            await self._app(scope, receive, observe)
+            with noting_in(subject):
+                await self._app(scope, receive, observe)
         except Exception:
             status = status or 500
             raise
         finally:
+            skill = subject.skill or _skill_in_path(scope)
             line = {
                 "time": datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"),
                 "client": scope["client"] and scope["client"][0],
                 "user": scope.get(USER),
                 "method": scope["method"],
                 "path": scope["raw_path"][:PATH_BYTES].decode("latin-1"),
+                "skill": skill and skill[:PATH_BYTES],
+                "call_id": subject.call_id or None,
                 "status": status,
                 "bytes": size,
                 "milliseconds": round((time.monotonic() - began) * 1000, 1),
