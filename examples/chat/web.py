@@ -1,4 +1,4 @@
-"""The chat's web server. Each turn is a job at the relay, so this process stores nothing."""
+"""The support desk's web server. Each turn and each open question is at the relay, so this process stores nothing."""
 
 import contextlib
 import pathlib
@@ -16,9 +16,11 @@ from fastapi.staticfiles import StaticFiles
 
 PAGE = pathlib.Path(__file__).with_name("page")
 MESSAGE_BYTES = 16 << 20
+NAME = r"^[\w .@-]{1,64}$"
 HTTP_STATUS = {"not_found": 404, "question_closed": 409, "key_reused": 409, "invalid_request": 422, "timeout": 503}
 
-agent = posthouse.Agent("chat-web")
+# An agent lists only its own jobs, and the worker submits those of the inbox. So both programs have one name.
+agent = posthouse.Agent("desk")
 
 
 @contextlib.asynccontextmanager
@@ -36,9 +38,15 @@ class Message(pydantic.BaseModel):
     file: posthouse.File | None = None
 
 
+class StaffAnswer(pydantic.BaseModel):
+    user: str | None = pydantic.Field(pattern=NAME)
+    staff: str = pydantic.Field(pattern=NAME)
+    approved: bool
+
+
 async def job_of(turn: uuid.UUID, visitor: Annotated[str, Cookie(pattern="^[0-9a-f]{32}$")]) -> posthouse.CallHandle:
-    """The key has the visitor in it, so that nobody reaches another's turn. Use your signed-in user here."""
-    return agent.handle("chat", f"{visitor}/{turn}")
+    """Each user has its own keys, so nobody reaches another's turn. Use your signed-in user here."""
+    return agent.handle("chat", str(turn), user=visitor)
 
 
 Job = Annotated[posthouse.CallHandle, Depends(job_of)]
@@ -54,7 +62,7 @@ async def index(visitor: Annotated[str, Cookie()] = "") -> FileResponse:
 
 @app.put("/turns/{turn}")
 async def send(job: Job, message: Message) -> None:
-    await agent.submit(job.skill, message, key=job.key, strict_key=True, timeout=86_400)
+    await agent.submit(job.skill, message, key=job.key, user=job.user, strict_key=True, timeout=86_400)
 
 
 @app.get("/turns/{turn}/events", response_class=EventSourceResponse)
@@ -85,6 +93,21 @@ async def answer(job: Job, question: str, approved: Annotated[bool, Body(embed=T
 @app.post("/turns/{turn}/stop")
 async def stop(job: Job) -> None:
     await job.cancel()
+
+
+# Every visitor may act as staff here. Put both routes behind your staff's sign-in, and take the name from there.
+@app.get("/inbox")
+async def inbox() -> list[dict[str, str | None]]:
+    return [
+        {"key": job.handle.key, "user": job.handle.user, "question": question.id, "text": question.text}
+        for job in await agent.jobs("inbox", state="asking")
+        if (question := job.status.question)
+    ]
+
+
+@app.put("/inbox/{key}/answers/{question}")
+async def decide(key: str, question: str, given: StaffAnswer) -> None:
+    await agent.handle("inbox", key, user=given.user).answer(question, given.approved, user=given.staff)
 
 
 @app.exception_handler(posthouse.PosthouseError)
