@@ -10,7 +10,6 @@ official MCP client, over TLS. Every worker and node is killed while the person 
 # seconds = 600
 # ///
 
-import base64
 import json
 import os
 import pathlib
@@ -23,24 +22,12 @@ from harness.credentials import Root
 from harness.node import ROOT, Report
 from harness.package import use_package
 from harness.scripted_model import ScriptedModel
-from harness.tls_peers import Peers
+from harness.tls_peers import Peers, holders
 
 # The arguments of the tool that needs the approval, and so of the question, have this text.
 SECRET = f"card-{uuid.uuid4().hex}"
 # A skill's description is no secret of the relays.
 PUBLIC = f"public-{uuid.uuid4().hex}"
-
-
-def holders(nodes, text):
-    """The nodes that have the text in their files or logs: plain, in hex, or in base64 at any offset."""
-    data = text.encode()
-    forms = [data, data.hex().encode(), *(base64.b64encode(data[start:])[:-4] for start in range(3))]
-
-    def has_it(node):
-        contents = [one.read_bytes() for one in pathlib.Path(node.data).rglob("*") if one.is_file()]
-        return any(form in content for content in [*contents, node.log().encode()] for form in forms)
-
-    return [node.url for node in nodes if has_it(node)]
 
 
 def show(p, python):

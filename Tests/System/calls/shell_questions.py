@@ -3,7 +3,7 @@
 
 # /// rows
 # [shell-questions]
-# shows = "posthouse skill: answers, the prompt, files, examples/approval"
+# shows = "posthouse skill: answers, lists, the prompt, files, examples/chat/run.sh"
 # seconds = 300
 # ///
 
@@ -86,6 +86,21 @@ def jobs(report):
     expect(report, "a number is text if the schema says so", skill("result ask text"), b'["42"]\n')
 
 
+def lists(report):
+    for key, user in (("a", "ann"), ("a", "bob"), ("b", "ann")):
+        skill(f"submit inbox --json {{}} --key {key} --user {user}").check_returncode()
+        skill(f"question inbox {key} --user {user}").check_returncode()
+    expect(report, "a user's key is not the agent's", skill("status inbox a"), b"", 3, "--user")
+    skill("cancel inbox a --user bob").check_returncode()
+    expect(report, "open questions, the newest first", skill("jobs inbox --state asking -o name"), b"b\na\n")
+    expect(report, "a limit says that there are more", skill("jobs inbox --limit 1 -o name"), b"b\n", 0, "--limit")
+    [job] = json.loads(skill("jobs inbox --user bob -o json").stdout)
+    report.check("one user's jobs", (job["key"], job["user"], job["state"]) == ("a", "bob", "cancelled"), job)
+    report.check("a list has the question, escaped", is_harmless(skill("jobs inbox").stdout))
+    expect(report, "a mistyped state", skill("jobs inbox --state open"), b"", 2, "asking")
+    expect(report, "an unset variable is no user", skill("jobs inbox --user ''"), b"", 2, "empty")
+
+
 def terminal(report):
     call = """call ask --json <<<'{"type": "boolean"}'"""
     screen = Screen(call)
@@ -125,8 +140,9 @@ def files(report):
 
 
 def example(report):
-    done = shell(f"{ROOT}/examples/approval/run.sh", PYTHON=sys.executable, PYTHONPATH=str(ROOT / "python"))
-    report.check("examples/approval", done.returncode == 0 and b"has refunded 40" in done.stdout, done.stderr or "")
+    done = shell(f"{ROOT}/examples/chat/run.sh", PYTHON=sys.executable, PYTHONPATH=str(ROOT / "python"))
+    is_paid = done.returncode == 0 and b"paid 40 euros" in done.stdout and b"I have refunded" in done.stdout
+    report.check("examples/chat/run.sh", is_paid, done.stderr or "")
 
 
 def main():
@@ -141,9 +157,10 @@ def main():
     report = Report("posthouse skill: questions and files")
     with dev_home(a.bin), posthouse.BlockingAgent("python") as agent:
         agent.skill("ask")(ask)
+        agent.skill("inbox")(ask)
         agent.skill("echo")(lambda call: call.input)
         agent.start()
-        for part in (jobs, terminal, files, example):
+        for part in (jobs, lists, terminal, files, example):
             if not a.only or part.__name__ in a.only.split(","):
                 part(report)
     return report.finish()

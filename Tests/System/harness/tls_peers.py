@@ -1,7 +1,9 @@
 """Two peer clusters over TLS, `host` and `away`, with tenants and a worker."""
 
+import base64
 import contextlib
 import json
+import pathlib
 import subprocess
 import sys
 import tempfile
@@ -111,3 +113,15 @@ def listed(node, key):
     status, body = node.get("/v1/skills", key)
     assert status == 200, body
     return {skill["name"]: skill for skill in body["skills"]}
+
+
+def holders(nodes, text):
+    """The nodes that have the text in their files or logs: plain, in hex, or in base64 at any offset."""
+    data = text.encode()
+    forms = [data, data.hex().encode(), *(base64.b64encode(data[start:])[:-4] for start in range(3))]
+
+    def has_it(node):
+        contents = [one.read_bytes() for one in pathlib.Path(node.data).rglob("*") if one.is_file()]
+        return any(form in content for content in [*contents, node.log().encode()] for form in forms)
+
+    return [node.url for node in nodes if has_it(node)]
