@@ -42,8 +42,9 @@ struct CredentialWriter {
     guard options.makesKey else {
       var nodes: RenewalNodes? =
         old == nil ? nil : try RenewalNodes(for: terms, of: root.tenant, call)
-      let shown: [UInt8]? = try? nodes?.ask { node throws(Fault) in try node.policy() }
-      let policy: TenantPolicy? = try copy.newest(with: shown.flatMap(copy.verified))
+      let own: TenantPolicy? = try copy.read()
+      let shown: [UInt8]? = try self.policy(at: &nodes, having: own)
+      let policy: TenantPolicy? = shown.flatMap(copy.verified) ?? own
       try requireNoRevocation(
         in: policy, of: old, by: draft, keepsKey: terms.apiKey == old?.terms.apiKey)
       let credential = try issue(terms, after: old, under: policy)
@@ -51,7 +52,8 @@ struct CredentialWriter {
       report(credential, in: output, old: old, key: nil)
       if shown == nil, terms.policySerial > 0 || policy != nil {
         call.renderer.note(
-          "No node has shown the policy, so the credential may lack the next generation of a skill."
+          "No node has shown the policy, so the credential may lack the next generation of a skill. "
+            + "Its agent waits until the relay has serial \(credential.certificate.policySerial)."
         )
       }
       guard terms.apiKey != nil, terms.apiKey == old?.terms.apiKey else { return }
@@ -136,8 +138,28 @@ struct CredentialWriter {
     }
   }
 
-  /// Returns the newest policy. A node that has lost it gets it back, because the new agent would wait for it.
+  /// Returns the policy of the first node that has the copy; nil: no node has answered. A local node may be another relay.
+  private func policy(at nodes: inout RenewalNodes?, having own: TenantPolicy?) throws(Fault)
+    -> [UInt8]?
+  {
+    var lack: Fault?
+    let stored: [UInt8]? = try? nodes?.ask { node throws(Fault) in
+      let stored: [UInt8] = try node.policy()
+      let shown: TenantPolicy? = copy.verified(stored)
+      do throws(Fault) {
+        if shown != nil || stored.isEmpty { try copy.require(own, at: shown) }
+      } catch {
+        lack = error
+        throw error
+      }
+      return stored
+    }
+    guard stored == nil, let lack else { return stored }
+    throw Fault(lack.code, "\(lack). If that node is not the credential's relay, add --offline")
+  }
+
   private func policy(at node: any PolicyService) throws(Fault) -> TenantPolicy? {
+    let own: TenantPolicy? = try copy.read()
     let stored: [UInt8]
     do { stored = try node.policy() } catch {
       guard error.code == .unimplemented else { throw error }
@@ -150,11 +172,8 @@ struct CredentialWriter {
         "the policy of \(root.tenant) is from another root, so the relay would refuse this credential"
       )
     }
-    guard let newest = try copy.newest(with: shown), newest != shown else { return shown }
-    _ = try node.upload(TrustPolicyUpload(policy: newest.encoded))
-    call.renderer.note(
-      "The node had lost serial \(newest.serial) of the policy, and has got this machine's copy.")
-    return newest
+    try copy.require(own, at: shown)
+    return shown
   }
 
   /// Refuses to write a credential that the policy revokes, or whose API key it has revoked.

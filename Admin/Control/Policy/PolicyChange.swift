@@ -55,14 +55,22 @@ struct PolicyChange {
       )
     }
     terms.requiresCertificates = file.requiresCertificates
-    for (skill, entry) in file.generations { raise(skill, active: entry.active, next: entry.next) }
-    add(file.revoked)
-    let omitted: Int = terms.revoked.count - file.revoked.count
-    if omitted > 0 {
-      notes.append(
-        "The file lacks \(omitted) of the revocations. They stay until `posthouse policy unrevoke` removes them."
-      )
-    }
+    unite(with: file)
+    noteRevocations(beyond: file, of: "The file")
+  }
+
+  /// Adds the revocations and the generations of other terms, and removes none.
+  mutating func unite(with other: PolicyTerms) {
+    for (skill, entry) in other.generations { raise(skill, active: entry.active, next: entry.next) }
+    add(other.revoked)
+  }
+
+  mutating func noteRevocations(beyond given: PolicyTerms, of source: String) {
+    let omitted: Int = terms.revoked.count - given.revoked.count
+    guard omitted > 0 else { return }
+    notes.append(
+      "\(source) lacks \(omitted) of the revocations. They stay until `posthouse policy unrevoke` removes them."
+    )
   }
 
   // MARK: revocations

@@ -8,12 +8,8 @@ enum PolicyApply: Command {
   static let form = CommandForm(
     "policy apply", "Sign a policy file. The command shows the difference before it applies it.",
     arguments: [CommandArgument("FILE")],
-    options: PolicyEditor.options + [
-      Call.yes, PolicyEditor.force,
-      CommandOption("--replace-root", "Replace a policy that another root has signed."),
-      CommandOption(
-        "--after-serial", value: "N", "Continue after this serial, if its policy is lost."),
-    ], examples: ["posthouse policy apply acme.toml --root acme.root"])
+    options: PolicyEditor.options + [Call.yes, PolicyEditor.force] + PolicyEditor.breaks,
+    examples: ["posthouse policy apply acme.toml --root acme.root"])
 
   static func run(_ call: Call) throws(Fault) {
     let editor = try PolicyEditor(call)
@@ -30,10 +26,11 @@ enum PolicyApply: Command {
 enum PolicyPush: Command {
   static let form = CommandForm(
     "policy push",
-    "Upload the newest policy again. Use it after a restore, or to see that all nodes have it.",
-    options: PolicyEditor.options, examples: ["posthouse policy push --root acme.root"])
+    "Upload this machine's copy of the policy. Use it after a restore, or to see that all nodes have it.",
+    options: PolicyEditor.options + [Call.yes] + PolicyEditor.breaks,
+    examples: ["posthouse policy push --root acme.root"])
 
-  static func run(_ call: Call) throws(Fault) { try PolicyEditor(call).run { _ in } }
+  static func run(_ call: Call) throws(Fault) { try PolicyEditor(call).push() }
 }
 
 enum PolicyShow: Command {
@@ -46,19 +43,16 @@ enum PolicyShow: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let root: TenantRoot? = call.parsed.has("--root") ? try SecretInput.root(of: call) : nil
+    let copy: PolicyCopy? = root.map { PolicyCopy(of: $0, call) }
+    let own: TenantPolicy? = try copy?.read()
     let stored: [UInt8] = try call.policyService(of: call.parsed.argument(0) ?? root?.tenant)
       .policy()
-    if let root {
-      let copy = PolicyCopy(of: root, call)
+    if let copy {
       let shown: TenantPolicy? = copy.verified(stored)
       guard shown != nil || stored.isEmpty else {
         throw Fault(.conflict, "the node's policy is not signed by this root")
       }
-      if let newest = try copy.newest(with: shown), newest != shown {
-        throw Fault(
-          .conflict,
-          "the node has lost serial \(newest.serial) of the policy: run `posthouse policy push`")
-      }
+      try copy.require(own, at: shown)
     }
     guard !stored.isEmpty else {
       throw Fault(

@@ -27,13 +27,28 @@ struct PolicyCopy {
     return policy
   }
 
-  /// Returns the newer of a node's policy and the copy, and stores that one.
-  @discardableResult
-  func newest(with shown: TenantPolicy?) throws(Fault) -> TenantPolicy? {
-    let stored: TenantPolicy? = try read()
-    guard let shown, stored.map(shown.isNewer) ?? true else { return stored }
-    write(StandardBase64.encode(shown.encoded), suffix: "")
-    return shown
+  /// Throws `conflict` if the node lacks the copy, and otherwise stores the node's policy. The node may have been restored, or
+  /// the copy may be from a rehearsal: only the user knows which.
+  ///
+  /// Read `own` before asking the node, because another command on this machine writes the copy after its upload.
+  func require(_ own: TenantPolicy?, at shown: TenantPolicy?) throws(Fault) {
+    if let own, let path, own.isMissing(beside: shown) {
+      let changes: [String] = own.terms.difference(
+        from: shown?.terms ?? PolicyTerms(), owner: root.tenant)
+      let listed: String = changes.prefix(10).joined(separator: "; ")
+      throw Fault(
+        .conflict,
+        "the node lacks serial \(own.serial) of the policy, which this machine has (\(changes.count) changes: \(listed)). "
+          + "If the node was restored, run `posthouse policy push`. If that policy is from a rehearsal, or from an earlier "
+          + "tenant of this name, delete \(Shown.shellWord(path))")
+    }
+    if let shown { try keep(shown) }
+  }
+
+  /// Stores a policy that a node has, unless the copy is newer.
+  func keep(_ policy: TenantPolicy) throws(Fault) {
+    guard try read().map(policy.isNewer) ?? true else { return }
+    write(StandardBase64.encode(policy.encoded), suffix: "")
   }
 
   /// The highest serial that this machine has sent to a node, even one that has answered with an error. It is not used again,
@@ -58,7 +73,7 @@ struct PolicyCopy {
     }
   }
 
-  private func read() throws(Fault) -> TenantPolicy? {
+  func read() throws(Fault) -> TenantPolicy? {
     guard let path, CertificateFiles.exists(path),
       let saved = try readWhole(path, limit: 2 * CredentialLimits.policyBytes)
     else { return nil }

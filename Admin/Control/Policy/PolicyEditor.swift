@@ -12,8 +12,16 @@ struct PolicyEditor {
   static let options: [CommandOption] =
     [root, CommandOption("--dry-run", "Show the difference, and change nothing.")]
     + Call.tenantAccess
+  /// The options with which a policy need not continue the one before it.
+  static let breaks: [CommandOption] = [
+    CommandOption("--replace-root", "Replace a policy that another root has signed."),
+    CommandOption(
+      "--after-serial", value: "N", "Continue after this serial, if its policy is lost."),
+  ]
   /// A command starts again so often if another command has changed the policy meanwhile.
   private static let attempts: Int = 20
+  private static let cancelsJobs: String =
+    "The stored jobs of callers that lose their right are cancelled"
   /// The serials after which a command can continue without having their policy.
   private static let adoptedSerials: ClosedRange<Int> = 1...1_000_000_000
 
@@ -31,121 +39,158 @@ struct PolicyEditor {
 
   /// `asks`: the user confirms the difference.
   func run(asks: Bool = false, _ edit: (inout PolicyChange) throws(Fault) -> Void) throws(Fault) {
-    var stored: [UInt8] = try service.policy()
+    try withPolicy { own, node throws(Fault) in
+      try copy.require(own, at: node.shown)
+      var change: PolicyChange = begin(from: node.shown, at: node)
+      try edit(&change)
+      if !call.parsed.has("--force") {
+        try PolicyReview(change: change).requireDistributedGenerations()
+      }
+      try publish(change, of: node.shown, at: node, question: asks ? Self.cancelsJobs : nil)
+    }
+  }
+
+  /// Gives the node this machine's copy. The result has the revocations of both.
+  func push() throws(Fault) {
+    try withPolicy { own, node throws(Fault) in
+      guard let own, let shown = node.shown, own.isMissing(beside: shown) else {
+        let newest: TenantPolicy? = node.shown ?? own
+        let question: String? =
+          node.hasAnotherRoot
+          ? "The copy replaces all rules and revocations of the other root" : nil
+        return try publish(begin(from: newest, at: node), of: newest, at: node, question: question)
+      }
+      if shown.mayPrecede(own) {
+        var change: PolicyChange = begin(from: own, at: node)
+        change.unite(with: shown.terms)
+        change.noteRevocations(beyond: own.terms, of: "This machine's copy")
+        return try publish(change, of: own, at: node)
+      }
+      var change: PolicyChange = begin(from: shown, at: node)
+      change.unite(with: own.terms)
+      let dropped: [String] = own.terms.rules.difference(
+        from: shown.terms.rules, owner: root.tenant)
+      for line in dropped { call.renderer.note("Only in this machine's copy: \(line)") }
+      let question: String =
+        "The node's policy has been changed without this machine's copy. The revocations of both apply, "
+        + "and you have to repeat the copy's other changes"
+      try publish(
+        change, of: shown, outranking: own, at: node, question: dropped.isEmpty ? nil : question)
+    }
+  }
+
+  /// Runs `work` with this machine's copy and the node's policy, and again if another command has changed that meanwhile.
+  private func withPolicy(_ work: (TenantPolicy?, NodePolicy) throws(Fault) -> Void) throws(Fault) {
     for attempt in 1... {
+      let own: TenantPolicy? = try copy.read()
+      let stored: [UInt8] = try service.policy()
       do throws(Fault) {
-        return try change(stored, asks: asks, edit)
+        return try work(own, nodePolicy(stored, hasCopy: own != nil))
       } catch {
         guard error.code == .conflict, attempt < Self.attempts, let later = try? service.policy(),
           later != stored
         else { throw error }
-        stored = later
       }
     }
   }
 
-  private func change(
-    _ stored: [UInt8], asks: Bool, _ edit: (inout PolicyChange) throws(Fault) -> Void
-  ) throws(Fault) {
-    let shown: TenantPolicy? = copy.verified(stored)
-    let replacesRoot: Bool = shown == nil && !stored.isEmpty
-    guard !replacesRoot || call.parsed.has("--replace-root") else {
-      throw Fault(
-        .conflict,
-        "the policy of \(root.tenant) is not signed by this root: check --root, or use `policy apply --replace-root`"
-      )
-    }
-    let base: TenantPolicy? = try copy.newest(with: shown)
-    var change = PolicyChange(
-      of: base?.terms ?? PolicyTerms(), owner: root.tenant, known: try knownCertificates(),
-      at: unixNow())
-    try edit(&change)
-    let review = PolicyReview(change: change)
-    if !call.parsed.has("--force") { try review.requireDistributedGenerations() }
-    var outcome = PolicyOutcome(
-      tenant: root.tenant, changes: change.terms.difference(from: change.old, owner: root.tenant),
-      warnings: review.warnings + review.partners(withOwnRoot: root.fingerprint)
-        + lockouts(by: change))
-    if let base, base != shown {
-      outcome.warnings.append(
-        "The node had lost serial \(base.serial) of the policy, so this machine's copy is used.")
-    }
-    if replacesRoot {
-      outcome.warnings.append("The relay will refuse all credentials of the earlier root.")
-    }
-    // Stored calls name the serial that has admitted them, so a new root continues the earlier root's serials.
-    let replaced: UInt64 = replacesRoot ? (try? TenantPolicy(decoding: stored))?.serial ?? 0 : 0
-    let serial: UInt64 = max(
-      min(replaced, UInt64(Self.adoptedSerials.upperBound)),
-      try lastSerial(base, change.known, mayRewrite: change.isFromFile, &outcome))
-    let policy: TenantPolicy
-    if let base, base.serial == serial, outcome.changes.isEmpty {
-      policy = base
-    } else {
-      guard change.isFromFile || !outcome.changes.isEmpty else {
-        throw Fault(.notFound, "neither the node nor this machine has a policy of \(root.tenant)")
-      }
-      policy = try checked { () throws(CredentialError) in
-        try root.sign(
-          change.terms, serial: max(serial, copy.sentSerial) + 1,
-          at: max(change.now, base?.signedUnix ?? 0))
-      }
-    }
-    outcome.serial = policy.serial
-    outcome.showDifference(call.renderer)
-    if call.parsed.has("--dry-run") { return outcome.show(nil, call.renderer) }
-    if asks, policy != shown {
-      try call.confirm(
-        question: "The stored jobs of callers that lose their right are cancelled",
-        name: root.tenant)
-    }
-    copy.sentSerial = policy.serial
-    let answer: TrustStoredPolicy = try service.upload(
-      TrustPolicyUpload(
-        policy: policy.encoded, replaceRoot: replacesRoot,
-        follows: stored.isEmpty ? [] : sha256(stored)))
-    try copy.newest(with: policy)
-    outcome.warnings += review.misses(keys: answer.revokedKeys)
-    outcome.warnings += review.survivingKeys(beside: answer.revokedKeys)
-    outcome.show(answer, call.renderer)
-    for note in change.notes { call.renderer.note(note) }
-  }
-
-  /// Returns the highest serial that the root is known to have signed. Certificates prove serials that a restore has lost.
-  private func lastSerial(
-    _ base: TenantPolicy?, _ known: [KnownCertificate], mayRewrite: Bool,
-    _ outcome: inout PolicyOutcome
-  ) throws(Fault) -> UInt64 {
-    let asked = UInt64(try call.number("--after-serial", in: Self.adoptedSerials) ?? 0)
-    let proved: UInt64 = known.map(\.certificate.policySerial).max() ?? 0
-    let present: UInt64 = base?.serial ?? 0
-    guard proved > present else { return max(present, asked) }
-    let loss: String =
-      "serial \(proved) of the policy is lost, with the revocations since serial \(present)"
-    guard mayRewrite else {
-      throw Fault(
-        .conflict,
-        "\(loss): run `posthouse policy push` where it was signed, or `policy apply` with all rules"
-      )
-    }
-    outcome.warnings.append("A certificate shows that \(loss).")
-    return max(proved, asked)
-  }
-
-  private func knownCertificates() throws(Fault) -> [KnownCertificate] {
+  private func nodePolicy(_ stored: [UInt8], hasCopy: Bool) throws(Fault) -> NodePolicy {
     let list: TrustSeenCertificates = try service.certificates()
     if list.omitted > 0 {
       call.renderer.note(
         "Warning: The node has omitted \(list.omitted) certificates, so a rotation may overlook their workers."
       )
     }
-    return list.certificates.compactMap { seen in
-      guard let certificate = try? AgentCertificate(decoding: seen.certificate),
-        certificate.rootFingerprint == root.fingerprint
-      else { return nil }
-      return KnownCertificate(
-        certificate: certificate, lastSeenUnix: seen.lastSeenUnix, isRevoked: seen.isRevoked,
-        keyID: seen.keyID)
+    let node: NodePolicy = NodePolicy(
+      stored, verified: copy.verified(stored), list, root: root.fingerprint, at: unixNow())
+    guard !node.hasAnotherRoot || call.parsed.has("--replace-root") else {
+      let what: String =
+        stored.isEmpty ? "credentials of \(root.tenant) are" : "policy of \(root.tenant) is"
+      throw Fault(
+        .conflict,
+        "the \(what) not signed by this root: check --root, or use `policy \(hasCopy ? "push" : "apply") --replace-root`"
+      )
+    }
+    return node
+  }
+
+  private func begin(from base: TenantPolicy?, at node: NodePolicy) -> PolicyChange {
+    PolicyChange(
+      of: base?.terms ?? PolicyTerms(), owner: root.tenant, known: node.known, at: unixNow())
+  }
+
+  /// Shows what the change does to the node's policy, and uploads it. `rival`: a policy that has gone another way than `base`.
+  private func publish(
+    _ change: PolicyChange, of base: TenantPolicy?, outranking rival: TenantPolicy? = nil,
+    at node: NodePolicy, question: String? = nil
+  ) throws(Fault) {
+    let review = PolicyReview(change: change)
+    var outcome = PolicyOutcome(
+      tenant: root.tenant,
+      changes: change.terms.difference(
+        from: node.replaced?.terms ?? PolicyTerms(), owner: root.tenant),
+      warnings: review.warnings + review.partners(withOwnRoot: root.fingerprint)
+        + lockouts(by: change))
+    if node.hasAnotherRoot {
+      outcome.warnings.append("The relay will refuse all credentials of the earlier root.")
+    } else if node.stored.isEmpty, !node.strangers.isEmpty {
+      outcome.warnings.append(
+        "The relay will refuse these agents' credentials, which are of another root: "
+          + "\(Shown.list(Array(node.strangers.sorted().prefix(20)))).")
+    }
+    let policy: TenantPolicy = try sign(change, of: base, outranking: rival, at: node, &outcome)
+    outcome.serial = policy.serial
+    outcome.showDifference(call.renderer)
+    if call.parsed.has("--dry-run") { return outcome.show(nil, call.renderer) }
+    if let question, policy != node.shown {
+      try call.confirm(question: question, name: root.tenant)
+    }
+    copy.sentSerial = policy.serial
+    let answer: TrustStoredPolicy = try service.upload(
+      TrustPolicyUpload(
+        policy: policy.encoded, replaceRoot: node.hasAnotherRoot,
+        follows: node.stored.isEmpty ? [] : sha256(node.stored)))
+    try copy.keep(policy)
+    outcome.warnings += review.misses(keys: answer.revokedKeys)
+    outcome.warnings += review.survivingKeys(beside: answer.revokedKeys)
+    outcome.show(answer, call.renderer)
+    for note in change.notes { call.renderer.note(note) }
+  }
+
+  /// Returns `base` itself if nothing has changed.
+  private func sign(
+    _ change: PolicyChange, of base: TenantPolicy?, outranking rival: TenantPolicy?,
+    at node: NodePolicy, _ outcome: inout PolicyOutcome
+  ) throws(Fault) -> TenantPolicy {
+    let earlier: [TenantPolicy] = [base, rival].compactMap { $0 }
+    let present: UInt64 = earlier.map(\.serial).max() ?? 0
+    let asked: UInt64 = UInt64(try call.number("--after-serial", in: Self.adoptedSerials) ?? 0)
+    let changes: [String] = change.terms.difference(from: change.old, owner: root.tenant)
+    let proved: UInt64 = node.known.map(\.certificate.policySerial).max() ?? 0
+    if proved > present {
+      let loss: String =
+        "serial \(proved) of the policy is lost, with the revocations since serial \(present)"
+      guard change.isFromFile || asked >= proved else {
+        throw Fault(
+          .conflict,
+          "\(loss): run `posthouse policy push` where it was signed, "
+            + "or else here with --after-serial \(proved), or `policy apply` with all rules"
+        )
+      }
+      outcome.warnings.append("A certificate shows that \(loss).")
+    }
+    // Stored calls name the serial that has admitted them, so a new root continues the earlier root's serials.
+    let replaced: UInt64 = node.hasAnotherRoot ? node.replaced?.serial ?? 0 : 0
+    let serial: UInt64 = max(
+      min(replaced, UInt64(Self.adoptedSerials.upperBound)), present, proved, asked)
+    if let base, base.serial == serial, rival == nil, changes.isEmpty { return base }
+    guard base != nil || change.isFromFile || !changes.isEmpty else {
+      throw Fault(.notFound, "neither the node nor this machine has a policy of \(root.tenant)")
+    }
+    return try checked { () throws(CredentialError) in
+      try root.sign(
+        change.terms, serial: max(serial, copy.sentSerial) + 1,
+        at: earlier.map(\.signedUnix).reduce(change.now, max))
     }
   }
 

@@ -83,7 +83,9 @@ final class CredentialDesk {
     case AdminService.getPolicy.path: return [TrustStoredPolicy(policy: policy).encoded()]
     case AdminService.putPolicy.path:
       if let uploadFailure { throw Fault(uploadFailure) }
-      policy = try request(bytes, as: TrustPolicyUpload.self).policy
+      let offered = try request(bytes, as: TrustPolicyUpload.self)
+      guard accepts(offered) else { throw Fault(.conflict, "the node refuses the policy") }
+      policy = offered.policy
       return [TrustStoredPolicy(policy: policy, unconfirmed: unconfirmed).encoded()]
     case AdminService.explainCall.path: return [TrustExplanation(openTo: openTo).encoded()]
     case AdminService.listCertificates.path:
@@ -93,6 +95,13 @@ final class CredentialDesk {
       return [[]]
     default: return []
     }
+  }
+
+  private func accepts(_ upload: TrustPolicyUpload) -> Bool {
+    guard let old = try? TenantPolicy(decoding: policy),
+      let new = try? TenantPolicy(decoding: upload.policy), old != new
+    else { return true }
+    return old.rootFingerprint == new.rootFingerprint ? new.isNewer(than: old) : upload.replaceRoot
   }
 
   private func makeKey(_ asked: AdminCreateKeyRequest, _ binding: AdminKeyBinding?) -> [UInt8] {

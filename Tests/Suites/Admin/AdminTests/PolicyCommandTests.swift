@@ -90,7 +90,9 @@ struct PolicyCommandTests {
     let backup = desk.policy
     try policy("revoke globex/bob")
     desk.policy = backup
-    #expect(try policy("apply @file --yes").contains("had lost serial 2"))
+    try policy("apply @file --yes", .conflict)
+    try policy("push")
+    try policy("apply @file --yes")
     #expect(try stored.terms.revoked.count == 1)
     #expect(try desk.issue("create ada").certificate.policySerial == 2)
     desk.policy = backup
