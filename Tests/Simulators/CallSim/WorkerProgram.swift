@@ -88,6 +88,10 @@ package final class WorkerProgram: CustomStringConvertible, @unchecked Sendable 
   /// The address is 0 until the worker has attached.
   package var address: UInt64 { addressee?.address.number ?? 0 }
 
+  package func isAddressee(of call: SimCall) -> Bool {
+    addressee != nil && call.addressee === addressee
+  }
+
   /// Stops as on SIGTERM. A worker with sessions may retire for a moment first, as a bridge does.
   package func drain() {
     guard addressee?.hasSessions == true, !hasExited, mix.random.oneIn(2) else {

@@ -37,6 +37,14 @@ package final class QueueWorld {
     }
   }
 
+  /// A storm of one fault, which an ordinary storm meets in one seed of thousands.
+  package enum Focus: String, CaseIterable {
+    /// The first owner is cut off before it has a log, and callers return to it.
+    case emptyOwner = "empty-owner"
+    /// Workers are frozen for longer than their leases.
+    case thaws
+  }
+
   private typealias Caller = (program: CallerProgram, process: SimProcess, name: String)
 
   static let name = QueueName("acme/echo")!
@@ -69,6 +77,7 @@ package final class QueueWorld {
   /// The faults that production has once, so that they cannot use up the attempts of a harmless call.
   private var hasFrozen = false
   private var hasFlooded = false
+  private var focus: Focus?
   /// Nothing makes an owner that is cut off write to its log, so it notices last of all.
   private(set) var sparesFormerOwners = false
 
@@ -82,7 +91,9 @@ package final class QueueWorld {
   }
 
   /// `trace` gets a line for each event of a call.
-  package static func run(seed: UInt64, fault: QueueFault? = nil, trace: ((String) -> Void)? = nil)
+  package static func run(
+    seed: UInt64, fault: QueueFault? = nil, focus: Focus? = nil, trace: ((String) -> Void)? = nil
+  )
     -> Outcome
   {
     let mix = OptionMix(seed: seed)
@@ -103,7 +114,8 @@ package final class QueueWorld {
       outcome.add(world.ledger, failovers: world.failovers)
       outcome.violation = outcome.violation.map { "\(title): \($0)" }
     }
-    episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed) }
+    episode("storm", attempts: Release.ampleAttempts) { $0.runStorm(seed: seed, focus: focus) }
+    if focus != nil { return outcome }
     setup.sizes = fairSizes
     episode("production", attempts: 4) { $0.runProduction(workers: 1 + Int(seed % 3)) }
     if seed % 4 == 1 { episode("two owners", attempts: 4) { $0.runTwoOwners() } }
@@ -128,8 +140,10 @@ package final class QueueWorld {
     return outcome
   }
 
-  private func runStorm(seed: UInt64) {
+  private func runStorm(seed: UInt64, focus: Focus?) {
+    self.focus = focus
     failOver()
+    if focus == .emptyOwner { failOver() }
     sparesFormerOwners = seed % 4 == 1
     // Only a recent backup has the calls that are still open.
     if seed % 4 == 2 { stepsPerRestore = 200 }
@@ -213,11 +227,26 @@ package final class QueueWorld {
         ledger.excused.count("calls are open after 20 calm seconds: \(cause)")
         startWorker()
       }
+      if now.monotonic - calmSince > .seconds(60) { stopRefusingAddressees() }
       if callers.allSatisfy(\.program.isIdle) { return }
       if now.monotonic - calmSince > .minutes(3) {
         let open = callers.flatMap(\.program.openCalls)
-        violate("\(open) are open after three calm minutes")
+        let reason = open.first.map {
+          StateAudit.status(of: $0.id, in: owners.last!.engine, at: now)
+        }
+        violate("\(open) are open after three calm minutes: \(reason ?? "")")
       }
+    }
+  }
+
+  /// No other release can take a call that is addressed to a worker, so the rollout replaces that worker.
+  private func stopRefusingAddressees() {
+    let refused: [SimCall] = callers.flatMap(\.program.openCalls).filter(\.mayAwaitRelease)
+    for worker in workers
+    where worker.condition == .healthy && refused.contains(where: worker.program.isAddressee) {
+      ledger.excused.count(
+        "a call is open after 60 calm seconds: it has begun, and its addressee refuses it")
+      worker.become(.draining, at: now.monotonic)
     }
   }
 
@@ -341,7 +370,18 @@ package final class QueueWorld {
 
   // MARK: faults
 
+  private func disturb(with focus: Focus) {
+    switch focus {
+    case .emptyOwner: if random.oneIn(20) { random.pick(callers).process.breakLinks() }
+    case .thaws:
+      if random.oneIn(20), workers.count(where: { $0.condition == .frozen }) < 2 {
+        afflict(.frozen)
+      }
+    }
+  }
+
   private func disturb() {
+    if let focus { return disturb(with: focus) }
     if sparesFormerOwners, owners.count > 1 {
       let worker = random.pick(workers)
       if worker.program.runningCalls.isEmpty, random.oneIn(20) { worker.process.breakLinks() }

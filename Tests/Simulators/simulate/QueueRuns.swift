@@ -11,6 +11,7 @@ struct QueueRuns {
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 500
   private var plant: QueueFault?
+  private var focus: QueueWorld.Focus?
   private var traces = false
 
   init(_ world: String, _ words: ArraySlice<String>) {
@@ -27,6 +28,11 @@ struct QueueRuns {
         if plant == nil {
           Main.stop("plants: \(QueueFault.allCases.map(\.rawValue).joined(separator: ", "))")
         }
+      case "--focus" where world == "queue":
+        focus = QueueWorld.Focus(rawValue: value)
+        if focus == nil {
+          Main.stop("--focus: \(QueueWorld.Focus.allCases.map(\.rawValue).joined(separator: ", "))")
+        }
       default: Main.stop("usage: simulate \(world) [--seed N] [--seeds M] [--plant NAME] [--trace]")
       }
     }
@@ -40,7 +46,8 @@ struct QueueRuns {
     var options: Set<String> = []
     var marks: Set<PagingMark> = []
     var excuses = ExcuseCounts()
-    var violations = Violations([world], plant: plant?.rawValue)
+    var violations = Violations(
+      [world] + (focus.map { ["--focus", $0.rawValue] } ?? []), plant: plant?.rawValue)
     let trace: ((String) -> Void)? = traces ? { print($0) } : nil
     for n in seed..<seed + seeds {
       let outcome =
@@ -50,7 +57,7 @@ struct QueueRuns {
         case "questions": QuestionWorld.run(seed: n, fault: plant)
         case "chains": ChainWorld.run(seed: n, fault: plant, trace: trace)
         case "rights": RightsWorld.run(seed: n, fault: plant, trace: trace)
-        default: QueueWorld.run(seed: n, fault: plant, trace: trace)
+        default: QueueWorld.run(seed: n, fault: plant, focus: focus, trace: trace)
         }
       if let violation = outcome.violation { violations.report(violation, seed: n) }
       calls += outcome.calls
@@ -63,7 +70,7 @@ struct QueueRuns {
     }
     for line in excuses.lines { print(line) }
     // Seeds that begin elsewhere could miss a mark or an option by chance.
-    if plant == nil, seed == 1, let gap = checkCoverage(options, marks) {
+    if plant == nil, focus == nil, seed == 1, let gap = checkCoverage(options, marks) {
       Main.stop("\(world): \(gap)")
     }
     print(
