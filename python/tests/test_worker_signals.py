@@ -96,7 +96,8 @@ def test_sigterm_ends_a_worker_that_cannot_drain(terminate):
 
 
 def test_sigterm_drains_a_worker_that_is_pid_1(terminate):
-    launcher = ["unshare", "--pid", "--kill-child"]
+    # As in a container, /proc belongs to the namespace. libdispatch ends a process that does not find its threads there.
+    launcher = ["unshare", "--pid", "--mount-proc", "--kill-child"]
     if subprocess.run([*launcher, "true"]).returncode:
         pytest.skip("requires a PID namespace")
     status, job = terminate("init", launcher)
