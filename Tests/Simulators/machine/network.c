@@ -47,6 +47,8 @@ struct file {
   struct file *poller, *next_ready;
   uint64_t poll_data;
   bool is_ready;
+  /// The list of the listeners that an epoll set has reported in its last wait.
+  struct file *next_reported;
   /// A listener's address, or the one that a stream dials.
   char address[128];
   /// A stream's packets to read, or a listener's connections to accept.
@@ -131,6 +133,11 @@ int __wrap_sys_epoll_wait(int descriptor, struct epoll_event *events, int room, 
   struct file *poller = file_of(descriptor);
   // A turn takes time, so that events gather.
   machine_sleep(draw(20 * MICROSECONDS));
+  // Listeners are level-triggered, and a turn accepts only a part of a long backlog.
+  for (struct file *listener; (listener = poller->next_reported);) {
+    poller->next_reported = listener->next_reported;
+    if (listener->inbox.first) notify(listener);
+  }
   if (!poller->next_ready && milliseconds != 0)
     wait_for(poller, milliseconds < 0 ? NEVER : current_time() + milliseconds * MILLISECONDS);
   int count = 0;
@@ -138,6 +145,10 @@ int __wrap_sys_epoll_wait(int descriptor, struct epoll_event *events, int room, 
     poller->next_ready = one->next_ready;
     one->is_ready = false;
     if (one->poller && events_of(one)) events[count++] = (struct epoll_event){events_of(one), {.u64 = one->poll_data}};
+    if (one->kind == LISTENER) {
+      one->next_reported = poller->next_reported;
+      poller->next_reported = one;
+    }
   }
   return count;
 }
