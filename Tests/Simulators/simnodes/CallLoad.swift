@@ -60,11 +60,9 @@ final class CallLoad {
       world.rest(upTo: world.scenario == .regions ? 400 : 1_200)
     }
     // A rollout may have removed the only release that can take some call.
-    if ledger.releasesDisagree {
-      let agent = site.startAgent("worker", in: nil)
-      workers.append(WorkerProgram(ledger.finalRelease, in: agent, caller: callers[0], ledger))
-    }
-    if !poll(.seconds(150), { callers.allSatisfy(\.isIdle) }) {
+    if ledger.releasesDisagree { startFinalRelease() }
+    if !poll(.seconds(60), { callers.allSatisfy(\.isIdle) }) { rollOutForRefusedCalls() }
+    if !poll(.seconds(90), { callers.allSatisfy(\.isIdle) }) {
       world.fail("\(callers.flatMap(\.openCalls)) have no outcome")
     }
     check()
@@ -136,6 +134,21 @@ final class CallLoad {
     return WorkerProgram(
       ledger.releases[startedWorkers % 2], in: site.startAgent("worker", in: regions[index]),
       region: regions[index].map { "\($0)" } ?? "", caller: callers[index], ledger)
+  }
+
+  private func startFinalRelease() {
+    let agent = site.startAgent("worker", in: nil)
+    workers.append(WorkerProgram(ledger.finalRelease, in: agent, caller: callers[0], ledger))
+  }
+
+  /// A call that has begun waits for a release that accepts it. No other release can take an addressed call, so the rollout
+  /// replaces its worker.
+  private func rollOutForRefusedCalls() {
+    let refused = callers.flatMap(\.openCalls).filter(\.mayAwaitRelease)
+    let claim = "calls are open after 60 calm seconds: they have begun, and a release refuses them"
+    guard world.excuses(claim, if: !refused.isEmpty) else { return }
+    if !ledger.releasesDisagree { startFinalRelease() }
+    for worker in workers where refused.contains(where: worker.isAddressee) { worker.drain() }
   }
 
   /// Restarts the worker of one release, or completes the rollout of that release.

@@ -21,7 +21,8 @@ struct ClusterCheck {
   /// Asks `node`, or any node that is up. nil: it does not answer.
   func lines(at node: SimulatedNode? = nil) -> [CheckLine]? {
     if up.isEmpty { return nil }
-    let client = NodeClients(in: world).client(of: node ?? world.random.pick(up))
+    let asked = node ?? world.random.pick(up)
+    let client = NodeClients(in: world).client(of: asked)
     defer { client.close() }
     func ask<Response: ProtoMessage>(_ method: MethodDescriptor, _ request: some ProtoMessage)
       throws -> Response
@@ -38,6 +39,9 @@ struct ClusterCheck {
       health.ring = try ask(AdminService.getRing, AdminGetRingRequest(here: true))
     } catch { return nil }
     let lines = health.judge()
+    for line in lines where line.grade != .ok {
+      world.note("check", "at \(asked.name), \(line.check): \(line.text)")
+    }
     if lines.contains(where: { $0.check == "restore" }) { world.wasToldToRepeatRevocations = true }
     return lines
   }
