@@ -96,7 +96,7 @@ def test_sigterm_ends_a_worker_that_cannot_drain(terminate):
 
 
 def test_sigterm_drains_a_worker_that_is_pid_1(terminate):
-    # As in a container, /proc belongs to the namespace. libdispatch ends a process that does not find its threads there.
+    # As in a container, /proc belongs to the namespace: libdispatch ends a process whose threads are not there.
     launcher = ["unshare", "--pid", "--mount-proc", "--kill-child"]
     if subprocess.run([*launcher, "true"]).returncode:
         pytest.skip("requires a PID namespace")
