@@ -111,7 +111,8 @@ final class ScheduleAudit {
   private func isEligible(_ worker: SimWorker, for row: QueueCall) -> Bool {
     let release = worker.program.release
     let spent = row.attempts - (row.state == .leased ? 1 : 0)
-    if release.refuses(ledger.call(row.id)), mayBeRefused(row), hasSibling(worker) || row.hasBegun {
+    let hasBegun = row.hasBegun || row.statePieces > 0
+    if release.refuses(ledger.call(row.id)), mayBeRefused(row), hasSibling(worker) || hasBegun {
       return false
     }
     return release.config.admits(row.tenant) && spent < release.config.maxAttempts
