@@ -1,5 +1,6 @@
 import AdminMessages
 import Base
+import CallSim
 import ClusterMessages
 import Codec
 import Grpc
@@ -26,6 +27,8 @@ final class Episodes {
     static let ofOwners: [Kind] = [.kill, .stop, .pause, .isolate, .cutOut, .cutIn, .powerOff]
   }
   private static let failoverLimit = Interval.seconds(3)
+  /// After a possible loss, a tenant's next owner first asks all nodes for revocations, and waits 2 s for the failed one.
+  private static let reviewedFailoverLimit = Interval.seconds(5)
   private static let stallLimit = Interval.milliseconds(200)
   private unowned let world: World
   private let clients: NodeClients
@@ -197,8 +200,13 @@ final class Episodes {
   func expectAnswer(in channel: ChannelLedger, at entry: SimulatedNode, after fault: String) {
     let began = elapsed
     sleep(.milliseconds(20))
-    guard Publisher(channel, in: world).publishOnce(at: entry, within: Self.failoverLimit) else {
-      channel.fail("no answer within \(Self.failoverLimit) of \(fault)")
+    let limit = world.outcome.newBases > 0 ? Self.reviewedFailoverLimit : Self.failoverLimit
+    let due = elapsed + Self.failoverLimit
+    guard Publisher(channel, in: world).publishOnce(at: entry, within: limit) else {
+      channel.fail("no answer within \(limit) of \(fault)")
+    }
+    if elapsed > due, limit > Self.failoverLimit {
+      world.outcome.excuses.count("a failover takes over 3 s: the review of an earlier loss")
     }
     let wait = (elapsed - began).nanoseconds / 1_000_000
     world.outcome.longestWaitMilliseconds = max(world.outcome.longestWaitMilliseconds, wait)
