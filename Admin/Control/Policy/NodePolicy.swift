@@ -44,6 +44,6 @@ struct NodePolicy {
   /// The tenant goes by the root of its policy, or without a policy by the root that its agents use.
   var hasAnotherRoot: Bool { stored.isEmpty ? otherUse > ownUse : shown == nil }
 
-  /// The policy that a change replaces. Only the node vouches for that of another root.
+  /// The policy that a change replaces. A policy of another root cannot be verified with this root.
   var replaced: TenantPolicy? { shown ?? (try? TenantPolicy(decoding: stored)) }
 }

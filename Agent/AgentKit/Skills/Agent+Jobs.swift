@@ -7,7 +7,7 @@ public enum JobState: String, Sendable, CaseIterable {
 /// A job in a list.
 public struct Job: Sendable {
   public let handle: CallHandle
-  /// It has the question of a job that asks.
+  /// The job's status, which includes its open question.
   public let status: CallStatus
   /// When the relay stored the job, in milliseconds since 1970.
   public let createdUnixMilliseconds: Int64

@@ -7,9 +7,9 @@ import MLSCrypto
 /// The run that a lease belongs to, from which its children get their keys and their user.
 struct LeaseOrigin {
   let id: [UInt8]
-  /// Of the request; 0: the call has no idempotency key.
+  /// The request's digest; 0: the call has no idempotency key.
   let digest: UInt64
-  /// As in the lease; 0: the queue has no last turns.
+  /// The call's life, as the lease states it; 0: the queue has no last turns.
   let life: UInt64
   let isLastTurn: Bool
   let caller: Caller

@@ -114,7 +114,7 @@ extension QueueEngine {
     guard let later = table.calls[terms.id]?.row, later.life != call.row.life,
       later.digest == call.row.digest, later.state.isOpen || later.stage(at: 0) == .succeeded
     else { return .none }
-    // That call waits for this turn, and has saved nothing that the turn could undo.
+    // The reopened call waits for this turn, and has saved nothing that the turn could undo.
     if later.state == .waiting, !later.requiresLastTurn, later.lastTurnID == call.row.id {
       return .none
     }

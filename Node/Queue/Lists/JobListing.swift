@@ -4,8 +4,8 @@ import ChannelMessages
 
 /// Finds one page of a caller's jobs, the newest first, while calls go on moving between memory and pages.
 ///
-/// It looks at all calls in memory at its start, and at each call that returns to memory later. Then it reads the pages that may
-/// have a match, the newest first, until no further page can have a newer job than those that it has.
+/// The listing looks at all calls in memory at its start, and at each call that returns to memory later. Then it reads the
+/// pages that may have a match, the newest first, until no further page can have a newer job than those found.
 final class JobListing {
   /// A job's place in the order of all lists.
   private struct Position: Comparable {

@@ -714,8 +714,8 @@ public struct QueueLastTurn: ProtoMessage {
   }
 }
 
-/// `posthouse.v1.JobLabel`. What a list says about a job, inside its encryption. Only the job's
-/// caller has the key.
+/// `posthouse.v1.JobLabel`. The encrypted description of a job in a list. Only the job's caller has
+/// the key.
 public struct JobLabel: ProtoMessage {
   /// `key`, field 1.
   public var key: String = ""

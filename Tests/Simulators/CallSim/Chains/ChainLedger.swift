@@ -4,7 +4,7 @@ package import Seeded
 /// The truth about jobs that pass through a chain of skills: each handler reserves something and calls a child, and the last one
 /// asks for an approval and then pays.
 package final class ChainLedger {
-  /// What a user does with a job.
+  /// A user's plan for a job.
   enum Plan { case approve, stop, neglect }
 
   /// One request. Several may follow each other under one key.
