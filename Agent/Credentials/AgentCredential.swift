@@ -63,6 +63,7 @@ public struct AgentCredential: Sendable {
     for root in message.trusted { terms.trustedRoots[root.tenant] = root.fingerprint }
     terms.distrusted = message.distrusted
     terms.policySerial = certificate.policySerial
+    terms.holder = certificate.claims.holder
     for (skill, generation) in zip(terms.skills, certificate.claims.skillGenerations)
     where generation != certificate.generation {
       terms.skillGenerations[skill] = generation

@@ -31,6 +31,8 @@ public struct CredentialTerms: Sendable, Equatable {
   public var distrusted: [String] = []
   /// The serial of the tenant's policy. Agents that see the certificate accept no older policy.
   public var policySerial: UInt64 = 0
+  /// Tells apart the agents that have had this name, who so share no secret of an agent; 0: the first.
+  public var holder: UInt64 = 0
 
   public init(agent: String, skills: [String] = []) {
     self.agent = agent

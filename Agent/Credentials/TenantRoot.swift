@@ -43,8 +43,10 @@ public struct TenantRoot: Sendable {
   /// The public value by which other tenants trust this one.
   public var fingerprint: String { Fingerprint.of(signer.publicKey) }
 
-  /// Makes a credential. Its secrets depend only on the root, the names and the generations, so issuing the terms of an existing
-  /// credential renews it. Its private key is always new: otherwise a thief could use the renewed certificate, which is public.
+  /// Makes a credential. Its secrets depend only on the root, the names, the holder and the generations, so issuing the terms of
+  /// an existing credential renews it.
+  ///
+  /// Its private key is always new: otherwise a thief could use the renewed certificate, which is public.
   public func issue(_ terms: CredentialTerms, at unixSeconds: Int64) throws(CredentialError)
     -> AgentCredential
   {
@@ -64,6 +66,7 @@ public struct TenantRoot: Sendable {
       key: Ed25519Key(seed: Secret(keySeed))?.publicKey ?? [], skills: terms.skills,
       generation: terms.generations.upperBound, issuedUnix: unixSeconds,
       expiresUnix: unixSeconds + terms.lifeSeconds, policySerial: terms.policySerial)
+    claims.holder = terms.holder
     if let old, claims.generation <= old.generation { claims.firstIssuedUnix = old.firstIssuedUnix }
     if !terms.skillGenerations.isEmpty {
       claims.skillGenerations = terms.skills.map { terms.skillGenerations[$0] ?? claims.generation }
@@ -99,8 +102,15 @@ public struct TenantRoot: Sendable {
   public func sign(_ terms: PolicyTerms, serial: UInt64, at unixSeconds: Int64)
     throws(CredentialError) -> TenantPolicy
   {
+    try sign(terms, serial: serial, after: [], at: unixSeconds)
+  }
+
+  package func sign(
+    _ terms: PolicyTerms, serial: UInt64, after ancestors: [PolicyName], at unixSeconds: Int64
+  ) throws(CredentialError) -> TenantPolicy {
     try TenantPolicy.sign(
-      terms, of: tenant, serial: serial, at: unixSeconds, salt: Random.bytes(16), by: signer)
+      terms, of: tenant, serial: serial, after: ancestors, at: unixSeconds, salt: Random.bytes(16),
+      by: signer)
   }
 
   private func skillTree(of generation: UInt32) -> [UInt8] {
@@ -108,7 +118,8 @@ public struct TenantRoot: Sendable {
   }
 
   private func secrets(of certificate: AgentCertificate, generation: UInt32) -> EncodedGeneration {
-    let agents = hmacSHA256(key: seed, Array("posthouse agents \(generation)".utf8))
+    let holder: String = certificate.claims.holder == 0 ? "" : " \(certificate.claims.holder)"
+    let agents = hmacSHA256(key: seed, Array("posthouse agents \(generation)\(holder)".utf8))
     let skills = skillTree(of: generation)
     return EncodedGeneration(
       number: generation, agentSecret: certificate.agent.node(below: agents),

@@ -8,7 +8,7 @@ public enum CheckName: String, CaseIterable, Sendable {
   case setAside = "set-aside"
   case regions, reports, links, clocks, relays, federation, imports
   case peerPolicies = "peer policies"
-  case backlog, failing, channels, catalogue, rotation
+  case backlog, failing, channels, catalogue, rotation, fork
   case deadLetters = "dead-letters"
   case tenants, limits, retention, erasure, issuers, credentials, policies, bans
 
@@ -25,7 +25,7 @@ public enum CheckName: String, CaseIterable, Sendable {
     case .federation, .imports, .peerPolicies: "peers/peers"
     case .backlog, .failing, .deadLetters, .catalogue, .rotation: "queues/queues"
     case .channels: "traffic/channels"
-    case .tenants, .limits, .shares, .retention, .erasure, .issuers, .credentials, .bans:
+    case .tenants, .limits, .shares, .retention, .erasure, .issuers, .credentials, .bans, .fork:
       "traffic/tenants"
     default: "cluster/nodes"
     }

@@ -19,6 +19,10 @@ public enum CredentialLimits {
   public static let lifeSeconds: Int64 = 3_653 * 86_400
   /// Bytes of a signed policy, which each of the tenant's agents gets. That is enough for about 20,000 rules.
   public static let policyBytes: Int = 512 << 10
+  /// The ancestors that a policy names. One with a lower serial counts as an ancestor too.
+  package static let policyAncestors: Int = 64
+  /// The rivals of one policy. They count for its bytes.
+  package static let policyRivals: Int = 8
   /// Roots of one partner.
   public static let partnerRoots: Int = 8
   /// The rate of one caller, in calls a second.

@@ -12,6 +12,13 @@ extension PolicyTerms {
       try require(agent.tenant != AgentPattern.anyTenant, "a revocation must name one tenant")
       revoked.append(Revocation(agent: agent, issuedBeforeUnix: time == 0 ? nil : time))
     }
+    for entry in head.revokedCredentials {
+      let agent = try AgentPattern(entry.agent, owner: head.tenant)
+      try require(
+        (2..<1 << 33).contains(entry.issuedBeforeUnix) && agent.tenant == head.tenant,
+        "a single credential is revoked by its own tenant, and with the time of its issue")
+      revoked.append(Revocation(agent: agent, issuedAtUnix: entry.issuedBeforeUnix - 1))
+    }
     for entry in head.generations {
       try require(
         entry.active >= 1 && (entry.next == 0 || entry.next > entry.active)
@@ -58,7 +65,9 @@ extension PolicyTerms {
     for entry in revoked {
       let message = EncodedRevocation(
         agent: entry.agent.description, issuedBeforeUnix: entry.issuedBeforeUnix ?? 0)
-      if entry.agent.tenant == owner {
+      if entry.isSingle {
+        head.revokedCredentials.append(message)
+      } else if entry.agent.tenant == owner {
         head.revoked.append(message)
       } else {
         rules.revoked.append(message)

@@ -5,7 +5,9 @@ extension PolicyTerms {
   package func lines(owner: String) -> [String] {
     var lines: [String] = requiresCertificates ? ["require certificates"] : []
     for entry in revoked {
-      let time: String = entry.issuedBeforeUnix.map { " issued before " + timeText($0) } ?? ""
+      let time: String =
+        entry.issuedAtUnix.map { " issued at " + timeText($0) }
+        ?? entry.issuedBeforeUnix.map { " issued before " + timeText($0) } ?? ""
       lines.append("revoke \(entry.agent.text(owner: owner).debugDescription)\(time)")
     }
     for (tenant, roots) in partners.sorted(by: { $0.key < $1.key }) {

@@ -6,13 +6,34 @@ public struct PolicyTerms: Sendable, Equatable {
     public var agent: AgentPattern
     /// nil: all credentials are revoked, also future ones.
     public var issuedBeforeUnix: Int64?
+    /// Only the credential from the last second before that time is revoked, with its renewals.
+    public internal(set) var isSingle: Bool = false
 
     public init(agent: AgentPattern, issuedBeforeUnix: Int64?) {
       self.agent = agent
       self.issuedBeforeUnix = issuedBeforeUnix
     }
 
-    public func covers(issuedUnix: Int64) -> Bool { issuedUnix < issuedBeforeUnix ?? .max }
+    /// Revokes one credential of the tenant's own.
+    public init(agent: AgentPattern, issuedAtUnix: Int64) {
+      self.init(agent: agent, issuedBeforeUnix: issuedAtUnix + 1)
+      isSingle = true
+    }
+
+    public func covers(issuedUnix: Int64) -> Bool {
+      let end: Int64 = issuedBeforeUnix ?? .max
+      return isSingle ? issuedUnix == end - 1 : issuedUnix < end
+    }
+
+    /// A policy has one entry for each subject.
+    package struct Subject: Hashable {
+      let agent: AgentPattern
+      let issuedAtUnix: Int64?
+    }
+
+    package var subject: Subject { Subject(agent: agent, issuedAtUnix: issuedAtUnix) }
+    /// The first issue of the one credential; nil: the entry is not a single one.
+    public var issuedAtUnix: Int64? { isSingle ? issuedBeforeUnix.map { $0 - 1 } : nil }
   }
 
   public struct Caller: Sendable, Equatable {

@@ -56,6 +56,11 @@ public struct RightsTable: Sendable, Equatable {
     return policies[party.tenant]?.terms.requiresCertificates == true ? .noCertificate : nil
   }
 
+  /// Whether a tenant of this cluster has revoked an agent, which may be its guest.
+  package func isRevoked(_ party: Party, by host: String) -> Bool {
+    policies[host]?.revocation(of: party) != nil
+  }
+
   /// Decides whether the agent may call a skill of this cluster.
   public func decide(
     _ party: Party, calling queue: QueueName, _ grants: Grants, _ occasion: Occasion

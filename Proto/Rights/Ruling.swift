@@ -11,6 +11,8 @@ public enum Ruling: Sendable, Equatable {
   case expired(atUnix: Int64)
   /// `by`: the tenant whose policy has the entry.
   case revoked(by: String, PolicyTerms.Revocation)
+  /// The skill's tenant has revoked a worker that has saved a state of the call.
+  case revokedAuthor
   case banned(Ban)
   case noCertificate
   /// `by`: the tenant whose policy expects another root.
@@ -32,7 +34,7 @@ public enum Ruling: Sendable, Equatable {
   /// Whether somebody has taken the right away, so that the agent's stored calls are cancelled. After other refusals they wait.
   public var cancelsStoredCalls: Bool {
     switch self {
-    case .revoked, .notListed: true
+    case .revoked, .revokedAuthor, .notListed: true
     case .banned(let ban): ban.cause != .suspended
     default: false
     }
@@ -51,6 +53,7 @@ public enum Ruling: Sendable, Equatable {
     case .expired(let time):
       return ReleasedTexts.certificateExpired + "\(party.text) expired at \(timeText(time))"
     case .revoked(let tenant, _): return "the policy of \(tenant) revokes \(party.text)"
+    case .revokedAuthor: return "a worker that is now revoked has saved the call's state"
     case .banned(let ban) where ban.cause == .unexported:
       return "the export of \(skill) to \(party.tenant) was withdrawn"
     case .banned(let ban):

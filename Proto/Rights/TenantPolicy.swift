@@ -8,6 +8,9 @@ import Digest
 /// `rootFingerprint` with a root that it trusts for `tenant`.
 ///
 /// Other tenants get only the policy's head, which has the tenant's own revoked agents and the generations of its skills.
+///
+/// After a restore, a root may sign a change to an outdated policy. Whoever then meets both branches keeps the older one as a
+/// *rival* of the newer one, until the root signs a policy that descends from both (`joined(with:)`).
 public final class TenantPolicy: Sendable, Equatable {
   public let tenant: String
   public let rootFingerprint: String
@@ -15,23 +18,34 @@ public final class TenantPolicy: Sendable, Equatable {
   public let signedUnix: Int64
   /// False: this is only the head, so `terms` lacks partners, callers and other tenants' revoked agents.
   public let isComplete: Bool
+  /// With the revocations and the generations of `rivals`.
   public let terms: PolicyTerms
+  /// The highest serial first; empty: this is a head, or its signer has not stated them, as version 0.4.0 does not.
+  package let ancestors: [PolicyName]
+  /// The newest first. None has rivals of its own.
+  package let rivals: [TenantPolicy]
+  /// nil: there are no rivals, so this is the policy as its root has signed it.
+  let withoutRivals: TenantPolicy?
   public let encoded: [UInt8]
   /// The form for other tenants and clusters.
   public let encodedHead: [UInt8]
   private let index: Index
 
   private struct Index: Sendable {
-    var revoked: AgentTable<PolicyTerms.Revocation> = AgentTable()
+    var revoked: AgentTable<[PolicyTerms.Revocation]> = AgentTable()
     var callers: PatternTable<AgentTable<PolicyTerms.Caller>> = PatternTable()
     var generations: PatternTable<UInt32> = PatternTable()
     var skills: PatternTable<NamePattern> = PatternTable()
     var peers: Set<String> = []
 
     init(_ terms: PolicyTerms) throws(CredentialError) {
+      var subjects: Set<PolicyTerms.Revocation.Subject> = []
+      var byAgent: [AgentPattern: [PolicyTerms.Revocation]] = [:]
       for entry in terms.revoked {
-        try require(revoked.insert(entry, for: entry.agent), "\(entry.agent) is revoked twice")
+        try require(subjects.insert(entry.subject).inserted, "\(entry.agent) is revoked twice")
+        byAgent[entry.agent, default: []].append(entry)
       }
+      for (agent, entries) in byAgent { _ = revoked.insert(entries, for: agent) }
       for (skill, list) in terms.callers {
         var table = AgentTable<PolicyTerms.Caller>()
         for rule in list {
@@ -46,13 +60,26 @@ public final class TenantPolicy: Sendable, Equatable {
     }
   }
 
-  public init(decoding bytes: [UInt8]) throws(CredentialError) {
+  /// Ignores what comes as a rival but is none, because no signature covers that list.
+  public convenience init(decoding bytes: [UInt8]) throws(CredentialError) {
+    let signed: EncodedPolicy = try Self.message(bytes)
+    var rivals: [TenantPolicy] = []
+    for rival in signed.rivals.prefix(CredentialLimits.policyRivals) {
+      if let policy = try? TenantPolicy(Self.message(rival)) { rivals.append(policy) }
+    }
+    self.init(try TenantPolicy(signed), meeting: rivals)
+  }
+
+  private static func message(_ bytes: [UInt8]) throws(CredentialError) -> EncodedPolicy {
     try require(
       bytes.count <= CredentialLimits.policyBytes,
       "a signed policy has at most \(CredentialLimits.policyBytes >> 10) KiB: use patterns such as job-*"
     )
-    guard let signed = try? EncodedPolicy(decoding: bytes),
-      let head = try? EncodedPolicyHead(decoding: signed.head),
+    return (try? EncodedPolicy(decoding: bytes)) ?? EncodedPolicy()
+  }
+
+  private init(_ signed: EncodedPolicy) throws(CredentialError) {
+    guard let head = try? EncodedPolicyHead(decoding: signed.head),
       Ed25519.verify(signature: signed.signature, of: Self.content(signed.head), key: head.rootKey),
       signed.rules.isEmpty || sha256(signed.rules) == head.rulesDigest,
       let rules = try? EncodedPolicyRules(decoding: signed.rules)
@@ -68,19 +95,55 @@ public final class TenantPolicy: Sendable, Equatable {
     serial = head.serial
     signedUnix = head.signedUnix
     isComplete = !signed.rules.isEmpty
+    ancestors = rules.ancestors.map { PolicyName(serial: $0.serial, digest: $0.digest) }
+    rivals = []
+    withoutRivals = nil
     // The outer message is not signed, so its sender could have padded it.
     encoded =
       EncodedPolicy(head: signed.head, signature: signed.signature, rules: signed.rules).encoded()
     encodedHead = EncodedPolicy(head: signed.head, signature: signed.signature).encoded()
   }
 
+  /// Takes those of `others` as rivals that `base` does not continue. None of them has rivals yet.
+  init(_ base: TenantPolicy, meeting others: [TenantPolicy]) {
+    var terms: PolicyTerms = base.terms
+    var rivals: [TenantPolicy] = []
+    var encoded: [UInt8] = base.encoded
+    for other in others.sorted(by: { $0.isNewer(than: $1) })
+    where rivals.count < CredentialLimits.policyRivals && base.isRivalled(by: other)
+      && rivals.allSatisfy({ $0.isRivalled(by: other) })
+    {
+      let field: [UInt8] = EncodedPolicy(rivals: [other.encoded]).encoded()
+      if encoded.count + field.count > CredentialLimits.policyBytes { continue }
+      terms.unite(with: other.terms)
+      rivals.append(other)
+      encoded += field
+    }
+    guard let index = rivals.isEmpty ? base.index : try? Index(terms) else {
+      invariantFailure("the union of valid policies has an entry twice")
+    }
+    self.index = index
+    self.terms = terms
+    self.rivals = rivals
+    self.encoded = encoded
+    withoutRivals = rivals.isEmpty ? nil : base
+    tenant = base.tenant
+    rootFingerprint = base.rootFingerprint
+    serial = base.serial
+    signedUnix = base.signedUnix
+    isComplete = base.isComplete
+    ancestors = base.ancestors
+    encodedHead = base.encodedHead
+  }
+
   /// `salt`: 16 random bytes.
   package static func sign(
-    _ terms: PolicyTerms, of tenant: String, serial: UInt64, at unixSeconds: Int64, salt: [UInt8],
-    by root: Ed25519Key
+    _ terms: PolicyTerms, of tenant: String, serial: UInt64, after ancestors: [PolicyName] = [],
+    at unixSeconds: Int64, salt: [UInt8], by root: Ed25519Key
   ) throws(CredentialError) -> TenantPolicy {
     var (head, rules) = terms.messages(owner: tenant)
     rules.salt = salt
+    rules.ancestors = ancestors.map { EncodedPolicyName(serial: $0.serial, digest: $0.digest) }
     let encodedRules: [UInt8] = rules.encoded()
     head.rootKey = root.publicKey
     head.serial = serial
@@ -109,7 +172,15 @@ public final class TenantPolicy: Sendable, Equatable {
 
   /// Returns the entry that revokes an agent. The party's tenant is named as in the policy's own cluster.
   public func revocation(of party: Party) -> PolicyTerms.Revocation? {
-    index.revoked.matches(party).first { $0.covers(issuedUnix: party.issuedUnix) }
+    let covering: [PolicyTerms.Revocation] = index.revoked.matches(party).joined().filter {
+      $0.covers(issuedUnix: party.issuedUnix)
+    }
+    return covering.first { !$0.isSingle } ?? covering.first
+  }
+
+  /// Whether an entry revokes a single credential that can use this name, and so perhaps not the earlier ones.
+  package func revokesSingleCredential(ofAgent name: String) -> Bool {
+    index.revoked.matches(Party(tenant: tenant, name: name)).joined().contains { $0.isSingle }
   }
 
   /// The same for one of the tenant's own agents.

@@ -47,6 +47,7 @@ struct CredentialWriter {
       let policy: TenantPolicy? = shown.flatMap(copy.verified) ?? own
       try requireNoRevocation(
         in: policy, of: old, by: draft, keepsKey: terms.apiKey == old?.terms.apiKey)
+      try regardHolders(of: draft, in: &terms, isFirst: old == nil, under: policy, at: nil)
       let credential = try issue(terms, after: old, under: policy)
       try store(credential, in: output)
       report(credential, in: output, old: old, key: nil)
@@ -74,6 +75,7 @@ struct CredentialWriter {
     try allowServing(&rights, draft.certificate, insteadOf: old?.certificate)
     let policy: TenantPolicy? = try policy(at: keys)
     try requireNoRevocation(in: policy, of: old, by: draft, keepsKey: false)
+    try regardHolders(of: draft, in: &terms, isFirst: old == nil, under: policy, at: keys)
     let key = try keys.create(rights)
     terms.apiKey = key.text
     do throws(Fault) {
@@ -91,6 +93,26 @@ struct CredentialWriter {
       let outcome = (try? keys.revoke(key.id)) == nil ? "could not be revoked" : "was revoked again"
       throw Fault(error.code, "\(error); its API key \(key.id) \(outcome)")
     }
+  }
+
+  /// Gives a first credential the secrets of its name's holder, and any new one a second of its own.
+  private func regardHolders(
+    of draft: AgentCredential, in terms: inout CredentialTerms, isFirst: Bool,
+    under policy: TenantPolicy?, at node: (any PolicyService)?
+  ) throws(Fault) {
+    var seen: [TrustSeenCertificate]?
+    do throws(Fault) { seen = try node?.certificates().certificates } catch {
+      guard error.code == .unimplemented || error.code == .forbidden else { throw error }
+    }
+    let holders = NameHolders(
+      of: draft.certificate.agent, under: policy, root: root.fingerprint, seen: seen)
+    if holders.hasCredential(issuedAt: unixNow()) { awaitNextSecond() }
+    guard isFirst else { return }
+    holders.assign(to: &terms, setsGeneration: !call.parsed.has("--generation"))
+    guard holders.isGuess else { return }
+    call.renderer.note(
+      "Warning: The credential shares its secret with a revoked one until you run `posthouse credential rotate` on it."
+    )
   }
 
   /// Tells the node what a new key may serve. A node that cannot store the list still makes credentials that work.

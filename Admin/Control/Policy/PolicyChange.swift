@@ -61,7 +61,9 @@ struct PolicyChange {
 
   /// Adds the revocations and the generations of other terms, and removes none.
   mutating func unite(with other: PolicyTerms) {
-    for (skill, entry) in other.generations { raise(skill, active: entry.active, next: entry.next) }
+    for (skill, entry) in other.generations {
+      terms.raise(skill, active: entry.active, next: entry.next)
+    }
     add(other.revoked)
   }
 
@@ -88,20 +90,28 @@ struct PolicyChange {
     add([entry])
   }
 
-  private mutating func add(_ entries: [PolicyTerms.Revocation]) {
-    let places = [AgentPattern: Int](uniqueKeysWithValues: zip(terms.revoked.map(\.agent), 0...))
+  /// Revokes one credential with its renewals. Others of its name go on.
+  mutating func revoke(alone certificate: AgentCertificate) throws(Fault) {
+    let agent: AgentPattern = try checked { () throws(CredentialError) in
+      try AgentPattern("\(owner)/\(certificate.agent)", owner: owner)
+    }
+    add(
+      [PolicyTerms.Revocation(agent: agent, issuedAtUnix: certificate.firstIssuedUnix)],
+      beside: [KnownCertificate(certificate: certificate)])
+    notes.append(
+      "The other credentials of \(certificate.agent) share its secret until you replace them with `posthouse credential rotate`."
+    )
+  }
+
+  /// `unlisted`: certificates that the node may not know.
+  private mutating func add(
+    _ entries: [PolicyTerms.Revocation], beside unlisted: [KnownCertificate] = []
+  ) {
+    let before: PolicyTerms = terms
+    terms.add(entries)
     var exposed: Set<NamePattern> = []
-    for entry in entries {
-      let earlier: PolicyTerms.Revocation? = places[entry.agent].map { terms.revoked[$0] }
-      if let earlier, earlier.issuedBeforeUnix ?? .max >= entry.issuedBeforeUnix ?? .max {
-        continue
-      }
-      if let place = places[entry.agent] {
-        terms.revoked[place] = entry
-      } else {
-        terms.revoked.append(entry)
-      }
-      for one in known where one.isHit(by: entry) && earlier.map(one.isHit) != true {
+    for (entry, earlier) in terms.revocations(beyond: before) {
+      for one in known + unlisted where one.isHit(by: entry) && earlier.map(one.isHit) != true {
         exposed.formUnion(one.certificate.skills)
       }
     }
@@ -191,7 +201,7 @@ struct PolicyChange {
     let ruled: [UInt32] = terms.generations.filter { $0.key.overlaps(skill) }.map {
       $0.value.next ?? $0.value.active
     }
-    raise(skill, active: 1, next: max(least, ((held + ruled).max() ?? 1) + 1))
+    terms.raise(skill, active: 1, next: max(least, ((held + ruled).max() ?? 1) + 1))
     notes.append(
       "To replace the secret of \(skill), renew its workers' credentials, and then run: "
         + "posthouse policy activate \(Shown.shellWord(skill.description))")
@@ -203,22 +213,21 @@ struct PolicyChange {
         .notFound, "no rotation of \(skill) is under way: `posthouse policy rotate` begins one")
     }
     guard let next = entry.next else { return }
-    raise(skill, active: next, next: nil)
+    terms.raise(skill, active: next, next: nil)
     notes.append(
       "When the stored calls of \(skill) have finished, renew its workers' credentials with --drop-earlier."
     )
   }
-
-  private mutating func raise(_ skill: NamePattern, active: UInt32, next: UInt32?) {
-    var entry: PolicyTerms.Generation = terms.generations[skill] ?? PolicyTerms.Generation()
-    entry.active = max(entry.active, active)
-    let highest: UInt32 = max(entry.next ?? 1, next ?? 1)
-    entry.next = highest > entry.active ? highest : nil
-    terms.generations[skill] = entry
-  }
 }
 
 extension PolicyTerms {
+  /// The entries that `old` lacks, or has with an earlier time.
+  func revocations(beyond old: PolicyTerms) -> [(entry: Revocation, earlier: Revocation?)] {
+    let before = [Revocation.Subject: Revocation](
+      uniqueKeysWithValues: old.revoked.map { ($0.subject, $0) })
+    return revoked.map { ($0, before[$0.subject]) }.filter { $0.entry != $0.earlier }
+  }
+
   func listedCallers(of skill: NamePattern) -> [Caller]? {
     callers[skill]
       ?? callers.filter { $0.key.covers(skill) }.max { $0.key.rank < $1.key.rank }?.value

@@ -19,7 +19,9 @@ enum PolicyApply: Command {
       throw Fault(.usage, "\(path) is a root or a credential, not a policy")
     }
     let file = try PolicyFile(saved, name: path, owner: editor.root.tenant, at: unixNow())
-    try editor.run(asks: true) { change throws(Fault) in try change.replace(with: file.terms) }
+    try editor.run(asks: true, follows: file.follows) { change throws(Fault) in
+      try change.replace(with: file.terms)
+    }
   }
 }
 

@@ -35,10 +35,9 @@ struct PolicyCopy {
     if let own, let path, own.isMissing(beside: shown) {
       let changes: [String] = own.terms.difference(
         from: shown?.terms ?? PolicyTerms(), owner: root.tenant)
-      let listed: String = changes.prefix(10).joined(separator: "; ")
       throw Fault(
         .conflict,
-        "the node lacks serial \(own.serial) of the policy, which this machine has (\(changes.count) changes: \(listed)). "
+        "the node lacks serial \(own.serial) of the policy, which this machine has (\(Shown.changes(changes))). "
           + "If the node was restored, run `posthouse policy push`. If that policy is from a rehearsal, or from an earlier "
           + "tenant of this name, delete \(Shown.shellWord(path))")
     }
@@ -47,7 +46,7 @@ struct PolicyCopy {
 
   /// Stores a policy that a node has, unless the copy is newer.
   func keep(_ policy: TenantPolicy) throws(Fault) {
-    guard try read().map(policy.isNewer) ?? true else { return }
+    if let own = try read(), own == policy || own.isNewer(than: policy) { return }
     write(StandardBase64.encode(policy.encoded), suffix: "")
   }
 
@@ -84,5 +83,20 @@ struct PolicyCopy {
         "\(path) is not a policy of this root: restore that file, or delete it to rely on the node")
     }
     return policy
+  }
+}
+
+extension Shown {
+  /// The lines of a difference, for an error.
+  static func changes(_ lines: [String]) -> String {
+    "\(lines.count) changes: \(lines.prefix(10).joined(separator: "; "))"
+  }
+}
+
+extension TenantPolicy {
+  /// Whether a node with the policy `shown` lacks this one, or one of its rivals.
+  func isMissing(beside shown: TenantPolicy?) -> Bool {
+    guard let shown else { return true }
+    return !branches.allSatisfy { own in shown.branches.contains { $0.continues(own) } }
   }
 }

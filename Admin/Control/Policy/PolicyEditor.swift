@@ -37,12 +37,22 @@ struct PolicyEditor {
     copy = PolicyCopy(of: root, call)
   }
 
-  /// `asks`: the user confirms the difference.
-  func run(asks: Bool = false, _ edit: (inout PolicyChange) throws(Fault) -> Void) throws(Fault) {
+  /// `asks`: the user confirms the difference. `follows`: the policy for which the change was written; nil: any.
+  func run(
+    asks: Bool = false, follows: PolicyName? = nil,
+    _ edit: (inout PolicyChange) throws(Fault) -> Void
+  ) throws(Fault) {
     try withPolicy { own, node throws(Fault) in
       try copy.require(own, at: node.shown)
+      guard node.shown?.rivals.isEmpty ?? true else {
+        throw Fault(
+          .conflict,
+          "the policy of \(root.tenant) has two histories, as after a restore: `posthouse policy push` shows and unites them"
+        )
+      }
       var change: PolicyChange = begin(from: node.shown, at: node)
       try edit(&change)
+      if let follows { try require(follows, of: change, at: node) }
       if !call.parsed.has("--force") {
         try PolicyReview(change: change).requireDistributedGenerations()
       }
@@ -50,32 +60,47 @@ struct PolicyEditor {
     }
   }
 
-  /// Gives the node this machine's copy. The result has the revocations of both.
+  /// Throws `conflict` if a file would change another policy than the one that it names.
+  private func require(_ follows: PolicyName, of change: PolicyChange, at node: NodePolicy)
+    throws(Fault)
+  {
+    guard let present = node.replaced, present.name != follows else { return }
+    let asked: UInt64 = try askedSerial()
+    if present.serial < follows.serial, follows.serial <= asked { return }
+    let changes: [String] = change.terms.difference(from: present.terms, owner: root.tenant)
+    if changes.isEmpty { return }
+    throw Fault(
+      .conflict,
+      "the file follows serial \(follows.serial), but the policy has changed since, and has serial \(present.serial). "
+        + "The file would make \(Shown.changes(changes)). If you mean that, write: follows = \"\(present.name)\""
+    )
+  }
+
+  private func askedSerial() throws(Fault) -> UInt64 {
+    UInt64(try call.number("--after-serial", in: Self.adoptedSerials) ?? 0)
+  }
+
+  /// Gives the node this machine's copy, and ends any fork. The result has the revocations of all branches.
   func push() throws(Fault) {
     try withPolicy { own, node throws(Fault) in
-      guard let own, let shown = node.shown, own.isMissing(beside: shown) else {
-        let newest: TenantPolicy? = node.shown ?? own
-        let question: String? =
-          node.hasAnotherRoot
-          ? "The copy replaces all rules and revocations of the other root" : nil
-        return try publish(begin(from: newest, at: node), of: newest, at: node, question: question)
+      let lost: TenantPolicy? = own?.isMissing(beside: node.shown) == true ? own : nil
+      let isAhead: Bool = node.shown.map { lost?.continues($0) == true } ?? true
+      let base: TenantPolicy? = isAhead ? lost : node.shown
+      let both: [TenantPolicy] = [node.shown, lost].compactMap { $0 }
+      var change: PolicyChange = begin(from: base, at: node)
+      for policy in both { change.unite(with: policy.terms) }
+      if isAhead, let lost { change.noteRevocations(beyond: lost.terms, of: "This machine's copy") }
+      let forks: [TenantPolicy] = both.flatMap(\.branches).filter { base?.continues($0) == false }
+      let dropped: Set<String> = Set(
+        forks.flatMap { $0.terms.rules.difference(from: change.terms.rules, owner: root.tenant) })
+      for line in dropped.sorted() { call.renderer.note("Only in the other history: \(line)") }
+      var question: String? =
+        node.hasAnotherRoot ? "The copy replaces all rules and revocations of the other root" : nil
+      if !dropped.isEmpty {
+        question =
+          "The policy has two histories. The revocations of both apply, and you have to repeat the other one's changes"
       }
-      if shown.mayPrecede(own) {
-        var change: PolicyChange = begin(from: own, at: node)
-        change.unite(with: shown.terms)
-        change.noteRevocations(beyond: own.terms, of: "This machine's copy")
-        return try publish(change, of: own, at: node)
-      }
-      var change: PolicyChange = begin(from: shown, at: node)
-      change.unite(with: own.terms)
-      let dropped: [String] = own.terms.rules.difference(
-        from: shown.terms.rules, owner: root.tenant)
-      for line in dropped { call.renderer.note("Only in this machine's copy: \(line)") }
-      let question: String =
-        "The node's policy has been changed without this machine's copy. The revocations of both apply, "
-        + "and you have to repeat the copy's other changes"
-      try publish(
-        change, of: shown, outranking: own, at: node, question: dropped.isEmpty ? nil : question)
+      try publish(change, of: base, uniting: forks, at: node, question: question)
     }
   }
 
@@ -119,9 +144,9 @@ struct PolicyEditor {
       of: base?.terms ?? PolicyTerms(), owner: root.tenant, known: node.known, at: unixNow())
   }
 
-  /// Shows what the change does to the node's policy, and uploads it. `rival`: a policy that has gone another way than `base`.
+  /// Shows what the change does to the node's policy, and uploads it. `forks`: policies that have gone another way than `base`.
   private func publish(
-    _ change: PolicyChange, of base: TenantPolicy?, outranking rival: TenantPolicy? = nil,
+    _ change: PolicyChange, of base: TenantPolicy?, uniting forks: [TenantPolicy] = [],
     at node: NodePolicy, question: String? = nil
   ) throws(Fault) {
     let review = PolicyReview(change: change)
@@ -138,7 +163,7 @@ struct PolicyEditor {
         "The relay will refuse these agents' credentials, which are of another root: "
           + "\(Shown.list(Array(node.strangers.sorted().prefix(20)))).")
     }
-    let policy: TenantPolicy = try sign(change, of: base, outranking: rival, at: node, &outcome)
+    let policy: TenantPolicy = try sign(change, of: base, uniting: forks, at: node, &outcome)
     outcome.serial = policy.serial
     outcome.showDifference(call.renderer)
     if call.parsed.has("--dry-run") { return outcome.show(nil, call.renderer) }
@@ -155,16 +180,19 @@ struct PolicyEditor {
     outcome.warnings += review.survivingKeys(beside: answer.revokedKeys)
     outcome.show(answer, call.renderer)
     for note in change.notes { call.renderer.note(note) }
+    if change.isFromFile, policy != base {
+      call.renderer.note("For its next change, the file can state: follows = \"\(policy.name)\"")
+    }
   }
 
   /// Returns `base` itself if nothing has changed.
   private func sign(
-    _ change: PolicyChange, of base: TenantPolicy?, outranking rival: TenantPolicy?,
+    _ change: PolicyChange, of base: TenantPolicy?, uniting forks: [TenantPolicy],
     at node: NodePolicy, _ outcome: inout PolicyOutcome
   ) throws(Fault) -> TenantPolicy {
-    let earlier: [TenantPolicy] = [base, rival].compactMap { $0 }
+    let earlier: [TenantPolicy] = [base].compactMap { $0 } + forks
     let present: UInt64 = earlier.map(\.serial).max() ?? 0
-    let asked: UInt64 = UInt64(try call.number("--after-serial", in: Self.adoptedSerials) ?? 0)
+    let asked: UInt64 = try askedSerial()
     let changes: [String] = change.terms.difference(from: change.old, owner: root.tenant)
     let proved: UInt64 = node.known.map(\.certificate.policySerial).max() ?? 0
     if proved > present {
@@ -183,13 +211,14 @@ struct PolicyEditor {
     let replaced: UInt64 = node.hasAnotherRoot ? node.replaced?.serial ?? 0 : 0
     let serial: UInt64 = max(
       min(replaced, UInt64(Self.adoptedSerials.upperBound)), present, proved, asked)
-    if let base, base.serial == serial, rival == nil, changes.isEmpty { return base }
+    if let base, base.serial == serial, forks.isEmpty, changes.isEmpty { return base }
     guard base != nil || change.isFromFile || !changes.isEmpty else {
       throw Fault(.notFound, "neither the node nor this machine has a policy of \(root.tenant)")
     }
     return try checked { () throws(CredentialError) in
       try root.sign(
         change.terms, serial: max(serial, copy.sentSerial) + 1,
+        after: TenantPolicy.ancestors(after: earlier),
         at: earlier.map(\.signedUnix).reduce(change.now, max))
     }
   }

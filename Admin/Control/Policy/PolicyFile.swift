@@ -5,6 +5,8 @@ internal import Settings
 /// Reads a policy from TOML. Each error names the line of the mistake.
 struct PolicyFile {
   private(set) var terms: PolicyTerms = PolicyTerms()
+  /// The policy that the file changes; nil: it does not say.
+  private(set) var follows: PolicyName?
   private let name: String
   private let owner: String
   private let now: Int64
@@ -16,21 +18,22 @@ struct PolicyFile {
     let document: TomlNode
     do { document = try TomlNode(saved, name: name) } catch { throw Fault(.usage, error.detail) }
     // A failed redirection leaves an empty file, which would open every skill.
-    guard !document.members.isEmpty else {
+    guard document.members.contains(where: { $0.key != "follows" }) else {
       throw mistake(
         document, "the file has no rule: to remove all rules, write only tenant = \"\(owner)\"")
     }
     let top = try fields(
-      of: document, ["tenant", "require_certificates", "revoked", "partners", "skills"])
+      of: document, ["tenant", "follows", "require_certificates", "revoked", "partners", "skills"])
     if let node = top["tenant"], try text(node) != owner {
       throw mistake(node, "the root belongs to the tenant \(owner)")
     }
+    follows = try top["follows"].map(policyName)
     if let node = top["require_certificates"] {
       guard case .boolean(let flag) = node.value else { throw mistake(node, "write true or false") }
       terms.requiresCertificates = flag
     }
     for node in try members(of: top["partners"], .table) { try readPartner(node) }
-    var revoked: Set<AgentPattern> = []
+    var revoked: Set<PolicyTerms.Revocation.Subject> = []
     for node in try members(of: top["revoked"], .array) { try readRevocation(node, &revoked) }
     for node in try members(of: top["skills"], .table) { try readSkill(node) }
   }
@@ -49,10 +52,12 @@ struct PolicyFile {
     terms.partners[node.key] = roots
   }
 
-  private mutating func readRevocation(_ node: TomlNode, _ seen: inout Set<AgentPattern>)
-    throws(Fault)
-  {
-    let (agent, time) = try rule(node, subject: "agent", option: "issued_before", &seen)
+  private mutating func readRevocation(
+    _ node: TomlNode, _ seen: inout Set<PolicyTerms.Revocation.Subject>
+  ) throws(Fault) {
+    let isSingle: Bool = node.members.contains { $0.key == "issued_at" }
+    let (agent, time) = try rule(
+      node, subject: "agent", option: isSingle ? "issued_at" : "issued_before")
     guard agent.tenant != AgentPattern.anyTenant else {
       throw mistake(node, "a revocation must name one tenant")
     }
@@ -65,6 +70,13 @@ struct PolicyFile {
         throw mistake(time, "the time is in the future: omit it to revoke future credentials too")
       }
       entry.issuedBeforeUnix = seconds
+      if isSingle { entry = PolicyTerms.Revocation(agent: agent, issuedAtUnix: seconds) }
+    }
+    guard !isSingle || agent.tenant == owner else {
+      throw mistake(node, "only your own credentials can be revoked alone")
+    }
+    guard seen.insert(entry.subject).inserted else {
+      throw mistake(node, "the list has \(agent) twice")
     }
     terms.revoked.append(entry)
   }
@@ -81,7 +93,8 @@ struct PolicyFile {
       var seen: Set<AgentPattern> = []
       var callers: [PolicyTerms.Caller] = []
       for item in try members(of: list, .array) {
-        let (who, limit) = try rule(item, subject: "who", option: "rate", &seen)
+        let (who, limit) = try rule(item, subject: "who", option: "rate")
+        guard seen.insert(who).inserted else { throw mistake(item, "the list has \(who) twice") }
         callers.append(PolicyTerms.Caller(who: who, rate: try limit.map(rate)))
       }
       terms.callers[skill] = callers
@@ -96,22 +109,27 @@ struct PolicyFile {
   }
 
   /// Reads an agent's name alone, or a table with the name and one option.
-  private func rule(
-    _ node: TomlNode, subject: String, option: String, _ seen: inout Set<AgentPattern>
-  )
-    throws(Fault) -> (AgentPattern, TomlNode?)
-  {
+  private func rule(_ node: TomlNode, subject: String, option: String) throws(Fault) -> (
+    AgentPattern, TomlNode?
+  ) {
     let given = node.value == .table ? try fields(of: node, [subject, option]) : [subject: node]
     guard let named = given[subject] else { throw mistake(node, "the entry has no `\(subject)`") }
     let written: String = try text(named)
     let agent: AgentPattern = try check(named) { () throws(CredentialError) in
       try AgentPattern(typed: written, owner: owner, terms)
     }
-    guard seen.insert(agent).inserted else { throw mistake(named, "the list has \(agent) twice") }
     return (agent, given[option])
   }
 
   // MARK: values
+
+  private func policyName(_ node: TomlNode) throws(Fault) -> PolicyName {
+    let parts: [Substring] = try text(node).split(separator: "-")
+    guard parts.count == 2, let serial = UInt64(parts[0]), parts[1].count == 16,
+      let digest = UInt64(parts[1], radix: 16)
+    else { throw mistake(node, "copy the value from the output of `posthouse policy show`") }
+    return PolicyName(serial: serial, digest: digest)
+  }
 
   private func rate(_ node: TomlNode) throws(Fault) -> Double {
     let rate: Double =

@@ -10,9 +10,7 @@ struct PolicyReview {
 
   /// The revocations that the change adds or extends.
   private var addedRevocations: [PolicyTerms.Revocation] {
-    let before = [AgentPattern: PolicyTerms.Revocation](
-      uniqueKeysWithValues: change.old.revoked.map { ($0.agent, $0) })
-    return terms.revoked.filter { before[$0.agent] != $0 }
+    terms.revocations(beyond: change.old).map(\.entry)
   }
 
   /// Throws `conflict` if a skill would move to a generation that one of its workers lacks, which would stop that worker.
@@ -83,6 +81,11 @@ struct PolicyReview {
     for entry in addedRevocations.prefix(100) {
       let hit = Set<NamePattern>(
         change.known.filter { $0.isHit(by: entry) }.map(\.certificate.agent))
+      if entry.isSingle, Set(change.known.filter { $0.isHit(by: entry) }.map(\.keyID)).count > 1 {
+        lines.append(
+          "Several credentials of \(entry.agent.name) were issued in that second, and all of them are revoked."
+        )
+      }
       for wider in hit.filter({ !entry.agent.name.covers($0) }).map(\.description).sorted() {
         lines.append(
           "The credential for \(wider) can go on under another name than \(entry.agent.name): revoke \(wider) too."

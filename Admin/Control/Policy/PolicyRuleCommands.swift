@@ -1,4 +1,5 @@
 internal import Base
+internal import Credentials
 internal import Loop
 internal import Rights
 internal import Settings
@@ -8,20 +9,48 @@ internal import Settings
 enum PolicyRevoke: Command {
   static let form = CommandForm(
     "policy revoke", "Revoke an agent. Its streams close, and its stored jobs are cancelled.",
-    arguments: [CommandArgument("AGENT")], options: PolicyEditor.options,
+    arguments: [CommandArgument("AGENT", required: false)],
+    options: PolicyEditor.options + [
+      CommandOption(
+        "--credential", value: "FILE", "In place of AGENT: only this credential, or fingerprint.")
+    ],
     examples: [
       "posthouse policy revoke ada --root acme.root",
       "posthouse policy revoke 'globex@b.example/*' --root acme.root",
     ])
 
   static func run(_ call: Call) throws(Fault) {
-    try PolicyEditor(call).run { change throws(Fault) in
-      change.revoke(try change.agent(call.word(0)))
+    let leaked: String? = call.parsed.value("--credential")
+    guard call.parsed.arguments.isEmpty == (leaked != nil) else {
+      throw Fault(.usage, "name either an AGENT or a --credential")
+    }
+    let editor = try PolicyEditor(call)
+    let fingerprint: String? = leaked.flatMap(Fingerprint.parse)
+    var given: AgentCertificate?
+    if let leaked, fingerprint == nil {
+      given = try SecretInput.credential(leaked).certificate
+      guard given?.rootFingerprint == editor.root.fingerprint else {
+        throw Fault(.conflict, "\(leaked) was signed by another root")
+      }
+    }
+    try editor.run { change throws(Fault) in
+      if leaked == nil { return change.revoke(try change.agent(call.word(0))) }
+      let known = change.known.map(\.certificate).first { $0.fingerprint == fingerprint }
+      guard let certificate = given ?? known else {
+        throw Fault(
+          .notFound,
+          "the relay knows no credential with that fingerprint: see `posthouse credential ls`")
+      }
+      try change.revoke(alone: certificate)
     }
     // The revocation covers the present second, and must not cover a key or a credential that the next command makes.
-    let second: Int64 = unixNow()
-    while unixNow() == second { _ = Handoff<Bool>().take(timeout: .milliseconds(20)) }
+    awaitNextSecond()
   }
+}
+
+func awaitNextSecond() {
+  let second: Int64 = unixNow()
+  while unixNow() == second { _ = Handoff<Bool>().take(timeout: .milliseconds(20)) }
 }
 
 enum PolicyUnrevoke: Command {

@@ -22,10 +22,14 @@ struct PolicyView {
       "# Serial \(policy.serial), signed at \(timeText(policy.signedUnix)) by the root \(policy.rootFingerprint).",
       "tenant = \(quoted(policy.tenant))",
     ]
+    // The output for a policy of version 0.4.0 stays one that 0.4.0 reads.
+    if !policy.ancestors.isEmpty { lines.append("follows = \"\(policy.name)\"") }
     if terms.requiresCertificates { lines.append("require_certificates = true") }
     if !terms.revoked.isEmpty {
       let entries: [String] = terms.revoked.map { entry in
-        let time: String = entry.issuedBeforeUnix.map { ", issued_before = \(timeText($0))" } ?? ""
+        let time: String =
+          entry.issuedAtUnix.map { ", issued_at = \(timeText($0))" }
+          ?? entry.issuedBeforeUnix.map { ", issued_before = \(timeText($0))" } ?? ""
         return "  {agent = \(quoted(text(entry.agent)))\(time)},"
       }
       lines += ["revoked = ["] + entries + ["]"]
@@ -51,10 +55,11 @@ struct PolicyView {
 
   var json: JsonValue {
     let revoked: [JsonValue] = terms.revoked.map { entry in
-      .object([
-        ("agent", .string(text(entry.agent))),
-        ("issued_before", entry.issuedBeforeUnix.map { .string(timeText($0)) } ?? .null),
-      ])
+      .object(
+        [
+          ("agent", .string(text(entry.agent))),
+          ("issued_before", entry.issuedBeforeUnix.map { .string(timeText($0)) } ?? .null),
+        ] + (entry.issuedAtUnix.map { [("issued_at", .string(timeText($0)))] } ?? []))
     }
     return .object([
       ("tenant", .string(policy.tenant)), ("serial", .unsigned(policy.serial)),

@@ -84,7 +84,7 @@ final class KnownPolicies: Sendable {
     }
   }
 
-  /// Returns whether the policy has become that of a trusted root. A full disk does not delay a revocation.
+  /// Returns whether the policy of a trusted root has changed. A full disk does not delay a revocation.
   func add(_ policy: TenantPolicy) -> Bool {
     let signer = Signer(of: policy)
     var failure: AgentError?
@@ -93,13 +93,12 @@ final class KnownPolicies: Sendable {
         Self.setAside(policy, in: &state)
         return false
       }
-      if let held = entry.policy, !policy.isNewer(than: held) {
-        guard policy.isComplete, !held.isComplete, !held.isNewer(than: policy) else { return false }
-      }
-      state.trusted[signer]?.policy = policy
+      let next: TenantPolicy = entry.policy?.joined(with: policy) ?? policy
+      if next == entry.policy { return false }
+      state.trusted[signer]?.policy = next
       // The write is inside the lock, so that an older policy cannot overwrite a newer one.
       do throws(AgentError) {
-        try store.set(signer.row, secret: Secret(policy.encoded))
+        try store.set(signer.row, secret: Secret(next.encoded))
       } catch {
         failure = error
       }

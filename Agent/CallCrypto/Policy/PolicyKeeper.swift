@@ -110,7 +110,7 @@ package final class PolicyKeeper: @unchecked Sendable {
     guard isTenantName(name) else { return }
     switch take(encoded, of: MemberName.qualified(name, at: peer)) {
     case (.incomplete, let shown)?: noteRelaySerial(shown)
-    case (.outdated, _)? where peer == nil: noteRelaySerial(0)
+    case (.outdated, _)? where peer == nil, (.forked, _)?: noteRelaySerial(0)
     default: noteRelaySerial(serial)
     }
   }
@@ -119,7 +119,7 @@ package final class PolicyKeeper: @unchecked Sendable {
     do throws(CredentialError) {
       let policy = try TenantPolicy(decoding: encoded)
       let receipt: TrustedRoots.PolicyReceipt = roots.receive(policy, of: name)
-      if receipt == .accepted { noteChange(of: policy.tenant) }
+      if receipt == .accepted || receipt == .forked { noteChange(of: policy.tenant) }
       if receipt == .foreign {
         warnOnce(
           "a policy of \(name) is ignored: its root \(policy.rootFingerprint) is not trusted")
@@ -236,8 +236,9 @@ package final class PolicyKeeper: @unchecked Sendable {
       if held > 0 { offerPolicy(inPlaceOf: "no policy") }
     case .success(let encoded):
       switch take(encoded, of: tenant) {
-      case (.outdated, let stored)? where held == serial:
-        offerPolicy(inPlaceOf: "an older policy, with the serial \(stored),")
+      case (.outdated, let stored)? where held == serial, (.forked, let stored)?:
+        let kind: String = stored < serial ? "an older" : "a forked"
+        offerPolicy(inPlaceOf: "\(kind) policy, with the serial \(stored),")
       case (.incomplete, _)?: warnOnce("a policy of \(tenant) is ignored: it lacks its rules")
       default: break
       }

@@ -8,8 +8,10 @@ extension TrustedRoots {
     case accepted
     /// The agent has this policy already, or has no use for it.
     case ignored
-    /// The agent's own tenant has a newer policy than the one shown.
+    /// The agent's own tenant has a newer policy than the one shown, or a rival of it.
     case outdated
+    /// The policy is accepted, but lacks something of the agent's earlier one, which has become its rival.
+    case forked
     /// The policy is a newer one of the agent's own tenant, but lacks its rules.
     case incomplete
     /// The agent trusts another root for the policy's tenant.
@@ -52,13 +54,15 @@ extension TrustedRoots {
 
   private func receiveOwn(_ policy: TenantPolicy) -> PolicyReceipt {
     let held: TenantPolicy? = ownPolicy
-    if let held, !policy.isNewer(than: held) {
-      return held.isNewer(than: policy) ? .outdated : .ignored
+    let next: TenantPolicy = held?.joined(with: policy) ?? policy
+    if next == held {
+      let isSame: Bool = policy.encoded == (policy.isComplete ? next.encoded : next.encodedHead)
+      return isSame ? .ignored : .outdated
     }
-    guard policy.isComplete else { return .incomplete }
+    guard next.isComplete else { return .incomplete }
     let before: [String: [String]] = held?.terms.partners ?? [:]
     // The marks come first, so that no crash leaves a removed partner to trust on first use.
-    for (tenant, roots) in before where policy.terms.partners[tenant] == nil {
+    for (tenant, roots) in before where next.terms.partners[tenant] == nil {
       do throws(AgentError) {
         try markAsFormerPartner(tenant, root: roots.first)
       } catch {
@@ -66,11 +70,11 @@ extension TrustedRoots {
       }
     }
     guard policies.add(policy) else { return .ignored }
-    for tenant in Set(before.keys).union(policy.terms.partners.keys).sorted()
-    where before[tenant] != policy.terms.partners[tenant] {
+    for tenant in Set(before.keys).union(next.terms.partners.keys).sorted()
+    where before[tenant] != next.terms.partners[tenant] {
       warnOfGivenRoot(of: tenant, wasPartner: true)
     }
-    return .accepted
+    return next == policy ? .accepted : .forked
   }
 
   /// Warns if the policy and the agent's configuration disagree about a tenant's root.

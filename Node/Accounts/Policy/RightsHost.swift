@@ -188,7 +188,7 @@ package final class RightsHost: @unchecked Sendable {
     }
     if !missing.isEmpty { publish(missing) }
     report(outlived: outlived.min())
-    reportRotations()
+    reportUnfinished()
   }
 
   private func restore(_ org: String) {
@@ -213,11 +213,26 @@ package final class RightsHost: @unchecked Sendable {
       cure: "posthouse tenant delete \(org), and create the tenant again")
   }
 
-  /// Each tenant's owner reports its rotations, so that `check` names them once.
-  func reportRotations() {
+  /// Each tenant's owner reports its policy's forks and rotations, so that `check` names them once.
+  func reportUnfinished() {
+    let own: [String: TenantPolicy] = board.table.policies.filter {
+      isOrgName($0.key) && tokenHost.knows(TenantID(org: $0.key))
+    }
+    report(forked: own.filter { !$0.value.rivals.isEmpty }.keys.min())
+    reportRotations(in: own)
+  }
+
+  private func report(forked org: String?) {
+    guard let org else { return node.problems.end("fork") }
+    node.problems.say(
+      "fork", isWarning: true,
+      "the policy of \(org) has two histories: this cluster applies the revocations of both, but the callers of only one",
+      cure: "posthouse policy push --root \(org).root")
+  }
+
+  private func reportRotations(in policies: [String: TenantPolicy]) {
     var skills: [String] = []
-    for (org, policy) in board.table.policies
-    where isOrgName(org) && tokenHost.knows(TenantID(org: org)) {
+    for (org, policy) in policies {
       skills += policy.terms.generations.filter { $0.value.next != nil }.map { "\(org)/\($0.key)" }
     }
     guard let first = skills.min() else { return node.problems.end("rotation") }

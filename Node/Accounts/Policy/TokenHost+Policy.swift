@@ -22,7 +22,7 @@ extension TokenHost {
       guard case .success(.trust(.policy(var stored))) = result,
         case .tenant(let tenant) = request.subject, let entry = rights.board.entry(of: tenant)
       else { return reply(result) }
-      rights.reportRotations()
+      rights.reportUnfinished()
       rights.publish([entry]) { unconfirmed in
         stored.unconfirmed = unconfirmed
         reply(.success(.trust(.policy(stored))))

@@ -19,7 +19,7 @@ public enum RightsLimits {
   public static let pageDigests: Int = 8_192
 }
 
-/// A node's replica of all policies and bans: a map of last-writer-wins registers. docs/internals/policies.md explains it.
+/// A node's replica of all policies and bans: a map of registers that `RightsEntry.joined` merges. docs/internals/policies.md explains it.
 public struct RightsBoard: Sendable {
   private struct Item: Sendable {
     let entry: RightsEntry
@@ -69,9 +69,10 @@ public struct RightsBoard: Sendable {
 
   /// Returns whether the board has changed. An expired entry still removes an older one.
   @discardableResult
-  public mutating func merge(_ entry: RightsEntry, at wall: Instant) -> Bool {
-    let old: RightsEntry? = self[entry.key]
-    guard old.map(entry.supersedes) ?? true else { return false }
+  public mutating func merge(_ given: RightsEntry, at wall: Instant) -> Bool {
+    let old: RightsEntry? = self[given.key]
+    let entry: RightsEntry = old.map(given.joined) ?? given
+    if entry == old { return false }
     remove(entry.key)
     if entry.hasExpired(at: wall) { return old != nil }
     sequence += 1

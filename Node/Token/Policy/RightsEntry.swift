@@ -59,8 +59,22 @@ public struct RightsEntry: Sendable, Equatable {
   public var policy: TenantPolicy? { if case .policy(let value) = content { value } else { nil } }
   public var ban: Ban? { if case .ban(let value) = content { value } else { nil } }
 
-  /// Orders the entries of one key. The order is total, so nodes agree however the entries reach them.
-  public func supersedes(_ other: RightsEntry) -> Bool {
+  /// Merges two entries of one key, so that nodes agree however the entries reach them. The later one wins, unless both are
+  /// policies of one tenant and root.
+  public func joined(with other: RightsEntry) -> RightsEntry {
+    var next: RightsEntry = isLater(than: other) ? self : other
+    if key.ownTenant != nil, version.era == other.version.era, let policy, let rival = other.policy,
+      policy.rootFingerprint == rival.rootFingerprint
+    {
+      next.content = .policy(policy.joined(with: rival))
+    }
+    return next
+  }
+
+  /// Whether this entry would change the other one.
+  public func supersedes(_ other: RightsEntry) -> Bool { joined(with: other) != other }
+
+  private func isLater(than other: RightsEntry) -> Bool {
     if version != other.version { return version > other.version }
     if self == other { return false }
     if (content == .removed) != (other.content == .removed) { return content == .removed }

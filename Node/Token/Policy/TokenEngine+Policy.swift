@@ -27,12 +27,13 @@ public enum PolicyRepair: Sendable, Equatable {
 }
 
 extension TokenEngine {
-  /// Returns the newer one of the account's policy and the board's.
+  /// Returns the account's policy, joined with the board's.
   func policy(of account: Account) -> PolicyRecord? {
-    guard let known = rightsBoard.entry(of: account.record.id),
-      known.version.era == account.record.created.nanoseconds,
-      account.policy.map({ known.supersedes($0.entry(of: account.record)) }) ?? true
+    guard let shared = rightsBoard.entry(of: account.record.id),
+      shared.version.era == account.record.created.nanoseconds
     else { return account.policy }
+    let known: RightsEntry =
+      account.policy?.entry(of: account.record).joined(with: shared) ?? shared
     if let policy = known.policy {
       return PolicyRecord(policy: policy, registered: Instant(nanoseconds: known.version.stamp))
     }
@@ -91,7 +92,9 @@ extension TokenEngine {
         .conflict, "tenant \(org) is from before its deletion: delete and create it again")
     }
     let stored: PolicyRecord? = policy(of: account)
-    if let stored, stored.policy.encoded == upload.policy {
+    if let stored,
+      [stored.policy.encoded, stored.policy.branches[0].encoded].contains(upload.policy)
+    {
       return store(stored, in: account, by: .restorer, at: now)
     }
     let offered: TenantPolicy = try upload.decodedPolicy()
@@ -101,12 +104,18 @@ extension TokenEngine {
     let stamp: Int64 = rightsBoard.nextVersion(of: .policy(org), at: now.wall).stamp
     var record = PolicyRecord(policy: offered, registered: Instant(nanoseconds: stamp))
     if let stored, stored.policy.rootFingerprint == offered.rootFingerprint {
-      guard offered.isNewer(than: stored.policy) else {
+      record = PolicyRecord(
+        policy: stored.policy.joined(with: offered), registered: stored.registered)
+      guard record != stored else {
         throw Fault(
           .conflict,
           "policy \(offered.serial) is not newer than the stored policy \(stored.policy.serial)")
       }
-      record.registered = stored.registered
+      guard !offered.ancestors.isEmpty || record.policy.hasNewerParts(of: stored.policy) else {
+        throw Fault(
+          .conflict,
+          "the policy of \(org) has revocations that this command would drop: upgrade `posthouse`")
+      }
     } else {
       try caller.requireRootRegistrar()
       if let stored {
@@ -155,6 +164,21 @@ extension TokenEngine {
     }
   }
 
+  /// Returns the name under which the policy revokes a key's holder. A single credential takes only its own key along.
+  private func revokedHolder(of key: KeyRecord, in account: Account, by policy: TenantPolicy)
+    -> String?
+  {
+    let certified: [Party] =
+      key.isOfCredential ? account.certificates[key.id, default: []].map(\.party) : []
+    let leaked: Party? = certified.first {
+      $0.root == policy.rootFingerprint && policy.revocation(of: $0)?.isSingle == true
+    }
+    return leaked?.name
+      ?? names(of: key, in: account, root: policy.rootFingerprint).first {
+        policy.revocation(ofAgent: $0, issuedUnix: key.created.unixSeconds)?.isSingle == false
+      }
+  }
+
   /// Writes the policy and the revocation of its revoked agents' keys together.
   private func store(
     _ record: PolicyRecord, in account: Account, by caller: Caller, noting notes: [AuditValue] = [],
@@ -179,10 +203,7 @@ extension TokenEngine {
       caller.audit("policy.apply", tenant.org, values + notes),
     ]
     for key in account.keys.values.oldestFirst(where: { $0.isApiKey && $0.isActive(now.wall) }) {
-      let agent: String? = names(of: key, in: account, root: policy.rootFingerprint).first {
-        policy.revocation(ofAgent: $0, issuedUnix: key.created.unixSeconds) != nil
-      }
-      guard let agent else { continue }
+      guard let agent = revokedHolder(of: key, in: account, by: policy) else { continue }
       let id: String = RecordAddress(tenant: tenant.id, record: key.id).description
       let invites: [RecordID] = account.invites(madeBy: key.id)
       change.revoke(key, of: tenant.id, at: now)
@@ -197,6 +218,17 @@ extension TokenEngine {
     }
     change.reply = .trust(.policy(answer))
     return .change(change)
+  }
+}
+
+extension TenantPolicy {
+  /// Whether this policy has those parts of an earlier one that version 0.4.0 does not know, and so leaves out when it signs.
+  fileprivate func hasNewerParts(of old: TenantPolicy) -> Bool {
+    let subjects = Set<PolicyTerms.Revocation.Subject>(terms.revoked.map(\.subject))
+    return old.rivals.allSatisfy { lost in
+      branches.contains { $0.name == lost.name || $0.ancestors.contains(lost.name) }
+    }
+      && old.terms.revoked.allSatisfy { !$0.isSingle || subjects.contains($0.subject) }
   }
 }
 

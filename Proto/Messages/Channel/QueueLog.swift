@@ -1098,6 +1098,14 @@ public struct QueueCall: ProtoMessage {
       yield &_storage.turn
     }
   }
+  /// `authors`, field 97. Of the call's states so far.
+  @inlinable public var authors: [QueueAuthor] {
+    get { _storage.authors }
+    _modify {
+      _unshare()
+      yield &_storage.authors
+    }
+  }
 
   public init() { self.init(id: []) }
   public init(
@@ -1175,7 +1183,8 @@ public struct QueueCall: ProtoMessage {
     requiresLastTurn: Bool = false,
     lastTurn: UInt64 = 0,
     awaitsLastTurn: Bool = false,
-    turn: [UInt8] = []
+    turn: [UInt8] = [],
+    authors: [QueueAuthor] = []
   ) {
     _storage = Storage(
       id: id,
@@ -1252,7 +1261,8 @@ public struct QueueCall: ProtoMessage {
       requiresLastTurn: requiresLastTurn,
       lastTurn: lastTurn,
       awaitsLastTurn: awaitsLastTurn,
-      turn: turn
+      turn: turn,
+      authors: authors
     )
   }
 
@@ -1344,6 +1354,7 @@ public struct QueueCall: ProtoMessage {
     @usableFromInline var lastTurn: UInt64
     @usableFromInline var awaitsLastTurn: Bool
     @usableFromInline var turn: [UInt8]
+    @usableFromInline var authors: [QueueAuthor]
 
     @inline(__always) init(
       id: [UInt8],
@@ -1420,7 +1431,8 @@ public struct QueueCall: ProtoMessage {
       requiresLastTurn: Bool,
       lastTurn: UInt64,
       awaitsLastTurn: Bool,
-      turn: [UInt8]
+      turn: [UInt8],
+      authors: [QueueAuthor]
     ) {
       self.id = id
       self.state = state
@@ -1497,6 +1509,7 @@ public struct QueueCall: ProtoMessage {
       self.lastTurn = lastTurn
       self.awaitsLastTurn = awaitsLastTurn
       self.turn = turn
+      self.authors = authors
     }
 
     @inline(never) func copy() -> Storage {
@@ -1575,7 +1588,8 @@ public struct QueueCall: ProtoMessage {
         requiresLastTurn: requiresLastTurn,
         lastTurn: lastTurn,
         awaitsLastTurn: awaitsLastTurn,
-        turn: turn
+        turn: turn,
+        authors: authors
       )
     }
 
@@ -1655,6 +1669,7 @@ public struct QueueCall: ProtoMessage {
       if a.lastTurn != b.lastTurn { return false }
       if a.awaitsLastTurn != b.awaitsLastTurn { return false }
       if a.turn != b.turn { return false }
+      if a.authors != b.authors { return false }
       return true
     }
 
@@ -1739,6 +1754,10 @@ public struct QueueCall: ProtoMessage {
         case 753: lastTurn = try r.fixed64()
         case 768: awaitsLastTurn = try r.bool()
         case 762: turn = try r.bytes()
+        case 778:
+          var value = QueueAuthor()
+          try r.merge(into: &value)
+          authors.append(value)
         default: try r.skip(_tag)
         }
       }
@@ -1821,6 +1840,7 @@ public struct QueueCall: ProtoMessage {
       if lastTurn != 0 { n &+= 2 &+ WireSize.fixed64(lastTurn) }
       if awaitsLastTurn { n &+= 2 &+ WireSize.bool(awaitsLastTurn) }
       if !turn.isEmpty { n &+= 2 &+ WireSize.bytes(turn) }
+      for value in authors { n &+= 2 &+ WireSize.message(value) }
       return n
     }
 
@@ -2125,6 +2145,10 @@ public struct QueueCall: ProtoMessage {
         w.tag(762)
         w.bytes(turn)
       }
+      for value in authors {
+        w.tag(778)
+        w.message(value)
+      }
     }
   }
 }
@@ -2160,6 +2184,53 @@ public struct QueueCallState: ProtoEnum {
     case 6: "STATE_DEAD"
     case 7: "STATE_ROUTE"
     default: nil
+    }
+  }
+}
+
+/// `posthouse.queue.v1.Author`. A worker that has saved a state, as policies judge it.
+public struct QueueAuthor: ProtoMessage {
+  /// `name`, field 1.
+  public var name: String = ""
+  /// `issued_unix`, field 2.
+  public var issuedUnix: Int64 = 0
+
+  public static var fullName: String { "posthouse.queue.v1.Author" }
+
+  public init() {}
+  public init(
+    name: String = "",
+    issuedUnix: Int64 = 0
+  ) {
+    self.name = name
+    self.issuedUnix = issuedUnix
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: name = try r.string()
+      case 16: issuedUnix = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !name.isEmpty { n &+= 1 &+ WireSize.string(name) }
+    if issuedUnix != 0 { n &+= 1 &+ WireSize.int64(issuedUnix) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !name.isEmpty {
+      w.tag(10)
+      w.string(name)
+    }
+    if issuedUnix != 0 {
+      w.tag(16)
+      w.int64(issuedUnix)
     }
   }
 }

@@ -76,6 +76,9 @@ public struct EncodedClaims: ProtoMessage {
   public var highestGeneration: UInt32 = 0
   /// `first_issued_unix`, field 12. Of the credential that this one renews; 0: `issued_unix`.
   public var firstIssuedUnix: Int64 = 0
+  /// `holder`, field 13. Tells the holders of one name apart, who so have different secrets; 0: the
+  /// first.
+  public var holder: UInt64 = 0
 
   public static var fullName: String { "posthouse.credential.v1.Claims" }
 
@@ -92,7 +95,8 @@ public struct EncodedClaims: ProtoMessage {
     policySerial: UInt64 = 0,
     skillGenerations: [UInt32] = [],
     highestGeneration: UInt32 = 0,
-    firstIssuedUnix: Int64 = 0
+    firstIssuedUnix: Int64 = 0,
+    holder: UInt64 = 0
   ) {
     self.rootKey = rootKey
     self.tenant = tenant
@@ -106,6 +110,7 @@ public struct EncodedClaims: ProtoMessage {
     self.skillGenerations = skillGenerations
     self.highestGeneration = highestGeneration
     self.firstIssuedUnix = firstIssuedUnix
+    self.holder = holder
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -127,6 +132,7 @@ public struct EncodedClaims: ProtoMessage {
         skillGenerations += values
       case 88: highestGeneration = try r.uint32()
       case 96: firstIssuedUnix = try r.int64()
+      case 104: holder = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -148,6 +154,7 @@ public struct EncodedClaims: ProtoMessage {
     }
     if highestGeneration != 0 { n &+= 1 &+ WireSize.uint32(highestGeneration) }
     if firstIssuedUnix != 0 { n &+= 1 &+ WireSize.int64(firstIssuedUnix) }
+    if holder != 0 { n &+= 1 &+ WireSize.uint64(holder) }
     return n
   }
 
@@ -200,6 +207,10 @@ public struct EncodedClaims: ProtoMessage {
     if firstIssuedUnix != 0 {
       w.tag(96)
       w.int64(firstIssuedUnix)
+    }
+    if holder != 0 {
+      w.tag(104)
+      w.uint64(holder)
     }
   }
 }
@@ -716,6 +727,8 @@ public struct EncodedPolicy: ProtoMessage {
   public var signature: [UInt8] = []
   /// `rules`, field 3. A PolicyRules.
   public var rules: [UInt8] = []
+  /// `rivals`, field 4. Each a Policy of the same root that this one does not descend from.
+  public var rivals: [[UInt8]] = []
 
   public static var fullName: String { "posthouse.credential.v1.Policy" }
 
@@ -723,11 +736,13 @@ public struct EncodedPolicy: ProtoMessage {
   public init(
     head: [UInt8] = [],
     signature: [UInt8] = [],
-    rules: [UInt8] = []
+    rules: [UInt8] = [],
+    rivals: [[UInt8]] = []
   ) {
     self.head = head
     self.signature = signature
     self.rules = rules
+    self.rivals = rivals
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -736,6 +751,7 @@ public struct EncodedPolicy: ProtoMessage {
       case 10: head = try r.bytes()
       case 18: signature = try r.bytes()
       case 26: rules = try r.bytes()
+      case 34: rivals.append(try r.bytes())
       default: try r.skip(_tag)
       }
     }
@@ -746,6 +762,7 @@ public struct EncodedPolicy: ProtoMessage {
     if !head.isEmpty { n &+= 1 &+ WireSize.bytes(head) }
     if !signature.isEmpty { n &+= 1 &+ WireSize.bytes(signature) }
     if !rules.isEmpty { n &+= 1 &+ WireSize.bytes(rules) }
+    for value in rivals { n &+= 1 &+ WireSize.bytes(value) }
     return n
   }
 
@@ -761,6 +778,10 @@ public struct EncodedPolicy: ProtoMessage {
     if !rules.isEmpty {
       w.tag(26)
       w.bytes(rules)
+    }
+    for value in rivals {
+      w.tag(34)
+      w.bytes(value)
     }
   }
 }
@@ -783,6 +804,8 @@ public struct EncodedPolicyHead: ProtoMessage {
   public var generations: [EncodedSkillGeneration] = []
   /// `requires_certificates`, field 8.
   public var requiresCertificates: Bool = false
+  /// `revoked_credentials`, field 9. Each covers only the second before its time.
+  public var revokedCredentials: [EncodedRevocation] = []
 
   public static var fullName: String { "posthouse.credential.v1.PolicyHead" }
 
@@ -795,7 +818,8 @@ public struct EncodedPolicyHead: ProtoMessage {
     rulesDigest: [UInt8] = [],
     revoked: [EncodedRevocation] = [],
     generations: [EncodedSkillGeneration] = [],
-    requiresCertificates: Bool = false
+    requiresCertificates: Bool = false,
+    revokedCredentials: [EncodedRevocation] = []
   ) {
     self.rootKey = rootKey
     self.tenant = tenant
@@ -805,6 +829,7 @@ public struct EncodedPolicyHead: ProtoMessage {
     self.revoked = revoked
     self.generations = generations
     self.requiresCertificates = requiresCertificates
+    self.revokedCredentials = revokedCredentials
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -824,6 +849,10 @@ public struct EncodedPolicyHead: ProtoMessage {
         try r.merge(into: &value)
         generations.append(value)
       case 64: requiresCertificates = try r.bool()
+      case 74:
+        var value = EncodedRevocation()
+        try r.merge(into: &value)
+        revokedCredentials.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -839,6 +868,7 @@ public struct EncodedPolicyHead: ProtoMessage {
     for value in revoked { n &+= 1 &+ WireSize.message(value) }
     for value in generations { n &+= 1 &+ WireSize.message(value) }
     if requiresCertificates { n &+= 1 &+ WireSize.bool(requiresCertificates) }
+    for value in revokedCredentials { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -875,6 +905,10 @@ public struct EncodedPolicyHead: ProtoMessage {
       w.tag(64)
       w.bool(requiresCertificates)
     }
+    for value in revokedCredentials {
+      w.tag(74)
+      w.message(value)
+    }
   }
 }
 
@@ -888,6 +922,8 @@ public struct EncodedPolicyRules: ProtoMessage {
   public var skills: [EncodedSkillCallers] = []
   /// `revoked`, field 4. Agents of other tenants.
   public var revoked: [EncodedRevocation] = []
+  /// `ancestors`, field 5. The highest serial first; empty: the signer has not stated them.
+  public var ancestors: [EncodedPolicyName] = []
 
   public static var fullName: String { "posthouse.credential.v1.PolicyRules" }
 
@@ -896,12 +932,14 @@ public struct EncodedPolicyRules: ProtoMessage {
     salt: [UInt8] = [],
     partners: [EncodedPartner] = [],
     skills: [EncodedSkillCallers] = [],
-    revoked: [EncodedRevocation] = []
+    revoked: [EncodedRevocation] = [],
+    ancestors: [EncodedPolicyName] = []
   ) {
     self.salt = salt
     self.partners = partners
     self.skills = skills
     self.revoked = revoked
+    self.ancestors = ancestors
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -920,6 +958,10 @@ public struct EncodedPolicyRules: ProtoMessage {
         var value = EncodedRevocation()
         try r.merge(into: &value)
         revoked.append(value)
+      case 42:
+        var value = EncodedPolicyName()
+        try r.merge(into: &value)
+        ancestors.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -931,6 +973,7 @@ public struct EncodedPolicyRules: ProtoMessage {
     for value in partners { n &+= 1 &+ WireSize.message(value) }
     for value in skills { n &+= 1 &+ WireSize.message(value) }
     for value in revoked { n &+= 1 &+ WireSize.message(value) }
+    for value in ancestors { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -950,6 +993,57 @@ public struct EncodedPolicyRules: ProtoMessage {
     for value in revoked {
       w.tag(34)
       w.message(value)
+    }
+    for value in ancestors {
+      w.tag(42)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.credential.v1.PolicyName`. The predecessor of a first policy has the serial 0.
+public struct EncodedPolicyName: ProtoMessage {
+  /// `serial`, field 1.
+  public var serial: UInt64 = 0
+  /// `digest`, field 2. The first bytes of the SHA-256 of the Policy without `rules` and `rivals`.
+  public var digest: UInt64 = 0
+
+  public static var fullName: String { "posthouse.credential.v1.PolicyName" }
+
+  public init() {}
+  public init(
+    serial: UInt64 = 0,
+    digest: UInt64 = 0
+  ) {
+    self.serial = serial
+    self.digest = digest
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: serial = try r.uint64()
+      case 17: digest = try r.fixed64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if serial != 0 { n &+= 1 &+ WireSize.uint64(serial) }
+    if digest != 0 { n &+= 1 &+ WireSize.fixed64(digest) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if serial != 0 {
+      w.tag(8)
+      w.uint64(serial)
+    }
+    if digest != 0 {
+      w.tag(17)
+      w.fixed64(digest)
     }
   }
 }

@@ -44,7 +44,8 @@ private let secret = "a skill secret with blanks inside it"
     let query = TrustPolicyQuery(tenant: "acme").encoded()
     let report = TrustSeenCertificate(
       certificate: made.certificate.encoded, keyID: skills.keyID, caFingerprints: [])
-    #expect(desk.requests == [[], query, only.encoded(), skills.encoded(), report.encoded()])
+    #expect(
+      desk.requests == [[], query, query, only.encoded(), skills.encoded(), report.encoded()])
   }
 
   @Test("A key whose skills cannot be recorded is revoked, unless the node is older")

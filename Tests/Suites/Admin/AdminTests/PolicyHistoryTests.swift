@@ -1,4 +1,5 @@
 import Base
+import BaseCrypto
 import Credentials
 import Foundation
 import Testing
@@ -38,8 +39,94 @@ struct PolicyHistoryTests {
     try run("policy admit globex/* --skill quote")
     try desk.write("file", run("policy show"))
     try run("policy deny globex/* --skill quote")
-    desk.run("policy apply @file --yes --root @root")
-    #expect(try callers == ["acme/*"])
+    let refusal = try run("policy apply @file --yes", .conflict, on: "second")
+    #expect(try refusal.contains(#"+ skill quote admits "globex/*""#) && callers == ["acme/*"])
+    let cure = try #require(refusal.firstMatch(of: /follows = "\S+"/)).0
+    try desk.write("file", desk.text("file").replacing(/follows = "\S+"/, with: cure))
+    for _ in 1...2 { try run("policy apply @file --yes") }
+    #expect(try (callers, stored.serial) == (["acme/*", "globex/*"], 3))
+  }
+
+  @Test("A file that is ahead of a restored node requires --after-serial, and a sound `follows`")
+  func fileAhead() throws {
+    try run("policy revoke a")
+    let backup = desk.policy
+    try run("policy revoke b")
+    try desk.write("file", run("policy show"))
+    desk.policy = backup
+    try run("policy apply @file --yes", .conflict, on: "second")
+    try run("policy apply @file --yes --after-serial 2", on: "second")
+    #expect(try (revoked, stored.serial) == (["acme/a", "acme/b"], 3))
+    try desk.write("file", "tenant = 'acme'\nfollows = '3'")
+    #expect(try run("policy apply @file --yes", .usage, on: "second").contains("file:2: follows"))
+  }
+
+  @Test("A fork that the node has met is refused until any admin has pushed")
+  func forkAtNode() throws {
+    try run("policy revoke globex/early")
+    let backup = desk.policy
+    try run("policy revoke globex/lost")
+    let lost = try stored
+    desk.policy = backup
+    for name in ["a", "b"] { try run("policy revoke globex/\(name)", on: "second") }
+    desk.policy = try stored.joined(with: lost).encoded
+    #expect(try run("policy unrevoke globex/lost", .conflict).contains("policy push"))
+    try run("policy push", on: "third")
+    #expect(try stored.rivals.isEmpty && revoked.count == 4)
+    try run("policy unrevoke globex/lost")
+    #expect(try stored.joined(with: lost) == stored)
+  }
+
+  @Test(
+    "One credential is revoked alone, by its file or its fingerprint", arguments: [true, false])
+  func single(byFile: Bool) throws {
+    let all = try ["first", "leaked", "last"].map { name in
+      try run("credential create ada --out @\(name).cred --serve quote")
+      return try AgentCredential(parsing: desk.text("\(name).cred")).certificate
+    }
+    try run("policy revoke", .usage)
+    try run("policy revoke --credential \(String(repeating: "0", count: 64))", .notFound)
+    for _ in 1...2 {
+      try run("policy revoke --credential \(byFile ? "@leaked.cred" : all[1].fingerprint)")
+    }
+    let policy = try stored
+    let hit = all.map { policy.revocation(of: Party($0, tenant: "acme")) != nil }
+    #expect(hit == [false, true, false] && policy.serial == 1)
+    #expect(try policy.terms.generations[NamePattern("quote")]?.next == 2)
+    try run("credential renew @leaked.cred", .conflict)
+    try desk.write("file", run("policy show"))
+    #expect(try run("policy apply @file --yes").contains("no rule changed"))
+  }
+
+  @Test("The next holder of a name shares no secret with the former one, but with its replicas")
+  func nextHolder() throws {
+    func secret(_ words: String, to file: String) throws -> [UInt8] {
+      try run("credential \(words) --out @\(file)")
+      let credential = try AgentCredential(parsing: desk.text(file))
+      let secret = try #require(credential.secret(ofAgent: "ada", generation: 1))
+      return secret.withUnsafeBytes { Array($0) }
+    }
+    let former = try secret("create ada", to: "former")
+    try run("policy revoke ada")
+    let next = try secret("create ada", to: "next")
+    #expect(next != former)
+    #expect(
+      try secret("create ada --token-file /token --url http://127.0.0.1:1", to: "pod") == next)
+    #expect(try secret("create ada", to: "replica") == next)
+    try run("policy revoke --credential @replica")
+    #expect(try secret("create ada", to: "substitute") == next)
+    #expect(try secret("renew @next", to: "next") == next)
+  }
+
+  @Test("A replica of a rotated credential does not go back to the revoked generation")
+  func replicaAfterRotation() throws {
+    try run("credential create ada --serve quote --out @cred")
+    try run("policy revoke ada")
+    try run("credential rotate @cred --new-key --out @cred")
+    try run("credential create ada --serve other --out @replica")
+    let replica = try AgentCredential(parsing: desk.text("replica"))
+    #expect(replica.terms.generations == 2...2 && replica.terms.holder == 0)
+    #expect(replica.certificate.generation(of: "other") == 1)
   }
 
   @Test(
@@ -133,7 +220,7 @@ struct PolicyHistoryTests {
     try run("policy admit initech/* --skill quote", on: "second")
     let present = desk.policy
     try run("policy revoke ada", .conflict)
-    #expect(try run("policy push", .refused).contains(#"copy: - skill quote admits "globex/*""#))
+    #expect(try run("policy push", .refused).contains(#"history: - skill quote admits "globex/*""#))
     #expect(desk.policy == present)
     try run("policy push --yes")
     try run("policy deny globex/* --skill quote")

@@ -57,6 +57,23 @@ struct PolicyTrustTests {
     #expect(roots.policy(of: "acme")?.serial == 2)
   }
 
+  @Test("An agent keeps a revocation that a newer policy of another history lacks")
+  func fork() throws {
+    let settings: CallSettings = try CallParty(acme).settings.forCalls
+    let store = try AgentStore()
+    defer { store.end() }
+    let lost = try policy(acme, 1, revoking: "ada")
+    let later = try acme.sign(PolicyTerms(), serial: 2, after: [.none], at: now)
+    let before = TrustedRoots(settings, store)
+    #expect([lost, later].map { before.receive($0, of: "acme") } == [.accepted, .forked])
+    let roots = TrustedRoots(settings, store)
+    #expect(roots.receive(later, of: "acme") == .outdated)
+    #expect(roots.ownPolicy?.serial == 2 && roots.ownPolicy?.terms.revoked == lost.terms.revoked)
+    let ancestors = TenantPolicy.ancestors(after: [lost, later])
+    let healed = try acme.sign(PolicyTerms(), serial: 3, after: ancestors, at: now)
+    #expect(roots.receive(healed, of: "acme") == .accepted && roots.ownPolicy == healed)
+  }
+
   @Test("Callers wait while a revoked worker's key is replaced, and stored calls still run")
   func revokedWorker() throws {
     let config: QueueConfig = try CallParty(acme, issued: now - 1) { $0.agent = "ada" }.serve()
