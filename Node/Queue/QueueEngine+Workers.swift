@@ -345,7 +345,7 @@ extension QueueEngine {
     lease.digest = row.digest
     lease.isLaterRequest = row.laterDigest != 0
     if hasLastTurns || row.requiresLastTurn || row.isLastTurn { lease.life = row.life }
-    lease.lastTurn = row.turn
+    lease.lastTurn = leasedTurn(of: row)
     lease.label = row.answerLabel
     if row.hasControlSlot {
       lease.control = true

@@ -1,7 +1,9 @@
 import Base
 import CallRules
 import ChannelMessages
+import Codec
 import Digest
+import Rights
 
 // A last turn is written right before the end of its call, and then copies its pieces from the call's entries.
 extension QueueEngine {
@@ -26,6 +28,7 @@ extension QueueEngine {
       untilUnixMs: time + Limits.queueKeepSeconds * 1_000)
     turn.share = Self.shareOfLastTurns
     turn.digest = row.digest
+    turn.authors = row.authors
     turn.firstDigest = row.firstDigest
     turn.store(AttemptBudget(limit: table.config.maxAttempts))
     let states: [UInt64] = (0..<Int(row.statePieces)).map { call.sequence(ofPiece: $0, .saved) }
@@ -92,6 +95,15 @@ extension QueueEngine {
     if piece.last { row.state = .waiting }
     write(row, input: piece, at: now)
     return true
+  }
+
+  /// Returns the terms for a lease. Without a code the worker only stops the children, so a revoked worker's state reaches no hook.
+  func leasedTurn(of row: QueueCall) -> [UInt8] {
+    guard var terms = row.lastTurnTerms,
+      scheduler.rights.known.table.revokesAuthor(of: row, in: name)
+    else { return row.turn }
+    terms.code = ""
+    return terms.encoded()
   }
 
   // MARK: the call of a last turn

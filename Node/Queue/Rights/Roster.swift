@@ -18,13 +18,21 @@ extension RightsTable {
   func decide(_ row: QueueCall, in queue: QueueName, _ grants: Grants = Grants()) -> Ruling {
     var grants: Grants = grants
     grants.isNameSealed = row.isNameSealed
+    if revokesAuthor(of: row, in: queue) { return .revokedAuthor }
     return decide(row.party, calling: queue, grants, .stored(createdUnixMs: row.createdUnixMs))
+  }
+
+  func revokesAuthor(of row: QueueCall, in queue: QueueName) -> Bool {
+    row.authors.contains {
+      policies[queue.tenant]?.revocation(ofAgent: $0.name, issuedUnix: $0.issuedUnix) != nil
+    }
   }
 }
 
 /// The callers of requests that are not in memory. A change of rights that refuses none of them causes no read.
 ///
-/// A rule that cancels a call also cancels its caller's older ones, so the earliest times stand for all calls of a caller.
+/// A rule that cancels a call also cancels its caller's older ones, so the earliest times stand for all calls of a caller. The
+/// exception is the revocation of a single credential.
 struct Roster {
   private struct Name: Hashable {
     let tenant: String
@@ -74,7 +82,11 @@ struct Roster {
   /// Returns the tenants whose calls these rights may cancel; nil: any tenant's.
   func refusedTenants(in queue: QueueName, under rights: RightsTable) -> Set<String>? {
     guard let rows = message?.callers else { return nil }
-    return Set(rows.filter { rights.decide($0, in: queue).cancelsStoredCalls }.map(\.tenant))
+    let refused: [QueueCall] = rows.filter {
+      rights.decide($0, in: queue).cancelsStoredCalls
+        || rights.policies[$0.tenant]?.revokesSingleCredential(ofAgent: $0.agent) == true
+    }
+    return Set(refused.map(\.tenant))
   }
 
   func without(_ tenants: Set<String>) -> Roster {

@@ -1,10 +1,14 @@
 import Base
 import ChannelMessages
+import Rights
 
 // The part of a call's row that describes its saved state and its question (docs/internals/queue-states.md).
 extension QueueCall {
   /// The reason in the row of a parked call. Version 0.3.0 preserves the words, and drops the fields of the state.
   static let askedReason: String = "the handler has asked a question"
+
+  /// The workers that a row names. A further one takes the place of the last.
+  private static let mostAuthors: Int = 64
 
   var hasState: Bool { statePieces > 0 }
   /// A handler has run in an earlier lease, or may have.
@@ -77,6 +81,12 @@ extension QueueCall {
     askingStart = unanswered ? starts : 0
     question = name ?? 0
     requestPieces = request
+  }
+
+  /// A state may have data of each earlier one, so their authors stay.
+  mutating func addAuthor(_ worker: Party) {
+    let author: QueueAuthor = QueueAuthor(name: worker.name, issuedUnix: worker.issuedUnix)
+    if !authors.contains(author) { authors = authors.prefix(Self.mostAuthors - 1) + [author] }
   }
 
   mutating func acceptAnswer(tag: UInt64, label: [UInt8] = [], time: Int64) {

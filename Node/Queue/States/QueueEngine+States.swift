@@ -19,6 +19,7 @@ extension QueueEngine {
     row.progress = []
     row.rolePieces &+= 1
     meter.noteResult(stored, for: row.tenant)
+    if part != .inner, let party = workerParties.all[worker.id] { row.addAuthor(party) }
     if case .question(let question, let staysWithWorker) = part {
       guard row.draftPieces > 0, !isLane else {
         throw Fault(.badRequest, "a question requires a state before it, and the main queue")

@@ -1,6 +1,7 @@
 import AdminMessages
 import Base
 import ChannelMessages
+import Codec
 import Queue
 import QueueSim
 import Rights
@@ -78,6 +79,34 @@ struct QueueRightsTests {
     #expect(rig.holders == (attempts == 1 ? [3] : [3, 2]) && rig.engine.config.callers.isEmpty)
     #expect(rig.leases.last?.response.budget?.counted == 1)
     #expect(rig.endings(1) == (attempts == 1 ? ["dead_letter"] : []))
+  }
+
+  @Test(
+    "A state of a revoked worker reaches no handler and no hook, also if another has saved it again",
+    arguments: ["thief", "idler"], [false, true])
+  func revokedAuthor(revoked: String, isCancelledFirst: Bool) {
+    var rig = Rig(named: "acme/echo")
+    rig.join(1, as: "ada")
+    for (id, name) in [(UInt64(2), "thief"), (3, "honest")] {
+      rig.join(id, as: name, slots: 1)
+      if id == 2 { rig.submit(1) { $0.keyed = true } }
+      rig.pass(milliseconds: 2_000)
+      var state = QueuePiece(data: [20], role: .stateEnd)
+      state.asksLastTurn = true
+      rig.answer { $0.piece = state }
+      rig.renewing = [:]
+      rig.engine.detach(id, at: rig.now)
+      rig.pass(milliseconds: 61_000)
+    }
+    #expect(rig.holders == [2, 3])
+    if isCancelledFirst { rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(1), cancellation: 9)) }
+    rig.apply { $0.revoked["acme/\(revoked)"] = 6 }
+    rig.join(4, as: "honest", slots: 1)
+    rig.pass(milliseconds: 2_000)
+    let turn = rig.leases.last?.response.lastTurn ?? []
+    let code = turn.isEmpty ? nil : try? QueueLastTurn(decoding: turn).code
+    #expect(rig.holders.last == 4)
+    #expect(code == (revoked == "thief" ? "" : isCancelledFirst ? "cancelled" : nil))
   }
 
   @Test("After an expiry, a running call finishes and nothing new begins")
