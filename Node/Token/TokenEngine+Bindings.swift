@@ -1,5 +1,6 @@
 internal import Base
 internal import Digest
+internal import Rights
 
 // What a key for one agent may ask. Every action is listed, so that a new one cannot be forgotten.
 
@@ -65,9 +66,16 @@ extension TokenEngine {
   /// Whether the caller's tenant has a grant for the channel that the caller's key may use.
   func isGuest(_ caller: Caller, of channel: ChannelID, in account: Account) -> Bool {
     guard let tenant = caller.principal?.tenant,
-      let grant = account.channels[channel]?.grants[tenant]
+      let grant = account.channels[channel]?.grants[tenant], !isRevoked(caller, by: account)
     else { return false }
     return caller.binding.map { admits($0.agent, by: grant, in: account) } ?? true
+  }
+
+  func isRevoked(_ caller: Caller, by host: Account) -> Bool {
+    guard let principal = caller.principal else { return false }
+    let party: Party =
+      caller.standing?.party ?? Party(tenant: principal.org, name: caller.binding?.agent ?? "")
+    return rights.isRevoked(party, by: host.record.org)
   }
 
   func checkGuests(

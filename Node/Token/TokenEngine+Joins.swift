@@ -38,6 +38,9 @@ extension TokenEngine {
     if let tenant = invite.federation, !tenant.isEmpty, tenant != joiner.org {
       throw Fault(.notFound, "the invite is for agents of another tenant")
     }
+    if isRevoked(caller, by: account) {
+      throw Fault(.forbidden, "the policy of \(name.org) revokes this agent")
+    }
     if invite.expires <= now.wall { throw Fault(.notFound, "the invite has expired") }
     if invite.uses >= invite.maxUses { throw Fault(.notFound, "the invite is used up") }
     try requireQuota(caller, at: now)

@@ -65,14 +65,16 @@ extension SlimStream {
     hub.askGrant(channel, session.principal.tenant) { [weak self] granted, version in
       // Once closed the session may be gone, though something still holds this object.
       guard let self, !isClosed, session.call.isOpen, !session.call.isFinished else { return }
-      guard granted, session.bound?.admitted.contains(channel) == false else {
-        return resume(copy, channel, granted: granted, version: version)
-      }
-      // A bound key also requires that the grant is for its agent.
       let name = header.header.destinationText.flatMap {
         unsafe SlimNameText(header.record, body: $0)?.channelName(in: header.record)
       }
-      session.shard.guests.ask(for: session, name?.description ?? "", channel) { [weak self] in
+      guard granted, let name, (try? session.shard.admit(session, asGuestOf: name.org)) != nil
+      else { return resume(copy, channel, granted: false, version: version) }
+      guard session.bound?.admitted.contains(channel) == false else {
+        return resume(copy, channel, granted: true, version: version)
+      }
+      // A bound key also requires that the grant is for its agent.
+      session.shard.guests.ask(for: session, name.description, channel) { [weak self] in
         if self?.isClosed == false { self?.resume(copy, channel, granted: $0, version: version) }
       }
     }

@@ -27,11 +27,14 @@ package final class BoundAccess {
 }
 
 extension Session {
-  /// Checks a message against the binding of the stream's key, if it has one. Throws `forbidden`.
+  /// Checks a message against the policy of the channel's tenant, and against the binding of the stream's key if it has one.
   /// - Returns: false: the message is held until the channel's tenant has said whether its grant is for this agent.
   final func authorize(
     _ right: KeyBinding.Right, _ channel: ChannelRef, for message: UnsafeRawBufferPointer
   ) throws(Fault) -> Bool {
+    if standing != nil, channel.tenant != principal.tenant {
+      try shard.admit(self, asGuestOf: channel.org)
+    }
     guard let bound else { return true }
     if principal.isOfPeer, channel.family != .skytale || channel.org == principal.org {
       throw noted(

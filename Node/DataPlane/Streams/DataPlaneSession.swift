@@ -122,7 +122,7 @@ package final class DataPlaneSession: Session, GrpcHandler {
       return
     }
     guard let channel = unsafe channel(view, bytes) else { return }
-    if bound != nil {
+    if bound != nil || channel.tenant != principal.tenant {
       let payload = unsafe UnsafeRawBufferPointer(rebasing: bytes[view.payload ?? 0..<0])
       let right = unsafe BoundAccess.right(toPublish: payload)
       guard (try? unsafe authorize(right, channel, for: bytes)) == true else { return }
