@@ -1,5 +1,6 @@
 import AdminMessages
 import Base
+import Control
 import Grpc
 import NodeCore
 import Rights
@@ -8,14 +9,17 @@ import TrustMessages
 
 @testable import Relay
 
-/// Admits and revokes agents in a tenant's policy, through any node. In the end all nodes enforce one policy, which has every
-/// acknowledged change.
+/// Two admins admit and revoke agents in a tenant's policy, through any node. In the end all nodes enforce one policy, which has
+/// every acknowledged revocation, whatever was restored.
 final class PolicyOperator {
   private let tenant: String
   private let skill: String
   private unowned let world: World
+  private let admins: [Shell]
   /// The agent that each acknowledged change names, and its time.
-  private var acknowledged: [(agent: String, time: Instant)] = []
+  private var admitted: [(agent: String, time: Instant)] = []
+  /// `key`: the agent's API key, if it has got one.
+  private var revoked: [(agent: String, time: Instant, key: String?)] = []
   /// A quarter of the runs have no policy.
   private let hasPolicy: Bool
 
@@ -24,6 +28,7 @@ final class PolicyOperator {
     self.tenant = tenant
     self.skill = skill
     self.world = world
+    admins = [world.shell, Shell(world: world, home: "/second-admin")]
     hasPolicy = !world.random.oneIn(4)
     guard hasPolicy else { return }
     let callers = world.deployment.isManaged ? "caller*" : "*"
@@ -38,15 +43,47 @@ final class PolicyOperator {
       world.rest(upTo: 5_000)
       number += 1
       let agent = "agent-\(number)-of-policy"
-      let change =
-        world.random.oneIn(2) ? "revoke \(agent)" : "admit \(agent) --skill \(skill) --yes"
-      if world.shell.ask("policy \(change) --root \(world.root(of: tenant))").isDone {
-        acknowledged.append((agent, elapsed))
+      if world.random.oneIn(2) {
+        revoke(agent)
+      } else if change("admit \(agent) --skill \(skill) --yes") {
+        admitted.append((agent, elapsed))
       }
+      if !revoked.isEmpty { probe(world.random.pick(revoked), isPushed: false) }
+    }
+  }
+
+  private func revoke(_ agent: String) {
+    // A node whose clock is ahead dates a key after the revocation.
+    let made: Shell.Result? =
+      world.deployment.hasWildClocks
+      ? nil : world.shell.ask("key create \(tenant) --agent \(agent) -o json")
+    if change("revoke \(agent)") {
+      let key: Substring? = made?.output.split(separator: "\"").first { $0.hasPrefix("sk_live_") }
+      revoked.append((agent, elapsed, key.map(String.init)))
+    }
+  }
+
+  /// An admin who is refused after a restore does not always push at once, so the other one can fork the policy.
+  private func change(_ words: String) -> Bool {
+    let admin: Shell = world.random.pick(admins)
+    let result: Shell.Result = admin.ask("policy \(words) --root \(world.root(of: tenant))")
+    if result.code == .conflict, world.random.oneIn(2) { admin.ask(push) }
+    return result.isDone
+  }
+
+  private var push: String { "policy push --yes --root \(world.root(of: tenant))" }
+
+  private func probe(_ entry: (agent: String, time: Instant, key: String?), isPushed: Bool) {
+    guard let key = entry.key, world.random.pick(world.nodes).token(for: key) != nil else { return }
+    let excuse: String = "a revoked agent signs in: a restore, until an admin pushes"
+    if !world.excuses(excuse, if: !isPushed && world.isRolledBack([entry.time])) {
+      world.fail("the revoked \(entry.agent) signs in")
     }
   }
 
   func check() {
+    // An admin without any change has no copy, and takes the node's policy.
+    if hasPolicy, !world.rollbacks.isEmpty { for admin in admins { admin.require(push) } }
     let clients = NodeClients(in: world)
     world.expect("all nodes enforce the owner's policy") {
       let stored: TrustStoredPolicy? = try? clients.any().unary(
@@ -58,9 +95,15 @@ final class PolicyOperator {
     }
     guard hasPolicy else { return }
     let shown = world.shell.require("policy show \(tenant) -o json").output
-    for (agent, time) in acknowledged where !shown.includes(agent) {
-      let isAnnounced = world.wasToldToRepeatRevocations && world.isRolledBack([time])
-      if !world.excuses("a policy's change is lost: a restore, with a warning", if: isAnnounced) {
+    for entry in revoked {
+      if !shown.includes(entry.agent) {
+        world.fail("the policy has lost its change for \(entry.agent)")
+      }
+      probe(entry, isPushed: true)
+    }
+    for (agent, time) in admitted where !shown.includes(agent) {
+      let excuse: String = "an admission is lost: a restore, and a second admin's change"
+      if !world.excuses(excuse, if: world.isRolledBack([time])) {
         world.fail("the policy has lost its change for \(agent)")
       }
     }

@@ -28,6 +28,8 @@ struct Shell {
   }
 
   unowned let world: World
+  /// The home folder of the operator's machine, below the world's.
+  var home: String = ""
 
   /// Runs `posthouse` with the words of `line`.
   @discardableResult
@@ -35,7 +37,7 @@ struct Shell {
     let screen = Screen()
     let code = ControlProgram.run(
       arguments: line.split(separator: " ").map(String.init),
-      environment: ["HOME": world.folder, "POSTHOUSE_CONFIG": "/dev/null"], terminal: screen)
+      environment: ["HOME": world.folder + home, "POSTHOUSE_CONFIG": "/dev/null"], terminal: screen)
     world.note("operator", "\(line.prefix(90)): \(code) \(screen.errors.prefix { $0 != "\n" })")
     return Result(code: code, output: screen.output, errors: screen.errors)
   }

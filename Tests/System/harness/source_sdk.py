@@ -13,6 +13,6 @@ _library = _parser.parse_known_args()[0].bin.resolve() / "libposthouse_agent.so"
 os.environ.setdefault("POSTHOUSE_AGENT_LIBRARY", str(_library))
 sys.path.insert(0, str(ROOT / "python"))
 
-from posthouse import Agent, Ask, Call, CallError, Retry, SkytaleError  # noqa: E402 (the import loads the library)
+from posthouse import Agent, Ask, BlockingAgent, Call, CallError, Retry, SkytaleError  # noqa: E402 (loads the library)
 
-__all__ = ["Agent", "Ask", "Call", "CallError", "Retry", "SkytaleError"]
+__all__ = ["Agent", "Ask", "BlockingAgent", "Call", "CallError", "Retry", "SkytaleError"]
