@@ -22,5 +22,6 @@ enum ChannelDelete: Command {
         .object([
           JsonMember("channel", .string(name)), JsonMember("messages", .unsigned(gone.messages)),
         ]), name: name))
+    call.reportSpread(ofChannel: name)
   }
 }

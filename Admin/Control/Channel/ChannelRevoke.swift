@@ -12,7 +12,7 @@ enum ChannelRevoke: Command {
 
   static func run(_ call: Call) throws(Fault) {
     try GrantChange.make(call, AdminService.revokeGrant, granted: false)
-    call.reportSpread(of: String(call.word(0).prefix { $0 != "/" }))
+    call.reportSpread(ofChannel: call.word(0))
   }
 }
 

@@ -27,6 +27,8 @@ enum SkillExport: Command {
       skill: call.word(0), peer: call.word(1), callers: call.parsed.values("--caller"),
       description: call.parsed.value("--description") ?? "", tags: try call.pairs("--tag"))
     call.list(try call.ask(AdminService.exportSkill, export))
+    // A list of callers may withdraw the skill from others.
+    if !export.callers.isEmpty { call.reportSpread(of: "@" + export.peer) }
   }
 }
 

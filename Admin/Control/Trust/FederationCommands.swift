@@ -60,6 +60,8 @@ enum FederationAdd: Command {
         notes: [
           Note("Its operator has to add the card of \(all.cluster). To offer it a skill: \(admit)")
         ]))
+    // The guests' tokens are revoked with the replaced keys.
+    if request.replace { call.reportSpread(of: "@" + card.name) }
   }
 }
 

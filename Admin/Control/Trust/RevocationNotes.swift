@@ -5,7 +5,7 @@ internal import TrustMessages
 
 // A revoking command writes these notes to standard error. They change neither its output nor its exit code.
 extension Call {
-  /// Names the nodes that have not confirmed the revocations of a tenant or `@cluster`.
+  /// Names the nodes and peers that have not confirmed the revocations of a tenant or `@cluster`.
   func reportSpread(of account: String) {
     do throws(Fault) {
       let spread: TrustSpread = try ask(AdminService.awaitRevocations, TrustFilter(name: account))
@@ -19,6 +19,12 @@ extension Call {
       let why: String = isOlder ? "a node runs an older version" : "\(error)"
       remark("Cannot tell which nodes have confirmed the revocation: \(why).")
     }
+  }
+
+  /// The same for the tenant that grants a channel.
+  func reportSpread(ofChannel name: String) {
+    let tenant = String(name.prefix { $0 != "/" })
+    if isOrgName(tenant) { reportSpread(of: tenant) }
   }
 
   func reportUnchanged(_ why: String) {
