@@ -228,7 +228,8 @@ let package = Package(
     adapter(
       "ManagedTls", "Node/ManagedTls", ["Base", "BaseCrypto", "Digest", "DiskFiles", "Report"],
       optimised: false),
-    adapter("Backups", "Node/Backups", ["Base", "Digest", "DiskFiles", "Json", "Store"]),
+    adapter(
+      "Backups", "Node/Backups", ["Base", "BaseCrypto", "Digest", "DiskFiles", "Json", "Store"]),
     target("Budget", "Node/Budget", ["Base"]),
     target("Monitoring", "Node/Monitoring", ["Base", "Engine"]),
     target("Slim", "Node/Slim", ["Base", "Codec"]),

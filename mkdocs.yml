@@ -104,6 +104,7 @@ nav:
           - operating/tenants.md
           - operating/monitoring.md
           - operating/backup.md
+          - operating/recovery-key.md
           - operating/upgrades.md
       - Containers and Kubernetes:
           - operating/containers.md

@@ -95,6 +95,7 @@ public enum ControlProgram {
     QueueList.self, QueueShow.self, QueueWorkers.self, QueueCalls.self, QueueCallShow.self,
     QueuePause.self, QueueResume.self, QueueRetry.self, QueuePurge.self, QueueErase.self,
     QueueDelete.self,
+    BackupCreateKey.self,
     BackupCreate.self, BackupVerify.self, BackupRestore.self, BackupResolve.self,
     NodeList.self, NodeShow.self, NodeJoin.self, NodeDrain.self, NodeForget.self, NodeReplace.self,
     NodeEvict.self,

@@ -20,6 +20,8 @@ public struct ClusterVersion: Hashable, Comparable, Sendable, CustomStringConver
   public static let savedStates: ClusterVersion = ClusterVersion(major: 0, minor: 4)
   /// Bound tenants leave their hash slots. A cluster whose map has substitutes admits no older node.
   public static let substitutes = ClusterVersion(major: 0, minor: 5)
+  /// Nodes encrypt their backups to a recovery key.
+  public static let recoveryKeys: ClusterVersion = ClusterVersion(major: 0, minor: 5)
   /// Queues give ended calls their last turns.
   public static let lastTurns: ClusterVersion = ClusterVersion(major: 0, minor: 5)
 

@@ -10,10 +10,10 @@ extension BackupFolder {
     access(path + "/" + BackupMark.fileName, F_OK) == 0 || errno == EACCES
   }
 
-  /// Throws if the folder belongs to a cluster's backup, which would not verify after a store has opened it.
-  package func refuseClusterPart() throws(Fault) {
+  /// Throws if the folder belongs to a cluster's backup or is encrypted. It would not verify after a store has opened it.
+  package func refuseAsDataDirectory() throws(Fault) {
     guard has(BackupMark.fileName), has(BackupMark.manifestName),
-      has("../" + BackupMark.manifestName) || has("certificates")
+      has("../" + BackupMark.manifestName) || has("certificates") || encryptedTo != nil
     else { return }
     throw Fault(.conflict, "\(path) is a backup: use posthouse backup verify or backup restore")
   }

@@ -1,4 +1,5 @@
 package import Base
+package import BaseCrypto
 internal import Digest
 internal import DiskFiles
 internal import Glibc
@@ -8,9 +9,16 @@ internal import Store
 package struct BackupFolder: Sendable {
   /// A file is read in pieces of this size.
   private static let pieceBytes: Int = 1 << 20
+  /// These files have no secret, and are never encrypted.
+  static let clearFiles: Set<String> = [BackupMark.fileName, BackupMark.manifestName]
   package let path: String
+  /// All other files are encrypted to this key as they are written.
+  private let recipient: RecoveryKey.Public?
 
-  package init(_ path: String) { self.path = path }
+  package init(_ path: String, encryptingTo recipient: RecoveryKey.Public? = nil) {
+    self.path = path
+    self.recipient = recipient
+  }
 
   package func has(_ file: String) -> Bool {
     var facts: stat = stat()
@@ -117,7 +125,19 @@ package struct BackupFolder: Sendable {
   // MARK: writing
 
   /// Makes and syncs a private file. `next` returns the bytes at an offset, and none at the end.
+  /// The result describes the bytes on disk, which may be encrypted.
   package func write(
+    _ file: String, _ next: (UInt64) throws(Fault) -> [UInt8]
+  ) throws(Fault) -> BackupManifest.File {
+    guard let recipient, !Self.clearFiles.contains(file) else { return try create(file, next) }
+    guard let cipher = FileCipher(encrypting: file, to: recipient) else {
+      throw Fault(.damaged, "the recovery key \(recipient.fingerprint) is invalid")
+    }
+    var encryptor: FileCipher.Encryptor = FileCipher.Encryptor(cipher)
+    return try create(file) { _ throws(Fault) in try encryptor.next(from: next) }
+  }
+
+  private func create(
     _ file: String, _ next: (UInt64) throws(Fault) -> [UInt8]
   ) throws(Fault) -> BackupManifest.File {
     let whole: String = try location(of: file)
@@ -148,6 +168,10 @@ package struct BackupFolder: Sendable {
     try write(file) { $0 == 0 ? bytes : [] }
   }
 
+  package func write(_ file: String, secret: Secret) throws(Fault) -> BackupManifest.File {
+    try write(file, bytes: secret.withUnsafeBytes { [UInt8]($0) })
+  }
+
   package func write(_ manifest: BackupManifest) throws(Fault) {
     _ = try write(BackupMark.manifestName, bytes: manifest.encoded)
   }
@@ -163,7 +187,7 @@ package struct BackupFolder: Sendable {
     return mark.taken
   }
 
-  private static func drain(
+  static func drain(
     _ file: String, _ next: (UInt64) throws(Fault) -> [UInt8]
   ) throws(Fault) -> BackupManifest.File {
     let stream: Sha256Stream = Sha256Stream()

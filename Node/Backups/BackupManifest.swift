@@ -40,7 +40,9 @@ package struct BackupManifest: Sendable, Equatable {
   /// A list of this many files fits into one gRPC message.
   package static let maximumFiles: Int = 100_000
   static let maximumBytes: Int = 32 << 20
-  private static let format: Int64 = 1
+  private static let clearFormat: Int64 = 1
+  /// Version 0.4.0 refuses this format, and so never restores ciphertext.
+  private static let encryptedFormat: Int64 = 2
 
   /// The backup has every write that was acknowledged before this time.
   package var taken: Instant
@@ -50,6 +52,8 @@ package struct BackupManifest: Sendable, Equatable {
   package var node: String?
   package var nodes: [Node]
   package var files: [File] = []
+  /// The nodes' files are encrypted to this key, and `files` describes their ciphertext.
+  package var recoveryKey: RecoveryKey.Public?
 
   package init(taken: Instant, cluster: String, node: String?, nodes: [Node]) {
     self.taken = taken
@@ -90,12 +94,19 @@ package struct BackupManifest: Sendable, Equatable {
         ("sha256", .string(Text.hex($0.sha256))),
       ])
     }
-    let json: JsonValue = .object([
-      ("format", .count(Self.format)), ("taken_unix_ns", .count(taken.nanoseconds)),
+    var members: [JsonMember] = [("format", .count(Self.clearFormat))]
+    if let recoveryKey {
+      members = [
+        ("format", .count(Self.encryptedFormat)),
+        ("recovery_key", .string(Text.hex(recoveryKey.bytes))),
+      ]
+    }
+    members += [
+      ("taken_unix_ns", .count(taken.nanoseconds)),
       ("cluster", .string(cluster)), ("node", node.map(JsonValue.string) ?? .null),
       ("nodes", .array(nodeRows)), ("files", .array(fileRows)),
-    ])
-    var body: [UInt8] = json.bytes(.standard, indented: true)
+    ]
+    var body: [UInt8] = JsonValue.object(members).bytes(.standard, indented: true)
     while body.last != UInt8(ascii: "]") { body.removeLast() }
     return body + Self.ending(of: body)
   }
@@ -111,12 +122,17 @@ package struct BackupManifest: Sendable, Equatable {
     guard body + Self.ending(of: body) == bytes,
       let json = JsonValue(parsing: bytes, within: JsonBounds(values: 5 * Self.maximumFiles))
     else { throw damage("its checksum is wrong") }
-    guard json["format"]?.whole == Self.format else {
+    let format: Int64? = json["format"]?.whole
+    guard format == Self.clearFormat || format == Self.encryptedFormat else {
       throw Fault(.unimplemented, "\(path) was made by a newer Posthouse")
     }
     self.init(
       taken: Instant(nanoseconds: max(0, json["taken_unix_ns"]?.whole ?? 0)),
       cluster: json["cluster"]?.text ?? "", node: json["node"]?.text, nodes: [])
+    if format == Self.encryptedFormat {
+      recoveryKey = RecoveryKey.Public(Text.hexDecode(json["recovery_key"]?.text ?? "") ?? [])
+      if recoveryKey == nil { throw damage("its recovery key is invalid") }
+    }
     for row in json["nodes"]?.items ?? [] {
       guard let name = row["name"]?.text, let id = UInt64(row["id"]?.text ?? "", radix: 16) else {
         throw damage("a node has no name or id")

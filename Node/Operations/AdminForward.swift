@@ -98,6 +98,7 @@ package struct AdminForward: Sendable {
   /// Before the node listens for others.
   package func serve(on cluster: ClusterHost) {
     BackupAdmin.serve(node, on: cluster)
+    node.recoveryKeys.serve(on: cluster)
     let runs = VerifyRuns(node)
     cluster.calls.serve(ClusterService.verify) { request, _, reply throws(Fault) in
       reply(.success(try runs.answer(request)))

@@ -103,6 +103,7 @@ package struct AdminRoutes {
     guarded(server, AdminService.downloadBackup) { caller in
       unaryCall { BackupAdmin(node: node, actor: caller.actor).route($1, $0.loop, $2) }
     }
+    audited(server, AdminService.setRecoveryKey) { node.recoveryKeys.set($1, by: $0.actor, $3) }
   }
 
   private func registerTokens(on server: GrpcServer) {

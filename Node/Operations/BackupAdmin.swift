@@ -53,7 +53,14 @@ struct BackupAdmin: Sendable {
     if node.readiness.isDraining { throw Fault(.draining) }
     switch step.action {
     case .survey: result.survey = survey
-    case .begin: try snapshots.begin(step, by: actor, at: node.context)
+    case .begin:
+      guard step.encrypts || node.recoveryKeys.key.half == nil else {
+        throw Fault(
+          .conflict,
+          "the cluster has a recovery key, which this command would not use: run it again with posthouse 0.5.0 or later"
+        )
+      }
+      try snapshots.begin(step, by: actor, at: node.context)
     case .list:
       result.files = try snapshots.renew(step.snapshot)
       result.survey = survey
@@ -100,6 +107,9 @@ struct BackupAdmin: Sendable {
   private var survey: AdminBackupSurvey {
     var out: AdminBackupSurvey = AdminBackupSurvey(version: PosthouseVersion.text)
     out.obstacles = node.readiness.reasons(forWrites: false)
+    let key: ClusterRecoveryKey = node.recoveryKeys.key
+    out.recoveryKey = key.publicKey
+    out.recoveryKeySerial = key.serial
     guard let cluster = node.cluster else {
       out.nodes = [AdminBackupNode(name: name, slots: 1)]
       return out

@@ -44,7 +44,25 @@ package final class BackupSnapshots: Sendable {
           AdminBackupFile(path: file, bytes: try folder.size(of: file))
         }
       }
-      snapshots.withLock { $0[id]?.files = files }
+      guard request.encrypts, files.fault == nil else {
+        return snapshots.withLock { $0[id]?.files = files }
+      }
+      // Failovers wait for this thread.
+      WorkerThread.detach(named: "backup") { [self, path = store.snapshotPath(id)] in
+        let damage: Fault? = Self.inspect(path)
+        snapshots.withLock { $0[id]?.files = damage.map { .failure($0) } ?? files }
+      }
+    }
+  }
+
+  /// A command that encrypts writes no store that it could check itself.
+  private static func inspect(_ path: String) -> Fault? {
+    do throws(Fault) {
+      try StoreInspection(path: path).run { _ in }
+      return nil
+    } catch {
+      guard error.code == .damaged else { return error }
+      return Fault(.damaged, "\(error.detail). Run posthouse channel verify")
     }
   }
 

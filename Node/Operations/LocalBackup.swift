@@ -1,6 +1,7 @@
 import AdminMessages
 import Backups
 import BaseCrypto
+import ClusterMessages
 import ControlPlane
 import NodeCore
 
@@ -24,60 +25,82 @@ struct LocalBackup: Sendable {
     guard request.directory.hasPrefix("/") else {
       return done(Fault(.badRequest, "the backup directory must be an absolute path"))
     }
-    node.store.upkeep { store in
-      do throws(Fault) {
-        let folder: BackupFolder = try target.prepareUnfinished(id: Random.uint64())
-        let own: BackupManifest.Node = BackupManifest.Node(
-          name: node.cluster?.name ?? node.settings.nodeName, id: node.cluster?.own ?? .none,
-          version: PosthouseVersion.text)
-        var manifest: BackupManifest = BackupManifest(
-          taken: .zero, cluster: node.cluster?.clusterName ?? "", node: own.name, nodes: [own])
-        try store.checkpoint(to: folder.path, countsAsBackup: false) { path throws(Fault) in
-          manifest.taken = try BackupFolder(path).announceManifest()
-        }
-        WorkerThread.detach(named: "backup") { [manifest] in
-          let size: Result<UInt64, Fault> = Result { () throws(Fault) in
-            try complete(manifest, in: folder, of: store)
-          }
-          if size.fault != nil { folder.remove() }
-          store.upkeep { finish(size, $0) }
-        }
-      } catch {
-        done(error)
+    // A node that was down may not have heard of the recovery key yet.
+    node.recoveryKeys.exchangeWithAll { unconfirmed in
+      node.store.upkeep { store in
+        do throws(Fault) { try take(store, unconfirmed: unconfirmed) } catch { done(error) }
       }
     }
   }
 
-  /// Writes the manifest, gives the folder its name, and returns the size of all files.
+  /// With a recovery key, the checkpoint stays in the data directory, and only ciphertext reaches the target's disk.
+  private func take(_ store: Store, unconfirmed: [String]) throws(Fault) {
+    let id: UInt64 = Random.uint64()
+    let key: RecoveryKey.Public? = node.recoveryKeys.key.half
+    let folder: BackupFolder = try target.prepareUnfinished(id: id)
+    let checkpoint: BackupFolder = key == nil ? folder : BackupFolder(store.snapshotPath(id))
+    let own: BackupManifest.Node = BackupManifest.Node(
+      name: node.cluster?.name ?? node.settings.nodeName, id: node.cluster?.own ?? .none,
+      version: PosthouseVersion.text)
+    var manifest: BackupManifest = BackupManifest(
+      taken: .zero, cluster: node.cluster?.clusterName ?? "", node: own.name, nodes: [own])
+    manifest.recoveryKey = key
+    try store.checkpoint(to: checkpoint.path, countsAsBackup: false) { path throws(Fault) in
+      manifest.taken = try BackupFolder(path).announceManifest()
+    }
+    let report: AdminBackupProgress = AdminBackupProgress(
+      recoveryKey: key?.bytes ?? [], unconfirmed: unconfirmed)
+    WorkerThread.detach(named: "backup") { [manifest] in
+      let size: Result<UInt64, Fault> = Result { () throws(Fault) in
+        try complete(manifest, from: checkpoint, in: folder, of: store)
+      }
+      if size.fault != nil { folder.remove() }
+      store.upkeep { store in
+        if key != nil { store.removeSnapshot(id) }
+        finish(size, report, store)
+      }
+    }
+  }
+
+  /// Encrypts the files if there is a key, writes the manifest, gives the folder its name, and returns the size of all files.
   private func complete(
-    _ empty: BackupManifest, in folder: BackupFolder, of store: Store
+    _ empty: BackupManifest, from checkpoint: BackupFolder, in folder: BackupFolder, of store: Store
   ) throws(Fault) -> UInt64 {
     var manifest: BackupManifest = empty
     var bytes: UInt64 = 0
     var shown: UInt64 = 0
-    for file in try folder.checkpointFiles() {
-      let entry: BackupManifest.File = try folder.digest(file)
+    let copy: BackupFolder? = manifest.recoveryKey.map {
+      BackupFolder(folder.path, encryptingTo: $0)
+    }
+    if copy != nil { try Folder.make(folder.path) }
+    for file in try checkpoint.checkpointFiles() {
+      let entry: BackupManifest.File = try checkpoint.digest(file, copyingTo: copy)
       manifest.files.append(entry)
       bytes += entry.bytes
       guard bytes - shown >= Self.progressBytes else { continue }
       shown = bytes
       store.upkeep { [bytes] _ in _ = send(AdminBackupProgress(bytes: bytes)) }
     }
+    // A later attempt may have removed the folder, which a write then has made again.
+    for file in manifest.files { _ = try folder.size(of: file.path) }
     try folder.write(manifest)
     try folder.move(to: target)
     return bytes
   }
 
-  private func finish(_ size: Result<UInt64, Fault>, _ store: Store) {
+  private func finish(_ size: Result<UInt64, Fault>, _ report: AdminBackupProgress, _ store: Store)
+  {
     guard case .success(let bytes) = size else { return done(size.fault) }
     store.noteBackup(path: target.path)
     node.audit.record(
       AuditEntry(actor: actor, action: "backup.create", subject: request.directory, outcome: "done")
     )
-    _ = send(
-      AdminBackupProgress(
-        bytes: bytes, done: true, directory: request.directory,
-        lacksCa: node.cluster?.keyRoster != nil))
+    var last: AdminBackupProgress = report
+    last.bytes = bytes
+    last.done = true
+    last.directory = request.directory
+    last.lacksCa = node.cluster?.keyRoster != nil
+    _ = send(last)
     done(nil)
   }
 }

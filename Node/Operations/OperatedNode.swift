@@ -22,6 +22,7 @@ package protocol OperatedNode: AnyObject, Sendable {
   var workMetrics: WorkMetrics { get }
   var selfTest: SelfTest { get }
   var backupSnapshots: BackupSnapshots { get }
+  var recoveryKeys: RecoveryKeyHost! { get }
   var runningChanges: RunningChanges { get }
   var addresses: NodeAddresses { get }
   var certificates: [CertificateInUse] { get }

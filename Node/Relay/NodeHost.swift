@@ -68,6 +68,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   package let selfTest: SelfTest = SelfTest()
   package let runningChanges: RunningChanges = RunningChanges()
   package let backupSnapshots: BackupSnapshots = BackupSnapshots()
+  package private(set) var recoveryKeys: RecoveryKeyHost!
 
   public typealias Addresses = NodeAddresses
 
@@ -124,8 +125,9 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       options.whenHeld = prepareEarly()
     }
     if serving == .all { try bindBeforeData() }
-    try BackupFolder(settings.data).refuseClusterPart()
+    try BackupFolder(settings.data).refuseAsDataDirectory()
     try context.open(options)
+    recoveryKeys = try RecoveryKeyHost(self)
     var recovery: RecoveryRow?
     if serving == .all {
       // Opening the store may have outlasted a short certificate.
@@ -226,6 +228,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   private func everySecond() {
     if shards[0].isSealed { return }
     tokenHost.tick()
+    recoveryKeys.everySecond()
     plane.accessLog?.review(at: loops[0].now.monotonic)
     watchDisk()
     context.memory.review()

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Backups
 internal import Base
 internal import Glibc
 internal import Json
@@ -26,17 +27,23 @@ enum BackupCreate: Command {
     guard last.done else {
       throw Fault(.unavailable, "the node closed the stream before the backup was complete")
     }
+    let encryption: BackupEncryption = BackupEncryption(key: RecoveryKey.Public(last.recoveryKey))
+    let keyOption: String = encryption.key == nil ? "" : " --recovery-key-file FILE"
+    var notes: [Note] = [
+      Note(
+        "To use it: posthouse backup restore --from \(last.directory) --data NEW_DIR\(keyOption)")
+    ]
+    if last.lacksCa {
+      notes.append(Note("Only posthouse cluster backup also saves the cluster's CA."))
+    }
+    notes += encryption.warn(hasCA: false, unconfirmed: last.unconfirmed, call)
     call.renderer.show(
       .record(
-        [Field("Backup", last.directory)],
+        [Field("Backup", last.directory), encryption.field],
         .object([
           JsonMember("directory", .string(last.directory)),
-          JsonMember("bytes", .unsigned(last.bytes)),
-        ]), name: last.directory,
-        notes: [Note("To use it: posthouse backup restore --from \(last.directory) --data NEW_DIR")]
-          + (last.lacksCa
-            ? [Note("Only posthouse cluster backup also saves the cluster's CA.")] : [])
-      ))
+          JsonMember("bytes", .unsigned(last.bytes)), encryption.member,
+        ]), name: last.directory, notes: notes))
   }
 
   /// The node has another working directory than the one who types.

@@ -35,6 +35,9 @@ final class BackupDownload {
   private(set) var parts: [Part] = []
   private(set) var omitted: [BackupManifest.Node] = []
   private(set) var bytes: UInt64 = 0
+  /// The key is the newest that any node has shown; nil if none has one.
+  private(set) var recoveryKey: RecoveryKey.Public?
+  private var recoveryKeySerial: UInt64 = 0
 
   init(_ call: Call) throws(Fault) {
     self.call = call
@@ -72,6 +75,7 @@ final class BackupDownload {
     guard let first = try ask(entry, AdminBackupStep(action: .survey)).survey else {
       throw Fault(.internal, "the node does not describe its cluster")
     }
+    noteRecoveryKey(of: first)
     if let obstacle = try choose(from: first, without: names) { return obstacle }
     func obstacle(_ survey: AdminBackupSurvey?, at node: BackupManifest.Node) -> String? {
       if let text = survey?.obstacles.first { return "\(node.name): \(text)" }
@@ -81,10 +85,14 @@ final class BackupDownload {
       let survey: AdminBackupSurvey? = try ask(part.node, AdminBackupStep(action: .survey)).survey
       if let found = obstacle(survey, at: part.node) { return found }
       parts[at].node.version = survey?.version ?? ""
+      if let survey { noteRecoveryKey(of: survey) }
     }
     for part in parts {
       holders.append(part.node)
-      try ask(part.node, AdminBackupStep(action: .begin, leaseSeconds: UInt32(lease.wholeSeconds)))
+      try ask(
+        part.node,
+        AdminBackupStep(
+          action: .begin, leaseSeconds: UInt32(lease.wholeSeconds), encrypts: recoveryKey != nil))
     }
     while let at = parts.firstIndex(where: \.files.isEmpty) {
       call.renderer.progress("\(parts[at].node.name): taking a snapshot")
@@ -96,6 +104,14 @@ final class BackupDownload {
       if listed.files.isEmpty { usleep(Self.pauseMicroseconds) }
     }
     return nil
+  }
+
+  private func noteRecoveryKey(of survey: AdminBackupSurvey) {
+    guard let key = RecoveryKey.Public(survey.recoveryKey),
+      recoveryKey == nil || survey.recoveryKeySerial > recoveryKeySerial
+    else { return }
+    recoveryKey = key
+    recoveryKeySerial = survey.recoveryKeySerial
   }
 
   /// Divides the nodes into `parts` and `omitted`, and returns an obstacle or nil.

@@ -19,6 +19,7 @@ enum BackupRestore: Command {
       CommandOption(
         "--host", value: "NODE=HOST", "A node's new address. Give the same list on all nodes.",
         repeats: true),
+      BackupEncryption.keyOption,
       CommandOption("--start", "Start the node afterwards."),
       CommandOption(
         "--rejoin", "Leave out the certificates, so that the node can join its running cluster."),
@@ -26,7 +27,7 @@ enum BackupRestore: Command {
     ],
     examples: [
       "posthouse backup restore --from /var/backups/posthouse-1 --data /var/lib/posthouse",
-      "posthouse backup restore --from /mnt/backups/2026-01-31 --node n1 --data /var/lib/posthouse --start",
+      "posthouse backup restore --from /mnt/backup --node n1 --recovery-key-file recovery.key --data /var/lib/posthouse --start",
     ])
 
   static func run(_ call: Call) throws(Fault) {
@@ -40,6 +41,7 @@ enum BackupRestore: Command {
       let names: String = Shown.list(found.compactMap { $0.manifest?.node })
       throw Fault(.usage, "\(source) has the nodes \(names): choose one with --node")
     }
+    let key: RecoveryKey? = try backup.requireKey(RecoveryKey.given(to: call))
     let identity: RestoredIdentity = try RestoredIdentity(call, of: backup)
     let mustJoin: Bool = backup.folder.has("cluster.toml") && !identity.hasCertificates
     let launcher: NodeLauncher? = call.parsed.has("--start") ? try NodeLauncher(call) : nil
@@ -47,7 +49,7 @@ enum BackupRestore: Command {
       throw Fault(.usage, "the node will have no certificates: omit --start, and run cluster join")
     }
     try launcher?.requireStartable()
-    let (bytes, taken): (UInt64, Instant) = try restore(backup, identity, to: target, call)
+    let (bytes, taken): (UInt64, Instant) = try restore(backup, key, identity, to: target, call)
     let run: NodeLauncher.Run
     do throws(Fault) {
       run = try launcher?.start(until: .answering) ?? NodeLauncher.Run()
@@ -107,7 +109,8 @@ enum BackupRestore: Command {
 
   /// Returns the backup's size and time. The copy is verified, not the source, which could change meanwhile.
   private static func restore(
-    _ backup: NodeBackup, _ identity: RestoredIdentity, to target: String, _ call: Call
+    _ backup: NodeBackup, _ key: RecoveryKey?, _ identity: RestoredIdentity, to target: String,
+    _ call: Call
   ) throws(Fault) -> (UInt64, Instant) {
     let source: String = backup.folder.path
     guard backup.folder.has("db/CURRENT") else {
@@ -121,8 +124,11 @@ enum BackupRestore: Command {
     defer { staging.discard() }
     let verifies: Bool = !call.parsed.has("--allow-damage")
     var bytes: UInt64 = 0
-    if verifies { bytes = try backup.checkFiles(copyingTo: BackupFolder(staging.path), call) }
-    if !verifies || backup.manifest == nil {
+    let folder: BackupFolder = BackupFolder(staging.path)
+    if verifies { bytes = try backup.checkFiles(copyingTo: key == nil ? folder : nil, call) }
+    if let key {
+      bytes = try backup.decrypt(with: key, into: folder, salvages: !verifies, call)
+    } else if !verifies || backup.manifest == nil {
       let skipped: Set<String> = BackupMark.notCopied.union(["LOCK"]).union(
         try DirectoryCopy.names(source).filter { $0.hasPrefix(Store.snapshotPrefix) })
       let copy: DirectoryCopy = DirectoryCopy(skipped: skipped) {

@@ -7,16 +7,23 @@ internal import Store
 enum BackupVerify: Command {
   static let form: CommandForm = CommandForm(
     "backup verify", "Check every file of a node's or a cluster's backup. No node is required.",
-    arguments: [CommandArgument("DIR")],
+    arguments: [CommandArgument("DIR")], options: [BackupEncryption.keyOption],
     examples: ["posthouse backup verify /mnt/backups/2026-01-31"])
 
   static func run(_ call: Call) throws(Fault) {
     let path: String = call.word(0)
     let backups: [NodeBackup] = try NodeBackup.find(in: path, node: nil)
+    let given: RecoveryKey? = try RecoveryKey.given(to: call)
     for backup in backups {
+      let key: RecoveryKey? = given == nil ? nil : try backup.requireKey(given)
       _ = try backup.checkFiles(call)
-      try NodeBackup.inspect(backup.folder.path, as: backup.folder.path, call)
+      if let key {
+        _ = try backup.decrypt(with: key, into: nil, call)
+      } else if backup.manifest?.recoveryKey == nil {
+        try NodeBackup.inspect(backup.folder.path, as: backup.folder.path, call)
+      }
     }
+    let encryption: BackupEncryption = BackupEncryption(key: backups.first?.recoveryKey)
     let manifest: BackupManifest? = backups.first?.manifest
     let names: [String] = backups.compactMap { $0.manifest?.node }
     let omitted: [BackupManifest.Node] = manifest?.nodes.filter { !$0.isIncluded } ?? []
@@ -26,20 +33,27 @@ enum BackupVerify: Command {
       manifest == nil
       ? "Intact by the database's checksums. Without a manifest, the files of keys cannot be fully checked."
       : "Intact: every file is as it was written."
+    var notes: [Note] = omitted.map(note(omitting:)) + [Note(verdict, .good)]
+    if encryption.key != nil {
+      notes.append(
+        given == nil
+          ? Note("To test your recovery key too, add --recovery-key-file FILE.")
+          : Note("The recovery key decrypts every file.", .good))
+    }
     call.renderer.clearProgress()
     call.renderer.show(
       .record(
         [
           Field("Backup", path), Field("Cluster", Shown.orDash(manifest?.cluster ?? "")),
           Field("Nodes", Shown.list(names)),
-          Field("As of", taken.map { Shown.exactTime($0.nanoseconds) } ?? "-"),
+          Field("As of", taken.map { Shown.exactTime($0.nanoseconds) } ?? "-"), encryption.field,
         ],
         .object([
           JsonMember("ok", .bool(true)), JsonMember("directory", .string(path)),
           JsonMember("manifest", .bool(manifest != nil)), JsonMember("nodes", .strings(names)),
           JsonMember("without", .strings(omitted.map(\.name))),
-          JsonMember("taken", Shown.timeJson(taken?.nanoseconds ?? 0)),
-        ]), name: path, notes: omitted.map(note(omitting:)) + [Note(verdict, .good)]))
+          JsonMember("taken", Shown.timeJson(taken?.nanoseconds ?? 0)), encryption.member,
+        ]), name: path, notes: notes))
   }
 
   static func note(omitting node: BackupManifest.Node) -> Note {

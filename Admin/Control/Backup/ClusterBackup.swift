@@ -29,7 +29,8 @@ enum ClusterBackup: Command {
     defer { download.releaseAll() }
     try download.takeSnapshots(without: call.parsed.values("--without"))
     try fill(BackupFolder(staging.path), from: download)
-    for part in download.parts {
+    // The nodes have checked the snapshots that are encrypted here.
+    for part in download.parts where download.recoveryKey == nil {
       do throws(Fault) {
         try NodeBackup.inspect(staging.path + "/" + part.node.folder, as: part.node.name, call)
       } catch {
@@ -46,8 +47,10 @@ enum ClusterBackup: Command {
     var whole: BackupManifest = BackupManifest(
       taken: download.taken, cluster: download.cluster, node: nil,
       nodes: download.parts.map(\.node) + download.omitted)
+    whole.recoveryKey = download.recoveryKey
     for part in download.parts {
-      let folder: BackupFolder = BackupFolder(top.path + "/" + part.node.folder)
+      let folder: BackupFolder = BackupFolder(
+        top.path + "/" + part.node.folder, encryptingTo: download.recoveryKey)
       try Folder.make(folder.path)
       var own: BackupManifest = whole
       own.node = part.node.name
@@ -60,8 +63,7 @@ enum ClusterBackup: Command {
           throw Fault(.conflict, "no backup was made: \(part.node.name) was evicted meanwhile")
         }
         own.files.append(try folder.write(NodeBackup.rosterFile, bytes: trust.roster.encoded))
-        try PrivateFile.write(folder.path + "/" + NodeBackup.keyFile, key)
-        own.files.append(try folder.digest(NodeBackup.keyFile))
+        own.files.append(try folder.write(NodeBackup.keyFile, secret: key))
       }
       try folder.write(own)
       whole.files.append(try top.digest(part.node.folder + "/" + BackupMark.manifestName))
@@ -78,20 +80,22 @@ enum ClusterBackup: Command {
     if !download.cluster.isEmpty, download.parts.allSatisfy(\.roster.isEmpty) {
       notes.append(Note("Your certificates and configuration files are not in the backup."))
     }
-    notes.append(Note("The backup has secret keys. Keep it private, and off the nodes' disks."))
     call.renderer.clearProgress()
+    let encryption: BackupEncryption = BackupEncryption(key: download.recoveryKey)
+    notes.append(Note("Keep the backup off the nodes' disks."))
+    notes += encryption.warn(hasCA: download.parts.contains { !$0.roster.isEmpty }, call)
     call.renderer.show(
       .record(
         [
           Field("Backup", target), Field("Nodes", Shown.list(names)),
           Field("Size", Shown.size(download.bytes)),
-          Field("As of", Shown.exactTime(download.taken.nanoseconds)),
+          Field("As of", Shown.exactTime(download.taken.nanoseconds)), encryption.field,
         ],
         .object([
           JsonMember("directory", .string(target)), JsonMember("nodes", .strings(names)),
           JsonMember("without", .strings(download.omitted.map(\.name))),
           JsonMember("bytes", .unsigned(download.bytes)),
-          JsonMember("taken", Shown.timeJson(download.taken.nanoseconds)),
+          JsonMember("taken", Shown.timeJson(download.taken.nanoseconds)), encryption.member,
         ]), name: target, notes: notes))
   }
 }

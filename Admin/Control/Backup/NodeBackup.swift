@@ -14,6 +14,9 @@ struct NodeBackup {
   /// Versions before 0.4.0 wrote no manifest.
   let manifest: BackupManifest?
 
+  /// The backup is encrypted to this key, if any.
+  var recoveryKey: RecoveryKey.Public? { manifest?.recoveryKey ?? folder.encryptedTo }
+
   /// Returns the backups in a directory: that of the named node, or else all. `allowsDamage` accepts any manifest's loss.
   static func find(
     in path: String, node: String?, allowsDamage: Bool = false
@@ -76,6 +79,33 @@ struct NodeBackup {
       }
     }
     return bytes
+  }
+
+  /// Returns the key that decrypts the backup; nil if it is not encrypted. Throws if `given` is not that key.
+  func requireKey(_ given: RecoveryKey?) throws(Fault) -> RecoveryKey? {
+    guard let required = recoveryKey else { return nil }
+    let fact: String = "\(folder.path) is encrypted to the recovery key \(required.fingerprint)"
+    guard let given else { throw Fault(.usage, "\(fact): add --recovery-key-file FILE") }
+    guard given.publicHalf == required else {
+      throw Fault(.usage, "\(fact), but the file has the key \(given.publicHalf.fingerprint)")
+    }
+    return given
+  }
+
+  /// Decrypts each file, and returns the size of all. `salvages` takes whatever files are left, however damaged.
+  func decrypt(
+    with key: RecoveryKey, into copy: BackupFolder?, salvages: Bool = false, _ call: Call
+  ) throws(Fault) -> UInt64 {
+    let listed: [String]? = salvages ? nil : manifest?.files.map(\.path)
+    var total: UInt64 = 0
+    var shown: UInt64 = 0
+    for file in listed ?? folder.remainingFiles() {
+      total += try folder.decrypt(file, with: key, into: copy, salvages: salvages) { count in
+        shown += UInt64(count)
+        call.renderer.progress("\(manifest?.node ?? ""): \(Shown.size(shown)) decrypted")
+      }
+    }
+    return total
   }
 
   /// These files have no checksum, so only their form can be checked.

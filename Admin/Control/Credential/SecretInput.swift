@@ -1,3 +1,4 @@
+internal import Backups
 internal import Base
 internal import Credentials
 internal import Glibc
@@ -11,7 +12,9 @@ enum SecretInput {
   private static let fileBytes = 4 * CredentialLimits.textBytes
 
   private static let prefixes =
-    SecretText.allCases.map(\.rawValue) + ["sk_live_", "phs_", "eyJ", JoinToken.prefix]
+    SecretText.allCases.map(\.rawValue) + [
+      "sk_live_", "phs_", "eyJ", JoinToken.prefix, RecoveryKey.prefix,
+    ]
 
   /// Removes the command line's secrets from an error that quotes them, as that of a mistyped command does.
   static func hidingSecrets(of arguments: [String], in text: String) -> String {

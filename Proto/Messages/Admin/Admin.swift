@@ -3345,6 +3345,11 @@ public struct AdminBackupProgress: ProtoMessage {
   public var directory: String = ""
   /// `lacks_ca`, field 4. The cluster manages its CA, which only a cluster's backup contains.
   public var lacksCa: Bool = false
+  /// `recovery_key`, field 5. The public key that the backup is encrypted to; empty: it is not
+  /// encrypted.
+  public var recoveryKey: [UInt8] = []
+  /// `unconfirmed`, field 6. These nodes did not say whether they have a newer recovery key.
+  public var unconfirmed: [String] = []
 
   public static var fullName: String { "posthouse.v1.BackupProgress" }
 
@@ -3353,12 +3358,16 @@ public struct AdminBackupProgress: ProtoMessage {
     bytes: UInt64 = 0,
     done: Bool = false,
     directory: String = "",
-    lacksCa: Bool = false
+    lacksCa: Bool = false,
+    recoveryKey: [UInt8] = [],
+    unconfirmed: [String] = []
   ) {
     self.bytes = bytes
     self.done = done
     self.directory = directory
     self.lacksCa = lacksCa
+    self.recoveryKey = recoveryKey
+    self.unconfirmed = unconfirmed
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3368,6 +3377,8 @@ public struct AdminBackupProgress: ProtoMessage {
       case 16: done = try r.bool()
       case 26: directory = try r.string()
       case 32: lacksCa = try r.bool()
+      case 42: recoveryKey = try r.bytes()
+      case 50: unconfirmed.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -3379,6 +3390,8 @@ public struct AdminBackupProgress: ProtoMessage {
     if done { n &+= 1 &+ WireSize.bool(done) }
     if !directory.isEmpty { n &+= 1 &+ WireSize.string(directory) }
     if lacksCa { n &+= 1 &+ WireSize.bool(lacksCa) }
+    if !recoveryKey.isEmpty { n &+= 1 &+ WireSize.bytes(recoveryKey) }
+    for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -3398,6 +3411,109 @@ public struct AdminBackupProgress: ProtoMessage {
     if lacksCa {
       w.tag(32)
       w.bool(lacksCa)
+    }
+    if !recoveryKey.isEmpty {
+      w.tag(42)
+      w.bytes(recoveryKey)
+    }
+    for value in unconfirmed {
+      w.tag(50)
+      w.string(value)
+    }
+  }
+}
+
+/// `posthouse.v1.SetRecoveryKeyRequest`.
+public struct AdminSetRecoveryKeyRequest: ProtoMessage {
+  /// `public_key`, field 1. X25519; empty: only checks that a key can be set, and returns the
+  /// present one.
+  public var publicKey: [UInt8] = []
+  /// `replace`, field 2. Required if the cluster has another key.
+  public var replace: Bool = false
+
+  public static var fullName: String { "posthouse.v1.SetRecoveryKeyRequest" }
+
+  public init() {}
+  public init(
+    publicKey: [UInt8] = [],
+    replace: Bool = false
+  ) {
+    self.publicKey = publicKey
+    self.replace = replace
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: publicKey = try r.bytes()
+      case 16: replace = try r.bool()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !publicKey.isEmpty { n &+= 1 &+ WireSize.bytes(publicKey) }
+    if replace { n &+= 1 &+ WireSize.bool(replace) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !publicKey.isEmpty {
+      w.tag(10)
+      w.bytes(publicKey)
+    }
+    if replace {
+      w.tag(16)
+      w.bool(replace)
+    }
+  }
+}
+
+/// `posthouse.v1.SetRecoveryKeyResponse`.
+public struct AdminSetRecoveryKeyResponse: ProtoMessage {
+  /// `public_key`, field 1. Empty: the cluster has none.
+  public var publicKey: [UInt8] = []
+  /// `unconfirmed`, field 2. These nodes are not known to have stored it.
+  public var unconfirmed: [String] = []
+
+  public static var fullName: String { "posthouse.v1.SetRecoveryKeyResponse" }
+
+  public init() {}
+  public init(
+    publicKey: [UInt8] = [],
+    unconfirmed: [String] = []
+  ) {
+    self.publicKey = publicKey
+    self.unconfirmed = unconfirmed
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: publicKey = try r.bytes()
+      case 18: unconfirmed.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !publicKey.isEmpty { n &+= 1 &+ WireSize.bytes(publicKey) }
+    for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !publicKey.isEmpty {
+      w.tag(10)
+      w.bytes(publicKey)
+    }
+    for value in unconfirmed {
+      w.tag(18)
+      w.string(value)
     }
   }
 }
@@ -3420,6 +3536,9 @@ public struct AdminBackupStep: ProtoMessage {
   public var length: UInt32 = 0
   /// `directory`, field 8. CONFIRM: the node's part on the caller's machine.
   public var directory: String = ""
+  /// `encrypts`, field 9. BEGIN: the caller encrypts the files, so the node verifies the snapshot;
+  /// required with a recovery key.
+  public var encrypts: Bool = false
 
   public static var fullName: String { "posthouse.v1.BackupStep" }
 
@@ -3432,7 +3551,8 @@ public struct AdminBackupStep: ProtoMessage {
     file: UInt32 = 0,
     offset: UInt64 = 0,
     length: UInt32 = 0,
-    directory: String = ""
+    directory: String = "",
+    encrypts: Bool = false
   ) {
     self.action = action
     self.node = node
@@ -3442,6 +3562,7 @@ public struct AdminBackupStep: ProtoMessage {
     self.offset = offset
     self.length = length
     self.directory = directory
+    self.encrypts = encrypts
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3455,6 +3576,7 @@ public struct AdminBackupStep: ProtoMessage {
       case 48: offset = try r.uint64()
       case 56: length = try r.uint32()
       case 66: directory = try r.string()
+      case 72: encrypts = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -3470,6 +3592,7 @@ public struct AdminBackupStep: ProtoMessage {
     if offset != 0 { n &+= 1 &+ WireSize.uint64(offset) }
     if length != 0 { n &+= 1 &+ WireSize.uint32(length) }
     if !directory.isEmpty { n &+= 1 &+ WireSize.string(directory) }
+    if encrypts { n &+= 1 &+ WireSize.bool(encrypts) }
     return n
   }
 
@@ -3505,6 +3628,10 @@ public struct AdminBackupStep: ProtoMessage {
     if !directory.isEmpty {
       w.tag(66)
       w.string(directory)
+    }
+    if encrypts {
+      w.tag(72)
+      w.bool(encrypts)
     }
   }
 }
@@ -3629,6 +3756,11 @@ public struct AdminBackupSurvey: ProtoMessage {
   public var nodes: [AdminBackupNode] = []
   /// `obstacles`, field 5. Reasons why a snapshot could lack data now.
   public var obstacles: [String] = []
+  /// `recovery_key`, field 6. Its public half; empty: the node has none.
+  public var recoveryKey: [UInt8] = []
+  /// `recovery_key_serial`, field 7. Of two keys, the one with the larger (serial, key) is the
+  /// newer.
+  public var recoveryKeySerial: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.BackupSurvey" }
 
@@ -3638,13 +3770,17 @@ public struct AdminBackupSurvey: ProtoMessage {
     cluster: String = "",
     revision: UInt64 = 0,
     nodes: [AdminBackupNode] = [],
-    obstacles: [String] = []
+    obstacles: [String] = [],
+    recoveryKey: [UInt8] = [],
+    recoveryKeySerial: UInt64 = 0
   ) {
     self.version = version
     self.cluster = cluster
     self.revision = revision
     self.nodes = nodes
     self.obstacles = obstacles
+    self.recoveryKey = recoveryKey
+    self.recoveryKeySerial = recoveryKeySerial
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -3658,6 +3794,8 @@ public struct AdminBackupSurvey: ProtoMessage {
         try r.merge(into: &value)
         nodes.append(value)
       case 42: obstacles.append(try r.string())
+      case 50: recoveryKey = try r.bytes()
+      case 56: recoveryKeySerial = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -3670,6 +3808,8 @@ public struct AdminBackupSurvey: ProtoMessage {
     if revision != 0 { n &+= 1 &+ WireSize.uint64(revision) }
     for value in nodes { n &+= 1 &+ WireSize.message(value) }
     for value in obstacles { n &+= 1 &+ WireSize.string(value) }
+    if !recoveryKey.isEmpty { n &+= 1 &+ WireSize.bytes(recoveryKey) }
+    if recoveryKeySerial != 0 { n &+= 1 &+ WireSize.uint64(recoveryKeySerial) }
     return n
   }
 
@@ -3693,6 +3833,14 @@ public struct AdminBackupSurvey: ProtoMessage {
     for value in obstacles {
       w.tag(42)
       w.string(value)
+    }
+    if !recoveryKey.isEmpty {
+      w.tag(50)
+      w.bytes(recoveryKey)
+    }
+    if recoveryKeySerial != 0 {
+      w.tag(56)
+      w.uint64(recoveryKeySerial)
     }
   }
 }
@@ -12276,6 +12424,11 @@ public enum AdminService {
   public static let downloadBackup = MethodDescriptor(
     path: "/posthouse.v1.AdminService/DownloadBackup",
     clientStreaming: false, serverStreaming: false)
+  /// `AdminSetRecoveryKeyRequest -> AdminSetRecoveryKeyResponse`. Has all nodes encrypt their
+  /// backups to a key. The request can be repeated.
+  public static let setRecoveryKey = MethodDescriptor(
+    path: "/posthouse.v1.AdminService/SetRecoveryKey",
+    clientStreaming: false, serverStreaming: false)
   /// `AdminCreateAdminTokenRequest -> AdminCreateAdminTokenResponse`.
   public static let createAdminToken = MethodDescriptor(
     path: "/posthouse.v1.AdminService/CreateAdminToken",
@@ -12533,6 +12686,7 @@ public enum AdminService {
     verifyChannels,
     createBackup,
     downloadBackup,
+    setRecoveryKey,
     createAdminToken,
     listAdminTokens,
     revokeAdminToken,

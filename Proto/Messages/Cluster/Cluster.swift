@@ -175,6 +175,54 @@ public struct ClusterRightsPage: ProtoMessage {
   }
 }
 
+/// `posthouse.cluster.v1.RecoveryKey`. The key that backups are encrypted to. Of two, the one with
+/// the larger (serial, public_key) is the newer.
+public struct ClusterRecoveryKey: ProtoMessage {
+  /// `public_key`, field 1. X25519; empty: there is none.
+  public var publicKey: [UInt8] = []
+  /// `serial`, field 2. The time of its creation in nanoseconds since 1970, or more.
+  public var serial: UInt64 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.RecoveryKey" }
+
+  public init() {}
+  public init(
+    publicKey: [UInt8] = [],
+    serial: UInt64 = 0
+  ) {
+    self.publicKey = publicKey
+    self.serial = serial
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: publicKey = try r.bytes()
+      case 16: serial = try r.uint64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !publicKey.isEmpty { n &+= 1 &+ WireSize.bytes(publicKey) }
+    if serial != 0 { n &+= 1 &+ WireSize.uint64(serial) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !publicKey.isEmpty {
+      w.tag(10)
+      w.bytes(publicKey)
+    }
+    if serial != 0 {
+      w.tag(16)
+      w.uint64(serial)
+    }
+  }
+}
+
 /// `posthouse.cluster.v1.GossipMessage`.
 public struct ClusterGossipMessage: ProtoMessage {
   /// `body`, field 1. The request or response of agentanycast.v1.FederationService.
@@ -5560,6 +5608,9 @@ public enum ClusterService {
   /// `ClusterOperatorRequest -> ClusterOperatorResponse`. Any node to every node: a step of
   /// AdminService.DownloadBackup, on the connection for bulk data.
   public static let backup = Method<ClusterOperatorRequest, ClusterOperatorResponse>("Backup")
+  /// `ClusterRecoveryKey -> ClusterRecoveryKey`. Any node to every node: both keep the newer
+  /// recovery key. The answer follows the synced write.
+  public static let mergeRecoveryKey = Method<ClusterRecoveryKey, ClusterRecoveryKey>("MergeRecoveryKey")
   /// `ClusterBookPlace -> ClusterBookPage`. Every node, each second, to every node: reads on in its
   /// revocation log.
   public static let readBook = Method<ClusterBookPlace, ClusterBookPage>("ReadBook")

@@ -14,6 +14,7 @@ import argparse
 import asyncio
 import contextlib
 import glob
+import json
 import os
 import pathlib
 import re
@@ -131,7 +132,8 @@ class Disaster:
 
     def restore_one(self) -> None:
         self.c["n2"].wipe()
-        self.c.tool("backup", "restore", "--from", f"{self.backup}/n2", "--data", self.c["n2"].data, "--rejoin")
+        source = ["--from", f"{self.backup}/n2", "--recovery-key-file", "recovery.key"]
+        self.c.tool("backup", "restore", *source, "--data", self.c["n2"].data, "--rejoin")
         poll(60, lambda: not self.c["n1"].posthouse("cluster", "token", "--replace", "n2", check=False).returncode, 1)
         self.c.rejoin("n2")
         self.type_in(manual()["whole"].splitlines()[-1])
@@ -161,6 +163,7 @@ def managed(a: argparse.Namespace, r: Report) -> None:
         try:
             asyncio.run(d.submit())
             d.remote()
+            d.type_in(manual()["key"].strip())
             d.interrupt()
             for line in manual()["download"].splitlines():
                 d.type_in(line)
@@ -168,6 +171,8 @@ def managed(a: argparse.Namespace, r: Report) -> None:
             d.restore_one()
             d.restore_all()
             asyncio.run(d.collect())
+            taken = c["n3"].posthouse("backup", "create", f"{c.home}/again", "-o", "json", offline=True).stdout
+            r.check("the restored cluster still has its recovery key", json.loads(taken)["recovery_key"], taken)
             d.restore_all("".join(f" --host n{number}=127.0.1.{number}" for number in (1, 2, 3)))
             addresses = [row["address"] for row in c["n1"].json("node", "ls")]
             r.check(

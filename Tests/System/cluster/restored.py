@@ -35,6 +35,7 @@ BASE = 1 << 40
 def type_in(text: str, programs: str, home: str, data: str, admin: str) -> subprocess.CompletedProcess[str]:
     """Runs commands of the manual; its directories stand for those of the test."""
     text = text.replace("/var/lib/posthouse", data).replace("/var/backups/posthouse", f"{home}/backups")
+    text = text.replace("recovery.key", f"{home}/recovery.key")
     environment = {
         **os.environ,
         "PATH": f"{pathlib.Path(programs).resolve()}:{os.environ['PATH']}",
@@ -89,7 +90,7 @@ def words(prefix: str, count: int) -> list[str]:
 def alone(a: argparse.Namespace, r: Report) -> None:
     """One node, restored twice from the same backup."""
     commands = manual()
-    r.check("the manual has commands for a restore", set(commands) >= {"backup", "restore", "after"}, commands)
+    r.check("the manual has commands for a restore", set(commands) >= {"key", "backup", "restore", "after"}, commands)
     with Node(a.bin) as node:
         os.mkdir(f"{node.home}/backups")
 
@@ -100,6 +101,7 @@ def alone(a: argparse.Namespace, r: Report) -> None:
         bad = json.loads(node.posthouse("key", "create", "acme", "-o", "json").stdout)
         token, channel = node.token(key), "acme/ops/restored"
         publish_texts(node.grpc, token, channel, words("m", 10))
+        r.check("the manual's recovery key", typed("key").returncode == 0)
         done = typed("backup")
         r.check("the manual's backup", done.returncode == 0, done.stderr)
         seen = {text: [number] for number, text in enumerate(words("m", 10), 1)}

@@ -29,6 +29,24 @@ private final class BackupLab {
 
   deinit { try? FileManager.default.removeItem(atPath: base) }
 
+  /// Gives only n2 a recovery key, and saves that key in the file `key`.
+  func encrypt() throws -> RecoveryKey {
+    let key: RecoveryKey = RecoveryKey()
+    try save("key", Array(key.text.utf8))
+    tamper = { step, result in
+      if step.node == 2 { result.survey?.recoveryKey = key.publicHalf.bytes }
+    }
+    return key
+  }
+
+  func save(_ file: String, _ bytes: [UInt8]) throws {
+    try Data(bytes).write(to: URL(filePath: base + "/" + file))
+  }
+
+  func load(_ file: String) throws -> [UInt8] {
+    [UInt8](try Data(contentsOf: URL(filePath: base + "/" + file)))
+  }
+
   func names(_ folder: String = "") throws -> [String] { try DirectoryCopy.names(base + folder) }
 
   /// Runs a command, in which `@` stands for the lab's directory.
@@ -141,6 +159,88 @@ private final class BackupLab {
     #expect(lab.run("cluster backup @/all") == .failed && lab.error.contains("n2/"))
     #expect(try lab.names() == ["data", "from"])
     #expect(!lab.steps.contains { $0.action == .confirm })
+  }
+
+  @Test("One node's recovery key encrypts all parts, which restore only with that key")
+  func encrypted() throws {
+    let lab: BackupLab = try BackupLab()
+    let key: RecoveryKey = try lab.encrypt()
+    #expect(lab.run("cluster backup @/all -o name") == .done && lab.error.isEmpty, "\(lab.error)")
+    #expect(lab.steps.filter { $0.action == .begin }.map(\.encrypts) == [true, true])
+    for file in try lab.from.checkpointFiles() where file != "BACKUP" {
+      #expect(FileCipher.recipient(of: try lab.load("all/n1/" + file)) == key.publicHalf)
+    }
+    #expect(lab.run("backup verify @/all") == .done, "\(lab.error)")
+    #expect(lab.run("backup verify @/all --recovery-key-file @/key") == .done, "\(lab.error)")
+    let restore: String = "backup restore --from @/all --node n1 --data @/to"
+    #expect(lab.run(restore) == .usage && lab.error.contains(key.publicHalf.fingerprint))
+    #expect(lab.run(restore + " --recovery-key-file @/none") == .notFound)
+    let typo: String = key.text.dropLast(9) + (key.text.dropLast(8).hasSuffix("a") ? "b" : "a")
+    for text in [RecoveryKey().text, String(key.text.dropLast()), typo + key.text.suffix(8), ""] {
+      try lab.save("bad", Array(text.utf8))
+      for line in [restore, restore + " --allow-damage", "backup verify @/all"] {
+        #expect(lab.run(line + " --recovery-key-file @/bad") == .usage)
+        #expect(!lab.error.contains(key.text.dropFirst(12).prefix(20)))
+      }
+    }
+    #expect(try lab.names() == ["all", "bad", "data", "from", "key"])
+    try lab.save("key", Array("\u{feff}\(key.text) \t\r\n\r\n".utf8))
+    #expect(lab.run(restore + " --recovery-key-file @/key") == .done, "\(lab.error)")
+    #expect(try lab.load("to/signing-keys.json") == Array("{}".utf8))
+    #expect(lab.run("backup restore --from @/from --data @/old --recovery-key-file @/key") == .done)
+  }
+
+  @Test("Without a recovery key, even output for programs comes with a warning")
+  func clear() throws {
+    let lab: BackupLab = try BackupLab()
+    #expect(lab.run("cluster backup @/all -o name") == .done)
+    #expect(lab.error.contains("can sign admin tokens") && !lab.steps.contains { $0.encrypts })
+  }
+
+  @Test("An encrypted backup is salvaged without its manifests, and only the damaged byte is wrong")
+  func salvage() throws {
+    let lab: BackupLab = try BackupLab()
+    _ = try lab.encrypt()
+    #expect(lab.run("cluster backup @/all") == .done, "\(lab.error)")
+    var bytes: [UInt8] = try lab.load("all/n1/signing-keys.json")
+    bytes[FileCipher.headerBytes] ^= 1
+    try lab.save("all/n1/signing-keys.json", bytes)
+    let restore: String = "backup restore --from @/all/n1 --data @/to --recovery-key-file @/key"
+    #expect(lab.run(restore) == .failed && lab.error.contains("signing-keys.json"))
+    DirectoryCopy.remove(lab.base + "/all/n1/manifest.json")
+    #expect(lab.run("backup restore --from @/all/n1 --data @/to --allow-damage") == .usage)
+    #expect(lab.run(restore + " --allow-damage") == .done, "\(lab.error)")
+    #expect(try lab.load("to/signing-keys.json") == Array("z}".utf8))
+    #expect(try lab.load("to/db/CURRENT") == lab.load("from/db/CURRENT"))
+  }
+
+  @Test(
+    "A file of any size decrypts, but not if it is cut, extended or renamed",
+    arguments: [0, 1, (1 << 20) - 1, 1 << 20, (1 << 20) + 1, 2 << 20])
+  func cipher(size: Int) throws {
+    let lab: BackupLab = try BackupLab()
+    let key: RecoveryKey = RecoveryKey()
+    let folder: BackupFolder = BackupFolder(lab.base, encryptingTo: key.publicHalf)
+    let plain: [UInt8] = [UInt8](repeating: 7, count: size)
+    _ = try folder.write("file") { Array(plain.dropFirst(Int($0)).prefix(700_000)) }
+    func decrypt(_ file: String, into copy: BackupFolder? = nil) -> UInt64? {
+      try? folder.decrypt(file, with: key, into: copy, salvages: false) { _ in }
+    }
+    #expect(decrypt("file", into: lab.from) == UInt64(size))
+    let isSame: Bool = try lab.load("from/file") == plain
+    #expect(isSame)
+    let sealed: [UInt8] = try lab.load("file")
+    try lab.save("other", sealed)
+    #expect(decrypt("other") == nil)
+    let ends: [Int] = [
+      0, FileCipher.headerBytes, FileCipher.headerBytes + FileCipher.sealedChunkBytes,
+      sealed.count - 1,
+    ]
+    for changed in ends.filter({ $0 < sealed.count }).map({ Array(sealed[..<$0]) }) + [sealed + [0]]
+    {
+      try lab.save("file", changed)
+      #expect(decrypt("file") == nil)
+    }
   }
 
   @Test("backup create asks for an absolute directory")

@@ -30,12 +30,16 @@ complete=$(basename -a "$backups"/* | grep -Ex '[0-9]{8}T[0-9]{6}Z') || refuse "
 echo "$complete" | grep -qFx -- "$name" || refuse "no backup \"$name\"; there are: $(echo "$complete" | paste -sd ' ')"
 
 unset POSTHOUSE_ADMIN_SOCKET
-restore() { posthouse backup restore --from "$backups/$name" --data "$PWD/restoring" --output name "$@" >/dev/null; }
+restore() {
+  [ ! -e /recovery/recovery.key ] || set -- --recovery-key-file /recovery/recovery.key "$@"
+  posthouse backup restore --from "$backups/$name" --data "$PWD/restoring" --output name "$@" >/dev/null
+}
 if grep -qsx false /request/verify; then
   # An image before 0.4.0 lacks the option, and verifies nothing.
   restore --allow-damage || restore
 elif ! { restore && posthouse channel verify --data "$PWD/restoring"; }; then
-  refuse "backup $name cannot be verified: name another one, or add verify=false to the ConfigMap"
+  refuse "backup $name cannot be verified: name another one, or add verify=false to the ConfigMap." \
+    "An encrypted backup requires recovery.key in a Secret with the name of the ConfigMap."
 fi
 echo "$id" >restoring/restore-id
 sync restoring/restore-id restoring

@@ -66,6 +66,7 @@ spec:
             - {name: data, mountPath: /var/lib/posthouse}
             - {name: node-backups, mountPath: /var/backups/posthouse, readOnly: true}
             - {name: restore-request, mountPath: /request, readOnly: true}
+            - {name: restore-key, mountPath: /recovery, readOnly: true}
       {{- end }}
       containers:
         - name: posthouse
@@ -175,6 +176,8 @@ spec:
         {{- if $backup.enabled }}
         - name: restore-request
           configMap: {name: {{ $name }}-restore, optional: true}
+        - name: restore-key
+          secret: {secretName: {{ $name }}-restore, optional: true}
         {{- with $backup.existingClaim }}
         - name: node-backups
           persistentVolumeClaim: {claimName: {{ quote . }}}
