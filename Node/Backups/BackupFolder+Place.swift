@@ -10,6 +10,12 @@ extension BackupFolder {
     access(path + "/" + BackupMark.fileName, F_OK) == 0 || errno == EACCES
   }
 
+  package func sharesFileSystem(with other: BackupFolder) -> Bool {
+    var own: stat = stat()
+    var theirs: stat = stat()
+    return stat(path, &own) == 0 && stat(other.path, &theirs) == 0 && own.st_dev == theirs.st_dev
+  }
+
   /// Throws if the folder belongs to a cluster's backup or is encrypted. It would not verify after a store has opened it.
   package func refuseAsDataDirectory() throws(Fault) {
     guard has(BackupMark.fileName), has(BackupMark.manifestName),

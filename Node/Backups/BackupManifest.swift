@@ -41,7 +41,7 @@ package struct BackupManifest: Sendable, Equatable {
   package static let maximumFiles: Int = 100_000
   static let maximumBytes: Int = 32 << 20
   private static let clearFormat: Int64 = 1
-  /// Version 0.4.0 refuses this format, and so never restores ciphertext.
+  /// Version 0.4.0 refuses this format, unless it is told to skip the verification.
   private static let encryptedFormat: Int64 = 2
 
   /// The backup has every write that was acknowledged before this time.
@@ -54,6 +54,8 @@ package struct BackupManifest: Sendable, Equatable {
   package var files: [File] = []
   /// The nodes' files are encrypted to this key, and `files` describes their ciphertext.
   package var recoveryKey: RecoveryKey.Public?
+  /// The node found this file damaged before it encrypted it. Only a restore could otherwise tell.
+  package var damagedFile: String?
 
   package init(taken: Instant, cluster: String, node: String?, nodes: [Node]) {
     self.taken = taken
@@ -101,6 +103,7 @@ package struct BackupManifest: Sendable, Equatable {
         ("recovery_key", .string(Text.hex(recoveryKey.bytes))),
       ]
     }
+    if let damagedFile { members.append(("damaged_file", .string(damagedFile))) }
     members += [
       ("taken_unix_ns", .count(taken.nanoseconds)),
       ("cluster", .string(cluster)), ("node", node.map(JsonValue.string) ?? .null),
@@ -132,6 +135,7 @@ package struct BackupManifest: Sendable, Equatable {
     if format == Self.encryptedFormat {
       recoveryKey = RecoveryKey.Public(Text.hexDecode(json["recovery_key"]?.text ?? "") ?? [])
       if recoveryKey == nil { throw damage("its recovery key is invalid") }
+      damagedFile = json["damaged_file"]?.text
     }
     for row in json["nodes"]?.items ?? [] {
       guard let name = row["name"]?.text, let id = UInt64(row["id"]?.text ?? "", radix: 16) else {

@@ -50,15 +50,48 @@ struct LocalBackup: Sendable {
     }
     let report: AdminBackupProgress = AdminBackupProgress(
       recoveryKey: key?.bytes ?? [], unconfirmed: unconfirmed)
+    let reserve: UInt64 = node.settings.diskMinFreeBytes
     WorkerThread.detach(named: "backup") { [manifest] in
       let size: Result<UInt64, Fault> = Result { () throws(Fault) in
-        try complete(manifest, from: checkpoint, in: folder, of: store)
+        if key != nil {
+          try Folder.make(folder.path)
+          try requireSpace(for: checkpoint, in: folder, leaving: reserve, of: store)
+        }
+        return try complete(manifest, from: checkpoint, in: folder, of: store)
       }
       if size.fault != nil { folder.remove() }
       store.upkeep { store in
         if key != nil { store.removeSnapshot(id) }
         finish(size, report, store)
       }
+    }
+  }
+
+  /// Encrypted files are no hard links, so on the data's file system they could take the space that the node needs.
+  private func requireSpace(
+    for checkpoint: BackupFolder, in folder: BackupFolder, leaving reserve: UInt64, of store: Store
+  ) throws(Fault) {
+    guard folder.sharesFileSystem(with: checkpoint) else { return }
+    var bytes: UInt64 = 0
+    for file in try checkpoint.checkpointFiles() { bytes += try checkpoint.size(of: file) }
+    let free: UInt64 = UInt64(clamping: store.diskFree())
+    guard free >= bytes, free - bytes >= reserve else {
+      throw Fault(
+        .diskFull,
+        "an encrypted copy of \(bytes >> 20) MiB would leave the node less than disk.min_free: choose another disk"
+      )
+    }
+  }
+
+  /// Returns the first file that fails the store's own checksums. The backup is made all the same, as it can be salvaged.
+  private func damagedFile(in checkpoint: BackupFolder) throws(Fault) -> String? {
+    do throws(Fault) {
+      try StoreInspection(path: checkpoint.path).run { _ in }
+      return nil
+    } catch {
+      guard error.code == .damaged else { throw error }
+      // The rest of the text could quote the store, and the manifest is not encrypted.
+      return String(error.detail.prefix { $0 != " " })
     }
   }
 
@@ -72,7 +105,6 @@ struct LocalBackup: Sendable {
     let copy: BackupFolder? = manifest.recoveryKey.map {
       BackupFolder(folder.path, encryptingTo: $0)
     }
-    if copy != nil { try Folder.make(folder.path) }
     for file in try checkpoint.checkpointFiles() {
       let entry: BackupManifest.File = try checkpoint.digest(file, copyingTo: copy)
       manifest.files.append(entry)
@@ -81,6 +113,7 @@ struct LocalBackup: Sendable {
       shown = bytes
       store.upkeep { [bytes] _ in _ = send(AdminBackupProgress(bytes: bytes)) }
     }
+    if copy != nil { manifest.damagedFile = try damagedFile(in: checkpoint) }
     // A later attempt may have removed the folder, which a write then has made again.
     for file in manifest.files { _ = try folder.size(of: file.path) }
     try folder.write(manifest)

@@ -34,7 +34,9 @@ enum BackupCreateKey: Command {
     }
     if present == key.publicHalf, replaces {
       throw Fault(
-        .conflict, "\(path) has the cluster's present key: to replace it, name a new file")
+        .conflict,
+        "\(path) has the cluster's present key. To confirm it, omit --replace; to replace it, name a new file"
+      )
     }
     if !output.hasContent { try output.write(key.text) }
     let answer: AdminSetRecoveryKeyResponse

@@ -17,6 +17,10 @@ enum BackupVerify: Command {
     for backup in backups {
       let key: RecoveryKey? = given == nil ? nil : try backup.requireKey(given)
       _ = try backup.checkFiles(call)
+      if let file = backup.manifest?.damagedFile {
+        throw Fault(
+          .damaged, "\(backup.folder.path)/\(file) was already damaged on the node's disk")
+      }
       if let key {
         _ = try backup.decrypt(with: key, into: nil, call)
       } else if backup.manifest?.recoveryKey == nil {
@@ -39,6 +43,8 @@ enum BackupVerify: Command {
         given == nil
           ? Note("To test your recovery key too, add --recovery-key-file FILE.")
           : Note("The recovery key decrypts every file.", .good))
+    } else if given != nil {
+      notes.append(Note("The backup is not encrypted, so your key was not tested.", .bad))
     }
     call.renderer.clearProgress()
     call.renderer.show(

@@ -102,6 +102,10 @@ def alone(a: argparse.Namespace, r: Report) -> None:
             "another key is refused", create_key("second.key").returncode == 6 and not (home / "second.key").exists()
         )
         r.check("a key does not replace itself", create_key("first.key", "--replace").returncode == 6)
+        token = json.loads(node.posthouse("admin", "token", "--read-only", "-o", "json").stdout)["token"]
+        words = ["backup", "create-key", home / "second.key", "--replace", "--admin-token", token]
+        done = run(a.bin, *words, "--address", node.grpc)
+        r.check("nor does a read-only token replace it", done.returncode and "read-only" in done.stderr, done)
         back_up("one", "backup", "create")
         back_up("whole", "cluster", "backup")
         r.check("no checkpoint stays", poll(30, lambda: not list(pathlib.Path(node.data).glob(".snapshot-*"))))
@@ -124,11 +128,24 @@ def alone(a: argparse.Namespace, r: Report) -> None:
         restore("whole", "--recovery-key-file", home / "first.key")
         restore("later", "--recovery-key-file", home / "second.key")
 
+        done = run(a.bin, "backup", "verify", home / "clear", "--recovery-key-file", home / "first.key")
+        r.check("a clear backup does not seem to prove a key", "was not tested" in done.stdout + done.stderr, done)
+
         rotten = next(pathlib.Path(node.data).glob("runs/*.run"))
         data = rotten.read_bytes()
         rotten.write_bytes(data[:9] + bytes([data[9] ^ 4]) + data[10:])
         done = node.posthouse("cluster", "backup", f"{home}/rotten", check=False)
         r.check("damage on the node's disk fails the backup", done.returncode == 1 and rotten.name in done.stderr, done)
+        back_up("salvage", "backup", "create")
+        done = run(a.bin, "backup", "verify", home / "salvage")
+        r.check("and a node's backup of it does not verify", done.returncode == 1 and rotten.name in done.stderr, done)
+
+        node.kill9()
+        node.extra += ["--set", "disk.min_free=1000000GiB"]
+        node.start()
+        done = node.posthouse("backup", "create", f"{home}/large", check=False)
+        is_refused = done.returncode and "another disk" in done.stderr and not list(home.glob("large*"))
+        r.check("a copy does not take the node's last space", is_refused, done)
 
 
 def managed(a: argparse.Namespace, r: Report) -> None:
