@@ -162,7 +162,8 @@ class Subject:
     def reads(self, seconds):
         text = uuid.uuid4().bytes
         self.channel.send(text, timeout=60)
-        return poll(seconds, lambda: self.joined.receive(timeout=1) == text)
+        # After a restore, a member first hears that messages may be missing.
+        return poll(seconds, lambda: works(lambda: self.joined.receive(timeout=1) == text), 0.2)
 
     def has_job(self):
         return self.site.home.json("queue", "show", f"acme/{self.tenant}")["asking"] > 0

@@ -220,7 +220,7 @@ struct PolicyHistoryTests {
     try run("policy admit initech/* --skill quote", on: "second")
     let present = desk.policy
     try run("policy revoke ada", .conflict)
-    #expect(try run("policy push", .refused).contains(#"copy: - skill quote admits "globex/*""#))
+    #expect(try run("policy push", .refused).contains(#"history: - skill quote admits "globex/*""#))
     #expect(desk.policy == present)
     try run("policy push --yes")
     try run("policy deny globex/* --skill quote")
