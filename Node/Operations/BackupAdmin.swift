@@ -54,12 +54,7 @@ struct BackupAdmin: Sendable {
     switch step.action {
     case .survey: result.survey = survey
     case .begin:
-      guard step.encrypts || node.recoveryKeys.key.half == nil else {
-        throw Fault(
-          .conflict,
-          "the cluster has a recovery key, which this command would not use: run it again with posthouse 0.5.0 or later"
-        )
-      }
+      try node.recoveryKeys.requireUse(by: step)
       try snapshots.begin(step, by: actor, at: node.context)
     case .list:
       result.files = try snapshots.renew(step.snapshot)
@@ -92,9 +87,7 @@ struct BackupAdmin: Sendable {
 
   /// Records a complete backup. The node watches the backup only if it can see the directory itself.
   private func confirm(_ step: AdminBackupStep, _ reply: @escaping Reply) throws(Fault) {
-    guard step.directory.hasPrefix("/"), step.directory.utf8.count <= 4_096 else {
-      throw Fault(.badRequest, "the backup directory must be an absolute path")
-    }
+    try step.requireAbsoluteDirectory()
     BackupSnapshots.audit(
       step.snapshot, by: actor, "done", at: node.context, directory: step.directory)
     node.store.upkeep { store in
@@ -107,9 +100,7 @@ struct BackupAdmin: Sendable {
   private var survey: AdminBackupSurvey {
     var out: AdminBackupSurvey = AdminBackupSurvey(version: PosthouseVersion.text)
     out.obstacles = node.readiness.reasons(forWrites: false)
-    let key: ClusterRecoveryKey = node.recoveryKeys.key
-    out.recoveryKey = key.publicKey
-    out.recoveryKeySerial = key.serial
+    node.recoveryKeys.describe(in: &out)
     guard let cluster = node.cluster else {
       out.nodes = [AdminBackupNode(name: name, slots: 1)]
       return out
@@ -133,5 +124,13 @@ struct BackupAdmin: Sendable {
       out.obstacles.append("\(held) slots wait for their recovery")
     }
     return out
+  }
+}
+
+extension AdminBackupStep {
+  fileprivate func requireAbsoluteDirectory() throws(Fault) {
+    guard directory.hasPrefix("/"), directory.utf8.count <= 4_096 else {
+      throw Fault(.badRequest, "the backup directory must be an absolute path")
+    }
   }
 }

@@ -1,7 +1,7 @@
 import AdminMessages
 import Backups
 import ClusterMessages
-import ControlPlane
+package import ControlPlane
 package import NodeCore
 import PeerRpc
 
@@ -20,7 +20,10 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   /// A serial may be this far ahead of the clock, about 146 years. So no node can set a key that has no successor.
   private static let serialLead: UInt64 = 1 << 62
 
-  private unowned let node: any OperatedNode
+  private unowned let node: NodeContext
+  /// Returns nil for a single node, and until the node has joined.
+  private let findCluster: () -> ClusterHost?
+  private var cluster: ClusterHost? { findCluster() }
   /// Backups use this key, even while the disk refuses its row.
   private let known: Guarded<ClusterRecoveryKey>
   /// The row has this key. The lock is held during a write.
@@ -29,17 +32,33 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   private var gossipsAt: Instant = .zero
 
   /// The store is open.
-  package init(_ node: any OperatedNode) throws(Fault) {
+  package init(_ node: NodeContext, cluster: @escaping () -> ClusterHost?) throws(Fault) {
     let row: [UInt8] = try node.store.get(.meta, key: Self.rowKey) ?? []
     guard let key = try? ClusterRecoveryKey(decoding: row), row.isEmpty || key.half != nil else {
       throw Fault(.damaged, "the stored recovery key is damaged")
     }
     self.node = node
+    findCluster = cluster
     known = Guarded(key)
     stored = Guarded(key)
   }
 
   var key: ClusterRecoveryKey { known.value }
+
+  /// Throws `conflict` for the command of version 0.4.0, which would write a backup in the clear.
+  func requireUse(by step: AdminBackupStep) throws(Fault) {
+    if step.encrypts || key.half == nil { return }
+    throw Fault(
+      .conflict,
+      "the cluster has a recovery key, which this command would not use: run it again with posthouse 0.5.0 or later"
+    )
+  }
+
+  func describe(in survey: inout AdminBackupSurvey) {
+    let key: ClusterRecoveryKey = key
+    survey.recoveryKey = key.publicKey
+    survey.recoveryKeySerial = key.serial
+  }
 
   /// Answers the other nodes. The node must not listen yet.
   func serve(on cluster: ClusterHost) {
@@ -51,7 +70,7 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   /// Passes the key on to nodes that were down or have joined. A cluster without a key sends nothing. Runs on loop 0.
   package func everySecond() {
     let now: Instant = node.loops[0].now.monotonic
-    guard now >= gossipsAt, key.half != nil, let cluster = node.cluster else { return }
+    guard now >= gossipsAt, key.half != nil, let cluster else { return }
     gossipsAt = now + Self.gossipPeriod
     if let peer = peers.randomElement() { exchange(with: peer) { _ in } }
     guard let name = cluster.node(olderThan: .recoveryKeys) else {
@@ -70,7 +89,7 @@ package final class RecoveryKeyHost: @unchecked Sendable {
         exchange(with: peer) { end((peer, $0)) }
       } then: { [self] (answers: [(peer: NodeID, key: ClusterRecoveryKey?)]) in
         let others: [NodeID] = answers.filter { $0.key != key }.map { $0.peer }
-        done(others.compactMap { node.cluster?.shownName(of: $0) }.sorted())
+        done(others.compactMap { cluster?.shownName(of: $0) }.sorted())
       }
     }
   }
@@ -80,7 +99,7 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   func set(_ request: AdminSetRecoveryKeyRequest, by actor: String, _ reply: @escaping Reply) {
     guard request.publicKey.isEmpty || RecoveryKey.Public(request.publicKey)?.isUsable == true
     else { return reply(.failure(Fault(.badRequest, "the recovery key is no X25519 public key"))) }
-    if let name = node.cluster?.node(olderThan: .recoveryKeys) {
+    if let name = cluster?.node(olderThan: .recoveryKeys) {
       let rule: String = "a recovery key requires version 0.5.0 on every node"
       return reply(.failure(Fault(.unimplemented, "\(rule): node \(name) runs an older version")))
     }
@@ -110,7 +129,7 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   // MARK: on loop 0
 
   private var peers: [NodeID] {
-    guard let cluster = node.cluster else { return [] }
+    guard let cluster else { return [] }
     return cluster.standing.value.nodes.filter { $0.key != cluster.own && !$0.value.forgotten }
       .keys.sorted()
   }
@@ -119,7 +138,7 @@ package final class RecoveryKeyHost: @unchecked Sendable {
   private func exchange(
     with peer: NodeID, _ done: @escaping @Sendable (ClusterRecoveryKey?) -> Void
   ) {
-    guard let cluster = node.cluster else { return done(nil) }
+    guard let cluster else { return done(nil) }
     cluster.calls.call(
       peer, ClusterService.mergeRecoveryKey, key, timeout: Self.callTimeout, on: node.loops[0]
     ) { [self] result in

@@ -15,14 +15,14 @@ extension NodeHost {
     let listening = [
       addresses.http, addresses.httpTls, addresses.quic, addresses.edge, addresses.edgeTls,
     ].map { HostPort($0) }
-    guard let warning = Self.exposure(settings, listening) else { return }
+    guard let warning = exposure(settings, listening) else { return }
     log.warn(warning)
     problems.say("redacted", warning, cure: "allow_redacted = false")
   }
+}
 
-  private static func exposure(_ settings: NodeSettings, _ tokenApi: [HostPort?]) -> String? {
-    let exposed = tokenApi.compactMap(\.self).filter { !$0.isLoopback }
-    guard settings.allowRedacted, let address = exposed.first else { return nil }
-    return "allow_redacted is set: anyone who reaches \(address) can act as the node's only tenant"
-  }
+private func exposure(_ settings: NodeSettings, _ tokenApi: [HostPort?]) -> String? {
+  let exposed = tokenApi.compactMap(\.self).filter { !$0.isLoopback }
+  guard settings.allowRedacted, let address = exposed.first else { return nil }
+  return "allow_redacted is set: anyone who reaches \(address) can act as the node's only tenant"
 }

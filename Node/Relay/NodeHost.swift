@@ -127,7 +127,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     if serving == .all { try bindBeforeData() }
     try BackupFolder(settings.data).refuseAsDataDirectory()
     try context.open(options)
-    recoveryKeys = try RecoveryKeyHost(self)
+    recoveryKeys = try RecoveryKeyHost(context) { [unowned self] in cluster }
     var recovery: RecoveryRow?
     if serving == .all {
       // Opening the store may have outlasted a short certificate.

@@ -52,6 +52,11 @@ extension Caller {
     binding?.allows(right, account.channels[channel]?.record.name ?? "") ?? true
   }
 
+  func isRevoked(by host: String, in rights: RightsTable) -> Bool {
+    let unproved: Party? = principal.map { Party(tenant: $0.org, name: binding?.agent ?? "") }
+    return (standing?.party ?? unproved).map { rights.isRevoked($0, by: host) } ?? false
+  }
+
   /// Whether it may see and revoke a key of its tenant.
   func manages(_ key: KeyRecord) -> Bool { binding?.contains(key.binding) ?? true }
 }
@@ -66,16 +71,10 @@ extension TokenEngine {
   /// Whether the caller's tenant has a grant for the channel that the caller's key may use.
   func isGuest(_ caller: Caller, of channel: ChannelID, in account: Account) -> Bool {
     guard let tenant = caller.principal?.tenant,
-      let grant = account.channels[channel]?.grants[tenant], !isRevoked(caller, by: account)
+      let grant = account.channels[channel]?.grants[tenant],
+      !caller.isRevoked(by: account.record.org, in: rights)
     else { return false }
     return caller.binding.map { admits($0.agent, by: grant, in: account) } ?? true
-  }
-
-  func isRevoked(_ caller: Caller, by host: Account) -> Bool {
-    guard let principal = caller.principal else { return false }
-    let party: Party =
-      caller.standing?.party ?? Party(tenant: principal.org, name: caller.binding?.agent ?? "")
-    return rights.isRevoked(party, by: host.record.org)
   }
 
   func checkGuests(

@@ -38,7 +38,7 @@ extension TokenEngine {
     if let tenant = invite.federation, !tenant.isEmpty, tenant != joiner.org {
       throw Fault(.notFound, "the invite is for agents of another tenant")
     }
-    if isRevoked(caller, by: account) {
+    if caller.isRevoked(by: name.org, in: rights) {
       throw Fault(.forbidden, "the policy of \(name.org) revokes this agent")
     }
     if invite.expires <= now.wall { throw Fault(.notFound, "the invite has expired") }

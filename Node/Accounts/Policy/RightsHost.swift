@@ -218,30 +218,7 @@ package final class RightsHost: @unchecked Sendable {
     let own: [String: TenantPolicy] = board.table.policies.filter {
       isOrgName($0.key) && tokenHost.knows(TenantID(org: $0.key))
     }
-    report(forked: own.filter { !$0.value.rivals.isEmpty }.keys.min())
-    reportRotations(in: own)
-  }
-
-  private func report(forked org: String?) {
-    guard let org else { return node.problems.end("fork") }
-    node.problems.say(
-      "fork", isWarning: true,
-      "the policy of \(org) has two histories: this cluster applies the revocations of both, but the callers of only one",
-      cure: "posthouse policy push --root \(org).root")
-  }
-
-  private func reportRotations(in policies: [String: TenantPolicy]) {
-    var skills: [String] = []
-    for (org, policy) in policies {
-      skills += policy.terms.generations.filter { $0.value.next != nil }.map { "\(org)/\($0.key)" }
-    }
-    guard let first = skills.min() else { return node.problems.end("rotation") }
-    let more: String = skills.count > 1 ? " and \(skills.count - 1) more" : ""
-    node.problems.say(
-      "rotation", isWarning: true,
-      "the next generation of skill \(first)\(more) is not active, so former workers still know its secrets",
-      cure:
-        "renew its workers' credentials, then: posthouse policy activate '\(first.drop { $0 != "/" }.dropFirst())'"
-    )
+    node.problems.report(forksOf: own)
+    node.problems.report(rotationsOf: own)
   }
 }

@@ -17,8 +17,7 @@ package class Session: PayloadStream {
   package final var standing: Standing?
   /// The agent as policies judge it. The party of a stream to queues never changes.
   package final var party: Party { standing?.party ?? Party(tenant: principal.org) }
-  /// The other tenants whose channels the stream has asked for.
-  final var hosts: [String] = []
+  final var hosts: ChannelHosts = ChannelHosts()
   let kind: SessionKind
   package let call: GrpcCall
   /// The SLIM side of the session, which speaks an app's wire; nil: no SLIM app.

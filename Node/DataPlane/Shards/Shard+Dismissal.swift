@@ -6,7 +6,6 @@ package import Token
 extension Shard {
   /// Seconds for which a stream to queues outlasts its certificate, so that running calls can finish.
   private static let queueGraceSeconds: Int64 = CredentialLimits.clockSkewSeconds
-  private static let mostHosts: Int = 256
 
   /// Returns the standing under the policies of this node, or throws the reason for the agent's dismissal.
   package func judge(_ standing: Standing) throws(Fault) -> Standing {
@@ -43,31 +42,13 @@ extension Shard {
         if session is QueueSession, next.party != old.party {
           throw Fault(.unavailable, "the tenant has a policy now: open the stream again")
         }
-        for host in session.hosts { try Self.require(next.party, asGuestOf: host, rights) }
+        try session.hosts.review(next.party, by: rights)
         admit(session, as: next)
       } catch {
         dismissed.append((session, error))
       }
     }
     for (session, fault) in dismissed { session.end(fault) }
-  }
-
-  /// Precedes a stream's use of another tenant's channel.
-  func admit(_ session: Session, asGuestOf host: String) throws(Fault) {
-    if session.hosts.contains(host) { return }
-    try Self.require(session.party, asGuestOf: host, node.rights.snapshot.table)
-    guard session.hosts.count < Self.mostHosts else {
-      throw Fault(
-        .tooLarge, "a stream uses the channels of at most \(Self.mostHosts) other tenants")
-    }
-    session.hosts.append(host)
-  }
-
-  private static func require(_ party: Party, asGuestOf host: String, _ rights: RightsTable)
-    throws(Fault)
-  {
-    guard rights.isRevoked(party, by: host) else { return }
-    throw Fault(.revoked, "the policy of \(host) revokes \(party.text)")
   }
 
   private static func grace(of session: Session) -> Interval {

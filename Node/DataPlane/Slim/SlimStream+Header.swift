@@ -68,7 +68,9 @@ extension SlimStream {
       let name = header.header.destinationText.flatMap {
         unsafe SlimNameText(header.record, body: $0)?.channelName(in: header.record)
       }
-      guard granted, let name, (try? session.shard.admit(session, asGuestOf: name.org)) != nil
+      let rights: NodeRights = session.shard.node.rights
+      guard granted, let name,
+        (try? session.hosts.admit(session.party, to: name.org, by: rights)) != nil
       else { return resume(copy, channel, granted: false, version: version) }
       guard session.bound?.admitted.contains(channel) == false else {
         return resume(copy, channel, granted: true, version: version)

@@ -18,6 +18,20 @@ package final class BoundAccess {
     slim = SlimBinding(binding)
   }
 
+  /// Returns nil if the binding covers the channel.
+  func refusal(_ right: KeyBinding.Right, _ channel: ChannelRef, for principal: Principal) -> Fault?
+  {
+    if principal.isOfPeer, channel.family != .skytale || channel.org == principal.org {
+      return Fault(
+        .forbidden, "an agent of another cluster uses only channels that it was let into")
+    }
+    let isAllowed: Bool =
+      channel.family == .skytale
+      ? binding.allows(right, channel.name)
+      : SlimChannel.parse(channel.name).map { slim.allows(right, $0.name) } ?? false
+    return isAllowed ? nil : binding.refusal(right, channel.name)
+  }
+
   /// The right that a publish requires. A member that only reads still has to update its own keys.
   static func right(toPublish payload: UnsafeRawBufferPointer) -> KeyBinding.Right {
     guard let header = unsafe MLSHeader.read(payload) else { return .publish }
@@ -33,22 +47,11 @@ extension Session {
     _ right: KeyBinding.Right, _ channel: ChannelRef, for message: UnsafeRawBufferPointer
   ) throws(Fault) -> Bool {
     if standing != nil, channel.tenant != principal.tenant {
-      try shard.admit(self, asGuestOf: channel.org)
+      try hosts.admit(party, to: channel.org, by: shard.node.rights)
     }
     guard let bound else { return true }
-    if principal.isOfPeer, channel.family != .skytale || channel.org == principal.org {
-      throw noted(
-        Fault(.forbidden, "an agent of another cluster uses only channels that it was let into"))
-    }
-    if channel.family != .skytale {
-      guard let name = SlimChannel.parse(channel.name)?.name, bound.slim.allows(right, name) else {
-        throw noted(bound.binding.refusal(right, channel.name))
-      }
-      return true
-    }
-    guard bound.binding.allows(right, channel.name) else {
-      throw noted(bound.binding.refusal(right, channel.name))
-    }
+    if let fault = bound.refusal(right, channel, for: principal) { throw noted(fault) }
+    if channel.family != .skytale { return true }
     if channel.org == principal.org || bound.admitted.contains(channel.id) { return true }
     if bound.refused.take() == channel.id {
       throw noted(

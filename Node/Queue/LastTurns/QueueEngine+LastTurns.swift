@@ -97,7 +97,8 @@ extension QueueEngine {
     return true
   }
 
-  /// Returns the terms for a lease. Without a code the worker only stops the children, so a revoked worker's state reaches no hook.
+  /// Returns the terms for a lease. Without a code the worker only stops the children, so no hook gets a revoked
+  /// worker's state.
   func leasedTurn(of row: QueueCall) -> [UInt8] {
     guard var terms = row.lastTurnTerms,
       scheduler.rights.known.table.revokesAuthor(of: row, in: name)

@@ -19,7 +19,8 @@ public enum RightsLimits {
   public static let pageDigests: Int = 8_192
 }
 
-/// A node's replica of all policies and bans: a map of registers that `RightsEntry.joined` merges. docs/internals/policies.md explains it.
+/// A node's replica of all policies and bans: a map of registers that `RightsEntry.joined` merges.
+/// docs/internals/policies.md explains it.
 public struct RightsBoard: Sendable {
   private struct Item: Sendable {
     let entry: RightsEntry

@@ -111,11 +111,7 @@ extension TokenEngine {
           .conflict,
           "policy \(offered.serial) is not newer than the stored policy \(stored.policy.serial)")
       }
-      guard !offered.ancestors.isEmpty || record.policy.hasNewerParts(of: stored.policy) else {
-        throw Fault(
-          .conflict,
-          "the policy of \(org) has revocations that this command would drop: upgrade `posthouse`")
-      }
+      if offered.ancestors.isEmpty { try record.policy.requireNewerParts(of: stored.policy) }
     } else {
       try caller.requireRootRegistrar()
       if let stored {
@@ -148,35 +144,13 @@ extension TokenEngine {
   private func requireStorable(_ record: PolicyRecord, of tenant: TenantRecord, at now: Now)
     throws(Fault)
   {
-    let latest: Int64 = now.wall.unixSeconds + RightsLimits.aheadSeconds
-    if let early = record.policy.terms.revoked.first(where: { $0.issuedBeforeUnix ?? 0 > latest }) {
-      throw Fault(
-        .badRequest,
-        "issued_before of \(early.agent) is more than \(RightsLimits.aheadSeconds / 60) minutes ahead of the "
-          + "node's clock (\(timeText(now.wall.unixSeconds))): leave it out to revoke future credentials too"
-      )
-    }
+    try record.policy.requireNoEarlyRevocation(at: now)
     guard rightsBoard.hasSpace(for: record.entry(of: tenant)) else {
       throw Fault(
         .badRequest,
         "the policies of all tenants have \(RightsLimits.policyBytes >> 20) MiB, so no policy above "
           + "\(RightsLimits.assuredPolicyBytes >> 10) KiB can grow: use patterns such as job-*")
     }
-  }
-
-  /// Returns the name under which the policy revokes a key's holder. A single credential takes only its own key along.
-  private func revokedHolder(of key: KeyRecord, in account: Account, by policy: TenantPolicy)
-    -> String?
-  {
-    let certified: [Party] =
-      key.isOfCredential ? account.certificates[key.id, default: []].map(\.party) : []
-    let leaked: Party? = certified.first {
-      $0.root == policy.rootFingerprint && policy.revocation(of: $0)?.isSingle == true
-    }
-    return leaked?.name
-      ?? names(of: key, in: account, root: policy.rootFingerprint).first {
-        policy.revocation(ofAgent: $0, issuedUnix: key.created.unixSeconds)?.isSingle == false
-      }
   }
 
   /// Writes the policy and the revocation of its revoked agents' keys together.
@@ -188,22 +162,17 @@ extension TokenEngine {
     let policy: TenantPolicy = record.policy
     var answer = TrustStoredPolicy(policy)
     if record == account.policy { return .trust(.policy(answer)) }
-    let old: TenantPolicy? = account.policy?.policy
-    var values: [AuditValue] = [
-      .change("serial", old: old.map { "\($0.serial)" }, new: "\(policy.serial)"),
-      .list(
-        "difference", policy.terms.difference(from: old?.terms ?? PolicyTerms(), owner: tenant.org)),
-    ]
-    if old?.rootFingerprint != policy.rootFingerprint {
-      values.append(.change("root", old: old?.rootFingerprint, new: policy.rootFingerprint))
-    }
+    let values: [AuditValue] = policy.auditValues(since: account.policy?.policy)
     var change = Change(mutations: [.putPolicy(tenant.id, created: tenant.created, record)])
     change.effects = [
       .publish([record.entry(of: tenant)]),
       caller.audit("policy.apply", tenant.org, values + notes),
     ]
     for key in account.keys.values.oldestFirst(where: { $0.isApiKey && $0.isActive(now.wall) }) {
-      guard let agent = revokedHolder(of: key, in: account, by: policy) else { continue }
+      let agent: String? = policy.revokedHolder(
+        of: key, named: names(of: key, in: account, root: policy.rootFingerprint),
+        usedWith: account.certificates[key.id, default: []].map(\.party))
+      guard let agent else { continue }
       let id: String = RecordAddress(tenant: tenant.id, record: key.id).description
       let invites: [RecordID] = account.invites(madeBy: key.id)
       change.revoke(key, of: tenant.id, at: now)
@@ -218,17 +187,6 @@ extension TokenEngine {
     }
     change.reply = .trust(.policy(answer))
     return .change(change)
-  }
-}
-
-extension TenantPolicy {
-  /// Whether this policy has those parts of an earlier one that version 0.4.0 does not know, and so leaves out when it signs.
-  fileprivate func hasNewerParts(of old: TenantPolicy) -> Bool {
-    let subjects = Set<PolicyTerms.Revocation.Subject>(terms.revoked.map(\.subject))
-    return old.rivals.allSatisfy { lost in
-      branches.contains { $0.name == lost.name || $0.ancestors.contains(lost.name) }
-    }
-      && old.terms.revoked.allSatisfy { !$0.isSingle || subjects.contains($0.subject) }
   }
 }
 

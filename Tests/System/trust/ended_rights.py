@@ -9,6 +9,7 @@ back are a node that was down, an old policy file, and a restore of the only nod
 # [ended-rights]
 # shows = "each command that ends a right reaches every place, and nothing but its undo brings the right back"
 # seconds = 900
+# pages = true
 # ///
 
 import concurrent.futures
