@@ -53,8 +53,8 @@ extension Caller {
   }
 
   func isRevoked(by host: String, in rights: RightsTable) -> Bool {
-    let unproved: Party? = principal.map { Party(tenant: $0.org, name: binding?.agent ?? "") }
-    return (standing?.party ?? unproved).map { rights.isRevoked($0, by: host) } ?? false
+    let party: Party? = standing?.party ?? principal.map { Party(holderOf: $0, binding) }
+    return party.map { rights.isRevoked($0, by: host) } ?? false
   }
 
   /// Whether it may see and revoke a key of its tenant.
@@ -100,5 +100,12 @@ extension TokenEngine {
           && seen.insert(Array($0.utf8)).inserted
       }
     }
+  }
+}
+
+extension Party {
+  /// A caller that an older node has proved without a standing. Its key is active, so it is later than any revocation's time.
+  fileprivate init(holderOf principal: Principal, _ binding: KeyBinding?) {
+    self.init(tenant: principal.org, name: binding?.agent ?? "", issuedUnix: .max - 1)
   }
 }

@@ -109,7 +109,7 @@ struct CredentialWriter {
     if holders.hasCredential(issuedAt: unixNow()) { awaitNextSecond() }
     guard isFirst else { return }
     holders.assign(to: &terms, setsGeneration: !call.parsed.has("--generation"))
-    guard holders.isGuess else { return }
+    guard holders.mayHaveLeaked(terms) else { return }
     call.renderer.note(
       "Warning: The credential shares its secret with a revoked one until you run `posthouse credential rotate` on it."
     )

@@ -5,11 +5,12 @@ internal import TrustMessages
 
 /// The credentials that an agent's name has had, as a new credential of that name has to regard them.
 struct NameHolders {
-  /// The certificates of this root and name that the policy does not revoke.
+  /// The certificates of this root and name that the policy does not revoke, and those that it does.
   private let present: [AgentCertificate]
+  private let revoked: [AgentCertificate]
   private let revocations: [PolicyTerms.Revocation]
   /// No node has been asked, so a credential that was revoked alone may have had siblings.
-  let isGuess: Bool
+  private let isGuess: Bool
 
   /// `seen` nil: no node has listed its certificates.
   init(
@@ -17,9 +18,11 @@ struct NameHolders {
   ) {
     // The check of a signature costs more than the decoding.
     let named = seen?.filter { (try? AgentCertificate(recorded: $0.certificate))?.agent == name }
-    present = (named ?? []).compactMap { try? AgentCertificate(decoding: $0.certificate) }.filter {
-      $0.rootFingerprint == root && policy?.revocation(of: Party($0, tenant: $0.tenant)) == nil
-    }
+    let own: [AgentCertificate] = (named ?? [])
+      .compactMap { try? AgentCertificate(decoding: $0.certificate) }
+      .filter { $0.rootFingerprint == root }
+    present = own.filter { policy?.revocation(of: Party($0, tenant: $0.tenant)) == nil }
+    revoked = own.filter { policy?.revocation(of: Party($0, tenant: $0.tenant)) != nil }
     let all: [PolicyTerms.Revocation] = (policy?.terms.revoked ?? []).filter {
       $0.agent.tenant == policy?.tenant && $0.agent.name.overlaps(name)
     }
@@ -30,7 +33,10 @@ struct NameHolders {
   /// A replica joins the name's present holder. Without one, the time of the last revocation names the next holder.
   /// `setsGeneration` false: the user has chosen one.
   func assign(to terms: inout CredentialTerms, setsGeneration: Bool) {
-    guard let newest = present.max(by: { $0.issuedUnix < $1.issuedUnix }) else {
+    let newest: AgentCertificate? = present.max {
+      ($0.claims.holder, $0.generation) < ($1.claims.holder, $1.generation)
+    }
+    guard let newest else {
       return terms.holder = UInt64(revocations.compactMap(\.issuedBeforeUnix).max() ?? 0)
     }
     terms.holder = newest.claims.holder
@@ -38,6 +44,14 @@ struct NameHolders {
     guard setsGeneration, !revocations.isEmpty else { return }
     terms.startAddedSkills(since: CredentialTerms(agent: terms.agent))
     terms.generations = newest.generation...newest.generation
+  }
+
+  /// Whether the thief of a revoked credential may know the agent's present secret under these terms.
+  func mayHaveLeaked(_ terms: CredentialTerms) -> Bool {
+    isGuess
+      || revoked.contains {
+        $0.claims.holder == terms.holder && $0.generation >= terms.generations.upperBound
+      }
   }
 
   /// The revocation of a single credential names it by the second of its first issue.

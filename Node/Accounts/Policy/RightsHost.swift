@@ -218,7 +218,8 @@ package final class RightsHost: @unchecked Sendable {
     let own: [String: TenantPolicy] = board.table.policies.filter {
       isOrgName($0.key) && tokenHost.knows(TenantID(org: $0.key))
     }
-    node.problems.report(forksOf: own)
-    node.problems.report(rotationsOf: own)
+    let warnings: PolicyWarnings = PolicyWarnings(problems: node.problems)
+    warnings.report(forksOf: own)
+    warnings.report(rotationsOf: own)
   }
 }

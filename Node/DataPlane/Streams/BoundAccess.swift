@@ -46,12 +46,13 @@ extension Session {
   final func authorize(
     _ right: KeyBinding.Right, _ channel: ChannelRef, for message: UnsafeRawBufferPointer
   ) throws(Fault) -> Bool {
+    if let fault = bound?.refusal(right, channel, for: principal) { throw noted(fault) }
     if standing != nil, channel.tenant != principal.tenant {
-      try hosts.admit(party, to: channel.org, by: shard.node.rights)
+      do { try hosts.admit(party, to: channel.org, by: shard.node.rights) } catch {
+        throw noted(error)
+      }
     }
-    guard let bound else { return true }
-    if let fault = bound.refusal(right, channel, for: principal) { throw noted(fault) }
-    if channel.family != .skytale { return true }
+    guard let bound, channel.family == .skytale else { return true }
     if channel.org == principal.org || bound.admitted.contains(channel.id) { return true }
     if bound.refused.take() == channel.id {
       throw noted(

@@ -86,6 +86,7 @@ def false_policies(stage: PolicyStage) -> None:
     caller = stage.caller()
     stage.same("control: the caller is served", stage.call(caller), "done")
     stage.check("nobody asks for a policy that is not in use", not any(POLICY.encode() in x for x in stage.api.seen))
+    older = stage.policy(1)
     genuine = stage.policy(2, revoked="shop")
     stage.show(genuine, worker)
     stage.same("a revoked caller's session is refused", stage.call(caller), REFUSED)
@@ -98,7 +99,7 @@ def false_policies(stage: PolicyStage) -> None:
         "a policy with other rules": (swapped, "malformed or forged"),
         "a foreign root's policy": (stage.policy(3, root=stage.new_root()), "is not trusted"),
         "a policy without its rules": (stripped, "lacks its rules"),
-        "an older policy": (stage.policy(1), "keeps the serial 2"),
+        "an older policy": (older, "keeps the serial 2"),
     }
     for name, (policy, warning) in lies.items():
         stage.show(policy, worker)

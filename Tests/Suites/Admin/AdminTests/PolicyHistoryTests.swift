@@ -114,6 +114,7 @@ struct PolicyHistoryTests {
       try secret("create ada --token-file /token --url http://127.0.0.1:1", to: "pod") == next)
     #expect(try secret("create ada", to: "replica") == next)
     try run("policy revoke --credential @replica")
+    #expect(try run("credential create ada").contains("shares its secret with a revoked one"))
     #expect(try secret("create ada", to: "substitute") == next)
     #expect(try secret("renew @next", to: "next") == next)
   }

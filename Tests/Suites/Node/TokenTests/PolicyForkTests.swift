@@ -89,6 +89,21 @@ struct PolicyForkTests {
     #expect(later.joined(with: lost).rivals == [lost])
   }
 
+  @Test("A rival keeps its revocations beside a policy of over half the size limit")
+  func largeRival() throws {
+    var terms = PolicyTerms()
+    for number in 1...300 {
+      let name = String(repeating: "a", count: 1_000) + "\(number)"
+      terms.add([.init(agent: try AgentPattern(name, owner: "acme"), issuedBeforeUnix: nil)])
+    }
+    let key = try #require(Ed25519Key(seed: Secret([UInt8](repeating: 1, count: 32))))
+    let backup = try TenantPolicy.sign(terms, of: "acme", serial: 1, at: 1, salt: [1], by: key)
+    let joined = try change([change([backup], revoking: "bob")]).joined(
+      with: change([backup], revoking: "ada"))
+    let isRevoked = revoked(joined).contains("ada")
+    #expect(isRevoked)
+  }
+
   @Test("Neither an ancestor nor another root's policy passes for a rival")
   func falseRivals() throws {
     let old = try change([], revoking: "ada", statesAncestors: false)
