@@ -359,7 +359,8 @@ let package = Package(
       "Control", "Admin/Control",
       [
         "Activity", "AdminMessages", "Backups", "Base", "BaseCrypto", "ChannelMessages", "Checks",
-        "Codec", "Credentials", "Digest", "DiskFiles", "Grpc", "GrpcMessages", "Http", "Json",
+        "Codec", "CredentialMessages", "Credentials", "Digest", "DiskFiles", "Grpc", "GrpcMessages",
+        "Http", "Json",
         "Loop", "ManagedTls", "Pipes", "Report", "Rights", "Settings", "SlimMessages", "Store",
         "Tls", "Trust", "TrustMessages", "WebSocket",
       ], optimised: false),
