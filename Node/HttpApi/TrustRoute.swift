@@ -87,7 +87,8 @@ enum TrustRoute: Equatable {
   private static func catalog(_ query: ApiQuery) -> TrustRequest.Kind {
     .catalog(
       TrustCatalogQuery(
-        since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"]))
+        since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"],
+        appliedUnixMs: query["applied"].flatMap { Int64($0) } ?? 0))
   }
 
   private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {

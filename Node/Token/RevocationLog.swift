@@ -115,6 +115,13 @@ public struct RevocationLog: Sendable {
     places[subject].map { lines[$0]!.line.stands } ?? false
   }
 
+  func standingEntry(on subject: RevocationEntry.Subject) -> RevocationEntry? {
+    guard let place = places[subject], let line = lines[place]?.line, line.stands else {
+      return nil
+    }
+    return line.revocation
+  }
+
   /// Writes a notice into the book, or takes it back. False: the book says so already.
   @discardableResult public mutating func say(_ revocation: RevocationEntry, stands: Bool = true)
     -> Bool
@@ -348,6 +355,18 @@ public struct RevocationLogs: Sendable {
   /// The entries that stand in the logs of silent nodes that have lost some of their slots.
   public var supersededEntries: [RevocationEntry] {
     superseded.sorted().compactMap { readings[$0] }.flatMap(\.known.values)
+  }
+
+  /// Whether any log says that the key is revoked, that its tenant is not active, or that a later tenant has the name.
+  /// `tenantCreated` is zero for the first tenant of a name.
+  func isRevoked(_ key: RecordAddress, tenantCreated: Instant) -> Bool {
+    if stands(.key(key.record, key.tenant)) { return true }
+    let subject = RevocationEntry.Subject.tenant(key.tenant)
+    let entries = [own.standingEntry(on: subject)] + readings.values.map { $0.known[subject] }
+    return entries.contains { entry in
+      guard case .tenant(_, let state, let created)? = entry else { return false }
+      return created > tenantCreated || created == tenantCreated && state != .active
+    }
   }
 
   /// True when any node's book has a notice on the subject that stands.

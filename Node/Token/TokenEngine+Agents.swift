@@ -22,7 +22,7 @@ extension TokenEngine {
       try check(change.applied(to: AgentDetails()))
       let account = try subject(nil, caller)
       return try changeAgent(agent(did, account, isOwn: true), change, account, caller, at: now)
-    case .endAgent(let did): return try endAgent(did, caller, at: now)
+    case .endAgent(let did): return try endAgent(did, in: subject(nil, caller), caller, at: now)
     case .addKeyPackages(let did, let messages, let lastResort):
       return try addKeyPackages(did, messages, lastResort: lastResort, caller, at: now)
     case .takeKeyPackage(let org, let did, let suite):
@@ -130,10 +130,9 @@ extension TokenEngine {
         ]))
   }
 
-  private func endAgent(
-    _ did: String, _ caller: Caller, at now: Now
+  func endAgent(
+    _ did: String, in account: Account, _ caller: Caller, at now: Now
   ) throws(Fault) -> Decision {
-    let account = try subject(nil, caller)
     let tenant = account.record.id
     let state = try agent(did, account, isOwn: true)
     var ended = state
@@ -142,6 +141,7 @@ extension TokenEngine {
     var change = Change(mutations: [])
     change.reply = .agent(view(ended, account, isOwn: true, at: now), created: false)
     change.effects.append(caller.audit("agent.end", did))
+    change.effects.append(.keyEnded(tenant, state.record.removalID))
     if state.used.isEmpty, state.lastResorts.isEmpty {
       change.mutations = [.dropAgent(tenant, state.record.id)]
       return .change(change)

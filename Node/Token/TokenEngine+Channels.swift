@@ -86,6 +86,7 @@ extension TokenEngine {
     var change = Change(mutations: [])
     for invite in account.invites.values where invite.channel == id {
       change.mutations.append(.dropInvite(tenant, invite.id))
+      if invite.uses < invite.maxUses { change.effects.append(.keyEnded(tenant, invite.id)) }
     }
     for join in account.joins.values where join.channel == id {
       change.mutations.append(.dropJoin(tenant, join.id))

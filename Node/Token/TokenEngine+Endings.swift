@@ -28,9 +28,27 @@ extension TokenEngine {
   }
 
   /// The actions that make these lines true again of the tenants here: ended keys end, tenants are
-  /// suspended or deleted, withdrawn grants are withdrawn. In the order of the lines; no action for
+  /// suspended or deleted, withdrawn grants are withdrawn, and the things of Removals.swift are removed. No action for
   /// what is so already, or is not here.
   public func endings(_ lines: [RevocationLine], wall: Instant) -> [TokenAction] {
+    revocations(in: lines, wall: wall) + removals(in: lines)
+  }
+
+  private func removals(in lines: [RevocationLine]) -> [TokenAction] {
+    var unknown: [TenantID: Set<RecordID>] = [:]
+    for line in lines where line.stands {
+      guard case .keyEnded(let tenant, let id, "") = line.revocation,
+        accounts[tenant]?.keys[id] == nil
+      else { continue }
+      unknown[tenant, default: []].insert(id)
+    }
+    return unknown.sorted { $0.key < $1.key }.flatMap { tenant, ids in
+      accounts[tenant]?.lostRemovals(among: ids) ?? []
+    }
+  }
+
+  /// In the order of the lines.
+  private func revocations(in lines: [RevocationLine], wall: Instant) -> [TokenAction] {
     lines.compactMap { line in
       switch line.revocation {
       case .keyEnded(let tenant, let key, ""):

@@ -99,6 +99,7 @@ extension TokenEngine {
     if grant.agents.list.isEmpty, !grant.agents.isTenantWide {
       change = release(grant, in: account, by: caller.actor, at: now)
     }
+    change.logRemoval(of: [.agent(agent, of: grant)], in: account, at: now)
     change.reply = .grant(grant.view(name.description))
     change.effects.insert(caller.audit("channel.revoke", "\(name) from \(org)/\(agent)"), at: 0)
     return .change(change)

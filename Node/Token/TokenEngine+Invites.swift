@@ -90,6 +90,6 @@ extension TokenEngine {
       Change(
         mutations: [.dropInvite(address.tenant, invite.id)],
         reply: .invite(view(invite, name, address.tenant)),
-        effects: [caller.audit("invite.revoke", id)]))
+        effects: [.keyEnded(address.tenant, invite.id), caller.audit("invite.revoke", id)]))
   }
 }

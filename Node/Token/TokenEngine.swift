@@ -186,6 +186,7 @@ public struct TokenEngine {
       case sweep(TenantID, [DueQueue.Entry])
       case erasure(TenantID, ErasurePass)
       case orphans(peer: TenantID, makers: Set<RecordAddress>)
+      case homeKeys(peer: TenantID)
     }
     var work: Work
     var token: UInt64?
@@ -214,7 +215,7 @@ public struct TokenEngine {
     enqueueOrRun(job, lock, at: now, into: &effects)
   }
 
-  private mutating func enqueueOrRun(
+  mutating func enqueueOrRun(
     _ job: Job, _ lock: Lock, at now: Now, into effects: inout [TokenEffect]
   ) {
     switch lock {
@@ -249,6 +250,7 @@ public struct TokenEngine {
       case .orphans(let peer, let makers):
         guard let exports = accounts.peers[peer]?.exports else { return }
         decision = .change(exports.revoke(madeBy: makers, in: peer, at: now))
+      case .homeKeys(let peer): decision = .change(revokeGuestTokens(of: peer, at: now))
       case .sweep(let tenant, let entries):
         sweep = self.sweep(tenant, entries, at: now)
         decision = .change(Change(mutations: sweep.mutations, effects: sweep.effects))

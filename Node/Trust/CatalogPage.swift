@@ -12,6 +12,7 @@ extension TrustCatalogPage {
     if let skills { members.append(("skills", .strings(skills.names))) }
     if let revoked { members.append(("revoked", .strings(revoked.names))) }
     if let policies { members.append(("policies", policies.json)) }
+    if let revokedKeys { members.append(("revoked_keys", revokedKeys.json)) }
     return .object(members)
   }
 
@@ -26,6 +27,7 @@ extension TrustCatalogPage {
     self.init(
       peer: peer, cursor: try Self.cursor(in: body), hasMore: body["has_more"] == .bool(true))
     if let member = body["policies"] { policies = try TrustHeadPage(json: member) }
+    if let member = body["revoked_keys"] { revokedKeys = try TrustRevokedKeys(json: member) }
     for item in items { offers.append(try TrustOffer(json: item, of: peer)) }
     skills = try Self.names("skills", in: body, most: TrustLimits.exports) { QueueName($0) != nil }
     revoked = try Self.names("revoked", in: body, most: TrustLimits.reportedRevocations) {
@@ -73,6 +75,22 @@ extension TrustHeadPage {
       !$0.isEmpty
     }
     heads = texts?.names.compactMap { Text.base64urlDecode($0) } ?? []
+  }
+}
+
+extension TrustRevokedKeys {
+  fileprivate var json: JsonValue {
+    .object([("ids", .strings(ids)), ("time_ms", .integer(unixMs))])
+  }
+
+  fileprivate init(json: JsonValue) throws(Fault) {
+    let listed = try TrustCatalogPage.names("ids", in: json, most: TrustLimits.visitingKeys) {
+      (1...TrustLimits.homeKeyBytes).contains($0.utf8.count)
+    }
+    guard let listed, let time = json["time_ms"]?.whole, time > 0 else {
+      throw Fault(.badRequest, "the catalog's `revoked_keys` is malformed")
+    }
+    self.init(ids: listed.names, unixMs: time)
   }
 }
 

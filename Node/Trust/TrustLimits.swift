@@ -30,17 +30,28 @@ public enum TrustLimits {
   public static let sharedPolicies: Int = 2_000
   /// The age that no stored call reaches by itself: it waits a week at most, and can be retried for another week.
   public static let banSeconds: Int64 = 15 * 86_400
-  /// Bans for the exports that one tenant has withdrawn from one peer. A further withdrawal cancels no stored call.
+  /// Bans for the exports that one tenant has withdrawn from one peer. Beyond them, a skill's callers share one ban, and the
+  /// tenant's own keys export no further skill.
   public static let exportBans: Int = 1_000
+  /// Tenants that one such ban spares, the latest first. It is more than one export can name.
+  public static let exemptTenants: Int = 2_000
   /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
   public static let recordsOfPeer = 10_000
   /// Guests of one tenant of a peer, so that it leaves space for the others.
   public static let guestsOfTenant = recordsOfPeer / 2
+  /// Keys at its own cluster from which one guest has valid tokens.
+  public static let homeKeysOfGuest: Int = 64
+  /// Bytes of the id of such a key.
+  public static let homeKeyBytes: Int = 32
+  /// Keys with a recent assertion for one peer, and those of one tenant among them: as many as the peer accepts guests.
+  public static let visitingKeys: Int = recordsOfPeer
+  public static let visitingKeysOfTenant: Int = guestsOfTenant
   /// Twice the period in which a guest's last use is stored.
   public static let guestIdleSeconds: Int64 = 7_200
   /// The longest life of an exchanged token.
   public static let tokenSeconds: Int64 = 3_600
-  /// The longest life of an assertion and of a guest's token: the time until a revocation at its own cluster counts here.
+  /// The longest life of an assertion and of a guest's token: the time until a revocation at its own cluster counts here if
+  /// no poll brings it.
   public static let guestSeconds: Int64 = 300
   /// How far an issuer's clock may be ahead. An expired token gets no such allowance.
   public static let clockSeconds: Int64 = 60

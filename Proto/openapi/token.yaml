@@ -1868,6 +1868,10 @@ paths:
           in: query
           description: With `since`, the last `policies.cursor`, to get the heads of the policies that have changed.
           schema: {type: string}
+        - name: applied
+          in: query
+          description: The `time_ms` of the last `revoked_keys` that the peer has applied.
+          schema: {type: integer}
         - name: schemas
           in: query
           description: An exported skill, to get only that export, with schemas of any size in its `item`.
@@ -2061,6 +2065,13 @@ components:
         has_more: {type: boolean}
         skills: {type: array, items: {type: string}, description: All exported skills; absent if unchanged.}
         revoked: {type: array, items: {type: string}, description: "The peer's revoked guests, as `tenant` or `tenant/agent`; absent if unchanged."}
+        revoked_keys:
+          type: object
+          description: The values of the claim `key_id` whose assertions from before `time_ms` are revoked.
+          required: [ids, time_ms]
+          properties:
+            ids: {type: array, items: {type: string}}
+            time_ms: {type: integer}
         policies:
           type: object
           required: [cursor, has_more, heads]

@@ -7,7 +7,7 @@ import Engine
 package import NodeCore
 import SlotStore
 package import Token
-package import TrustMessages
+import TrustMessages
 
 /// The token engine's host: accounts, keys, invites and joins of this node, on loop 0. Requests come
 /// from the HTTP API, the admin service and streams that open on any loop.
@@ -32,6 +32,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   package private(set) lazy var callReporter: CallUsageReporter = CallUsageReporter(self)
   private lazy var successorGate = SuccessorGate(self)
   private lazy var bans: BanKeeper = BanKeeper(self)
+  private(set) lazy var visitors: VisitorHost = VisitorHost(self)
   let loop: EventLoop
   private var engine: TokenEngine
   private var effects: [TokenEffect] = []
@@ -95,19 +96,6 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   var host: ClusterHost? { cluster?.host }
 
-  /// This node's tenants that are near a limit or have reached it. On loop 0.
-  package var limitUses: [LimitUse] {
-    engine.limitUses(
-      at: loop.now, stored: { limitKeeper?.stored($0) ?? 0 },
-      skills: { (plane.skillQuota.count(of: $0), plane.skillQuota.limit(of: $0)) })
-  }
-
-  /// On loop 0.
-  package var certificateSurvey: CertificateSurvey { engine.surveyCertificates(at: loop.now) }
-
-  /// Tenants that are not deleted.
-  package var tenantCount: Int { engine.tenantCount }
-
   /// This node is one of several from now on. Before it listens.
   package func enter(_ host: ClusterHost) throws(Fault) {
     let cluster = ClusterTokens(self, host)
@@ -127,6 +115,8 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     switch request.action {
     case .trust(.getPolicy): readPolicy(request, reply)
     case .trust(.explainCall(let query)): explain(query, request, reply)
+    case .trust(.awaitSpread(let account)) where isOrgName(account.name):
+      route(request, visitors.addingUnconfirmedPeers(of: account, reply))
     default: route(request, reply)
     }
   }
@@ -154,8 +144,9 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       }
       if isHeld != true { run(request, reply) }
     case .trust(.putPolicy): run(request, confirmingPolicy(request, reply))
-    case .trust(.assertion(let asked)):
-      run(request, skillExporter?.notingVisit(to: asked.peer, reply) ?? reply)
+    case .trust(.assertion): run(request, visitors.notingVisit(reply))
+    case .trust(.awaitPeers(let tenant)):
+      run(request, visitors.awaitingPeers(of: tenant.name, reply))
     case .trust(.catalog(let query)):
       run(request, skillExporter?.completing(query, reply) ?? reply)
     case .trust(.addRule(let new)) where !new.jwks.isEmpty:
@@ -452,14 +443,14 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   // MARK: issuers and peers
 
-  /// On loop 0.
-  package var issuerReports: [TrustIssuerReport] { engine.issuerReports(at: loop.now) }
-
-  /// nil: another node has the peers' accounts, or the cluster has no name. On loop 0.
-  package var peers: TrustPeers? { engine.knows(.federation) ? engine.peers(at: loop.now) : nil }
-
   func receive(_ fetched: Result<[TrustExport], Fault>, from origin: RecordAddress) {
     engine.receive(fetched, from: origin, at: loop.now)
+  }
+
+  func receive(_ list: TrustRevokedKeys, from card: RecordAddress) {
+    guard cluster?.serves(.federation) ?? true else { return }
+    engine.receive(list, from: card, at: loop.now, into: &effects)
+    runEffects()
   }
 
   func receiveClock(of card: TrustCard, asked: Instant) {

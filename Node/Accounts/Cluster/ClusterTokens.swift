@@ -480,7 +480,7 @@ extension TokenAction {
     switch self {
     case .createTenant, .suspendTenant, .resumeTenant, .deleteTenant, .grant, .grantKnown,
       .dropGrantee, .revokeKey, .endChannel, .revokeGrant, .join, .recreateTenant, .grantAgent,
-      .revokeAgent, .refuseJoin:
+      .revokeAgent, .refuseJoin, .revokeInvite, .endAgent:
       true
     case .trust(let request): request.isChange
     default: false

@@ -6,7 +6,7 @@ import PeerCatalog
 import Token
 import TrustMessages
 
-/// Adds skills' records and policies' heads to the token engine's answers to peers' polls. On loop 0, but for `feeds`.
+/// Adds skills' records, policies' heads and revoked keys to the answers to peers' polls. On loop 0, but for `feeds`.
 package final class SkillExporter: @unchecked Sendable {
   private typealias Done = @Sendable (Result<TrustCatalogPage, Fault>) -> Void
 
@@ -59,7 +59,11 @@ package final class SkillExporter: @unchecked Sendable {
         home.post { [self] in
           if isPoll { polls.end(for: page.peer) } else { schemaFetches.end(for: page.peer) }
           back.value.take()?(
-            result.map { .trust(.catalog(addingHeads(to: $0, for: page.peer, query))) })
+            result.map { changes in
+              var answer = addingHeads(to: changes, for: page.peer, query)
+              if isPoll { answer.revokedKeys = tokenHost.visitors.answer(query, of: page.peer) }
+              return .trust(.catalog(answer))
+            })
         }
       }
       catalogue.loop.post { [self] in
@@ -87,19 +91,6 @@ package final class SkillExporter: @unchecked Sendable {
     var page: TrustCatalogPage = page
     page.policies = feed.page(since: cursor)
     return page
-  }
-
-  /// Wraps the reply to a request for an assertion: the peer gets the head of that tenant's policy from now on.
-  func notingVisit(to peer: String, _ reply: @escaping TokenHost.Reply) -> TokenHost.Reply {
-    { [self] result in
-      reply(result)
-      guard case .success(.trust(.assertion(let made))) = result,
-        let tenant = QualifiedName(made.tenant)?.name
-      else { return }
-      // The tenant's next assertion repeats a write that has failed.
-      let visit = TrustVisit(tenant: tenant, peer: peer)
-      tokenHost.submit(TokenRequest(.admin(actor: "node"), .trust(.noteVisit(visit)))) { _ in }
-    }
   }
 
   // MARK: on the catalogue's loop

@@ -191,12 +191,17 @@ final class SkillImporter: @unchecked Sendable {
     // Version 0.2.0 answers with all exports at once.
     let most = 2 * TrustLimits.exports * TrustLimits.recordBytes
     let headCursor: String = source.heads.cursor
-    get("since=\(cursor)&policies=\(headCursor)", of: source.card, at: url, most: most) {
+    let applied: Int64 = tokenHost.accounts.appliedRevocations(of: peer.tenant, at: loop.now)
+    get(
+      "since=\(cursor)&policies=\(headCursor)&applied=\(applied)", of: source.card, at: url,
+      most: most
+    ) {
       [self] result in
       guard sources[peer]?.imports.cursor == cursor, sources[peer]?.heads.cursor == headCursor
       else { return done(.failure(moved)) }
       do throws(Fault) {
         let (page, heads) = try result.get()
+        if let list = page.revokedKeys { tokenHost.receive(list, from: peer) }
         sources[peer]!.heads.receive(heads)
         if sources[peer]!.heads.cursor != headCursor { publishHeads() }
         try receive(page, from: peer)

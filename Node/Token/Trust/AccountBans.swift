@@ -43,7 +43,11 @@ extension TokenEngine {
     var changes: [RightsEntry] = []
     var dueKeys: Set<RightsEntry.Key> = []
     for id in only.map({ [$0] }) ?? Array(accounts.byID.keys) {
-      for due in dueBans(of: id) where isServed(id) {
+      var dues: [DueBan] = dueBans(of: id)
+      for skill in withdrawnSkills(of: id, at: now) {
+        dues += skill.bans(on: board, counts: &counts)
+      }
+      for due in dues where isServed(id) {
         let key: RightsEntry.Key = due.ban.key
         let entry = RightsEntry(
           key, board.nextVersion(of: key, at: now.wall), .ban(due.ban), expiresUnix: due.expiresUnix
@@ -53,9 +57,6 @@ extension TokenEngine {
           if ban == due.ban, known.expiresUnix == entry.expiresUnix { continue }
           // The accounts have lost the command that gave the right back. The jobs since then were submitted rightly.
           if let since = due.since, since.unixMs <= ban.liftedUnixMs ?? .min { continue }
-        } else if due.ban.cause == .unexported {
-          guard counts[due.ban.exporter, default: 0] < TrustLimits.exportBans else { continue }
-          counts[due.ban.exporter, default: 0] += 1
         }
         changes.append(entry)
       }
@@ -74,7 +75,6 @@ extension TokenEngine {
       due.append(DueBan(ban: Ban(.deleted, tenant: record.org), since: deleted))
     }
     guard let peer = accounts.peers[id], let keys = accounts[id]?.keys else { return due }
-    var withdrawn: Set<String> = []
     for key in keys.values {
       switch key.role {
       case .guest(let guest) where key.revoked != nil && peer.guests.isRevoked(guest):
@@ -83,38 +83,77 @@ extension TokenEngine {
       case .successor(let successor):
         let ban = Ban(.deleted, tenant: successor.tenant, liftedUnixMs: successor.cutoff.unixMs)
         due.append(DueBan(ban: ban, since: successor.cutoff))
-      case .export(let export) where export.isWithdrawn: withdrawn.insert(export.skill)
       default: break
       }
     }
-    if withdrawn.isEmpty { return due }
-    let records: [KeyRecord] = keys.values.filter { withdrawn.contains($0.export?.skill ?? "") }
     return due
-      + Dictionary(grouping: records) { $0.export?.skill }.values.flatMap(Self.exportBans)
   }
 
-  /// Takes all records of one skill. A tenant is banned if the last export that has admitted it was withdrawn.
-  private static func exportBans(_ records: [KeyRecord]) -> [DueBan] {
+  /// By name.
+  private func withdrawnSkills(of id: TenantID, at now: Now) -> [WithdrawnSkill] {
+    guard accounts.peers[id] != nil, let keys = accounts[id]?.keys.values else { return [] }
+    let names = Set(keys.compactMap { $0.export?.isWithdrawn == true ? $0.export?.skill : nil })
+    if names.isEmpty { return [] }
+    let records = keys.filter { names.contains($0.export?.skill ?? "") }
+    let bySkill = Dictionary(grouping: records) { $0.export?.skill ?? "" }
+    return names.sorted().map { WithdrawnSkill(bySkill[$0] ?? [], at: now) }
+  }
+}
+
+/// The bans for one skill and one peer. A tenant is banned if the last export that has admitted it was withdrawn.
+private struct WithdrawnSkill {
+  /// The bans that have not expired, the latest first.
+  private var exact: [DueBan] = []
+  /// The tenants that an export names, as `tenant@cluster`, the latest first.
+  private var named: [String] = []
+
+  /// Takes all records of the skill.
+  init(_ records: [KeyRecord], at now: Now) {
     let newestFirst: [KeyRecord] = records.sorted {
       ($0.revoked ?? .distantFuture, $0.created) > ($1.revoked ?? .distantFuture, $1.created)
     }
-    var due: [DueBan] = []
-    var admittedLater: Set<String> = []
+    var seen: Set<String> = []
     for record in newestFirst {
       guard let export = record.export else { continue }
       let peer: String = "@" + export.peer
-      var bans: [Ban] = export.callers.filter { admittedLater.insert($0).inserted }
-        .map { Ban(.unexported, tenant: $0 + peer, skill: export.skill) }
-      if export.callers.isEmpty, admittedLater.count <= TrustLimits.exportBans {
-        let exempt: [String] = admittedLater.sorted().map { $0 + peer }
-        bans = [Ban(.unexported, tenant: peer, skill: export.skill, exempt: exempt)]
-      }
+      let tenants: [String] = export.callers.filter { seen.insert($0).inserted }.map { $0 + peer }
+      named += tenants
       if export.isWithdrawn, let since = record.revoked {
-        due += bans.map { DueBan(ban: $0, since: since) }
+        let bans: [Ban] =
+          export.callers.isEmpty
+          ? [Self.ban(ofPeer: peer, skill: export.skill, sparing: named)]
+          : tenants.map { Ban(.unexported, tenant: $0, skill: export.skill) }
+        exact += bans.map { DueBan(ban: $0, since: since) }
       }
       if export.callers.isEmpty { break }
     }
-    return due
+    exact.removeAll { $0.expiresUnix <= now.wall.unixSeconds }
+  }
+
+  /// Returns the exact bans if the exporter has space for them. Otherwise one ban of the whole peer stands in for the new ones.
+  /// `counts`: each exporter's bans, to which the new ones are added.
+  func bans(on board: RightsBoard, counts: inout [String: Int]) -> [DueBan] {
+    let listed: [DueBan] = exact.filter { board[$0.ban.key] != nil }
+    guard var merged = exact.first, listed.count < exact.count else { return exact }
+    let exporter: String = merged.ban.exporter
+    let total: Int = counts[exporter, default: 0] + exact.count - listed.count
+    if total <= TrustLimits.exportBans {
+      counts[exporter] = total
+      return exact
+    }
+    let banned = Set(exact.map(\.ban.tenant))
+    merged.ban = Self.ban(
+      ofPeer: accountName(of: merged.ban.tenant), skill: merged.ban.skill,
+      sparing: named.filter { !banned.contains($0) })
+    if board[merged.ban.key] == nil { counts[exporter, default: 0] += 1 }
+    // It comes first, as it replaces an exact ban of the whole peer.
+    return [merged] + listed
+  }
+
+  private static func ban(ofPeer peer: String, skill: String, sparing tenants: [String]) -> Ban {
+    Ban(
+      .unexported, tenant: peer, skill: skill,
+      exempt: tenants.prefix(TrustLimits.exemptTenants).sorted())
   }
 }
 
@@ -122,6 +161,22 @@ extension RightsBoard {
   /// The entries of the bans that are in force against a tenant or a peer.
   public func bansInForce(of account: TenantID) -> [RightsEntry] {
     bans { $0 == account }.filter { $0.liftedUnixMs == nil }.compactMap { self[$0.key] }
+  }
+
+  /// Throws `conflict` if the withdrawal of a skill that is not exported yet would require a ban beyond its exporter's share.
+  /// A withdrawal is never refused, so this is what bounds the bans.
+  func requireSpaceToWithdraw(_ export: TrustExport) throws(Fault) {
+    let future = Ban(.unexported, tenant: "@" + export.peer, skill: export.skill)
+    let own = bans { $0 == future.account }.filter {
+      $0.cause == .unexported && $0.exporter == future.exporter
+    }
+    if own.count < TrustLimits.exportBans || own.contains(where: { $0.skill == export.skill }) {
+      return
+    }
+    throw Fault(
+      .conflict,
+      "tenant \(export.tenant) has made \(TrustLimits.exportBans) withdrawals from \(export.peer) in "
+        + "\(TrustLimits.banSeconds / 86_400) days: only an operator can export a further skill")
   }
 
   fileprivate func bans(of isAsked: (TenantID) -> Bool) -> [Ban] {
@@ -159,8 +214,4 @@ extension TokenAction {
     default: return nil
     }
   }
-}
-
-extension Instant {
-  fileprivate var unixMs: Int64 { nanoseconds / 1_000_000 }
 }

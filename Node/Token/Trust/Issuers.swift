@@ -91,6 +91,9 @@ struct Issuers {
           throw Fault(.forbidden, "a key cannot change the keys of a rule that outlives it")
         }
       }
+      if old.issuer?.losesKeys(to: issuer.issuer) == true {
+        change.logRemoval(of: [.issuerKeys(old.id)], in: account, at: now)
+      }
       change.effects.append(
         caller.audit(
           "issuer.keys", "\(rule.issuer) for \(account.record.org)", from: old.issuer,
@@ -212,6 +215,14 @@ struct Issuers {
         to: issuer)
     ]
     return .change(change)
+  }
+}
+
+extension TrustIssuer {
+  /// Whether a token that this issuer accepts may be refused by the next one.
+  fileprivate func losesKeys(to next: TrustIssuer?) -> Bool {
+    guard let next, hasFixedKeys else { return next?.hasSameSource(as: self) != true }
+    return !keys.allSatisfy(next.keys.contains)
   }
 }
 

@@ -13,6 +13,7 @@ struct Peer {
   private(set) var guests = Guests()
   private(set) var successors = Successors()
   private(set) var visitors: Visitors = Visitors()
+  var homeKeys: HomeKeys = HomeKeys()
 
   /// Why the last poll has failed. This and the following are not persisted.
   private var fetchError: String?
@@ -119,12 +120,16 @@ struct Peer {
   }
 
   /// Follows a rotation of its keys.
-  func renewCard(_ later: TrustCard, _ caller: Caller) throws(Fault) -> Decision {
+  func renewCard(_ later: TrustCard, in stored: Account, _ caller: Caller, at now: Now)
+    throws(Fault) -> Decision
+  {
     guard var record = cardRecord else { throw .noAccount(account.org) }
-    record.role = .card(try card.renewed(by: later))
+    let renewed = try card.renewed(by: later)
     var change = Change(.done(true))
-    change.mutations = [.putKey(account.id, record)]
-    change.effects = [caller.audit("peer.keys", card.name, from: card, to: record.card)]
+    change.logRemovedKeys(of: record, keeping: renewed.keys, in: stored, at: now)
+    record.role = .card(renewed)
+    change.mutations.append(.putKey(account.id, record))
+    change.effects.append(caller.audit("peer.keys", card.name, from: card, to: renewed))
     return .change(change)
   }
 

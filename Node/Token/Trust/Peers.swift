@@ -140,9 +140,10 @@ struct Peers {
     -> TrustAssertion
   {
     try caller.require(.channels)
-    guard let tenant = caller.principal?.org else {
+    guard let principal = caller.principal else {
       throw Fault(.badRequest, "an operator is no agent")
     }
+    let tenant = principal.org
     let peer = try peer(asked.peer)
     let card = peer.card
     guard peer.account.state == .active else {
@@ -159,7 +160,11 @@ struct Peers {
       ("tenant", .string(tenant)), ("sub", .string(binding.agent)), ("publish", .strings(lists[0])),
       ("read", .strings(lists[1])),
     ]
+    var visit = TrustVisit(tenant: tenant, peer: card.name)
     if let terms = caller.terms {
+      visit.keyID = RecordAddress(tenant: principal.tenant, record: principal.key).description
+      visit.tenantCreatedUnixNs = terms.recreated?.nanoseconds ?? 0
+      claims.append((HomeKeys.claim, .string(visit.keyID)))
       claims.append(
         (Successors.claim, .integer((terms.recreated ?? .zero).nanoseconds / 1_000_000)))
     }
@@ -174,7 +179,7 @@ struct Peers {
     let token = signer.assert(
       claims, by: own, to: card.name, at: now.wall.unixSeconds,
       seconds: min(seconds, left, TrustLimits.guestSeconds))
-    return TrustAssertion(token: token, tenant: "\(tenant)@\(own)", peer: card)
+    return TrustAssertion(token: token, tenant: "\(tenant)@\(own)", peer: card, visit: visit)
   }
 
   // MARK: exports

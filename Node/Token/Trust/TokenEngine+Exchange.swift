@@ -127,7 +127,10 @@ extension TokenEngine {
     // A quota slows open streams, and does not close them.
     if claims.session == nil { try requireTokenQuota(account, at: now) }
     let successor = try peer?.successor(verified.token, of: asked.tenant, at: now)
-    return SignIn(key: key, claims: claims, successor: successor, certificate: proved.certificate)
+    let recorded = try peer?.homeKeys.recording(
+      verified.token, in: key, until: claims.expiresAt, at: now)
+    return SignIn(
+      key: recorded ?? key, claims: claims, successor: successor, certificate: proved.certificate)
   }
 
   private func issue(_ signIn: SignIn, for token: ForeignToken, entropy: [UInt8], at now: Now)
@@ -136,7 +139,10 @@ extension TokenEngine {
     var claims = signIn.claims
     claims.session = claims.session ?? RecordID(entropy, at: 8).value
     let account = try account(claims.tenant)
-    var change = issue(claims, signIn.key, in: account, at: now)
+    var key = signIn.key
+    // A guest's home keys are written with its token.
+    if key.role != account.keys[key.id]?.role { key.lastUsedWritten = nil }
+    var change = issue(claims, key, in: account, at: now)
     if account.keys[claims.key] == nil { change.mutations += try account.spaceForKey(at: now) }
     change.mutations += recordingSignIn(signIn.certificate, with: signIn.key, in: account, at: now)
     if signIn.claims.session == nil {

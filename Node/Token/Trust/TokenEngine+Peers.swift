@@ -34,6 +34,9 @@ extension TokenEngine {
       known.guests.revokeTokens(of: nil, in: try account(record.id), into: &change, at: now)
       action = "peer.replace"
     }
+    if let old = accounts.peers[record.id]?.cardRecord {
+      change.logRemovedKeys(of: old, keeping: card.keys, in: try account(record.id), at: now)
+    }
     // The host logs it as it does a tenant that is created again.
     change.reply = .tenant(view(Account(record: record), at: now))
     change.effects.append(

@@ -20,6 +20,7 @@ extension TenantRecord {
 
 extension Instant {
   var unixSeconds: Int64 { nanoseconds / 1_000_000_000 }
+  var unixMs: Int64 { nanoseconds / 1_000_000 }
 }
 
 extension KeyRecord {
@@ -48,7 +49,7 @@ extension KeyRecord {
   /// The key in the form in which its revocation leaves its guest free to sign in with another.
   var withoutGuest: KeyRecord {
     var key = self
-    if let guest { key.role = .formerGuest(guest) }
+    if let guest { key.role = .formerGuest(TrustGuest(tenant: guest.tenant, agent: guest.agent)) }
     return key
   }
 }
@@ -69,16 +70,31 @@ extension Collection<KeyRecord> {
 }
 
 extension Account {
-  /// The changes that make space for one more key: a dead key is dead without its row too, but a revoked guest is not.
-  func spaceForKey(at now: Now) throws(Fault) -> [Mutation] {
-    let most = record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer
-    if keys.count < most { return [] }
-    let spare = keys.values.lazy.filter {
+  private var mostKeys: Int { record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer }
+
+  /// The number of keys that have to go before `count` more fit. The visits of keys have their own bound.
+  private func excess(adding count: Int) -> Int {
+    if keys.count + count <= mostKeys { return 0 }
+    return max(0, keys.values.count { $0.keyVisit == nil } + count - mostKeys)
+  }
+
+  /// The keys to drop for that, oldest first: a dead key is dead without its row too, but a revoked guest is not.
+  func spareKeys(makingSpaceFor count: Int, at now: Now) -> [RecordID] {
+    let needed = excess(adding: count)
+    if needed == 0 { return [] }
+    let spare = keys.values.oldestFirst {
       $0.guest == nil ? !$0.isActive(now.wall) : $0.isIdle(at: now)
     }
-    if let oldest = spare.min(by: { ($0.created, $0.id) < ($1.created, $1.id) }) {
-      return [.dropKey(record.id, oldest.id)]
+    return spare.prefix(needed).map(\.id)
+  }
+
+  /// The changes that make space for one more key.
+  func spaceForKey(at now: Now) throws(Fault) -> [Mutation] {
+    if excess(adding: 1) == 0 { return [] }
+    if let oldest = spareKeys(makingSpaceFor: 1, at: now).first {
+      return [.dropKey(record.id, oldest)]
     }
+    let most = mostKeys
     throw record.isTenant
       ? Fault(.conflict, "the tenant has \(most) keys: revoke one")
       : Fault(.quotaExceeded, "peer \(record.org.dropFirst()) has \(most) guests and exports")

@@ -27,11 +27,12 @@ extension TrustRequest.Kind {
     case .noteVisit(let visit): TenantID(org: "@" + visit.peer)
     case .isKeyRevoked(let key): RecordAddress(key.name)?.tenant
     case .awaitSpread(let account): TenantID(org: account.name)
+    case .removeAgain(let removal): TenantID(org: removal.account)
     case .storeKeys(let fetched): TenantID(org: fetched.tenant)
     case .export(let export), .unexport(let export): TenantID(org: "@" + export.peer)
     case .listExports, .listImports, .assertion, .getCard, .catalog, .nameCluster, .addPeer,
       .listPeers, .listGuests,
-      .renewCard, .checkCall:
+      .renewCard, .checkCall, .awaitPeers:
       .federation
     }
   }
@@ -39,7 +40,7 @@ extension TrustRequest.Kind {
   /// Whether its caller relies on a lasting effect.
   public var isChange: Bool {
     switch self {
-    case .putPolicy, .restorePolicy: true
+    case .putPolicy, .restorePolicy, .removeAgain: true
     case .addRule, .removeRules, .reportCertificate, .reportOwnCertificate, .export, .unexport,
       .nameCluster, .addPeer, .setGuest,
       .withdrawGrants:
@@ -88,6 +89,9 @@ extension TokenEngine {
     case .export(let export):
       try caller.requireExporter(of: export)
       let peer = try peers.peer(export.peer)
+      if !caller.isAdmin, peer.exports.catalogEntry(of: export.skill, at: now) == nil {
+        try rightsBoard.requireSpaceToWithdraw(export)
+      }
       return try peer.exports.add(
         export, in: account(peer.account.id), caller, entropy: entropy, at: now)
     case .unexport(let export):
@@ -169,17 +173,19 @@ extension TokenEngine {
       return account.issuers.storeKeys(fetched, in: account, caller)
     case .renewCard(let card):
       let later = try TrustCard(text: card.text)
-      return try peers.peer(later.name).renewCard(later, caller)
+      let peer = try peers.peer(later.name)
+      return try peer.renewCard(later, in: account(peer.account.id), caller, at: now)
     case .noteVisit(let visit):
       let peer = try peers.peer(visit.peer)
-      return peer.visitors.note(visit.tenant, of: peer.account.id, entropy: entropy, at: now)
+      return try peer.visitors.note(visit, of: peer.account.id, entropy: entropy, at: now)
     case .isKeyRevoked(let key):
       let known: KeyRecord? = RecordAddress(key.name).flatMap {
         accounts[$0.tenant]?.keys[$0.record]
       }
       return .trust(.done(known?.revoked != nil))
-    // The host waits for the other nodes.
-    case .awaitSpread: return .trust(.spread(TrustSpread()))
+    // The host waits for the other nodes, and for the peers.
+    case .awaitSpread, .awaitPeers: return .trust(.spread(TrustSpread()))
+    case .removeAgain(let removal): return try removeAgain(removal, caller, at: now)
     case .checkCall(let query):
       return .trust(.done(peers.mayCall(query, rightsBoard.table, at: now)))
     case .withdrawGrants(let successor): return successor.withdrawGrants(in: accounts, caller)

@@ -1056,6 +1056,9 @@ public struct TrustCatalogQuery: ProtoMessage {
   public var schemas: String = ""
   /// `policies`, field 4. The cursor of the last HeadPage; absent: the peer reads no policies.
   public var policies: String?
+  /// `applied_unix_ms`, field 5. The time of the last RevokedKeys that the peer has applied; 0:
+  /// none.
+  public var appliedUnixMs: Int64 = 0
 
   public static var fullName: String { "posthouse.trust.v1.CatalogQuery" }
 
@@ -1063,11 +1066,13 @@ public struct TrustCatalogQuery: ProtoMessage {
   public init(
     since: String? = nil,
     schemas: String = "",
-    policies: String? = nil
+    policies: String? = nil,
+    appliedUnixMs: Int64 = 0
   ) {
     self.since = since
     self.schemas = schemas
     self.policies = policies
+    self.appliedUnixMs = appliedUnixMs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1076,6 +1081,7 @@ public struct TrustCatalogQuery: ProtoMessage {
       case 18: since = try r.string()
       case 26: schemas = try r.string()
       case 34: policies = try r.string()
+      case 40: appliedUnixMs = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -1086,6 +1092,7 @@ public struct TrustCatalogQuery: ProtoMessage {
     if let value = since { n &+= 1 &+ WireSize.string(value) }
     if !schemas.isEmpty { n &+= 1 &+ WireSize.string(schemas) }
     if let value = policies { n &+= 1 &+ WireSize.string(value) }
+    if appliedUnixMs != 0 { n &+= 1 &+ WireSize.int64(appliedUnixMs) }
     return n
   }
 
@@ -1101,6 +1108,10 @@ public struct TrustCatalogQuery: ProtoMessage {
     if let value = policies {
       w.tag(34)
       w.string(value)
+    }
+    if appliedUnixMs != 0 {
+      w.tag(40)
+      w.int64(appliedUnixMs)
     }
   }
 }
@@ -1182,16 +1193,24 @@ public struct TrustVisit: ProtoMessage {
   public var tenant: String = ""
   /// `peer`, field 2.
   public var peer: String = ""
+  /// `key_id`, field 3. Of its API key or its issuer's rule; empty: not known.
+  public var keyID: String = ""
+  /// `tenant_created_unix_ns`, field 4. 0: the tenant is the first of its name.
+  public var tenantCreatedUnixNs: Int64 = 0
 
   public static var fullName: String { "posthouse.trust.v1.Visit" }
 
   public init() {}
   public init(
     tenant: String = "",
-    peer: String = ""
+    peer: String = "",
+    keyID: String = "",
+    tenantCreatedUnixNs: Int64 = 0
   ) {
     self.tenant = tenant
     self.peer = peer
+    self.keyID = keyID
+    self.tenantCreatedUnixNs = tenantCreatedUnixNs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1199,6 +1218,8 @@ public struct TrustVisit: ProtoMessage {
       switch _tag {
       case 10: tenant = try r.string()
       case 18: peer = try r.string()
+      case 26: keyID = try r.string()
+      case 32: tenantCreatedUnixNs = try r.int64()
       default: try r.skip(_tag)
       }
     }
@@ -1208,6 +1229,8 @@ public struct TrustVisit: ProtoMessage {
     var n = 0
     if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
     if !peer.isEmpty { n &+= 1 &+ WireSize.string(peer) }
+    if !keyID.isEmpty { n &+= 1 &+ WireSize.string(keyID) }
+    if tenantCreatedUnixNs != 0 { n &+= 1 &+ WireSize.int64(tenantCreatedUnixNs) }
     return n
   }
 
@@ -1220,12 +1243,184 @@ public struct TrustVisit: ProtoMessage {
       w.tag(18)
       w.string(peer)
     }
+    if !keyID.isEmpty {
+      w.tag(26)
+      w.string(keyID)
+    }
+    if tenantCreatedUnixNs != 0 {
+      w.tag(32)
+      w.int64(tenantCreatedUnixNs)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.RevokedKeys`. The keys that have lately got an assertion for one peer, and
+/// are revoked or of a tenant that is not active.
+public struct TrustRevokedKeys: ProtoMessage {
+  /// `ids`, field 1.
+  public var ids: [String] = []
+  /// `unix_ms`, field 2. When the list was made, by the clock that dates the assertions.
+  public var unixMs: Int64 = 0
+
+  public static var fullName: String { "posthouse.trust.v1.RevokedKeys" }
+
+  public init() {}
+  public init(
+    ids: [String] = [],
+    unixMs: Int64 = 0
+  ) {
+    self.ids = ids
+    self.unixMs = unixMs
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: ids.append(try r.string())
+      case 16: unixMs = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in ids { n &+= 1 &+ WireSize.string(value) }
+    if unixMs != 0 { n &+= 1 &+ WireSize.int64(unixMs) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in ids {
+      w.tag(10)
+      w.string(value)
+    }
+    if unixMs != 0 {
+      w.tag(16)
+      w.int64(unixMs)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.HomeKey`. The key at a guest's own cluster from which a token was made.
+public struct TrustHomeKey: ProtoMessage {
+  /// `id`, field 1.
+  public var id: String = ""
+  /// `expires_unix`, field 2. Of its last token here.
+  public var expiresUnix: Int64 = 0
+
+  public static var fullName: String { "posthouse.trust.v1.HomeKey" }
+
+  public init() {}
+  public init(
+    id: String = "",
+    expiresUnix: Int64 = 0
+  ) {
+    self.id = id
+    self.expiresUnix = expiresUnix
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: id = try r.string()
+      case 16: expiresUnix = try r.int64()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !id.isEmpty { n &+= 1 &+ WireSize.string(id) }
+    if expiresUnix != 0 { n &+= 1 &+ WireSize.int64(expiresUnix) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !id.isEmpty {
+      w.tag(10)
+      w.string(id)
+    }
+    if expiresUnix != 0 {
+      w.tag(16)
+      w.int64(expiresUnix)
+    }
+  }
+}
+
+/// `posthouse.trust.v1.Removal`. What a restore has brought back, and has to be removed again. Only
+/// one of the last three fields is set.
+public struct TrustRemoval: ProtoMessage {
+  /// `account`, field 1. Tenant or @cluster.
+  public var account: String = ""
+  /// `agent`, field 2. A registered agent's DID.
+  public var agent: String = ""
+  /// `issuer`, field 3. The URL of an issuer, which loses its keys.
+  public var issuer: String = ""
+  /// `card_key`, field 4. A key of the peer's card.
+  public var cardKey: [UInt8] = []
+
+  public static var fullName: String { "posthouse.trust.v1.Removal" }
+
+  public init() {}
+  public init(
+    account: String = "",
+    agent: String = "",
+    issuer: String = "",
+    cardKey: [UInt8] = []
+  ) {
+    self.account = account
+    self.agent = agent
+    self.issuer = issuer
+    self.cardKey = cardKey
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: account = try r.string()
+      case 18: agent = try r.string()
+      case 26: issuer = try r.string()
+      case 34: cardKey = try r.bytes()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !account.isEmpty { n &+= 1 &+ WireSize.string(account) }
+    if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
+    if !issuer.isEmpty { n &+= 1 &+ WireSize.string(issuer) }
+    if !cardKey.isEmpty { n &+= 1 &+ WireSize.bytes(cardKey) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !account.isEmpty {
+      w.tag(10)
+      w.string(account)
+    }
+    if !agent.isEmpty {
+      w.tag(18)
+      w.string(agent)
+    }
+    if !issuer.isEmpty {
+      w.tag(26)
+      w.string(issuer)
+    }
+    if !cardKey.isEmpty {
+      w.tag(34)
+      w.bytes(cardKey)
+    }
   }
 }
 
 /// `posthouse.trust.v1.Spread`. How far the revocations of an account have spread.
 public struct TrustSpread: ProtoMessage {
-  /// `unconfirmed`, field 1. The nodes that may lack one, as `name` or `name (region)`.
+  /// `unconfirmed`, field 1. The nodes that may lack one, as `name` or `name (region)`, and the
+  /// peers, as `@name`.
   public var unconfirmed: [String] = []
 
   public static var fullName: String { "posthouse.trust.v1.Spread" }
@@ -1363,6 +1558,8 @@ public struct TrustCatalogPage: ProtoMessage {
   public var revoked: TrustNames?
   /// `policies`, field 7.
   public var policies: TrustHeadPage?
+  /// `revoked_keys`, field 8. Absent: there are none, or the version is 0.4.0 or older.
+  public var revokedKeys: TrustRevokedKeys?
 
   public static var fullName: String { "posthouse.trust.v1.CatalogPage" }
 
@@ -1374,7 +1571,8 @@ public struct TrustCatalogPage: ProtoMessage {
     hasMore: Bool = false,
     skills: TrustNames? = nil,
     revoked: TrustNames? = nil,
-    policies: TrustHeadPage? = nil
+    policies: TrustHeadPage? = nil,
+    revokedKeys: TrustRevokedKeys? = nil
   ) {
     self.peer = peer
     self.offers = offers
@@ -1383,6 +1581,7 @@ public struct TrustCatalogPage: ProtoMessage {
     self.skills = skills
     self.revoked = revoked
     self.policies = policies
+    self.revokedKeys = revokedKeys
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1407,6 +1606,10 @@ public struct TrustCatalogPage: ProtoMessage {
         var value = policies ?? TrustHeadPage()
         try r.merge(into: &value)
         policies = value
+      case 66:
+        var value = revokedKeys ?? TrustRevokedKeys()
+        try r.merge(into: &value)
+        revokedKeys = value
       default: try r.skip(_tag)
       }
     }
@@ -1421,6 +1624,7 @@ public struct TrustCatalogPage: ProtoMessage {
     if let value = skills { n &+= 1 &+ WireSize.message(value) }
     if let value = revoked { n &+= 1 &+ WireSize.message(value) }
     if let value = policies { n &+= 1 &+ WireSize.message(value) }
+    if let value = revokedKeys { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1453,6 +1657,10 @@ public struct TrustCatalogPage: ProtoMessage {
       w.tag(58)
       w.message(value)
     }
+    if let value = revokedKeys {
+      w.tag(66)
+      w.message(value)
+    }
   }
 }
 
@@ -1469,6 +1677,10 @@ public struct TrustGuest: ProtoMessage {
   /// `was_revoked`, field 5. In the answer to a revocation: the guest or its tenant was revoked
   /// before.
   public var wasRevoked: Bool = false
+  /// `home_keys`, field 6. Only stored, in a guest's key.
+  public var homeKeys: [TrustHomeKey] = []
+  /// `visit`, field 7. Only stored, and without the other fields: see Visitors.swift.
+  public var visit: TrustVisit?
 
   public static var fullName: String { "posthouse.trust.v1.Guest" }
 
@@ -1478,13 +1690,17 @@ public struct TrustGuest: ProtoMessage {
     agent: String = "",
     revoked: Bool = false,
     lastSeenUnixNs: Int64 = 0,
-    wasRevoked: Bool = false
+    wasRevoked: Bool = false,
+    homeKeys: [TrustHomeKey] = [],
+    visit: TrustVisit? = nil
   ) {
     self.tenant = tenant
     self.agent = agent
     self.revoked = revoked
     self.lastSeenUnixNs = lastSeenUnixNs
     self.wasRevoked = wasRevoked
+    self.homeKeys = homeKeys
+    self.visit = visit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1495,6 +1711,14 @@ public struct TrustGuest: ProtoMessage {
       case 24: revoked = try r.bool()
       case 32: lastSeenUnixNs = try r.int64()
       case 40: wasRevoked = try r.bool()
+      case 50:
+        var value = TrustHomeKey()
+        try r.merge(into: &value)
+        homeKeys.append(value)
+      case 58:
+        var value = visit ?? TrustVisit()
+        try r.merge(into: &value)
+        visit = value
       default: try r.skip(_tag)
       }
     }
@@ -1507,6 +1731,8 @@ public struct TrustGuest: ProtoMessage {
     if revoked { n &+= 1 &+ WireSize.bool(revoked) }
     if lastSeenUnixNs != 0 { n &+= 1 &+ WireSize.int64(lastSeenUnixNs) }
     if wasRevoked { n &+= 1 &+ WireSize.bool(wasRevoked) }
+    for value in homeKeys { n &+= 1 &+ WireSize.message(value) }
+    if let value = visit { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -1530,6 +1756,14 @@ public struct TrustGuest: ProtoMessage {
     if wasRevoked {
       w.tag(40)
       w.bool(wasRevoked)
+    }
+    for value in homeKeys {
+      w.tag(50)
+      w.message(value)
+    }
+    if let value = visit {
+      w.tag(58)
+      w.message(value)
     }
   }
 }
@@ -2279,6 +2513,8 @@ public struct TrustAssertion: ProtoMessage {
   public var tenant: String = ""
   /// `peer`, field 3.
   public var peer: TrustCard?
+  /// `visit`, field 4. For the host, which has it stored.
+  public var visit: TrustVisit?
 
   public static var fullName: String { "posthouse.trust.v1.Assertion" }
 
@@ -2286,11 +2522,13 @@ public struct TrustAssertion: ProtoMessage {
   public init(
     token: String = "",
     tenant: String = "",
-    peer: TrustCard? = nil
+    peer: TrustCard? = nil,
+    visit: TrustVisit? = nil
   ) {
     self.token = token
     self.tenant = tenant
     self.peer = peer
+    self.visit = visit
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2302,6 +2540,10 @@ public struct TrustAssertion: ProtoMessage {
         var value = peer ?? TrustCard()
         try r.merge(into: &value)
         peer = value
+      case 34:
+        var value = visit ?? TrustVisit()
+        try r.merge(into: &value)
+        visit = value
       default: try r.skip(_tag)
       }
     }
@@ -2312,6 +2554,7 @@ public struct TrustAssertion: ProtoMessage {
     if !token.isEmpty { n &+= 1 &+ WireSize.string(token) }
     if !tenant.isEmpty { n &+= 1 &+ WireSize.string(tenant) }
     if let value = peer { n &+= 1 &+ WireSize.message(value) }
+    if let value = visit { n &+= 1 &+ WireSize.message(value) }
     return n
   }
 
@@ -2326,6 +2569,10 @@ public struct TrustAssertion: ProtoMessage {
     }
     if let value = peer {
       w.tag(26)
+      w.message(value)
+    }
+    if let value = visit {
+      w.tag(34)
       w.message(value)
     }
   }
@@ -3369,6 +3616,8 @@ public struct TrustRequest: ProtoMessage {
     case noteVisit(TrustVisit)
     case awaitSpread(TrustFilter)
     case isKeyRevoked(TrustFilter)
+    case awaitPeers(TrustFilter)
+    case removeAgain(TrustRemoval)
     case signIn(TrustKeySignIn)
     case proveStanding(TrustStandingQuery)
     case reportCertificate(TrustSeenCertificate)
@@ -3378,7 +3627,7 @@ public struct TrustRequest: ProtoMessage {
     case describeAgent(TrustExplainQuery)
   }
   /// `kind`: one of fields 1, 2, 3, 4, 5, 6, 7, 8, 9, 40, 41, 42, 10, 11, 12, 13, 14, 15, 16, 17,
-  /// 18, 19, 20, 21, 30, 31, 32, 60, 61, 62, 50, 51, 52, 53, 54, 43, 44.
+  /// 18, 19, 20, 21, 30, 31, 32, 60, 61, 62, 63, 64, 50, 51, 52, 53, 54, 43, 44.
   public var kind: Kind?
 
   public static var fullName: String { "posthouse.trust.v1.Request" }
@@ -3539,6 +3788,16 @@ public struct TrustRequest: ProtoMessage {
         if case .isKeyRevoked(let earlier)? = kind { value = earlier }
         try r.merge(into: &value)
         kind = .isKeyRevoked(value)
+      case 506:
+        var value = TrustFilter()
+        if case .awaitPeers(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .awaitPeers(value)
+      case 514:
+        var value = TrustRemoval()
+        if case .removeAgain(let earlier)? = kind { value = earlier }
+        try r.merge(into: &value)
+        kind = .removeAgain(value)
       case 402:
         var value = TrustKeySignIn()
         if case .signIn(let earlier)? = kind { value = earlier }
@@ -3641,6 +3900,10 @@ public struct TrustRequest: ProtoMessage {
     case .awaitSpread(let value)?:
       n &+= 2 &+ WireSize.message(value)
     case .isKeyRevoked(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .awaitPeers(let value)?:
+      n &+= 2 &+ WireSize.message(value)
+    case .removeAgain(let value)?:
       n &+= 2 &+ WireSize.message(value)
     case .signIn(let value)?:
       n &+= 2 &+ WireSize.message(value)
@@ -3752,6 +4015,12 @@ public struct TrustRequest: ProtoMessage {
       w.message(value)
     case .isKeyRevoked(let value)?:
       w.tag(498)
+      w.message(value)
+    case .awaitPeers(let value)?:
+      w.tag(506)
+      w.message(value)
+    case .removeAgain(let value)?:
+      w.tag(514)
       w.message(value)
     case .signIn(let value)?:
       w.tag(402)

@@ -207,6 +207,7 @@ class Walk:
             "ca_fingerprints": "",
             "policy": "",
             "policies": "",
+            "applied": 0,
             "replace_root": False,
             "follows": "",
             "description": "a skill",

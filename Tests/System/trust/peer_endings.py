@@ -10,9 +10,12 @@ accounts: guests' tokens, exports, and the grants of a tenant whose name is give
 # ///
 
 import contextlib
+import json
+import signal
 import sys
 
 from harness.cluster import Cluster
+from harness.issuer import AUDIENCE, Issuer
 from harness.node import Node, Report, arguments, poll
 from harness.sign_in import Watch, exchange
 
@@ -44,8 +47,8 @@ class Peers:
         return [row["skill"].split("/")[1] for row in self.node.get("/v1/exports", self.key)[1].get("exports", [])]
 
 
-def assertion(node, peer, key):
-    made = node.call("POST", "/v1/assertions", {"peer": peer, "agent": "bob"}, key)[1]
+def assertion(node, peer, key, agent="bob"):
+    made = node.call("POST", "/v1/assertions", {"peer": peer, "agent": agent}, key)[1]
     return made["token"], made["tenant"]
 
 
@@ -55,6 +58,53 @@ def tokens(p):
         proof, tenant = assertion(p.node, "away", maker)
         life = p.away.call("POST", "/v1/tokens", {"tenant": tenant}, proof)[1]["expires_in"]
         p.check(f"a guest's token ends with its {kind}", life <= 60, life)
+
+
+def revoked_at_home(p):
+    room = "hosts/team/room"
+    p.away.create_tenant("hosts")
+
+    def visitor():
+        tenant = p.fleet.name_of(p.home, "visitor")
+        key = p.node.create_tenant(tenant)
+        p.away.posthouse("channel", "grant", room, f"{tenant}@host")
+        return tenant, key
+
+    def watch(key, agent="bob"):
+        return Watch(p.away, exchange(p.away, *assertion(p.node, "away", key, agent))[1], room)
+
+    def revoke(key, *words):
+        stream, spare = watch(key), assertion(p.node, "away", key)
+        p.check("a guest reads a channel", not stream.end_within(1.5), stream.error)
+        notes = p.node.posthouse(*words).stderr
+        command = " ".join(words[:2])
+        p.check(f"`{command}` at home closes its stream", "key_revoked" in stream.end_within(5), stream.error)
+        p.check("the peer has confirmed that", "onfirmed" not in notes, notes)
+        p.check("and refuses an earlier assertion", exchange(p.away, *spare)[0] == 401)
+
+    tenant, key = visitor()
+    bystander = watch(key, "al")
+    leaked = p.fleet.json(p.asked, "key", "create", tenant)["api_key"]
+    revoke(leaked, "key", "revoke", leaked, "--yes")
+    with Issuer() as issuer:
+        (p.fleet.home / "jwks").write_text(json.dumps(issuer.jwks()))
+        rule = ("--jwks", f"{p.fleet.home}/jwks", "--audience", AUDIENCE, "--claim", "team=red")
+        p.node.posthouse("issuer", "add", tenant, issuer.url, *rule)
+        revoke(exchange(p.node, issuer.token("bob"), tenant)[1], "issuer", "rm", tenant, issuer.url)
+    p.check("another agent of the tenant reads on", not bystander.end_within(0), bystander.error)
+    revoke(key, "tenant", "suspend", tenant)
+    p.node.posthouse("tenant", "resume", tenant)
+    revoke(key, "tenant", "delete", tenant, "--yes")
+
+    tenant, key = visitor()
+    stream = watch(key)
+    p.away.process.send_signal(signal.SIGSTOP)
+    try:
+        notes = p.node.posthouse("tenant", "suspend", tenant).stderr
+    finally:
+        p.away.process.send_signal(signal.SIGCONT)
+    p.check("a stalled peer is named", "Not confirmed by @away" in notes, notes)
+    p.check("and closes the stream when it continues", "key_revoked" in stream.end_within(10), stream.error)
 
 
 def successors(p):
@@ -111,7 +161,7 @@ def main():
         fleet = stack.enter_context(Cluster(a, report))
         fleet.expect("the cluster can lose a node", lambda: not fleet.troubles(), 180)
         peers = Peers(fleet, stack.enter_context(Node(a.bin)))
-        for part in (tokens, successors, skills, exports):
+        for part in (tokens, revoked_at_home, successors, skills, exports):
             part(peers)
     return report.finish()
 

@@ -42,6 +42,8 @@ class Scene:
             (f.home / "jwks").write_text(json.dumps(issuer.jwks()))
             self.issuer = issuer.url
         self.do(f"issuer add {self.tenant} {self.issuer} --jwks {f.home}/jwks --audience {AUDIENCE} --claim team=red")
+        self.invite = self.call("POST", "/v1/channels/invites", {"channel": self.granted})
+        self.call("POST", "/v1/agents", {"did": "did:key:leaver"})
         self.do("federation card host")
         for peer in ("away", "former"):
             with Node(f.a.bin) as node:
@@ -52,6 +54,12 @@ class Scene:
         for command in commands:
             if not self.f.succeeds(self.f.running()[0], *command.split()):
                 raise RuntimeError(self.f.run(self.f.running()[0], *command.split()))
+
+    def call(self, method: str, path: str, body: object = None) -> dict:
+        status, answer = self.f.nodes[self.f.running()[0]].call(method, path, body, self.keys[self.tenant])
+        if status >= 300:
+            raise RuntimeError(answer)
+        return answer
 
     def check(self, claim: str, holds: object, detail: object = "") -> None:
         self.r.check(f"{self.case}: {claim}", holds, "" if holds else detail)
@@ -69,6 +77,8 @@ class Scene:
         self.do(f"ring apply --version {self.f.json('n1', 'ring', 'plan')['version']}")
 
     def revoke(self) -> None:
+        self.call("DELETE", f"/v1/channels/invites/{self.invite['id']}")
+        self.call("DELETE", "/v1/agents/did:key:leaver")
         self.do(
             f"key revoke {self.stolen['key_id']} --yes",
             f"tenant suspend {self.suspended}",
@@ -115,6 +125,8 @@ class Scene:
         self.check("the other grant stands", poll(30, lambda: self.may_use(self.granted)))
         self.check("the grant stays withdrawn", not self.may_use(self.withdrawn))
         self.check("the issuer stays removed", rows(f"issuer ls {self.tenant}") == [])
+        self.check("the invite stays revoked", self.call("GET", "/v1/channels/invites")["invites"] == [])
+        self.check("the agent stays deregistered", self.call("GET", "/v1/agents")["agents"] == [])
         self.check("the export stays withdrawn", rows("federation exports") == [])
         self.check("the peer stays removed", "former" not in str(rows("federation ls")))
         states = {row["guest"]: row["state"] for row in rows("federation guests")}
@@ -130,7 +142,7 @@ def clean(s: Scene) -> None:
 
 
 def rollback(s: Scene) -> None:
-    """The operator keeps the backup. No node remembers the revocation of an invite, so there must be a warning."""
+    """The operator keeps the backup. A revocation may have reached no other node, so there must be a warning."""
     s.restore()
     s.check("the key is not accepted before the decision", s.status(s.stolen["api_key"]) != 200)
     s.f.expect("check names the decision", lambda: "backup resolve" in line(s.f, s.other, "rollback"))

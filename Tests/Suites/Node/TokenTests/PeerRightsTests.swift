@@ -87,6 +87,30 @@ struct PeerRightsTests {
     #expect(losers(nowMs).isEmpty)
   }
 
+  @Test("A withdrawal beyond the exporter's bans cancels its callers' jobs, and no others")
+  mutating func beyondBans() throws {
+    let made = try host.admin(.createKey(org: "acme", label: "", scopes: [], ttlSeconds: nil))
+    guard case .keyCreated(_, let key) = made else { throw TokenBench.Unexpected() }
+    try export(to: ["a", "b"])
+    for skill in ["acme/y", "acme/z"] {
+      let callers: [String] = (0..<TrustLimits.exportBans / 2).map { "t\($0)" }
+      try run(.trust(.export(TrustExport(skill: skill, peer: "away", callers: callers))))
+      try run(.trust(.unexport(TrustExport(skill: skill, peer: "away"))))
+    }
+    let start: Int64 = nowMs
+    try export(to: ["a"])
+    #expect(losers(start) == ["b@away"])
+    try run(.trust(.unexport(Self.export)))
+    #expect(losers(start) == ["a@away", "b@away"])
+    #expect(board.entries.count == TrustLimits.exportBans + 1)
+
+    host.engine.rightsBoard = board
+    let further = TokenAction.trust(.export(TrustExport(skill: "acme/new", peer: "away")))
+    #expect(try host.fault(host.bearer(key), further) == .conflict)
+    #expect(try host.fault(host.bearer(key), .trust(.export(Self.export))) == nil)
+    #expect(try host.fault(TokenBench.admin, further) == nil)
+  }
+
   @Test("A restore that loses an admission does not cancel the jobs since then")
   mutating func restore() throws {
     try run(.trust(.setGuest(TrustGuest(tenant: "a@away", revoked: true))))

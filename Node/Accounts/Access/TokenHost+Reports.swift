@@ -1,0 +1,28 @@
+import DataPlane
+import NodeCore
+package import Token
+package import TrustMessages
+
+// What `posthouse check` and the metrics read of the accounts here.
+extension TokenHost {
+  /// This node's tenants that are near a limit or have reached it. On loop 0.
+  package var limitUses: [LimitUse] {
+    accounts.limitUses(
+      at: loop.now, stored: { limitKeeper?.stored($0) ?? 0 },
+      skills: { (plane.skillQuota.count(of: $0), plane.skillQuota.limit(of: $0)) })
+  }
+
+  /// On loop 0.
+  package var certificateSurvey: CertificateSurvey { accounts.surveyCertificates(at: loop.now) }
+
+  /// Tenants that are not deleted.
+  package var tenantCount: Int { accounts.tenantCount }
+
+  /// On loop 0.
+  package var issuerReports: [TrustIssuerReport] { accounts.issuerReports(at: loop.now) }
+
+  /// nil: another node has the peers' accounts, or the cluster has no name. On loop 0.
+  package var peers: TrustPeers? {
+    accounts.knows(.federation) ? accounts.peers(at: loop.now) : nil
+  }
+}
