@@ -163,13 +163,16 @@ extension QueueEngine {
       isReaderBehind: call.isReaderBehind, readers: JobReaders(of: call), at: now)
   }
 
-  /// Drops an earlier attempt's unsaved pieces. Throws `disk_full` if the call's end would not free as much as it stores.
+  /// Drops an earlier attempt's unsaved pieces. If the disk or a partner's share has no space, throws unless the call's end would
+  /// free as much as it stores.
   func makeSpace(for piece: QueuePiece, of call: Call, at now: Now) throws(Fault) {
     dropPartialResult(of: call, at: now)
-    guard diskSpace == .critical else { return }
+    let isOverShare: Bool = meter.exceedsStorage(call.row.tenant, table.sums)
+    guard diskSpace == .critical || isOverShare else { return }
     let added: Int =
       call.output.cost - Int(call.row.savedOutputCost) + call[.draft].cost + piece.cost
     guard added > call.input.cost + call[.saved].cost + DiskSpace.resultSlackBytes else { return }
+    guard diskSpace == .critical else { throw meter.storageRefusal(of: call.row.tenant) }
     awaitsSpace = true
     throw Fault(
       .diskFull,

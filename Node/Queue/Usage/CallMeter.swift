@@ -50,17 +50,16 @@ public struct CallMeter {
             + "or an operator of the skill's cluster raises it with `posthouse tenant quota \(name)`"
         )
       }
-      if storageLimit?.isNear == true || exceedsStorage(tenant, adding: piece.cost, sums) {
-        throw storageRefusal(of: tenant)
-      }
+      if exceedsStorage(tenant, adding: piece.cost, sums) { throw storageRefusal(of: tenant) }
     }
     charge(piece.data.count, to: tenant)
   }
 
-  /// Whether a partner has more than a quarter of the host's limit in this queue.
+  /// Whether a partner may store no more: the host is near its limit, or the partner has over a quarter of it in this queue.
   func exceedsStorage(_ tenant: String, adding bytes: Int = 0, _ sums: CallSums) -> Bool {
     guard let storageLimit, tenant != host else { return false }
-    return (sums.usage[accountName(of: tenant)]?.bytes ?? 0) + bytes > storageLimit.bytes / 4
+    let used: Int = sums.usage[accountName(of: tenant)]?.bytes ?? 0
+    return storageLimit.isNear || used + bytes > storageLimit.bytes / 4
   }
 
   func storageRefusal(of tenant: String) -> Fault {

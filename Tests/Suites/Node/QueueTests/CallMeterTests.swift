@@ -85,4 +85,32 @@ import Testing
     #expect(rig.endings(3) == [String](repeating: "quota_exceeded", count: 3))
     #expect(rig.leases.map(\.call) == [3, 5] && rig.engine.facts(at: rig.now).failedJobs == 1)
   }
+
+  @Test("One long result stops at the partner's share, and the host's own result does not")
+  func longResult() {
+    for (client, endings) in [(UInt64(3), ["quota_exceeded"]), (1, [])] {
+      var rig: Rig = makeRig()
+      rig.engine.meter.storageLimit = (40_000, false)
+      rig.submit(1, from: client) { $0.keyed = true }
+      for index: UInt32 in 0..<3 {
+        rig.answer { $0.piece = piece(6_000, index: index, last: false) }
+      }
+      #expect(rig.endings(client) == endings)
+    }
+  }
+
+  @Test(
+    "Near the host's limit, a partner's running call stores only a small result, and no other starts",
+    arguments: [(100, 1), (9_000, 2)])
+  func reserve(resultBytes: Int, refusals: Int) {
+    var rig: Rig = makeRig()
+    rig.engine.meter.storageLimit = (400_000, false)
+    for number: UInt8 in [1, 2] { rig.submit(number, from: 3) { $0.keyed = true } }
+    rig.engine.meter.storageLimit = (400_000, true)
+    rig.answer { $0.piece = piece(resultBytes) }
+    rig.submit(3)
+    #expect(rig.endings(3) == [String](repeating: "quota_exceeded", count: refusals))
+    #expect(rig.leases.map(\.call) == [1, 3])
+    #expect(rig.engine.facts(at: rig.now).failedJobs == refusals)
+  }
 }
