@@ -50,16 +50,17 @@ public struct CallMeter {
             + "or an operator of the skill's cluster raises it with `posthouse tenant quota \(name)`"
         )
       }
-      if exceedsStorage(tenant, adding: piece.cost, sums) { throw storageRefusal(of: tenant) }
+      if storageLimit?.isNear == true || exceedsStorage(tenant, adding: piece.cost, sums) {
+        throw storageRefusal(of: tenant)
+      }
     }
     charge(piece.data.count, to: tenant)
   }
 
-  /// Whether a partner may store no more: the host is near its limit, or the partner has over a quarter of it in this queue.
+  /// Whether a partner has more than a quarter of the host's limit in this queue.
   func exceedsStorage(_ tenant: String, adding bytes: Int = 0, _ sums: CallSums) -> Bool {
     guard let storageLimit, tenant != host else { return false }
-    let used: Int = sums.usage[accountName(of: tenant)]?.bytes ?? 0
-    return storageLimit.isNear || used + bytes > storageLimit.bytes / 4
+    return (sums.usage[accountName(of: tenant)]?.bytes ?? 0) + bytes > storageLimit.bytes / 4
   }
 
   func storageRefusal(of tenant: String) -> Fault {

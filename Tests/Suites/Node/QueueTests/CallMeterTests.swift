@@ -99,18 +99,16 @@ import Testing
     }
   }
 
-  @Test(
-    "Near the host's limit, a partner's running call stores only a small result, and no other starts",
-    arguments: [(100, 1), (9_000, 2)])
-  func reserve(resultBytes: Int, refusals: Int) {
+  @Test("Near the host's limit, a partner within its share finishes its stored jobs")
+  func reserve() {
     var rig: Rig = makeRig()
     rig.engine.meter.storageLimit = (400_000, false)
     for number: UInt8 in [1, 2] { rig.submit(number, from: 3) { $0.keyed = true } }
     rig.engine.meter.storageLimit = (400_000, true)
-    rig.answer { $0.piece = piece(resultBytes) }
-    rig.submit(3)
-    #expect(rig.endings(3) == [String](repeating: "quota_exceeded", count: refusals))
-    #expect(rig.leases.map(\.call) == [1, 3])
-    #expect(rig.engine.facts(at: rig.now).failedJobs == refusals)
+    for _ in 0..<2 { rig.answer { $0.piece = piece(9_000) } }
+    #expect(rig.endings(3).isEmpty && rig.leases.map(\.call) == [1, 2])
+    #expect(rig.engine.facts(at: rig.now).failedJobs == 0)
+    rig.submit(3, from: 3)
+    #expect(rig.endings(3) == ["quota_exceeded"])
   }
 }
