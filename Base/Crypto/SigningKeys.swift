@@ -9,9 +9,17 @@ public struct SigningKey: Sendable {
   public let secret: Secret
   /// Wall clock.
   public let created: Instant
+  /// The cluster had evicted this many nodes before it made the key, so none of those has it.
+  public fileprivate(set) var evictions: Int = 0
 
   public static func make(now: Instant) -> SigningKey {
     SigningKey(kid: Text.base32(Random.bytes(8)), secret: .random(32), created: now)
+  }
+
+  fileprivate func made(after evictions: Int) -> SigningKey {
+    var key: SigningKey = self
+    key.evictions = evictions
+    return key
   }
 }
 
@@ -21,6 +29,15 @@ public struct SigningKeys: Sendable {
   public static let fileName = "signing-keys.json"
   /// Bytes of the file at most.
   static let fileBytes = 64 << 10
+  /// Older retired keys are dropped, so that the file stays below `fileBytes`.
+  static let maximumRetired: Int = 128
+
+  /// A key that an evicted node has. It verifies only admin tokens that the cluster lists.
+  public struct Retired: Sendable {
+    public let key: SigningKey
+    /// The key lasts for as many of an operator's rotations as it would have without the eviction.
+    fileprivate let rotationsLeft: Int
+  }
 
   public private(set) var current: SigningKey
   public private(set) var previous: SigningKey?
@@ -28,15 +45,22 @@ public struct SigningKeys: Sendable {
   public private(set) var next: SigningKey?
   /// Rises with each change in a cluster; 0: these are of no cluster.
   public private(set) var edition: UInt64
+  /// The oldest comes first.
+  public private(set) var retired: [Retired]
 
   public init(
-    current: SigningKey, previous: SigningKey? = nil, next: SigningKey? = nil, edition: UInt64 = 0
+    current: SigningKey, previous: SigningKey? = nil, next: SigningKey? = nil, edition: UInt64 = 0,
+    retired: [Retired] = []
   ) {
     self.current = current
     self.previous = previous
     self.next = next
     self.edition = edition
+    self.retired = retired
   }
+
+  /// The keys that verify JWTs.
+  public var verifying: [SigningKey] { [current, previous, next].compactMap(\.self) }
 
   /// The key that a `kid` names.
   public func key(_ kid: String) -> SigningKey? {
@@ -68,14 +92,16 @@ public struct SigningKeys: Sendable {
       previous = key
     }
     return SigningKeys(
-      current: current, previous: previous, next: file.next?.key, edition: file.edition ?? 0)
+      current: current, previous: previous, next: file.next?.key, edition: file.edition ?? 0,
+      retired: file.retiredKeys)
   }
 
   /// Signs with a fresh key from now on; the key before it still verifies, the one before that no more.
   /// On disk before it returns.
   public mutating func rotate(path: String, now: Instant) throws(Fault) {
     let next = SigningKeys(
-      current: .make(now: now), previous: current, edition: edition > 0 ? edition + 1 : 0)
+      current: .make(now: now).made(after: current.evictions), previous: current,
+      edition: edition > 0 ? edition + 1 : 0, retired: Self.rotating(retired))
     try next.save(path: path)
     self = next
   }
@@ -85,20 +111,59 @@ public struct SigningKeys: Sendable {
   /// The same keys as the first ones of a cluster, for the node that founds it.
   public func bootstrapped() -> SigningKeys {
     edition > 0
-      ? self : SigningKeys(current: current, previous: previous, next: next, edition: 1)
+      ? self
+      : SigningKeys(current: current, previous: previous, next: next, edition: 1, retired: retired)
   }
 
   /// Adds a next key, which all nodes get before it signs. A next key that is there already stays.
   public func announcing(_ key: @autoclosure () -> SigningKey) -> SigningKeys {
     SigningKeys(
-      current: current, previous: previous, next: next ?? key(),
-      edition: next == nil ? edition + 1 : edition)
+      current: current, previous: previous, next: next ?? key().made(after: current.evictions),
+      edition: next == nil ? edition + 1 : edition, retired: retired)
   }
 
   /// The announced key signs; the key before it still verifies, the one before that no more.
-  public func activating() -> SigningKeys {
+  /// `isRequested`: an operator waits for a rotation, so a replacement counts as one.
+  public func activating(isRequested: Bool = false) -> SigningKeys {
     guard let next else { return self }
-    return SigningKeys(current: next, previous: current, edition: edition + 1)
+    let isReplacement: Bool = next.evictions != current.evictions
+    var known: [Retired] = retired
+    if isReplacement {
+      if let previous, !known.contains(where: { $0.key.kid == previous.kid }) {
+        known.append(Retired(key: previous, rotationsLeft: 1))
+      }
+      known.append(Retired(key: current, rotationsLeft: 2))
+    }
+    if isRequested || !isReplacement { known = Self.rotating(known) }
+    return SigningKeys(
+      current: next, previous: current, edition: edition + 1,
+      retired: known.suffix(Self.maximumRetired))
+  }
+
+  private static func rotating(_ retired: [Retired]) -> [Retired] {
+    retired.filter { $0.rotationsLeft > 1 }.map {
+      Retired(key: $0.key, rotationsLeft: $0.rotationsLeft - 1)
+    }
+  }
+
+  // MARK: after an eviction
+
+  /// Returns whether an evicted node may have a key that verifies JWTs. A key that claims more evictions than the cluster's
+  /// comes from another cluster's backup.
+  public func isExposed(evictions: Int) -> Bool {
+    verifying.contains { $0.evictions != evictions }
+  }
+
+  /// Begins a replacement, which `activating` and `droppingPrevious` complete. An earlier next key is exposed, and is dropped.
+  public func announcing(replacement key: SigningKey, evictions: Int) -> SigningKeys {
+    SigningKeys(
+      current: current, previous: previous, next: key.made(after: evictions), edition: edition + 1,
+      retired: retired)
+  }
+
+  /// The previous key verifies no more JWTs.
+  public func droppingPrevious() -> SigningKeys {
+    SigningKeys(current: current, next: next, edition: edition + 1, retired: retired)
   }
 
   /// The keys for another node of the cluster, over a connection that is as secret as the file.
@@ -111,7 +176,8 @@ public struct SigningKeys: Sendable {
       let current = file.current.key, let edition = file.edition, edition > 0
     else { return nil }
     self.init(
-      current: current, previous: file.previous?.key, next: file.next?.key, edition: edition)
+      current: current, previous: file.previous?.key, next: file.next?.key, edition: edition,
+      retired: file.retiredKeys)
   }
 
   // MARK: the file
@@ -124,7 +190,8 @@ public struct SigningKeys: Sendable {
   private var json: Data? {
     let file = File(
       version: 1, current: File.Key(current), previous: previous.map { File.Key($0) },
-      next: next.map { File.Key($0) }, edition: edition > 0 ? edition : nil)
+      next: next.map { File.Key($0) }, edition: edition > 0 ? edition : nil,
+      retired: retired.isEmpty ? nil : retired.map { File.Key($0.key, $0.rotationsLeft) })
     let encoder = JSONEncoder()
     encoder.outputFormatting = [.prettyPrinted, .sortedKeys]
     return try? encoder.encode(file)
@@ -136,8 +203,13 @@ public struct SigningKeys: Sendable {
       var secret: String
       /// Seconds since 1970.
       var created: Int64
+      var evictions: Int?
+      /// Only a retired key has this.
+      var rotationsLeft: Int?
 
-      init(_ key: SigningKey) {
+      init(_ key: SigningKey, _ rotationsLeft: Int? = nil) {
+        self.rotationsLeft = rotationsLeft
+        evictions = key.evictions == 0 ? nil : key.evictions
         kid = key.kid
         secret = key.secret.withUnsafeBytes { Text.base64url($0) }
         created = key.created.nanoseconds / 1_000_000_000
@@ -148,7 +220,8 @@ public struct SigningKeys: Sendable {
           created >= 0, created < Int64.max / 1_000_000_000
         else { return nil }
         return SigningKey(
-          kid: kid, secret: Secret(bytes), created: Instant(nanoseconds: created * 1_000_000_000))
+          kid: kid, secret: Secret(bytes), created: Instant(nanoseconds: created * 1_000_000_000),
+          evictions: evictions ?? 0)
       }
     }
     var version: Int
@@ -156,5 +229,12 @@ public struct SigningKeys: Sendable {
     var previous: Key?
     var next: Key?
     var edition: UInt64?
+    var retired: [Key]?
+
+    var retiredKeys: [Retired] {
+      (retired ?? []).suffix(SigningKeys.maximumRetired).compactMap { row in
+        row.key.map { Retired(key: $0, rotationsLeft: min(row.rotationsLeft ?? 1, 2)) }
+      }
+    }
   }
 }

@@ -24,6 +24,8 @@ public struct ClusterVersion: Hashable, Comparable, Sendable, CustomStringConver
   public static let recoveryKeys: ClusterVersion = ClusterVersion(major: 0, minor: 5)
   /// Queues give ended calls their last turns.
   public static let lastTurns: ClusterVersion = ClusterVersion(major: 0, minor: 5)
+  /// Nodes replace the signing key after an eviction.
+  public static let keyReplacement: ClusterVersion = ClusterVersion(major: 0, minor: 5)
 
   public init(major: UInt16, minor: UInt16) {
     self.major = major

@@ -49,6 +49,11 @@ public struct CheckLine: Equatable {
 }
 
 extension CheckLine {
+  /// Makes a line for a problem that the command line finds itself.
+  public init(warning check: CheckName, _ text: String, advice: String) {
+    self.init(check: check.rawValue, grade: .warning, text: text, advice: advice, nodes: [])
+  }
+
   static func lines(_ findings: [Finding], _ health: Health) -> [CheckLine] {
     var order: [String] = []
     for finding in findings where !order.contains(finding.check) { order.append(finding.check) }

@@ -3,6 +3,7 @@
 public enum CheckName: String, CaseIterable, Sendable {
   case node, restart, reload, disk, shares, memory, auth, redacted, files, certificates, ca
   case backups, restore, data, repaired, damage, database, chains
+  case signingKey = "signing-key"
   case accessLog = "access log"
   case members, failover, metadata, etcd, slots, copies, recovery, rollback, versions, ring
   case setAside = "set-aside"

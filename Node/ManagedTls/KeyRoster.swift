@@ -78,7 +78,7 @@ package struct KeyRoster: Sendable, Equatable {
   /// A member's further hosts are refused.
   static let maximumHosts: Int = 16
   /// Older bridges are dropped, so that the edge's chain stays short.
-  static let maximumBridges: Int = 6
+  package static let maximumBridges: Int = 6
   /// A roster that is more generations ahead is refused, so that no node can use up their numbers.
   static let maximumLead: Int = 16
 
@@ -93,6 +93,16 @@ package struct KeyRoster: Sendable, Equatable {
 
   package var admitted: [Member] { members.filter { $0.status == .admitted } }
   package var evictions: Int { members.count { $0.status == .evicted } }
+
+  /// No key of these nodes is admitted, and one was evicted.
+  package var evictedNodes: Set<NodeID> {
+    Set(members.filter { $0.status == .evicted }.map(\.node)).subtracting(admitted.map(\.node))
+  }
+
+  /// Returns whether this roster refuses every key that the other one has evicted.
+  package func hasEvictions(of other: KeyRoster) -> Bool {
+    other.members.allSatisfy { $0.status != .evicted || member(key: $0.key)?.status == .evicted }
+  }
 
   package func member(key: [UInt8]) -> Member? { members.first { $0.key == key } }
 
@@ -143,6 +153,20 @@ package struct KeyRoster: Sendable, Equatable {
       throw Fault(.conflict, "\(nameOrID) cannot evict itself: run the command on another node")
     }
     for at in found where members[at].node != own { members[at].status = .evicted }
+  }
+
+  /// Takes a new key back if another node has admitted a machine of the same name meanwhile, and returns whether it has. Both
+  /// sponsors decide alike: a node that is `inRing` keeps the name, and otherwise the lower key does.
+  package mutating func withdrawIfNameIsTaken(_ new: Member, inRing: Set<NodeID>) -> Bool {
+    let isTaken: Bool = admitted.contains { rival in
+      rival.name == new.name && rival.node != new.node
+        && (inRing.contains(rival.node) || rival.key.lexicographicallyPrecedes(new.key))
+    }
+    guard isTaken, !inRing.contains(new.node),
+      let at = members.firstIndex(where: { $0.key == new.key })
+    else { return false }
+    if members[at].status == .admitted { members[at].status = .replaced }
+    return true
   }
 
   mutating func add(hosts: [String], to key: [UInt8]) throws(Fault) {
@@ -223,6 +247,18 @@ package struct KeyRoster: Sendable, Equatable {
     }
     caList = Array(Dictionary(named) { $0.stage < $1.stage ? $1 : $0 }.values)
     sort()
+  }
+
+  /// Merges the rosters that a starting node has asked for. A stolen node may answer that it has evicted all the others, so the
+  /// senders that the fewest answers evict come first, and those that are evicted by then are ignored.
+  package mutating func merge(answers: [NodeID: KeyRoster]) {
+    let accused: [NodeID] = answers.values.flatMap(\.evictedNodes)
+    let order: [(accusers: Int, sender: NodeID)] = answers.keys.map { sender in
+      (accused.count { $0 == sender }, sender)
+    }
+    for (_, sender) in order.sorted(by: <) {
+      if let answer = answers[sender] { try? merge(answer, from: sender) }
+    }
   }
 
   private static func merged(_ a: Member, _ b: Member) -> Member {

@@ -250,7 +250,7 @@ extension SigningKeys {
   /// In the form the token engine and the loops verify with.
   package var set: SigningKeySet {
     var secrets: [String: [UInt8]] = [:]
-    for key in [current, previous, next].compactMap(\.self) {
+    for key in verifying {
       secrets[key.kid] = unsafe key.secret.withUnsafeBytes { unsafe [UInt8]($0) }
     }
     return SigningKeySet(current: current.kid, secrets: secrets)

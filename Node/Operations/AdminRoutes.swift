@@ -108,11 +108,8 @@ package struct AdminRoutes {
 
   private func registerTokens(on server: GrpcServer) {
     let node = node
-    audited(server, AdminService.createAdminToken) { caller, request, home, reply in
-      reply(
-        Result { () throws(Fault) in
-          try node.adminTokens.create(request, by: caller, at: home.now.wall)
-        })
+    audited(server, AdminService.createAdminToken) {
+      node.adminTokens.create($1, by: $0, $2, $3)
     }
     unary(server, AdminService.listAdminTokens, AdminListAdminTokensRequest.self) {
       _, home, reply in

@@ -1,4 +1,4 @@
-import Accounts
+package import Accounts
 import AdminMessages
 import BaseCrypto
 import ClusterMessages
@@ -22,17 +22,19 @@ package final class JoinHost: @unchecked Sendable {
   private unowned let cluster: ClusterHost
   private let store: RosterStore
   private let exchange: RosterExchange
+  private let adminTokens: AdminTokens
   /// The ledger equals its file: a change counts only once it is on disk.
   private var ledger: JoinLedger = JoinLedger()
   /// The requests that wait for the loop are counted, because a stranger can reset a stream and open the next.
   private let waitingCount: Lock<Int> = Lock(0)
 
   /// nil: the cluster is not managed.
-  package init?(_ cluster: ClusterHost) {
+  package init?(_ cluster: ClusterHost, adminTokens: AdminTokens) {
     guard let store = cluster.keyRoster, let exchange = cluster.rosterExchange else { return nil }
     self.cluster = cluster
     self.store = store
     self.exchange = exchange
+    self.adminTokens = adminTokens
     do {
       guard let bytes = try PrivateFile.read(path, limit: Self.fileBytes) else { return }
       let body: [UInt8] = Array(bytes.dropFirst(Self.checksumBytes))
@@ -47,6 +49,13 @@ package final class JoinHost: @unchecked Sendable {
   }
 
   private var path: String { store.directory.path + "/join-tokens" }
+
+  /// The ledger in which a join token is revoked with the admin token that made it.
+  private var current: JoinLedger {
+    var next: JoinLedger = ledger
+    next.revoke { adminTokens.isRevoked(lineage: $0.lineage, keyID: $0.keyID) }
+    return next
+  }
 
   private func persist(_ next: JoinLedger) throws(Fault) {
     let body: [UInt8] = AdminJoinTokenRecords(records: next.records).encoded()
@@ -92,7 +101,7 @@ package final class JoinHost: @unchecked Sendable {
     }
   }
 
-  /// Makes a token that expires with the caller's admin token at the latest.
+  /// Makes a token that expires or is revoked with the caller's admin token at the latest.
   func create(_ asked: AdminCreateJoinTokenRequest, by caller: Operator) throws(Fault)
     -> AdminJoinToken
   {
@@ -105,9 +114,11 @@ package final class JoinHost: @unchecked Sendable {
     let token: JoinToken = JoinToken(
       address: try requireMembership(), nodeKey: store.ownKey, caFingerprint: roster.caFingerprint,
       secret: Random.bytes(JoinToken.secretBytes))
-    var next: JoinLedger = ledger
+    let maker: JoinLedger.Maker = JoinLedger.Maker(
+      lineage: caller.token?.lineage ?? [], keyID: caller.token?.keyID ?? "")
+    var next: JoinLedger = current
     let record: AdminJoinTokenRecord = try next.add(
-      token, request, in: roster, at: cluster.node.clock.now)
+      token, request, by: maker, in: roster, at: cluster.node.clock.now)
     try persist(next)
     var values: [AuditValue] = [
       .text("expires", Timestamp.text(Instant(nanoseconds: record.expiresUnixNs)))
@@ -122,7 +133,7 @@ package final class JoinHost: @unchecked Sendable {
     return answer
   }
 
-  func list() -> AdminJoinTokens { AdminJoinTokens(tokens: ledger.records.map(shown)) }
+  func list() -> AdminJoinTokens { AdminJoinTokens(tokens: current.records.map(shown)) }
 
   func revoke(_ request: AdminRevokeJoinTokenRequest, actor: String) throws(Fault) -> AdminJoinToken
   {
@@ -178,7 +189,7 @@ package final class JoinHost: @unchecked Sendable {
     _ request: AdminJoinRequest, from peer: String,
     _ reply: @escaping @Sendable (Result<AdminJoinResponse, Fault>) -> Void
   ) throws(Fault) {
-    var next: JoinLedger = ledger
+    var next: JoinLedger = current
     let grant: JoinLedger.Grant = try next.consume(
       request, in: store.roster, at: cluster.node.clock.now)
     let answer: AdminJoinResponse = try terms(of: grant, from: peer)
@@ -187,9 +198,7 @@ package final class JoinHost: @unchecked Sendable {
     let member: KeyRoster.Member = grant.member
     let actor: String = actor(of: request)
     // An eviction may come before the admission or the answer. The machine then gets no CA's key.
-    exchange.change { roster throws(Fault) in
-      try grant.apply(to: &roster)
-    } done: { [node = cluster.node] changed in
+    admit(grant) { [node = cluster.node] changed in
       let result: Result<KeyRoster, Fault> = changed.flatMap {
         $0.evictions == grant.evictions ? changed : .failure(JoinLedger.cancellation)
       }
@@ -208,6 +217,23 @@ package final class JoinHost: @unchecked Sendable {
           complete.roster = roster.encoded
           return complete
         })
+    }
+  }
+
+  /// Two sponsors that admit one name at once each find the other's key in the answers to their push, and one withdraws its own.
+  private func admit(_ grant: JoinLedger.Grant, done: @escaping RosterExchange.Done) {
+    exchange.change { roster throws(Fault) in
+      try grant.apply(to: &roster)
+    } done: { [exchange, standing = cluster.standing] pushed in
+      let inRing: Set<NodeID> = Set(standing.value.nodes.filter { !$0.value.forgotten }.keys)
+      guard case .success(var trial) = pushed,
+        trial.withdrawIfNameIsTaken(grant.member, inRing: inRing)
+      else { return done(pushed) }
+      exchange.change { roster in
+        _ = roster.withdrawIfNameIsTaken(grant.member, inRing: inRing)
+      } done: { withdrawn in
+        done(.failure(withdrawn.fault ?? JoinLedger.nameConflict(grant.member.name)))
+      }
     }
   }
 

@@ -29,6 +29,12 @@ struct JoinLedger {
     }
   }
 
+  /// The admin token that has made a join token. An operator without a token has an empty lineage.
+  struct Maker {
+    var lineage: [String] = []
+    var keyID: String = ""
+  }
+
   /// The oldest token comes first.
   var records: [AdminJoinTokenRecord] = []
 
@@ -49,8 +55,8 @@ struct JoinLedger {
   }
 
   mutating func add(
-    _ token: JoinToken, _ request: AdminCreateJoinTokenRequest, in roster: KeyRoster,
-    at wall: Instant
+    _ token: JoinToken, _ request: AdminCreateJoinTokenRequest, by maker: Maker = Maker(),
+    in roster: KeyRoster, at wall: Instant
   ) throws(Fault) -> AdminJoinTokenRecord {
     guard JoinToken.lifeSeconds.contains(request.lifeSeconds) else {
       throw Fault(.badRequest, "the life of a join token is 1s to 24h")
@@ -60,6 +66,8 @@ struct JoinLedger {
     record.expiresUnixNs = (wall + .seconds(request.lifeSeconds)).nanoseconds
     record.caFingerprint = token.caFingerprint
     record.evictions = UInt64(roster.evictions)
+    record.adminTokens = maker.lineage
+    record.adminKeyID = maker.keyID
     if !request.replaces.isEmpty {
       guard
         let old = roster.admitted.first(where: { $0.name.utf8.elementsEqual(request.replaces.utf8) }
@@ -94,6 +102,14 @@ struct JoinLedger {
     }
     records[index].revoked = true
     return records[index]
+  }
+
+  /// Revokes the tokens whose makers are revoked.
+  mutating func revoke(where isRevoked: (Maker) -> Bool) {
+    for (index, record) in records.enumerated()
+    where isRevoked(Maker(lineage: record.adminTokens, keyID: record.adminKeyID)) {
+      records[index].revoked = true
+    }
   }
 
   func index(ofSecret secret: [UInt8]) -> Int? {
@@ -172,6 +188,13 @@ struct JoinLedger {
 
   static let cancellation: Fault = refusal(
     "was cancelled, because a node was evicted or the CA was replaced")
+
+  static func nameConflict(_ name: String) -> Fault {
+    Fault(
+      .conflict,
+      "another machine has joined as \(name) at the same moment: use another --node-name, a new token and an empty directory"
+    )
+  }
 
   private static func refusal(_ why: String) -> Fault {
     Fault(.forbidden, "the join token \(why): make another with `posthouse cluster token`")

@@ -136,6 +136,7 @@ extension AdminCalls {
       out.nodeID = cluster.own.description
       out.settingsAgainstFailover = cluster.settingsAgainstFailover
       if let problem = cluster.caProblem { out.troubles.append(problem) }
+      if let problem = cluster.signingKeyProblem { out.troubles.append(problem) }
       out.replication = node.replicationReport
       let facts = links.facts
       let now = links.now

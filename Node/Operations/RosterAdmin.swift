@@ -18,7 +18,7 @@ struct RosterAdmin: Sendable {
     guard let exchange = node.cluster?.rosterExchange else {
       return reply(.failure(Self.notManaged))
     }
-    reply(.success(Self.shown(exchange.store.roster, exchange)))
+    reply(.success(shown(exchange.store.roster, exchange)))
   }
 
   func replaceCA(_ request: AdminReplaceCaRequest, by actor: String, _ reply: @escaping Reply) {
@@ -46,11 +46,11 @@ struct RosterAdmin: Sendable {
       if result.fault == nil {
         audit.record(AuditEntry(actor: actor, action: action, subject: subject, outcome: "done"))
       }
-      reply(result.map { Self.shown($0, exchange) })
+      reply(result.map { shown($0, exchange) })
     }
   }
 
-  private static func shown(_ roster: KeyRoster, _ exchange: RosterExchange) -> AdminKeyRoster {
+  private func shown(_ roster: KeyRoster, _ exchange: RosterExchange) -> AdminKeyRoster {
     let awaited: Set<[UInt8]> = Set(roster.awaited.map(\.key))
     var out: AdminKeyRoster = AdminKeyRoster()
     out.generation = roster.stage.generation
@@ -58,6 +58,7 @@ struct RosterAdmin: Sendable {
     out.phase = "\(roster.stage.phase)"
     out.replacing = roster.isReplacingCA
     out.exposed = roster.isCAExposed
+    out.replacesSigningKey = node.cluster?.nodeWithoutKeyReplacement == nil
     out.keys = roster.members.sorted { $0.name < $1.name }.map { member in
       AdminRosterKey(
         name: member.name, nodeID: "\(member.node)", status: "\(member.status)",

@@ -58,6 +58,8 @@ extension NodeHost {
       if serving == .all, let cluster {
         readiness.setWaiting("not in the cluster yet")
         tokenHost.cluster?.recovery.withholdUntilAsked()
+        // In a hot restart, the predecessor has followed the roster until now.
+        if inheritance.admin == nil { cluster.askForEvictions(goOnWaiting) }
         try listenCluster(cluster)
         // Each of these waits may outlast a certificate.
         func goOn() -> Bool {

@@ -206,7 +206,7 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       repair = RepairHost(cluster: host)
       context.repair = repair
       AdminForward(node: self).serve(on: host)
-      joins = JoinHost(host)
+      joins = JoinHost(host, adminTokens: tokenHost.adminTokens)
       cluster = host
     } else {
       try ClusterRows(store: store).identity()?.check(against: nil, data: settings.data)

@@ -3,27 +3,27 @@ internal import Base
 internal import Json
 internal import Settings
 
-/// The command bars a node's key first, which requires no quorum, and then forgets the node. Both steps can be repeated.
+/// The command bars a node's key first, which requires no quorum, forgets the node, and replaces the CA. The nodes replace
+/// the signing key by themselves. Every step can be repeated.
 enum NodeEvict: Command {
   static let form: CommandForm = CommandForm(
     "node evict",
-    "Shut out a stolen or retired node. Its links close, its key is refused for ever, and it is forgotten.",
+    "Shut out a stolen or retired node. It is refused for ever and forgotten, and the signing key and the CA are replaced.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption("--allow-loss", "Forget the node even if some of its slots cannot fail over."),
       CommandOption(
         "--wait", value: "DURATION",
-        "The longest wait for the failover and the other nodes. Default: 1m."),
+        "The longest wait for the failover, the other nodes and the new keys. Default: 1m."),
       Call.yes,
     ], examples: ["posthouse node evict n3 --yes"])
 
   private static let nextSteps: [Note] = [
-    Note("If the node was stolen, its thief has been an operator. Run these in order:"),
-    Note("  posthouse admin ls                    (then admin revoke for each token)"),
-    Note("  posthouse node evict NODE             (for each unknown node under Admitted)"),
-    Note("  posthouse signing-key rotate --yes    (twice; begin again if a token or node is new)"),
-    Note("  posthouse key ls TENANT               (then key revoke for each unknown key)"),
-    Note("Stolen or not, the node has the CA's key, so finish with: posthouse tls replace-ca"),
+    Note(
+      "If the node was stolen, its thief has been an operator. Look for what the thief has added:"),
+    Note("  posthouse admin ls         (then admin revoke for each unknown token)"),
+    Note("  posthouse node evict NODE  (for each unknown node under Admitted)"),
+    Note("  posthouse key ls TENANT    (then key revoke for each unknown key)"),
   ]
 
   static func run(_ call: Call) throws(Fault) {
@@ -45,7 +45,9 @@ enum NodeEvict: Command {
     while !unaware.isEmpty, try watch.wait("waiting for \(unaware.joined(separator: ", "))") {
       unaware = watch.names(where: \.lacksEvictions)
     }
-    show(call, admitted: watch.names { $0.status == "admitted" }, unaware: unaware, refusal)
+    let secrets: SecretReplacement = try SecretReplacement(call, &watch)
+    show(
+      call, admitted: watch.names { $0.status == "admitted" }, unaware: unaware, refusal, secrets)
   }
 
   /// Returns the fault that keeps the node in the ring.
@@ -68,7 +70,10 @@ enum NodeEvict: Command {
     }
   }
 
-  private static func show(_ call: Call, admitted: [String], unaware: [String], _ refusal: Fault?) {
+  private static func show(
+    _ call: Call, admitted: [String], unaware: [String], _ refusal: Fault?,
+    _ secrets: SecretReplacement
+  ) {
     let name: String = call.word(0)
     var notes: [Note] = []
     if Set(admitted).count < admitted.count {
@@ -79,7 +84,7 @@ enum NodeEvict: Command {
     for node in unaware {
       let text: String =
         "\(node) has not confirmed the eviction, and accepts \(name) until it reaches another node. "
-        + "Block \(name) in its firewall before you start it. If \(node) is forgotten, evict it too."
+        + "Start it while another node is up, or block \(name) in its firewall. If \(node) is forgotten, evict it too."
       notes.append(Note(text, .bad))
       call.outcome = .timedOut
     }
@@ -88,15 +93,18 @@ enum NodeEvict: Command {
       call.outcome = ExitCode(refusal.code)
     }
     if notes.isEmpty {
-      notes.append(Note("All nodes refuse \(name), and all open join tokens.", .good))
+      notes.append(
+        Note("All nodes refuse \(name), its admin tokens, and all open join tokens.", .good))
     }
     call.renderer.show(
       .record(
         [Field("Evicted", name), Field("Admitted", admitted.joined(separator: ", "))],
-        .object([
-          JsonMember("evicted", .string(name)), JsonMember("forgotten", .bool(refusal == nil)),
-          JsonMember("problem", refusal.map { .string("\($0)") } ?? .null),
-          JsonMember("admitted", .strings(admitted)), JsonMember("unconfirmed", .strings(unaware)),
-        ]), name: name, notes: notes + nextSteps))
+        .object(
+          [
+            JsonMember("evicted", .string(name)), JsonMember("forgotten", .bool(refusal == nil)),
+            JsonMember("problem", refusal.map { .string("\($0)") } ?? .null),
+            JsonMember("admitted", .strings(admitted)),
+            JsonMember("unconfirmed", .strings(unaware)),
+          ] + secrets.members), name: name, notes: notes + secrets.notes + nextSteps))
   }
 }

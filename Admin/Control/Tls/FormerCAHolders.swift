@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import BaseCrypto
+internal import Checks
 internal import Credentials
 internal import Json
 internal import Trust
@@ -34,6 +35,39 @@ struct FormerCAHolders {
     } else if roster.generation > 1, cas.contains(where: { $0.cluster != nil }) {
       unknownPeers = all.peers.map(\.name).sorted()
     }
+  }
+
+  /// Returns the holders for a command's output, or why they are unknown: a replacement needs no quorum, but the tenants'
+  /// records do.
+  static func report(_ call: Call, by roster: AdminKeyRoster, problemKey: String) -> (
+    notes: [Note], members: [JsonMember]
+  ) {
+    do throws(Fault) {
+      let found: FormerCAHolders = try FormerCAHolders(call, by: roster)
+      return (found.notes, found.members)
+    } catch {
+      let text: String =
+        "Cannot list the credentials of former CAs: \(error). Try posthouse tls replace-ca --status later."
+      return ([Note(text, .bad)], [JsonMember(problemKey, .string("\(error)"))])
+    }
+  }
+
+  /// Returns the line of `posthouse check` for credentials that trust a former CA in a cluster that has evicted a node. Other
+  /// lines report an exposed CA, and nodes that do not answer.
+  static func checkLine(_ call: Call) -> CheckLine? {
+    guard let roster = try? RosterWatch.read(call), !roster.exposed, !roster.replacing,
+      roster.keys.contains(where: { $0.status == "evicted" }),
+      let names = try? FormerCAHolders(call, by: roster).credentials, !names.isEmpty
+    else { return nil }
+    return CheckLine(
+      warning: .credentials,
+      "these credentials trust an old CA, whose key an evicted node may have: \(list(names))",
+      advice: "renew each on a node: posthouse credential renew FILE --root ROOT --out FILE")
+  }
+
+  /// No credential or peer is known or suspected to trust a former CA.
+  var isEmpty: Bool {
+    credentials.isEmpty && unknown == 0 && peers.isEmpty && missing.nodes.isEmpty
   }
 
   /// Judges each agent's newest certificate on each key, and older ones that have signed in since its issue and its last use.
@@ -103,6 +137,6 @@ struct FormerCAHolders {
   private static func list(_ names: [String]) -> String {
     let more: Int = names.count - namesInNote
     return names.prefix(namesInNote).joined(separator: ", ")
-      + (more > 0 ? ", and \(more) more (see -o json)" : "")
+      + (more > 0 ? ", and \(more) more (posthouse tls replace-ca --status -o json)" : "")
   }
 }

@@ -37,7 +37,7 @@ struct RosterWatch {
     return true
   }
 
-  private static func read(_ call: Call) throws(Fault) -> AdminKeyRoster {
+  static func read(_ call: Call) throws(Fault) -> AdminKeyRoster {
     try call.link().call(
       AdminService.getKeyRoster, AdminGetKeyRosterRequest(), timeout: try call.timeout())
   }

@@ -13,16 +13,22 @@ enum TlsReplaceCA: Command {
       CommandOption("--wait", value: "DURATION", "The longest wait for the nodes. Default: 5m."),
     ], examples: ["posthouse tls replace-ca", "posthouse tls replace-ca --status"])
 
+  static let backupAdvice: Note = Note(
+    "Earlier backups would restore the old CA. Next: posthouse cluster backup DIR")
+
   static func run(_ call: Call) throws(Fault) {
     var watch: RosterWatch = try RosterWatch(call, usual: .minutes(5))
-    if !call.parsed.has("--status") {
-      // A node that is evicted meanwhile may have the new key, which then is replaced too.
-      repeat { try replace(call, &watch) } while watch.roster.exposed
-    }
+    if !call.parsed.has("--status") { try replace(call, &watch) }
     try show(call, watch)
   }
 
-  private static func replace(_ call: Call, _ watch: inout RosterWatch) throws(Fault) {
+  /// Throws `deadline_exceeded` at the end of the watch.
+  static func replace(_ call: Call, _ watch: inout RosterWatch) throws(Fault) {
+    // A node that is evicted meanwhile may have the new key, which then is replaced too.
+    repeat { try replaceOnce(call, &watch) } while watch.roster.exposed
+  }
+
+  private static func replaceOnce(_ call: Call, _ watch: inout RosterWatch) throws(Fault) {
     if !watch.roster.replacing {
       watch.roster = try call.link().call(
         AdminService.replaceCa, AdminReplaceCaRequest(generation: watch.roster.generation),
@@ -54,23 +60,8 @@ enum TlsReplaceCA: Command {
     let roster: AdminKeyRoster = watch.roster
     let fingerprint: String = Text.hex(roster.fingerprint)
     let admitted: [AdminRosterKey] = roster.keys.filter { $0.status == "admitted" }
-    var notes: [Note] = []
-    var holders: [JsonMember] = []
-    do throws(Fault) {
-      let found: FormerCAHolders = try FormerCAHolders(call, by: roster)
-      notes = found.notes
-      holders = found.members
-    } catch {
-      // A replacement needs no quorum, but the tenants' records do.
-      notes = [
-        Note("Cannot list the credentials of former CAs: \(error). Try --status later.", .bad)
-      ]
-      holders = [JsonMember("problem", .string("\(error)"))]
-    }
-    if !call.parsed.has("--status") {
-      notes.append(
-        Note("Earlier backups would restore the old CA. Next: posthouse cluster backup DIR"))
-    }
+    var (notes, holders) = FormerCAHolders.report(call, by: roster, problemKey: "problem")
+    if !call.parsed.has("--status") { notes.append(backupAdvice) }
     if roster.exposed {
       notes.append(Note("An evicted node has this CA's key. Run: posthouse tls replace-ca", .bad))
     }

@@ -11,7 +11,8 @@ enum HealthCheck: Command {
     examples: ["posthouse check", "posthouse check --wait 10m", "posthouse check -o json"])
 
   static func run(_ call: Call) throws(Fault) {
-    let lines = try CheckWait.lines(call) { () throws(Fault) in try Health.ask(call).judge() }
+    var lines = try CheckWait.lines(call) { () throws(Fault) in try Health.ask(call).judge() }
+    if let line = FormerCAHolders.checkLine(call) { lines.append(line) }
     let columns: [Column] = [.left("CHECK"), .left("RESULT"), .left("FOUND"), .left("DO")]
     call.renderer.show(
       .list(

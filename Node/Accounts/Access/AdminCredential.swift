@@ -24,6 +24,12 @@ package struct AdminCredential: Sendable {
   var key: SigningKey
   /// Base32 of 8 bytes of the token's digest; empty until it is signed.
   private(set) var id = ""
+  /// Without a nonce, whoever has the key can compute the token from its entry in the list.
+  var requiresNonce = false
+
+  /// The ids of its ancestors, and its own.
+  package var lineage: [String] { ancestors + [id] }
+  package var keyID: String { key.kid }
 
   /// Its name in the audit log.
   var actor: String { name.isEmpty ? "admin-token:\(id)" : "admin-token:\(id):\(name)" }
@@ -41,7 +47,7 @@ package struct AdminCredential: Sendable {
   }
 
   /// It has the short body: all such tokens with one expiry are the same.
-  var isShort: Bool { name.isEmpty && !isReadOnly && ancestors.isEmpty }
+  var isShort: Bool { !requiresNonce && name.isEmpty && !isReadOnly && ancestors.isEmpty }
 
   static func make(expires seconds: Int64, _ keys: SigningKeys) -> String {
     var credential = AdminCredential(expires: seconds, key: keys.current)
@@ -59,7 +65,7 @@ package struct AdminCredential: Sendable {
     else { return nil }
     let body = Array(bytes.dropLast(tagBytes))
     let given = Array(bytes.suffix(tagBytes))
-    let known = [keys.current, keys.previous].compactMap(\.self)
+    let known = keys.ofAdminTokens
     guard let key = known.first(where: { constantTimeEqual(given, tag(body, $0)) }) else {
       return nil
     }
@@ -70,6 +76,7 @@ package struct AdminCredential: Sendable {
     if body.count == 8 { return found }
     guard body.count >= 18, body[8] <= 1, case let end = 18 + 8 * Int(body[17]), end <= body.count
     else { return nil }
+    found.requiresNonce = true
     found.isReadOnly = body[8] == 1
     found.ancestors = stride(from: 18, to: end, by: 8).map { Text.base32(Array(body[$0..<$0 + 8])) }
     found.name = String(decoding: body[end...], as: UTF8.self)
@@ -120,6 +127,11 @@ package struct AdminCredential: Sendable {
     let derived = unsafe key.secret.withUnsafeBytes { unsafe hmacSHA256(key: [UInt8]($0), label) }
     return hmacSHA256(key: derived, body)
   }
+}
+
+extension SigningKeys {
+  /// The keys that verify admin tokens. A node has retired keys only after an eviction, and then requires the token's entry too.
+  var ofAdminTokens: [SigningKey] { verifying + retired.map(\.key) }
 }
 
 /// A caller that was found to be an operator.

@@ -1,4 +1,5 @@
 import AdminMessages
+import BaseCrypto
 import Digest
 import NodeCore
 
@@ -10,11 +11,35 @@ enum AdminTokenLimits {
   static let readOnlySeconds: Int64 = 315_360_000
   /// Tokens between one and the admin socket, as each adds its id; a token with so many makes no other.
   static let ancestors = 8
-  /// Tokens on the list, which must fit into one call between nodes. Further tokens work but are not listed, and are revoked
-  /// by their text. Revocations have as much space again, and are refused beyond.
+  /// Tokens on the list, which must fit into one call between nodes. Until the first eviction, further tokens work
+  /// unlisted, and are revoked by their text. Revocations have as much space again, and are refused beyond.
   static let listed = 8_192
   /// How long an expired token stays on the list: longer than the clocks of nodes may differ.
   static let afterExpiry = Interval.seconds(2 * Limits.clusterClockSeconds)
+}
+
+/// The admin tokens that a cluster's evictions revoke.
+struct EvictedTokens {
+  /// The ids of the evicted nodes.
+  var nodeIDs: Set<String>
+  /// An evicted node can compute the short tokens of these keys. Nodes of version 0.4.0 make such tokens, so the list is empty
+  /// until the upgrade is complete.
+  var keys: [SigningKey]
+
+  func contains(_ entry: AdminTokenInfo) -> Bool {
+    if nodeIDs.contains(entry.nodeID) { return true }
+    return entry.mayBeShort
+      && keys.contains { key in
+        var short = AdminCredential(expires: entry.expiresUnixNs / 1_000_000_000, key: key)
+        _ = short.sign(nonce: [])
+        return short.id == entry.id
+      }
+  }
+}
+
+extension AdminTokenInfo {
+  /// A short token's entry names no node. Nor does an entry that a node of version 0.4.0 has stored.
+  var mayBeShort: Bool { nodeID.isEmpty && name.isEmpty && !readOnly && ancestors.isEmpty }
 }
 
 /// The admin tokens that a node knows of. Entries are only added or revoked, so lists merge in any order.
@@ -29,7 +54,8 @@ struct AdminTokenList: Sendable {
     for entry in offered where !Self.isStale(entry, wall) {
       let isRevocation = entry.revokedUnixNs != 0
       if let old = entries[entry.id] {
-        guard isRevocation, old.revokedUnixNs == 0 else { continue }
+        let namesNode = old.nodeID.isEmpty && !entry.nodeID.isEmpty
+        guard isRevocation || namesNode, old.revokedUnixNs == 0 else { continue }
         digest ^= Self.digest(old)
       } else if entries.count >= AdminTokenLimits.listed * (isRevocation ? 2 : 1) {
         continue
@@ -54,6 +80,27 @@ struct AdminTokenList: Sendable {
   /// When the token or one of its ancestors was revoked; nil: none was.
   func revocation(_ id: String, ancestors: [String]) -> Int64? {
     (ancestors + [id]).compactMap { entries[$0]?.revokedUnixNs }.first { $0 != 0 }
+  }
+
+  /// The rule from the first eviction on: the token and its ancestors are listed, and no eviction revokes any of them.
+  func lists(_ token: AdminCredential, despite evicted: EvictedTokens) -> Bool {
+    // An id has only 64 bits, so a forger must not be free to choose the token's rights too.
+    guard let entry = entries[token.id], entry.expiresUnixNs / 1_000_000_000 == token.expires,
+      entry.readOnly == token.isReadOnly, entry.ancestors == token.ancestors,
+      !(token.isShort && !evicted.keys.isEmpty)
+    else { return false }
+    return token.lineage.allSatisfy { id in entries[id].map(evicted.contains) == false }
+  }
+
+  /// Returns the revocations that the list lacks for the evictions.
+  func revocations(of evicted: EvictedTokens, at wall: Instant) -> [AdminTokenInfo] {
+    entries.values.filter {
+      $0.revokedUnixNs == 0 && !Self.isStale($0, wall) && evicted.contains($0)
+    }.map { entry in
+      var entry = entry
+      entry.revokedUnixNs = wall.nanoseconds
+      return entry
+    }
   }
 
   /// The unexpired tokens, oldest first, each revoked if an ancestor is.

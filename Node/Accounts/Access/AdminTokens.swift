@@ -52,18 +52,51 @@ package final class AdminTokens: @unchecked Sendable {
     guard isIntact, let token = read(text, at: wall),
       list.value.revocation(token.id, ancestors: token.ancestors) == nil
     else { return nil }
-    return token
+    guard requiresListing else { return token }
+    let isUpgraded = hasReplacedKey || host?.nodeWithoutKeyReplacement == nil
+    return list.value.lists(token, despite: evicted(includingShort: isUpgraded)) ? token : nil
+  }
+
+  /// An evicted node has signing keys, so a signature alone proves nothing.
+  private var requiresListing: Bool {
+    host?.evictions ?? 0 > 0 || !node.signing.value.retired.isEmpty
+  }
+
+  private var hasReplacedKey: Bool { node.signing.value.current.evictions > 0 }
+
+  private func evicted(includingShort: Bool) -> EvictedTokens {
+    EvictedTokens(
+      nodeIDs: Set((host?.evictedNodes ?? []).map(\.description)),
+      keys: includingShort ? node.signing.value.ofAdminTokens : [])
+  }
+
+  /// Returns whether the token with this lineage and signing key was revoked, by an operator or by rotations. From any thread.
+  package func isRevoked(lineage: [String], keyID: String) -> Bool {
+    guard let id = lineage.last else { return false }
+    return !isIntact || list.value.revocation(id, ancestors: lineage.dropLast()) != nil
+      || !node.signing.value.ofAdminTokens.contains { $0.kid == keyID }
   }
 
   // MARK: operators' calls
 
   package func shown(at wall: Instant) -> [AdminTokenInfo] { list.value.shown(at: wall) }
 
-  /// A token works without its entry, so neither a full disk nor a node that is down fails the call.
+  /// Neither a full disk nor a node that is down fails the call. If the token works only with its entry, the reply on `home`
+  /// waits until every other node has that entry or has failed to answer.
   package func create(
-    _ request: AdminCreateAdminTokenRequest, by caller: Operator, at wall: Instant
-  ) throws(Fault) -> AdminCreateAdminTokenResponse {
-    var token = try AdminCredential.grant(request, to: caller.token, node.signing.value, at: wall)
+    _ request: AdminCreateAdminTokenRequest, by caller: Operator, _ home: EventLoop,
+    _ reply: @escaping @Sendable (Result<AdminCreateAdminTokenResponse, Fault>) -> Void
+  ) {
+    let wall = home.now.wall
+    var token: AdminCredential
+    do throws(Fault) {
+      token = try AdminCredential.grant(request, to: caller.token, node.signing.value, at: wall)
+    } catch {
+      return reply(.failure(error))
+    }
+    let waits = requiresListing
+    // Only a managed cluster can evict, and none of its nodes is too old for the long form.
+    token.requiresNonce = waits || host?.evictions != nil
     let life = token.expires - wall.nanoseconds / 1_000_000_000
     var text = token.sign(nonce: Random.bytes(8))
     // Short tokens differ by their expiry alone.
@@ -71,14 +104,22 @@ package final class AdminTokens: @unchecked Sendable {
       token.expires += 1
       text = token.sign(nonce: [])
     }
-    let entry = AdminTokenInfo(token, created: wall)
-    merge([entry], at: wall) { _ in }
-    push(entry, node.loops[0]) { _ in }
+    var made = AdminTokenInfo(token, created: wall)
+    if !token.isShort { made.nodeID = host?.own.description ?? node.settings.nodeName }
+    let entry = made
+    let answer = AdminCreateAdminTokenResponse(
+      token: text, expiresUnixNs: entry.expiresUnixNs, id: token.id)
+    let left = CountDown(2) { if waits { home.post { reply(.success(answer)) } } }
+    merge([entry], at: wall) { _ in left.step() }
+    if waits, list.value.entries[entry.id] == nil {
+      let full = "the list has \(AdminTokenLimits.listed) admin tokens: wait until some expire"
+      return reply(.failure(Fault(.quotaExceeded, full)))
+    }
+    push(entry, node.loops[0]) { _ in left.step() }
     let subject = "\(token.actor) \(life)s" + (token.isReadOnly ? " read-only" : "")
     node.audit.record(
       AuditEntry(actor: caller.actor, action: "admin.token", subject: subject, outcome: "done"))
-    return AdminCreateAdminTokenResponse(
-      token: text, expiresUnixNs: entry.expiresUnixNs, id: token.id)
+    if !waits { reply(.success(answer)) }
   }
 
   /// Replies on `home`, once the revocation is persisted here and every other node has confirmed it or failed to.
@@ -180,12 +221,12 @@ package final class AdminTokens: @unchecked Sendable {
   /// Before the node listens for others.
   func serve(on cluster: ClusterHost) {
     self.host = cluster
-    cluster.calls.serve(.adminTokens) { [unowned self] _, bytes, reply in
+    cluster.calls.serve(.adminTokens) { [unowned self] from, bytes, reply in
       guard bytes.count >= 8,
         let pushed = try? AdminListAdminTokensResponse(decoding: Array(bytes[8...])).tokens
       else { return reply(.failure(Fault(.badRequest))) }
       guard pushed.isEmpty else {
-        return merge(pushed, at: node.loops[0].now.wall) { fault in
+        return merge(pushed.map { $0.pushed(by: from) }, at: node.loops[0].now.wall) { fault in
           reply(fault.map { .failure($0) } ?? .success([]))
         }
       }
@@ -211,7 +252,8 @@ package final class AdminTokens: @unchecked Sendable {
   /// Merges a node's list into the one here. `done` on loop 0.
   func read(from peer: NodeID, _ done: @escaping @Sendable (Fault?) -> Void) {
     let loop = node.loops[0]
-    let request = bigEndianBytes(list.value.digest)
+    // The digest omits the tokens' nodes, which this node lacks after an upgrade. A wrong one gets the whole list.
+    let request = bigEndianBytes(~list.value.digest)
     host?.calls.call(peer, .adminTokens, request, timeout: .seconds(2), on: loop) {
       [weak self] result in
       self?.receive(result, from: peer, at: loop.now.wall)
@@ -225,6 +267,12 @@ package final class AdminTokens: @unchecked Sendable {
     ticks += 1
     if ticks % 60 == 0 { expire(at: loop.now.wall) }
     guard let host else { return }
+    if requiresListing {
+      // As revocations they show in `admin ls`, reach older nodes, and outlast a restored roster.
+      let due = list.value.revocations(
+        of: evicted(includingShort: hasReplacedKey), at: loop.now.wall)
+      if !due.isEmpty { merge(due, at: loop.now.wall) { _ in } }
+    }
     let request = bigEndianBytes(list.value.digest)
     host.news.publish(request, of: .adminTokens)
     let peers = peers
@@ -270,6 +318,13 @@ extension AdminTokenInfo {
       id: token.id, name: token.name, readOnly: token.isReadOnly,
       createdUnixNs: created.nanoseconds, expiresUnixNs: token.expires * 1_000_000_000,
       ancestors: token.ancestors)
+  }
+
+  /// A node pushes only the tokens that it has made, and revocations. Its certificate counts, and not the node that it names.
+  fileprivate func pushed(by sender: NodeID) -> AdminTokenInfo {
+    var entry = self
+    if revokedUnixNs == 0, !mayBeShort { entry.nodeID = sender.description }
+    return entry
   }
 }
 

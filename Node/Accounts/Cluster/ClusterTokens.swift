@@ -105,6 +105,10 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
       @escaping @Sendable (ClusterTokens, NodeID, [UInt8], @escaping ClusterCalls.Reply) -> Void
   ) {
     host.calls.serve(method) { [unowned self] from, request, reply in
+      // The call may have waited behind its sender's eviction, and the answer may have the new signing key.
+      guard host.admits(from) else {
+        return reply(.failure(Fault(.forbidden, "node \(from) is not in the roster")))
+      }
       if map.version == 0 || map.node(from) != nil { return answer(self, from, request, reply) }
       host.loop.post { [self] in
         guard host.bootstrap.isStranger(from) else {

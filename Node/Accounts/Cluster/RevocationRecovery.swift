@@ -151,7 +151,7 @@ package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
     if let keys = SigningKeys(decoding: answer.signingKeys),
       keys.edition > node.signing.value.edition
     {
-      tokens.signing.adopt(keys)
+      tokens.signing.adopt(received: keys)
     }
     highestHeard = max(highestHeard, answer.highest)
     if answer.lacksSince != nil { mayLackRevocations = true }

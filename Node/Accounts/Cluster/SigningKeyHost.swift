@@ -1,14 +1,18 @@
 import BaseCrypto
 import ClusterMessages
 import ControlPlane
+import DataPlane
 import NodeCore
 import PeerRpc
 import Token
+import TrustMessages
 
 /// One set of signing keys for the cluster. The host of the metadata has it, the others fetch it and keep a copy in
 /// their own file, so that they verify whoever is down. A new key is first known to all and signs then.
 /// With etcd the coordinator takes the host's part. The keys are never stored in etcd, and as the coordinator changes, the
 /// highest edition on any node counts.
+///
+/// After an eviction the host announces and activates a new key by itself, and then drops the previous one.
 package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   /// Whether the keys here are the cluster's. From any thread.
   let hasKeys = Guarded(false)
@@ -18,14 +22,27 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   private var rotations: [@Sendable (Result<String, Fault>) -> Void] = []
   private var isFetchingKeys = false
   private var mustFetchKeysAgain = false
+  /// A step of a replacement waits for an answer.
+  private var isReplacementWaiting = false
+  /// The time at which the exposed previous key of this edition is dropped.
+  private var overlap: (edition: UInt64, end: Instant) = (0, .zero)
 
   /// The time that a new key waits for nodes to fetch it. A node that is down longer gets the key
   /// when it is back; until then it refuses what the new key signs.
   private static let timeout = Interval.seconds(10)
+  /// A peer follows only a card that has a key which it knows, so the card keeps the exposed key for this long. Peers poll
+  /// every second, and may first try the address of the evicted node.
+  private static let peerOverlap = Interval.seconds(15)
+  /// The overlap ends after this time even if the peers' slot is down, and so serves no card.
+  private static let longestOverlap = Interval.seconds(60)
+  /// A start waits this long for the replacement of a key that an evicted node has.
+  private static let startTimeout = Interval.seconds(2)
 
   private var keyHost: NodeID { host.standing.value.host }
 
   private var backend: any MetadataBackend { host.standing.value.backend }
+
+  private var admitted: [NodeID] { others.filter(host.admits) }
 
   private var path: String { node.settings.data + "/" + SigningKeys.fileName }
 
@@ -45,10 +62,14 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       return
     }
     hasKeys.value = true
-    guard keys.next != nil else { return }
+    if isReplacementWaiting { return }
+    if dueReplacement != nil { return beginReplacement() }
+    let hasExposedPrevious = keys.isExposed(evictions: keys.current.evictions)
+    guard keys.next != nil || hasExposedPrevious else { return }
     if announcedAt == .zero { announcedAt = loop.now.monotonic }
-    let late = others.filter { editions[$0] ?? 0 != keys.edition }
+    let late = admitted.filter { editions[$0] ?? 0 != keys.edition }
     if !late.isEmpty, loop.now.monotonic - announcedAt < Self.timeout { return }
+    guard keys.next != nil else { return dropPreviousAfterOverlap(keys) }
     if !late.isEmpty {
       node.log.warn(
         "a new signing key is used though not all nodes have it", ["without": .of(late.count)])
@@ -58,7 +79,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
 
   private func activate(_ keys: SigningKeys) {
     announcedAt = .zero
-    let next = keys.activating()
+    let next = keys.activating(isRequested: !rotations.isEmpty)
     guard adopt(next) else { return answer(.failure(Fault(.internal, "the key file"))) }
     node.log.info("a new key signs tokens", ["kid": .of(next.current.kid)])
     answer(.success(next.current.kid))
@@ -72,7 +93,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   }
 
   private func announceKeys() {
-    for peer in others {
+    for peer in admitted {
       host.calls.call(
         peer, ClusterService.keysChanged, ClusterEmpty(), timeout: .seconds(1), on: loop
       ) { _ in }
@@ -81,18 +102,30 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
 
   /// Writes the keys to disk, and then uses them.
   @discardableResult
-  func adopt(_ keys: SigningKeys) -> Bool {
+  private func adopt(_ keys: SigningKeys) -> Bool {
     do throws(Fault) {
       try keys.save(path: path)
     } catch {
       node.log.error("cannot persist the signing keys", ["why": .of(error)])
       return false
     }
+    let before = node.signing.value
     node.signing.value = keys
     host.news.noteChange(of: .signingKeys)
     tokenHost.rotateSigningKey(keys.set)
     hasKeys.value = true
+    let evictions = keys.current.evictions
+    if before.isExposed(evictions: evictions), !keys.isExposed(evictions: evictions) {
+      plane.eachShard { $0.closeSignedSessions() }
+    }
     return true
+  }
+
+  /// Takes another node's keys, but not before the evictions that preceded them: this node would pass them to the evicted one.
+  @discardableResult
+  func adopt(received keys: SigningKeys) -> Bool {
+    let known = host.evictions ?? .max
+    return keys.verifying.allSatisfy { $0.evictions <= known } && adopt(keys)
   }
 
   /// This node knows the map. Waits until it has the cluster's keys, or for a while. Not on a loop.
@@ -101,6 +134,58 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     waitUntil(Self.timeout) { hasKeys.value || !goOn() }
     if !hasKeys.value {
       node.log.error("cannot fetch the cluster's signing keys: tokens of other nodes are refused")
+    }
+    waitUntil(Self.startTimeout) { dueReplacement == nil || !goOn() }
+  }
+
+  // MARK: after an eviction
+
+  /// The number of evictions, if the newest key is older than the last of them and all nodes can replace it. From any thread.
+  private var dueReplacement: Int? {
+    let keys = node.signing.value
+    guard let evictions = host.evictions, (keys.next ?? keys.current).evictions != evictions,
+      host.nodeWithoutKeyReplacement == nil
+    else { return nil }
+    return evictions
+  }
+
+  /// An earlier coordinator may have begun the replacement, so its keys are looked for first.
+  private func beginReplacement() {
+    isReplacementWaiting = true
+    takeKeysBack(from: backend.keyHolders(among: admitted)) { [self] _ in
+      isReplacementWaiting = false
+      guard keyHost == host.own, let evictions = dueReplacement else { return }
+      let key = SigningKey.make(now: loop.now.wall)
+      guard adopt(node.signing.value.announcing(replacement: key, evictions: evictions)) else {
+        return
+      }
+      announcedAt = .zero
+      announceKeys()
+    }
+  }
+
+  private func dropPreviousAfterOverlap(_ keys: SigningKeys) {
+    if overlap.edition != keys.edition {
+      overlap = (keys.edition, loop.now.monotonic + Self.longestOverlap)
+    }
+    isReplacementWaiting = true
+    tokenHost.submit(TokenRequest(.admin(actor: "node"), .trust(.listPeers(TrustFilter())))) {
+      [self] result in
+      isReplacementWaiting = false
+      let now = loop.now.monotonic
+      if case .success(.trust(.peers(let found))) = result {
+        overlap.end = min(overlap.end, found.peers.isEmpty ? now : now + Self.peerOverlap)
+      }
+      guard now >= overlap.end, keyHost == host.own, node.signing.value.edition == keys.edition,
+        adopt(keys.droppingPrevious())
+      else { return }
+      announcedAt = .zero
+      node.log.info("the signing key of the evicted nodes is revoked")
+      node.audit.record(
+        AuditEntry(
+          actor: "node", action: "signing-key.rotate", subject: keys.current.kid, outcome: "done",
+          values: [.text("evictions", "\(keys.current.evictions)")]))
+      announceKeys()
     }
   }
 
@@ -145,6 +230,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     if announced.edition != keys.edition, !adopt(announced) {
       return reply(.failure(Fault(.internal, "the key file cannot be written")))
     }
+    if announced.edition != keys.edition { announcedAt = .zero }
     rotations.append(reply)
     announceKeys()
     tickKeys()
@@ -186,7 +272,8 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     for peer in others {
       host.calls.call(peer, .keys, [], timeout: .seconds(1), on: loop) { [self] result in
         if case .success(let bytes) = result, let keys = SigningKeys(decoding: bytes),
-          keys.edition > node.signing.value.edition || (replacing && !isTaken.value), adopt(keys)
+          keys.edition > node.signing.value.edition || (replacing && !isTaken.value),
+          adopt(received: keys)
         {
           isTaken.value = true
         }
@@ -239,7 +326,7 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
       let least = node.signing.value.edition + (from == keyHost ? 0 : 1)
       guard backend.acceptsKeys(areNewer: keys.edition >= least) else { return }
       // The fetch says at once that this node has the keys: a new key waits for that.
-      if adopt(keys) { fetchKeys(announcedBy: from) }
+      if adopt(received: keys) { fetchKeys(announcedBy: from) }
     }
   }
 }

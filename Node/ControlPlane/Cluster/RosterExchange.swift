@@ -9,6 +9,8 @@ package final class RosterExchange: @unchecked Sendable {
   package typealias Done = @Sendable (Result<KeyRoster, Fault>) -> Void
   /// A change is answered after this time even if a node has not confirmed it.
   private static let pushTimeout: Interval = .seconds(2)
+  /// A start waits this long for nodes that neither answer nor refuse the connection.
+  private static let startTimeout: Interval = .seconds(2)
 
   package let store: RosterStore
   private unowned let local: LocalNode
@@ -68,7 +70,34 @@ package final class RosterExchange: @unchecked Sendable {
 
   /// Returns whether a node is known to refuse all keys that this roster has evicted.
   package func hasEvictions(_ node: NodeID, of roster: KeyRoster) -> Bool {
-    node == local.own || shown.withLock { $0[node]?.evictions ?? 0 } >= roster.evictions
+    node == local.own || roster.evictions == 0
+      || shown.withLock { $0[node] }?.hasEvictions(of: roster) == true
+  }
+
+  /// Collects the rosters of the nodes at these addresses, and merges them together. Blocks, so do not call it on a loop.
+  func catchUp(at places: [HostPort], _ goOn: () -> Bool) {
+    let request: ClusterKeyRoster = ClusterKeyRoster(content: store.roster.encoded)
+    let answers: Guarded<[NodeID: ClusterKeyRoster]> = Guarded([:])
+    let pending: Guarded<Int> = Guarded(places.count)
+    local.loop.post { [calls = local.calls] in
+      for place in places {
+        calls.ask(at: place, ClusterService.mergeRoster, request, timeout: Self.startTimeout) {
+          result, peer in
+          if case .success(let answer) = result, let peer { answers.change { $0[peer] = answer } }
+          pending.change { $0 -= 1 }
+        }
+      }
+    }
+    waitUntil(Self.startTimeout) { pending.value == 0 || !goOn() }
+    local.loop.post { [calls = local.calls] in calls.leaveStrangers() }
+    let rosters: [NodeID: KeyRoster] = answers.value.compactMapValues {
+      try? KeyRoster(decoding: $0.content)
+    }
+    do throws(Fault) {
+      try store.change { $0.merge(answers: rosters) }
+    } catch {
+      local.node.log.error("cannot merge the rosters of other nodes", ["why": .of(error)])
+    }
   }
 
   // MARK: on the loop

@@ -51,6 +51,14 @@ extension Shard {
     for (session, fault) in dismissed { session.end(fault) }
   }
 
+  /// Closes all tenants' streams, since an evicted node may have signed their tokens. Agents sign in again, and reopen them.
+  package func closeSignedSessions() {
+    var signed: [Session] = []
+    sessions.forEach { if $0.standing != nil, !$0.hasEnded { signed.append($0) } }
+    let fault: Fault = Fault(.unavailable, "the signing key was replaced: open the stream again")
+    for session in signed { session.end(fault) }
+  }
+
   private static func grace(of session: Session) -> Interval {
     .seconds(session is QueueSession ? queueGraceSeconds : 0)
   }

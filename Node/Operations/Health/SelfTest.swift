@@ -1,4 +1,5 @@
 package import AdminMessages
+import BaseCrypto
 import Checks
 import ControlPlane
 import ManagedTls
@@ -63,5 +64,15 @@ extension ClusterHost {
       found: roster.isReplacingCA
         ? "the replacement of the CA has not finished" : "an evicted node has the CA's key",
       cure: "posthouse tls replace-ca")
+  }
+
+  /// A node has this problem for as long as it accepts tokens that an evicted node can sign.
+  var signingKeyProblem: AdminTrouble? {
+    guard let evictions, node.signing.value.isExposed(evictions: evictions) else { return nil }
+    return AdminTrouble(
+      check: "signing-key", warning: true, found: "an evicted node has a valid signing key",
+      cure: nodeWithoutKeyReplacement.map { "upgrade \($0), and the nodes replace the key" }
+        ?? "the nodes replace it within a minute while the metadata store is up; then: posthouse signing-key rotate"
+    )
   }
 }

@@ -514,6 +514,11 @@ public struct AdminJoinTokenRecord: ProtoMessage {
   public var claim: [UInt8] = []
   /// `revoked`, field 9.
   public var revoked: Bool = false
+  /// `admin_tokens`, field 10. The ids of the admin token that made it, and of that one's
+  /// ancestors.
+  public var adminTokens: [String] = []
+  /// `admin_key_id`, field 11. The signing key of that admin token.
+  public var adminKeyID: String = ""
 
   public static var fullName: String { "posthouse.v1.JoinTokenRecord" }
 
@@ -527,7 +532,9 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     replacedKey: [UInt8] = [],
     node: String = "",
     claim: [UInt8] = [],
-    revoked: Bool = false
+    revoked: Bool = false,
+    adminTokens: [String] = [],
+    adminKeyID: String = ""
   ) {
     self.id = id
     self.digest = digest
@@ -538,6 +545,8 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     self.node = node
     self.claim = claim
     self.revoked = revoked
+    self.adminTokens = adminTokens
+    self.adminKeyID = adminKeyID
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -552,6 +561,8 @@ public struct AdminJoinTokenRecord: ProtoMessage {
       case 58: node = try r.string()
       case 66: claim = try r.bytes()
       case 72: revoked = try r.bool()
+      case 82: adminTokens.append(try r.string())
+      case 90: adminKeyID = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -568,6 +579,8 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
     if !claim.isEmpty { n &+= 1 &+ WireSize.bytes(claim) }
     if revoked { n &+= 1 &+ WireSize.bool(revoked) }
+    for value in adminTokens { n &+= 1 &+ WireSize.string(value) }
+    if !adminKeyID.isEmpty { n &+= 1 &+ WireSize.string(adminKeyID) }
     return n
   }
 
@@ -607,6 +620,14 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     if revoked {
       w.tag(72)
       w.bool(revoked)
+    }
+    for value in adminTokens {
+      w.tag(82)
+      w.string(value)
+    }
+    if !adminKeyID.isEmpty {
+      w.tag(90)
+      w.string(adminKeyID)
     }
   }
 }
@@ -4089,6 +4110,8 @@ public struct AdminTokenInfo: ProtoMessage {
   public var revokedUnixNs: Int64 = 0
   /// `ancestors`, field 7. Ids of the tokens that it was made with, the direct one last.
   public var ancestors: [String] = []
+  /// `node_id`, field 8. Of the node that made it; empty: not known.
+  public var nodeID: String = ""
 
   public static var fullName: String { "posthouse.v1.TokenInfo" }
 
@@ -4100,7 +4123,8 @@ public struct AdminTokenInfo: ProtoMessage {
     createdUnixNs: Int64 = 0,
     expiresUnixNs: Int64 = 0,
     revokedUnixNs: Int64 = 0,
-    ancestors: [String] = []
+    ancestors: [String] = [],
+    nodeID: String = ""
   ) {
     self.id = id
     self.name = name
@@ -4109,6 +4133,7 @@ public struct AdminTokenInfo: ProtoMessage {
     self.expiresUnixNs = expiresUnixNs
     self.revokedUnixNs = revokedUnixNs
     self.ancestors = ancestors
+    self.nodeID = nodeID
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -4121,6 +4146,7 @@ public struct AdminTokenInfo: ProtoMessage {
       case 40: expiresUnixNs = try r.int64()
       case 48: revokedUnixNs = try r.int64()
       case 58: ancestors.append(try r.string())
+      case 66: nodeID = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -4135,6 +4161,7 @@ public struct AdminTokenInfo: ProtoMessage {
     if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
     if revokedUnixNs != 0 { n &+= 1 &+ WireSize.int64(revokedUnixNs) }
     for value in ancestors { n &+= 1 &+ WireSize.string(value) }
+    if !nodeID.isEmpty { n &+= 1 &+ WireSize.string(nodeID) }
     return n
   }
 
@@ -4166,6 +4193,10 @@ public struct AdminTokenInfo: ProtoMessage {
     for value in ancestors {
       w.tag(58)
       w.string(value)
+    }
+    if !nodeID.isEmpty {
+      w.tag(66)
+      w.string(nodeID)
     }
   }
 }
@@ -12082,6 +12113,9 @@ public struct AdminKeyRoster: ProtoMessage {
   public var exposed: Bool = false
   /// `keys`, field 6.
   public var keys: [AdminRosterKey] = []
+  /// `replaces_signing_key`, field 7. All nodes run a version that replaces the signing key after
+  /// an eviction.
+  public var replacesSigningKey: Bool = false
 
   public static var fullName: String { "posthouse.v1.KeyRoster" }
 
@@ -12092,7 +12126,8 @@ public struct AdminKeyRoster: ProtoMessage {
     phase: String = "",
     replacing: Bool = false,
     exposed: Bool = false,
-    keys: [AdminRosterKey] = []
+    keys: [AdminRosterKey] = [],
+    replacesSigningKey: Bool = false
   ) {
     self.generation = generation
     self.fingerprint = fingerprint
@@ -12100,6 +12135,7 @@ public struct AdminKeyRoster: ProtoMessage {
     self.replacing = replacing
     self.exposed = exposed
     self.keys = keys
+    self.replacesSigningKey = replacesSigningKey
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -12114,6 +12150,7 @@ public struct AdminKeyRoster: ProtoMessage {
         var value = AdminRosterKey()
         try r.merge(into: &value)
         keys.append(value)
+      case 56: replacesSigningKey = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -12127,6 +12164,7 @@ public struct AdminKeyRoster: ProtoMessage {
     if replacing { n &+= 1 &+ WireSize.bool(replacing) }
     if exposed { n &+= 1 &+ WireSize.bool(exposed) }
     for value in keys { n &+= 1 &+ WireSize.message(value) }
+    if replacesSigningKey { n &+= 1 &+ WireSize.bool(replacesSigningKey) }
     return n
   }
 
@@ -12154,6 +12192,10 @@ public struct AdminKeyRoster: ProtoMessage {
     for value in keys {
       w.tag(50)
       w.message(value)
+    }
+    if replacesSigningKey {
+      w.tag(56)
+      w.bool(replacesSigningKey)
     }
   }
 }

@@ -9,9 +9,9 @@ import machine
 /// One agent's or operator's connections to the nodes.
 final class NodeClients {
   private unowned let world: World
-  private var clients: [Int32: GrpcBlockingClient] = [:]
+  private var clients: [String: GrpcBlockingClient] = [:]
   private let endpoint: (SimulatedNode) -> Endpoint
-  private var metadata: [(String, String)] = []
+  private var signIn: SignIn?
 
   /// By default, an operator's connections to the admin sockets.
   init(
@@ -28,15 +28,18 @@ final class NodeClients {
     at endpoint: @escaping (SimulatedNode) -> Endpoint = \.agentEndpoint
   ) {
     self.init(in: world, at: endpoint)
-    if let token = world.tokens[tenant] { metadata = [("authorization", "Bearer \(token)")] }
+    signIn = world.signIns[tenant]
   }
 
   func client(of node: SimulatedNode) -> GrpcBlockingClient {
-    if let known = clients[node.number] { return known }
+    let token = signIn?.token(for: node)
+    let place = "\(node.number) \(token ?? "")"
+    if let known = clients[place] { return known }
+    let metadata = token.map { [("authorization", "Bearer \($0)")] } ?? []
     guard let made = try? GrpcBlockingClient(endpoint(node), metadata: metadata) else {
       world.fail("no client")
     }
-    clients[node.number] = made
+    clients[place] = made
     return made
   }
 

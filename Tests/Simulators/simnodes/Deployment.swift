@@ -15,13 +15,13 @@ struct Deployment: CustomStringConvertible {
   /// No two nodes agree on the time: their clocks are up to an hour off, and are set during the run.
   let hasWildClocks: Bool
 
-  init(seed: UInt64, scenario: Scenario, _ random: inout SimRandom) {
+  init(seed: UInt64, scenario: Scenario, evicts: Bool, _ random: inout SimRandom) {
     hasDetours = random.oneIn(2)
     durability = random.oneIn(3) ? .written : seed % 3 == 0 ? .synced : nil
     hasRegistry = random.oneIn(2)
     // The time limits on a region's calls need clocks that agree, and so do fresh certificates.
-    hasWildClocks = random.oneIn(8) && scenario != .regions
-    isManaged = !random.oneIn(5) && !hasWildClocks
+    hasWildClocks = random.oneIn(8) && scenario != .regions && !evicts
+    isManaged = (!random.oneIn(5) || evicts) && !hasWildClocks
     hasPeer = random.oneIn(3) && scenario != .regions && isManaged
     memoryLimit = random.pick([nil, "512MiB", scenario == .regions ? "1GiB" : "128MiB"])
   }

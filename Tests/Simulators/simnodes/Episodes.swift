@@ -263,11 +263,13 @@ final class Episodes {
   }
 
   /// An operator shuts a stolen node out. Its slots fail over, and nothing that it has acknowledged meanwhile is lost.
-  private func evictWhileRunning(_ node: SimulatedNode) {
+  func evictWhileRunning(_ node: SimulatedNode) {
     announce("evict \(node.name), which goes on running")
     world.calls.allowLapses()
     let other = world.random.pick(world.nodes.filter { $0 !== node })
+    let secrets = EvictedSecrets(of: node, beside: other, in: world)
     world.shell.require("node evict \(node.name) --yes", at: other)
+    secrets.expectRefused()
     for channel in world.channels
     where Publisher(channel, in: world).publishOnce(at: node, within: .seconds(1)) {
       channel.fail("the evicted \(node.name) acknowledges a message")

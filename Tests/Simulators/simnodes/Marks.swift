@@ -2,6 +2,7 @@ import Base
 import ClusterMessages
 import Codec
 import Replication
+import TestKit
 
 @testable import ControlPlane
 @testable import PeerRpc
@@ -21,13 +22,22 @@ enum Mark: String, CaseIterable {
   case ringChangeOnOlderMap = "ring-change-on-older-map"
   /// A follower is asked for its vote while it writes the owner's last changes, and the other follower loses its disk.
   case voteDuringWrite = "vote-during-write"
+  /// The tokens of a node that runs on are tried after its eviction.
+  case evictedTokens = "evicted-tokens"
 
-  var nodeCount: Int32 { self == .hostOnOlderMap || self == .ringChangeOnOlderMap ? 2 : 3 }
+  var nodeCount: Int32 {
+    switch self {
+    case .hostOnOlderMap, .ringChangeOnOlderMap: 2
+    case .diskAcceptedLate, .voteDuringWrite: 3
+    case .evictedTokens: 4
+    }
+  }
 
   func reach(by episodes: Episodes, in world: World) {
     for _ in 0..<5 where !world.marks.contains(self) {
       world.awaitCalm()
       switch self {
+      case .evictedTokens: episodes.evictWhileRunning(world.random.pick(world.nodes))
       case .diskAcceptedLate: episodes.lateWitness()
       case .hostOnOlderMap, .ringChangeOnOlderMap:
         Restores(episodes, in: world).restorePairInMoves()

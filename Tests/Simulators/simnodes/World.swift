@@ -43,7 +43,7 @@ final class World: @unchecked Sendable {
   /// The node that joins when the workload already runs; nil: there is none, or it has begun to join.
   private var newcomer: SimulatedNode?
   /// A JWT of each tenant that has signed in.
-  private(set) var tokens: [String: String] = [:]
+  private(set) var signIns: [String: SignIn] = [:]
   /// A pair whose nodes do not take a restored owner's slots without an operator.
   var isManualPair: Bool { isPair && seed % 2 == 0 }
   let scenario: Scenario
@@ -91,7 +91,7 @@ final class World: @unchecked Sendable {
     self.plant = plant
     self.isVerbose = isVerbose
     random = SimRandom(seed: seed)
-    deployment = Deployment(seed: seed, scenario: scenario, &random)
+    deployment = Deployment(seed: seed, scenario: scenario, evicts: goal == .evictedTokens, &random)
     plan = scenario == .regions ? RegionPlan(seed: seed, &random) : nil
     let drawn: Int32 = random.pick([2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5])
     let count = plan?.layout.count ?? Int(goal?.nodeCount ?? drawn)
@@ -216,15 +216,15 @@ final class World: @unchecked Sendable {
     if deployment.isManaged { signIn(tenant) }
   }
 
-  /// Gets a token that outlasts the run. Only in a cluster at rest.
+  /// Makes a key for the tenant's agents, and signs in with it. Only in a cluster at rest.
   func signIn(_ tenant: String) {
     let node = random.pick(nodes)
     let made: AdminCreateKeyResponse? = try? NodeClients(in: self).client(of: node).unary(
       AdminService.createKey, AdminCreateKeyRequest(tenant: tenant))
-    guard let token = made.flatMap({ node.token(for: $0.apiKey, seconds: 3_600) }) else {
+    guard let signIn = made.flatMap({ SignIn(key: $0.apiKey, at: node) }) else {
       fail("a cluster at rest gives \(tenant) no token")
     }
-    tokens[tenant] = token
+    signIns[tenant] = signIn
   }
 
   func save(_ text: String, to path: String) {

@@ -7,6 +7,7 @@
 # seconds = 1500
 # ///
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -20,7 +21,7 @@ import threading
 import time
 
 from cryptography import x509
-from harness.cluster import LAN, Cluster
+from harness.cluster import LAN, Cluster, stopped
 from harness.node import Node, Report, poll
 from harness.package import package_variables, use_package
 from harness.workload import Workload, clock_ahead
@@ -122,6 +123,28 @@ def audited(node):
     return [(entry["action"], entry["subject"]) for entry in entries]
 
 
+def admin_token(node, *options):
+    return node.posthouse("admin", "token", *options, "-o", "name").stdout.strip()
+
+
+def remotely(c, node, token, *words):
+    return c.tool(*words, "--address", node.grpc, "--admin-token", token, check=False)
+
+
+def accepts(c, node, token):
+    return remotely(c, node, token, "admin", "ls").returncode == 0
+
+
+def signing_keys(node):
+    """Returns the ids of the keys that verify agents' tokens."""
+    keys = json.loads(pathlib.Path(node.data, "signing-keys.json").read_text())
+    return {keys[role]["kid"] for role in ("current", "previous", "next") if role in keys}
+
+
+def warnings_of(node):
+    return {line["check"]: line["found"] for line in node.json("check") if line["result"] != "ok"}
+
+
 def renewal(a, r):
     with Cluster(a, r, LAN, certificate_life="3m") as c, Load(c) as load:
         first = keep_ca(c)
@@ -200,20 +223,34 @@ def eviction(a, r):
         ]
         r.check("evicting oneself, a typo and a missing confirmation are refused", codes == [6, 3, 4], codes)
         token = c.token(at="n3")
+        own, other = admin_token(n1), admin_token(n3)
+        c.expect("tokens work before the eviction", lambda: accepts(c, n2, own) and accepts(c, n2, other))
+        child = remotely(c, n2, own, "admin", "token", "-o", "name").stdout.strip()
+        key = n2.create_tenant("globex")
+        jwt = n2.token(key)
         with Load(c) as load:
             done = n2.json("node", "evict", "n1", "--yes", "--wait", "3m")
             r.check(
                 "a running node is evicted and forgotten", done["forgotten"] and done["admitted"] == ["n2", "n3"], done
             )
             r.check("the command can be repeated elsewhere", n3.json("node", "evict", "n1", "--yes") == done)
-            n1.posthouse("admin", "token", "--name", "late", check=False)
+            r.check("its secrets are replaced", not done["ca_problem"] and not done["signing_key_problem"], done)
+            r.check("the old credentials are named", done["old_ca_credentials"] == ["acme/shop", "acme/worker"], done)
+            r.check("no node has its signing key", not signing_keys(n1) & (signing_keys(n2) | signing_keys(n3)))
+            found = [n2.get("/v1/channels", one)[0] for one in (jwt, n2.token(key))]
+            r.check("an agent's token of that key is refused, and a new one works", found == [401, 200], found)
+            tokens = [own, child, admin_token(n1, "--name", "late"), other, admin_token(n2)]
+            for node in (n2, n3):
+                found = [accepts(c, node, one) for one in tokens]
+                r.check(f"{node.name} accepts only the others' admin tokens", found == [0, 0, 0, 1, 1], found)
+            states = [row["state"] for row in n3.json("admin", "ls")]
+            r.check("admin ls shows that", sorted(states) == ["active", "active", "revoked", "revoked"], states)
             joined = c.tool("cluster", "join", token, "--no-start", *c.node("n9").options(), check=False)
             r.check("an open join token is refused", joined.returncode == 4, joined)
             del c.nodes["n1"]
-            r.check("check asks for a new CA", poll(60, lambda: "tls replace-ca" in str(n2.json("check")), 1))
-            r.check("a new CA ends the exposure", status(n3)["exposed"] and not n3.json("tls", "replace-ca")["exposed"])
-            for _ in range(2):
-                n2.posthouse("signing-key", "rotate", "--yes")
+            found = warnings_of(n2)
+            r.check("check has no warning of a secret", not {"ca", "signing-key"} & set(found), found)
+            r.check("check names the credentials", "acme/shop, acme/worker" in found.get("credentials", ""), found)
             load.judge(r)
         r.check("the evicted node has not got the new CA", status(n1)["generation"] == 1)
         r.check("its admin token has not spread", "late" not in n2.posthouse("admin", "ls").stdout)
@@ -222,6 +259,12 @@ def eviction(a, r):
         c.add("n4")
         c.settle()
         c.restart_all()
+        r.check("a listed token outlasts a restart, and works at a new node", accepts(c, c["n4"], other))
+        found = []
+        for _ in range(2):
+            n2.posthouse("signing-key", "rotate", "--yes")
+            found.append(poll(5, lambda: not accepts(c, n2, other)))
+        r.check("it ends with the second rotation", [bool(one) for one in found] == [False, True], found)
 
 
 def absence(a, r):
@@ -232,16 +275,69 @@ def absence(a, r):
         n3.kill9()
         done = n1.posthouse("node", "evict", "n9", "--yes", "--wait", "5s", check=False)
         r.check("evict names a node that is down", done.returncode == 7 and "n3 has not confirmed" in done.stdout, done)
+        r.check("check asks for a new CA", "ca" in warnings_of(n1), warnings_of(n1))
         c.add("n4")
         n3.start(120)
+        r.check("the node knows of the eviction when it serves", "n9" not in status(n3)["nodes"])
         r.check("the node learns of both changes", poll(60, lambda: status(n3)["nodes"] == ["n1", "n2", "n3", "n4"], 1))
+        c.expect("the replacements finish", lambda: not {"ca", "signing-key"} & set(warnings_of(n1)))
         n3.kill9()
         file(n3, "roster").write_bytes(b"damaged")
         refused = subprocess.run(n3.command(), capture_output=True, text=True, timeout=120)
         r.check("a damaged roster ends the start", refused.returncode and "copy the file" in refused.stderr, refused)
         shutil.copy(file(n1, "roster"), file(n3, "roster"))
         n3.start(120)
-        r.check("another node's roster repairs it", n3.json("tls", "replace-ca")["generation"] == 2)
+        r.check("another node's roster repairs it", n3.json("tls", "replace-ca")["generation"] == 3)
+
+
+def peer(a, r):
+    with Cluster(a, r, LAN, nodes=2) as c, Cluster(a, r, nodes=1) as partner:
+        n1, far = c["n1"], partner["n1"]
+        cards = [n1.json("federation", "card", "acme.example"), far.json("federation", "card", "globex.example")]
+        n1.posthouse("federation", "add", cards[1]["card"])
+        far.posthouse("federation", "add", cards[0]["card"])
+
+        def are_up():
+            return all(node.json("federation", "ls")[0]["state"] == "up" for node in (n1, far))
+
+        c.expect("the peers are up", are_up)
+        c.tool("cluster", "join", c.token(), "--no-start", *c.node("n9").options())
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            evicting = pool.submit(n1.json, "node", "evict", "n9", "--yes")
+            r.check("check warns of the signing key", poll(30, lambda: "signing-key" in warnings_of(n1), 0.5))
+        done = evicting.result()
+        r.check("evict waits for the key, and names the peer", not done["signing_key_problem"] and done["old_ca_peers"])
+
+        def is_retired():
+            return far.posthouse("federation", "add", cards[0]["card"], check=False).returncode == 6
+
+        time.sleep(5)
+        r.check("the peer has followed, and has dropped the old key", is_retired() and poll(30, are_up))
+
+
+def joins(a, r):
+    with Cluster(a, r, LAN, nodes=2) as c:
+        n1, n2 = c.nodes.values()
+
+        def join(token, name):
+            return c.tool("cluster", "join", token, "--no-start", "--timeout=60s", *c.node(name).options(), check=False)
+
+        alice = admin_token(n1, "--name", "alice")
+        c.expect("the token works", lambda: accepts(c, n2, alice))
+        token = remotely(c, n2, alice, "cluster", "token", "-o", "name").stdout.strip()
+        n1.posthouse("admin", "revoke", "alice", "--yes")
+        refused = join(token, "n8")
+        r.check("a join token ends with its operator", refused.returncode == 4 and "revoked" in refused.stderr, refused)
+        # Both machines wait for their stalled sponsors, and so ask at the same moment.
+        for attempt in range(5):
+            name, tokens = f"twin{attempt}", [c.token(at="n1"), c.token(at="n2")]
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                with stopped(n1.pid, n2.pid):
+                    joining = [pool.submit(join, one, name) for one in tokens]
+                    time.sleep(1)
+            codes = sorted(one.result().returncode for one in joining)
+            r.check(f"one of two machines gets the name {name}", codes == [0, 6], codes)
+            r.check("the roster has the name once", poll(10, lambda name=name: status(n1)["nodes"].count(name) == 1))
 
 
 def unmanaged(a, r):
@@ -256,7 +352,7 @@ def unmanaged(a, r):
 def main():
     a = use_package(__doc__, seconds="200")
     r = Report("managed certificates")
-    for case in (unmanaged, renewal, interrupted, eviction, absence):
+    for case in (unmanaged, renewal, interrupted, eviction, absence, peer, joins):
         if not a.only or case.__name__ in a.only.split(","):
             case(a, r)
     return r.finish()

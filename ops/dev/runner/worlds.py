@@ -56,6 +56,7 @@ WORLDS = {
                 (6, "host-on-older-map"),
                 (350, "ring-change-on-older-map"),
                 (669, "vote-during-write"),
+                (1, "evicted-tokens"),
             ),
             lists_plants=True,
             quick_plants=(

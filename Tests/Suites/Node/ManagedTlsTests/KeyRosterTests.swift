@@ -157,6 +157,40 @@ struct KeyRosterTests {
     #expect(roster.admitted.map(\.key) == [[0]])
   }
 
+  @Test("A starting node believes the majority, whichever node is stolen", arguments: 1...3)
+  func answersAtStart(stolen: Int) throws {
+    var roster: KeyRoster = World.first
+    for n in 1...3 { try roster.admit(World.member(n)) }
+    var honest: KeyRoster = roster
+    try honest.evict("n\(stolen)", at: World.id(0))
+    var revenge: KeyRoster = roster
+    for n in 1...3 where n != stolen { try revenge.evict("n\(n)", at: World.id(stolen)) }
+    #expect(!revenge.hasEvictions(of: honest) && honest.hasEvictions(of: roster))
+    let answers = (1...3).map { (World.id($0), $0 == stolen ? revenge : honest) }
+    roster.merge(answers: Dictionary(uniqueKeysWithValues: answers))
+    #expect(roster.evictedNodes == [World.id(stolen)])
+  }
+
+  @Test("Of two machines that two nodes admit under one name, one keeps it", arguments: [0, 1])
+  func oneName(winner: Int) throws {
+    var base: KeyRoster = World.first
+    try base.admit(World.member(1))
+    let machines: [KeyRoster.Member] = (5...6).map {
+      KeyRoster.Member(unchecked: [UInt8($0)], node: World.id($0), name: "twin", hosts: [])
+    }
+    var sponsors: [KeyRoster] = [base, base]
+    for n in 0...1 { try sponsors[n].admit(machines[n]) }
+    for n in 0...1 { try sponsors[n].merge(sponsors[1 - n], from: World.id(1 - n)) }
+    // The higher key wins only as a node of the ring.
+    let inRing: Set<NodeID> = winner == 1 ? [machines[1].node] : []
+    let refused = (0...1).filter {
+      sponsors[$0].withdrawIfNameIsTaken(machines[$0], inRing: inRing)
+    }
+    try sponsors[0].merge(sponsors[1], from: World.id(1))
+    #expect(refused == [1 - winner] && sponsors[0].evictions == 0)
+    #expect(sponsors[0].admitted.filter { $0.name == "twin" }.map(\.key) == [machines[winner].key])
+  }
+
   @Test("A second key for a node requires a replacement, which bars the first")
   func replacement() throws {
     var roster: KeyRoster = World.first

@@ -69,6 +69,91 @@ struct AdminTokenTests {
     #expect(list.revocation(last.id, ancestors: last.ancestors) == 7)
   }
 
+  private func listed(_ token: AdminCredential, by node: String) -> AdminTokenInfo {
+    AdminTokenInfo(
+      id: token.id, name: token.name, readOnly: token.isReadOnly,
+      expiresUnixNs: token.expires * 1_000_000_000, ancestors: token.ancestors, nodeID: node)
+  }
+
+  @Test("After an eviction, a token and its ancestors must be listed, and be of other nodes")
+  func afterEviction() throws {
+    let evicted = EvictedTokens(nodeIDs: ["gone"], keys: [keys.current])
+    let honest = try make(60, "honest").token
+    let earlier = try make(60, "earlier").token
+    let own = try make(60, "own").token
+    let unlisted = try make(60, "unlisted").token
+    let children = try [honest, own, unlisted].map { try make(60, by: $0).token }
+    var list = AdminTokenList()
+    _ = list.merge(
+      [listed(honest, by: "n1"), listed(earlier, by: ""), listed(own, by: "gone")]
+        + children.map { listed($0, by: "n1") }, at: now)
+    let accepted = ([honest, earlier, own, unlisted] + children).filter {
+      list.lists($0, despite: evicted)
+    }
+    #expect(accepted.map(\.id) == [honest.id, earlier.id, children[0].id])
+    var longer = honest
+    longer.expires += 1
+    #expect(!list.lists(longer, despite: evicted))
+    let due = list.revocations(of: evicted, at: now)
+    #expect(due.map(\.id) == [own.id] && list.merge(due, at: now).count == 1)
+    #expect(list.revocation(children[1].id, ancestors: children[1].ancestors) != nil)
+    #expect(list.revocations(of: evicted, at: now).isEmpty)
+  }
+
+  @Test("An evicted node can compute a listed short token, which ends once the upgrade is complete")
+  func shortAfterEviction() throws {
+    let (token, text) = try make(60)
+    #expect(text == AdminCredential.make(expires: token.expires, keys))
+    for maker in ["", "n1"] {
+      var list = AdminTokenList()
+      _ = list.merge([listed(token, by: maker)], at: now)
+      #expect(list.lists(token, despite: EvictedTokens(nodeIDs: ["gone"], keys: [])))
+      #expect(!list.lists(token, despite: EvictedTokens(nodeIDs: ["gone"], keys: [keys.current])))
+    }
+  }
+
+  @Test("An entry that an older node has stored is no short token, and gets its node back")
+  func strippedEntry() throws {
+    let short = try make(60).token
+    var long = short
+    long.requiresNonce = true
+    _ = long.sign(nonce: Random.bytes(8))
+    let evicted = EvictedTokens(nodeIDs: ["gone"], keys: [keys.current])
+    var list = AdminTokenList()
+    _ = list.merge([listed(short, by: ""), listed(long, by: "")], at: now)
+    #expect(list.revocations(of: evicted, at: now).map(\.id) == [short.id])
+    #expect(list.lists(long, despite: evicted))
+    _ = list.merge([listed(long, by: "gone"), listed(long, by: "n1")], at: now)
+    #expect(!list.lists(long, despite: evicted))
+  }
+
+  @Test("Evictions replace every key of JWTs, and admin tokens still end with the second rotation")
+  func replacedKeys() throws {
+    func rotated(_ keys: SigningKeys) -> SigningKeys {
+      keys.announcing(.make(now: now)).activating()
+    }
+    let first = try make(60, "first").text
+    var next = rotated(keys.bootstrapped())
+    let second = try make(60, "second", next).text
+    func valid() -> [Bool] { [first, second].map { AdminCredential.verify($0, next, at: now) } }
+    for evictions in 1...3 {
+      // The evicted node also has a key that is only announced.
+      next = next.announcing(.make(now: now))
+      let known = next.verifying.map(\.kid)
+      next = next.announcing(replacement: .make(now: now), evictions: evictions).activating()
+      #expect(next.isExposed(evictions: evictions))
+      next = try #require(SigningKeys(decoding: next.droppingPrevious().encoded))
+      #expect(!next.isExposed(evictions: evictions) && known.allSatisfy { next.key($0) == nil })
+      #expect(valid() == [true, true])
+    }
+    let requested = next.announcing(replacement: .make(now: now), evictions: 4)
+    #expect(!AdminCredential.verify(first, requested.activating(isRequested: true), at: now))
+    next = rotated(next)
+    #expect(valid() == [false, true])
+    next = rotated(next)
+    #expect(valid() == [false, false] && next.retired.isEmpty && !next.isExposed(evictions: 3))
+  }
+
   @Test("Lists merge in any order, keep revocations, and forget what has long expired")
   func merging() throws {
     let entries = [entry("a", "ci"), entry("a", "ci", revoked: 7), entry("b", "ci")]

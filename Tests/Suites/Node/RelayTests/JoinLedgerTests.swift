@@ -22,13 +22,14 @@ private struct Desk {
       KeyRoster.Member(key: sha256(utf8: "n2"), node: NodeID(2), name: "n2", hosts: []))
   }
 
-  mutating func token(replacing name: String = "") throws -> JoinToken {
+  mutating func token(replacing name: String = "", by lineage: [String] = []) throws -> JoinToken {
     count += 1
     let token = JoinToken(
       address: "[::1]:7000", nodeKey: sha256(utf8: "n1"), caFingerprint: roster.caFingerprint,
       secret: Array(sha256(utf8: "\(count)").prefix(JoinToken.secretBytes)))
     _ = try ledger.add(
-      token, AdminCreateJoinTokenRequest(lifeSeconds: 60, replaces: name), in: roster, at: wall)
+      token, AdminCreateJoinTokenRequest(lifeSeconds: 60, replaces: name),
+      by: JoinLedger.Maker(lineage: lineage), in: roster, at: wall)
     return token
   }
 
@@ -50,6 +51,14 @@ private struct Desk {
 }
 
 @Suite struct JoinLedgerTests {
+  @Test func aTokenIsRevokedWithItsOperator() throws {
+    var desk = try Desk()
+    let tokens = try [["alice"], ["alice", "ci"], ["bob"], []].map { try desk.token(by: $0) }
+    desk.ledger.revoke { $0.lineage.contains("alice") }
+    let answers = tokens.map { token in desk.join(token) { $0.isTrial = true } }
+    #expect(answers.map { $0.includes("was revoked") } == [true, true, false, false])
+  }
+
   @Test func onlyTheHolderOfTheKeyCanRepeatAJoin() throws {
     var desk = try Desk()
     let token = try desk.token()
