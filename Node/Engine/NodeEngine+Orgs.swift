@@ -70,11 +70,11 @@ extension NodeEngine {
       && orgsOverDiskShare.contains(ChannelRef.orgHash(of: ref.name, ref.family))
   }
 
-  /// The limit of stored bytes of the channel's tenant, and whether the tenant is near it; nil: there is none.
-  public func storageLimit(of ref: ChannelRef) -> (bytes: UInt64, isNear: Bool)? {
-    if storageLimits.isEmpty { return nil }
+  /// A partner's share of the stored bytes of the channel's tenant, and whether the tenant is near its limit; nil: it has none.
+  public func storageLimit(of ref: ChannelRef) -> (partnerShare: UInt64, isNear: Bool)? {
+    if partnerShares.isEmpty { return nil }
     let org: OrgHash = ChannelRef.orgHash(of: ref.name, ref.family)
-    return storageLimits[org].map { ($0, nearlyFullOrgs.contains(org)) }
+    return partnerShares[org].map { ($0, nearlyFullOrgs.contains(org)) }
   }
 
   @inline(__always) func refusesMessages(by author: TenantID, in c: Channel) -> Bool {

@@ -68,8 +68,8 @@ public struct NodeEngine {
   var fullOrgs: Set<OrgHash> = []
   /// The orgs near their limit of stored bytes. The rest is reserved for their own agents.
   public var nearlyFullOrgs: Set<OrgHash> = []
-  /// The limits of stored bytes. No value is 0.
-  public var storageLimits: [OrgHash: UInt64] = [:]
+  /// For each org with a limit of stored bytes, the bytes that a partner may have in one of its queues.
+  public var partnerShares: [OrgHash: UInt64] = [:]
   /// The orgs above their share of a filling disk. Their channels refuse new messages, and their queues refuse new calls.
   public var orgsOverDiskShare: Set<OrgHash> = []
   var orgRetention: [OrgHash: OrgRetention] = [:]

@@ -23,7 +23,7 @@ struct LogChannel {
     Int(inPlace(&shard.engine) { $0.channelState(channel.id)?.bytesStored } ?? 0)
   }
   var isTenantFull: Bool { inPlace(&shard.engine) { $0.isFull(channel) } }
-  var storageLimit: (bytes: UInt64, isNear: Bool)? {
+  var storageLimit: (partnerShare: UInt64, isNear: Bool)? {
     inPlace(&shard.engine) { $0.storageLimit(of: channel) }
   }
   var linkPace: LinkPace { inPlace(&shard.engine) { $0.linkPace } }

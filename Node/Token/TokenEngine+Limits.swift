@@ -19,6 +19,12 @@ public struct LimitUse: Equatable, Sendable {
 
   public var share: Double { Double(used) / Double(most) }
   public var isReached: Bool { used >= most }
+
+  /// The bytes that a partner may have in one skill of a tenant. Its results in a few skills could use up the tenant's
+  /// limit, so in the last tenth only small jobs finish.
+  public static func partnerShare(stored: UInt64, limit: UInt64) -> UInt64 {
+    stored < limit - limit / 10 ? limit / 4 : limit / 1_000
+  }
 }
 
 /// The token buckets that all keys of a tenant share. Not persisted.

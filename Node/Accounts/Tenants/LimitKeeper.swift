@@ -26,7 +26,7 @@ package final class LimitKeeper: @unchecked Sendable {
   /// What the shards were told last.
   private var full: Set<OrgHash> = []
   private var nearlyFull: Set<OrgHash> = []
-  private var storageLimits: [OrgHash: UInt64] = [:]
+  private var partnerShares: [OrgHash: UInt64] = [:]
   private var overDiskShare: Set<OrgHash> = []
   private var retaining: [OrgHash: TenantLimits] = [:]
 
@@ -98,12 +98,16 @@ package final class LimitKeeper: @unchecked Sendable {
   private func reviewReserves(under limits: [OrgHash: UInt64]) {
     let near: Set<OrgHash> = Set(
       limits.filter { Double(board.stored($0.key)) >= LimitUse.near * Double($0.value) }.keys)
-    guard near != nearlyFull || limits != storageLimits else { return }
+    var shares: [OrgHash: UInt64] = [:]
+    for (org, limit) in limits {
+      shares[org] = LimitUse.partnerShare(stored: board.stored(org), limit: limit)
+    }
+    guard near != nearlyFull || shares != partnerShares else { return }
     nearlyFull = near
-    storageLimits = limits
-    tokenHost.plane.eachShard { shard in
+    partnerShares = shares
+    tokenHost.plane.eachShard { [shares] shard in
       shard.engine.nearlyFullOrgs = near
-      shard.engine.storageLimits = limits
+      shard.engine.partnerShares = shares
     }
   }
 

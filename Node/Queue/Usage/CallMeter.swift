@@ -29,8 +29,8 @@ public struct CallMeter {
   public var isEnabled: Bool = false
   /// The accounts that have used their daily quota.
   public var exhaustedAccounts: Set<TenantID> = []
-  /// The host's limit of stored bytes; nil: none. Once the host is near it, the rest is reserved for its own agents.
-  public var storageLimit: (bytes: UInt64, isNear: Bool)?
+  /// nil: the host has no limit of stored bytes. Once it is near the limit, it accepts no new calls of partners.
+  public var storageLimit: (partnerShare: UInt64, isNear: Bool)?
   private let host: String
   private var charges: Fifo<Charge> = Fifo()
   /// Each call has the sequence behind its last entry.
@@ -57,10 +57,10 @@ public struct CallMeter {
     charge(piece.data.count, to: tenant)
   }
 
-  /// Whether a partner has more than a quarter of the host's limit in this queue.
+  /// Whether a partner has more than its share of the host's limit in this queue.
   func exceedsStorage(_ tenant: String, adding bytes: Int = 0, _ sums: CallSums) -> Bool {
     guard let storageLimit, tenant != host else { return false }
-    return (sums.usage[accountName(of: tenant)]?.bytes ?? 0) + bytes > storageLimit.bytes / 4
+    return (sums.usage[accountName(of: tenant)]?.bytes ?? 0) + bytes > storageLimit.partnerShare
   }
 
   func storageRefusal(of tenant: String) -> Fault {

@@ -20,6 +20,7 @@ import pathlib
 import subprocess
 import sys
 import tempfile
+import time
 
 from harness.cluster import Cluster
 from harness.credentials import Root
@@ -149,6 +150,29 @@ def guests(case):
     case.same("the host pays nothing", host.usage_messages(key), 0)
 
 
+def storage(case):
+    def respond(_):
+        time.sleep(0.5)
+        return os.urandom(100_000)
+
+    def tenant():
+        return node.json("tenant", "show", "acme")
+
+    node = start(case)
+    key, skills = node.create_tenant("acme"), [f"report{number}" for number in range(6)]
+    node.posthouse("tenant", "quota", "acme", "--stored", "32MiB")
+    worker = agent(case, node, "shop", key)
+    for skill in skills:
+        worker.skill(skill, description="A skill.", callers="*", concurrency=1)(respond)
+    worker.start()
+    bob = agent(case, node, "bob", node.create_tenant("globex"))
+    jobs = [bob.submit(f"acme/{skill}", "") for _ in range(70) for skill in skills]
+    codes = {code_of(job.result, wait=120) for job in jobs[-len(skills) :]}
+    case.same("a partner's results in six skills stop", codes, {"quota_exceeded"})
+    case.check("below the host's limit", 24 << 20 < tenant()["stored_bytes"] < 32 << 20, tenant())
+    case.same("and the host goes on", code_of(agent(case, node, "clerk", key).call, skills[0], ""), "")
+
+
 def access_log(case):
     def lines():
         return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
@@ -230,5 +254,6 @@ def upgrade(case):
 
 
 if __name__ == "__main__":
-    CASES = [partners, guests, access_log, stalled_reader, failover] + [upgrade] * (ARGUMENTS.only == "upgrade")
+    CASES = [partners, guests, storage, access_log, stalled_reader, failover]
+    CASES += [upgrade] * (ARGUMENTS.only == "upgrade")
     sys.exit(run_cases("call-usage", ARGUMENTS, CASES))

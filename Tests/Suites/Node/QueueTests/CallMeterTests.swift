@@ -75,9 +75,9 @@ import Testing
   @Test("Neither a partner's requests nor its results fill the host's storage")
   func storage() {
     var rig: Rig = makeRig()
-    rig.engine.meter.storageLimit = (40_000, true)
+    rig.engine.meter.storageLimit = (10_000, true)
     rig.submit(1, from: 3)
-    rig.engine.meter.storageLimit = (40_000, false)
+    rig.engine.meter.storageLimit = (10_000, false)
     rig.submit(2, from: 3) { $0.piece = piece(11_000) }
     for number: UInt8 in [3, 4] { rig.submit(number, from: 3) { $0.keyed = true } }
     rig.answer { $0.piece = piece(11_000) }
@@ -90,7 +90,7 @@ import Testing
   func longResult() {
     for (client, endings) in [(UInt64(3), ["quota_exceeded"]), (1, [])] {
       var rig: Rig = makeRig()
-      rig.engine.meter.storageLimit = (40_000, false)
+      rig.engine.meter.storageLimit = (10_000, false)
       rig.submit(1, from: client) { $0.keyed = true }
       for index: UInt32 in 0..<3 {
         rig.answer { $0.piece = piece(6_000, index: index, last: false) }
@@ -102,13 +102,27 @@ import Testing
   @Test("Near the host's limit, a partner within its share finishes its stored jobs")
   func reserve() {
     var rig: Rig = makeRig()
-    rig.engine.meter.storageLimit = (400_000, false)
+    rig.engine.meter.storageLimit = (100_000, false)
     for number: UInt8 in [1, 2] { rig.submit(number, from: 3) { $0.keyed = true } }
-    rig.engine.meter.storageLimit = (400_000, true)
+    rig.engine.meter.storageLimit = (100_000, true)
     for _ in 0..<2 { rig.answer { $0.piece = piece(9_000) } }
     #expect(rig.endings(3).isEmpty && rig.leases.map(\.call) == [1, 2])
     #expect(rig.engine.facts(at: rig.now).failedJobs == 0)
     rig.submit(3, from: 3)
     #expect(rig.endings(3) == ["quota_exceeded"])
+  }
+
+  @Test(
+    "Beyond its share, a partner's running call stores only a small result, and no other starts")
+  func noShare() {
+    for (resultBytes, refusals) in [(100, 1), (9_000, 2)] {
+      var rig: Rig = makeRig()
+      for number: UInt8 in [1, 2] { rig.submit(number, from: 3) { $0.keyed = true } }
+      rig.engine.meter.storageLimit = (0, true)
+      rig.answer { $0.piece = piece(resultBytes) }
+      rig.submit(3)
+      #expect(rig.endings(3) == [String](repeating: "quota_exceeded", count: refusals))
+      #expect(rig.leases.map(\.call) == [1, 3])
+    }
   }
 }
