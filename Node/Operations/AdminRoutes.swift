@@ -128,18 +128,18 @@ package struct AdminRoutes {
     let node: any OperatedNode = node
     audited(server, AdminService.createJoinToken, AdminCreateJoinTokenRequest.self) {
       caller, request, _, reply in
-      JoinHost.ask(node, reply) { host throws(Fault) in
+      JoinHost.ask(node.joins, reply) { host throws(Fault) in
         try host.create(request, by: caller)
       }
     }
     audited(server, AdminService.revokeJoinToken, AdminRevokeJoinTokenRequest.self) {
       caller, request, _, reply in
-      JoinHost.ask(node, reply) { host throws(Fault) in
+      JoinHost.ask(node.joins, reply) { host throws(Fault) in
         try host.revoke(request, actor: caller.actor)
       }
     }
     unary(server, AdminService.listJoinTokens, AdminListJoinTokensRequest.self) { _, _, reply in
-      JoinHost.ask(node, reply) { $0.list() }
+      JoinHost.ask(node.joins, reply) { $0.list() }
     }
     unary(server, AdminService.describeDirectory, AdminDescribeDirectoryRequest.self) {
       _, _, reply in

@@ -83,10 +83,10 @@ package final class JoinHost: @unchecked Sendable {
 
   /// Runs an operator's call on the cluster's loop, and replies there.
   static func ask<Answer>(
-    _ node: any OperatedNode, _ reply: @escaping @Sendable (Result<Answer, Fault>) -> Void,
+    _ host: JoinHost?, _ reply: @escaping @Sendable (Result<Answer, Fault>) -> Void,
     _ work: @escaping @Sendable (JoinHost) throws(Fault) -> Answer
   ) {
-    guard let host = node.joins else {
+    guard let host else {
       return reply(
         .failure(
           Fault(

@@ -4,7 +4,7 @@ public import Base
 extension TokenEngine {
   /// The actor of changes that a restored node makes again. Its deletions erase nothing: the channels of that name may be a
   /// later tenant's by now.
-  public static let restorer = "restore"
+  public static let restorer = Caller.restorer.actor
 
   /// The deleted tenants whose channels the host is to erase.
   public var pendingErasures: [TenantID] { accounts.erasing.sorted() }

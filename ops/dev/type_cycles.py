@@ -21,11 +21,10 @@ LONGER_CYCLES = {
     "Accounts": 5_990,
     "DataPlane": 6_971,
     "Engine": 3_318,
-    "Operations": 3_552,
+    "Operations": 3_303,
     "QueueHost": 2_110,
     "Relay": 1_774,
     "ReplicationHost": 3_312,
-    "Token": 5_820,
 }
 DECLARATION = re.compile(
     r"^(?:[@\w]+ )*(class|struct|enum|protocol|actor|extension) (\w+)(?:[^\n]*\}$|.*?^\})", re.MULTILINE | re.DOTALL

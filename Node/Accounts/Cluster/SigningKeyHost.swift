@@ -116,7 +116,9 @@ package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
     hasKeys.value = true
     let evictions = keys.current.evictions
     if before.isExposed(evictions: evictions), !keys.isExposed(evictions: evictions) {
-      plane.eachShard { $0.closeSignedSessions() }
+      // An evicted node may have signed the token of any open stream.
+      let reason = Fault(.unavailable, "the signing key was replaced: open the stream again")
+      plane.eachShard { $0.dismissSessions(because: reason) }
     }
     return true
   }

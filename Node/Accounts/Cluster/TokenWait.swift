@@ -47,11 +47,13 @@ extension TokenAction {
 /// The calls that this node has forwarded and other nodes may have parked. A call between nodes cannot be cancelled, so one that
 /// must end early is answered here, and its late answer is dropped. On loop 0.
 final class ForwardedWaits {
+  typealias Reply = (Result<TokenReply, Fault>) -> Void
+
   private struct Call {
     var tenant: TenantID
     var peer: NodeID
     var empty: TokenReply
-    var reply: TokenHost.Reply
+    var reply: Reply
   }
   private var calls: [UInt64: Call] = [:]
   /// Calls under way to each node, those that were answered here too.
@@ -63,8 +65,8 @@ final class ForwardedWaits {
   /// closure to call once at the peer's answer. That returns `reply`, or nil if the caller has its answer already.
   func track(
     _ request: TokenRequest, of tenant: TenantID, at peer: NodeID,
-    _ reply: @escaping TokenHost.Reply
-  ) -> (TokenRequest, () -> TokenHost.Reply?) {
+    _ reply: @escaping Reply
+  ) -> (TokenRequest, () -> Reply?) {
     guard request.action.waitSeconds > 0, let empty = request.action.emptyReply, !isClosed,
       countByPeer[peer, default: 0] < JoinLimits.parkedPerPeer
     else { return (TokenRequest(request.caller, request.action.withoutWait), { reply }) }
@@ -72,7 +74,7 @@ final class ForwardedWaits {
     let id = lastID
     calls[id] = Call(tenant: tenant, peer: peer, empty: empty, reply: reply)
     countByPeer[peer, default: 0] += 1
-    func finish() -> TokenHost.Reply? {
+    func finish() -> Reply? {
       countByPeer[peer] = countByPeer[peer].flatMap { $0 > 1 ? $0 - 1 : nil }
       return calls.removeValue(forKey: id)?.reply
     }

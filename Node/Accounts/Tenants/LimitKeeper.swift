@@ -35,7 +35,10 @@ package final class LimitKeeper: @unchecked Sendable {
     self.tokenHost = tokenHost
     loop = tokenHost.loop
     own = tokenHost.host?.own ?? .none
-    scanner = StorageScanner(tokenHost)
+    scanner = StorageScanner(
+      tokenHost.plane, tokenHost.host, on: loop,
+      countRelocated: { [unowned tokenHost] in tokenHost.homes.relocated.count },
+      onScan: { [unowned tokenHost] in tokenHost.limitKeeper?.review() })
     board = LimitBoard(own: own, run: Random.uint64())
     tokenHost.host?.calls.serve(ClusterService.limits) { [unowned self] request, _, reply in
       reply(.success(page(request)))

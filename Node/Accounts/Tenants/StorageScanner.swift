@@ -29,8 +29,11 @@ final class StorageScanner: @unchecked Sendable {
     var queues: [Int: [QueueName]] = [:]
   }
 
-  private unowned let tokenHost: TokenHost
-  private var node: NodeContext { tokenHost.node }
+  private unowned let plane: DataPlaneHost
+  private unowned let cluster: ClusterHost?
+  private let countRelocated: () -> Int
+  private let onScan: () -> Void
+  private var node: NodeContext { plane.node }
   private let loop: EventLoop
   private let nodeRetention: Retention
   private var rules: [OrgHash: OrgRetention] = [:]
@@ -49,10 +52,17 @@ final class StorageScanner: @unchecked Sendable {
   /// The name row up to which retention has been offered channels.
   private var cursor: [UInt8] = []
 
-  init(_ tokenHost: TokenHost) {
-    self.tokenHost = tokenHost
-    loop = tokenHost.loop
-    nodeRetention = tokenHost.node.settings.engineSettings.retention
+  /// `countRelocated` returns the number of tenants in private slots. `onScan` is called once the ledger has a scan's sums.
+  init(
+    _ plane: DataPlaneHost, _ cluster: ClusterHost?, on loop: EventLoop,
+    countRelocated: @escaping () -> Int, onScan: @escaping () -> Void
+  ) {
+    self.plane = plane
+    self.cluster = cluster
+    self.loop = loop
+    self.countRelocated = countRelocated
+    self.onScan = onScan
+    nodeRetention = plane.node.settings.engineSettings.retention
   }
 
   func receive(_ rules: [OrgHash: OrgRetention]) {
@@ -62,11 +72,11 @@ final class StorageScanner: @unchecked Sendable {
 
   func tick() {
     planPoll()
-    let routes = tokenHost.plane.links?.routes
+    let routes = plane.links?.routes
     // Not by the map's revision: a slot that fails over is opened some time after the map.
     let owned = (0..<UInt16(routes?.map?.slotCount ?? 0)).filter { routes!.owns($0) }
     // A tenant's queues arrive in its substitutes when it moves there.
-    let relocated = tokenHost.homes.relocated.count
+    let relocated = countRelocated()
     if exchange(&relocatedCount, with: relocated) != relocated { scanned = nil }
     let isUrgent = scanned != owned
     if !isScanning, !isUrgent { endStartIfCovered() }
@@ -103,18 +113,18 @@ final class StorageScanner: @unchecked Sendable {
     pollsLeft -= 1
     loop.schedule(after: Self.startPoll) { [self] in
       isPollPlanned = false
-      if !tokenHost.plane.isSealed { tick() }
+      if !plane.isSealed { tick() }
     }
   }
 
   /// Requires that the queues of the `scanned` slots have been given to the shards.
   private func endStartIfCovered() {
     guard isStarting, let scanned else { return }
-    if let cluster = tokenHost.host, scanned.count < cluster.map.value.load(of: cluster.own).owned {
+    if let cluster, scanned.count < cluster.map.value.load(of: cluster.own).owned {
       return
     }
     isStarting = false
-    tokenHost.plane.eachShard { $0.queues.reportWhenLoaded() }
+    plane.eachShard { $0.queues.reportWhenLoaded() }
   }
 
   /// Blocks on the disk.
@@ -143,7 +153,7 @@ final class StorageScanner: @unchecked Sendable {
       let org = ChannelRef.orgHash(of: name, family)
       found.stored[org, default: 0] &+= Int64(size.bytes)
       if let queue = QueueName(log: name) {
-        found.queues[tokenHost.plane.shard(of: id).index, default: []].append(queue)
+        found.queues[plane.shard(of: id).index, default: []].append(queue)
         return true
       }
       let retention = rules[org]?.of(name, within: nodeRetention) ?? nodeRetention
@@ -161,7 +171,7 @@ final class StorageScanner: @unchecked Sendable {
   private func finish(_ result: Result<Scan, Fault>, _ duration: Interval) {
     isScanning = false
     last = (loop.now.monotonic, duration)
-    if tokenHost.plane.isSealed { return }
+    if plane.isSealed { return }
     switch result {
     case .failure(let fault):
       node.log.warn("cannot measure the bytes that tenants store", ["why": .of(fault)])
@@ -171,11 +181,11 @@ final class StorageScanner: @unchecked Sendable {
       failures = 0
       let isCut = scan.due.count == Self.loads
       cursor = isCut ? StateKind.prefix(StateKind.name, scan.due[Self.loads - 1].id) : []
-      tokenHost.limitKeeper?.review()
-      tokenHost.plane.eachShard { $0.queues.receiveStored(scan.queues[$0.index] ?? []) }
+      onScan()
+      plane.eachShard { $0.queues.receiveStored(scan.queues[$0.index] ?? []) }
       endStartIfCovered()
       for (id, name) in scan.due {
-        let shard = tokenHost.plane.shard(of: id)
+        let shard = plane.shard(of: id)
         shard.loop.post { shard.applyRetention(to: name, id) }
       }
     }

@@ -26,8 +26,8 @@ extension Shard {
     if loop.now.wall >= nextDismissal { dismissSessions() }
   }
 
-  /// Call after each change of the node's rights.
-  package func dismissSessions() {
+  /// Call after each change of the node's rights. With a `reason`, the streams of all tenants end.
+  package func dismissSessions(because reason: Fault? = nil) {
     let rights: RightsTable = node.rights.snapshot.table
     let wall: Instant = loop.now.wall
     var dismissed: [(session: Session, fault: Fault)] = []
@@ -35,6 +35,7 @@ extension Shard {
     sessions.forEach { session in
       guard let old = session.standing, !session.hasEnded else { return }
       do throws(Fault) {
+        if let reason { throw reason }
         let time: Instant = Instant(
           nanoseconds: wall.nanoseconds - Self.grace(of: session).nanoseconds)
         let next: Standing = try old.admitted(by: rights, at: time)
@@ -49,14 +50,6 @@ extension Shard {
       }
     }
     for (session, fault) in dismissed { session.end(fault) }
-  }
-
-  /// Closes all tenants' streams, since an evicted node may have signed their tokens. Agents sign in again, and reopen them.
-  package func closeSignedSessions() {
-    var signed: [Session] = []
-    sessions.forEach { if $0.standing != nil, !$0.hasEnded { signed.append($0) } }
-    let fault: Fault = Fault(.unavailable, "the signing key was replaced: open the stream again")
-    for session in signed { session.end(fault) }
   }
 
   private static func grace(of session: Session) -> Interval {

@@ -191,7 +191,8 @@ extension TokenEngine {
 }
 
 extension Caller {
-  fileprivate static var restorer: Caller { Caller(scopes: .all, actor: TokenEngine.restorer) }
+  /// Reapplies what a restore has lost.
+  static var restorer: Caller { Caller(scopes: .all, actor: "restore") }
 
   /// A root can give any right of its tenant, so registering one requires the right to make any key.
   fileprivate func requireRootRegistrar() throws(Fault) {
