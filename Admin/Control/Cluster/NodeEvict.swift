@@ -24,6 +24,7 @@ enum NodeEvict: Command {
     Note("  posthouse admin ls         (then admin revoke for each unknown token)"),
     Note("  posthouse node evict NODE  (for each unknown node under Admitted)"),
     Note("  posthouse key ls TENANT    (then key revoke for each unknown key)"),
+    Note("  posthouse backup create-key FILE  (it fails if your recovery key was replaced)"),
   ]
 
   static func run(_ call: Call) throws(Fault) {
@@ -35,6 +36,21 @@ enum NodeEvict: Command {
     try call.confirm("Evicting \(name)", name: name)
     watch.roster = try call.link().call(
       AdminService.evictNode, AdminEvictNodeRequest(node: name), timeout: try call.timeout())
+    do throws(Fault) {
+      try finish(ids, &watch, call)
+    } catch  where [.unauthorized, .forbidden].contains(error.code) {
+      throw Fault(
+        error.code,
+        "\(name) is evicted, and that has revoked this command's admin token. "
+          + "To forget the node and replace the CA, repeat the command on a node, or with a new token"
+      )
+    }
+  }
+
+  private static func finish(_ ids: Set<String>, _ watch: inout RosterWatch, _ call: Call)
+    throws(Fault)
+  {
+    let name: String = call.word(0)
     var refusal: Fault? = forget(ids, watch.roster, call)
     while refusal != nil, refusal?.code != .conflict,
       try watch.wait("\(name) is evicted; waiting for its slots to fail over")

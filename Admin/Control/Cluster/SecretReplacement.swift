@@ -23,10 +23,25 @@ struct SecretReplacement {
       caProblem.map { Note("The evicted node still has the CA's key: \($0)", .bad) }
         ?? Note("The CA is replaced.", .good),
     ]
+    addOlderTokens(call)
     guard caProblem == nil else { return }
     let holders = FormerCAHolders.report(call, by: watch.roster, problemKey: "old_ca_problem")
     notes += holders.notes + [TlsReplaceCA.backupAdvice]
     members += holders.members
+  }
+
+  /// Names the valid admin tokens whose entries lack the node that has made them.
+  private mutating func addOlderTokens(_ call: Call) {
+    let list: AdminListAdminTokensResponse? = try? call.link().call(
+      AdminService.listAdminTokens, AdminListAdminTokensRequest(), timeout: try call.timeout())
+    let ids: [String]? = list?.tokens.filter { $0.nodeID.isEmpty && $0.revokedUnixNs == 0 }
+      .map(\.id)
+    members.append(JsonMember("older_admin_tokens", ids.map { .strings($0) } ?? .null))
+    if ids?.isEmpty == true { return }
+    let text: String =
+      "Admin tokens from before version 0.5.0 stay valid even if the evicted node has made them. Replace these: "
+      + (ids.map { Shown.list($0) } ?? "see posthouse admin ls")
+    notes.append(Note(text, .bad))
   }
 
   /// Returns why the CA is still exposed.

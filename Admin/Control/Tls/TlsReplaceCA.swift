@@ -14,7 +14,7 @@ enum TlsReplaceCA: Command {
     ], examples: ["posthouse tls replace-ca", "posthouse tls replace-ca --status"])
 
   static let backupAdvice: Note = Note(
-    "Earlier backups would restore the old CA. Next: posthouse cluster backup DIR")
+    "Earlier backups would restore the old keys. Next: posthouse cluster backup DIR")
 
   static func run(_ call: Call) throws(Fault) {
     var watch: RosterWatch = try RosterWatch(call, usual: .minutes(5))

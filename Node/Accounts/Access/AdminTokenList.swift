@@ -103,19 +103,25 @@ struct AdminTokenList: Sendable {
     }
   }
 
-  /// The unexpired tokens, oldest first, each revoked if an ancestor is.
-  func shown(at wall: Instant) -> [AdminTokenInfo] {
+  /// The unexpired tokens, oldest first, each revoked if an ancestor is, or if an ancestor lacks a required entry.
+  func shown(at wall: Instant, requiresListing: Bool = false) -> [AdminTokenInfo] {
     entries.values.filter { $0.expiresUnixNs > wall.nanoseconds }.map { entry in
       var entry = entry
-      entry.revokedUnixNs = revocation(entry.id, ancestors: entry.ancestors) ?? 0
+      let isOrphan = requiresListing && entry.ancestors.contains { entries[$0] == nil }
+      entry.revokedUnixNs =
+        revocation(entry.id, ancestors: entry.ancestors) ?? (isOrphan ? entry.createdUnixNs : 0)
       return entry
     }.sorted { ($0.createdUnixNs, $0.id) < ($1.createdUnixNs, $1.id) }
   }
 
   /// The token with this id, or the only valid one with this name.
-  func find(_ text: String, at wall: Instant) throws(Fault) -> AdminTokenInfo {
+  func find(_ text: String, at wall: Instant, requiresListing: Bool = false) throws(Fault)
+    -> AdminTokenInfo
+  {
     if let entry = entries[text] { return entry }
-    let named = shown(at: wall).filter { !text.isEmpty && $0.name == text }
+    let named = shown(at: wall, requiresListing: requiresListing).filter {
+      !text.isEmpty && $0.name == text
+    }
     let valid = named.filter { $0.revokedUnixNs == 0 }
     if valid.count > 1 {
       throw Fault(.conflict, "\(valid.count) admin tokens have this name: give the id of one")

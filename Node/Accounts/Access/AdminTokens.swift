@@ -79,7 +79,9 @@ package final class AdminTokens: @unchecked Sendable {
 
   // MARK: operators' calls
 
-  package func shown(at wall: Instant) -> [AdminTokenInfo] { list.value.shown(at: wall) }
+  package func shown(at wall: Instant) -> [AdminTokenInfo] {
+    list.value.shown(at: wall, requiresListing: requiresListing)
+  }
 
   /// Neither a full disk nor a node that is down fails the call. If the token works only with its entry, the reply on `home`
   /// waits until every other node has that entry or has failed to answer.
@@ -112,7 +114,8 @@ package final class AdminTokens: @unchecked Sendable {
     let left = CountDown(2) { if waits { home.post { reply(.success(answer)) } } }
     merge([entry], at: wall) { _ in left.step() }
     if waits, list.value.entries[entry.id] == nil {
-      let full = "the list has \(AdminTokenLimits.listed) admin tokens: wait until some expire"
+      let full =
+        "the list has \(AdminTokenLimits.listed) admin tokens, revoked ones included: until some expire, run commands on a node"
       return reply(.failure(Fault(.quotaExceeded, full)))
     }
     push(entry, node.loops[0]) { _ in left.step() }
@@ -136,7 +139,7 @@ package final class AdminTokens: @unchecked Sendable {
         }
         found = list.value.entries[token.id] ?? AdminTokenInfo(token, created: .zero)
       } else {
-        found = try list.value.find(text, at: wall)
+        found = try list.value.find(text, at: wall, requiresListing: requiresListing)
       }
     } catch {
       return reply(.failure(error))

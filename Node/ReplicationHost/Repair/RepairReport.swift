@@ -95,7 +95,9 @@ package final class RepairReport: @unchecked Sendable {
     if now - known.lastRepair > RepairLimits.remembered { node.problems.end("repaired") }
     show(
       "damage", unrepaired.map(\.detail),
-      cure: "keep all data directories; start nodes that are down, or copy the file from a backup")
+      cure:
+        "keep all data directories; start nodes that are down, or copy the file from a restored backup"
+    )
     show(
       "database", state.value.tables.sorted().map { "file \($0) is damaged" },
       cure: "if all replicas are in sync (posthouse ring show), stop the node, "

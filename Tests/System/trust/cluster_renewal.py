@@ -229,12 +229,15 @@ def eviction(a, r):
         key = n2.create_tenant("globex")
         jwt = n2.token(key)
         with Load(c) as load:
+            cut = remotely(c, n2, own, "node", "evict", "n1", "--yes")
+            r.check("an eviction that revokes its own token says how to go on", "repeat the command" in cut.stderr, cut)
             done = n2.json("node", "evict", "n1", "--yes", "--wait", "3m")
             r.check(
                 "a running node is evicted and forgotten", done["forgotten"] and done["admitted"] == ["n2", "n3"], done
             )
             r.check("the command can be repeated elsewhere", n3.json("node", "evict", "n1", "--yes") == done)
             r.check("its secrets are replaced", not done["ca_problem"] and not done["signing_key_problem"], done)
+            r.check("no older admin token is in doubt", done["older_admin_tokens"] == [], done)
             r.check("the old credentials are named", done["old_ca_credentials"] == ["acme/shop", "acme/worker"], done)
             r.check("no node has its signing key", not signing_keys(n1) & (signing_keys(n2) | signing_keys(n3)))
             found = [n2.get("/v1/channels", one)[0] for one in (jwt, n2.token(key))]
