@@ -103,6 +103,12 @@ def test_another_agent_sees_none_of_the_jobs(skill, serving, new_agent):
     assert keys(new_agent("caller").jobs(skill)) == ["ticket"]
 
 
+def test_a_job_with_a_long_key_is_listed(skill, serving):
+    agent = serving(echo)
+    agent.submit(skill, key="k" * 2_000)
+    assert len(agent.jobs(skill)) == 1
+
+
 def test_bad_input_gets_a_clear_error(skill, serving):
     agent = serving(echo)
     for change, words in [

@@ -132,6 +132,19 @@ import Testing
     #expect(rig.closed == [3: .badRequest, 4: .badRequest])
   }
 
+  @Test("keeps the last turn of a call that it returns")
+  func returnedTurn() throws {
+    var rig = Rig.lane()
+    rig.openWorker(2, revision: 6)
+    rig.call(1)
+    var state = QueuePiece(data: [20], role: .stateEnd)
+    state.asksLastTurn = true
+    rig.answer { $0.piece = state }
+    rig.answerAsMain { $0.lanesClosed = true }
+    rig.answer(.retry)
+    #expect(rig.engine.hasOpenCalls)
+  }
+
   @Test("returns the calls that no worker holds once it is closed")
   func closed() {
     var rig = Rig.lane()

@@ -265,6 +265,25 @@ struct LastTurnTests {
     #expect(rig.leases.map(\.response.isLaterRequest) == [false, false, true, true, false, true])
   }
 
+  @Test("Another request under a forgotten key does not get the first one's id")
+  mutating func forgottenKey() throws {
+    submit(digest: 100)
+    rig.answer()
+    rig.pass(milliseconds: 130_000)
+    submit(tag: 8, digest: 200)
+    try #require(rig.leases.count == 2, "\(rig.sent[1]!.suffix(3)) \(rig.closed)")
+    #expect(rig.leases.map(\.response.isLaterRequest) == [false, true])
+  }
+
+  @Test("A last turn does not copy its state onto a full disk")
+  mutating func fullDisk() {
+    submit()
+    save()
+    rig.engine.diskSpace = .critical
+    cancel()
+    #expect(rig.engine.figures(at: rig.now).openLastTurns == 1 && turns.isEmpty)
+  }
+
   @Test("A call that has begun waits for a release that accepts it", arguments: [true, false])
   mutating func refusal(hasBegun: Bool) {
     submit()

@@ -30,13 +30,15 @@ extension Rig {
   }
 
   /// The regions `us` and `ap` are 200 and 400 ms away.
-  mutating func openWorker(_ id: UInt64, in region: String = "eu", lease: UInt64 = 1_000) {
+  mutating func openWorker(
+    _ id: UInt64, in region: String = "eu", lease: UInt64 = 1_000, revision: UInt32 = 2
+  ) {
     renewing[id] = 1
     let client = QueueClient(
       tenant: "acme", region: region, roundTrip: .milliseconds(["us": 200, "ap": 400][region] ?? 1))
     let open = QueueRequest(
       kind: .open, milliseconds: lease, worker: id, stamp: stamp,
-      leases: leases.filter { $0.worker == id }.map(\.response.tag), slots: 1, revision: 2)
+      leases: leases.filter { $0.worker == id }.map(\.response.tag), slots: 1, revision: revision)
     engine.attach(id, client, open, at: now)
     configure(callers: [], by: id)
   }
