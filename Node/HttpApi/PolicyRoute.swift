@@ -27,10 +27,12 @@ enum PolicyRoute: Equatable {
 
 extension TrustStoredPolicy {
   var json: JsonValue {
-    .object([
+    var members: [JsonMember] = [
       ("policy", policy.isEmpty ? .null : .string(StandardBase64.encode(policy))),
       ("serial", .integer(Int64(clamping: serial))),
-    ])
+    ]
+    if !rivals.isEmpty { members.append(("rivals", .string(StandardBase64.encode(rivals)))) }
+    return .object(members)
   }
 }
 

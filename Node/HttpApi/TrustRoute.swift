@@ -88,7 +88,7 @@ enum TrustRoute: Equatable {
     .catalog(
       TrustCatalogQuery(
         since: query["since"], schemas: query["schemas"] ?? "", policies: query["policies"],
-        appliedUnixMs: query["applied"].flatMap { Int64($0) } ?? 0))
+        appliedUnixMs: query["applied"].flatMap { Int64($0) }))
   }
 
   private static func rule(_ body: RequestBody) throws(Fault) -> TrustNewRule {

@@ -91,9 +91,9 @@ extension TokenEngine {
     for join in account.joins.values where join.channel == id {
       change.mutations.append(.dropJoin(tenant, join.id))
     }
-    for grantee in state.grants.keys.sorted() {
+    for (grantee, grant) in state.grants.sorted(by: { $0.key < $1.key }) {
       change.mutations.append(.dropGrant(tenant, id, grantee))
-      change.effects.append(.grantRevoked(id, grantee))
+      change.effects += grant.withdrawal(by: tenant)
     }
     change.mutations.append(.dropChannel(tenant, id))
     change.effects.append(caller.audit("channel.end", state.record.name))
@@ -238,8 +238,8 @@ extension TokenEngine {
       Change(
         mutations: [.dropGrant(account.record.id, id, old.tenant)],
         reply: .grant(old.view(name.description)),
-        effects: [
-          .grantRevoked(id, old.tenant), caller.audit("channel.revoke", "\(name) from \(org)"),
+        effects: old.withdrawal(by: account.record.id) + [
+          caller.audit("channel.revoke", "\(name) from \(org)")
         ]))
   }
 }

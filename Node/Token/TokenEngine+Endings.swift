@@ -22,6 +22,12 @@ extension TokenEngine {
     return found
   }
 
+  /// Whether the entry names a removed thing under an id that no key here has.
+  public func lacksRow(of entry: RevocationEntry) -> Bool {
+    guard case .keyEnded(let tenant, let id, _) = entry else { return false }
+    return accounts[tenant].map { $0.keys[id] == nil } ?? false
+  }
+
   /// The tenant here whose accounts grant the channel to this one.
   public func grantor(of channel: ChannelID, to tenant: TenantID) -> TenantID? {
     accounts.granted[tenant]?[channel]

@@ -37,6 +37,8 @@ public enum TrustLimits {
   public static let exemptTenants: Int = 2_000
   /// Records of one peer, most of them guests. A guest that was not seen for `guestIdleSeconds` makes way.
   public static let recordsOfPeer = 10_000
+  /// Tombstones of one account. Once one has made way, a restore may remove what was given back after its removal.
+  public static let tombstones: Int = 10_000
   /// Guests of one tenant of a peer, so that it leaves space for the others.
   public static let guestsOfTenant = recordsOfPeer / 2
   /// Keys at its own cluster from which one guest has valid tokens.

@@ -21,8 +21,10 @@ public enum CredentialLimits {
   public static let policyBytes: Int = 512 << 10
   /// The ancestors that a policy names. One with a lower serial counts as an ancestor too.
   package static let policyAncestors: Int = 64
-  /// The rivals of one policy. They count for its bytes.
+  /// The rivals of one policy.
   package static let policyRivals: Int = 8
+  /// Bytes of a policy with its rivals. In base64, that fits an answer of `Limits.messageBytes`.
+  package static let joinedPolicyBytes: Int = 5 * policyBytes
   /// Roots of one partner.
   public static let partnerRoots: Int = 8
   /// The rate of one caller, in calls a second.

@@ -25,6 +25,16 @@ extension TenantPolicy {
   /// The policy and its rivals, each as its root has signed it.
   package var branches: [TenantPolicy] { [withoutRivals ?? self] + rivals }
 
+  /// A prefix of `encoded`, within the size that agents of every version accept. The relay applies the rivals that it omits.
+  package var encodedForAgents: [UInt8] {
+    encoded.count <= CredentialLimits.policyBytes ? encoded : branches[0].encoded
+  }
+
+  /// The encoded parts in which the policy fits a node's requests, the newest last.
+  package var uploads: [[UInt8]] {
+    encoded.count <= CredentialLimits.policyBytes ? [encoded] : branches.reversed().map(\.encoded)
+  }
+
   /// Returns the ancestors of a policy that follows all of these.
   package static func ancestors(after parents: [TenantPolicy]) -> [PolicyName] {
     if parents.isEmpty { return [.none] }

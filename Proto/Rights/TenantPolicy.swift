@@ -71,11 +71,15 @@ public final class TenantPolicy: Sendable, Equatable {
   }
 
   private static func message(_ bytes: [UInt8]) throws(CredentialError) -> EncodedPolicy {
+    let isBounded: Bool = bytes.count <= CredentialLimits.joinedPolicyBytes
+    let signed: EncodedPolicy =
+      (isBounded ? try? EncodedPolicy(decoding: bytes) : nil) ?? EncodedPolicy()
     try require(
-      bytes.count <= CredentialLimits.policyBytes,
+      bytes.count - EncodedPolicy(rivals: signed.rivals).encoded().count
+        <= CredentialLimits.policyBytes,
       "a signed policy has at most \(CredentialLimits.policyBytes >> 10) KiB: use patterns such as job-*"
     )
-    return (try? EncodedPolicy(decoding: bytes)) ?? EncodedPolicy()
+    return signed
   }
 
   private init(_ signed: EncodedPolicy) throws(CredentialError) {
@@ -114,7 +118,7 @@ public final class TenantPolicy: Sendable, Equatable {
       && rivals.allSatisfy({ $0.isRivalled(by: other) })
     {
       let field: [UInt8] = EncodedPolicy(rivals: [other.encoded]).encoded()
-      if encoded.count + field.count > CredentialLimits.policyBytes { continue }
+      if encoded.count + field.count > CredentialLimits.joinedPolicyBytes { continue }
       terms.unite(with: other.terms)
       rivals.append(other)
       encoded += field

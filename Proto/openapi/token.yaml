@@ -2276,6 +2276,7 @@ components:
       properties:
         policy: {type: [string, "null"], description: In base64; null if the tenant has none.}
         serial: {type: integer, minimum: 0}
+        rivals: {type: string, description: "In base64, the bytes that follow those of `policy` if its rivals take it beyond 512 KiB."}
         revoked_keys: {type: array, items: {type: string}, description: The ids of the API keys that this upload has revoked.}
         unconfirmed: {type: array, items: {type: string}, description: The nodes that have not confirmed this upload within 2 s.}
     Explanation:

@@ -74,7 +74,7 @@ struct PolicyCopy {
 
   func read() throws(Fault) -> TenantPolicy? {
     guard let path, CertificateFiles.exists(path),
-      let saved = try readWhole(path, limit: 2 * CredentialLimits.policyBytes)
+      let saved = try readWhole(path, limit: 2 * CredentialLimits.joinedPolicyBytes)
     else { return nil }
     let text: String = String(decoding: saved, as: UTF8.self).removingScalars(where: \.isBlank)
     guard let policy = StandardBase64.decode(text).flatMap(verified) else {

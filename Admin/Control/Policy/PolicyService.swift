@@ -40,7 +40,7 @@ extension OperatorKeys: PolicyService {
   func policy() throws(Fault) -> [UInt8] {
     let stored: TrustStoredPolicy = try link.call(
       AdminService.getPolicy, TrustPolicyQuery(tenant: tenant), timeout: timeout)
-    return stored.policy
+    return stored.policy + stored.rivals
   }
 
   func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy {
@@ -65,7 +65,8 @@ extension OperatorKeys: PolicyService {
 
 extension TenantKeys: PolicyService {
   func policy() throws(Fault) -> [UInt8] {
-    try requestOfNewRoute("GET", "/v1/policy").bytes("policy")
+    let answer: JsonValue = try requestOfNewRoute("GET", "/v1/policy")
+    return answer.bytes("policy") + answer.bytes("rivals")
   }
 
   func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy {

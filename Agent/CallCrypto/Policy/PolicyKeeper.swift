@@ -256,11 +256,17 @@ package final class PolicyKeeper: @unchecked Sendable {
     warnOnce(
       "the relay shows \(stored) for \(policy.tenant), as after a restore: this agent keeps the serial \(policy.serial), "
         + "and offers it to the relay")
-    offer = source?.offerPolicy(policy.encoded) { [self] error in
+    upload(policy.uploads[...], of: policy.tenant)
+  }
+
+  private func upload(_ parts: ArraySlice<[UInt8]>, of tenant: String) {
+    guard let part = parts.first else { return }
+    offer = source?.offerPolicy(part) { [self] error in
       offer = nil
+      upload(parts.dropFirst(), of: tenant)
       guard let error else { return }
       warnOnce(
-        "the relay has not accepted the policy of \(policy.tenant): \(error.text) (run `posthouse policy push`)"
+        "the relay has not accepted the policy of \(tenant): \(error.text) (run `posthouse policy push`)"
       )
       if error.isRetriable { noteRelaySerial(0) }
     }

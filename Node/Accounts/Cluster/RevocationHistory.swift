@@ -3,7 +3,7 @@ import NodeCore
 import Token
 
 /// Stores the revocations that this node has heard of, for a slot that may have lost them: one row for each
-/// key, tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended` the oldest go.
+/// key, tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended`, the largest accounts lose their oldest.
 final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// Tenants whose end is kept here.
   private var revokedTenants: Set<TenantID> = []
@@ -103,18 +103,20 @@ final class RevocationHistory: AccountsPart, @unchecked Sendable {
 
   private static func dropRevoked(in store: Store, at wall: Instant) throws(Fault) {
     let last = Instant(nanoseconds: wall.nanoseconds - Limits.endedDays * 86_400_000_000_000)
-    var times: [Int64] = []
-    try eachRevoked(in: store) { times.append(RevokedRows.heard($1).nanoseconds) }
-    times.sort()
-    // Too many rows are cut down to nine tenths, so that this is seldom.
-    let over = times.count > Limits.ended ? times[times.count - Limits.ended * 9 / 10] : .min
-    let until = max(over, last.nanoseconds)
-    guard let first = times.first, first < until else { return }
+    var times: [[UInt8]: [Instant]] = [:]
+    try eachRevoked(in: store) {
+      times[RevokedRows.group(of: $0), default: []].append(RevokedRows.heard($1))
+    }
+    let cutoffs = RevokedRows.cutoffs(times, keepingSince: last, atMost: Limits.ended)
+    guard let until = cutoffs.values.max() else { return }
     var set = WriteSet()
     try eachRevoked(in: store) { key, value in
-      if RevokedRows.heard(value).nanoseconds < until { set.delete(.meta, key: key) }
+      guard let cutoff = cutoffs[RevokedRows.group(of: key)] else { return }
+      if RevokedRows.heard(value) < cutoff { set.delete(.meta, key: key) }
     }
-    set.put(.meta, key: RevokedRows.droppedKey, value: bigEndianBytes(until))
+    let earlier = try store.get(.meta, key: RevokedRows.droppedKey).map(RevokedRows.heard)
+    let dropped = max(until, earlier ?? until).nanoseconds
+    set.put(.meta, key: RevokedRows.droppedKey, value: bigEndianBytes(dropped))
     try store.write(set, synced: false)
   }
 
@@ -174,6 +176,32 @@ struct RevokedRows {
       if old?.dropFirst(8) != value.dropFirst(8) { set.put(.meta, key: key, value: value) }
     }
     return set
+  }
+
+  /// The keys of one account are a group of rows, and so are all tenants, and all grants.
+  static func group(of key: [UInt8]) -> [UInt8] {
+    Array(key.prefix(prefix.count + (key.starts(with: prefix + [1]) ? 9 : 1)))
+  }
+
+  /// Returns the time before which a group's rows go, for each group that loses any. The groups have equal shares of the space,
+  /// so that no tenant or peer can push out the revocations of another.
+  static func cutoffs(_ times: [[UInt8]: [Instant]], keepingSince: Instant, atMost limit: Int)
+    -> [[UInt8]: Instant]
+  {
+    let total = times.values.reduce(0) { $0 + $1.count }
+    // Too many rows are cut down to nine tenths, so that this is seldom.
+    var space = total > limit ? limit * 9 / 10 : total
+    var cutoffs: [[UInt8]: Instant] = [:]
+    for (index, (group, heard)) in times.sorted(by: { $0.value.count < $1.value.count })
+      .enumerated()
+    {
+      let kept = min(heard.count, max(1, space / (times.count - index)))
+      space -= kept
+      let sorted = heard.sorted()
+      let cutoff = max(sorted[sorted.count - kept], keepingSince)
+      if sorted[0] < cutoff { cutoffs[group] = cutoff }
+    }
+    return cutoffs
   }
 
   static func heard(_ value: [UInt8]) -> Instant {

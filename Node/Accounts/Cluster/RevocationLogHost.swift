@@ -42,6 +42,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// The time for which a node still gives its notices of tenants that left.
   private static let parting = LocalAdmission.arrival
+  /// The time for which the log lists a removal that has no row, such as an invite's. The histories keep it longer.
+  private static let rowlessLife = Interval.seconds(86_400)
 
   /// Whether any node's log says that the key is revoked or has expired.
   func hasEnded(_ key: RecordAddress) -> Bool { board.stands(.key(key.record, key.tenant)) }
@@ -58,6 +60,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
       tokens.grantRows.note(GrantKey(channel: channel, tenant: tenant), granted: stands)
     }
     write(revocation, stands: stands)
+    guard tokenHost.accounts.lacksRow(of: revocation) else { return }
+    loop.schedule(after: Self.rowlessLife) { [weak self] in self?.takeBack(revocation) }
   }
 
   /// Writes a notice into the log, and sends it to all nodes at the end of this turn.

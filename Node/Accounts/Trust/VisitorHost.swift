@@ -14,6 +14,8 @@ final class VisitorHost: @unchecked Sendable {
   private unowned let tokenHost: TokenHost
   /// By peer, the time of the last list that it has applied.
   private var appliedUnixMs: [String: Int64] = [:]
+  /// The peers whose last poll shows that they apply no list, as version 0.4.0 does not. No command waits for them.
+  private var olderPeers: Set<String> = []
 
   init(_ tokenHost: TokenHost) { self.tokenHost = tokenHost }
 
@@ -33,10 +35,9 @@ final class VisitorHost: @unchecked Sendable {
   /// Takes a poll's confirmation, and returns the list for its answer.
   func answer(_ query: TrustCatalogQuery, of peer: String) -> TrustRevokedKeys? {
     let list = tokenHost.accounts.revokedKeys(visiting: peer, logs: logs, at: now)
+    if query.appliedUnixMs == nil { olderPeers.insert(peer) } else { olderPeers.remove(peer) }
     // A time in the future is from before a step of the clock, and confirms nothing.
-    appliedUnixMs[peer] = list.flatMap {
-      query.appliedUnixMs <= $0.unixMs ? query.appliedUnixMs : nil
-    }
+    appliedUnixMs[peer] = query.appliedUnixMs.flatMap { $0 <= list?.unixMs ?? 0 ? $0 : nil }
     return list
   }
 
@@ -83,7 +84,7 @@ final class VisitorHost: @unchecked Sendable {
     _ reply: @escaping TokenHost.Reply
   ) {
     let behind = peers.filter { appliedUnixMs[$0, default: 0] <= unixMs }
-    guard !behind.isEmpty, now.monotonic < end else {
+    guard !olderPeers.isSuperset(of: behind), now.monotonic < end else {
       return reply(.success(.trust(.spread(TrustSpread(unconfirmed: behind.map { "@" + $0 })))))
     }
     tokenHost.loop.schedule(after: Self.pause) { [self] in

@@ -71,7 +71,7 @@ final class PolicyPush {
         let number = attachments[interest]?.min(), let carrier = session.attachments[number]
       else { continue }
       sent[tenant] = Sent(policy: policy, attachment: number, at: session.shard.loop.now.monotonic)
-      let bytes: [UInt8] = tenant == interest.tenant ? policy.encoded : policy.encodedHead
+      let bytes = tenant == interest.tenant ? policy.encodedForAgents : policy.encodedHead
       let response: QueueResponse = QueueResponse(kind: .policy, tenant: tenant, policy: bytes)
       if !session.send(response, on: carrier) {
         return carrier.end(Fault(.stalled), discarding: true)

@@ -131,6 +131,9 @@ public struct RightsEntry: Sendable, Equatable {
 
 extension TrustStoredPolicy {
   public init(_ policy: TenantPolicy?) {
-    self.init(policy: policy?.encoded ?? [], serial: policy?.serial ?? 0)
+    let first: [UInt8] = policy?.encodedForAgents ?? []
+    self.init(
+      policy: first, serial: policy?.serial ?? 0,
+      rivals: Array((policy?.encoded ?? []).dropFirst(first.count)))
   }
 }

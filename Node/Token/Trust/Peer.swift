@@ -126,7 +126,10 @@ struct Peer {
     guard var record = cardRecord else { throw .noAccount(account.org) }
     let renewed = try card.renewed(by: later)
     var change = Change(.done(true))
-    change.logRemovedKeys(of: record, keeping: renewed.keys, in: stored, at: now)
+    // A peer that rotates without end must not push other accounts' revocations out of the nodes' histories.
+    if stored.tombstoneSpace > 0 {
+      change.logRemovedKeys(of: record, keeping: renewed.keys, in: stored, at: now)
+    }
     record.role = .card(renewed)
     change.mutations.append(.putKey(account.id, record))
     change.effects.append(caller.audit("peer.keys", card.name, from: card, to: renewed))

@@ -87,7 +87,7 @@ extension TrustSuccessor {
       change.mutations +=
         accounts[owner]?.pendingJoins(of: grant).map { .dropJoin(owner, $0.id) } ?? []
       change.mutations.append(.dropGrant(owner, grant.channel, grant.tenant))
-      change.effects.append(.grantRevoked(grant.channel, grant.tenant))
+      change.effects += grant.withdrawal(by: owner)
       change.effects.append(caller.audit("channel.revoke", "\(name) from \(tenant)"))
     }
     change.reply = .grantsDropped(inherited.count)

@@ -70,31 +70,16 @@ extension Collection<KeyRecord> {
 }
 
 extension Account {
-  private var mostKeys: Int { record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer }
-
-  /// The number of keys that have to go before `count` more fit. The visits of keys have their own bound.
-  private func excess(adding count: Int) -> Int {
-    if keys.count + count <= mostKeys { return 0 }
-    return max(0, keys.values.count { $0.keyVisit == nil } + count - mostKeys)
-  }
-
-  /// The keys to drop for that, oldest first: a dead key is dead without its row too, but a revoked guest is not.
-  func spareKeys(makingSpaceFor count: Int, at now: Now) -> [RecordID] {
-    let needed = excess(adding: count)
-    if needed == 0 { return [] }
-    let spare = keys.values.oldestFirst {
-      $0.guest == nil ? !$0.isActive(now.wall) : $0.isIdle(at: now)
-    }
-    return spare.prefix(needed).map(\.id)
-  }
-
-  /// The changes that make space for one more key.
+  /// The changes that make space for one more key: a dead key is dead without its row too, but a revoked guest is not.
+  /// Tombstones and the visits of keys have their own bounds.
   func spaceForKey(at now: Now) throws(Fault) -> [Mutation] {
-    if excess(adding: 1) == 0 { return [] }
-    if let oldest = spareKeys(makingSpaceFor: 1, at: now).first {
-      return [.dropKey(record.id, oldest)]
+    let most = record.isTenant ? Limits.keysPerTenant : TrustLimits.recordsOfPeer
+    let counted = keys.values.lazy.filter { $0.keyVisit == nil && !$0.isTombstone }
+    if keys.count < most || counted.count < most { return [] }
+    let spare = counted.filter { $0.guest == nil ? !$0.isActive(now.wall) : $0.isIdle(at: now) }
+    if let oldest = spare.min(by: { ($0.created, $0.id) < ($1.created, $1.id) }) {
+      return [.dropKey(record.id, oldest.id)]
     }
-    let most = mostKeys
     throw record.isTenant
       ? Fault(.conflict, "the tenant has \(most) keys: revoke one")
       : Fault(.quotaExceeded, "peer \(record.org.dropFirst()) has \(most) guests and exports")

@@ -1056,9 +1056,9 @@ public struct TrustCatalogQuery: ProtoMessage {
   public var schemas: String = ""
   /// `policies`, field 4. The cursor of the last HeadPage; absent: the peer reads no policies.
   public var policies: String?
-  /// `applied_unix_ms`, field 5. The time of the last RevokedKeys that the peer has applied; 0:
-  /// none.
-  public var appliedUnixMs: Int64 = 0
+  /// `applied_unix_ms`, field 5. Of the last RevokedKeys that the peer has applied, or 0; absent:
+  /// it applies none.
+  public var appliedUnixMs: Int64?
 
   public static var fullName: String { "posthouse.trust.v1.CatalogQuery" }
 
@@ -1067,7 +1067,7 @@ public struct TrustCatalogQuery: ProtoMessage {
     since: String? = nil,
     schemas: String = "",
     policies: String? = nil,
-    appliedUnixMs: Int64 = 0
+    appliedUnixMs: Int64? = nil
   ) {
     self.since = since
     self.schemas = schemas
@@ -1092,7 +1092,7 @@ public struct TrustCatalogQuery: ProtoMessage {
     if let value = since { n &+= 1 &+ WireSize.string(value) }
     if !schemas.isEmpty { n &+= 1 &+ WireSize.string(schemas) }
     if let value = policies { n &+= 1 &+ WireSize.string(value) }
-    if appliedUnixMs != 0 { n &+= 1 &+ WireSize.int64(appliedUnixMs) }
+    if let value = appliedUnixMs { n &+= 1 &+ WireSize.int64(value) }
     return n
   }
 
@@ -1109,9 +1109,9 @@ public struct TrustCatalogQuery: ProtoMessage {
       w.tag(34)
       w.string(value)
     }
-    if appliedUnixMs != 0 {
+    if let value = appliedUnixMs {
       w.tag(40)
-      w.int64(appliedUnixMs)
+      w.int64(value)
     }
   }
 }
@@ -1349,8 +1349,8 @@ public struct TrustHomeKey: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.Removal`. What a restore has brought back, and has to be removed again. Only
-/// one of the last three fields is set.
+/// `posthouse.trust.v1.Removal`. What a restore has brought back, and has to be removed again. At
+/// most one of the fields 2 to 4 is set.
 public struct TrustRemoval: ProtoMessage {
   /// `account`, field 1. Tenant or @cluster.
   public var account: String = ""
@@ -1360,6 +1360,9 @@ public struct TrustRemoval: ProtoMessage {
   public var issuer: String = ""
   /// `card_key`, field 4. A key of the peer's card.
   public var cardKey: [UInt8] = []
+  /// `tombstones`, field 5. The ids to store; if all are stored, an issuer or a card stays as it
+  /// is.
+  public var tombstones: [UInt64] = []
 
   public static var fullName: String { "posthouse.trust.v1.Removal" }
 
@@ -1368,12 +1371,14 @@ public struct TrustRemoval: ProtoMessage {
     account: String = "",
     agent: String = "",
     issuer: String = "",
-    cardKey: [UInt8] = []
+    cardKey: [UInt8] = [],
+    tombstones: [UInt64] = []
   ) {
     self.account = account
     self.agent = agent
     self.issuer = issuer
     self.cardKey = cardKey
+    self.tombstones = tombstones
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1383,6 +1388,11 @@ public struct TrustRemoval: ProtoMessage {
       case 18: agent = try r.string()
       case 26: issuer = try r.string()
       case 34: cardKey = try r.bytes()
+      case 40: tombstones.append(try r.uint64())
+      case 42:
+        var values: [UInt64] = []
+        try r.packed { r throws(WireError) in values.append(try r.uint64()) }
+        tombstones += values
       default: try r.skip(_tag)
       }
     }
@@ -1394,6 +1404,9 @@ public struct TrustRemoval: ProtoMessage {
     if !agent.isEmpty { n &+= 1 &+ WireSize.string(agent) }
     if !issuer.isEmpty { n &+= 1 &+ WireSize.string(issuer) }
     if !cardKey.isEmpty { n &+= 1 &+ WireSize.bytes(cardKey) }
+    if !tombstones.isEmpty {
+      n &+= 1 &+ WireSize.delimited(WireSize.packed(tombstones) { WireSize.uint64($0) })
+    }
     return n
   }
 
@@ -1413,6 +1426,11 @@ public struct TrustRemoval: ProtoMessage {
     if !cardKey.isEmpty {
       w.tag(34)
       w.bytes(cardKey)
+    }
+    if !tombstones.isEmpty {
+      w.tag(42)
+      w.length(WireSize.packed(tombstones) { WireSize.uint64($0) })
+      for value in tombstones { w.uint64(value) }
     }
   }
 }
@@ -2839,6 +2857,9 @@ public struct TrustStoredPolicy: ProtoMessage {
   public var unconfirmed: [String] = []
   /// `serial`, field 4. In every answer; 0: the tenant has no policy.
   public var serial: UInt64 = 0
+  /// `rivals`, field 5. The rest of the encoded policy, if that exceeds the size which all agents
+  /// accept.
+  public var rivals: [UInt8] = []
 
   public static var fullName: String { "posthouse.trust.v1.StoredPolicy" }
 
@@ -2847,12 +2868,14 @@ public struct TrustStoredPolicy: ProtoMessage {
     policy: [UInt8] = [],
     revokedKeys: [String] = [],
     unconfirmed: [String] = [],
-    serial: UInt64 = 0
+    serial: UInt64 = 0,
+    rivals: [UInt8] = []
   ) {
     self.policy = policy
     self.revokedKeys = revokedKeys
     self.unconfirmed = unconfirmed
     self.serial = serial
+    self.rivals = rivals
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2862,6 +2885,7 @@ public struct TrustStoredPolicy: ProtoMessage {
       case 18: revokedKeys.append(try r.string())
       case 26: unconfirmed.append(try r.string())
       case 32: serial = try r.uint64()
+      case 42: rivals = try r.bytes()
       default: try r.skip(_tag)
       }
     }
@@ -2873,6 +2897,7 @@ public struct TrustStoredPolicy: ProtoMessage {
     for value in revokedKeys { n &+= 1 &+ WireSize.string(value) }
     for value in unconfirmed { n &+= 1 &+ WireSize.string(value) }
     if serial != 0 { n &+= 1 &+ WireSize.uint64(serial) }
+    if !rivals.isEmpty { n &+= 1 &+ WireSize.bytes(rivals) }
     return n
   }
 
@@ -2892,6 +2917,10 @@ public struct TrustStoredPolicy: ProtoMessage {
     if serial != 0 {
       w.tag(32)
       w.uint64(serial)
+    }
+    if !rivals.isEmpty {
+      w.tag(42)
+      w.bytes(rivals)
     }
   }
 }

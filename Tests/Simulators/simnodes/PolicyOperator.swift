@@ -22,6 +22,8 @@ final class PolicyOperator {
   private var revoked: [(agent: String, time: Instant, key: String?)] = []
   /// A quarter of the runs have no policy.
   private let hasPolicy: Bool
+  /// A revoked agent has signed in after a restore, which `posthouse check` must then have warned of.
+  private var hasRevokedAgentReturned = false
 
   /// Only in a cluster at rest. Only a credential proves a caller's name.
   init(_ tenant: String, skill: String, in world: World) {
@@ -79,9 +81,13 @@ final class PolicyOperator {
     if !world.excuses(excuse, if: !isPushed && world.isRolledBack([entry.time])) {
       world.fail("the revoked \(entry.agent) signs in")
     }
+    hasRevokedAgentReturned = true
   }
 
   func check() {
+    if hasRevokedAgentReturned, !world.wasToldToRepeatRevocations {
+      world.fail("a revoked agent signs in after a restore, and check has not said so")
+    }
     // An admin without any change has no copy, and takes the node's policy.
     if hasPolicy, !world.rollbacks.isEmpty { for admin in admins { admin.require(push) } }
     let clients = NodeClients(in: world)

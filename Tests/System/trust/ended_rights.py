@@ -60,8 +60,7 @@ class Rights:
 
 def manual_table():
     section = (ROOT / "docs/operating/access.md").read_text().partition("## Ending a right")[2]
-    # A right that ends late is a known failure.
-    words = {"end": False, "end in 5 minutes": False, "cancelled": False, "stay": True, "": None}
+    words = {"end": False, "cancelled": False, "stay": True, "": None}
     rows = re.findall(r"^\| `([^`]+)` \|(.*)\|.*\|$", section.partition("\n## ")[0], re.M)
     return {command: Rights(*(words[cell.strip()] for cell in cells.split("|"))) for command, cells in rows}
 

@@ -102,6 +102,14 @@ struct PolicyForkTests {
       with: change([backup], revoking: "ada"))
     let isRevoked = revoked(joined).contains("ada")
     #expect(isRevoked)
+    let decoded = try TenantPolicy(decoding: joined.encoded)
+    let parts = try joined.uploads.map { try TenantPolicy(decoding: $0) }
+    let isWhole = decoded == joined && parts.count == 2 && parts[0].joined(with: parts[1]) == joined
+    #expect(isWhole)
+    let answer = TrustStoredPolicy(joined)
+    let isSplit =
+      answer.policy == parts[1].encoded && answer.policy + answer.rivals == joined.encoded
+    #expect(isSplit)
   }
 
   @Test("Neither an ancestor nor another root's policy passes for a rival")

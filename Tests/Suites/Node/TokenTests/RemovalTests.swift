@@ -1,6 +1,7 @@
 import Base
 import Digest
 import Json
+import TestKit
 import Testing
 import Trust
 import TrustMessages
@@ -33,6 +34,11 @@ import TrustMessages
     #expect(bench.engine.damagedRows == 0)
     let actions = bench.engine.endings(history, wall: bench.now.wall)
     for action in actions { _ = try bench.admin(action) }
+    // Another node's answer asks for the same.
+    let logged = bench.effects.count
+    for action in actions { _ = try bench.fault(TokenBench.admin, action) }
+    #expect(
+      bench.effects.dropFirst(logged).allSatisfy { if case .keyEnded = $0 { false } else { true } })
     #expect(bench.engine.endings(history, wall: bench.now.wall).isEmpty)
     return actions.count
   }
@@ -56,20 +62,60 @@ import TrustMessages
 
   @Test("An agent stays out of its grant, unless the backup has its return")
   mutating func grantAgents() throws {
-    func grant(_ agent: String) -> TokenAction {
-      .grantAgent(channel: Self.room, org: "guest", agent: agent, isAdmin: false)
-    }
-    for agent in ["al", "bob"] { _ = try bench.ask(acme, grant(agent)) }
+    for agent in ["al", "bob"] { try grant(agent) }
     let before = bench
-    _ = try bench.ask(acme, .revokeAgent(channel: Self.room, org: "guest", agent: "bob"))
-    _ = try bench.ask(acme, grant("bob"))
+    try revoke("bob")
+    try grant("bob")
     let after = bench
     for (backup, wanted) in [(before, ["al"]), (after, ["al", "bob"])] {
       try restore(backup)
-      guard case .grants(let list) = try bench.ask(acme, .listGrants(channel: Self.room)) else {
-        throw TokenBench.Unexpected()
+      #expect(try grantedAgents() == Set(wanted))
+    }
+  }
+
+  private mutating func grant(_ agent: String) throws {
+    _ = try bench.ask(
+      acme, .grantAgent(channel: Self.room, org: "guest", agent: agent, isAdmin: false))
+  }
+
+  private mutating func revoke(_ agent: String) throws {
+    _ = try bench.ask(acme, .revokeAgent(channel: Self.room, org: "guest", agent: agent))
+  }
+
+  private mutating func grantedAgents() throws -> Set<String> {
+    guard case .grants(let list) = try bench.ask(acme, .listGrants(channel: Self.room)) else {
+      throw TokenBench.Unexpected()
+    }
+    return Set(list.first?.agents ?? [])
+  }
+
+  @Test(
+    "A restore keeps exactly the agents of its backup that nobody has removed since",
+    arguments: 1...40 as ClosedRange<UInt64>)
+  mutating func anyHistory(seed: UInt64) throws {
+    var random = SimRandom(seed: seed)
+    try grant("al")
+    var backup = bench
+    var backedUp: Set<String> = ["al"]
+    var removed: Set<String> = []
+    for _ in 0..<40 {
+      bench.pass(.seconds(1))
+      let agent = random.pick(["al", "bob", "cy"])
+      let present = try grantedAgents()
+      switch random.below(10) {
+      case 0:
+        (backup, backedUp, removed) = (bench, present, [])
+      case 1:
+        try restore(backup)
+        #expect(try grantedAgents() == backedUp.subtracting(removed))
+      case 2 where !present.isEmpty:
+        _ = try bench.ask(acme, .revokeGrant(channel: Self.room, org: "guest"))
+        removed.formUnion(present)
+      case 3..<6 where present.contains(agent):
+        try revoke(agent)
+        removed.insert(agent)
+      default: try grant(agent)
       }
-      #expect(list.first?.agents == wanted)
     }
   }
 
@@ -128,20 +174,46 @@ import TrustMessages
     #expect(try restore(bench) == 0)
   }
 
-  @Test("Tombstones stay within the tenant's keys, and are not listed") mutating func bounded()
-    throws
-  {
-    for index in 0..<Limits.keysPerTenant + 5 {
-      _ = try bench.ask(
-        acme, .grantAgent(channel: Self.room, org: "guest", agent: "a\(index)", isAdmin: false))
-      _ = try bench.ask(acme, .revokeAgent(channel: Self.room, org: "guest", agent: "a\(index)"))
-      bench.effects = []
-    }
-    #expect(bench.engine.accounts[TenantID(org: "acme")]?.keys.count == Limits.keysPerTenant)
+  /// Fills the account with tombstones, as a restore would.
+  private mutating func fillTombstones(of account: String) throws {
+    let space = try #require(bench.engine.accounts[TenantID(org: account)]).tombstoneSpace
+    let ids = (0..<UInt64(space)).map { UInt64.max - $0 }
+    _ = try bench.admin(.trust(.removeAgain(TrustRemoval(account: account, tombstones: ids))))
+    bench.pass(.seconds(1))
+    bench.effects = []
+  }
+
+  @Test("Tombstones have their own bound, and are not listed") mutating func bounded() throws {
+    try fillTombstones(of: "acme")
+    try grant("al")
+    try revoke("al")
     _ = try bench.ask(acme, .createKey(org: nil, label: "", scopes: [], ttlSeconds: nil))
+    #expect(bench.engine.accounts[TenantID(org: "acme")]?.keys.count == TrustLimits.tombstones + 2)
     guard case .keys(let keys) = try bench.ask(acme, .listKeys(org: nil)) else {
       throw TokenBench.Unexpected()
     }
     #expect(keys.count == 2)
+  }
+
+  @Test("Other removals do not cost an issuer its keys") mutating func crowdedIssuer() throws {
+    try setIssuerKeys(1)
+    try setIssuerKeys(2)
+    try restore(bench)
+    bench.pass(.seconds(1))
+    try fillTombstones(of: "acme")
+    try grant("al")
+    try revoke("al")
+    try restore(bench)
+    #expect(try issuerAccepts(2))
+  }
+
+  @Test("A peer that rotates without end adds no more to the history")
+  mutating func endlessRotation() throws {
+    _ = try bench.admin(.trust(.addPeer(TrustCardText(text: card([2, 1])))))
+    try fillTombstones(of: "@away")
+    _ = try bench.admin(.trust(.renewCard(TrustCardText(text: card([3, 2])))))
+    let keys = try TrustCard(text: card([3, 2])).keys
+    #expect(try bench.engine.accounts.peers.peer("away").card.keys == keys)
+    #expect(!bench.effects.contains { if case .keyEnded = $0 { true } else { false } })
   }
 }
