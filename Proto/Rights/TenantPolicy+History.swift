@@ -32,7 +32,8 @@ extension TenantPolicy {
 
   /// The encoded parts in which the policy fits a node's requests, the newest last.
   package var uploads: [[UInt8]] {
-    encoded.count <= CredentialLimits.policyBytes ? [encoded] : branches.reversed().map(\.encoded)
+    if encoded.count <= CredentialLimits.policyBytes { return [encoded] }
+    return branches.reversed().map { $0.encoded }
   }
 
   /// Returns the ancestors of a policy that follows all of these.

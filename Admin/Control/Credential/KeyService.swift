@@ -49,11 +49,13 @@ struct OperatorKeys: KeyService {
   let tenant: String
   let timeout: Interval
 
-  func key(_ id: String) throws(Fault) -> AdminKey? {
+  func keys() throws(Fault) -> [AdminKey] {
     let found: AdminListKeysResponse = try link.call(
       AdminService.listKeys, AdminTenantRequest(tenant: tenant), timeout: timeout)
-    return found.keys.first { $0.keyID == id }
+    return found.keys
   }
+
+  func key(_ id: String) throws(Fault) -> AdminKey? { try keys().first { $0.keyID == id } }
 
   func rights(ofKey id: String) throws(Fault) -> KeyRights? {
     try key(id).map {

@@ -78,11 +78,14 @@ struct PolicyChange {
   // MARK: revocations
 
   /// Revokes all credentials that an own agent has got so far. Another tenant could issue new ones, so its agent gets no time.
-  mutating func revoke(_ agent: AgentPattern) {
+  mutating func revoke(_ agent: AgentPattern, keys: [BoundKey]) {
     var entry = PolicyTerms.Revocation(agent: agent, issuedBeforeUnix: nil)
     if agent.tenant == owner {
-      // Another machine may have issued a certificate by a clock that is ahead.
-      let latest: Int64 = known.filter { $0.isHit(by: entry) }.reduce(now) {
+      // Another machine may have issued a certificate or a key by a clock that is ahead.
+      let keyTimes: [Int64] = keys.filter { agent.name.matches($0.agent) }.map(\.createdUnix)
+      let newestKey: Int64 = keyTimes.filter { $0 < now + Self.furthestRevocationSeconds }.reduce(
+        now, max)
+      let latest: Int64 = known.filter { $0.isHit(by: entry) }.reduce(newestKey) {
         max($0, $1.certificate.firstIssuedUnix)
       }
       if latest < now + Self.furthestRevocationSeconds { entry.issuedBeforeUnix = latest + 1 }

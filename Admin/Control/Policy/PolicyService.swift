@@ -5,6 +5,12 @@ internal import Json
 internal import Settings
 internal import TrustMessages
 
+struct BoundKey {
+  let agent: String
+  /// By the node's clock.
+  let createdUnix: Int64
+}
+
 /// A node's view of one tenant's policy and certificates. The commands verify every signature in it themselves.
 protocol PolicyService {
   /// Returns the signed policy; empty: the tenant has none.
@@ -12,6 +18,8 @@ protocol PolicyService {
   func upload(_ upload: TrustPolicyUpload) throws(Fault) -> TrustStoredPolicy
   func explain(_ query: TrustExplainQuery) throws(Fault) -> TrustExplanation
   func certificates() throws(Fault) -> TrustSeenCertificates
+  /// Returns the tenant's API keys that are bound to an agent.
+  func boundKeys() throws(Fault) -> [BoundKey]
   /// Tells the node the credential's certificate.
   func report(_ credential: AgentCredential) throws(Fault)
 }
@@ -54,6 +62,12 @@ extension OperatorKeys: PolicyService {
   func certificates() throws(Fault) -> TrustSeenCertificates {
     try link.call(
       AdminService.listCertificates, TrustPolicyQuery(tenant: tenant), timeout: timeout)
+  }
+
+  func boundKeys() throws(Fault) -> [BoundKey] {
+    try keys().compactMap { key in
+      key.binding.map { BoundKey(agent: $0.agent, createdUnix: key.createdUnixNs / 1_000_000_000) }
+    }
   }
 
   func report(_ credential: AgentCredential) throws(Fault) {
@@ -107,6 +121,15 @@ extension TenantKeys: PolicyService {
         state: $0["state"]?.text ?? "", problem: $0["problem"]?.text ?? "")
     }
     return TrustSeenCertificates(certificates: all, omitted: answer.number("omitted") ?? 0)
+  }
+
+  func boundKeys() throws(Fault) -> [BoundKey] {
+    (try requestOfNewRoute("GET", "/v1/keys")["keys"]?.items ?? []).compactMap { key in
+      guard let agent = key["agent"]?.text, let time = key["created_at"]?.text,
+        let created = TimeArgument.unixNanoseconds(time, at: .zero)
+      else { return nil }
+      return BoundKey(agent: agent, createdUnix: created / 1_000_000_000)
+    }
   }
 
   func report(_ credential: AgentCredential) throws(Fault) {

@@ -1,3 +1,4 @@
+import AdminMessages
 import Base
 import BaseCrypto
 import Credentials
@@ -32,6 +33,16 @@ struct PolicyHistoryTests {
       "\(words) --root @root", environment: ["XDG_CONFIG_HOME": "\(desk.path)/\(machine)"])
     try #require(done.code == code, "\(done.output)\(done.error)", sourceLocation: place)
     return done.output + done.error
+  }
+
+  @Test("A revocation covers a key that a node has dated ahead of this machine's clock")
+  func keyAhead() throws {
+    let created = unixNow() + 30
+    desk.keys = [("ada", created), ("bob", created + 30), ("ada", created + 3_600)].map {
+      AdminKey(createdUnixNs: $1 * 1_000_000_000, binding: AdminKeyBinding(agent: $0))
+    }
+    try run("policy revoke ada")
+    #expect(try stored.terms.revoked.map(\.issuedBeforeUnix) == [created + 1])
   }
 
   @Test("A file from before a denial does not admit that caller again")
