@@ -103,6 +103,7 @@ def test_another_agent_sees_none_of_the_jobs(skill, serving, new_agent):
     assert keys(new_agent("caller").jobs(skill)) == ["ticket"]
 
 
+@pytest.mark.slow
 def test_a_job_with_a_long_key_is_listed(skill, serving):
     agent = serving(echo)
     agent.submit(skill, key="k" * 2_000)

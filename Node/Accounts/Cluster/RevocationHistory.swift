@@ -192,13 +192,12 @@ struct RevokedRows {
     // Too many rows are cut down to nine tenths, so that this is seldom.
     var space = total > limit ? limit * 9 / 10 : total
     var cutoffs: [[UInt8]: Instant] = [:]
-    for (index, (group, heard)) in times.sorted(by: { $0.value.count < $1.value.count })
-      .enumerated()
-    {
-      let kept = min(heard.count, max(1, space / (times.count - index)))
-      space -= kept
+    let smallestFirst = times.sorted { $0.value.count < $1.value.count }
+    for (index, (group, heard)) in smallestFirst.enumerated() {
+      let share = min(heard.count, max(1, space / (times.count - index)))
+      space -= share
       let sorted = heard.sorted()
-      let cutoff = max(sorted[sorted.count - kept], keepingSince)
+      let cutoff = max(sorted[sorted.count - share], keepingSince)
       if sorted[0] < cutoff { cutoffs[group] = cutoff }
     }
     return cutoffs
