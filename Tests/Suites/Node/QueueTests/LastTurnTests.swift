@@ -266,12 +266,12 @@ struct LastTurnTests {
   }
 
   @Test("Another request under a forgotten key does not get the first one's id")
-  mutating func forgottenKey() throws {
+  mutating func forgottenKey() {
     submit(digest: 100)
     rig.answer()
-    rig.pass(milliseconds: 130_000)
+    rig.send(1, QueueRequest(kind: .leave, id: Rig.id(1), tag: 5))
+    rig.pass(milliseconds: 70_000)
     submit(tag: 8, digest: 200)
-    try #require(rig.leases.count == 2, "\(rig.sent[1]!.suffix(3)) \(rig.closed)")
     #expect(rig.leases.map(\.response.isLaterRequest) == [false, true])
   }
 
