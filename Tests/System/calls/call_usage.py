@@ -156,7 +156,7 @@ def storage(case):
         return os.urandom(100_000)
 
     def tenant():
-        return node.json("tenant", "show", "acme")
+        return json.loads(node.posthouse("tenant", "show", "acme", "-o", "json").stdout)
 
     node = start(case)
     key, skills = node.create_tenant("acme"), [f"report{number}" for number in range(6)]
