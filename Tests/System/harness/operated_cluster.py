@@ -89,7 +89,8 @@ class OperatedCluster:
     def text(self, page: str, name: str) -> str:
         """Returns a block whose marker names no host. All hosts share the folder that stands for /mnt."""
         (block,) = (block for block in self.blocks if (block.page, block.mark) == (page, f"run: {name}"))
-        return block.text.replace("/mnt/backups/", f"{self.desk.folder}/")
+        text = block.text.replace(" recovery.key", " /mnt/backups/recovery.key")
+        return text.replace("/mnt/backups/", f"{self.desk.folder}/")
 
     def ask(self, command: str, at: str = "") -> Any:  # noqa: ANN401
         return json.loads(self[at or self.members[0]].run(f"posthouse {command} -o json"))

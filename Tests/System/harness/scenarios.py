@@ -246,6 +246,7 @@ def rebuild_a_node(c: OperatedCluster) -> None:
 
 @scenario(OWN_CA)
 def restore_one_node(c: OperatedCluster) -> None:
+    c["n3"].run(c.text("backup", "key"))
     c["n3"].run(c.text("backup", "backup"))
     stored = c.agents("count")
     require(poll(60, lambda: c.agents("count") > stored + 10, 0.5), "jobs that the backup lacks")
@@ -373,6 +374,7 @@ def evict_a_node(c: OperatedCluster) -> None:
 @scenario(MANAGED, is_disaster=True)
 def restore_the_cluster(c: OperatedCluster) -> None:
     stored = c.agents("count")
+    c["n1"].run(c.text("backup", "key"))
     c["n1"].run(c.text("backup", "download"))
     for name in THREE:
         lose_disk(c, name)
