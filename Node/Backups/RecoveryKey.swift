@@ -17,7 +17,7 @@ package struct RecoveryKey: Sendable {
     /// The fingerprint names the key in output and logs.
     package var fingerprint: String { Text.hex(sha256(bytes).prefix(8)) }
 
-    /// Nothing can be encrypted to the few points of small order.
+    /// A point of small order cannot serve as a key for encryption.
     package var isUsable: Bool { X25519Key.generate().agree(with: bytes) != nil }
   }
 

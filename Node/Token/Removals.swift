@@ -3,7 +3,7 @@ internal import Digest
 internal import Trust
 internal import TrustMessages
 
-// Whatever else loses a right is logged as a revoked key, under an id of its own. So nodes of every version remember it, and
+// Any other removal of a right is logged as a revoked key, under an id of its own. So nodes of every version remember it, and
 // after a possible loss the account's owner looks for the ids of what it still has.
 //
 // An invite has a random id. The id of a registered agent or a whole grant is derived from its creation, so none comes back.

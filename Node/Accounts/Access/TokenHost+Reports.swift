@@ -3,7 +3,7 @@ import NodeCore
 package import Token
 package import TrustMessages
 
-// What `posthouse check` and the metrics read of the accounts here.
+// These reports on this node's accounts go to `posthouse check` and the metrics.
 extension TokenHost {
   /// This node's tenants that are near a limit or have reached it. On loop 0.
   package var limitUses: [LimitUse] {

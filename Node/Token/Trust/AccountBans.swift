@@ -146,7 +146,7 @@ private struct WithdrawnSkill {
       ofPeer: accountName(of: merged.ban.tenant), skill: merged.ban.skill,
       sparing: named.filter { !banned.contains($0) })
     if board[merged.ban.key] == nil { counts[exporter, default: 0] += 1 }
-    // It comes first, as it replaces an exact ban of the whole peer.
+    // The merged ban comes first, as it replaces an exact ban of the whole peer.
     return [merged] + listed
   }
 

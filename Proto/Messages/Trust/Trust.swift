@@ -1349,8 +1349,8 @@ public struct TrustHomeKey: ProtoMessage {
   }
 }
 
-/// `posthouse.trust.v1.Removal`. What a restore has brought back, and has to be removed again. At
-/// most one of the fields 2 to 4 is set.
+/// `posthouse.trust.v1.Removal`. A right that a restore has brought back, and that has to be
+/// removed again. At most one of the fields 2 to 4 is set.
 public struct TrustRemoval: ProtoMessage {
   /// `account`, field 1. Tenant or @cluster.
   public var account: String = ""

@@ -14,7 +14,7 @@ import TrustMessages
   private var bench = TokenBench()
   private let acme: TokenCaller
   private let guest: TokenCaller
-  /// What the other nodes remember.
+  /// The revocations that the other nodes remember.
   private var history: [RevocationLine] = []
 
   init() throws {
@@ -104,7 +104,9 @@ import TrustMessages
       let present = try grantedAgents()
       switch random.below(10) {
       case 0:
-        (backup, backedUp, removed) = (bench, present, [])
+        backup = bench
+        backedUp = present
+        removed = []
       case 1:
         try restore(backup)
         #expect(try grantedAgents() == backedUp.subtracting(removed))
