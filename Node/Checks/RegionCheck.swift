@@ -7,7 +7,7 @@ extension Check {
     let losses = health.regionLosses
     var problems = bindings.compactMap(problem)
     if let outage = RegionOutage(health) { return [outage.finding(losses)] + problems }
-    problems += layoutProblems(losses, health)
+    problems += intentProblems(health.ring.shortfall) + layoutProblems(losses, health)
     var facts = describe(losses)
     if problems.isEmpty, !bindings.isEmpty {
       facts.append(
@@ -25,6 +25,23 @@ extension Check {
       "the loss of \(alike.map(\.region.name).joined(separator: " or ")) would stop \(stopped)"
     }
     return sentences.sorted() + (losses.count == 2 ? [RegionLoss.twoRegions] : [])
+  }
+
+  private static func intentProblems(_ shortfall: Shortfall) -> [Finding] {
+    var found: [Finding] = []
+    if !shortfall.nodesWithoutRegion.isEmpty {
+      let names: String = Readable.list(shortfall.nodesWithoutRegion)
+      found.append(
+        Finding(
+          check: "regions", grade: .warning,
+          text: "no region is set on \(names), so the loss of one region may stop any tenant",
+          advice: "set cluster.region on \(names), and restart one node at a time"))
+    }
+    if let text = shortfall.regionText {
+      let advice: String = shortfall.advice(in: shortfall.emptyRegions)
+      found.append(Finding(check: "regions", grade: .warning, text: text, advice: advice))
+    }
+    return found
   }
 
   private static func layoutProblems(_ losses: [RegionLoss], _ health: Health) -> [Finding] {

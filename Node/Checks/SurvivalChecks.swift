@@ -28,10 +28,16 @@ extension Check {
   /// A quorum survives the loss of one member from this size on.
   private static let leastForFailover: Int = 3
 
-  /// The line only warns, because the cluster still serves. A single node promises no failover, and gets no line.
+  /// The line only warns, because the cluster still serves. A node that is meant to be alone gets no line.
   static let failover: Check = Check(name: "failover") { health in
-    guard health.ring.nodes.count(where: { $0.copies > 0 || $0.state == "serving" }) > 1 else {
+    let intended: UInt32 = health.ring.intended.replicas
+    guard intended > 1 || health.ring.nodes.count(where: { $0.state != "gone" }) > 1 else {
       return []
+    }
+    if intended < leastForFailover, health.ring.shortfall.replicaText == nil {
+      let replicas: String = intended == 1 ? "1 replica" : "\(intended) replicas"
+      let text: String = "no slot fails over, because the cluster intends only \(replicas)"
+      return [Finding(check: "failover", grade: .ok, text: text)]
     }
     let lasting: [Finding] = obstaclesToFailover(health)
     if !lasting.isEmpty { return lasting }
@@ -55,16 +61,16 @@ extension Check {
   private static func obstaclesToFailover(_ health: Health) -> [Finding] {
     var found: [Finding] = []
     let holders: Int = health.ring.nodes.count { $0.copies > 0 }
-    if health.ring.replicas < leastForFailover {
-      found.append(
-        noFailover(
-          "failover requires three replicas, and the ring has \(health.ring.replicas)",
-          "posthouse ring stage --replicas 3"))
+    let shortfall: Shortfall = health.ring.shortfall
+    if let text = shortfall.replicaText {
+      let effect: String =
+        shortfall.takerCount < leastForFailover ? ", and failover requires three nodes" : ""
+      found.append(noFailover(text + effect, shortfall.advice()))
     } else if holders < leastForFailover {
       found.append(
         noFailover(
           "failover requires three nodes with replicas, and the ring has \(holders)",
-          health.ring.moving > 0 ? "wait until the slots have moved" : "add a node"))
+          "wait until the slots have moved"))
     } else if let store = health.members?.metadata, store.store == "embedded",
       store.mode == "embedded", !health.isFailoverManual
     {

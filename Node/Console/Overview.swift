@@ -78,7 +78,8 @@ public struct Overview {
     }
     return .object([
       ("version", .count(map.version)), ("slots", .count(map.slotCount)),
-      ("replicas", .count(map.replicas)), ("moving", moving),
+      ("replicas", .count(map.replicas)), ("replicas_placed", .count(map.placedReplicas)),
+      ("replicas_intended", .count(health.ring.intended.replicas)), ("moving", moving),
     ])
   }
 

@@ -1621,7 +1621,7 @@ import { UNKNOWN, count, plural, size, timestamp } from "./format.js";
  * @property {string} cluster
  * @property {number} time_ms
  * @property {Check[]} checks
- * @property {{version: number, slots: number, replicas: number, moving: Move[]} | null} ring
+ * @property {{version: number, slots: number, replicas_placed: number, replicas_intended: number, moving: Move[]} | null} ring
  * @property {Member[]} nodes
  * @property {Region[]} regions
  * @property {{name: string, tenant: string, node: string, messages_per_second: number, bytes_per_second: number,
@@ -1714,7 +1714,9 @@ function ring({ ring, nodes }) {
     name: node.name, share: node.slots / ring.slots, tone: isUp(node) ? tone : "bad",
     inSync: node.copies_wanted && isUp(node) ? node.copies_whole / node.copies_wanted : null,
   })));
-  return card("ring", "Ring", `version ${ring.version}, ${plural(ring.replicas, "replica")}`,
+  const replicas = ring.replicas_placed < ring.replicas_intended
+    ? `${ring.replicas_placed} of ${ring.replicas_intended} replicas` : plural(ring.replicas_placed, "replica");
+  return card("ring", "Ring", `version ${ring.version}, ${replicas}`,
     charts.ring(parts, count(ring.slots), "slots"),
     charts.legend([...zones.map(([zone, tone]) => [tone, zone]), ["bad", "down"]]),
     charts.legend([["ok", "replicas in sync"], ["warning", "out of sync"]]));

@@ -124,12 +124,14 @@ package final class JoinHost: @unchecked Sendable {
       .text("expires", Timestamp.text(Instant(nanoseconds: record.expiresUnixNs)))
     ]
     if !record.node.isEmpty { values.append(.text("replaces", record.node)) }
+    if !record.region.isEmpty { values.append(.text("region", record.region)) }
     cluster.node.audit.record(
       AuditEntry(
         actor: caller.actor, action: "join_token.create", subject: record.id, outcome: "done",
         values: values))
     var answer: AdminJoinToken = shown(record)
     answer.token = token.text
+    answer.regions = cluster.intendedRegions
     return answer
   }
 
@@ -149,7 +151,7 @@ package final class JoinHost: @unchecked Sendable {
     AdminJoinToken(
       id: record.id,
       state: JoinLedger.state(of: record, in: store.roster, at: cluster.node.clock.now).rawValue,
-      expiresUnixNs: record.expiresUnixNs, node: record.node)
+      expiresUnixNs: record.expiresUnixNs, node: record.node, region: record.region)
   }
 
   // MARK: machines that join
@@ -265,8 +267,9 @@ package final class JoinHost: @unchecked Sendable {
     return AdminJoinResponse(
       name: name, seeds: Array(seeds.prefix(Limits.memberSeeds)),
       profile: cluster.settings.profile.rawValue,
-      zone: standing.nodes[id]?.zone ?? "", region: standing.nodes[id]?.region ?? "", seenHost: peer
-    )
+      zone: standing.nodes[id]?.zone ?? "",
+      region: grant.region.isEmpty ? standing.nodes[id]?.region ?? "" : grant.region,
+      seenHost: peer, regions: cluster.intendedRegions)
   }
 
   private func actor(of request: AdminJoinRequest) -> String {

@@ -21,6 +21,8 @@ struct JoinLedger {
     /// The member may take the place of this key, and of no other.
     var replacedKey: [UInt8]
     var evictions: Int
+    /// The region that the token carries; empty: none.
+    var region: String = ""
 
     /// Admits the member to a roster, which may have changed since the grant.
     func apply(to roster: inout KeyRoster) throws(Fault) {
@@ -61,6 +63,11 @@ struct JoinLedger {
     guard JoinToken.lifeSeconds.contains(request.lifeSeconds) else {
       throw Fault(.badRequest, "the life of a join token is 1s to 24h")
     }
+    guard RingNode(id: NodeID(1), name: "new", region: request.region).problem == nil else {
+      throw Fault(
+        .badRequest,
+        "a region's name has at most \(Limits.nodeLabelBytes) bytes, and no control characters")
+    }
     var record: AdminJoinTokenRecord = AdminJoinTokenRecord(
       id: token.id, digest: sha256(token.secret))
     record.expiresUnixNs = (wall + .seconds(request.lifeSeconds)).nanoseconds
@@ -68,6 +75,7 @@ struct JoinLedger {
     record.evictions = UInt64(roster.evictions)
     record.adminTokens = maker.lineage
     record.adminKeyID = maker.keyID
+    record.region = request.region
     if !request.replaces.isEmpty {
       guard
         let old = roster.admitted.first(where: { $0.name.utf8.elementsEqual(request.replaces.utf8) }
@@ -180,7 +188,7 @@ struct JoinLedger {
     }
     let grant: Grant = Grant(
       member: try KeyRoster.Member(key: request.key, node: id, name: name, hosts: request.hosts),
-      replacedKey: record.replacedKey, evictions: roster.evictions)
+      replacedKey: record.replacedKey, evictions: roster.evictions, region: record.region)
     var trial: KeyRoster = roster
     try grant.apply(to: &trial)
     return grant

@@ -71,6 +71,7 @@ struct RingAudit: Sendable {
     switch method {
     case AdminService.stageRing:
       let asked: AdminStageRingRequest = try .init(request: bytes)
+      if asked.lowerIntent { return [.text("lower_intent", "true")] }
       return [
         .text("node", asked.node), .text("discard", "\(asked.discard)"),
         .text("revert_to", "\(asked.revertTo)"),

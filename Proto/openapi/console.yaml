@@ -185,11 +185,13 @@ components:
         card: {type: string, description: "The page's view and card that show the subject, such as `cluster/nodes`."}
     Ring:
       type: object
-      required: [version, slots, replicas, moving]
+      required: [version, slots, replicas, replicas_placed, replicas_intended, moving]
       properties:
         version: {type: integer}
         slots: {type: integer}
-        replicas: {type: integer}
+        replicas: {type: integer, description: "The ring's setting."}
+        replicas_placed: {type: integer, description: "The fewest that a slot has, outside bindings and pools."}
+        replicas_intended: {type: integer}
         moving: {description: "Without moves to nodes that are down.", type: array, items: {$ref: "#/components/schemas/Move"}}
     Move:
       type: object

@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Checks
 internal import Loop
 internal import Report
 internal import Settings
@@ -9,7 +10,7 @@ enum ClusterResize: Command {
   static let form = CommandForm(
     "cluster resize",
     "Make these nodes the cluster's only members. Readmits them if needed, drains all others, and waits until those "
-      + "may stop.",
+      + "may stop. Once they are forgotten, the cluster intends only the replicas and regions that these nodes provide.",
     arguments: [CommandArgument("NODES")],
     options: [
       CommandOption("--forget", "Also wait until the others have stopped, and forget them."),
@@ -38,9 +39,7 @@ enum ClusterResize: Command {
     }
     let limit = try call.seconds("--wait") ?? 3_600
     let leavers = plan.leavers(in: try NodeView.list(call)).map(\.name)
-    if !leavers.isEmpty {
-      try call.confirm(question: "This drains \(leavers.joined(separator: ", "))", name: "resize")
-    }
+    try confirm(plan, leavers: leavers, call)
     let began = Timestamp.monotonic()
     var lastBusy = began
     var said = ""
@@ -61,6 +60,20 @@ enum ClusterResize: Command {
     }
   }
 
+  private static func confirm(_ plan: ResizePlan, leavers: [String], _ call: Call) throws(Fault) {
+    let intentGuard: IntentGuard = IntentGuard(call)
+    if !leavers.isEmpty {
+      let effect: String = try intentGuard.effect(ofRemoving: leavers)
+      try call.confirm(
+        question: "This drains \(leavers.joined(separator: ", "))\(effect)", name: "resize")
+    } else if intentGuard.asks {
+      let ring: AdminRing = try intentGuard.ring()
+      guard plan.lowersIntent(of: ring) else { return }
+      try call.confirm(
+        question: "This gives up the intent of \(RingView.text(ring.intended))", name: "resize")
+    }
+  }
+
   /// Takes the next step, and returns its description; nil: none is left.
   private static func advance(_ plan: ResizePlan, _ call: Call) throws(Fault) -> String? {
     let link = try call.link()
@@ -70,7 +83,7 @@ enum ClusterResize: Command {
       request.node = node
       request.state = state
       request.apply = true
-      let _: AdminRingPlan = try link.call(AdminService.stageRing, request, timeout: timeout)
+      IntentGuard(call).warn(of: try link.call(AdminService.stageRing, request, timeout: timeout))
     }
     func forget(_ node: String, undo: Bool) throws(Fault) {
       let request = AdminForgetNodeRequest(node: node, undo: undo)
@@ -93,6 +106,13 @@ enum ClusterResize: Command {
       case .forget(let node):
         try forget(node, undo: false)
         return "forgot \(node)"
+      case .lowerIntent:
+        let lowered: AdminRingPlan = try link.call(
+          AdminService.stageRing, AdminStageRingRequest(lowerIntent: true), timeout: timeout)
+        guard let intent = lowered.intent else {
+          return "waiting: a node of an older version has answered"
+        }
+        return "the cluster now intends \(RingView.text(intent))"
       case .wait(let why): return "waiting: \(why)"
       case .done: return nil
       }

@@ -131,7 +131,9 @@ enum NodeJoin: Command {
   static let form = CommandForm(
     "node join", "Readmit a node that was drained or forgotten.",
     arguments: [CommandArgument("NODE")],
-    options: [CommandOption("--weight", value: "N", "Its share of the slots. Default: 100.")],
+    options: [
+      CommandOption("--weight", value: "N", "Its share of the slots. Default: 100."), Call.yes,
+    ],
     examples: ["posthouse node join n2", "posthouse node join n2 --weight 50"])
 
   static func run(_ call: Call) throws(Fault) {
@@ -159,6 +161,7 @@ enum NodeJoin: Command {
           ]))
       return
     }
+    if weight == 0 { try IntentGuard(call).confirmDrain(of: name) }
     var request = AdminStageRingRequest()
     request.node = name
     request.state = "serving"
@@ -184,7 +187,8 @@ enum NodeForget: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)
-    try call.confirm("Forgetting \(name)", name: name)
+    let effect: String = try IntentGuard(call).effect(ofRemoving: [name])
+    try call.confirm(question: "Forgetting \(name) cannot be taken back\(effect)", name: name)
     let plan: AdminRingPlan = try call.link().call(
       AdminService.forgetNode,
       AdminForgetNodeRequest(node: name, allowLoss: call.parsed.has("--allow-loss")),
@@ -197,6 +201,7 @@ enum NodeForget: Command {
             "Forgotten. It serves nothing as soon as it hears so; one that can reach no other node does not: stop it.",
             .good)
         ]))
+    IntentGuard(call).warn(of: plan)
   }
 }
 

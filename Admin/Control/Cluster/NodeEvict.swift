@@ -33,7 +33,8 @@ enum NodeEvict: Command {
     let ids: Set<String> = Set(
       watch.roster.keys.filter { $0.name == name || $0.nodeID == name }.map(\.nodeID))
     if ids.isEmpty { throw Fault(.notFound, "no node \(name): posthouse node ls lists the nodes") }
-    try call.confirm("Evicting \(name)", name: name)
+    let effect: String = try IntentGuard(call).effect(ofRemoving: [name])
+    try call.confirm(question: "Evicting \(name) cannot be taken back\(effect)", name: name)
     watch.roster = try call.link().call(
       AdminService.evictNode, AdminEvictNodeRequest(node: name), timeout: try call.timeout())
     do throws(Fault) {
@@ -79,6 +80,7 @@ enum NodeEvict: Command {
           AdminForgetNodeRequest(node: node.nodeID, allowLoss: call.parsed.has("--allow-loss")),
           timeout: try call.timeout())
         if plan.abandoned > 0 { plan.notes.forEach(call.renderer.note) }
+        IntentGuard(call).warn(of: plan)
       }
       return nil
     } catch {

@@ -8,6 +8,7 @@ struct ResizePlan {
     case undrain(String)
     case drain(String)
     case forget(String)
+    case lowerIntent
     case wait(String)
     case done
   }
@@ -45,7 +46,9 @@ struct ResizePlan {
       }
     }
     if let node = staying.first(where: { $0.ring == "draining" }) { return .undrain(node.name) }
-    guard let first = leavers.first else { return .done }
+    guard let first = leavers.first else {
+      return lowersIntent(of: try ring()) ? .lowerIntent : .done
+    }
     if list.metadata?.store == "embedded", let host = leavers.first(where: \.hostsMetadata) {
       throw Fault(.conflict, "\(host.name) hosts the metadata: it cannot be removed")
     }
@@ -63,6 +66,16 @@ struct ResizePlan {
     }
     if !forgets { return .done }
     return Self.isUp(first) ? .wait("\(first.name) is still running") : .forget(first.name)
+  }
+
+  /// Whether the wanted nodes are the whole ring, and too few for its intent. A resize by prefix gives up no other region.
+  func lowersIntent(of ring: AdminRing) -> Bool {
+    let members: [AdminRingNode] = ring.nodes.filter { $0.state != "gone" }
+    guard let intent = ring.intent, Set(members.map(\.name)) == Set(wanted),
+      prefix == nil || intent.regions.count < 2
+    else { return false }
+    let regions: Set<String> = Set(members.filter { $0.weight > 0 }.map(\.region))
+    return members.count < intent.replicas || !regions.isSuperset(of: intent.regions)
   }
 
   /// The reason why the drained nodes are still needed.

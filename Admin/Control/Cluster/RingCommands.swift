@@ -24,6 +24,7 @@ enum RingShow: Command {
       + "\(ring.moving) moving; \(ring.metadataHost) hosts the metadata"
     if ring.shownBy != ring.metadataHost { more += ", this is the map of \(ring.shownBy)" }
     if !ring.clusterVersion.isEmpty { more += "; cluster version \(ring.clusterVersion)" }
+    if let intent = ring.intent { more += "; intended: \(RingView.text(intent))" }
     if ring.staged { more += "; a change is staged: posthouse ring plan" }
     if !ring.bindings.isEmpty { more += "; bound tenants: \(RegionView.summary(ring.bindings))" }
     let lanes = ring.regions.filter(\.hasLanes).map(\.name)
@@ -38,6 +39,7 @@ enum RingShow: Command {
             JsonMember("revision", .unsigned(ring.revision)),
             JsonMember("slots", .unsigned(UInt64(ring.slots))),
             JsonMember("replicas", .unsigned(UInt64(ring.replicas))),
+            JsonMember("intent", ring.intent.map { RingView.json($0) } ?? .null),
             JsonMember("moving", .unsigned(UInt64(ring.moving))),
             JsonMember("staged", .bool(ring.staged)),
             JsonMember("metadata_host", .string(ring.metadataHost)),
@@ -213,12 +215,14 @@ enum RingApply: Command {
       CommandOption(
         "--allow-loss",
         "Also when slots of nodes that are gone continue from replicas, or start empty."),
+      Call.yes,
     ], examples: ["posthouse ring apply --version 3"])
 
   static func run(_ call: Call) throws(Fault) {
     guard let version = try call.number("--version") else {
       throw Fault(.usage, "ring apply requires --version N, as ring plan showed it")
     }
+    try IntentGuard(call).confirmPlan(version: version)
     let plan: AdminRingPlan = try call.link().call(
       AdminService.applyRing,
       AdminApplyRingRequest(version: version, allowLoss: call.parsed.has("--allow-loss")),

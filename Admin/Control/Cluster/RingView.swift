@@ -72,6 +72,19 @@ enum RingView {
     ]
   }
 
+  /// Returns words such as `3 replicas in ap, eu, us`.
+  static func text(_ intent: AdminRingIntent) -> String {
+    (intent.replicas == 1 ? "1 replica" : "\(intent.replicas) replicas")
+      + (intent.regions.isEmpty ? "" : " in \(Shown.list(intent.regions))")
+  }
+
+  static func json(_ intent: AdminRingIntent) -> JsonValue {
+    .object([
+      JsonMember("replicas", .unsigned(UInt64(intent.replicas))),
+      JsonMember("regions", .strings(intent.regions)),
+    ])
+  }
+
   /// A plan as fields: what applying it does.
   static func fields(_ p: AdminRingPlan) -> [Field] {
     var fields = [
@@ -154,5 +167,6 @@ enum RingView {
     }
     call.renderer.show(
       .record(fields(p) + losses, json(p, list: list), name: "\(p.version)", notes: notes))
+    IntentGuard(call).warn(of: p)
   }
 }

@@ -85,7 +85,7 @@ enum ClusterCreate: Command {
     throws(Fault)
   {
     var run: NodeLauncher.Run = try setup.finish(cluster: roster.cluster, headline: headline)
-    var tokens: [String] = []
+    var tokens: [AdminJoinToken] = []
     if setup.starts {
       let link: any AdminLink = try setup.node.link()
       defer { link.close() }
@@ -94,7 +94,7 @@ enum ClusterCreate: Command {
           AdminService.createJoinToken,
           AdminCreateJoinTokenRequest(lifeSeconds: JoinToken.defaultLife.wholeSeconds),
           timeout: setup.call.timeout())
-        tokens.append(made.token)
+        tokens.append(made)
       }
     }
     if tokens.isEmpty {
@@ -106,11 +106,12 @@ enum ClusterCreate: Command {
           "Run one of these on each further machine, within \(SettingText.text(JoinToken.defaultLife)):"
         ),
       ]
-      run.notes += tokens.map { Note("  posthouse cluster join \($0)") }
+      run.notes += JoinCommandLine.notes(for: tokens, setup.call)
     }
     setup.call.renderer.show(
       .record(
-        run.fields, .object(run.members + [("tokens", .strings(tokens))]), name: roster.cluster,
+        run.fields, .object(run.members + [("tokens", .strings(tokens.map(\.token)))]),
+        name: roster.cluster,
         notes: run.notes))
   }
 }

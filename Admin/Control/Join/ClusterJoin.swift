@@ -18,7 +18,7 @@ enum ClusterJoin: Command {
       CommandOption(
         "--host", value: "HOST",
         "The name or address at which other nodes reach this one. Default: the address that the cluster sees."
-      )
+      ), Call.yes,
     ] + NodeChoices.options,
     examples: [
       "posthouse cluster join join.token",
@@ -85,7 +85,12 @@ enum ClusterJoin: Command {
     }
     let terms: AdminJoinResponse = try ask(sponsor, request, pin: token.nodeKey, setup.call)
     try adopt(terms, from: sponsor, &setup)
-    request.hosts = try setup.checkedSettings().reachedHosts
+    let settings: NodeSettings = try setup.checkedSettings()
+    // The token's maker has already confirmed its region.
+    if let region = settings.cluster?.region, region.isEmpty || region != terms.region {
+      try IntentGuard(setup.call).confirm(region: region, of: terms.name, among: terms.regions)
+    }
+    request.hosts = settings.reachedHosts
     request.isTrial = false
     let roster: KeyRoster = try KeyRoster(
       decoding: ask(sponsor, request, pin: token.nodeKey, setup.call).roster)

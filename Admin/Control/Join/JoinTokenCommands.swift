@@ -13,27 +13,47 @@ enum JoinTokenCreate: Command {
       CommandOption(
         "--replace", value: "NODE",
         "The machine replaces this node, which has lost its disk or was restored."),
-    ], examples: ["posthouse cluster token", "posthouse cluster token --replace n2 -o name"])
+      CommandOption(
+        "--region", value: "REGION", "The machine's region, unless `cluster join` names another."),
+      Call.yes,
+    ],
+    examples: [
+      "posthouse cluster token --region eu", "posthouse cluster token --replace n2 -o name",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
     try SecretInput.refuseSecrets(in: call.parsed)
     let request: AdminCreateJoinTokenRequest = AdminCreateJoinTokenRequest(
       lifeSeconds: try call.seconds("--life") ?? JoinToken.defaultLife.wholeSeconds,
-      replaces: call.parsed.value("--replace") ?? "")
+      replaces: call.parsed.value("--replace") ?? "", region: try region(call))
     let made: AdminJoinToken = try call.ask(AdminService.createJoinToken, request)
     let view: View = .record(
-      [Field("Id", made.id), Field("Expires", Shown.time(made.expiresUnixNs))],
+      [Field("Id", made.id), Field("Expires", Shown.time(made.expiresUnixNs))]
+        + (made.region.isEmpty ? [] : [Field("Region", made.region)]),
       .object(made.members + [("token", .string(made.token))]), name: made.token,
-      notes: [
-        Note("Keep the token secret, and run this on the machine that joins:"),
-        Note("  posthouse cluster join \(made.token)"),
-      ])
+      notes: [Note("Keep the token secret, and run this on the machine that joins:")]
+        + JoinCommandLine.notes(for: [made], call))
     try call.show(view, once: OnceShown("join token", made.token, isName: true)) {
       () throws(Fault) in
       let _: AdminJoinToken = try call.ask(
         AdminService.revokeJoinToken, AdminRevokeJoinTokenRequest(id: made.id))
       return "join token \(made.id) was revoked again"
     }
+  }
+
+  /// Returns the confirmed value of `--region`, which is empty without that option.
+  private static func region(_ call: Call) throws(Fault) -> String {
+    guard let region = call.parsed.value("--region") else { return "" }
+    if region.isEmpty { throw Fault(.usage, "--region requires the name of a region") }
+    let ring: AdminRing = try call.ask(AdminService.getRing, AdminGetRingRequest(here: true))
+    guard let intent = ring.intent else {
+      throw Fault(
+        .unimplemented,
+        "the tokens of \(ring.shownBy) carry no region before version 0.5.0: give --region to cluster join"
+      )
+    }
+    try IntentGuard(call).confirm(region: region, of: "the token", among: intent.regions)
+    return region
   }
 }
 
@@ -85,6 +105,7 @@ extension AdminJoinToken {
     [
       ("id", .string(id)), ("state", .string(state)), ("expires", Shown.timeJson(expiresUnixNs)),
       ("node", node.isEmpty ? .null : .string(node)),
+      ("region", region.isEmpty ? .null : .string(region)),
     ]
   }
 }

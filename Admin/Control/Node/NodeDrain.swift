@@ -54,6 +54,7 @@ enum NodeDrain: Command {
     if call.parsed.has("--grace") {
       throw Fault(.usage, "--grace is for ending the asked node; \(name) hands its slots over")
     }
+    try IntentGuard(call).confirmDrain(of: name)
     var request = AdminStageRingRequest()
     request.node = name
     request.state = "draining"
@@ -69,6 +70,7 @@ enum NodeDrain: Command {
             "When \(call.again("posthouse node show \(name)")) says 0 slots, stop it: posthouse node drain --yes, asked there."
           ),
         ]))
+    IntentGuard(call).warn(of: plan)
   }
 
   /// Milliseconds; 0: the node decides.

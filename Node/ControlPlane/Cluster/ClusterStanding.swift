@@ -13,6 +13,8 @@ package struct ClusterStanding: Sendable {
   package var absentMembers: [NodeID] { members.filter { $0.value != .alive }.map(\.key) }
   package var roundTrips: [NodeID: (least: Int64, median: Int64)] = [:]
   package var host = NodeID.none
+  /// As the metadata had it when this node last heard of it.
+  var intent: RingIntent = RingIntent()
   package var backend: any MetadataBackend = EmbeddedBackend()
   package var isEtcdDown = false
   package var etcdAlarms = 0

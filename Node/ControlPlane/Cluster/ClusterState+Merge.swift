@@ -54,6 +54,7 @@ extension RingKeeper.Draft {
     let isOther = founding != 0 && state.founding != 0 && founding != state.founding
     if isOther {
       ledger = RingLedger(current: map.raised(above: ledger.current.revision))
+      intent = RingIntent()
       relays = [:]
     } else {
       ledger.receive(map)

@@ -201,6 +201,9 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
   private func receiveNews(_ state: ClusterState, from sender: NodeID) -> Bool {
     var news = state
     news.host = backend.lastingHost(NodeID(state.host)).value
+    if let intent = state.intent, metadata.keeper == nil {
+      standing.change { $0.intent = RingIntent(intent) }
+    }
     defer { maps.adopt(state.etcd) }
     return maps.receive(news, from: sender)
   }
@@ -323,6 +326,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
     var state = ClusterState(host: own.value, founding: roster.founding, etcd: metadata.record)
     let map = keeper.now.ledger.current
     if map.revision > request.revision { state.set(map) }
+    if !keeper.isShared { state.intent = ClusterIntent(keeper.now.intent) }
     state.directory = roster.directory
     if request.directory != roster.directory || request.withLoads {
       state.relays = roster.sorted

@@ -168,6 +168,7 @@ final class MetadataMove: @unchecked Sendable {
       } catch {
         return finish(error)
       }
+      copy.intent = host.local.standing.value.intent
       let map = copy.ledger.current
       copy.ledger = RingLedger(current: map.raised(above: map.revision + Self.margin))
       // Restarted nodes do not remember the directory's number.

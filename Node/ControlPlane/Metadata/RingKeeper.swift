@@ -12,6 +12,7 @@ package import NodeCore
 package final class RingKeeper: MetadataClient, @unchecked Sendable {
   package struct Draft {
     package var ledger = RingLedger()
+    var intent: RingIntent = RingIntent()
     /// Without their loads.
     package var relays: [NodeID: ClusterRelay] = [:]
     /// Drawn when the cluster was bootstrapped; 0: before there was such a number.
@@ -278,7 +279,10 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
     }
     var draft = now
     do throws(Fault) {
+      // Version 0.4.0 stores no intent, and the first change after it may remove a node.
+      draft.raiseIntent()
       try change.work(&draft)
+      draft.raiseIntent()
       draft.renewMoves(toDisksLostSince: now)
       draft.ledger.lowestVersion = draft.relays.lowestVersion
       draft.ledger.followVersions(since: now.ledger.current)
@@ -361,6 +365,8 @@ package final class RingKeeper: MetadataClient, @unchecked Sendable {
 }
 
 extension RingKeeper.Draft {
+  fileprivate mutating func raiseIntent() { intent = intent.raised(by: ledger.current.nodes) }
+
   /// Begins all moves anew whose target has lost its disk, or gone back to a backup: a source may have sealed a copy on the
   /// former disk, and must not hand its slot to the present one.
   mutating func renewMoves(toDisksLostSince before: Self) {

@@ -9,6 +9,7 @@ import NodeCore
 ///     ring/annex              the current map's annex; older than the map after a change by version 0.2.0
 ///     ring/staged             u8 copies, 0: as they are · u64 version a revert goes to, or 0 · nodes
 ///     ring/history/VERSION    16 hex digits; a map
+///     ring/intent             as `ClusterIntent`; absent for the default. Version 0.4.0 leaves the row as it is
 ///     ring/founding           u64 founding · u64 base, both as in `RingKeeper.Draft`
 ///     ring/etcd               the etcd that holds the metadata, as `ClusterEtcd`
 ///     ring/wants-etcd         u8 1, or empty before 0.4.0; there from a third node's join until the move
@@ -31,6 +32,7 @@ enum RingRows {
   static let regions = Array("ring/regions".utf8)
   static let annex = Array("ring/annex".utf8)
   static let staged = Array("ring/staged".utf8)
+  static let intent = Array("ring/intent".utf8)
   static let founding = Array("ring/founding".utf8)
   static let past = Array("ring/history/".utf8)
   static let relay = Array("relay/".utf8)
@@ -39,7 +41,8 @@ enum RingRows {
 
   /// True for the keys that make up a `Draft`.
   static func isOurs(_ key: [UInt8]) -> Bool {
-    [map, regions, annex, staged, founding, etcd, needsEtcd].contains(key) || key.starts(with: past)
+    [map, regions, annex, staged, intent, founding, etcd, needsEtcd].contains(key)
+      || key.starts(with: past)
       || key.starts(with: relay)
   }
 
@@ -60,6 +63,7 @@ enum RingRows {
     if draft.founding != 0 || draft.base != 0 {
       out[founding] = bigEndianBytes(draft.founding) + bigEndianBytes(draft.base)
     }
+    if draft.intent != RingIntent() { out[intent] = ClusterIntent(draft.intent).encoded() }
     out[etcd] = draft.etcd?.encoded()
     if draft.needsEtcd { out[needsEtcd] = [1] }
     for old in ledger.history {
@@ -116,6 +120,8 @@ enum RingRows {
         } else if key == founding, entry.value.count >= 16 {
           draft.founding = UInt64(bigEndianBytes: entry.value[0..<8])
           draft.base = UInt64(bigEndianBytes: entry.value[8..<16])
+        } else if key == intent {
+          draft.intent = RingIntent(try ClusterIntent(decoding: entry.value))
         } else if key == etcd {
           draft.etcd = try ClusterEtcd(decoding: entry.value)
         } else if key == needsEtcd {

@@ -82,7 +82,7 @@ package struct RingAdmin: Sendable {
       let standing = local.standing.value
       reply(
         Result { () throws(Fault) in
-          var out = try ring(map, request)
+          var out = try ring(map, standing.intent, request)
           var ledger = RingLedger(current: map)
           ledger.lowestVersion = map.clusterVersion
           ledger.allowsPrivateSlots = local.settings.allowsPrivateSlots
@@ -194,6 +194,11 @@ package struct RingAdmin: Sendable {
   private func stage(
     _ keeper: RingKeeper, _ request: AdminStageRingRequest, _ reply: @escaping ClusterCalls.Reply
   ) {
+    if request.lowerIntent {
+      return change(
+        keeper, reply, beside: { $0.intent = RingIntent(accepting: $0.ledger.current) }
+      ) { _ in nil }
+    }
     change(keeper, reply) { ledger throws(Fault) in
       if request.apply, ledger.staged != nil {
         throw Fault(.conflict, "something else is staged: posthouse ring plan shows it")
@@ -296,16 +301,17 @@ package struct RingAdmin: Sendable {
     return before
   }
 
-  /// Answers with the plan of the ledger that `work` returns, which was applied; nil: with what is staged now.
+  /// Answers with the plan of the ledger that `work` returns, which was applied; nil: with what is staged now. `beside`
+  /// changes the rest of the metadata in the same transaction.
   private func change(
     _ keeper: RingKeeper, _ reply: @escaping ClusterCalls.Reply,
     successors: Successors? = nil,
-    relays: @escaping (inout [NodeID: ClusterRelay]) -> Void = { _ in },
+    beside: @escaping (inout RingKeeper.Draft) -> Void = { _ in },
     _ work: @escaping (inout RingLedger) throws(Fault) -> RingLedger?
   ) {
     var applied: RingLedger?
     keeper.change({ draft throws(Fault) in
-      relays(&draft.relays)
+      beside(&draft)
       applied = try work(&draft.ledger)
     }) { result in
       reply(
@@ -362,10 +368,10 @@ package struct RingAdmin: Sendable {
         reply(result)
       },
       successors: successors,
-      relays: {
-        $0[id]?.forgotten = !request.undo
+      beside: {
+        $0.relays[id]?.forgotten = !request.undo
         // The next word of the node is news, whatever it is, and so the node joins by it.
-        if request.undo { $0[id]?.incarnation = 0 }
+        if request.undo { $0.relays[id]?.incarnation = 0 }
       }
     ) { ledger throws(Fault) in
       guard !request.undo, var node = ledger.current.node(id) else { return nil }
@@ -403,7 +409,7 @@ package struct RingAdmin: Sendable {
   private func ring(
     _ keeper: RingKeeper, _ request: AdminGetRingRequest
   ) throws(Fault) -> AdminRing {
-    var out = try RingAdmin.ring(keeper.now.ledger.current, request)
+    var out = try RingAdmin.ring(keeper.now.ledger.current, keeper.now.intent, request)
     out.staged = keeper.now.ledger.staged != nil
     out.needsRegionPlan = request.name.isEmpty && keeper.now.ledger.needsRegionPlan
     out.metadataHost = metadata.backend.shownPlace(host: local.name)
@@ -424,7 +430,7 @@ package struct RingAdmin: Sendable {
   }
 
   private static func ring(
-    _ map: RingMap, _ request: AdminGetRingRequest
+    _ map: RingMap, _ intent: RingIntent, _ request: AdminGetRingRequest
   ) throws(Fault) -> AdminRing {
     var out = AdminRing()
     out.version = map.version
@@ -432,6 +438,7 @@ package struct RingAdmin: Sendable {
     if map.clusterVersion != .unrecorded { out.clusterVersion = map.clusterVersion.description }
     out.slots = UInt32(map.slotCount)
     out.replicas = UInt32(map.replicas)
+    out.intent = AdminRingIntent(intent, nodes: map.nodes, replicas: map.replicas)
     out.moving = UInt32(map.movingSlots.count)
     out.nodes = RingAdmin.nodes(map)
     out.bindings = map.standings.map(AdminRegionBinding.init)
@@ -513,6 +520,8 @@ package struct RingAdmin: Sendable {
     out.newCopies = UInt32(plan.newCopies)
     out.notes = plan.notes.map(\.description)
     out.replicas = UInt32(plan.replicas)
+    out.intent = AdminRingIntent(
+      local.standing.value.intent, nodes: plan.nodes, replicas: plan.replicas)
     out.empty = plan.isEmpty
     out.bindings = plan.standings.map(AdminRegionBinding.init)
     out.regions = plan.exposures.map(AdminRingRegion.init)

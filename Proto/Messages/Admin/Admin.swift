@@ -113,12 +113,14 @@ public struct AdminJoinResponse: ProtoMessage {
   public var profile: String = ""
   /// `zone`, field 4. Of the node that is replaced.
   public var zone: String = ""
-  /// `region`, field 5.
+  /// `region`, field 5. Of the token, or else of that node.
   public var region: String = ""
   /// `seen_host`, field 6. The address from which the request came.
   public var seenHost: String = ""
   /// `roster`, field 7. With the CA's key.
   public var roster: [UInt8] = []
+  /// `regions`, field 8. That the cluster intends.
+  public var regions: [String] = []
 
   public static var fullName: String { "posthouse.v1.JoinResponse" }
 
@@ -130,7 +132,8 @@ public struct AdminJoinResponse: ProtoMessage {
     zone: String = "",
     region: String = "",
     seenHost: String = "",
-    roster: [UInt8] = []
+    roster: [UInt8] = [],
+    regions: [String] = []
   ) {
     self.name = name
     self.seeds = seeds
@@ -139,6 +142,7 @@ public struct AdminJoinResponse: ProtoMessage {
     self.region = region
     self.seenHost = seenHost
     self.roster = roster
+    self.regions = regions
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -151,6 +155,7 @@ public struct AdminJoinResponse: ProtoMessage {
       case 42: region = try r.string()
       case 50: seenHost = try r.string()
       case 58: roster = try r.bytes()
+      case 66: regions.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -165,6 +170,7 @@ public struct AdminJoinResponse: ProtoMessage {
     if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     if !seenHost.isEmpty { n &+= 1 &+ WireSize.string(seenHost) }
     if !roster.isEmpty { n &+= 1 &+ WireSize.bytes(roster) }
+    for value in regions { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -196,6 +202,10 @@ public struct AdminJoinResponse: ProtoMessage {
     if !roster.isEmpty {
       w.tag(58)
       w.bytes(roster)
+    }
+    for value in regions {
+      w.tag(66)
+      w.string(value)
     }
   }
 }
@@ -281,16 +291,20 @@ public struct AdminCreateJoinTokenRequest: ProtoMessage {
   public var lifeSeconds: Int64 = 0
   /// `replaces`, field 2. The name of the node whose place the machine takes.
   public var replaces: String = ""
+  /// `region`, field 3. Of the machine, unless it names another.
+  public var region: String = ""
 
   public static var fullName: String { "posthouse.v1.CreateJoinTokenRequest" }
 
   public init() {}
   public init(
     lifeSeconds: Int64 = 0,
-    replaces: String = ""
+    replaces: String = "",
+    region: String = ""
   ) {
     self.lifeSeconds = lifeSeconds
     self.replaces = replaces
+    self.region = region
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -298,6 +312,7 @@ public struct AdminCreateJoinTokenRequest: ProtoMessage {
       switch _tag {
       case 8: lifeSeconds = try r.int64()
       case 18: replaces = try r.string()
+      case 26: region = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -307,6 +322,7 @@ public struct AdminCreateJoinTokenRequest: ProtoMessage {
     var n = 0
     if lifeSeconds != 0 { n &+= 1 &+ WireSize.int64(lifeSeconds) }
     if !replaces.isEmpty { n &+= 1 &+ WireSize.string(replaces) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     return n
   }
 
@@ -318,6 +334,10 @@ public struct AdminCreateJoinTokenRequest: ProtoMessage {
     if !replaces.isEmpty {
       w.tag(18)
       w.string(replaces)
+    }
+    if !region.isEmpty {
+      w.tag(26)
+      w.string(region)
     }
   }
 }
@@ -389,6 +409,10 @@ public struct AdminJoinToken: ProtoMessage {
   public var node: String = ""
   /// `token`, field 5. Only in the answer to CreateJoinToken.
   public var token: String = ""
+  /// `region`, field 6. That it carries.
+  public var region: String = ""
+  /// `regions`, field 7. That the cluster intends; only in the answer to CreateJoinToken.
+  public var regions: [String] = []
 
   public static var fullName: String { "posthouse.v1.JoinToken" }
 
@@ -398,13 +422,17 @@ public struct AdminJoinToken: ProtoMessage {
     state: String = "",
     expiresUnixNs: Int64 = 0,
     node: String = "",
-    token: String = ""
+    token: String = "",
+    region: String = "",
+    regions: [String] = []
   ) {
     self.id = id
     self.state = state
     self.expiresUnixNs = expiresUnixNs
     self.node = node
     self.token = token
+    self.region = region
+    self.regions = regions
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -415,6 +443,8 @@ public struct AdminJoinToken: ProtoMessage {
       case 24: expiresUnixNs = try r.int64()
       case 34: node = try r.string()
       case 42: token = try r.string()
+      case 50: region = try r.string()
+      case 58: regions.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -427,6 +457,8 @@ public struct AdminJoinToken: ProtoMessage {
     if expiresUnixNs != 0 { n &+= 1 &+ WireSize.int64(expiresUnixNs) }
     if !node.isEmpty { n &+= 1 &+ WireSize.string(node) }
     if !token.isEmpty { n &+= 1 &+ WireSize.string(token) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
+    for value in regions { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -450,6 +482,14 @@ public struct AdminJoinToken: ProtoMessage {
     if !token.isEmpty {
       w.tag(42)
       w.string(token)
+    }
+    if !region.isEmpty {
+      w.tag(50)
+      w.string(region)
+    }
+    for value in regions {
+      w.tag(58)
+      w.string(value)
     }
   }
 }
@@ -519,6 +559,8 @@ public struct AdminJoinTokenRecord: ProtoMessage {
   public var adminTokens: [String] = []
   /// `admin_key_id`, field 11. The signing key of that admin token.
   public var adminKeyID: String = ""
+  /// `region`, field 12.
+  public var region: String = ""
 
   public static var fullName: String { "posthouse.v1.JoinTokenRecord" }
 
@@ -534,7 +576,8 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     claim: [UInt8] = [],
     revoked: Bool = false,
     adminTokens: [String] = [],
-    adminKeyID: String = ""
+    adminKeyID: String = "",
+    region: String = ""
   ) {
     self.id = id
     self.digest = digest
@@ -547,6 +590,7 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     self.revoked = revoked
     self.adminTokens = adminTokens
     self.adminKeyID = adminKeyID
+    self.region = region
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -563,6 +607,7 @@ public struct AdminJoinTokenRecord: ProtoMessage {
       case 72: revoked = try r.bool()
       case 82: adminTokens.append(try r.string())
       case 90: adminKeyID = try r.string()
+      case 98: region = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -581,6 +626,7 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     if revoked { n &+= 1 &+ WireSize.bool(revoked) }
     for value in adminTokens { n &+= 1 &+ WireSize.string(value) }
     if !adminKeyID.isEmpty { n &+= 1 &+ WireSize.string(adminKeyID) }
+    if !region.isEmpty { n &+= 1 &+ WireSize.string(region) }
     return n
   }
 
@@ -628,6 +674,10 @@ public struct AdminJoinTokenRecord: ProtoMessage {
     if !adminKeyID.isEmpty {
       w.tag(90)
       w.string(adminKeyID)
+    }
+    if !region.isEmpty {
+      w.tag(98)
+      w.string(region)
     }
   }
 }
@@ -6265,6 +6315,54 @@ public struct AdminGetRingRequest: ProtoMessage {
   }
 }
 
+/// `posthouse.v1.RingIntent`. The redundancy that operators intend. It rises when nodes join, and
+/// does not fall when they leave.
+public struct AdminRingIntent: ProtoMessage {
+  /// `replicas`, field 1.
+  public var replicas: UInt32 = 0
+  /// `regions`, field 2. Ascending.
+  public var regions: [String] = []
+
+  public static var fullName: String { "posthouse.v1.RingIntent" }
+
+  public init() {}
+  public init(
+    replicas: UInt32 = 0,
+    regions: [String] = []
+  ) {
+    self.replicas = replicas
+    self.regions = regions
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: replicas = try r.uint32()
+      case 18: regions.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if replicas != 0 { n &+= 1 &+ WireSize.uint32(replicas) }
+    for value in regions { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if replicas != 0 {
+      w.tag(8)
+      w.uint32(replicas)
+    }
+    for value in regions {
+      w.tag(18)
+      w.string(value)
+    }
+  }
+}
+
 /// `posthouse.v1.Ring`.
 public struct AdminRing: ProtoMessage {
   /// `version`, field 1.
@@ -6297,6 +6395,8 @@ public struct AdminRing: ProtoMessage {
   /// `cluster_version`, field 23. Such as 0.3: every node last ran at least this; empty: some node
   /// is older than 0.3.0.
   public var clusterVersion: String = ""
+  /// `intent`, field 30. Absent before 0.5.0.
+  public var intent: AdminRingIntent?
 
   public static var fullName: String { "posthouse.v1.Ring" }
 
@@ -6315,7 +6415,8 @@ public struct AdminRing: ProtoMessage {
     bindings: [AdminRegionBinding] = [],
     regions: [AdminRingRegion] = [],
     needsRegionPlan: Bool = false,
-    clusterVersion: String = ""
+    clusterVersion: String = "",
+    intent: AdminRingIntent? = nil
   ) {
     self.version = version
     self.revision = revision
@@ -6331,6 +6432,7 @@ public struct AdminRing: ProtoMessage {
     self.regions = regions
     self.needsRegionPlan = needsRegionPlan
     self.clusterVersion = clusterVersion
+    self.intent = intent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6362,6 +6464,10 @@ public struct AdminRing: ProtoMessage {
         regions.append(value)
       case 176: needsRegionPlan = try r.bool()
       case 186: clusterVersion = try r.string()
+      case 242:
+        var value = intent ?? AdminRingIntent()
+        try r.merge(into: &value)
+        intent = value
       default: try r.skip(_tag)
       }
     }
@@ -6383,6 +6489,7 @@ public struct AdminRing: ProtoMessage {
     for value in regions { n &+= 2 &+ WireSize.message(value) }
     if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
     if !clusterVersion.isEmpty { n &+= 2 &+ WireSize.string(clusterVersion) }
+    if let value = intent { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -6442,6 +6549,10 @@ public struct AdminRing: ProtoMessage {
     if !clusterVersion.isEmpty {
       w.tag(186)
       w.string(clusterVersion)
+    }
+    if let value = intent {
+      w.tag(242)
+      w.message(value)
     }
   }
 }
@@ -6582,6 +6693,8 @@ public struct AdminRingPlan: ProtoMessage {
   public var regions: [AdminRingRegion] = []
   /// `needs_region_plan`, field 22. As in Ring: the plan can be applied with nothing staged.
   public var needsRegionPlan: Bool = false
+  /// `intent`, field 30. Once the plan is applied.
+  public var intent: AdminRingIntent?
 
   public static var fullName: String { "posthouse.v1.RingPlan" }
 
@@ -6606,7 +6719,8 @@ public struct AdminRingPlan: ProtoMessage {
     clean: UInt32 = 0,
     bindings: [AdminRegionBinding] = [],
     regions: [AdminRingRegion] = [],
-    needsRegionPlan: Bool = false
+    needsRegionPlan: Bool = false,
+    intent: AdminRingIntent? = nil
   ) {
     self.version = version
     self.staged = staged
@@ -6628,6 +6742,7 @@ public struct AdminRingPlan: ProtoMessage {
     self.bindings = bindings
     self.regions = regions
     self.needsRegionPlan = needsRegionPlan
+    self.intent = intent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6665,6 +6780,10 @@ public struct AdminRingPlan: ProtoMessage {
         try r.merge(into: &value)
         regions.append(value)
       case 176: needsRegionPlan = try r.bool()
+      case 242:
+        var value = intent ?? AdminRingIntent()
+        try r.merge(into: &value)
+        intent = value
       default: try r.skip(_tag)
       }
     }
@@ -6692,6 +6811,7 @@ public struct AdminRingPlan: ProtoMessage {
     for value in bindings { n &+= 2 &+ WireSize.message(value) }
     for value in regions { n &+= 2 &+ WireSize.message(value) }
     if needsRegionPlan { n &+= 2 &+ WireSize.bool(needsRegionPlan) }
+    if let value = intent { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -6776,6 +6896,10 @@ public struct AdminRingPlan: ProtoMessage {
       w.tag(176)
       w.bool(needsRegionPlan)
     }
+    if let value = intent {
+      w.tag(242)
+      w.message(value)
+    }
   }
 }
 
@@ -6799,6 +6923,8 @@ public struct AdminStageRingRequest: ProtoMessage {
   public var revertTo: UInt64 = 0
   /// `apply`, field 9. At once, if nothing else is staged.
   public var apply: Bool = false
+  /// `lower_intent`, field 10. To what the ring's present nodes can provide; nothing is staged.
+  public var lowerIntent: Bool = false
 
   public static var fullName: String { "posthouse.v1.StageRingRequest" }
 
@@ -6812,7 +6938,8 @@ public struct AdminStageRingRequest: ProtoMessage {
     replicas: UInt32 = 0,
     discard: Bool = false,
     revertTo: UInt64 = 0,
-    apply: Bool = false
+    apply: Bool = false,
+    lowerIntent: Bool = false
   ) {
     self.node = node
     self.weight = weight
@@ -6823,6 +6950,7 @@ public struct AdminStageRingRequest: ProtoMessage {
     self.discard = discard
     self.revertTo = revertTo
     self.apply = apply
+    self.lowerIntent = lowerIntent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -6837,6 +6965,7 @@ public struct AdminStageRingRequest: ProtoMessage {
       case 56: discard = try r.bool()
       case 64: revertTo = try r.uint64()
       case 72: apply = try r.bool()
+      case 80: lowerIntent = try r.bool()
       default: try r.skip(_tag)
       }
     }
@@ -6853,6 +6982,7 @@ public struct AdminStageRingRequest: ProtoMessage {
     if discard { n &+= 1 &+ WireSize.bool(discard) }
     if revertTo != 0 { n &+= 1 &+ WireSize.uint64(revertTo) }
     if apply { n &+= 1 &+ WireSize.bool(apply) }
+    if lowerIntent { n &+= 1 &+ WireSize.bool(lowerIntent) }
     return n
   }
 
@@ -6892,6 +7022,10 @@ public struct AdminStageRingRequest: ProtoMessage {
     if apply {
       w.tag(72)
       w.bool(apply)
+    }
+    if lowerIntent {
+      w.tag(80)
+      w.bool(lowerIntent)
     }
   }
 }

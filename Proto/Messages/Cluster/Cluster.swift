@@ -986,6 +986,8 @@ public struct ClusterState: ProtoMessage {
   public var annex: [UInt8] = []
   /// `etcd`, field 15. Absent: the metadata is embedded at `host`.
   public var etcd: ClusterEtcd?
+  /// `intent`, field 16. Only from the host of the embedded store, since 0.5.0.
+  public var intent: ClusterIntent?
 
   public static var fullName: String { "posthouse.cluster.v1.State" }
 
@@ -998,7 +1000,8 @@ public struct ClusterState: ProtoMessage {
     relays: [ClusterRelay] = [],
     founding: UInt64 = 0,
     annex: [UInt8] = [],
-    etcd: ClusterEtcd? = nil
+    etcd: ClusterEtcd? = nil,
+    intent: ClusterIntent? = nil
   ) {
     self.host = host
     self.map = map
@@ -1008,6 +1011,7 @@ public struct ClusterState: ProtoMessage {
     self.founding = founding
     self.annex = annex
     self.etcd = etcd
+    self.intent = intent
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -1027,6 +1031,10 @@ public struct ClusterState: ProtoMessage {
         var value = etcd ?? ClusterEtcd()
         try r.merge(into: &value)
         etcd = value
+      case 130:
+        var value = intent ?? ClusterIntent()
+        try r.merge(into: &value)
+        intent = value
       default: try r.skip(_tag)
       }
     }
@@ -1042,6 +1050,7 @@ public struct ClusterState: ProtoMessage {
     if founding != 0 { n &+= 1 &+ WireSize.fixed64(founding) }
     if !annex.isEmpty { n &+= 1 &+ WireSize.bytes(annex) }
     if let value = etcd { n &+= 1 &+ WireSize.message(value) }
+    if let value = intent { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -1077,6 +1086,58 @@ public struct ClusterState: ProtoMessage {
     if let value = etcd {
       w.tag(122)
       w.message(value)
+    }
+    if let value = intent {
+      w.tag(130)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.Intent`. The redundancy that operators intend.
+public struct ClusterIntent: ProtoMessage {
+  /// `accepted_replicas`, field 1. So many are enough while the ring has no more nodes; 0: all of
+  /// the ring's are intended.
+  public var acceptedReplicas: UInt32 = 0
+  /// `regions`, field 2. Ascending.
+  public var regions: [String] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.Intent" }
+
+  public init() {}
+  public init(
+    acceptedReplicas: UInt32 = 0,
+    regions: [String] = []
+  ) {
+    self.acceptedReplicas = acceptedReplicas
+    self.regions = regions
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: acceptedReplicas = try r.uint32()
+      case 18: regions.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if acceptedReplicas != 0 { n &+= 1 &+ WireSize.uint32(acceptedReplicas) }
+    for value in regions { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if acceptedReplicas != 0 {
+      w.tag(8)
+      w.uint32(acceptedReplicas)
+    }
+    for value in regions {
+      w.tag(18)
+      w.string(value)
     }
   }
 }

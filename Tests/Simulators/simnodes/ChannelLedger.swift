@@ -144,5 +144,10 @@ final class ChannelLedger {
     }
   }
 
+  func checkArchiveAgain(at node: SimulatedNode) {
+    archiveEnd = 0
+    checkArchive(at: node)
+  }
+
   func fail(_ violation: String) -> Never { world.fail("slot \(slot): \(violation)") }
 }

@@ -5,6 +5,7 @@ import Checks
 import Codec
 import Grpc
 import Report
+import Ring
 import TestKit
 
 @testable import NodeCore
@@ -28,6 +29,7 @@ struct ClusterCheck {
       throws -> Response
     { try client.unary(method, request, timeout: .seconds(10)) }
     var health = Health()
+    let processes = up.map(\.starts)
     do {
       health.wall = Timestamp.now()
       health.status = try ask(AdminService.getStatus, AdminGetStatusRequest())
@@ -38,7 +40,17 @@ struct ClusterCheck {
       health.members = members
       health.ring = try ask(AdminService.getRing, AdminGetRingRequest(here: true))
     } catch { return nil }
+    if world.plant == .intentFallsWithDrains {
+      let serving = health.ring.nodes.count { $0.state == "serving" }
+      health.ring.intent = AdminRingIntent(replicas: UInt32(min(3, serving)))
+    }
     let lines = health.judge()
+    // A verdict says nothing of a fault or a map that has come since.
+    if SurvivalAudit.isGreen(lines), up.map(\.starts) == processes,
+      health.ring.revision == world.newestMap.revision
+    {
+      SurvivalAudit(world: world).run()
+    }
     for line in lines where line.grade != .ok {
       world.note("check", "at \(asked.name), \(line.check): \(line.text)")
     }

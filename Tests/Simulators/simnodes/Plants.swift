@@ -67,6 +67,7 @@ enum Plant: String, CaseIterable {
   case staleMap = "stale-map"
   case mapWithoutCompare = "map-without-compare"
   case revocationNotTold = "revocation-not-told"
+  case intentFallsWithDrains = "intent-falls-with-drains"
   // An invariant of the node itself.
   case engineUsedOffLoop = "engine-used-off-loop"
 

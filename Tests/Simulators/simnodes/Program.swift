@@ -156,6 +156,8 @@ struct Outcome: Codable, CustomStringConvertible {
   var decisions = 0
   var newBases = 0
   var removals = 0
+  /// The green verdicts of `check` that were held against the real state.
+  var audits = 0
   /// The changes of slots' owners, by their cause.
   var failovers = 0
   var handOvers = 0
@@ -180,6 +182,7 @@ struct Outcome: Codable, CustomStringConvertible {
     decisions += other.decisions
     newBases += other.newBases
     removals += other.removals
+    audits += other.audits
     failovers += other.failovers
     handOvers += other.handOvers
     longestWaitMilliseconds = max(longestWaitMilliseconds, other.longestWaitMilliseconds)
@@ -192,7 +195,7 @@ struct Outcome: Codable, CustomStringConvertible {
     "\(acknowledged) acknowledged, \(delivered) delivered, \(keyChanges) key changes, \(faults) faults, "
       + "\(calls) calls, \(movedCalls) of them moved, \(results) results, "
       + "\(restores) restores, \(decisions) decisions, \(newBases) new bases, \(removals) removals, "
-      + "\(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
+      + "\(audits) audits, \(failovers) failovers, \(handOvers) hand-overs, longest wait \(longestWaitMilliseconds) ms, "
       + "longest stall \(longestStallMilliseconds) ms, \(violations) violations; digest \(String(digest, radix: 16))"
   }
 }

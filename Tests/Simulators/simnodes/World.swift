@@ -135,6 +135,7 @@ final class World: @unchecked Sendable {
     checkCopies()
     plan?.checkPlacement(in: self)
     ClusterCheck(in: self).expectHealthy()
+    LastLoss(episodes: episodes, world: self).run()
     outcome.digest = machine_digest()
   }
 
@@ -392,7 +393,7 @@ final class World: @unchecked Sendable {
   }
 
   /// Whether the node's replica of the slot would count in a failover.
-  private func canVote(_ host: ClusterHost, on slot: UInt16) -> Bool {
+  func canVote(_ host: ClusterHost, on slot: UInt16) -> Bool {
     let standing = host.slotHost.follower.read { $0.replicas[slot]?.standing }
     return host.slotHost.recovery.disk.trust(in: slot) == .intact
       && standing?.mayVote(directoryLosses: host.status.dataDirectory.losses) == true

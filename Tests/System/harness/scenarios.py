@@ -288,7 +288,7 @@ def all_addresses_change(c: OperatedCluster) -> None:
     require(all(f"{c[name].address}:7000" in listed for name in c.members), "the nodes know the new addresses")
 
 
-@scenario(OWN_CA, "metadata/recover", warnings={"restore"}, is_last=True, is_disaster=True)
+@scenario(OWN_CA, "metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)
 def etcd_is_lost(c: OperatedCluster) -> None:
     # Only the jobs that have reached n3 can survive.
     replicated = c.agents("count")
@@ -328,7 +328,7 @@ def machine_is_gone(c: OperatedCluster) -> None:
     c.follow("failures/gone")
 
 
-@scenario(EMBEDDED, "replication/fewer", warnings={"failover"}, is_last=True)
+@scenario(EMBEDDED, "replication/fewer", is_last=True)
 def fewer_replicas(c: OperatedCluster) -> None:
     c.follow("replication/fewer", PLANNED_VERSION)
     require(c.ask("ring show")["replicas"] == 1, "each slot has one replica")
@@ -384,4 +384,4 @@ def restore_the_cluster(c: OperatedCluster) -> None:
     c["n1"].run("posthouse admin confirm")
 
 
-scenario(MANAGED, "metadata/recover", warnings={"restore"}, is_last=True, is_disaster=True)(etcd_is_lost)
+scenario(MANAGED, "metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)(etcd_is_lost)

@@ -299,7 +299,7 @@ def as_fifty_nodes(real: dict[str, Any]) -> dict[str, Any]:
     return real | {
         "regions": [region | {"name": name} for name in (HOSTILE, "", "eu", "us", "ap")],
         "nodes": [member(n) for n in range(50)],
-        "ring": {"version": 50, "slots": 4096, "replicas": 3, "moving": moves},
+        "ring": {"version": 50, "slots": 4096, "replicas_placed": 3, "replicas_intended": 3, "moving": moves},
         "events": [move | {"time_ms": now, "kind": "move"} for move in moves * 2],
         "tenants": [use | {"name": name} for name in ["<script>", *names[:19]]],
         "slow_readers": [{"channel": HOSTILE, "node": "", "reader": "", "behind": 9, "stalled_ms": now % 9999}] * 20,

@@ -58,6 +58,25 @@ struct RegionCheckTests {
     #expect(found.advice.contains("upgrade every node to \(isInSharedPool ? "0.4" : "0.5")"))
   }
 
+  @Test("An intended region without a node, and a node without a region, are warnings")
+  mutating func belowIntent() throws {
+    health.ring.intent = AdminRingIntent(replicas: 3, regions: ["ap", "eu", "us"])
+    health.ring.nodes = ["eu", "us", "ap"].map {
+      AdminRingNode(name: $0 + "1", weight: 100, region: $0, state: "serving")
+    }
+    #expect(try line("regions").grade == .ok)
+    health.ring.nodes.append(AdminRingNode(name: "eu2", weight: 100, state: "serving"))
+    #expect(try line("regions").text.hasPrefix("no region is set on eu2"))
+    health.ring.nodes[3].region = "eu"
+    health.ring.nodes[2].state = "draining"
+    #expect(try line("regions").text.hasPrefix("no node accepts slots in the intended region ap"))
+    #expect(try line("regions").advice.hasPrefix("posthouse node join ap1; or"))
+    health.ring.nodes.removeSubrange(1...2)
+    health.ring.regions = []
+    #expect(try line("regions").grade == .warning)
+    #expect(try line("regions").advice.hasSuffix("posthouse cluster resize eu1,eu2"))
+  }
+
   @Test("An upgraded cluster is told to apply a plan")
   mutating func upgraded() throws {
     health.ring.needsRegionPlan = true

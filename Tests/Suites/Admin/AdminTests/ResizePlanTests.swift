@@ -32,6 +32,23 @@ private struct Cluster {
 
 @Suite struct ResizePlanTests {
   @Test(
+    "The intent falls once the wanted nodes are the whole ring, but no prefix gives up a region")
+  func intent() throws {
+    var c = Cluster()
+    c.list.nodes.removeLast(2)
+    c.ring.intent = AdminRingIntent(replicas: 3)
+    #expect(try c.next(["n1", "n2"]) == .done)
+    c.ring.nodes.removeLast(2)
+    #expect(try c.next(["n1", "n2"]) == .lowerIntent)
+    #expect(try c.next(["n1", "n2", "n3"]) == .done)
+    c.ring.intent?.replicas = 2
+    #expect(try c.next(["n1", "n2"]) == .done)
+    c.ring.intent?.regions = ["eu", "us"]
+    #expect(try c.next(["n1", "n2"]) == .lowerIntent)
+    #expect(!ResizePlan(wanted: ["n1", "n2"], forgets: true, prefix: "n").lowersIntent(of: c.ring))
+  }
+
+  @Test(
     "A prefix leaves other nodes alone, but waits for their replicas",
     arguments: ["us1", "n-us1", "n"])
   func scope(other: String) throws {

@@ -16,7 +16,9 @@ struct SurvivalCheckTests {
       AdminMetadataMember(node: $0, state: "follower")
     }
     health.ring.replicas = 3
-    health.ring.nodes = names.map { AdminRingNode(nodeID: $0, state: "serving", copies: 1) }
+    health.ring.nodes = names.map {
+      AdminRingNode(nodeID: $0, name: $0, weight: 100, state: "serving", copies: 1)
+    }
     return health
   }
 
@@ -29,11 +31,36 @@ struct SurvivalCheckTests {
     #expect((1...3).map { line(.failover, cluster(of: $0))?.grade } == [nil, .warning, .ok])
   }
 
+  @Test("Fewer nodes than intended are a warning that holds up no maintenance", arguments: [1, 2])
+  func belowIntent(left: Int) throws {
+    var drained: Health = cluster(of: 3)
+    drained.ring.intent = AdminRingIntent(replicas: 3)
+    var forgotten: Health = drained
+    forgotten.ring.nodes.removeLast(3 - left)
+    for index in left..<3 { drained.ring.nodes[index].state = "draining" }
+    for (health, repair) in [(drained, "posthouse node join"), (forgotten, "add a node")] {
+      let found: CheckLine = try #require(line(.failover, health))
+      #expect(found.grade == .warning && !found.blocksMaintenance)
+      #expect(found.text.hasPrefix("the ring has nodes for \(left) of 3 intended replicas"))
+      #expect(found.advice.hasPrefix(repair))
+    }
+  }
+
+  @Test("A cluster that intends fewer than three replicas is ok, and says that nothing fails over")
+  func smallIntent() {
+    var health: Health = cluster(of: 2)
+    health.ring.intent = AdminRingIntent(replicas: 2)
+    #expect(line(.failover, health)?.grade == .ok)
+    #expect(line(.failover, health)?.text.hasPrefix("no slot fails over") == true)
+    health.ring.nodes[1].weight = 0
+    #expect(line(.failover, health)?.grade == .warning)
+  }
+
   @Test("Each obstacle to a failover is a warning with its own advice")
   func obstacles() {
     let cases: [(advice: String, change: (inout Health) -> Void)] = [
-      ("replicas 3", { $0.ring.replicas = 2 }),
-      ("add a node", { $0.ring.nodes[2].copies = 0 }),
+      ("cluster resize n1,n2,n3", { $0.ring.replicas = 5 }),
+      ("have moved", { $0.ring.nodes[2].copies = 0 }),
       ("metadata move", { $0.members?.metadata = .init(store: "embedded", mode: "embedded") }),
       ("lines: metadata", { $0.members?.metadata?.members[2].state = "failing" }),
       ("lines: members", { $0.members?.nodes[2].member = "dead" }),

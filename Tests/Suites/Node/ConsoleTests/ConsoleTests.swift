@@ -89,6 +89,17 @@ struct ConsoleTests {
     #expect(moves.count == (target == "alive" ? 1 : 0))
   }
 
+  @Test("The ring shows the replicas that the slots have, beside those that are intended")
+  func replicas() throws {
+    var health = Health()
+    health.members = AdminListNodesResponse()
+    health.ring.intent = AdminRingIntent(replicas: 3)
+    let bytes = Overview(health, map: try planned([nodes[0]]), journal: Journal()).bytes
+    let ring = try #require(JsonValue(parsing: bytes)?["ring"])
+    #expect(ring["replicas_placed"]?.bytes == Array("1".utf8))
+    #expect(ring["replicas_intended"]?.bytes == Array("3".utf8))
+  }
+
   @Test("Of 10,000 channels on 50 nodes the overview lists the 20 busiest")
   func busiest() throws {
     var health = Health()

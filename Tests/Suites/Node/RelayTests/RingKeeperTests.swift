@@ -2,6 +2,7 @@ import Base
 import ClusterMessages
 import Loop
 import Metadata
+import Ring
 import Testing
 
 @testable import ControlPlane
@@ -17,6 +18,10 @@ private final class SharedStore: MetadataStore {
   init(_ draft: RingKeeper.Draft) {
     var effects: [MetadataEffect] = []
     engine = MetadataEngine(rows: [], at: .zero, into: &effects)
+    write(draft)
+  }
+
+  func write(_ draft: RingKeeper.Draft) {
     for batch in RingRows.batches(draft) { _ = answer(.transact(batch)) }
   }
 
@@ -115,6 +120,29 @@ struct RingKeeperTests {
       return [a, b].map { store.change($0) { $0.base += 1 } }
     }
     #expect(counts == [nil, nil])
+  }
+
+  @Test("The first change after an upgrade stores the intent of the nodes before it")
+  func intent() throws {
+    let counts = try run { store, a, b in
+      var ledger = RingLedger(current: RingMap(slotBits: 4))
+      let nodes = (1...2).map { RingNode(id: NodeID($0), name: "n\($0)", region: "r\($0)") }
+      try? ledger.stage(nodes)
+      _ = try? ledger.apply(version: 0)
+      // A keeper of 0.4.0 writes the map alone.
+      var old = RingKeeper.Draft(ledger: ledger)
+      old.etcd = ClusterEtcd(id: 7)
+      store.write(old)
+      store.change(a) { draft in
+        try? draft.ledger.stage([nodes[0]])
+        _ = try? draft.ledger.apply(version: 1, allowingLoss: true)
+      }
+      store.change(b) { _ in }
+      let intent = b.now.intent
+      return [b.now.ledger.current.nodes.count, intent.replicas(of: 3), intent.regions.count]
+        .map { UInt64($0) }
+    }
+    #expect(counts == [1, 3, 2])
   }
 
   @Test("A move that a version without a bundled etcd has asked for waits for the operator")
