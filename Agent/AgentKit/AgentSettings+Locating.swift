@@ -1,3 +1,4 @@
+internal import AgentProcess
 internal import Base
 internal import MLSCrypto
 
@@ -17,7 +18,8 @@ extension AgentSettings {
     return try await settings.located()
   }
 
-  /// Returns these settings with the `relays` and the `registry` that the token API names.
+  /// Returns these settings with the `relays` and the `registry` that the token API names. If none answers and the
+  /// directory may have the addresses of other nodes, the agent locates the relay later.
   /// - Throws: `unreachable` when no token API answers, `unauthorized`, `bad_credential`, `credential_expired`.
   public func located() async throws(AgentError) -> AgentSettings {
     try await located(mayBeDown: false)
@@ -29,6 +31,7 @@ extension AgentSettings {
     var settings = try cleaned()
     settings.relays = []
     settings.location = nil
+    let mayBeDown: Bool = mayBeDown || settings.mayRememberNodes
     let link = try RelayLink(settings)
     defer { link.close() }
     do throws(AgentError) {
@@ -40,5 +43,11 @@ extension AgentSettings {
       throw settings.suggestingDev(error)
     }
     return settings
+  }
+
+  /// Only the agent can tell, as the directory's key may not be set yet.
+  private var mayRememberNodes: Bool {
+    nearest != false && apis.contains { $0.lowercased().hasPrefix("https:") }
+      && !directory.isEmpty && ProcessFacts.fileExists(directory + "/agent.db")
   }
 }

@@ -8,6 +8,9 @@ package enum AccessLimits {
   /// address starts after `raceSpread`. A guest's two races then take less than a second together.
   static let attemptDelay = Interval.milliseconds(250)
   static let raceSpread = Interval.milliseconds(400)
+  /// The time until a remembered node is tried beside silent named addresses. A name may lead to a new cluster while the former
+  /// one still runs, so a slow answer there must win. With `raceSpread`, it is less than `openWait` for the first such node.
+  static let rememberedDelay = Interval.seconds(1)
   /// The time until WebSocket is tried beside a silent HTTP/2. A way that has worked before is probably only busy.
   static let fallbackDelay = Interval.milliseconds(500)
   static let provenFallbackDelay = Interval.seconds(2)
@@ -63,6 +66,8 @@ package enum AccessLimits {
   static let surveyPause = Interval.seconds(10)
   static let fullSurveyPause = Interval.minutes(5)
   static let listPause = Interval.seconds(300)
+  /// The longest pause between two questions whether the relay's list has changed. Replacing a node takes longer.
+  static let revisionPause = Interval.seconds(10)
   /// Listed nodes that an agent measures; further ones are ignored.
   static let listedRelays = 16
   /// A route on which calls fail so often within this time is avoided for as long, unless its node says that it is sound.

@@ -16,6 +16,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private(set) var registry: (place: ServicePlace?, version: UInt64) = (nil, 0)
 
   private let network: any HostNetwork
+  private let memory: RememberedNodes
   /// The addresses and CAs that a guest's proof or a renewed credential has brought.
   private(set) var site: PeerSite?
   /// The gRPC addresses of the settings; empty: the token API names them.
@@ -34,9 +35,10 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private let retries = Waiters<Void>()
   private let closing = Waiters<Void>()
 
-  /// `apis`: empty for a guest.
+  /// A guest has no `apis` and no `store`.
   init(
-    _ settings: AccessSettings, apis: [ServicePlace], peer: String?, loop: any HostLoop,
+    _ settings: AccessSettings, apis: [ServicePlace], peer: String?, store: (any HostStore)?,
+    loop: any HostLoop,
     network: any HostNetwork
   ) {
     self.settings = settings
@@ -48,7 +50,9 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     router = NameRouter(on: loop)
     let first = (settings.relays + settings.apis).first.flatMap { try? ServiceAddress($0) }
     monitor = ConnectionMonitor(address: first?.origin ?? peer ?? "", log: settings.log, on: loop)
-    api = TokenCalls(ApiClient(apis, settings, monitor, on: loop), settings)
+    memory = RememberedNodes(store: store)
+    let remembered: [ServicePlace] = settings.nearest == false ? [] : memory.places(beside: apis)
+    api = TokenCalls(ApiClient(apis, remembered: remembered, settings, monitor, on: loop), settings)
     let known = settings.location?.apis == apis.map { $0.url } ? settings.location : nil
     locator = RelayLocator(apis, known: known, by: api, on: loop)
     api.keeper.onSite = { [self] in move(to: $0) }
@@ -144,8 +148,15 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   }
 
   private func makeSelector(_ relays: [String]) throws(AgentError) -> NodeSelector {
+    var places = (
+      relays: try ServicePlace.list(relays, "relay", pinned: apis[0].ca, on: network), apis: apis
+    )
+    if namedRelays.isEmpty, let standIn = location?.standIn {
+      places.relays.append(standIn.relay)
+      places.apis.append(standIn.api)
+    }
     let policy = RelayPolicy(
-      relays: try ServicePlace.list(relays, "relay", pinned: apis[0].ca, on: network), apis: apis,
+      relays: places.relays, apis: places.apis,
       trustsNetwork: settings.nearest == true, usesQuic: settings.usesQuic,
       carriers: settings.carrier,
       isLocated: namedRelays.isEmpty
@@ -162,14 +173,24 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
     made.bypass.onChange = { [self] in receiveBypassChange() }
     guard seeksNearest else { return made }
     var mayWarn = peer == nil && relays.count == 1
-    locator.watch { [monitor] list in
+    locator.presentWay = { made.way }
+    locator.watch { [self] list in
       made.receive(list)
+      remember(list)
       guard list.hasWildcards, exchange(&mayWarn, with: false) else { return }
       monitor.warn(
         "the relay lists nodes as 0.0.0.0 or [::], and the agent cannot fail over to those: "
           + "give the agent several addresses, set public.host on the nodes, or upgrade them")
     }
     return made
+  }
+
+  private func remember(_ list: RelayList) {
+    do throws(AgentError) {
+      try memory.remember(list, from: apis)
+    } catch {
+      monitor.warn("cannot store the addresses of the relay's nodes: \(error.text)")
+    }
   }
 
   private func receiveMove() {

@@ -30,7 +30,7 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
     self.network = network
     self.store = store
     self.settings = Lock(settings)
-    home = ClusterLink(settings, apis: apis, peer: nil, loop: loop, network: network)
+    home = ClusterLink(settings, apis: apis, peer: nil, store: store, loop: loop, network: network)
   }
 
   /// Closes all connections, and drops the waiting callbacks. The host then drops the timers.
@@ -68,7 +68,8 @@ package final class Clusters: ClusterDirectory, @unchecked Sendable {
       settings.signIn = .exchange { [api = home.api] done in
         api.assertion(for: own.identity, to: cluster, done)
       }
-      let link = ClusterLink(settings, apis: [], peer: cluster, loop: home.loop, network: network)
+      let link = ClusterLink(
+        settings, apis: [], peer: cluster, store: nil, loop: home.loop, network: network)
       guests.append(link)
       return link
     }

@@ -12,7 +12,8 @@ struct Check: Sendable {
     .node, .restart, .disk, .memory, .auth, .restore, .tenants, .members, .data, .metadata, .slots,
     .replicas,
     .failover, .versions, .etcdVersions, .ring, .regions,
-    .reports, .links, .clocks, .relays, .federation, .issuers, .certificates, .backups, .limits,
+    .reports, .links, .clocks, .relays, .federation, .issuers, .certificates, .credentialAddresses,
+    .backups, .limits,
     .reported,
   ]
 }

@@ -8,14 +8,14 @@ extension RequestBody {
   func signInProof() throws(Fault) -> TrustSignInProof? {
     guard let text = try optionalObject("certificate") else { return nil }
     let members: RequestBody = try RequestBody(
-      Array(text.utf8), known: ["proof", "agent", "time", "ca_expires", "ca_fingerprints"])
+      Array(text.utf8), known: ["proof", "agent", "time", "ca_expires", "ca_fingerprints", "url"])
     guard let time = try members.optionalInteger("time") else {
       throw Fault(.badRequest, "`time` is missing in `certificate`")
     }
     return try TrustSignInProof(
       proof: members.base64("proof"), agent: members.optionalString("agent") ?? "", timeUnix: time,
       caExpiresUnix: members.optionalInteger("ca_expires") ?? 0,
-      caFingerprints: members.caFingerprints())
+      caFingerprints: members.caFingerprints(), url: members.optionalString("url"))
   }
 
   /// Reads the body of `POST /v1/credentials`.
@@ -26,7 +26,8 @@ extension RequestBody {
     return try .reportCertificate(
       TrustSeenCertificate(
         certificate: base64("certificate"), keyID: string("key_id"),
-        caExpiresUnix: optionalInteger("ca_expires_unix") ?? 0, caFingerprints: caFingerprints()))
+        caExpiresUnix: optionalInteger("ca_expires_unix") ?? 0, caFingerprints: caFingerprints(),
+        url: optionalString("url")))
   }
 
   private func caFingerprints() throws(Fault) -> [UInt8]? {

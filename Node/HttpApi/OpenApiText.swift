@@ -1789,6 +1789,7 @@ paths:
                 key_id: {type: string, description: The id of an API key or of an issuer's rule.}
                 ca_expires_unix: {type: integer, description: When the CA in the credential expires.}
                 ca_fingerprints: {type: string, description: The concatenated SHA-256 of each cluster CA in the credential in standard base64.}
+                url: {type: string, description: The URLs in the credential with commas between them.}
       responses:
         "200":
           description: The certificates.
@@ -2107,6 +2108,7 @@ components:
         time: {type: integer, description: Unix time within 120 s of the node's.}
         ca_expires: {type: integer, description: The Unix time at which the CA in the credential expires.}
         ca_fingerprints: {type: string, description: The concatenated SHA-256 of each cluster CA in the credential in standard base64.}
+        url: {type: string, description: The URLs in the credential with commas between them.}
     Credentials:
       type: object
       required: [credentials, omitted]
@@ -2155,6 +2157,7 @@ components:
         relays:
           type: array
           items: {$ref: "#/components/schemas/Relay"}
+        revision: {type: string, description: Only in a list of a cluster's nodes. It changes with their addresses.}
         edge:
           type: object
           description: Only from an edge listener. The address that was asked, and each listed one, also carries gRPC.

@@ -43,7 +43,7 @@ enum TrustRoute: Equatable {
   var members: [String] {
     switch self {
     case .assertions: ["peer", "agent", "certificate"]
-    case .credentials: ["certificate", "key_id", "ca_expires_unix", "ca_fingerprints"]
+    case .credentials: ["certificate", "key_id", "ca_expires_unix", "ca_fingerprints", "url"]
     case .issuerTest: ["token"]
     case .policy(let route): route.members
     case .issuers:

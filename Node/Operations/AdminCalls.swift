@@ -425,6 +425,7 @@ final class AdminCalls: @unchecked Sendable {
       out.apiUrls += [listed.http, listed.edge].filter { !$0.isEmpty }.map { "http://" + $0 }
       out.edgeUrls = node.edgeUrls
       out.edgeCaList = node.edgeCaList
+      out.credentialUrls = node.credentialUrls
       out.dataDirectory = node.settings.data
       out.auth = node.settings.auth.rawValue
       out.draining = node.readiness.isDraining

@@ -44,6 +44,7 @@ enum ClusterAdmin {
       row.incarnation = relay.incarnation
       row.grpc = [relay.grpcTls, relay.edgeTls].first { !$0.isEmpty } ?? relay.grpc
       row.http = [relay.httpTls, relay.edgeTls].first { !$0.isEmpty } ?? relay.http
+      row.edgeTls = relay.edgeTls
       row.registry = relay.registry
       row.version = relay.version
       row.commit = relay.commit
@@ -130,12 +131,13 @@ enum ClusterAdmin {
       }
       return (relay, member, standing.roundTrips[id]?.median, map.load(of: id).owned)
     }.sorted { $0.0.name < $1.0.name }
-    let answer = text(rows)
+    let answer = text(rows, revision: standing.addressRevision)
     node.loops[0].post { done(answer) }
   }
 
   private static func text(
-    _ rows: [(relay: ClusterRelay, member: String, rtt: Int64?, slots: Int)]
+    _ rows: [(relay: ClusterRelay, member: String, rtt: Int64?, slots: Int)],
+    revision: String? = nil
   ) -> [UInt8] {
     let relays = rows.map { row -> JsonValue in
       let relay = row.relay
@@ -161,7 +163,9 @@ enum ClusterAdmin {
         ("version", .string(relay.version)),
       ])
     }
-    return JsonValue.object([("relays", .array(relays))]).bytes
+    var members: [JsonMember] = [("relays", .array(relays))]
+    if let revision { members.append(("revision", .string(revision))) }
+    return JsonValue.object(members).bytes
   }
 }
 

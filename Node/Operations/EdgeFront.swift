@@ -1,3 +1,4 @@
+import ControlPlane
 package import Http
 package import HttpApi
 import Json
@@ -11,7 +12,10 @@ package final class EdgeFront: HttpHandler, @unchecked Sendable {
   package init(node: any OperatedNode, skills: any SkillRoutes, hasRegistry: Bool) {
     self.node = node
     api = HttpFront.makeApi(of: node, skills: skills) { [unowned node] _, done in
-      done(Self.relays(node.entryPoints, hasRegistry: hasRegistry))
+      // The revision is read first, so that a list is never older than its revision.
+      let revision: String? =
+        node.listsNodeEdges ? node.cluster?.standing.value.addressRevision : nil
+      done(Self.relays(node.entryPoints, revision: revision, hasRegistry: hasRegistry))
     }
   }
 
@@ -24,7 +28,8 @@ package final class EdgeFront: HttpHandler, @unchecked Sendable {
   }
 
   /// The answer to `GET /v1/relays` has entry points in place of nodes, so that no agent tries to go around its proxy.
-  private static func relays(_ edges: [EntryPoint], hasRegistry: Bool) -> [UInt8] {
+  private static func relays(_ edges: [EntryPoint], revision: String?, hasRegistry: Bool) -> [UInt8]
+  {
     let rows = edges.map { edge -> JsonValue in
       let address = JsonValue.string(edge.address)
       return .object(
@@ -35,6 +40,8 @@ package final class EdgeFront: HttpHandler, @unchecked Sendable {
         ] + (edge.region.isEmpty ? [] : [("region", .string(edge.region))]))
     }
     let edge = JsonValue.object([("registry", .bool(hasRegistry))])
-    return JsonValue.object([("relays", .array(rows)), ("edge", edge)]).bytes
+    var members: [JsonMember] = [("relays", .array(rows)), ("edge", edge)]
+    if let revision { members.append(("revision", .string(revision))) }
+    return JsonValue.object(members).bytes
   }
 }

@@ -112,7 +112,12 @@ extension AdminCalls {
       out.issuers = node.tokenHost.issuerReports
       out.troubles = node.problems.all + work.adminProblems + (tested ?? [])
       out.testsStart = tested != nil
-      if let (found, cure) = node.tokenHost.certificateSurvey.warning {
+      let survey: CertificateSurvey = node.tokenHost.certificateSurvey
+      out.credentials = survey.groups.all.map {
+        AdminCredentialGroup(
+          url: $0.url, hasClusterCa: $0.hasClusterCA, count: UInt32($0.count), names: $0.names)
+      }
+      if let (found, cure) = survey.warning {
         out.troubles.append(
           AdminTrouble(check: "credentials", warning: true, found: found, cure: cure))
       }

@@ -2,21 +2,36 @@ import AdminMessages
 import BaseCrypto
 import ClusterMessages
 import ControlPlane
+import Digest
 import ManagedTls
 import Membership
 import NodeCore
 import SlotStore
 
-/// An HTTPS address that leads to an edge listener.
-struct EntryPoint {
-  var address: String
-  var region: String = ""
-  var isAvailable: Bool = true
+extension ClusterStanding {
+  /// A digest of the addresses at which agents reach the nodes.
+  var addressRevision: String {
+    let rows: [String] = nodes.values.filter { !$0.forgotten }.map {
+      "\($0.address) \($0.grpc) \($0.grpcTls) \($0.http) \($0.httpTls) \($0.edgeTls)"
+    }
+    return Text.hex(sha256(utf8: rows.sorted().joined(separator: ",")).prefix(8))
+  }
+
+  /// Returns the nodes that have this listener, in the order of their names.
+  fileprivate func entryPoints(at listener: (ClusterRelay) -> String) -> [EntryPoint] {
+    let listed: [ClusterRelay] = nodes.values.filter { !$0.forgotten && !listener($0).isEmpty }
+    return listed.sorted { $0.name < $1.name }.map { relay in
+      let isDown: Bool = [.dead, .left].contains(members[NodeID(relay.nodeID)])
+      return EntryPoint(
+        address: listener(relay), region: relay.region,
+        isAvailable: !isDown && relay.load?.draining != true)
+    }
+  }
 }
 
 extension OperatedNode {
   /// Whether agents connect straight to the edge listeners of a managed cluster. The two settings tell of a proxy.
-  private var listsNodeEdges: Bool {
+  var listsNodeEdges: Bool {
     cluster?.keyRoster != nil && settings.public.edges.isEmpty && settings.edge == nil
   }
 
@@ -25,15 +40,28 @@ extension OperatedNode {
     guard listsNodeEdges, let standing = cluster?.standing.value else {
       return settings.public.edges.map { EntryPoint(address: $0.description) }
     }
-    let nodes: [ClusterRelay] = standing.nodes.values.filter {
-      !$0.forgotten && !$0.edgeTls.isEmpty
+    return standing.entryPoints { $0.edgeTls }
+  }
+
+  /// nil: the node is in no cluster, or still starts. Any thread may read it.
+  package var addressRevision: String? {
+    readiness.isServing ? cluster?.standing.value.addressRevision : nil
+  }
+
+  /// The URLs for a new credential. The names of `public.edges` outlast the nodes, so they have precedence.
+  var credentialUrls: [String] {
+    guard settings.public.edges.isEmpty, settings.edge == nil, let cluster else {
+      return settings.public.edges.map { "https://\($0)" }
     }
-    return nodes.sorted { $0.name < $1.name }.map { relay in
-      let isDown: Bool = [.dead, .left].contains(standing.members[NodeID(relay.nodeID)])
-      return EntryPoint(
-        address: relay.edgeTls, region: relay.region,
-        isAvailable: !isDown && relay.load?.draining != true)
+    let map: RingMap = cluster.map.value
+    let isManaged: Bool = listsNodeEdges
+    let staying: [EntryPoint] = cluster.standing.value.entryPoints { relay in
+      if map.node(NodeID(relay.nodeID))?.state == .draining { return "" }
+      if isManaged { return relay.edgeTls }
+      return HostPort(relay.httpTls).map { $0.isLoopback || $0.isWildcard } == false
+        ? relay.httpTls : ""
     }
+    return EntryPoint.acrossRegions(staying).map { "https://" + $0.address }
   }
 
   /// The URLs of the nodes' edge listeners.

@@ -8,6 +8,7 @@ import Operations
 /// (docs/specification/nodes.md).
 enum EntryHealth {
   private static let namePrefix: String = "posthouse.quorum/"
+  private static let revisionPrefix: String = "posthouse.relays/"
 
   static func register(_ health: HealthServer, of node: any OperatedNode, on server: GrpcServer) {
     health.register(on: server)
@@ -29,6 +30,9 @@ enum EntryHealth {
     case "posthouse.lanes": return status(of: node, servesIfRegional: true)
     // An agent of 0.3.0 uses one node for everything, and no other region could serve a bound tenant.
     case "posthouse.entry": return status(of: node, servesIfRegional: node.hasBoundTenants)
+    case _ where service.hasPrefix(revisionPrefix):
+      guard let revision = node.addressRevision else { return .unknown }
+      return service == revisionPrefix + revision ? .serving : .notServing
     default:
       guard service.hasPrefix(namePrefix) else { return nil }
       guard status(of: node, servesIfRegional: false) == .notServing else { return .unknown }

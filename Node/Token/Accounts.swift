@@ -91,7 +91,7 @@ struct Accounts {
   mutating func load(_ rows: [Row], writer: UInt64, at now: Now) -> Int {
     var damaged = 0
     var later: [Mutation] = []
-    // Grants and creators belong to a channel, key packages to an agent: they come after all other records.
+    // Grants and creators belong to a channel, key packages to an agent, certificates to a key: they come after their owners.
     var last: [Mutation] = []
     var details: [Mutation] = []
     var usage: [UsageTotal] = []
@@ -109,8 +109,8 @@ struct Accounts {
       case .putTenant(let record):
         loaded.insert(record.id)
         apply(mutation, at: now, loading: true)
-      case .putGrant, .putCreator, .putKeyPackage: last.append(mutation)
-      case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .putCertificate:
+      case .putGrant, .putCreator, .putKeyPackage, .putCertificate: last.append(mutation)
+      case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .certificateUrl:
         details.append(mutation)
       default: later.append(mutation)
       }
@@ -169,6 +169,8 @@ struct Accounts {
     case .putKey(let tenant, let record): putKey(tenant, record, at: now)
     case .keySkills(let tenant, let id, let skills): byID[tenant]?.keys[id]?.skills = skills
     case .putCertificate(let tenant, let key, let seen): byID[tenant]?.put(seen, of: key)
+    case .certificateUrl(let tenant, let key, let id, let url):
+      byID[tenant]?.load(url: url, ofCertificate: id, of: key)
     case .dropCertificate(let tenant, let key, let id):
       byID[tenant]?.certificates[key]?.removeAll { $0.id == id }
     case .dropKey(let tenant, let id):

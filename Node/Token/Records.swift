@@ -141,6 +141,8 @@ enum Mutation {
   /// With its certificates.
   case dropKey(TenantID, RecordID)
   case putCertificate(TenantID, key: RecordID, SeenCertificate)
+  /// Only loaded: `putCertificate` writes the row.
+  case certificateUrl(TenantID, key: RecordID, id: [UInt8], String)
   case dropCertificate(TenantID, key: RecordID, id: [UInt8])
   case putChannel(TenantID, ChannelRecord)
   /// With its creator.

@@ -45,8 +45,12 @@ extension Mutation {
         .tokens, from: certificates, to: certificates.dropLast() + [SeenCertificate.rowSuffix + 1])
     case .putCertificate(let tenant, let key, let seen):
       set.put(.tokens, key: certificateKey(tenant, key, seen.id), value: seen.rowValue)
+      if let url = seen.url {
+        set.putDetails(of: certificateKey(tenant, key, seen.id), wireBytes(rowVersion, Sized(url)))
+      }
     case .dropCertificate(let tenant, let key, let id):
       set.delete(.tokens, key: certificateKey(tenant, key, id))
+      set.putDetails(of: certificateKey(tenant, key, id), nil)
     case .putChannel(let tenant, let c):
       let value = wireBytes(rowVersion, c.created, Sized(c.name))
       set.put(.tokens, key: key(RowKind.channel, tenant) + c.id.bytes, value: value)
@@ -82,7 +86,7 @@ extension Mutation {
     case .dropJoin(let tenant, let id):
       set.delete(.tokens, key: key(RowKind.join, tenant, id.value))
       set.putDetails(of: key(RowKind.join, tenant, id.value), nil)
-    case .grantAgents, .joinDetails, .inviteMaker, .keySkills:
+    case .grantAgents, .joinDetails, .inviteMaker, .keySkills, .certificateUrl:
       invariantFailure("details are written with their record")
     case .clear(let tenant):
       set.delete(.tokens, key: policyKey(tenant))
@@ -219,8 +223,12 @@ extension Mutation {
       let id: RecordID = try k.get()
       if k.remaining > 1 {
         try k.expect(SeenCertificate.rowSuffix)
+        let digest: [UInt8] = try k.array(SeenCertificate.idBytes)
+        if try k.isDetailsRow() {
+          return .certificateUrl(tenant, key: id, id: digest, try v.text())
+        }
         let seen: SeenCertificate = try SeenCertificate.read(&v)
-        guard try k.array(SeenCertificate.idBytes) == seen.id else { throw .malformed }
+        guard digest == seen.id else { throw .malformed }
         return .putCertificate(tenant, key: id, seen)
       }
       guard try k.isDetailsRow() else { return try .putKey(tenant, key(id, version: version, &v)) }

@@ -39,6 +39,7 @@ enum ClusterResize: Command {
     }
     let limit = try call.seconds("--wait") ?? 3_600
     let leavers = plan.leavers(in: try NodeView.list(call)).map(\.name)
+    if !leavers.isEmpty { StrandedCredentials.warn(without: leavers, call) }
     try confirm(plan, leavers: leavers, call)
     let began = Timestamp.monotonic()
     var lastBusy = began

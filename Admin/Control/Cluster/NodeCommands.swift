@@ -187,6 +187,7 @@ enum NodeForget: Command {
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)
+    StrandedCredentials.warn(without: [name], call)
     let effect: String = try IntentGuard(call).effect(ofRemoving: [name])
     try call.confirm(question: "Forgetting \(name) cannot be taken back\(effect)", name: name)
     let plan: AdminRingPlan = try call.link().call(

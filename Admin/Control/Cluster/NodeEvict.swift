@@ -37,6 +37,8 @@ enum NodeEvict: Command {
     try call.confirm(question: "Evicting \(name) cannot be taken back\(effect)", name: name)
     watch.roster = try call.link().call(
       AdminService.evictNode, AdminEvictNodeRequest(node: name), timeout: try call.timeout())
+    // A stolen node is shut out first, because this waits for the reports of silent nodes.
+    StrandedCredentials.warn(without: [name], call)
     do throws(Fault) {
       try finish(ids, &watch, call)
     } catch  where [.unauthorized, .forbidden].contains(error.code) {

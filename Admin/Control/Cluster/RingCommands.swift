@@ -199,6 +199,9 @@ enum RingStage: Command {
     if ofNode.isEmpty, request.replicas == 0 {
       throw Fault(.usage, "ring stage requires a change, such as --weight N")
     }
+    if ["draining", "gone"].contains(request.state) {
+      StrandedCredentials.warn(without: [request.node], call)
+    }
     let plan: AdminRingPlan = try call.link().call(
       AdminService.stageRing, request, timeout: try call.timeout())
     RingView.show(call, plan)

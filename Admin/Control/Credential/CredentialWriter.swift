@@ -38,7 +38,7 @@ struct CredentialWriter {
     if let old, !call.parsed.has("--generation") { terms.startAddedSkills(since: old.terms) }
     let draft = try issue(terms, after: old, under: nil)
     let output = try output(replacing: old)
-    if old != nil { try EmbeddedCAs.update(&terms, of: root.tenant, call) }
+    if old != nil { try SiteRenewal.update(&terms, of: root.tenant, call) }
     guard options.makesKey else {
       var nodes: RenewalNodes? =
         old == nil ? nil : try RenewalNodes(for: terms, of: root.tenant, call)
@@ -295,9 +295,7 @@ struct CredentialWriter {
     guard terms.url == nil || lacksCA else { return keys }
     let status: AdminNodeStatus =
       terms.url == nil ? try keys.status() : (try? keys.status()) ?? AdminNodeStatus()
-    if terms.url == nil, !status.edgeUrls.isEmpty {
-      terms.url = status.edgeUrls.prefix(RelayUrl.nodeCount).joined(separator: ",")
-    }
+    terms.url = terms.url ?? RelayUrl.ofCluster(status)
     if let url = terms.url {
       if lacksCA, !status.edgeCaList.isEmpty, RelayUrl.isAny(of: url, among: status.edgeUrls) {
         terms.authorityPem = CACertificates.pem(status.edgeCaList)

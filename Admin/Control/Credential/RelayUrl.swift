@@ -1,11 +1,20 @@
+internal import AdminMessages
 internal import Base
 internal import Http
 internal import Settings
 
 /// The addresses of the token API in a credential.
 enum RelayUrl {
-  /// A credential names at most so many nodes of a managed cluster. Agents learn the others from these.
-  static let nodeCount: Int = 5
+  /// Of a node of 0.4.0, which does not choose them itself, a credential gets at most so many.
+  private static let nodeCount: Int = 5
+
+  /// Returns the URLs that a cluster gives a new credential; nil: it has none that covers more than the asked node.
+  static func ofCluster(_ status: AdminNodeStatus) -> String? {
+    let urls: [String] =
+      status.credentialUrls.isEmpty
+      ? Array(status.edgeUrls.prefix(nodeCount)) : status.credentialUrls
+    return urls.isEmpty ? nil : urls.joined(separator: ",")
+  }
 
   /// Whether one of a credential's URLs has the host and the port of a listed one.
   static func isAny(of text: String, among listed: [String]) -> Bool {

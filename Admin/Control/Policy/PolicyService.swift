@@ -135,10 +135,11 @@ extension TenantKeys: PolicyService {
   func report(_ credential: AgentCredential) throws(Fault) {
     let seen = try TrustSeenCertificate(credential)
     let cas: JsonValue = .string(StandardBase64.encode(seen.caFingerprints ?? []))
+    let url: JsonMember = ("url", .string(seen.url ?? ""))
     var body: [JsonMember] = [
       ("certificate", .string(StandardBase64.encode(seen.certificate))),
       ("key_id", .string(seen.keyID)),
-      ("ca_expires_unix", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas),
+      ("ca_expires_unix", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas), url,
     ]
     // Certificates are public, so a credential's own key has to prove that it has this one.
     if credential.terms.apiKey == apiKey {
@@ -147,7 +148,7 @@ extension TenantKeys: PolicyService {
       let fields: [JsonMember] = [
         ("proof", .string(StandardBase64.encode(proof))), ("agent", .string("")),
         ("time", .integer(now)),
-        ("ca_expires", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas),
+        ("ca_expires", .integer(seen.caExpiresUnix)), ("ca_fingerprints", cas), url,
       ]
       body = [("certificate", .object(fields))]
     }
@@ -161,7 +162,7 @@ extension TrustSeenCertificate {
     self.init(
       certificate: credential.certificate.encoded,
       keyID: credential.terms.apiKey.flatMap(Control.keyID) ?? "",
-      caExpiresUnix: site.caExpiresUnix, caFingerprints: site.caFingerprints)
+      caExpiresUnix: site.caExpiresUnix, caFingerprints: site.caFingerprints, url: site.url ?? "")
   }
 }
 

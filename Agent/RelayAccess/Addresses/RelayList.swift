@@ -17,6 +17,8 @@ struct RelayList: Sendable {
   var relays: [Node]
   /// Set by an edge listener. `relays` are then entry points, and each has all services at one address.
   var edge: Edge?
+  /// It changes with the addresses of the cluster's nodes; nil: no node answers questions about it.
+  var revision: String?
 
   /// Returns the registry that belongs to a relay's place.
   func registry(beside place: ServicePlace, _ node: Node?) -> ServicePlace? {
@@ -60,6 +62,7 @@ extension RelayList {
         http: node["http"]?.text, httpTls: node["http_tls"]?.text, quic: node["quic"]?.text,
         registry: node["registry"]?.text, available: node["available"] != .bool(false))
     }
+    revision = json["revision"]?.text
     edge = json["edge"]?["registry"].map { Edge(registry: $0 == .bool(true)) }
   }
 }

@@ -16,8 +16,13 @@ package struct RelayLocation: Sendable {
   private(set) var isFinal = true
   /// The addresses of the node that has answered. Later races try them at once.
   private(set) var leads: [String] = []
+  /// The places of a remembered node that has answered in place of the named ones.
+  private(set) var standIn: (api: ServicePlace, relay: ServicePlace)?
 
-  init(of apis: [ServicePlace], in list: RelayList, answering url: String? = nil) {
+  init(
+    of apis: [ServicePlace], in list: RelayList, answering url: String? = nil,
+    remembered: ServicePlace? = nil
+  ) {
     self.apis = apis.map { $0.url }
     isEdge = list.edge != nil
     for api in apis {
@@ -27,6 +32,11 @@ package struct RelayLocation: Sendable {
       if relay == nil, !list.isComplete { isFinal = false }
       if api.url == url { leads = [api.address, relay, registry].compactMap { $0 } }
     }
+    guard let remembered else { return }
+    let relay: ServicePlace =
+      remembered.atPort(of: Self.ports(of: remembered, in: list).relay) ?? remembered
+    standIn = (remembered, relay)
+    leads = [relay.address]
   }
 
   private static func ports(of api: ServicePlace, in list: RelayList)

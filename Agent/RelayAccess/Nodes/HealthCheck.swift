@@ -64,6 +64,15 @@ enum HealthCheck {
     }
   }
 
+  /// Calls back if the node says that its list of nodes has another revision.
+  static func whenOutdated(_ revision: String, on way: Way, _ work: @escaping () -> Void)
+    -> Cancellation
+  {
+    ask("posthouse.relays/" + revision, on: way) { answer, _ in
+      if answer == .notServing { work() }
+    }
+  }
+
   /// Passes if a node answers a session's PING. If the stream `staysOpen`, a proxy that buffers never lets it.
   static func trySession(
     on way: Way, metadata: [(String, String)], staysOpen: Bool,

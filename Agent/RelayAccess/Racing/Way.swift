@@ -11,6 +11,8 @@ package final class Way: @unchecked Sendable {
   let carrier: Carrier
   /// The way is tried only if a server has refused the carrier of the way before it.
   var awaitsRefusal = false
+  /// The address is from an earlier run, so it is tried only after the named ones.
+  var isRemembered = false
   /// The way has won a race, so its connections may carry calls.
   var isUsed = false
   /// Why the last probe has failed, in whole or in part; nil after one that has passed.

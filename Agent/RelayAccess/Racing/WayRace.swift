@@ -119,10 +119,16 @@ final class WayRace {
     stagger.cancelAndClear()
     guard let row = rows.first(where: { !$0[0].isStarted }) else { return }
     start(row[0])
-    let share = AccessLimits.raceSpread.scaled(by: 1 / Double(max(rows.count - 1, 1)))
-    stagger = loop.schedule(after: min(share, AccessLimits.attemptDelay)) { [self] in
-      startNextAddress()
-    }
+    stagger = loop.schedule(after: delay(after: row[0].way)) { [self] in startNextAddress() }
+  }
+
+  /// Returns the time until the next address starts, unless an attempt fails first.
+  private func delay(after started: Way) -> Interval {
+    let next: Way? = rows.first { !$0[0].isStarted }?[0].way
+    if !started.isRemembered, next?.isRemembered == true { return AccessLimits.rememberedDelay }
+    let count: Int = rows.filter { $0[0].way.isRemembered == started.isRemembered }.count
+    let share = AccessLimits.raceSpread.scaled(by: 1 / Double(max(count - 1, 1)))
+    return min(share, AccessLimits.attemptDelay)
   }
 
   private func fallback(of attempt: Attempt) -> Attempt? {

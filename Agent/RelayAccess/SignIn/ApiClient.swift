@@ -24,14 +24,18 @@ final class ApiClient {
 
   /// `places`: empty for a guest, which gets them with its first proof.
   init(
-    _ places: [ServicePlace], _ settings: AccessSettings, _ monitor: ConnectionMonitor,
-    on loop: any HostLoop
+    _ places: [ServicePlace], remembered: [ServicePlace], _ settings: AccessSettings,
+    _ monitor: ConnectionMonitor, on loop: any HostLoop
   ) {
     self.loop = loop
     self.monitor = monitor
     self.settings = settings
     isUnproven = !places.isEmpty
-    finder = WayFinder(Self.entrances(to: places, settings.carrier), on: loop)
+    let spares: [Entrance] = remembered.map {
+      Entrance($0, settings.carrier, ConnectionTimeouts(addresses: 2))
+    }
+    for way in spares.flatMap({ $0.ways }) { way.isRemembered = true }
+    finder = WayFinder(Self.entrances(to: places, settings.carrier) + spares, on: loop)
     finder.leads = settings.location?.leads ?? []
     finder.probe = { [self] in probe($0, $1) }
     finder.onSilence = { [self] in reportSilence() }
@@ -46,6 +50,9 @@ final class ApiClient {
 
   /// The URL in use.
   var url: String? { finder.current?.place.url }
+
+  /// The place in use, if it is a remembered one.
+  var rememberedPlace: ServicePlace? { finder.current.flatMap { $0.isRemembered ? $0.place : nil } }
 
   func move(to places: [ServicePlace]) {
     finder.replace(by: Self.entrances(to: places, settings.carrier))
@@ -119,12 +126,16 @@ final class ApiClient {
     }
   }
 
-  /// Gives the error of a lost race. It has `isMisconfigured` if each address has an `AddressMistake`.
+  /// Gives the error of a lost race. It has `isMisconfigured` if each address has an `AddressMistake`. Remembered addresses do
+  /// not count, as they say nothing of the agent's settings.
   func explain(_ loss: LostRace, _ done: @escaping (AgentError) -> Void) -> Cancellation {
     let steps = Steps<Never> { result in
       if case .failure(let error) = result { done(error) }
     }
-    steps.current = loop.soon { [self] in diagnose(loss, at: 0, steps) }
+    let named = LostRace(failures: loss.failures.filter { !$0.way.isRemembered })
+    steps.current = loop.soon { [self] in
+      diagnose(named.failures.isEmpty ? loss : named, at: 0, steps)
+    }
     return steps.cancellation
   }
 

@@ -26,7 +26,7 @@ struct CertificateProver {
     let proof: [UInt8] = credential.prove(.signIn(bearer: bearer, agent: agent, at: time))
     var fields: [JsonMember] = [
       ("proof", .string(StandardBase64.encode(proof))), ("agent", .string(agent)),
-      ("time", .integer(time)),
+      ("time", .integer(time)), ("url", .string(credential.terms.url ?? "")),
     ]
     if let caExpiresUnix, caExpiresUnix > 0 {
       fields.append(("ca_expires", .integer(caExpiresUnix)))

@@ -20,6 +20,12 @@ extension Account {
     certificates[key, default: []].append(stored)
   }
 
+  /// A node of 0.4.0 leaves the URL of a dropped certificate behind, and it is ignored.
+  mutating func load(url: String, ofCertificate id: [UInt8], of key: RecordID) {
+    guard let index = certificates[key]?.firstIndex(where: { $0.id == id }) else { return }
+    certificates[key]?[index].url = url
+  }
+
   /// Notes a sign-in in memory, also a refused one.
   mutating func noteUse(of seen: SeenCertificate, with key: RecordID, at now: Now) {
     guard let index = certificates[key]?.firstIndex(where: { $0.id == seen.id }) else { return }
@@ -68,9 +74,10 @@ extension Account {
       if seen.caFingerprints == nil, seen.caExpiresUnix == known.caExpiresUnix {
         seen.caFingerprints = known.caFingerprints
       }
+      seen.url = seen.url ?? known.url
       let isSame: Bool =
         seen.registration == known.registration && seen.caExpiresUnix == known.caExpiresUnix
-        && seen.caFingerprints == known.caFingerprints
+        && seen.caFingerprints == known.caFingerprints && seen.url == known.url
         && seen.lastSeenUnix - known.writtenSeenUnix < CertificateLimits.seenSeconds
       return isSame ? [] : [.putCertificate(record.id, key: key.id, seen)]
     }

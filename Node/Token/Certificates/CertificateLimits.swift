@@ -17,6 +17,8 @@ enum CertificateLimits {
   static let unverifiedOfTenant: Int = 2_000
   /// Cluster CAs that are recorded for one certificate. With more, its CAs count as unknown.
   static let embeddedCAs: Int = 8
+  /// Bytes of the URLs that are recorded for one certificate. Longer ones count as unknown.
+  static let urlBytes: Int = 2 << 10
   /// Bytes of a list. The answer counts the certificates that it omits.
   static let listBytes: Int = 2 << 20
   /// Seconds after a key's creation in which a report ties it.

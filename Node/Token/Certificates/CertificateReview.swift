@@ -106,6 +106,17 @@ struct CertificateReview {
       && second - seen.lastSeenUnix <= CertificateLimits.seenSeconds
   }
 
+  /// Whether an agent may start with this certificate: it is the newest on its key, or has signed in since that one last did.
+  func isDeployed(_ seen: SeenCertificate, of key: KeyRecord) -> Bool {
+    guard state(seen, of: key) != .revoked, second < seen.certificate.expiresUnix else {
+      return false
+    }
+    return account.certificates[key.id, default: []].allSatisfy { other in
+      other.lineage != seen.lineage || !seen.isOlder(than: other)
+        || seen.lastSeenUnix > max(other.certificate.issuedUnix, other.lastSeenUnix)
+    }
+  }
+
   func view(_ seen: SeenCertificate, of key: KeyRecord) -> TrustSeenCertificate {
     let state: CertificateState = state(seen, of: key)
     return TrustSeenCertificate(
@@ -114,7 +125,7 @@ struct CertificateReview {
       lastSeenUnix: seen.lastSeenUnix, caExpiresUnix: seen.caExpiresUnix,
       isRevoked: state == .revoked, isVerified: seen.isVerified(under: policy),
       state: state.rawValue, problem: problem(seen, state)?.text ?? "",
-      caFingerprints: seen.caFingerprints)
+      caFingerprints: seen.caFingerprints, url: seen.url)
   }
 }
 
@@ -126,6 +137,7 @@ public struct CertificateSurvey: Sendable {
   public private(set) var counts: [CertificateProblem: Int] = [:]
   /// The first expiry of a current certificate or of its CA; nil: there is none.
   public private(set) var firstEndUnix: Int64?
+  public private(set) var groups: CredentialGroups = CredentialGroups()
   private var examples: [CertificateProblem: [String]] = [:]
 
   public init() {}
@@ -137,6 +149,7 @@ public struct CertificateSurvey: Sendable {
         let caEnd: Int64 = seen.caExpiresUnix == 0 ? .max : seen.caExpiresUnix
         firstEndUnix = min(firstEndUnix ?? .max, seen.certificate.expiresUnix, caEnd)
       }
+      if review.isDeployed(seen, of: key) { groups.add(seen) }
       guard let (kind, text) = review.problem(seen, state) else { continue }
       counts[kind, default: 0] += 1
       if examples[kind, default: []].count < Self.namedProblems {

@@ -29,6 +29,8 @@ struct SeenCertificate {
   var caExpiresUnix: Int64 = 0
   /// The fingerprints are the SHA-256 of each cluster CA in its credential, concatenated; nil: no command has reported them.
   var caFingerprints: [UInt8]?
+  /// The relay's URLs in its credential; nil: they are unknown. They have a row of their own, which a node of 0.4.0 skips.
+  var url: String?
   /// The last attempt to sign in with it; 0: there was none.
   var lastSeenUnix: Int64 = 0
   /// The value of `lastSeenUnix` in the row.
@@ -63,6 +65,7 @@ struct SeenCertificate {
     }
     try self.init(certificate, tenant: tenant, caExpiresUnix: proof.caExpiresUnix, at: now)
     try take(caFingerprints: proof.caFingerprints)
+    take(url: proof.url)
   }
 
   init(_ certificate: AgentCertificate, tenant: String, caExpiresUnix: Int64, at now: Now)
@@ -88,6 +91,10 @@ struct SeenCertificate {
     let (count, rest): (Int, Int) = reported.count.quotientAndRemainder(dividingBy: 32)
     guard rest == 0 else { throw Fault(.badRequest, "`ca_fingerprints` has 32 bytes for each CA") }
     if count <= CertificateLimits.embeddedCAs { caFingerprints = reported }
+  }
+
+  mutating func take(url reported: String?) {
+    if let reported, reported.utf8.count <= CertificateLimits.urlBytes { url = reported }
   }
 
   var party: Party {

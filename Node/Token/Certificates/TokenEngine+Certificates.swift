@@ -32,6 +32,7 @@ extension TokenEngine {
     var seen: SeenCertificate = try SeenCertificate(
       certificate, tenant: account.record.org, caExpiresUnix: report.caExpiresUnix, at: now)
     try seen.take(caFingerprints: report.caFingerprints)
+    seen.take(url: report.url)
     let isNew: Bool =
       key.lastUsed == nil && now.wall - key.created < .seconds(CertificateLimits.creationSeconds)
     seen.registration = key.isOfCredential && isNew ? .original : .reported

@@ -865,6 +865,9 @@ public struct AdminNodeStatus: ProtoMessage {
   public var edgeUrls: [String] = []
   /// `edge_ca_list`, field 31. Their CAs in DER; none if the operator has set tls.cert.
   public var edgeCaList: [[UInt8]] = []
+  /// `credential_urls`, field 32. For a new credential: public.edges, or else nodes of every
+  /// region.
+  public var credentialUrls: [String] = []
   /// `memory_limit_bytes`, field 40. A node of 0.3.0 sends none of the memory's figures.
   public var memoryLimitBytes: UInt64 = 0
   /// `memory_used_bytes`, field 41. The anonymous memory of the process.
@@ -906,6 +909,7 @@ public struct AdminNodeStatus: ProtoMessage {
     apiUrls: [String] = [],
     edgeUrls: [String] = [],
     edgeCaList: [[UInt8]] = [],
+    credentialUrls: [String] = [],
     memoryLimitBytes: UInt64 = 0,
     memoryUsedBytes: UInt64 = 0,
     memoryBudgetBytes: UInt64 = 0,
@@ -938,6 +942,7 @@ public struct AdminNodeStatus: ProtoMessage {
     self.apiUrls = apiUrls
     self.edgeUrls = edgeUrls
     self.edgeCaList = edgeCaList
+    self.credentialUrls = credentialUrls
     self.memoryLimitBytes = memoryLimitBytes
     self.memoryUsedBytes = memoryUsedBytes
     self.memoryBudgetBytes = memoryBudgetBytes
@@ -974,6 +979,7 @@ public struct AdminNodeStatus: ProtoMessage {
       case 194: apiUrls.append(try r.string())
       case 242: edgeUrls.append(try r.string())
       case 250: edgeCaList.append(try r.bytes())
+      case 258: credentialUrls.append(try r.string())
       case 320: memoryLimitBytes = try r.uint64()
       case 328: memoryUsedBytes = try r.uint64()
       case 336: memoryBudgetBytes = try r.uint64()
@@ -1012,6 +1018,7 @@ public struct AdminNodeStatus: ProtoMessage {
     for value in apiUrls { n &+= 2 &+ WireSize.string(value) }
     for value in edgeUrls { n &+= 2 &+ WireSize.string(value) }
     for value in edgeCaList { n &+= 2 &+ WireSize.bytes(value) }
+    for value in credentialUrls { n &+= 2 &+ WireSize.string(value) }
     if memoryLimitBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryLimitBytes) }
     if memoryUsedBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryUsedBytes) }
     if memoryBudgetBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetBytes) }
@@ -1124,6 +1131,10 @@ public struct AdminNodeStatus: ProtoMessage {
     for value in edgeCaList {
       w.tag(250)
       w.bytes(value)
+    }
+    for value in credentialUrls {
+      w.tag(258)
+      w.string(value)
     }
     if memoryLimitBytes != 0 {
       w.tag(320)
@@ -7263,6 +7274,8 @@ public struct AdminClusterNode: ProtoMessage {
   public var copiesBehindBytes: UInt64 = 0
   /// `commit`, field 28. Of its program; empty: not known.
   public var commit: String = ""
+  /// `edge_tls`, field 35. The edge listener as agents reach it; only in a managed cluster.
+  public var edgeTls: String = ""
 
   public static var fullName: String { "posthouse.v1.ClusterNode" }
 
@@ -7295,7 +7308,8 @@ public struct AdminClusterNode: ProtoMessage {
     copiesWanted: UInt32 = 0,
     copiesWhole: UInt32 = 0,
     copiesBehindBytes: UInt64 = 0,
-    commit: String = ""
+    commit: String = "",
+    edgeTls: String = ""
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -7325,6 +7339,7 @@ public struct AdminClusterNode: ProtoMessage {
     self.copiesWhole = copiesWhole
     self.copiesBehindBytes = copiesBehindBytes
     self.commit = commit
+    self.edgeTls = edgeTls
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -7358,6 +7373,7 @@ public struct AdminClusterNode: ProtoMessage {
       case 208: copiesWhole = try r.uint32()
       case 216: copiesBehindBytes = try r.uint64()
       case 226: commit = try r.string()
+      case 282: edgeTls = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -7393,6 +7409,7 @@ public struct AdminClusterNode: ProtoMessage {
     if copiesWhole != 0 { n &+= 2 &+ WireSize.uint32(copiesWhole) }
     if copiesBehindBytes != 0 { n &+= 2 &+ WireSize.uint64(copiesBehindBytes) }
     if !commit.isEmpty { n &+= 2 &+ WireSize.string(commit) }
+    if !edgeTls.isEmpty { n &+= 2 &+ WireSize.string(edgeTls) }
     return n
   }
 
@@ -7508,6 +7525,10 @@ public struct AdminClusterNode: ProtoMessage {
     if !commit.isEmpty {
       w.tag(226)
       w.string(commit)
+    }
+    if !edgeTls.isEmpty {
+      w.tag(282)
+      w.string(edgeTls)
     }
   }
 }
@@ -8158,6 +8179,8 @@ public struct AdminNodeReport: ProtoMessage {
   public var testsStart: Bool = false
   /// `settings_against_failover`, field 41. Such as "cluster.majority = false".
   public var settingsAgainstFailover: [String] = []
+  /// `credentials`, field 55. Those in use of the node's tenants.
+  public var credentials: [AdminCredentialGroup] = []
 
   public static var fullName: String { "posthouse.v1.NodeReport" }
 
@@ -8179,7 +8202,8 @@ public struct AdminNodeReport: ProtoMessage {
     issuers: [TrustIssuerReport] = [],
     pooled: AdminPooledNames? = nil,
     testsStart: Bool = false,
-    settingsAgainstFailover: [String] = []
+    settingsAgainstFailover: [String] = [],
+    credentials: [AdminCredentialGroup] = []
   ) {
     self.name = name
     self.nodeID = nodeID
@@ -8198,6 +8222,7 @@ public struct AdminNodeReport: ProtoMessage {
     self.pooled = pooled
     self.testsStart = testsStart
     self.settingsAgainstFailover = settingsAgainstFailover
+    self.credentials = credentials
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8250,6 +8275,10 @@ public struct AdminNodeReport: ProtoMessage {
         pooled = value
       case 320: testsStart = try r.bool()
       case 330: settingsAgainstFailover.append(try r.string())
+      case 442:
+        var value = AdminCredentialGroup()
+        try r.merge(into: &value)
+        credentials.append(value)
       default: try r.skip(_tag)
       }
     }
@@ -8274,6 +8303,7 @@ public struct AdminNodeReport: ProtoMessage {
     if let value = pooled { n &+= 2 &+ WireSize.message(value) }
     if testsStart { n &+= 2 &+ WireSize.bool(testsStart) }
     for value in settingsAgainstFailover { n &+= 2 &+ WireSize.string(value) }
+    for value in credentials { n &+= 2 &+ WireSize.message(value) }
     return n
   }
 
@@ -8344,6 +8374,77 @@ public struct AdminNodeReport: ProtoMessage {
     }
     for value in settingsAgainstFailover {
       w.tag(330)
+      w.string(value)
+    }
+    for value in credentials {
+      w.tag(442)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.v1.CredentialGroup`. Credentials that name the same addresses of the relay.
+public struct AdminCredentialGroup: ProtoMessage {
+  /// `url`, field 1. With commas between several; empty: the addresses are unknown.
+  public var url: String = ""
+  /// `has_cluster_ca`, field 2. The credentials embed the CA of a cluster.
+  public var hasClusterCa: Bool = false
+  /// `count`, field 3.
+  public var count: UInt32 = 0
+  /// `names`, field 4. The first ten, as tenant/agent.
+  public var names: [String] = []
+
+  public static var fullName: String { "posthouse.v1.CredentialGroup" }
+
+  public init() {}
+  public init(
+    url: String = "",
+    hasClusterCa: Bool = false,
+    count: UInt32 = 0,
+    names: [String] = []
+  ) {
+    self.url = url
+    self.hasClusterCa = hasClusterCa
+    self.count = count
+    self.names = names
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10: url = try r.string()
+      case 16: hasClusterCa = try r.bool()
+      case 24: count = try r.uint32()
+      case 34: names.append(try r.string())
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if !url.isEmpty { n &+= 1 &+ WireSize.string(url) }
+    if hasClusterCa { n &+= 1 &+ WireSize.bool(hasClusterCa) }
+    if count != 0 { n &+= 1 &+ WireSize.uint32(count) }
+    for value in names { n &+= 1 &+ WireSize.string(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if !url.isEmpty {
+      w.tag(10)
+      w.string(url)
+    }
+    if hasClusterCa {
+      w.tag(16)
+      w.bool(hasClusterCa)
+    }
+    if count != 0 {
+      w.tag(24)
+      w.uint32(count)
+    }
+    for value in names {
+      w.tag(34)
       w.string(value)
     }
   }

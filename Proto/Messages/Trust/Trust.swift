@@ -2198,6 +2198,8 @@ public struct TrustSignInProof: ProtoMessage {
   public var caExpiresUnix: Int64 = 0
   /// `ca_fingerprints`, field 5. As in SeenCertificate.
   public var caFingerprints: [UInt8]?
+  /// `url`, field 6. As in SeenCertificate.
+  public var url: String?
 
   public static var fullName: String { "posthouse.trust.v1.SignInProof" }
 
@@ -2207,13 +2209,15 @@ public struct TrustSignInProof: ProtoMessage {
     agent: String = "",
     timeUnix: Int64 = 0,
     caExpiresUnix: Int64 = 0,
-    caFingerprints: [UInt8]? = nil
+    caFingerprints: [UInt8]? = nil,
+    url: String? = nil
   ) {
     self.proof = proof
     self.agent = agent
     self.timeUnix = timeUnix
     self.caExpiresUnix = caExpiresUnix
     self.caFingerprints = caFingerprints
+    self.url = url
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2224,6 +2228,7 @@ public struct TrustSignInProof: ProtoMessage {
       case 24: timeUnix = try r.int64()
       case 32: caExpiresUnix = try r.int64()
       case 42: caFingerprints = try r.bytes()
+      case 50: url = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -2236,6 +2241,7 @@ public struct TrustSignInProof: ProtoMessage {
     if timeUnix != 0 { n &+= 1 &+ WireSize.int64(timeUnix) }
     if caExpiresUnix != 0 { n &+= 1 &+ WireSize.int64(caExpiresUnix) }
     if let value = caFingerprints { n &+= 1 &+ WireSize.bytes(value) }
+    if let value = url { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -2259,6 +2265,10 @@ public struct TrustSignInProof: ProtoMessage {
     if let value = caFingerprints {
       w.tag(42)
       w.bytes(value)
+    }
+    if let value = url {
+      w.tag(50)
+      w.string(value)
     }
   }
 }
@@ -2947,6 +2957,9 @@ public struct TrustSeenCertificate: ProtoMessage {
   /// `ca_fingerprints`, field 9. The SHA-256 of each cluster CA in its credential, concatenated;
   /// absent: unknown.
   public var caFingerprints: [UInt8]?
+  /// `url`, field 10. The relay's URLs in its credential, with commas between them; absent:
+  /// unknown.
+  public var url: String?
 
   public static var fullName: String { "posthouse.trust.v1.SeenCertificate" }
 
@@ -2960,7 +2973,8 @@ public struct TrustSeenCertificate: ProtoMessage {
     isVerified: Bool = false,
     state: String = "",
     problem: String = "",
-    caFingerprints: [UInt8]? = nil
+    caFingerprints: [UInt8]? = nil,
+    url: String? = nil
   ) {
     self.certificate = certificate
     self.keyID = keyID
@@ -2971,6 +2985,7 @@ public struct TrustSeenCertificate: ProtoMessage {
     self.state = state
     self.problem = problem
     self.caFingerprints = caFingerprints
+    self.url = url
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -2985,6 +3000,7 @@ public struct TrustSeenCertificate: ProtoMessage {
       case 58: state = try r.string()
       case 66: problem = try r.string()
       case 74: caFingerprints = try r.bytes()
+      case 82: url = try r.string()
       default: try r.skip(_tag)
       }
     }
@@ -3001,6 +3017,7 @@ public struct TrustSeenCertificate: ProtoMessage {
     if !state.isEmpty { n &+= 1 &+ WireSize.string(state) }
     if !problem.isEmpty { n &+= 1 &+ WireSize.string(problem) }
     if let value = caFingerprints { n &+= 1 &+ WireSize.bytes(value) }
+    if let value = url { n &+= 1 &+ WireSize.string(value) }
     return n
   }
 
@@ -3040,6 +3057,10 @@ public struct TrustSeenCertificate: ProtoMessage {
     if let value = caFingerprints {
       w.tag(74)
       w.bytes(value)
+    }
+    if let value = url {
+      w.tag(82)
+      w.string(value)
     }
   }
 }

@@ -49,6 +49,7 @@ public let allMessages: [any ProtoMessage.Type] = [
   AdminCreateKeyResponse.self,
   AdminCreateTenantRequest.self,
   AdminCreateTenantResponse.self,
+  AdminCredentialGroup.self,
   AdminDeadLetter.self,
   AdminDeleteChannelRequest.self,
   AdminDeleteChannelResponse.self,

@@ -205,6 +205,7 @@ class Walk:
             "key_id": "a" * 26,
             "ca_expires_unix": 0,
             "ca_fingerprints": "",
+            "url": "",
             "policy": "",
             "policies": "",
             "applied": 0,

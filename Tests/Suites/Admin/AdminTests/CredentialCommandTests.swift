@@ -43,7 +43,8 @@ private let secret = "a skill secret with blanks inside it"
     let skills = AdminKeySkillsRequest(keyID: desk.keys[0].keyID, skills: ["shout"])
     let query = TrustPolicyQuery(tenant: "acme").encoded()
     let report = TrustSeenCertificate(
-      certificate: made.certificate.encoded, keyID: skills.keyID, caFingerprints: [])
+      certificate: made.certificate.encoded, keyID: skills.keyID, caFingerprints: [],
+      url: made.terms.url)
     #expect(
       desk.requests == [[], query, query, only.encoded(), skills.encoded(), report.encoded()])
   }

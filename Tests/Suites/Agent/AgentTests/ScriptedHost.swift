@@ -31,6 +31,9 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
   var health: (String, String) -> HealthServingStatus? = { _, _ in .serving }
   var carriers: [Carrier] = [.http2, .http3, .websocket]
   var key = "key"
+  /// The numbers of the listed nodes, which then have TLS and a revision; nil: all are listed, without either.
+  var members: [Int]?
+  var store: (any HostStore)?
   /// The leases that the program has claimed in the host's table.
   var claimed: Set<Int64> = []
   private(set) var time: Int64 = 0
@@ -47,7 +50,7 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
     settings.signIn = .apiKey("key")
     settings.log = { self.log.append($0) }
     change(&settings)
-    return try Clusters(settings, loop: self, network: self, store: nil)
+    return try Clusters(settings, loop: self, network: self, store: store)
   }
 
   func run(_ milliseconds: Int64, until isDone: () -> Bool = { false }) {
@@ -107,14 +110,18 @@ final class ScriptedHost: HostLoop, HostNetwork, @unchecked Sendable {
     let token = "x.\(Text.base64url(#"{"org":"acme","agent":"a"}"#.utf8)).x"
     guard request.headers.contains(where: { ["Bearer \(key)", "Bearer \(token)"].contains($0.1) })
     else { return HttpAnswer(status: 401) }
-    let relays = (0..<nodes).map { number -> JsonValue in
+    let relays = (members ?? Array(0..<nodes)).map { number -> JsonValue in
       let host = "n\(number)" + (place.host.hasSuffix(".far") ? ".far" : "")
+      let tls = members == nil ? "" : "_tls"
       return .object(
-        ["http", "grpc", "registry"].enumerated().map { ($1, .string("\(host):\($0 + 1)")) })
+        ["http" + tls, "grpc" + tls, "registry"].enumerated().map {
+          ($1, .string("\(host):\($0 + 1)"))
+        })
     }
     // One object has the members of all answers.
     let all = JsonValue.object([
       ("relays", .array(relays)), ("token", .string(token)), ("expires_in", .integer(3_600)),
+      ("revision", members.map { .string("\($0)") } ?? .null),
       ("peers", .strings(["far"])), ("tenant", .string("acme")), ("authority", .string("")),
       ("urls", .strings((0..<nodes).map { "http://n\($0).far:1" })),
     ])

@@ -128,6 +128,33 @@ import TrustMessages
   }
 
   @Test(
+    "A credential's URLs come from a report or a sign-in, outlast a restart, and follow a renewal")
+  mutating func urls() throws {
+    func groups(_ bench: TokenBench) -> [String] {
+      bench.engine.surveyCertificates(at: bench.now).groups.all.map { "\($0.url) \($0.names)" }
+    }
+    let first = try certificate()
+    let ada = try key(reporting: first)
+    #expect(groups(bench) == [#" ["acme/ada"]"#])
+    let released = rows
+    var shown: TrustSignInProof = try proof(first, bearer: ada.text)
+    shown.url = "https://n1"
+    _ = try bench.ask(bench.bearer(ada.text), .trust(.signIn(TrustKeySignIn(proof: shown))))
+    try signIn(ada, first)
+    bench.restart()
+    #expect(groups(bench) == [#"https://n1 ["acme/ada"]"#])
+    // A node of 0.4.0 refuses a row with further bytes.
+    #expect(released.allSatisfy { rows[$0.key]?.count == $0.value.count })
+    bench.pass(.seconds(5))
+    let renewed = TrustSeenCertificate(
+      certificate: try certificate().encoded, keyID: ada.id, url: "https://n2")
+    _ = try bench.admin(.trust(.reportCertificate(renewed)))
+    #expect(groups(bench) == [#"https://n2 ["acme/ada"]"#])
+    bench.pass(.seconds(90))
+    #expect(groups(bench).isEmpty)
+  }
+
+  @Test(
     "A tied key ends with its certificate on every route, and a renewal revives it with new skills")
   mutating func tie() throws {
     let first = try certificate()
