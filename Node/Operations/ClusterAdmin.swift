@@ -2,7 +2,6 @@ import AdminMessages
 import ClusterMessages
 import ControlPlane
 import DataPlane
-import Json
 import Membership
 import NodeCore
 
@@ -117,7 +116,7 @@ enum ClusterAdmin {
           relay.replaceWildcards(
             with: asked.flatMap { $0.isWildcard ? nil : $0.host } ?? "localhost")
         }
-        done(text([(relay, "self", nil, 0)]))
+        done(RelayListJson.bytes([(relay, "self", nil, 0)]))
       }
       return
     }
@@ -131,41 +130,8 @@ enum ClusterAdmin {
       }
       return (relay, member, standing.roundTrips[id]?.median, map.load(of: id).owned)
     }.sorted { $0.0.name < $1.0.name }
-    let answer = text(rows, revision: standing.addressRevision)
+    let answer = RelayListJson.bytes(rows, revision: standing.addressRevision)
     node.loops[0].post { done(answer) }
-  }
-
-  private static func text(
-    _ rows: [(relay: ClusterRelay, member: String, rtt: Int64?, slots: Int)],
-    revision: String? = nil
-  ) -> [UInt8] {
-    let relays = rows.map { row -> JsonValue in
-      let relay = row.relay
-      func orNull(_ text: String) -> JsonValue { text.isEmpty ? .null : .string(text) }
-      let load: JsonValue =
-        relay.load.map {
-          .object([
-            ("sessions", .integer(Int64(clamping: $0.sessions))),
-            ("channels", .integer(Int64(clamping: $0.channels))),
-          ])
-        } ?? .null
-      let isUp = row.member == "self" || row.member == "alive" || row.member == "suspect"
-      return .object([
-        ("name", .string(relay.name)),
-        ("node_id", orNull(relay.nodeID == 0 ? "" : NodeID(relay.nodeID).description)),
-        ("region", orNull(relay.region)), ("zone", orNull(relay.zone)),
-        ("grpc", orNull(relay.grpc)), ("grpc_tls", orNull(relay.grpcTls)),
-        ("http", orNull(relay.http)), ("http_tls", orNull(relay.httpTls)),
-        ("quic", orNull(relay.quic)), ("registry", orNull(relay.registry)),
-        ("available", .bool(isUp && relay.load?.draining != true)),
-        ("rtt_ms", row.rtt.map { .integer($0 / 1_000_000) } ?? .null),
-        ("slots", .integer(Int64(row.slots))), ("load", load),
-        ("version", .string(relay.version)),
-      ])
-    }
-    var members: [JsonMember] = [("relays", .array(relays))]
-    if let revision { members.append(("revision", .string(revision))) }
-    return JsonValue.object(members).bytes
   }
 }
 

@@ -113,10 +113,7 @@ extension AdminCalls {
       out.troubles = node.problems.all + work.adminProblems + (tested ?? [])
       out.testsStart = tested != nil
       let survey: CertificateSurvey = node.tokenHost.certificateSurvey
-      out.credentials = survey.groups.all.map {
-        AdminCredentialGroup(
-          url: $0.url, hasClusterCa: $0.hasClusterCA, count: UInt32($0.count), names: $0.names)
-      }
+      out.credentials = survey.groups.all.map { AdminCredentialGroup($0) }
       if let (found, cure) = survey.warning {
         out.troubles.append(
           AdminTrouble(check: "credentials", warning: true, found: found, cure: cure))
@@ -174,6 +171,14 @@ extension AdminCalls {
         home.post { [out] in reply(out) }
       }
     }
+  }
+}
+
+extension AdminCredentialGroup {
+  fileprivate init(_ group: CredentialGroups.Group) {
+    self.init(
+      url: group.url, hasClusterCa: group.hasClusterCA, count: UInt32(group.count),
+      names: group.names)
   }
 }
 

@@ -1,7 +1,7 @@
 import AdminMessages
 import BaseCrypto
 import ClusterMessages
-import ControlPlane
+package import ControlPlane
 import Digest
 import ManagedTls
 import Membership
@@ -10,7 +10,7 @@ import SlotStore
 
 extension ClusterStanding {
   /// A digest of the addresses at which agents reach the nodes.
-  var addressRevision: String {
+  package var addressRevision: String {
     let rows: [String] = nodes.values.filter { !$0.forgotten }.map {
       "\($0.address) \($0.grpc) \($0.grpcTls) \($0.http) \($0.httpTls) \($0.edgeTls)"
     }
@@ -29,6 +29,21 @@ extension ClusterStanding {
   }
 }
 
+extension ClusterHost {
+  /// The token APIs with TLS of the nodes that are not drained. In a managed cluster, these are the edge listeners.
+  fileprivate var stayingEntryPoints: [EntryPoint] {
+    let ring: RingMap = map.value
+    return standing.value.entryPoints { relay in
+      if ring.node(NodeID(relay.nodeID))?.state == .draining { return "" }
+      if keyRoster != nil { return relay.edgeTls }
+      guard let place = HostPort(relay.httpTls), !place.isLoopback, !place.isWildcard else {
+        return ""
+      }
+      return relay.httpTls
+    }
+  }
+}
+
 extension OperatedNode {
   /// Whether agents connect straight to the edge listeners of a managed cluster. The two settings tell of a proxy.
   var listsNodeEdges: Bool {
@@ -43,25 +58,12 @@ extension OperatedNode {
     return standing.entryPoints { $0.edgeTls }
   }
 
-  /// nil: the node is in no cluster, or still starts. Any thread may read it.
-  package var addressRevision: String? {
-    readiness.isServing ? cluster?.standing.value.addressRevision : nil
-  }
-
   /// The URLs for a new credential. The names of `public.edges` outlast the nodes, so they have precedence.
   var credentialUrls: [String] {
     guard settings.public.edges.isEmpty, settings.edge == nil, let cluster else {
       return settings.public.edges.map { "https://\($0)" }
     }
-    let map: RingMap = cluster.map.value
-    let isManaged: Bool = listsNodeEdges
-    let staying: [EntryPoint] = cluster.standing.value.entryPoints { relay in
-      if map.node(NodeID(relay.nodeID))?.state == .draining { return "" }
-      if isManaged { return relay.edgeTls }
-      return HostPort(relay.httpTls).map { $0.isLoopback || $0.isWildcard } == false
-        ? relay.httpTls : ""
-    }
-    return EntryPoint.acrossRegions(staying).map { "https://" + $0.address }
+    return EntryPoint.acrossRegions(cluster.stayingEntryPoints).map { "https://" + $0.address }
   }
 
   /// The URLs of the nodes' edge listeners.

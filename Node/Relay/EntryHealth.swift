@@ -1,3 +1,4 @@
+import ControlPlane
 import DataPlane
 import Grpc
 import GrpcMessages
@@ -31,8 +32,10 @@ enum EntryHealth {
     // An agent of 0.3.0 uses one node for everything, and no other region could serve a bound tenant.
     case "posthouse.entry": return status(of: node, servesIfRegional: node.hasBoundTenants)
     case _ where service.hasPrefix(revisionPrefix):
-      guard let revision = node.addressRevision else { return .unknown }
-      return service == revisionPrefix + revision ? .serving : .notServing
+      // While the node starts, another thread may be setting `cluster`.
+      guard node.readiness.isServing, let cluster = node.cluster else { return .unknown }
+      return service == revisionPrefix + cluster.standing.value.addressRevision
+        ? .serving : .notServing
     default:
       guard service.hasPrefix(namePrefix) else { return nil }
       guard status(of: node, servesIfRegional: false) == .notServing else { return .unknown }
