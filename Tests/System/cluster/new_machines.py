@@ -125,7 +125,7 @@ async def run(machines: Machines) -> None:
 
 
 def main() -> int:
-    with Cluster(arguments(__doc__), report, LAN, nodes=0) as cluster:
+    with Cluster(arguments(__doc__), report, LAN, "loops=1", nodes=0) as cluster:
         machines = Machines(cluster)
         for old, _ in REPLACEMENTS:
             machines.add(old)
