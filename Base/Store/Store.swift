@@ -129,10 +129,10 @@ public final class Store: Sendable {
   public var commitUnderWay: UInt64? { committer.turnUnderWay }
 
   /// Writes and waits. For cold paths; never from the commit thread.
-  public func write(_ set: WriteSet, synced: Bool) throws(Fault) {
+  public func write(_ set: WriteSet, synced: Bool, finishesWork: Bool = false) throws(Fault) {
     let signal = Signal()
     let answer = Lock<CommitResult?>(nil)
-    submit(set, synced: synced) { result in
+    submit(set, synced: synced, finishesWork: finishesWork) { result in
       answer.withLock { $0 = result }
       signal.raise()
     }

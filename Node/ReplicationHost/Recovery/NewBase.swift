@@ -4,6 +4,8 @@ import Replication
 import SlotStore
 
 /// The one place that raises the base of slots, so that no sequence means two messages after a loss.
+///
+/// The rows are written with `finishesWork`: without them, a node with a full disk could neither serve the slots nor hand them on.
 struct NewBase: Sendable {
   let slots: [UInt16]
   /// The sequence at which the slots' channels continue; 0 without slots.
@@ -44,7 +46,7 @@ struct NewBase: Sendable {
     var set = WriteSet()
     let base = try NewBase(
       for: slots, reason, by: map, isRecorded: isRecorded, on: plane.node, into: &set)
-    try plane.node.store.write(set, synced: true)
+    try plane.node.store.write(set, synced: true, finishesWork: true)
     base.announce(to: plane)
   }
 }

@@ -42,7 +42,7 @@ package final class ReplicaOpener: @unchecked Sendable {
     if taken.isEmpty { return Set(followed.keys) }
     var set = WriteSet()
     let found = try adopt(taken, map, by: host.recovery.engine, into: &set)
-    try node.store.write(set, synced: true)
+    try node.store.write(set, synced: true, finishesWork: true)
     found.base.announce(to: host.cluster.plane)
     return Set(followed.keys).union(found.erased)
   }
@@ -84,7 +84,7 @@ package final class ReplicaOpener: @unchecked Sendable {
       do throws(Fault) {
         var set = WriteSet()
         let found = try adopt(taken, map, by: recovery, into: &set)
-        try store.write(set, synced: !found.base.slots.isEmpty)
+        try store.write(set, synced: !found.base.slots.isEmpty, finishesWork: true)
         loop.post { [self] in open(taken, found, map) }
       } catch {
         node.log.error("cannot open replicas yet", ["why": .of(error)])
