@@ -336,8 +336,8 @@ let package = Package(
         "Accounts", "Activity", "AdminMessages", "Backups", "BaseCrypto", "CatalogueHost",
         "ChannelMessages", "Checks", "ClusterMessages", "Codec", "Console", "ControlPlane",
         "DataPlane", "Digest", "Engine", "Grpc", "Http", "HttpApi", "Json", "ManagedTls",
-        "Membership", "Monitoring", "NodeCore", "PeerRpc", "Queue", "RegistryHost", "SkillSearch",
-        "SlotStore", "Tls", "Token", "Trust", "TrustMessages",
+        "Membership", "Monitoring", "NodeCore", "PeerRpc", "Queue", "RegistryHost", "Replication",
+        "SkillSearch", "SlotStore", "Tls", "Token", "Trust", "TrustMessages",
       ]),
     target(
       "Relay", "Node/Relay",

@@ -112,17 +112,9 @@ struct BackupAdmin: Sendable {
     out.nodes = Set(map.nodes.map(\.id) + relays.keys + [cluster.own]).sorted().map { id in
       AdminBackupNode(
         id: id.value, name: cluster.shownName(of: id), address: relays[id]?.address ?? "",
-        slots: UInt32(map.load(of: id).owned))
+        slots: UInt32(map.ownedCountWithoutLanes(of: id)))
     }
-    // The slots of a node that has failed over wait to return to it, and stay whole at their owners meanwhile.
-    let absent: Set<NodeID> = Set(cluster.standing.value.absentMembers)
-    let moving: Int = map.movingSlots.compactMap(map.move).count {
-      !absent.contains($0.target.owner)
-    }
-    if moving > 0 { out.obstacles.append("\(moving) slots are moving") }
-    if let held = node.replicationReport?.slotsHeld, held > 0 {
-      out.obstacles.append("\(held) slots wait for their recovery")
-    }
+    out.obstacles += BackupObstacles(map: map, cluster: cluster, held: node.heldSlots).texts
     return out
   }
 }

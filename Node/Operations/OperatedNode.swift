@@ -27,6 +27,8 @@ package protocol OperatedNode: AnyObject, Sendable {
   var addresses: NodeAddresses { get }
   var certificates: [CertificateInUse] { get }
   var replicationReport: AdminReplicationReport? { get }
+  /// The slots of this node that wait for their election.
+  var heldSlots: Set<UInt16> { get }
   /// Whether a node has given its slots up on purpose.
   func isSwitchedOver(_ id: NodeID) -> Bool
   /// Has whoever runs this node drain it. False: it drains already.

@@ -213,11 +213,11 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     }
   }
 
-  /// The listeners that a node opens. `admin`: only its admin socket, for work on a data directory
-  /// without a running node.
+  /// The listeners that a node opens. `admin`: only its admin socket, for work on a stopped node's data.
   public enum Serving: Sendable { case all, admin }
 
   package var replicationReport: AdminReplicationReport? { slots?.leader.report.value }
+  package var heldSlots: Set<UInt16> { slots?.leader.facts.value.held ?? [] }
   package func isSwitchedOver(_ id: NodeID) -> Bool { slots?.election.isPlanned(id) == true }
 
   /// Keeps the whole process within the memory limit. Only for a process that runs nothing but this node.

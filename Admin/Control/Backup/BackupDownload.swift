@@ -5,16 +5,25 @@ internal import BaseCrypto
 internal import Glibc
 internal import ManagedTls
 internal import Report
+internal import Settings
 
 /// The download takes a snapshot on every node, and fetches the files through one node.
 ///
-/// All nodes must have one revision of the map, without moves, from before the first snapshot until after their own. Each slot
+/// All nodes must have one revision of the map from before the first snapshot until after their own. Each slot
 /// then had one owner throughout, and that owner's snapshot has all that the slot had acknowledged.
 final class BackupDownload {
   struct Part {
     var node: BackupManifest.Node
     var files: [AdminBackupFile] = []
     var roster: [UInt8] = []
+  }
+
+  /// An obstacle may pass or last, which the command cannot tell. So the remedy covers both.
+  private struct Obstacle {
+    let text: String
+    var remedy: String =
+      "If posthouse check shows progress, wait longer with --timeout. Otherwise follow its advice, or leave out a node "
+      + "that does not serve with --without"
   }
 
   /// A piece grows while it arrives within `pieceTime`, and shrinks otherwise, so that it never occupies a slow link for long.
@@ -59,16 +68,15 @@ final class BackupDownload {
       guard Timestamp.monotonic() < deadline else {
         throw Fault(
           .conflict,
-          "no backup was made, because it could lack data: \(obstacle). Try again later, or wait longer with --timeout"
-        )
+          "no backup was made, because it could lack data: \(obstacle.text). \(obstacle.remedy)")
       }
-      call.renderer.progress("waiting: \(obstacle)")
+      call.renderer.progress("waiting: \(obstacle.text)")
       usleep(4 * Self.pauseMicroseconds)
     }
   }
 
   /// Returns the reason why the cluster cannot be backed up now, or nil.
-  private func attempt(without names: [String]) throws(Fault) -> String? {
+  private func attempt(without names: [String]) throws(Fault) -> Obstacle? {
     taken = Timestamp.now()
     snapshot = Random.uint64()
     let entry: BackupManifest.Node = BackupManifest.Node(name: "the node", id: .none, version: "")
@@ -77,9 +85,12 @@ final class BackupDownload {
     }
     noteRecoveryKey(of: first)
     if let obstacle = try choose(from: first, without: names) { return obstacle }
-    func obstacle(_ survey: AdminBackupSurvey?, at node: BackupManifest.Node) -> String? {
-      if let text = survey?.obstacles.first { return "\(node.name): \(text)" }
-      return survey?.revision == first.revision ? nil : "\(node.name): the ring is changing"
+    func obstacle(_ survey: AdminBackupSurvey?, at node: BackupManifest.Node) -> Obstacle? {
+      if let text = survey?.obstacles.first { return Obstacle(text: "\(node.name): \(text)") }
+      if survey?.revision == first.revision { return nil }
+      return Obstacle(
+        text:
+          "\(node.name) has revision \(survey?.revision ?? 0) of the ring, not \(first.revision)")
     }
     for (at, part) in parts.enumerated() {
       let survey: AdminBackupSurvey? = try ask(part.node, AdminBackupStep(action: .survey)).survey
@@ -117,7 +128,7 @@ final class BackupDownload {
   /// Divides the nodes into `parts` and `omitted`, and returns an obstacle or nil.
   private func choose(
     from survey: AdminBackupSurvey, without names: [String]
-  ) throws(Fault) -> String? {
+  ) throws(Fault) -> Obstacle? {
     if let unknown = names.first(where: { !survey.nodes.map(\.name).contains($0) }) {
       throw Fault(.notFound, "--without \(unknown): the cluster has no such node")
     }
@@ -129,13 +140,18 @@ final class BackupDownload {
         name: row.name, id: NodeID(row.id), version: "", address: row.address)
       if !names.contains(row.name) {
         parts.append(Part(node: node))
-      } else if row.slots == 0 {
+      } else if row.slots == 0 || call.parsed.has("--allow-loss") {
         omitted.append(node)
       } else {
-        return "\(row.name) still owns slots"
+        return Obstacle(
+          text: "\(row.name) owns \(row.slots) slots that have not failed over",
+          remedy:
+            "Start \(row.name) and omit --without, or add --allow-loss to back up what the other nodes have"
+        )
       }
     }
-    return parts.isEmpty ? "no node is left" : nil
+    if parts.isEmpty { throw Fault(.conflict, "no backup was made: --without leaves no node") }
+    return nil
   }
 
   /// Returns all that the nodes' rosters know; nil unless the cluster is managed.
@@ -224,11 +240,23 @@ final class BackupDownload {
         )
       }
       if node.id == .none { throw error }
-      guard isSilent else { throw Fault(error.code, "no backup was made: \(node.name): \(error)") }
+      guard isSilent else {
+        let remedy: String =
+          error.code == .diskFull ? ". To leave that node out, add --without \(node.name)" : ""
+        throw Fault(error.code, "no backup was made: \(node.name): \(error)\(remedy)")
+      }
+      let names: [String] = step.action == .survey ? namesOfNodesDown(with: node) : [node.name]
       throw Fault(
         .unavailable,
-        "no backup was made: \(node.name) does not answer (\(error)). If it stays down, add --without \(node.name)"
-      )
+        "no backup was made: \(node.name) does not answer (\(error)). To back up the nodes that are up, add "
+          + names.map { "--without \($0)" }.joined(separator: " "))
     }
+  }
+
+  /// A region's nodes fail together, and one message names them all.
+  private func namesOfNodesDown(with silent: BackupManifest.Node) -> [String] {
+    let down: [String] = ((try? NodeView.list(call))?.nodes ?? []).filter(NodeView.isDown).map(
+      \.name)
+    return parts.map(\.node.name).filter { $0 == silent.name || down.contains($0) }
   }
 }

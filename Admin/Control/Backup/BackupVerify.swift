@@ -64,7 +64,8 @@ enum BackupVerify: Command {
 
   static func note(omitting node: BackupManifest.Node) -> Note {
     Note(
-      "The backup leaves out \(node.name), which owned no slot. After a restore, recover the metadata and forget that node."
+      "The backup leaves out \(node.name), and what no other node had, such as the lanes of a region that was down. "
+        + "After a restore, recover the metadata, and replace or forget that node."
     )
   }
 }

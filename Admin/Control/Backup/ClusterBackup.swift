@@ -13,7 +13,8 @@ enum ClusterBackup: Command {
     arguments: [CommandArgument("DIR")],
     options: [
       CommandOption(
-        "--without", value: "NODE", "Leave out a node whose slots have failed over.", repeats: true)
+        "--without", value: "NODE", "Leave out a node whose slots have failed over.", repeats: true),
+      CommandOption("--allow-loss", "Leave it out even if some slots cannot fail over."),
     ],
     examples: ["posthouse cluster backup /mnt/backups/2026-01-31"])
 

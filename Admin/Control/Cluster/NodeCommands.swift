@@ -26,6 +26,11 @@ enum NodeView {
     n.forgotten ? "forgotten" : n.draining ? "\(n.member), draining" : n.member
   }
 
+  /// Whether the node has failed or stopped, or the asked node has not heard from it since its own start.
+  static func isDown(_ n: AdminClusterNode) -> Bool {
+    ["dead", "left", "unknown"].contains(n.member)
+  }
+
   static func time(_ nanoseconds: Int64) -> String {
     if nanoseconds <= 0 { return "-" }
     let hundredths = nanoseconds / 10_000

@@ -54,6 +54,7 @@ enum NodeDrain: Command {
     if call.parsed.has("--grace") {
       throw Fault(.usage, "--grace is for ending the asked node; \(name) hands its slots over")
     }
+    try DrainTargets.requireFit(forDraining: name, call)
     StrandedCredentials.warn(without: [name], call)
     try IntentGuard(call).confirmDrain(of: name)
     var request = AdminStageRingRequest()

@@ -32,10 +32,12 @@ enum Remedy {
         "Check that the token's node runs, and that its cluster port is open to this machine. Then repeat the command."
     case .deadlineExceeded where command == ["cluster", "join"]:
       return "Check that the nodes can reach each other's cluster port. Then repeat the command."
+    case .deadlineExceeded where command == ["tls", "replace-ca"]:
+      return "`posthouse tls replace-ca --status` shows the state of the replacement."
     case .badSetting: return command.first == "config" ? fault.code.advice : nil
     case .unauthorized: return command.first == "federation" ? nil : text(for: .adminAccess)
     case .tenantSuspended: return "Resume the tenant: `posthouse tenant resume TENANT`."
-    case .unavailable: return "Try again. `posthouse check` shows what is down."
+    case .unavailable: return "`posthouse check` shows what is down. If nothing is, try again."
     case .deadlineExceeded:
       return
         "The node may still finish the work. Check its state, or repeat with a longer --timeout."

@@ -10,16 +10,29 @@ enum TlsReplaceCA: Command {
     "Replace a managed cluster's CA, or wait for the replacement under way.",
     options: [
       CommandOption("--status", "Only show the CA, and the credentials that embed an earlier one."),
-      CommandOption("--wait", value: "DURATION", "The longest wait for the nodes. Default: 5m."),
+      CommandOption(
+        "--wait", value: "DURATION",
+        "The longest wait for the nodes. Default: 5m, or 2s if a node is down."),
     ], examples: ["posthouse tls replace-ca", "posthouse tls replace-ca --status"])
 
   static let backupAdvice: Note = Note(
     "Earlier backups would restore the old keys. Next: posthouse cluster backup DIR")
 
   static func run(_ call: Call) throws(Fault) {
-    var watch: RosterWatch = try RosterWatch(call, usual: .minutes(5))
-    if !call.parsed.has("--status") { try replace(call, &watch) }
+    let replaces: Bool = !call.parsed.has("--status")
+    let isStalled: Bool = replaces ? try isAdmittedNodeDown(call) : false
+    var watch: RosterWatch = try RosterWatch(call, usual: isStalled ? .seconds(2) : .minutes(5))
+    if replaces { try replace(call, &watch) }
     try show(call, watch)
+  }
+
+  /// Every step waits for such a node, so the command waits only until the other nodes have answered.
+  private static func isAdmittedNodeDown(_ call: Call) throws(Fault) -> Bool {
+    let admitted: [String] = try RosterWatch.read(call).keys.filter { $0.status == "admitted" }
+      .map(\.nodeID)
+    return try NodeView.list(call).nodes.contains {
+      admitted.contains($0.nodeID) && ($0.forgotten || NodeView.isDown($0))
+    }
   }
 
   /// Throws `deadline_exceeded` at the end of the watch.
@@ -38,7 +51,7 @@ enum TlsReplaceCA: Command {
       guard try watch.wait(state(watch)) else {
         throw Fault(
           .deadlineExceeded,
-          "the CA is not replaced yet (\(state(watch))). The replacement continues when each such node runs. "
+          "the CA is not replaced (\(state(watch))). Start each such node, and the replacement continues. "
             + "For one that is forgotten or gone: posthouse node evict NODE")
       }
     }

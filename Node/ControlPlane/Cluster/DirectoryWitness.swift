@@ -7,7 +7,7 @@ import SlotStore
 /// Witnesses the other nodes' data directories: it stores what each showed last, and objects when one shows another.
 ///
 /// A node on an empty or older directory serves nothing, so its slots fail over. From then on its last disk has nothing that the
-/// others lack, and it is admitted without an operator.
+/// others lack, except for lanes, and it is admitted without an operator.
 package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
   struct Doubted {
     var doubt: DirectoryDoubt
@@ -234,7 +234,8 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
     }
   }
 
-  /// Accepts the directories of doubted nodes that own no slot. Such a node votes on a slot only after its copy has caught up.
+  /// Accepts the directories of doubted nodes that own only lanes. Such a node votes on a slot only after its copy has caught up,
+  /// and its lanes continue from the best replica, or empty.
   func admitLearners() {
     guard roster.host == own, let keeper = metadata.keeper, status.phase == .proved,
       settings.failoverAfter.nanoseconds > 0
@@ -245,7 +246,8 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
       var isAdmitted = false
       keeper.change({ draft in
         isAdmitted =
-          draft.relays[id]?.losses == losses && draft.ledger.current.load(of: id).owned == 0
+          draft.relays[id]?.losses == losses
+          && draft.ledger.current.ownedCountWithoutLanes(of: id) == 0
         if isAdmitted { draft.relays[id]?.losses += 1 }
       }) { [node] result in
         guard isAdmitted, case .success = result else { return }
@@ -263,9 +265,7 @@ package final class DirectoryWitness: ClusterPart, @unchecked Sendable {
       found.doubt != .copy, found.ended.isEmpty, found.address == roster.relays[id]?.address,
       roster.relays[id]?.forgotten == false, known[id]?.isAwaited == false
     else { return false }
-    let load = map.load(of: id)
-    // The last disk's votes may be needed for the slots of a node that is down.
-    return load.owned == 0 && load.replicaCount > 0
-      && map.nodes.allSatisfy { $0.id == id || servesWell($0.id) }
+    return map.load(of: id).replicaCount > 0
+      && map.canRefill(id, serving: Set(map.nodes.map(\.id).filter(servesWell)))
   }
 }

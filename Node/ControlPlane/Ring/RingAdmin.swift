@@ -2,6 +2,7 @@ package import AdminMessages
 import ClusterMessages
 import Digest
 import Etcd
+import ManagedTls
 import Membership
 package import NodeCore
 import PeerRpc
@@ -350,13 +351,20 @@ package struct RingAdmin: Sendable {
       node.state = .gone
       try? staged.stage(node)
     }
-    successors(keeper, staged, commits: request.allowLoss && !request.undo, reply) {
-      forget(keeper, id, request, $0, reply)
+    let allowsLoss = request.allowLoss || hasOnlyLostLanes(id, in: staged.current)
+    successors(keeper, staged, commits: allowsLoss && !request.undo, reply) {
+      forget(keeper, id, request, allowsLoss: allowsLoss, $0, reply)
     }
   }
 
+  /// An evicted node never returns, so its lanes are lost whether or not an operator allows that.
+  private func hasOnlyLostLanes(_ id: NodeID, in map: RingMap) -> Bool {
+    local.keyRoster?.roster.evictedNodes.contains(id) == true
+      && map.ownedCountWithoutLanes(of: id) == 0
+  }
+
   private func forget(
-    _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest,
+    _ keeper: RingKeeper, _ id: NodeID, _ request: AdminForgetNodeRequest, allowsLoss: Bool,
     _ successors: Successors, _ reply: @escaping ClusterCalls.Reply
   ) {
     change(
@@ -382,8 +390,10 @@ package struct RingAdmin: Sendable {
       }
       try asFault { () throws(RingError) in try ledger.stage(gone) }
       ledger.postponeFirstPools()
-      try RingAdmin.inherit(successors, request.allowLoss, &ledger)
-      return try RingAdmin.apply(ledger.current.version, request.allowLoss, &ledger)
+      // A hand-over to the node may have ended during the poll.
+      let isAllowed = request.allowLoss || allowsLoss && hasOnlyLostLanes(id, in: ledger.current)
+      try RingAdmin.inherit(successors, isAllowed, &ledger)
+      return try RingAdmin.apply(ledger.current.version, isAllowed, &ledger)
     }
   }
 

@@ -23,6 +23,8 @@ package struct ReplicationFacts: Sendable, Equatable {
   package var overflows = 0
   /// Slots in which requests wait for a quorum.
   package var slotsWaiting = 0
+  /// The slots that wait for their election.
+  package var held: Set<UInt16> = []
   /// Whether each slot's replicas are all in sync.
   var isReplicated = SlotTable<Bool>()
 

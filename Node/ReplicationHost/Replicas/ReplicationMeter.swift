@@ -57,6 +57,7 @@ struct ReplicationMeter {
 
   static func facts(of leader: ReplicaLeader, bytesSent: Int, at now: Instant) -> ReplicationFacts {
     var facts = ReplicationFacts(bytesSent: bytesSent, slotsWaiting: leader.waitingSlotCount)
+    facts.held = leader.plan.held
     for one in leader.followers {
       facts.overflows += one.sender.overflows
       if one.sender.wantedCount == 0 { continue }

@@ -161,6 +161,32 @@ private final class BackupLab {
     #expect(!lab.steps.contains { $0.action == .confirm })
   }
 
+  @Test("A node with slots is left out only on the operator's word")
+  func without() throws {
+    let lab: BackupLab = try BackupLab()
+    #expect(lab.run("cluster backup @/all --without n2 --timeout 1ms") == .conflict)
+    #expect(lab.error.contains("--allow-loss") && !lab.error.contains("later"))
+    #expect(lab.run("cluster backup @/all --without n1 --without n2 --allow-loss") == .conflict)
+    #expect(lab.run("cluster backup @/all --without n2 --allow-loss") == .done, "\(lab.error)")
+    #expect(try lab.names("/all") == ["manifest.json", "n1"])
+  }
+
+  @Test("One refusal names all nodes that are down")
+  func down() {
+    let nodes: [AdminBackupNode] = [1, 2, 3].map { AdminBackupNode(id: $0, name: "n\($0)") }
+    let shell: Shell = Shell { path, bytes throws(Fault) in
+      if path == AdminService.listNodes.path {
+        let dead: AdminClusterNode = AdminClusterNode(name: "n3", member: "dead")
+        return [AdminListNodesResponse(nodes: [dead]).encoded()]
+      }
+      if try request(bytes, as: AdminBackupStep.self).node > 1 { throw Fault(.unreachable) }
+      return [AdminBackupStepResult(survey: AdminBackupSurvey(nodes: nodes)).encoded()]
+    }
+    #expect(
+      shell.run("cluster backup /tmp/posthouse-\(UInt64.random(in: 0 ... .max))") == .unreachable)
+    #expect(shell.terminal.error.contains("--without n2 --without n3"))
+  }
+
   @Test("One node's recovery key encrypts all parts, which restore only with that key")
   func encrypted() throws {
     let lab: BackupLab = try BackupLab()
