@@ -77,12 +77,12 @@ class Load:
             return f"{skill} job-{number}: {error!r}"
         return None
 
-    async def audit(self) -> dict[str, object]:
-        """Reads the result of each job since the last audit, and of a sample of the earlier jobs."""
+    async def audit(self, reads_all: bool = False) -> dict[str, object]:
+        """Reads the result of each job since the last audit, and of all earlier jobs or a sample of them."""
         async with self.running, backlog_worker() as late:
             await asyncio.gather(*self.rounds, self.round())
             await late.start()
-            jobs = self.jobs[: self.audited : 23] + self.jobs[self.audited :]
+            jobs = self.jobs[: self.audited : 1 if reads_all else 23] + self.jobs[self.audited :]
             lost = []
             for start in range(0, len(jobs), 32):
                 if not lost:
