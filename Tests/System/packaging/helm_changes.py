@@ -3,7 +3,7 @@
 
 # /// rows
 # [helm-changes]
-# shows = "a rolling upgrade and 3 to 5 to 3 pods lose nothing"
+# shows = "a rolling upgrade and 3 to 5 to 3 pods lose nothing; an impossible change drains no node"
 # tier = "proof"
 # needs = ["root", "network"]
 # pages = true
@@ -19,9 +19,10 @@ from collections.abc import Iterator
 
 import grpc
 from harness import release
+from harness.argo import HookError, Sync
 from harness.failover_traffic import Producer, go_on, wrongs
 from harness.node import Stubs, dial, poll
-from harness.release import NAMESPACE, SERVICE, Release
+from harness.release import CHART, NAMESPACE, SERVICE, Release
 
 CHANNELS = [f"acme/load/c{number}" for number in range(8)]
 OPEN = ("service.plaintext=true", "settings.auth=open")
@@ -115,5 +116,33 @@ def from_one_node(r: Release) -> None:
     r.uninstall()
 
 
+def impossible(r: Release) -> None:
+    """Each change also removes two pods, so a hook would drain their nodes before the change fails."""
+    installed = (*OPEN, "persistence.size=1.5Gi", "shutdown.delaySeconds=0", "fullnameOverride=posthouse")
+    r.helm("install", *installed)
+    r.require("the cluster forms", lambda: r.is_settled(3))
+
+    def is_undrained() -> bool:
+        return [node["ring"] for node in r.nodes().values()] == ["serving"] * 3
+
+    for value in ("persistence.size=2Gi", "persistence.storageClass=fast", "nameOverride=other"):
+        said = r.helm("upgrade", "replicas=1", value, check=False).stderr
+        is_named = f"{value.partition('=')[0]}: a StatefulSet cannot change" in said
+        r.report.check(f"Helm refuses {value}, and drains no node", is_named and is_undrained(), said[-300:])
+    for value, words in (("persistence.size=2Gi", "data::2Gi"), ("settings.retention.aeg=1d", "retention.aeg")):
+        said = ""
+        try:
+            Sync(r, CHART, *installed, "replicas=1", value).begin()
+        except HookError as error:
+            said = str(error)
+            r.kubectl("delete", "job", "posthouse-drain")
+        is_named = "no node was drained" in said and words in said
+        r.report.check(f"the hook refuses {value}, and drains no node", is_named and is_undrained(), said[-300:])
+    r.helm("upgrade", "replicas=1", "persistence.size=1.50Gi")
+    r.require("the same size in other words is accepted", lambda: r.is_settled(1), 480)
+    r.uninstall()
+
+
 if __name__ == "__main__":
-    sys.exit(release.main("helm-changes", __doc__, {"three": upgrade_and_scale, "one": from_one_node}))
+    parts = {"three": upgrade_and_scale, "one": from_one_node, "impossible": impossible}
+    sys.exit(release.main("helm-changes", __doc__, parts))

@@ -88,14 +88,45 @@ Each notes its names in .Release, which all subcharts share. A pair that is inst
 {{- if and .Values.backup.enabled (not .Values.backup.existingClaim) }}true{{ end -}}
 {{- end -}}
 
-{{/* The API server would refuse this too, but only after Helm has changed other objects. */}}
-{{- define "posthouse.checkClaims" -}}
+{{/* The claims of each pod, by their names. */}}
+{{- define "posthouse.claims" -}}
+data: {{ pick .Values.persistence "size" "storageClass" | toJson }}
+{{- if include "posthouse.claimsBackups" . }}
+node-backups: {{ pick .Values.backup "size" "storageClass" | toJson }}
+{{- end }}
+{{- end -}}
+
+{{/* The bytes of a quantity. The API server stores 1.5Gi as 1536Mi. */}}
+{{- define "posthouse.bytes" -}}
+{{- $units := dict "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18
+  "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 -}}
+{{- $number := regexFind "^[0-9.]+" (toString .) -}}
+{{- printf "%.0f" (mulf $number (get $units (trimPrefix $number (toString .)))) -}}
+{{- end -}}
+
+{{/* The API server would refuse these changes too, but only after a hook has drained nodes and Helm has changed other objects. */}}
+{{- define "posthouse.checkImmutable" -}}
 {{- $name := include "posthouse.name" . -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-{{- $has := "" -}}
-{{- range .spec.volumeClaimTemplates }}{{ if eq .metadata.name "node-backups" }}{{ $has = "true" }}{{ end }}{{ end -}}
-{{- if ne $has (include "posthouse.claimsBackups" $) -}}
+{{- $application := get .spec.selector.matchLabels "app.kubernetes.io/name" -}}
+{{- if ne $application (include "posthouse.application" $) -}}
+{{- fail (printf "nameOverride: a StatefulSet cannot change its selector, which has the name %s" $application) -}}
+{{- end -}}
+{{- $wanted := include "posthouse.claims" $ | fromYaml -}}
+{{- $has := dict -}}
+{{- range .spec.volumeClaimTemplates }}{{ $_ := set $has .metadata.name .spec }}{{ end -}}
+{{- if ne (hasKey $has "node-backups") (hasKey $wanted "node-backups") -}}
 {{- fail (printf "backup: a StatefulSet cannot gain or lose a volume claim. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and follow \"Turn backups on later\" in docs/operating/kubernetes-backups.md" $.Release.Namespace $name) -}}
+{{- end -}}
+{{- range $claim, $volume := $wanted -}}
+{{- $section := ternary "persistence" "backup" (eq $claim "data") -}}
+{{- $size := (get $has $claim).resources.requests.storage -}}
+{{- $class := get (get $has $claim) "storageClassName" -}}
+{{- if and $volume.size (ne (include "posthouse.bytes" $size) (include "posthouse.bytes" $volume.size)) -}}
+{{- fail (printf "%s.size: a StatefulSet cannot change its volume claims. Keep %s, or expand each claim and run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods" $section $size $.Release.Namespace $name) -}}
+{{- else if ne $class ($volume.storageClass | default "") -}}
+{{- fail (printf "%s.storageClass: a StatefulSet cannot change its volume claims. Keep %q" $section $class) -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -14,6 +14,10 @@
 {{- $after = "post-rollback" }}
 {{- end }}
 {{- end }}
+{{- $immutable := include "posthouse.application" . }}
+{{- range $claim, $volume := include "posthouse.claims" . | fromYaml }}
+{{- $immutable = printf "%s %s:%s:%s" $immutable $claim ($volume.storageClass | default "") $volume.size }}
+{{- end }}
 {{- $rules := include "posthouse.resizeRules" . | fromYamlArray }}
 {{- include "posthouse.account" (dict "root" . "suffix" "-resize" "rules" $rules "events" (print $before "," $after)) }}
 {{- range $step, $events := dict "drain" $before "forget" $after }}
@@ -44,6 +48,14 @@ spec:
           {{- include "posthouse.jobContainer" $ | nindent 10 }}
           volumeMounts:
             - {name: shell, mountPath: /shell}
+        - name: check-settings
+          image: {{ include "posthouse.image" $ | quote }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          command: [sh, -c, {{ $.Files.Get "files/check-settings.sh" | quote }}, check-settings.sh]
+          args: [{{ include "posthouse.toml" $ | quote }}]
+          {{- include "posthouse.jobContainer" $ | nindent 10 }}
+          volumeMounts:
+            - {name: shell, mountPath: /shell}
       {{- end }}
       containers:
         - name: {{ $step }}
@@ -61,6 +73,7 @@ spec:
             - drain.sh
             - {{ $name }}
             - {{ quote $.Values.replicas }}
+            - {{ quote $immutable }}
           {{- else }}
           command: [kubectl, exec, {{ $first }}, --container=posthouse, --]
           {{- end }}

@@ -2,7 +2,7 @@
 {{- include "posthouse.checkAliases" . }}
 {{- include "posthouse.checkLabels" . }}
 {{- include "posthouse.checkRegion" . }}
-{{- include "posthouse.checkClaims" . }}
+{{- include "posthouse.checkImmutable" . }}
 {{- $backup := .Values.backup }}
 {{- $name := include "posthouse.name" . }}
 {{- $certificates := .Values.certificates }}
@@ -184,11 +184,9 @@ spec:
         {{- end }}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
-  {{- $claims := dict "data" .Values.persistence }}
-  {{- if include "posthouse.claimsBackups" . }}{{ $_ := set $claims "node-backups" $backup }}{{ end }}
   # These are immutable, so they have no labels.
   volumeClaimTemplates:
-    {{- range $claim, $volume := $claims }}
+    {{- range $claim, $volume := include "posthouse.claims" . | fromYaml }}
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
