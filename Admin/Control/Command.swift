@@ -43,6 +43,9 @@ package final class Call {
     return link
   }
 
+  /// Asks whether the command has opened a directory that has only a part of its cluster's data.
+  func partialDirectory() -> PartialDirectory? { opened.flatMap(PartialDirectory.init) }
+
   /// Ends the command with an error that may have the code of an agent, which no `Fault` has.
   package func fail(_ failure: ShownError) {
     var hidden = failure

@@ -43,7 +43,13 @@ public enum ControlProgram {
         parsed: parsed, environment: environment, renderer: renderer,
         finder: NodeFinder(environment: environment, openers: openers), commands: commands)
       defer { call.close() }
-      try commands.command(parsed).run(call)
+      do throws(Fault) {
+        try commands.command(parsed).run(call)
+      } catch {
+        guard error.code == .notFound, error.reason != .noSuchFile else { throw error }
+        throw call.partialDirectory()?.qualify(notFound: error) ?? error
+      }
+      call.partialDirectory()?.tell(renderer)
       renderer.clearProgress()
       try renderer.checkOutput()
       return call.outcome

@@ -14,14 +14,17 @@ final class DataDirectory: @unchecked Sendable {
   var syncMark: String { path + "/" + HeadMark.syncFile }
   let device: UInt64
   private let lock: Int32
+  private let isOffline: Bool
 
   /// Makes the directory when asked, and takes the lock. The kernel drops it with the process. `whenHeld` is called before the
   /// first write, which may wait for a disk that is still busy with writes of the process before.
   init(
-    _ path: String, create: Bool, whenInUse: (@Sendable (String) -> Bool)? = nil,
+    _ path: String, create: Bool, isOffline: Bool = false,
+    whenInUse: (@Sendable (DirectoryHolder) -> Bool)? = nil,
     whenHeld: (@Sendable () -> Void)? = nil
   ) throws(Fault) {
     self.path = path
+    self.isOffline = isOffline
     if create {
       guard mkdir(path, 0o700) == 0 || errno == EEXIST else {
         let parent = path.split(separator: "/").dropLast().joined(separator: "/")
@@ -49,8 +52,8 @@ final class DataDirectory: @unchecked Sendable {
     if flock(lock, LOCK_EX | LOCK_NB) != 0 {
       let busy = errno == EWOULDBLOCK
       let fault = systemFault("lock", name)
-      guard busy, let whenInUse, DataDirectory.wait(for: lock, whenInUse) else {
-        let holder = DataDirectory.holder(lock)
+      guard busy, let whenInUse, DataDirectory.wait(for: lock, of: path, whenInUse) else {
+        let holder = DirectoryHolder(of: path).pid.map { " (pid \($0))" } ?? ""
         close(lock)
         guard busy else { throw fault }
         throw Fault(
@@ -59,7 +62,7 @@ final class DataDirectory: @unchecked Sendable {
     }
     whenHeld?()
     run = String(UInt64.random(in: 0...UInt64.max), radix: 16)
-    note("")
+    note(isOffline ? " " + DirectoryHolder.offlineWord : "")
   }
 
   /// Whether files here can be written past the page cache (O_DIRECT, open(2)): tmpfs and some network file systems
@@ -82,7 +85,7 @@ final class DataDirectory: @unchecked Sendable {
   /// which polling would find out milliseconds later; apps that connect anew are waiting by then. When nobody wants to wait any
   /// more that thread stays behind until the lock is free, and lets go of it: the file is closed.
   private static func wait(
-    for lock: Int32, _ goOn: @escaping @Sendable (String) -> Bool
+    for lock: Int32, of path: String, _ goOn: @escaping @Sendable (DirectoryHolder) -> Bool
   ) -> Bool {
     let signal = Signal()
     WorkerThread.detach(named: "lock") {
@@ -90,7 +93,7 @@ final class DataDirectory: @unchecked Sendable {
       if flock(lock, LOCK_EX) == 0 { signal.raise() }
     }
     while !signal.wait(milliseconds: 5) {
-      if !goOn(holder(lock)) { return false }
+      if !goOn(DirectoryHolder(of: path)) { return false }
     }
     return true
   }
@@ -98,7 +101,7 @@ final class DataDirectory: @unchecked Sendable {
   /// Tells this opening of the directory from every other.
   private let run: String
 
-  /// Writes the lock file: `PID RUN`, and ` serving` once this node serves.
+  /// Writes the lock file, which `DirectoryHolder` reads.
   private func note(_ more: String) {
     let text = Array("\(getpid()) \(run)\(more)\n".utf8)
     _ = ftruncate(lock, 0)
@@ -106,14 +109,13 @@ final class DataDirectory: @unchecked Sendable {
   }
 
   /// Tells the process that had the directory before, and waits for this one to serve.
-  func noteServing() { note(" serving") }
+  func noteServing() { note(" " + DirectoryHolder.servingWord) }
 
   /// Whether the process that has taken the directory over serves yet; nil: none has. After `release`.
   func successorServes() -> Bool? {
-    guard let bytes = try? readWhole(path + "/LOCK", limit: 256) else { return nil }
-    let words = String(decoding: bytes, as: UTF8.self).split(whereSeparator: \.isWhitespace)
-    guard words.count >= 2, words[1] != run else { return nil }
-    return words.count > 2
+    let holder = DirectoryHolder(of: path)
+    guard let other = holder.run, other != run, !holder.isOffline else { return nil }
+    return holder.isServing
   }
 
   deinit { release() }
@@ -126,14 +128,9 @@ final class DataDirectory: @unchecked Sendable {
       defer { was = true }
       return !was
     }
-    if first { close(lock) }
-  }
-
-  private static func holder(_ fd: Int32) -> String {
-    var text = [UInt8](repeating: 0, count: 16)
-    let n = text.withUnsafeMutableBytes { pread(fd, $0.baseAddress, $0.count, 0) }
-    let digits = text.prefix(max(n, 0)).prefix { (0x30...0x39).contains($0) }
-    return digits.isEmpty ? "" : " (pid \(String(decoding: digits, as: UTF8.self)))"
+    guard first else { return }
+    if isOffline { RootsFiles.giveToOwner(of: path) }
+    close(lock)
   }
 
   func exists(_ path: String) -> Bool { access(path, F_OK) == 0 }

@@ -52,8 +52,8 @@ public final class Store: Sendable {
     self.path = path
     self.options = options
     let directory = try DataDirectory(
-      path, create: options.createIfMissing, whenInUse: options.whenInUse,
-      whenHeld: options.whenHeld)
+      path, create: options.createIfMissing, isOffline: options.isOffline,
+      whenInUse: options.whenInUse, whenHeld: options.whenHeld)
     self.directory = directory
     var opening = Opening(directory: directory, options: options)
     let (database, log) = try opening.run()

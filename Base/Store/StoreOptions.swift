@@ -23,9 +23,11 @@ public struct StoreOptions: Sendable {
   public var syncEveryMilliseconds = Limits.syncEveryMilliseconds
   /// The commit thread looks for the next write a little before it sleeps: not where it has the only processor.
   public var looksBeforeSleep = false
-  /// Asked every few milliseconds while another process, named in the text if it said who it is, has the directory locked;
-  /// true: wait on. It must not block. nil: a locked directory is an error at once.
-  public var whenInUse: (@Sendable (String) -> Bool)?
+  /// A command opens the directory of a stopped node, and leaves it so that the node can start.
+  public var isOffline = false
+  /// Asked every few milliseconds while another process has the directory locked; true: wait on. It must not block.
+  /// nil: a locked directory is an error at once.
+  public var whenInUse: (@Sendable (DirectoryHolder) -> Bool)?
   /// Called once when the directory is ours, before the database in it is opened.
   public var whenHeld: (@Sendable () -> Void)?
   /// Called with a line that an operator should know: the disk takes no writes, or takes them again. It must not block.

@@ -162,9 +162,10 @@ private struct Evidence {
         advice: "Check the skill's name in its callers, or start a worker.",
         isWarning: figures.unsent > 0)
     }
+    let asking: String = figures.asking > 0 ? " and \(figures.asking) asking" : ""
     return Finding(
       cause: .noWorker,
-      text: "no worker accepts calls, with \(count(queue.waiting, "call")) waiting",
+      text: "no worker accepts calls, with \(count(queue.waiting, "call")) waiting\(asking)",
       advice: "Start a worker, or read the log of the last one.",
       isWarning: queue.waiting > 0 && figures.longestWaitNs > 0 && paused == nil)
   }

@@ -35,6 +35,8 @@ public struct Finding: Equatable, Sendable {
   /// The node that it is about; empty: the cluster.
   var node = ""
   var skills: [String] = []
+  /// The lines of whose problems this one is only a consequence.
+  var causes: [CheckName] = []
 }
 
 /// All findings of one check as `posthouse check` shows them: one line, so that scripts find a check by its name.
@@ -47,6 +49,8 @@ public struct CheckLine: Equatable {
   public var nodes: [String]
   /// The text names these skills.
   public var skills: [String] = []
+  /// The lines that explain all problems of this one. They have no causes themselves.
+  public var causes: [String] = []
 }
 
 extension CheckLine {
@@ -59,7 +63,9 @@ extension CheckLine {
     var order: [String] = []
     for finding in findings where !order.contains(finding.check) { order.append(finding.check) }
     return order.map { check in
-      CheckLine(check, findings.filter { $0.check == check }, health)
+      var line = CheckLine(check, findings.filter { $0.check == check }, health)
+      line.causes = findings.rootCauses(of: check)
+      return line
     }
   }
 

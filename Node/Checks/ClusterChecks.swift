@@ -10,7 +10,8 @@ extension Check {
       [
         Finding(
           check: "tenants", grade: .warning, text: "\(fault.code.rawValue): \(fault)",
-          advice: "a node that keeps tenants is down")
+          advice: "a node that keeps tenants is down",
+          causes: health.causes(ofNodes: health.missing.map(\.name)))
       ]
     case .none:
       [
@@ -60,6 +61,7 @@ extension Check {
       return Finding(
         check: "members", grade: .ok, text: "\(nodes.count) of \(nodes.count) nodes up")
     }
+    let silentRegions: [String] = RegionOutage(health)?.regions ?? []
     return Finding(
       check: "members", grade: .bad,
       text: unreachable.map {
@@ -68,7 +70,8 @@ extension Check {
       .joined(separator: ", "),
       advice: RegionOutage(health)?.remedy
         ?? "start them (systemctl start posthoused); for one that is lost: "
-        + (isMetadataWritable(health) ? forgetAdvice(unreachable) : "repair the metadata first"))
+        + (isMetadataWritable(health) ? forgetAdvice(unreachable) : "repair the metadata first"),
+      causes: unreachable.allSatisfy { silentRegions.contains($0.region) } ? [.regions] : [])
   }
 
   /// Only a node that still owns slots takes data with it.

@@ -8,7 +8,7 @@ extension Check {
     guard let status = list.metadata, status.store != "embedded" else {
       return [embedded(list.metadata, nodes)]
     }
-    return [etcd(status, nodes)]
+    return [etcd(status, nodes, health)]
   }
 
   /// Whether commands that change the ring can succeed.
@@ -42,7 +42,9 @@ extension Check {
         + "posthouse metadata move")
   }
 
-  private static func etcd(_ status: AdminMetadataStatus, _ nodes: [AdminClusterNode]) -> Finding {
+  private static func etcd(
+    _ status: AdminMetadataStatus, _ nodes: [AdminClusterNode], _ health: Health
+  ) -> Finding {
     let isExternal = status.store == "external"
     let names = status.members.map(\.node).joined(separator: ", ")
     let place = isExternal ? "in an external etcd" : "in etcd on \(names)"
@@ -64,12 +66,14 @@ extension Check {
     if !unwell.isEmpty {
       let down = nodes.filter { isUnreachable($0) || isDown($0) }.map(\.name)
         .filter { name in unwell.contains { $0.node == name } }
-      return finding(
+      var found: Finding = finding(
         .warning, "\(place); " + unwell.map { "\($0.node): \($0.state)" }.joined(separator: ", "),
         down.isEmpty
           ? "check again in a minute; if this lasts, read the log of "
             + Readable.list(unwell.map(\.node))
           : "start \(Readable.list(down)), or forget what is lost")
+      found.causes = health.causes(ofNodes: unwell.map(\.node))
+      return found
     }
     let staying = nodes.filter { $0.ring != "draining" }
     let drained = status.members.map(\.node).filter { name in

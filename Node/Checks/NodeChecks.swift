@@ -12,6 +12,7 @@ extension Check {
       return health.reports.map { report in
         var finding = look(report.status ?? AdminNodeStatus())
         finding.node = report.name
+        if name == "node" { finding.causes = health.causes(ofNodes: [report.name]) }
         return finding
       }
     }

@@ -8,7 +8,7 @@ extension Check {
 
   static let slots = Check(name: "slots") { health in
     guard let nodes = health.members?.nodes.filter({ !$0.forgotten }) else { return [] }
-    return [placement(nodes, health)] + health.reports.flatMap { quorums($0, nodes) }
+    return [placement(nodes, health)] + health.reports.flatMap { quorums($0, nodes, health) }
   }
 
   private static func placement(_ nodes: [AdminClusterNode], _ health: Health) -> Finding {
@@ -20,7 +20,7 @@ extension Check {
         check: "slots", grade: .bad,
         text: "\(slots) of \(ring.slots) belong to nodes that are down",
         advice: "start those nodes: nobody else serves these channels; the log of a follower says "
-          + "why they do not fail over")
+          + "why they do not fail over", causes: health.causes(ofNodes: ownerless.map(\.name)))
     }
     if !ownerless.isEmpty {
       return Finding(
@@ -37,7 +37,7 @@ extension Check {
       return Finding(
         check: "slots", grade: .warning,
         text: "\(count) of \(ring.slots) are served by other nodes in place of \(names)",
-        advice: "start \(names)")
+        advice: "start \(names)", causes: health.causes(ofNodes: awaited.map(\.name)))
     }
     if ring.moving > 0 {
       return Finding(
@@ -47,7 +47,9 @@ extension Check {
     return Finding(check: "slots", grade: .ok, text: "\(ring.slots), map version \(ring.version)")
   }
 
-  private static func quorums(_ report: AdminNodeReport, _ nodes: [AdminClusterNode]) -> [Finding] {
+  private static func quorums(
+    _ report: AdminNodeReport, _ nodes: [AdminClusterNode], _ health: Health
+  ) -> [Finding] {
     guard let replication = report.replication else { return [] }
     let lagging = replication.followers.filter { $0.stalled || $0.inSync < $0.wanted }
     let cause = "(followers out of sync: \(Readable.list(lagging.map(\.name))))"
@@ -57,7 +59,7 @@ extension Check {
     ].filter { $0.0 > 0 }.map { count, state in
       Finding(
         check: "slots", grade: .bad, text: "\(count) slots of \(report.name) \(state) \(cause)",
-        advice: remedies(lagging, nodes, idle: []))
+        advice: remedies(lagging, nodes, idle: []), causes: health.causes(ofNodes: names(lagging)))
     }
   }
 
@@ -99,7 +101,10 @@ extension Check {
       if names.isEmpty { return }
       quiet.removeAll(where: applies)
       let (text, advice) = words(Readable.list(names))
-      findings.append(Finding(check: "copies", grade: .warning, text: text, advice: advice))
+      findings.append(
+        Finding(
+          check: "copies", grade: .warning, text: text, advice: advice,
+          causes: health.causes(ofNodes: names)))
     }
     explain(idle.contains) {
       ("the slots of \($0) are not replicated", "see the lines node and data for \($0)")
@@ -148,17 +153,18 @@ extension Check {
     if missing == 0 { return nil }
     let places = names(lagging).map { "on \($0)" } + unmeasured.map { "of \($0)'s slots" }
     let text = "\(missing) of \(wanted) replicas out of sync (\(Readable.list(places)))"
+    let causes = health.causes(ofNodes: names(lagging) + unmeasured)
     let stuck = lagging.filter { $0.idleNs >= stuckAfter }
     if let longest = stuck.map(\.idleNs).max() {
       return Finding(
         check: "copies", grade: .bad,
         text: "\(text); no progress on \(Readable.list(names(stuck))) for "
           + "\(longest / 1_000_000_000) s",
-        advice: remedies(stuck, nodes, idle: idle))
+        advice: remedies(stuck, nodes, idle: idle), causes: causes)
     }
     return Finding(
       check: "copies", grade: .warning, text: text,
-      advice: remedies(lagging, nodes, idle: idle, isComplete: unmeasured.isEmpty))
+      advice: remedies(lagging, nodes, idle: idle, isComplete: unmeasured.isEmpty), causes: causes)
   }
 
   private static func names(_ followers: [AdminFollowerReport]) -> [String] {

@@ -52,9 +52,10 @@ extension Check {
         : "any one node can fail"
       return [Finding(check: "failover", grade: .ok, text: text)]
     }
-    return [
-      noFailover("the loss of a node may stop slots now", "see the lines: \(Readable.list(unwell))")
-    ]
+    var finding: Finding = noFailover(
+      "the loss of a node may stop slots now", "see the lines: \(Readable.list(unwell))")
+    finding.causes = unwell.compactMap { CheckName(rawValue: $0) }
+    return [finding]
   }
 
   /// Returns the obstacles that follow from the cluster's size and settings.

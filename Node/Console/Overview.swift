@@ -37,7 +37,7 @@ public struct Overview {
       [
         ("check", .string($0.check)), ("result", .string($0.grade.rawValue)),
         ("found", .string($0.text)), ("do", .string($0.advice)), ("nodes", .strings($0.nodes)),
-        ("skills", .strings($0.skills)),
+        ("skills", .strings($0.skills)), ("causes", .strings($0.causes)),
         ("card", .string((CheckName(rawValue: $0.check) ?? .node).card)),
       ]
     }
@@ -145,6 +145,7 @@ public struct Overview {
       ("failed_calls_per_second", rate(activity.failedCallsPerSecond)),
       ("waiting_calls", .count(activity.waitingCalls)),
       ("running_calls", .count(activity.runningCalls)),
+      ("asking_calls", .count(activity.askingCalls)),
       ("round_trips_us", .array(trips)),
       ("gossip", activity.gossip.map { gossip($0, convergence) } ?? .null),
     ])

@@ -195,7 +195,7 @@ import { UNKNOWN, count, duration, percent, plural } from "./format.js";
 
 /** The most queues that an overview has: `ConsoleLimits.queues`. */
 const OVERVIEW_QUEUES = 200;
-const HEADINGS = ["Skill", "Diagnosis", ">Workers", ">Waiting", ">Calls, 5 min", ">Errors", ">Mean run"];
+const HEADINGS = ["Skill", "Diagnosis", ">Workers", ">Running", ">Waiting", ">Asking", ">Calls, 5 min", ">Errors", ">Mean run"];
 
 /** @param {string} name */
 export const skillLink = (name) => html("a", { href: `#skills/${name}`, "data-key": name }, name);
@@ -231,7 +231,7 @@ export const breadcrumb = (title) => html("h2", {}, html("a", { href: "#skills" 
 /** @param {string} name @param {string} excerpt @param {Queue | null} queue */
 const cells = (name, excerpt, queue) => [
   [skillLink(name), html("p", { class: "excerpt" }, excerpt.replace(/\s+/g, " "))], diagnosisBadge(queue),
-  count(queue?.workers), count(queue?.waiting), count(queue?.recent?.submitted),
+  count(queue?.workers), count(queue?.running), count(queue?.waiting), count(queue?.asking), count(queue?.recent?.submitted),
   queue?.recent ? percent(queue.recent.errors, queue.recent.finished) : UNKNOWN, duration(queue?.recent?.run_mean_ms),
 ];
 
@@ -1455,7 +1455,9 @@ main { max-width: 1440px; margin: auto; padding: 16px 20px; }
 
 /* Figures, lists and tables */
 dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 14px; }
-@media (min-width: 860px) { #figures { grid-template-columns: repeat(5, 1fr); } }
+@media (min-width: 860px) { #figures { grid-template-columns: repeat(6, 1fr); } }
+#health li li { display: block; }
+#health li li strong { margin-left: 8px; }
 dd { font-size: 1.4rem; font-weight: 600; }
 .badge {
   padding: 2px 9px; border-radius: 10px; font-size: 0.78rem; font-weight: 600; white-space: nowrap;
@@ -1603,12 +1605,12 @@ import { UNKNOWN, count, plural, size, timestamp } from "./format.js";
 
 /**
  * @typedef {{check: string, result: "ok" | "warning" | "bad", found: string, do: string, nodes: string[],
- *   skills: string[], card: string}} Check
+ *   skills: string[], causes: string[], card: string}} Check
  * @typedef {{agents: number, agrees: boolean, behind: number, failing: string[]}} Gossip
  * @typedef {{ready: boolean, streams: number, channels: number, tenants: number, disk_free_bytes: number,
  *   messages_per_second: number | null, bytes_per_second: number | null, links: string[],
  *   calls_per_second: number | null, failed_calls_per_second: number | null, waiting_calls: number, running_calls: number,
- *   round_trips_us: number[], gossip: Gossip | null}} Report
+ *   asking_calls: number, round_trips_us: number[], gossip: Gossip | null}} Report
  * @typedef {{name: string, zone: string, region: string, version: string, commit: string, member: string, ring: string,
  *   hosts_metadata: boolean, slots: number, follows: number, copies_wanted: number, copies_whole: number,
  *   report: Report | null}} Member
@@ -1672,6 +1674,7 @@ function figures(overview) {
     ["Failed calls/s", count(total(overview, (report) => report.failed_calls_per_second))],
     ["Calls running", count(total(overview, (report) => report.running_calls))],
     ["Calls waiting", count(total(overview, (report) => report.waiting_calls))],
+    ["Calls asking", count(total(overview, (report) => report.asking_calls))],
     ["Messages/s", count(total(overview, (report) => report.messages_per_second))],
     ["Bytes/s", size(total(overview, (report) => report.bytes_per_second))],
     ["Streams", count(total(overview, (report) => report.streams))],
@@ -1696,10 +1699,15 @@ function subjects({ skills, nodes, card }) {
 
 /** @type {Card} */
 function health({ checks }) {
+  /** @param {Check} line @returns {Element} */
+  const row = (line) => {
+    const effects = checks.filter(({ causes }) => causes[0] === line.check);
+    return html("li", {}, badge(line.result, line.result), html("strong", {}, html("a", { href: `#${line.card}` }, line.check)),
+      html("div", {}, line.found, html("p", { class: "advice" }, ...advice(line.do)), ...subjects(line),
+        ...(effects.length ? [html("p", {}, "As a result:"), html("ul", {}, ...effects.map(row))] : [])));
+  };
   /** @param {string} result */
-  const rows = (result) => checks.filter((line) => line.result === result).map((line) =>
-    html("li", {}, badge(result, result), html("strong", {}, html("a", { href: `#${line.card}` }, line.check)),
-      html("div", {}, line.found, html("p", { class: "advice" }, ...advice(line.do)), ...subjects(line))));
+  const rows = (result) => checks.filter((line) => line.result === result && !line.causes.length).map(row);
   const [problems, passed] = [[...rows("bad"), ...rows("warning")], rows("ok")];
   return card("health", "Health", problems.length ? "problems and their remedies" : "no problems",
     html("ul", {}, ...problems),
@@ -1898,12 +1906,14 @@ function tenants({ tenants }) {
 /** @type {Card} */
 function queues({ queues }, { search }) {
   const found = queues.filter((queue) => queue.name.toLowerCase().includes(search.trim().toLowerCase()));
-  const heads = ["Skill", "Diagnosis", "Owner", ">Workers", ">Running", ">Waiting", ">Oldest", ">Retries", ">Dead letters"];
+  const heads = ["Skill", "Diagnosis", "Owner", ">Workers", ">Running", ">Waiting", ">Asking", ">Oldest", ">Retries",
+    ">Failed jobs", ">Dead letters"];
   const list = table(heads, found, queues.length ? "No skill has this name." : "No skill has a queue.", (queue) => [
     skillLink(queue.name), diagnosisBadge(queue), queue.node,
     queue.waiting && !queue.workers ? badge("warning", "none") : count(queue.workers),
-    count(queue.running), count(queue.waiting), queue.oldest_ms ? `${count(queue.oldest_ms / 1000)} s` : UNKNOWN,
-    count(queue.retries), queue.dead ? badge("warning", count(queue.dead)) : "0",
+    count(queue.running), count(queue.waiting), count(queue.asking),
+    queue.oldest_ms ? `${count(queue.oldest_ms / 1000)} s` : UNKNOWN,
+    count(queue.retries), count(queue.failed_jobs), queue.dead ? badge("warning", count(queue.dead)) : "0",
   ]);
   const field = html("input", { type: "search", value: search, placeholder: "Search", "aria-label": "Search skills" });
   return card("queues", "Queues", html("label", {}, `${plural(found.length, "skill")}, problems first `, field), list);

@@ -18,17 +18,19 @@ public struct QueueRanking: Sendable {
   public mutating func offer(_ skill: AdminQueue) {
     guard skills.index(forKey: skill.name) == nil else { return }
     let condition: SkillCondition = SkillCondition(skill)
+    let figures: AdminQueueFigures = skill.figures ?? AdminQueueFigures()
     skills[skill.name] = skill
     ranks.append(
       Rank(
         name: skill.name, problem: condition.problem, severity: condition.severity,
-        calls: skill.waiting &+ skill.dead))
+        calls: skill.waiting &+ skill.running &+ figures.asking &+ figures.failedJobs &+ skill.dead)
+    )
     guard ranks.count >= 2 * ConsoleLimits.queues else { return }
     ranks = chosenRanks
     for name in Set(skills.keys).subtracting(ranks.map(\.name)) { skills[name] = nil }
   }
 
-  /// `ConsoleLimits.queues` skills at most: problems first, and then by waiting calls and dead letters. Each kind of
+  /// `ConsoleLimits.queues` skills at most: problems first, and then by their open and failed calls. Each kind of
   /// problem has reserved places, so that thousands of skills with one problem hide no other.
   public var entries: [AdminQueue] { chosenRanks.compactMap { skills[$0.name] } }
 

@@ -27,6 +27,16 @@ extension AdminListQueuesResponse {
   }
 }
 
+extension AdminQueueLane {
+  /// The counts of a lane, which its skill's totals include.
+  public init(_ queue: AdminQueue, in region: String) {
+    self.init(
+      region: region, node: queue.node, workers: queue.workers, waiting: queue.waiting,
+      running: queue.running, dead: queue.dead, completed: queue.completed,
+      asking: queue.figures?.asking ?? 0, failedJobs: queue.figures?.failedJobs ?? 0)
+  }
+}
+
 extension AdminQueue {
   private static func sumOfCounts(_ first: Self, _ second: Self) -> Self {
     var sum = first

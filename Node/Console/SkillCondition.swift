@@ -40,6 +40,7 @@ struct SkillCondition {
     guard cause == .noWorker else { return cause.title }
     if queue.figures?.unserved == true { return "never served" }
     let unanswered = queue.figures?.recent?.unanswered ?? 0
-    return queue.waiting > 0 || unanswered > 0 ? cause.title : offline
+    let asking = queue.figures?.asking ?? 0
+    return queue.waiting > 0 || asking > 0 || unanswered > 0 ? cause.title : offline
   }
 }

@@ -407,15 +407,10 @@ final class AdminCalls: @unchecked Sendable {
       out.memoryBudgetUsedBytes = UInt64(clamping: memory.usedBytes)
       out.tenantsOverMemoryShare = Array(memory.exhausted.prefix(5))
       let obstacles = node.readiness.obstacles(forWrites: true)
-      var reasons = obstacles.map(\.text)
+      out.notReadyReasons = obstacles.map(\.text)
       out.notReadyCauses = obstacles.map(\.cause.rawValue)
-      // Opened without its settings, to be looked at: alone it could not serve.
-      if node.cluster == nil, let known = try? ClusterRows(store: node.store).identity() {
-        reasons.append("node \(known.node) of cluster \(known.cluster)")
-        out.notReadyCauses.append(UnreadyCause.stoppedMember.rawValue)
-      }
-      out.ready = reasons.isEmpty
-      out.notReadyReasons = reasons
+      if node.cluster == nil { out.addStoppedMember(ClusterRows(store: node.store)) }
+      out.ready = out.notReadyReasons.isEmpty
       out.advice = node.readiness.advice
       out.grpcAddress = node.addresses.grpc
       out.httpAddress = node.addresses.http

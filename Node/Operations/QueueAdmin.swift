@@ -96,10 +96,7 @@ struct QueueAdmin: Sendable {
     queue.oldestWaitingNs = facts.oldestWaitingMilliseconds * 1_000_000
     queue.figures = host.figures(of: view.name)
     if let region = view.name.region {
-      let lane = AdminQueueLane(
-        region: region, node: queue.node, workers: queue.workers, waiting: queue.waiting,
-        running: queue.running, dead: queue.dead, completed: queue.completed)
-      queue.lanes = [lane]
+      queue.lanes = [AdminQueueLane(queue, in: region)]
       queue.node = ""
     }
     return queue

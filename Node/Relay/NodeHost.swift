@@ -120,10 +120,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
     context.fitToLimits(&options)
     options.onNote = { [log] in log.warn("store: \($0)") }
     measureSyncs(&options)
-    if inheritance.mayWait {
-      options.whenInUse = waitForDirectory(settings.hotRestartWait, log, goOnWaiting)
-      options.whenHeld = prepareEarly()
-    }
+    options.isOffline = serving == .admin
+    options.whenInUse = waitForDirectory(
+      settings.hotRestartWait, forNode: inheritance.mayWait, serving, log, goOnWaiting)
+    if inheritance.mayWait { options.whenHeld = prepareEarly() }
     if serving == .all { try bindBeforeData() }
     try BackupFolder(settings.data).refuseAsDataDirectory()
     try context.open(options)
@@ -328,15 +328,26 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
   }
 }
 
-/// The timeout of a node whose predecessor still has the directory: `limit`, 0 for ever.
+/// Waits for a command that has the directory, and with `forNode` for a predecessor: `limit` at most, 0 for ever.
 private func waitForDirectory(
-  _ limit: Interval, _ log: Log, _ goOn: @escaping @Sendable () -> Bool
-) -> @Sendable (String) -> Bool {
+  _ limit: Interval, forNode: Bool, _ serving: NodeHost.Serving, _ log: Log,
+  _ goOn: @escaping @Sendable () -> Bool
+) -> @Sendable (DirectoryHolder) -> Bool {
+  // A command writes the lock file a moment after it has taken the lock.
+  let unnamedTime: Interval = .seconds(1)
   let end = Timestamp.monotonic() + limit
+  let unnamedEnd = Guarded(Timestamp.monotonic() + unnamedTime)
   let hasSaid = Guarded(false)
   return { holder in
+    if holder.isOffline {
+      unnamedEnd.value = Timestamp.monotonic() + unnamedTime
+      if serving == .all { holder.askToLeave() }
+    } else if !forNode {
+      return Timestamp.monotonic() < unnamedEnd.value
+    }
     if !hasSaid.value {
-      log.info("waiting for the data directory", ["held_by_pid": .of(holder.filter(\.isNumber))])
+      let pid: String = holder.pid?.description ?? ""
+      log.info("waiting for the data directory", ["held_by_pid": .of(pid)])
     }
     hasSaid.value = true
     if !goOn() { return false }

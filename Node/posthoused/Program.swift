@@ -33,7 +33,15 @@ import Settings
     do {
       let node = try OfflineNode(data: directory)
       say("READY")
-      while readLine() != nil {}
+      let done = Signal()
+      WorkerThread.detach(named: "input") {
+        while readLine() != nil {}
+        done.raise()
+      }
+      if !node.serve(until: done) {
+        StandardStream.error.write(
+          "a node is starting on \(directory), so this command is interrupted: repeat it\n")
+      }
       node.close()
     } catch {
       say("\(error.code.rawValue) \(error.detail.split(separator: "\n").joined(separator: " "))")

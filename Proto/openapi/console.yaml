@@ -174,7 +174,7 @@ components:
               last_seen_ms: {type: integer, description: "Unix time; 0: never."}
     Check:
       type: object
-      required: [check, result, found, do, nodes, skills, card]
+      required: [check, result, found, do, nodes, skills, causes, card]
       properties:
         check: {type: string}
         result: {enum: [ok, warning, bad]}
@@ -182,6 +182,7 @@ components:
         do: {type: string}
         nodes: {type: array, items: {type: string}}
         skills: {type: array, items: {type: string}, description: "The skills that `found` names."}
+        causes: {type: array, items: {type: string}, description: "The lines of which this one is only a consequence."}
         card: {type: string, description: "The page's view and card that show the subject, such as `cluster/nodes`."}
     Ring:
       type: object
@@ -220,7 +221,7 @@ components:
     Report:
       type: object
       required: [ready, streams, channels, tenants, disk_free_bytes, messages_per_second, bytes_per_second, links,
-        round_trips_us, gossip, calls_per_second, failed_calls_per_second, waiting_calls, running_calls]
+        round_trips_us, gossip, calls_per_second, failed_calls_per_second, waiting_calls, running_calls, asking_calls]
       properties:
         ready: {type: boolean}
         streams: {type: integer}
@@ -233,6 +234,7 @@ components:
         failed_calls_per_second: {type: [number, "null"], description: "Errored, refused, expired, dead or aborted."}
         waiting_calls: {type: integer}
         running_calls: {type: integer}
+        asking_calls: {type: integer}
         links: {type: array, items: {enum: ["", up, congested, down]}, description: "In the order of nodes."}
         round_trips_us: {type: array, items: {type: integer}, description: "Medians, in the order of nodes; 0 if unknown."}
         gossip: {oneOf: [{$ref: "#/components/schemas/Gossip"}, {type: "null"}]}

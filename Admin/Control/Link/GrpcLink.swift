@@ -3,6 +3,7 @@ internal import Glibc
 internal import Grpc
 internal import Loop
 internal import Settings
+internal import Store
 internal import Tls
 
 /// A link over gRPC: the admin socket, or a node's address with an admin credential.
@@ -11,10 +12,15 @@ final class GrpcLink: AdminLink {
   private let place: String
   /// Set for a node that was started for this link alone.
   private let whenClosed: (() -> Void)?
+  let isOffline: Bool
 
-  private init(_ client: GrpcBlockingClient, place: String, whenClosed: (() -> Void)? = nil) {
+  private init(
+    _ client: GrpcBlockingClient, place: String, isOffline: Bool = false,
+    whenClosed: (() -> Void)? = nil
+  ) {
     self.client = client
     self.place = place
+    self.isOffline = isOffline
     self.whenClosed = whenClosed
   }
 
@@ -23,9 +29,14 @@ final class GrpcLink: AdminLink {
     _ path: String, whenClosed: (() -> Void)? = nil
   ) throws(Fault) -> GrpcLink {
     try SocketProbe.check(path)
+    // Another command may have opened the directory, and then answers at the socket of its node.
+    let folder: String = path.lastIndex(of: "/").map { String(path[..<$0]) } ?? "."
+    let isOffline: Bool =
+      whenClosed != nil || (path.hasSuffix("admin.sock") && DirectoryHolder(of: folder).isOffline)
     do {
       return GrpcLink(
-        try GrpcBlockingClient(.unix(path: path)), place: path, whenClosed: whenClosed)
+        try GrpcBlockingClient(.unix(path: path)), place: path, isOffline: isOffline,
+        whenClosed: whenClosed)
     } catch {
       throw Fault(.unreachable, "\(path): \(error)")
     }
@@ -97,8 +108,6 @@ final class GrpcLink: AdminLink {
       }
     }
   }
-
-  var isOffline: Bool { whenClosed != nil }
 
   func close() {
     client.close()

@@ -6,8 +6,8 @@ internal import Json
 /// A skill's queue in tables and in JSON.
 enum QueueView {
   static let columns: [Column] = [
-    .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("OLDEST"),
-    .right("RETRIES"),
+    .left("QUEUE"), .right("WORKERS"), .right("WAITING"), .right("RUNNING"), .right("ASKING"),
+    .right("OLDEST"), .right("RETRIES"), .right("FAILED"),
     .right("DEAD"), .wide("SIZE", right: true), .wide("NODE"),
     .left("PROBLEM"),
   ]
@@ -19,9 +19,10 @@ enum QueueView {
   }
 
   static func row(_ queue: AdminQueue) -> ViewRow {
+    let figures: AdminQueueFigures = queue.figures ?? AdminQueueFigures()
     let cells = [
-      queue.name, "\(queue.workers)", "\(queue.waiting)", "\(queue.running)", oldest(queue),
-      "\(queue.retries)",
+      queue.name, "\(queue.workers)", "\(queue.waiting &+ figures.unsent)", "\(queue.running)",
+      "\(figures.asking)", oldest(queue), "\(queue.retries)", "\(figures.failedJobs)",
       "\(queue.dead)", Shown.size(queue.bytes), queue.node,
       FiguresView(queue).problem,
     ]
@@ -83,7 +84,8 @@ enum QueueView {
     let lanes = queue.lanes.map {
       Field(
         "Lane \($0.region)",
-        "\($0.waiting) waiting, \($0.running) running, \($0.dead) dead, \($0.completed) completed, at \($0.node)"
+        "\($0.waiting) waiting, \($0.running) running, \($0.asking) asking, \($0.failedJobs) failed, "
+          + "\($0.dead) dead, \($0.completed) completed, at \($0.node)"
       )
     }
     let changes: [Field] = queue.changes.map { Field("In progress", $0.summary) }
@@ -137,6 +139,8 @@ enum QueueView {
       JsonMember("waiting", .unsigned(lane.waiting)),
       JsonMember("running", .unsigned(lane.running)), JsonMember("dead", .unsigned(lane.dead)),
       JsonMember("completed", .unsigned(lane.completed)),
+      JsonMember("asking", .unsigned(lane.asking)),
+      JsonMember("failed_jobs", .unsigned(lane.failedJobs)),
     ])
   }
 

@@ -30,7 +30,7 @@ struct CheckWait {
   static func lines(_ call: Call, ask: () throws(Fault) -> [CheckLine]) throws(Fault) -> [CheckLine]
   {
     guard let limit = try call.interval(option.name) else { return try ask() }
-    // An open database would keep a starting node from its data directory.
+    // An open database would delay a starting node.
     call.finder.openers.offline = { directory throws(Fault) in
       throw Fault(.unreachable, "no node runs on \(directory)")
     }

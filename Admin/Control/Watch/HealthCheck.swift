@@ -17,7 +17,7 @@ enum HealthCheck: Command {
     call.renderer.show(
       .list(
         columns,
-        lines.map { line in
+        (call.renderer.form == .table ? lines.byCause : lines).map { line in
           let advice = line.advice.hasPrefix("posthouse ") ? call.again(line.advice) : line.advice
           return ViewRow(
             cells: [line.check, line.grade.rawValue, line.text, Shown.orDash(advice)],
@@ -26,6 +26,7 @@ enum HealthCheck: Command {
               JsonMember("result", .string(line.grade.rawValue)),
               JsonMember("found", .string(line.text)), JsonMember("do", .string(advice)),
               JsonMember("nodes", .strings(line.nodes)),
+              JsonMember("causes", .strings(line.causes)),
             ]), name: line.check)
         }))
     if lines.contains(where: { $0.grade == .bad }) { call.outcome = .failed }

@@ -16,7 +16,7 @@ import { UNKNOWN, count, duration, percent, plural } from "./format.js";
 
 /** The most queues that an overview has: `ConsoleLimits.queues`. */
 const OVERVIEW_QUEUES = 200;
-const HEADINGS = ["Skill", "Diagnosis", ">Workers", ">Waiting", ">Calls, 5 min", ">Errors", ">Mean run"];
+const HEADINGS = ["Skill", "Diagnosis", ">Workers", ">Running", ">Waiting", ">Asking", ">Calls, 5 min", ">Errors", ">Mean run"];
 
 /** @param {string} name */
 export const skillLink = (name) => html("a", { href: `#skills/${name}`, "data-key": name }, name);
@@ -52,7 +52,7 @@ export const breadcrumb = (title) => html("h2", {}, html("a", { href: "#skills" 
 /** @param {string} name @param {string} excerpt @param {Queue | null} queue */
 const cells = (name, excerpt, queue) => [
   [skillLink(name), html("p", { class: "excerpt" }, excerpt.replace(/\s+/g, " "))], diagnosisBadge(queue),
-  count(queue?.workers), count(queue?.waiting), count(queue?.recent?.submitted),
+  count(queue?.workers), count(queue?.running), count(queue?.waiting), count(queue?.asking), count(queue?.recent?.submitted),
   queue?.recent ? percent(queue.recent.errors, queue.recent.finished) : UNKNOWN, duration(queue?.recent?.run_mean_ms),
 ];
 

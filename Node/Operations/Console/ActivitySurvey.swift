@@ -188,6 +188,7 @@ final class ActivitySurvey: @unchecked Sendable {
       sum.change {
         $0.waiting += Int(clamping: skill.waiting)
         $0.running += Int(clamping: skill.running)
+        $0.asking += Int(clamping: skill.figures?.asking ?? 0)
       }
     }
     SkillWalk(node: node, isWanted: isWanted, visit: visit).run { [self] in
@@ -210,6 +211,7 @@ final class ActivitySurvey: @unchecked Sendable {
     latest.queues = queues
     latest.waitingCalls = UInt64(backlog.waiting)
     latest.runningCalls = UInt64(backlog.running)
+    latest.askingCalls = UInt64(backlog.asking)
     for reply in exchange(&waiting, with: []) { reply(latest) }
   }
 }

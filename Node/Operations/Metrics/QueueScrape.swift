@@ -71,7 +71,7 @@ struct QueueScrape: Sendable {
 extension QueueFacts {
   /// These two give a skill its claim to a label.
   var recentCalls: Int { max(totals.submitted, totals.completed + totals.failed) }
-  var backlog: Int { waiting + asking + running + dead + pausedQueues }
+  var backlog: Int { waiting + asking + running + failedJobs + dead + pausedQueues }
 
   mutating func addGauges(of other: QueueFacts) {
     waiting += other.waiting

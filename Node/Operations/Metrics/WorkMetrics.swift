@@ -91,6 +91,10 @@ package final class WorkMetrics: Sendable {
     gauge("posthouse_queue_workers", "Workers at those queues") { $0.sum.workers }
     gauge("posthouse_queue_waiting_calls", "Calls that wait for a worker") { $0.sum.waiting }
     gauge("posthouse_queue_running_calls", "Calls that a worker has") { $0.sum.running }
+    gauge("posthouse_queue_asking_calls", "Calls that wait for an answer") { $0.sum.asking }
+    gauge("posthouse_queue_failed_jobs", "Failed jobs that can be retried, without dead letters") {
+      $0.sum.failedJobs
+    }
     gauge("posthouse_queue_dead_letters", "Calls that are stored after their last attempt") {
       $0.sum.dead
     }

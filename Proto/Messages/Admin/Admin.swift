@@ -878,6 +878,9 @@ public struct AdminNodeStatus: ProtoMessage {
   public var memoryBudgetUsedBytes: UInt64 = 0
   /// `tenants_over_memory_share`, field 44. The five largest of those whose new calls are refused.
   public var tenantsOverMemoryShare: [String] = []
+  /// `unasked_nodes`, field 50. Of a stopped node's directory: the other nodes of its cluster,
+  /// whose data it lacks.
+  public var unaskedNodes: [String] = []
 
   public static var fullName: String { "posthouse.v1.NodeStatus" }
 
@@ -914,7 +917,8 @@ public struct AdminNodeStatus: ProtoMessage {
     memoryUsedBytes: UInt64 = 0,
     memoryBudgetBytes: UInt64 = 0,
     memoryBudgetUsedBytes: UInt64 = 0,
-    tenantsOverMemoryShare: [String] = []
+    tenantsOverMemoryShare: [String] = [],
+    unaskedNodes: [String] = []
   ) {
     self.nodeName = nodeName
     self.version = version
@@ -948,6 +952,7 @@ public struct AdminNodeStatus: ProtoMessage {
     self.memoryBudgetBytes = memoryBudgetBytes
     self.memoryBudgetUsedBytes = memoryBudgetUsedBytes
     self.tenantsOverMemoryShare = tenantsOverMemoryShare
+    self.unaskedNodes = unaskedNodes
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -985,6 +990,7 @@ public struct AdminNodeStatus: ProtoMessage {
       case 336: memoryBudgetBytes = try r.uint64()
       case 344: memoryBudgetUsedBytes = try r.uint64()
       case 354: tenantsOverMemoryShare.append(try r.string())
+      case 402: unaskedNodes.append(try r.string())
       default: try r.skip(_tag)
       }
     }
@@ -1024,6 +1030,7 @@ public struct AdminNodeStatus: ProtoMessage {
     if memoryBudgetBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetBytes) }
     if memoryBudgetUsedBytes != 0 { n &+= 2 &+ WireSize.uint64(memoryBudgetUsedBytes) }
     for value in tenantsOverMemoryShare { n &+= 2 &+ WireSize.string(value) }
+    for value in unaskedNodes { n &+= 2 &+ WireSize.string(value) }
     return n
   }
 
@@ -1154,6 +1161,10 @@ public struct AdminNodeStatus: ProtoMessage {
     }
     for value in tenantsOverMemoryShare {
       w.tag(354)
+      w.string(value)
+    }
+    for value in unaskedNodes {
+      w.tag(402)
       w.string(value)
     }
   }
@@ -8692,6 +8703,8 @@ public struct AdminActivity: ProtoMessage {
   public var waitingCalls: UInt64 = 0
   /// `running_calls`, field 14.
   public var runningCalls: UInt64 = 0
+  /// `asking_calls`, field 15.
+  public var askingCalls: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.Activity" }
 
@@ -8710,7 +8723,8 @@ public struct AdminActivity: ProtoMessage {
     callsPerSecond: Double = 0,
     failedCallsPerSecond: Double = 0,
     waitingCalls: UInt64 = 0,
-    runningCalls: UInt64 = 0
+    runningCalls: UInt64 = 0,
+    askingCalls: UInt64 = 0
   ) {
     self.windowNs = windowNs
     self.messagesPerSecond = messagesPerSecond
@@ -8726,6 +8740,7 @@ public struct AdminActivity: ProtoMessage {
     self.failedCallsPerSecond = failedCallsPerSecond
     self.waitingCalls = waitingCalls
     self.runningCalls = runningCalls
+    self.askingCalls = askingCalls
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8763,6 +8778,7 @@ public struct AdminActivity: ProtoMessage {
       case 97: failedCallsPerSecond = try r.double()
       case 104: waitingCalls = try r.uint64()
       case 112: runningCalls = try r.uint64()
+      case 120: askingCalls = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -8786,6 +8802,7 @@ public struct AdminActivity: ProtoMessage {
     }
     if waitingCalls != 0 { n &+= 1 &+ WireSize.uint64(waitingCalls) }
     if runningCalls != 0 { n &+= 1 &+ WireSize.uint64(runningCalls) }
+    if askingCalls != 0 { n &+= 1 &+ WireSize.uint64(askingCalls) }
     return n
   }
 
@@ -8845,6 +8862,10 @@ public struct AdminActivity: ProtoMessage {
     if runningCalls != 0 {
       w.tag(112)
       w.uint64(runningCalls)
+    }
+    if askingCalls != 0 {
+      w.tag(120)
+      w.uint64(askingCalls)
     }
   }
 }
@@ -11429,6 +11450,10 @@ public struct AdminQueueLane: ProtoMessage {
   public var dead: UInt64 = 0
   /// `completed`, field 7.
   public var completed: UInt64 = 0
+  /// `asking`, field 8.
+  public var asking: UInt64 = 0
+  /// `failed_jobs`, field 9.
+  public var failedJobs: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.QueueLane" }
 
@@ -11440,7 +11465,9 @@ public struct AdminQueueLane: ProtoMessage {
     waiting: UInt64 = 0,
     running: UInt64 = 0,
     dead: UInt64 = 0,
-    completed: UInt64 = 0
+    completed: UInt64 = 0,
+    asking: UInt64 = 0,
+    failedJobs: UInt64 = 0
   ) {
     self.region = region
     self.node = node
@@ -11449,6 +11476,8 @@ public struct AdminQueueLane: ProtoMessage {
     self.running = running
     self.dead = dead
     self.completed = completed
+    self.asking = asking
+    self.failedJobs = failedJobs
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -11461,6 +11490,8 @@ public struct AdminQueueLane: ProtoMessage {
       case 40: running = try r.uint64()
       case 48: dead = try r.uint64()
       case 56: completed = try r.uint64()
+      case 64: asking = try r.uint64()
+      case 72: failedJobs = try r.uint64()
       default: try r.skip(_tag)
       }
     }
@@ -11475,6 +11506,8 @@ public struct AdminQueueLane: ProtoMessage {
     if running != 0 { n &+= 1 &+ WireSize.uint64(running) }
     if dead != 0 { n &+= 1 &+ WireSize.uint64(dead) }
     if completed != 0 { n &+= 1 &+ WireSize.uint64(completed) }
+    if asking != 0 { n &+= 1 &+ WireSize.uint64(asking) }
+    if failedJobs != 0 { n &+= 1 &+ WireSize.uint64(failedJobs) }
     return n
   }
 
@@ -11506,6 +11539,14 @@ public struct AdminQueueLane: ProtoMessage {
     if completed != 0 {
       w.tag(56)
       w.uint64(completed)
+    }
+    if asking != 0 {
+      w.tag(64)
+      w.uint64(asking)
+    }
+    if failedJobs != 0 {
+      w.tag(72)
+      w.uint64(failedJobs)
     }
   }
 }

@@ -44,6 +44,11 @@ def node_down(r: Report, f: Cluster) -> None:
     f.expect("its replicas are a warning at first", lambda: says("copies", "warning", "start n3"), 20)
     f.expect("etcd misses its member", lambda: says("metadata", "warning", "start n3, or forget what is lost"))
     f.expect("after a minute without progress they are bad", lambda: says("copies", "bad", "start n3"), 90)
+    table = f.run("n1", "check").stdout
+    problems = [row.split()[0] for row in table.splitlines() if row.split()[1] in ("warning", "bad")]
+    r.check("the table has one finding for all that", set(problems) - {"tenants"} == {"members"}, table)
+    denied = f.tool("tenant", "show", "acme", "--data", f["n3"].data, check=False)
+    r.check("n3's directory denies no tenant", denied.returncode == 5 and "n1 or n2" in denied.stderr, denied.stderr)
     f.nodes["n3"].start()
     f.expect("starting n3 repairs all of it", lambda: not f.troubles(), 120)
     f.nodes["n3"].kill9()

@@ -110,7 +110,9 @@ def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
     with posthouse.BlockingAgent("worker", **settings) as caller:
         tab.open("Cluster")
         caller.submit("translate", key="one")
-    report.check("the first page counts calls", tab.shows("#figures", "Calls running 0", "Calls waiting 1"))
+    report.check(
+        "the first page counts calls", tab.shows("#figures", "Calls running 0", "Calls waiting 1", "Calls asking 0")
+    )
     tab.page.locator("#health").get_by_role("link", name="acme/translate").press("Enter")
     report.check("a warning links to its skill", tab.shows("#diagnosis", "1 call waiting"))
     tab.open("Queues")
@@ -118,7 +120,7 @@ def queues(report: Report, c: Cluster, tab: Tab, key: str) -> None:
     tab.page.get_by_label("Search skills").press_sequentially("REV")
     report.check("the search", tab.shows("#queues", "1 skill,", "acme/review"))
     tab.open("Skills")
-    report.check("the catalogue has the owners' figures", tab.shows("#catalogue", "offline 0 0", "no worker 0 1"))
+    report.check("the catalogue has the owners' figures", tab.shows("#catalogue", "offline 0 0 0", "no worker 0 0 1 0"))
     tab.page.locator("#catalogue").get_by_role("link", name="acme/translate").press("Enter")
     report.check(
         "and so has a skill's page", tab.shows("#diagnosis", "1 call waiting") and tab.shows("#calls", "waiting")

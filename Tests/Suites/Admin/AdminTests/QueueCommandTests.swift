@@ -49,6 +49,15 @@ private struct EchoLink: TenantLink {
     }
   }
 
+  @Test("queue ls counts the calls of every state") func states() {
+    let figures = AdminQueueFigures(unsent: 1, failedJobs: 5, asking: 4)
+    let queue = AdminQueue(name: "acme/x", waiting: 1, running: 3, dead: 6, figures: figures)
+    let cells = Dictionary(
+      uniqueKeysWithValues: zip(QueueView.columns.map(\.title), QueueView.row(queue).cells))
+    let counts = ["WAITING", "RUNNING", "ASKING", "FAILED", "DEAD"].map { cells[$0] }
+    #expect(counts == ["2", "3", "4", "5", "6"])
+  }
+
   @Test("A node that ignores the limit of skills is reported") func ignoredLimit() {
     let shell = answering(AdminTenantLimits())
     #expect(shell.run("tenant quota acme --skills 5") == .failed)

@@ -42,6 +42,16 @@ struct SkillViewTests {
     #expect(problems == [nil, "no worker", "no worker", "never served", "dead letters"])
   }
 
+  @Test("A skill with open questions is not offline, and ranks above an idle one")
+  func asking() {
+    let parked = queue("refund", .init(asking: 17))
+    #expect(SkillCondition(parked).problem == "no worker")
+    var ranking = QueueRanking()
+    ranking.offer(queue("called", waiting: 1, .init()))
+    ranking.offer(parked)
+    #expect(ranking.entries.map(\.name) == ["acme/refund", "acme/called"])
+  }
+
   @Test("A merged page ends where the first node's page is cut")
   func mergedPages() {
     func page(_ names: String, next: String = "") -> AdminListQueuesResponse {

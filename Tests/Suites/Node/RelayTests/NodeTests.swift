@@ -143,6 +143,33 @@ struct NodeTests {
     let empty = try TestFolder()
     #expect(throws: Fault.self) { try OfflineNode(data: empty.path) }
   }
+
+  @Test(
+    "A starting node waits for a command, which gives way unless it finishes",
+    arguments: [true, false])
+  func startBesideCommand(finishes: Bool) throws {
+    let folder = try TestFolder()
+    let data: String = folder.path
+    try Running(data).host.drain()
+    let offline = try OfflineNode(data: data)
+    let hasFinished = Lock<Bool?>(nil)
+    WorkerThread.detach(named: "command") {
+      let done = Signal()
+      if finishes {
+        while !DirectoryHolder(of: data).isWanted { _ = done.wait(milliseconds: 5) }
+        done.raise()
+      }
+      let result: Bool = offline.serve(until: done)
+      hasFinished.withLock { $0 = result }
+      offline.close()
+    }
+    let node = try Running(data)
+    defer { node.host.drain() }
+    #expect(hasFinished.withLock { $0 } == finishes)
+    #expect(DirectoryHolder(of: data).isServing && !DirectoryHolder(of: data).isOffline)
+    let second = #expect(throws: Fault.self) { try Running(data) }
+    #expect(second?.code == .conflict)
+  }
 }
 
 /// A folder of a test's own, gone with it.
