@@ -7,8 +7,9 @@ internal import Glibc
 internal import Json
 internal import Report
 internal import Settings
+internal import Store
 
-/// Starts the node of a data directory on this machine: as the service if the directory is the service's, else detached.
+/// Starts the node of a data directory on this machine: as an enabled service where systemd runs, and else detached.
 struct NodeLauncher {
   enum Goal {
     /// The admin socket answers. A node that needs others for a quorum gets no further alone.
@@ -24,10 +25,18 @@ struct NodeLauncher {
   }
 
   private static let defaultTimeout: Interval = .seconds(120)
+  /// Besides its settings, a node reads these variables.
+  private static let inheritedVariables: [String] = [
+    "PATH", "LD_LIBRARY_PATH", "SSL_CERT_FILE", "SSL_CERT_DIR", "https_proxy", "HTTPS_PROXY",
+    "http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY",
+  ]
 
   /// The directory's absolute path.
   let data: String
-  let isService: Bool
+  /// The directory is that of the shipped unit.
+  private let isShipped: Bool
+  /// The unit that any other directory has or can get.
+  private let ownUnit: NodeUnit?
   private let call: Call
   /// The arguments of `posthoused`.
   private let arguments: [String]
@@ -50,8 +59,12 @@ struct NodeLauncher {
     let isConfigured: Bool = installed["data"].origin != .standard
     let isInstalled: Bool =
       isConfigured && Self.resolved(installed.text("data")) == Self.resolved(data)
-    isService = isInstalled && SystemService.isInstalled
-    environment = isService ? [:] : call.environment
+    let unit: NodeUnit? = NodeUnit(data: Self.resolved(data), environment: call.environment)
+    isShipped =
+      isInstalled && unit?.isInstalled != true && SystemService.isBooted
+      && SystemService.shipped.isLoaded
+    ownUnit = isShipped ? nil : unit
+    environment = isShipped ? [:] : call.environment
     // The configuration of another directory has that node's ports and socket.
     let config: String? =
       environment["POSTHOUSE_CONFIG"].map(Self.absolute)
@@ -59,14 +72,29 @@ struct NodeLauncher {
     arguments = ["--data", data] + (config.map { ["--config", $0] } ?? [])
   }
 
+  /// The service that the directory has now.
+  private var service: SystemService? {
+    if isShipped { return .shipped }
+    return ownUnit?.isInstalled == true ? ownUnit?.service : nil
+  }
+
+  var isService: Bool { service != nil }
+
   private static func absolute(_ path: String) -> String {
     let whole: String =
       path.hasPrefix("/") ? path : FileManager.default.currentDirectoryPath + "/" + path
     return "/" + whole.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
   }
 
+  /// Follows symbolic links. The result is the same before and after the directory is made.
   private static func resolved(_ path: String) -> String {
-    URL(filePath: absolute(path)).resolvingSymlinksInPath().path
+    var existing: [Substring] = absolute(path).split(separator: "/")
+    var missing: [Substring] = []
+    while !existing.isEmpty, !CertificateFiles.exists("/" + existing.joined(separator: "/")) {
+      missing.insert(existing.removeLast(), at: 0)
+    }
+    let base: URL = URL(filePath: "/" + existing.joined(separator: "/")).resolvingSymlinksInPath()
+    return absolute(base.path + "/" + missing.joined(separator: "/"))
   }
 
   private static func load(_ arguments: [String], _ environment: [String: String]) throws(Fault)
@@ -91,7 +119,10 @@ struct NodeLauncher {
 
   /// Connects to the running node.
   func link() throws(Fault) -> any AdminLink {
-    try GrpcLink.socket((try? settings().adminSocket) ?? data + "/admin.sock")
+    let node: GrpcLink = try GrpcLink.socket((try? settings().adminSocket) ?? data + "/admin.sock")
+    guard node.isOffline else { return node }
+    node.close()
+    throw Fault(.unreachable, "no node runs on \(data)")
   }
 
   var isRunning: Bool { (try? link().close()) != nil }
@@ -138,25 +169,18 @@ struct NodeLauncher {
 
   // MARK: the start
 
+  private var nodeCommand: [String] { [OfflineProgram.path ?? "posthoused"] + arguments }
+
   var startCommand: String {
-    isService
-      ? "systemctl restart posthoused"
-      : ([OfflineProgram.path ?? "posthoused"] + arguments).map(Shown.shellWord).joined(
-        separator: " ")
+    service?.command("restart") ?? nodeCommand.map(Shown.shellWord).joined(separator: " ")
   }
 
   private var logPath: String { data + "/posthoused.log" }
-  private var logPlace: String { isService ? "journalctl -u posthoused" : logPath }
-
-  /// The words of the node's lock file: its process id, the id of its run, and `serving` once all its listeners are open.
-  private var lockWords: [Substring] {
-    String(decoding: readFile(data + "/LOCK", limit: 256) ?? [], as: UTF8.self).split(
-      whereSeparator: \.isWhitespace)
-  }
+  private var logPlace: String { service?.journalCommand ?? logPath }
 
   /// Throws if this user cannot start the node.
   func requireStartable() throws(Fault) {
-    if isService { return }
+    if isShipped { return }
     if OfflineProgram.path == nil {
       throw Fault(.notFound, "posthoused is neither beside posthouse nor on the PATH")
     }
@@ -172,24 +196,26 @@ struct NodeLauncher {
   func start(until goal: Goal) throws(Fault) -> Run {
     let timeout: Interval = try call.interval("--timeout") ?? Self.defaultTimeout
     var program: DetachedProgram?
+    var warnings: [Note] = []
     let wasRunning: Bool = isRunning
     if wasRunning, try settings().cluster != nil, try describeDirectory().nodeID == 0 {
-      guard isService else {
+      guard let service else {
         throw Fault(
           .conflict, "the node of \(data) runs outside the cluster: stop it, and repeat the command"
         )
       }
-      try SystemService.restart()
-    } else if !wasRunning, isService {
-      try SystemService.restart()
+      try service.restart()
     } else if !wasRunning {
-      try requireStartable()
-      program = try DetachedProgram(
-        [OfflineProgram.path ?? "posthoused"] + arguments, logPath: logPath)
+      program = try launch(&warnings)
+    }
+    do throws(Fault) {
+      try service?.enable()
+    } catch {
+      warnings.append(Note("The node will not start at boot: \(error.detail)", .bad))
     }
     let deadline: Instant = Timestamp.monotonic() + timeout
     while let obstacle = obstacle(to: goal) {
-      if program?.hasExited ?? (isService && SystemService.hasFailed) {
+      if program?.hasExited ?? hasServiceFailed {
         throw Fault(.internal, "the node has stopped (see \(logPlace)). \(program?.lastLine ?? "")")
       }
       guard Timestamp.monotonic() < deadline else {
@@ -201,7 +227,46 @@ struct NodeLauncher {
       usleep(200_000)
     }
     call.renderer.clearProgress()
-    return describeRun(isDetached: program != nil)
+    var run: Run = describeRun(isDetached: program != nil)
+    run.notes += warnings
+    return run
+  }
+
+  /// Starts the stopped node. Returns its process if no service runs it.
+  private func launch(_ warnings: inout [Note]) throws(Fault) -> DetachedProgram? {
+    try requireStartable()
+    if isShipped {
+      try SystemService.shipped.restart()
+      return nil
+    }
+    if let ownUnit {
+      let isNew: Bool = !ownUnit.isInstalled
+      let variables: [String: String] = try nodeVariables()
+      do throws(Fault) {
+        try ownUnit.install(
+          nodeCommand, in: FileManager.default.currentDirectoryPath, variables: variables)
+        try ownUnit.service.restart()
+        return nil
+      } catch {
+        guard isNew else { throw error }
+        // For example, /etc is read-only, or SELinux keeps systemd from the program.
+        ownUnit.remove()
+        warnings.append(Note("The node cannot run as a service: \(error.detail)", .bad))
+      }
+    }
+    return try DetachedProgram(nodeCommand, logPath: logPath)
+  }
+
+  /// Returns the variables of this command that would have an effect on a detached node.
+  private func nodeVariables() throws(Fault) -> [String: String] {
+    let names: [String] = try overrides().all.map(\.key.environmentName) + Self.inheritedVariables
+    return environment.filter { names.contains($0.key) }
+  }
+
+  /// The shipped unit gives up within seconds, and its next attempt may succeed. A unit of our own retries for long.
+  private var hasServiceFailed: Bool {
+    guard let service else { return false }
+    return service.hasFailed || (!isShipped && service.awaitsRestart)
   }
 
   private func obstacle(to goal: Goal) -> String? {
@@ -213,21 +278,28 @@ struct NodeLauncher {
     else { return "its admin socket does not answer" }
     if goal == .answering { return nil }
     guard status.ready else { return status.notReadyReasons.joined(separator: "; ") }
-    return lockWords.last == "serving" ? nil : "its listeners are not open"
+    return DirectoryHolder(of: data).isServing ? nil : "its listeners are not open"
   }
 
   private func describeRun(isDetached: Bool) -> Run {
-    let id: Int64? = lockWords.first.flatMap { Int64($0) }
+    let id: Int64? = DirectoryHolder(of: data).pid
     var run: Run = Run(members: [
       ("pid", id.map { .integer($0) } ?? .null), ("service", .bool(isService)),
+      ("unit", service.map { .string($0.unit) } ?? .null),
     ])
     if isService || isDetached { run.fields = [Field("Log", logPlace)] }
-    if isService {
-      run.notes = [Note("The node runs as the service posthoused.")]
+    if let service {
+      run.notes = [
+        Note("The node runs as the service \(service.name)."),
+        Note("To stop it for good: \(service.command("disable --now"))"),
+      ]
+    } else if !isDetached, ownUnit != nil {
+      // Whatever has started the node may also start it at boot, and a second unit would compete with that.
+      run.notes = [Note("To make the node a service, stop it and repeat this command.")]
     } else if isDetached, let id {
       run.notes = [
         Note("The node runs in the background. To stop it: kill \(id)"),
-        Note("To start it at boot, install the systemd unit, or add this line with `crontab -e`:"),
+        Note("To start it at boot, add this line with `crontab -e`:"),
         Note(
           "  @reboot \(startCommand) >>\(Shown.shellWord(logPath)) 2>&1".replacing("%", with: "\\%")
         ),

@@ -3,30 +3,57 @@ internal import Loop
 internal import Pipes
 internal import Report
 
-/// The systemd unit that the Debian package installs.
-enum SystemService {
-  static let unit: String = "posthoused.service"
+/// A service of systemd, as `systemctl` reaches it.
+struct SystemService {
+  /// The unit that the Debian package and the tarball bring.
+  static let shipped: SystemService = SystemService(name: "posthoused", isOfUser: false)
 
-  /// Whether systemd runs (sd_booted(3)) and has the unit.
-  static var isInstalled: Bool {
-    CertificateFiles.exists("/run/systemd/system") && property("LoadState") == "loaded"
-  }
+  /// Without `.service`.
+  let name: String
+  /// The user's own manager runs the service, not the system's.
+  let isOfUser: Bool
 
-  static var hasFailed: Bool { property("ActiveState") == "failed" }
+  /// Whether systemd runs (sd_booted(3)).
+  static var isBooted: Bool { CertificateFiles.exists("/run/systemd/system") }
 
-  static func restart() throws(Fault) {
+  var unit: String { name + ".service" }
+  /// False if the manager does not answer, as that of a user without a session.
+  var hasManager: Bool { property("LoadState") != nil }
+  var isLoaded: Bool { property("LoadState") == "loaded" }
+  var hasFailed: Bool { property("ActiveState") == "failed" }
+  /// The program has failed, and systemd is going to start it again.
+  var awaitsRestart: Bool { property("SubState") == "auto-restart" }
+  var journalCommand: String { "journalctl \(isOfUser ? "--user " : "")-u \(name)" }
+
+  /// Returns the command line that an operator would type.
+  func command(_ verb: String) -> String { "systemctl \(isOfUser ? "--user " : "")\(verb) \(name)" }
+
+  func restart() throws(Fault) {
     // Earlier failures count against the unit's limit of starts.
-    _ = try? control("reset-failed")
-    try control("restart")
+    _ = try? control("reset-failed", unit)
+    try control("restart", unit)
   }
 
-  private static func property(_ name: String) -> String? {
-    try? control("show", "--value", "--property", name)
+  /// Has systemd start the service at boot. A user's manager runs from the boot on only if that user lingers.
+  func enable() throws(Fault) {
+    try control("enable", unit)
+    if isOfUser { try Self.run(["loginctl", "--no-ask-password", "enable-linger"]) }
   }
 
-  /// Runs systemctl on the unit, and returns the last line of its output.
-  @discardableResult private static func control(_ words: String...) throws(Fault) -> String {
-    let command: [String] = ["systemctl", "--no-ask-password"] + words + [unit]
+  func disable() throws(Fault) { try control("disable", "--now", unit) }
+
+  func reloadUnits() throws(Fault) { try control("daemon-reload") }
+
+  private func property(_ name: String) -> String? {
+    try? control("show", "--value", "--property", name, unit)
+  }
+
+  @discardableResult private func control(_ words: String...) throws(Fault) -> String {
+    try Self.run(["systemctl", "--no-ask-password"] + (isOfUser ? ["--user"] : []) + words)
+  }
+
+  /// Returns the last line of the command's output.
+  @discardableResult private static func run(_ command: [String]) throws(Fault) -> String {
     let output: Lock<String> = Lock("")
     let complaints: Lock<String> = Lock("")
     let ending: Handoff<String> = Handoff()

@@ -37,7 +37,9 @@ struct Shell {
     let screen = Screen()
     let code = ControlProgram.run(
       arguments: line.split(separator: " ").map(String.init),
-      environment: ["HOME": world.folder + home, "POSTHOUSE_CONFIG": "/dev/null"], terminal: screen)
+      environment: [
+        "HOME": world.folder + home, "POSTHOUSE_CONFIG": "/dev/null", "SYSTEMD_OFFLINE": "1",
+      ], terminal: screen)
     world.note("operator", "\(line.prefix(90)): \(code) \(screen.errors.prefix { $0 != "\n" })")
     return Result(code: code, output: screen.output, errors: screen.errors)
   }

@@ -48,7 +48,8 @@ systemctl() {
     *" is-active "* | *" status "*) is_active || exit 3 ;;
     *" LoadState "*) if [ -e /etc/systemd/system/posthoused.service ]; then echo loaded; fi ;;
     *" ActiveState "*) if is_active; then echo active; else echo failed; fi ;;
-    *" enable "* | *" reset-failed "*) ;;
+    *" enable "*) touch /run/posthoused.enabled ;;
+    *" reset-failed "*) ;;
     *) unsupported "$@" ;;
   esac
 }

@@ -30,6 +30,9 @@ os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # Programs are started by fork and exec while gRPC's threads run: its fork handlers would only disturb.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
 
+# No command of a test installs a unit on this machine. The hosts of hosts.py have their own variables, /etc and systemctl.
+os.environ["SYSTEMD_OFFLINE"] = "1"
+
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 
 # Becomes the program with the listening sockets at 3, 4, ... (sd_listen_fds(3)).

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Types the first commands of docs/operating/cluster.md on three empty hosts with the tarball, and on hosts that are
-laid out as by the Debian package, with a stand-in for systemctl."""
+"""Types the first commands of docs/operating/cluster.md on three empty hosts with the tarball and no systemd, and on
+hosts that are laid out as by the Debian package, with a stand-in for systemctl."""
 
 # /// rows
 # [cluster-join]
@@ -38,7 +38,7 @@ def pack(programs, site):
 def boot_empty(site, name, tarball):
     host = site.boot(name)
     host.run(f"""
-        rm -rf /etc/posthouse /etc/systemd/system/posthoused.service /var/lib/posthouse /run/programs
+        rm -rf /etc/posthouse /etc/systemd/system/posthoused.service /run/systemd /var/lib/posthouse /run/programs
         mkdir /var/lib/local
         mount --bind /var/lib/local /usr/local
         ln -s {tarball} .""")
@@ -109,6 +109,7 @@ def as_the_service(report, site):
     report.check("the files are the service user's alone", not foreign, foreign)
     started = json.loads(n3.run(f"posthouse cluster join {tokens[1]} -o json"))
     report.check("a stopped service is started", started["service"], started)
+    report.check("and each is enabled", all(host.path("/run/posthoused.enabled").exists() for host in hosts))
     report.check("the call is answered", n1.run(BLOCKS["call"]).strip().endswith("HELLO"))
 
 
