@@ -187,6 +187,7 @@ nav:
       - Earlier setups:
           - compatibility/older-versions.md
           - compatibility/operating.md
+          - compatibility/manual-setups.md
           - compatibility/plain-keys.md
       - Skytale and SLIM:
           - compatibility/skytale.md

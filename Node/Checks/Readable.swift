@@ -24,6 +24,11 @@ public enum Readable {
     }
     return "\(bytes) B"
   }
+  /// Names a queue's log, `acme//quote`, by its skill. A lane's log keeps its name, because three parts would name a channel.
+  public static func name(stored text: String) -> String {
+    guard let queue = QueueName(log: text), queue.lane == nil else { return text }
+    return queue.description
+  }
   /// Joins with commas; `-` for an empty list.
   public static func list(_ texts: [String]) -> String {
     texts.isEmpty ? "-" : texts.joined(separator: ", ")

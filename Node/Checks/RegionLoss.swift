@@ -52,7 +52,8 @@ public struct RegionLoss: Sendable {
   var namesAtRisk: String? {
     guard let pooled, !pooled.examples.isEmpty else { return nil }
     let unlisted: Int = Int(pooled.tenants) + Int(pooled.channels) - pooled.examples.count
-    return Readable.list(pooled.examples) + (unlisted > 0 ? " and \(unlisted) more" : "")
+    let names: [String] = pooled.examples.map(Readable.name(stored:))
+    return Readable.list(names) + (unlisted > 0 ? " and \(unlisted) more" : "")
   }
 
   private var otherNames: [String] {

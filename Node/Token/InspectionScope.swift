@@ -39,7 +39,7 @@ public struct InspectionScope: Sendable {
   public func require(_ queue: String) throws(Fault) {
     guard let name = QueueName(queue) else { throw QueueName.fault(queue) }
     guard name.tenant == tenant else { throw otherTenant }
-    try binding?.require(.read, name.asChannel)
+    try binding?.require(.read, skill: name)
     try skills?.require(name)
   }
 

@@ -76,6 +76,13 @@ public struct KeyBinding: Hashable, Sendable {
     if !allows(right, channel) { throw refusal(right, channel) }
   }
 
+  /// Throws `forbidden`. To call a skill is to publish, and to serve it is to read.
+  public func require(_ right: Right, skill: QueueName) throws(Fault) {
+    if allows(right, skill.asChannel) { return }
+    let verb = right == .read ? "serve" : right == .publish ? "call" : "use"
+    throw Fault(.forbidden, "the key of agent \(agent) may not \(verb) \(skill.main)")
+  }
+
   public func refusal(_ right: Right, _ channel: String) -> Fault {
     let verb = right == .read ? "read" : right == .publish ? "publish to or change" : "use"
     return Fault(.forbidden, "the key of agent \(agent) may not \(verb) \(channel.prefix(256))")

@@ -28,7 +28,7 @@ def test_values_come_back_as_they_were_and_free_their_space(skill, new_agent, se
     assert caller.call(skill, io.BytesIO(b"x" * (MIB + 1))) == b"x" * (MIB + 1), "a file is sent in parts"
     assert code_of(caller.call, skill, bytes(65 * MIB), timeout=150) == "too_large"
     assert poll(SOON, lambda: show_queue()["bytes"] < 32 << 10, 0.3), f"finished calls free their space: {show_queue()}"
-    show_log = functools.partial(cli, "channel", "show", f"acme//{skill}")
+    show_log = functools.partial(cli, "channel", "show", f"acme/{skill}")
     assert poll(SOON, lambda: show_log()["bytes"] < 5 * MIB, 0.3), f"also in the log's channel: {show_log()}"
     assert cli("channel", "tail", f"acme//{skill}") == 2, "nobody reads a queue's log as a channel"
 

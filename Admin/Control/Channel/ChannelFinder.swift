@@ -5,8 +5,13 @@ internal import Settings
 /// The channels that a typed name stands for. `acme/rooms/x` may be a Skytale channel and a SLIM name of both
 /// families; under a SLIM name there is a channel for each instance id.
 enum ChannelFinder {
-  /// The one of exactly this name if there is one, else all under it. Empty: there is none. Throws when it may be on a node
-  /// that does not answer.
+  /// Returns the name of a skill's log for `acme/quote`, and any other name as it is.
+  static func storedName(_ typed: String) -> String {
+    QueueName(typed).map { ChannelName(logOf: $0).description } ?? typed
+  }
+
+  /// The one of exactly this name if there is one, else all under it, else the log of the skill of this name. Empty: there
+  /// is none. Throws when it may be on a node that does not answer.
   static func find(_ name: String, _ call: Call) throws(Fault) -> [AdminChannel] {
     let link = try call.link()
     let timeout = try call.timeout()
@@ -27,6 +32,16 @@ enum ChannelFinder {
     let found = page.channels.filter { isUnder(name, $0.name) }
     if !found.isEmpty { return found }
     if let silence { throw silence }
+    if QueueName(name) != nil {
+      do throws(Fault) {
+        let log: AdminChannel = try link.call(
+          AdminService.getChannel, AdminChannelRequest(name: storedName(name), here: isHere),
+          timeout: timeout)
+        return [log]
+      } catch {
+        guard [.notFound, .badChannelName].contains(error.code) else { throw error }
+      }
+    }
     if let unreachable = page.missing.first {
       throw Fault(
         .unavailable,

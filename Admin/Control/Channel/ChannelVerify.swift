@@ -1,5 +1,6 @@
 internal import AdminMessages
 internal import Base
+internal import Checks
 internal import Json
 internal import Settings
 
@@ -18,7 +19,8 @@ enum ChannelVerify: Command {
     var missing = MissingNodes()
     try call.link().stream(
       AdminService.verifyChannels,
-      AdminVerifyChannelsRequest(name: call.word(0), here: call.parsed.has("--here")),
+      AdminVerifyChannelsRequest(
+        name: ChannelFinder.storedName(call.word(0)), here: call.parsed.has("--here")),
       of: AdminVerifyProgress.self
     ) { progress throws(Fault) in
       findings += progress.findings
@@ -61,9 +63,10 @@ enum ChannelVerify: Command {
     ])
     var notes = findings.map { finding in
       let file = Shown.orDash(finding.file)
+      let channel = Shown.orDash(Readable.name(stored: finding.channel))
       return Note(
         "\(finding.node.isEmpty ? file : "\(finding.node): \(file)"): channel "
-          + "\(Shown.orDash(finding.channel)), sequence \(finding.sequence): \(finding.problem)",
+          + "\(channel), sequence \(finding.sequence): \(finding.problem)",
         .bad)
     }
     if !findings.isEmpty {

@@ -1,4 +1,5 @@
 internal import AdminMessages
+internal import Checks
 internal import Json
 internal import Settings
 
@@ -16,7 +17,8 @@ enum ChannelView {
   static func row(_ c: AdminChannel) -> ViewRow {
     ViewRow(
       cells: [
-        c.name, "\(c.firstSequence)", "\(c.lastSequence)", Shown.size(c.bytes), "\(c.mlsEpoch)",
+        Readable.name(stored: c.name), "\(c.firstSequence)", "\(c.lastSequence)",
+        Shown.size(c.bytes), "\(c.mlsEpoch)",
         "\(c.subscribers)", Shown.orDash(c.state), "\(c.generation)", "\(c.slot)",
         Shown.orDash(c.family),
         Shown.list(c.grants), c.channelID, Shown.orDash(c.node),
@@ -29,7 +31,7 @@ enum ChannelView {
       Field("Lost", "\($0.firstSequence) to \($0.lastSequence), with a disk")
     }
     return [
-      Field("Channel", c.name), Field("State", Shown.orDash(c.state)),
+      Field("Channel", Readable.name(stored: c.name)), Field("State", Shown.orDash(c.state)),
       Field(
         "Stored",
         hasMessages ? "\(c.firstSequence) to \(c.lastSequence), \(Shown.size(c.bytes))" : "nothing"

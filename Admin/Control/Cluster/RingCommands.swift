@@ -84,7 +84,7 @@ enum RingShow: Command {
 /// Whom a channel's messages pass, and who decides for an org.
 enum RingOwner: Command {
   static let form = CommandForm(
-    "ring owner", "Show the owner of a channel, queue (TENANT//SKILL) or tenant.",
+    "ring owner", "Show the owner of a skill, channel or tenant.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption(
@@ -92,12 +92,12 @@ enum RingOwner: Command {
     ],
     examples: [
       "posthouse ring owner acme/team/general", "posthouse ring owner slim-a:acme/team/general",
-      "posthouse ring owner acme//shout", "posthouse ring owner acme",
+      "posthouse ring owner acme/shout", "posthouse ring owner acme",
     ])
 
   static func run(_ call: Call) throws(Fault) {
-    let name = call.word(0)
-    if name.isEmpty { throw Fault(.usage, "ring owner requires the name of a channel or an org") }
+    let name = ChannelFinder.storedName(call.word(0))
+    if name.isEmpty { throw Fault(.usage, "ring owner requires a skill, a channel or a tenant") }
     let ring: AdminRing = try call.link().call(
       AdminService.getRing,
       AdminGetRingRequest(withSlots: false, here: call.parsed.has("--here"), name: name),

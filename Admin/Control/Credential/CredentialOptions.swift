@@ -22,7 +22,7 @@ struct CredentialOptions {
       "Get a new API key at --url with this key of the tenant, not as an operator."),
     CommandOption(
       "--publish", value: "PATTERN",
-      "Limit the new API key to publishing here; a call publishes to TENANT/skills/NAME.",
+      "Limit the new API key to calling this TENANT/SKILL, or to publishing in these channels.",
       repeats: true),
     CommandOption(
       "--read", value: "PATTERN", "Limit the new API key to reading here, and to its own skills.",

@@ -236,8 +236,8 @@ struct CredentialWriter {
 
   private func askedRights(for certificate: AgentCertificate) throws(Fault) -> KeyRights {
     let rights = KeyRights(
-      agent: certificate.agent.name, publish: call.parsed.values("--publish"),
-      read: call.parsed.values("--read"))
+      agent: certificate.agent.name, publish: KeyPattern.stored(of: "--publish", in: call.parsed),
+      read: KeyPattern.stored(of: "--read", in: call.parsed))
     if rights.agent == nil, rights.hasPatterns {
       throw Fault(.usage, "--publish and --read require one agent's name, not a pattern")
     }
@@ -273,7 +273,8 @@ struct CredentialWriter {
     guard rights.hasPatterns else { return }
     // A key's patterns have no prefixes of names.
     func channel(_ skill: NamePattern) -> String { "\(root.tenant)/skills/\(skill.name ?? "*")" }
-    let earlier = Set(old?.skills.map(channel) ?? []).subtracting(call.parsed.values("--read"))
+    let asked = KeyPattern.stored(of: "--read", in: call.parsed)
+    let earlier = Set(old?.skills.map(channel) ?? []).subtracting(asked)
     rights.read.removeAll(where: earlier.contains)
     for served in new.skills.map(channel) where !rights.read.contains(served) {
       rights.read.append(served)

@@ -15,11 +15,12 @@ enum KeyCreate: Command {
       CommandOption("--agent", value: "NAME", "Bind the key to this agent."),
       CommandOption(
         "--publish", value: "PATTERN",
-        "With --agent: channels that it may publish to and change; may be given again.",
+        "With --agent: a skill that it may call, or channels that it may publish to and change; may be given again.",
         repeats: true),
       CommandOption(
         "--read", value: "PATTERN",
-        "With --agent: channels that it may read and join; may be given again.", repeats: true),
+        "With --agent: a skill that it may serve, or channels that it may read and join; may be given again.",
+        repeats: true),
     ],
     examples: [
       "posthouse key create acme --label ci --ttl 30d",
@@ -47,8 +48,8 @@ enum KeyCreate: Command {
   private static func create(
     _ request: AdminCreateKeyRequest, _ call: Call
   ) throws(Fault) -> AdminCreateKeyResponse {
-    let publish = call.parsed.values("--publish")
-    let read = call.parsed.values("--read")
+    let publish = KeyPattern.stored(of: "--publish", in: call.parsed)
+    let read = KeyPattern.stored(of: "--read", in: call.parsed)
     guard let agent = call.parsed.value("--agent") else {
       guard publish.isEmpty, read.isEmpty else {
         throw Fault(.badRequest, "--publish and --read require --agent")

@@ -15,7 +15,7 @@ enum KeyView {
   private static func channels(_ k: AdminKey, _ right: KeyPath<AdminKeyBinding, [String]>) -> String
   {
     guard let binding = k.binding, !(binding.publish + binding.read).isEmpty else { return "all" }
-    return Shown.orDash(binding[keyPath: right].joined(separator: ","))
+    return KeyPattern.shown(binding[keyPath: right])
   }
 
   static func row(_ k: AdminKey) -> ViewRow {

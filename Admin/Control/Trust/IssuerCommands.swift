@@ -25,9 +25,11 @@ enum IssuerAdd: Command {
         repeats: true),
       CommandOption(
         "--publish", value: "PATTERN",
-        "Channels that the agent may publish to; may be given again.", repeats: true),
+        "A skill that the agent may call, or channels that it may publish to; may be given again.",
+        repeats: true),
       CommandOption(
-        "--read", value: "PATTERN", "Channels that it may read and join; may be given again.",
+        "--read", value: "PATTERN",
+        "A skill that it may serve, or channels that it may read and join; may be given again.",
         repeats: true),
       CommandOption("--jwks", value: "FILE", "The issuer's keys, which are then never fetched."),
       CommandOption("--jwks-url", value: "URL", "Fetch the keys from here. Default: by discovery."),
@@ -49,8 +51,8 @@ enum IssuerAdd: Command {
       issuer: call.word(1), audience: given.value("--audience") ?? "",
       claims: try call.pairs("--claim"),
       agent: given.value("--agent") ?? "",
-      scopes: given.values("--scope"), publish: given.values("--publish"),
-      read: given.values("--read"))
+      scopes: given.values("--scope"), publish: KeyPattern.stored(of: "--publish", in: given),
+      read: KeyPattern.stored(of: "--read", in: given))
     try rule.require(type: given.value("--type"), noAudience: given.has("--no-audience"))
     let new = try TrustNewRule(
       tenant: call.word(0), rule: rule, jwks: given.value("--jwks").map(call.file) ?? [],
@@ -115,7 +117,7 @@ extension TrustRuleView {
   fileprivate var fields: [Field] {
     let rule = rule ?? TrustRule()
     let channels = [rule.publish, rule.read].map {
-      (rule.publish + rule.read).isEmpty ? "all" : Shown.orDash($0.joined(separator: ","))
+      (rule.publish + rule.read).isEmpty ? "all" : KeyPattern.shown($0)
     }
     return [
       Field("Rule", id), Field("Issuer", rule.issuer),

@@ -159,7 +159,7 @@ final class QueueAttachment: TrunkUser {
     isWorker = open.worker != 0
     tenant = name.tenant
     if principal.anonymous { session.assumedTenant = name.tenant }
-    try session.bound?.binding.require(isWorker ? .read : .publish, name.asChannel)
+    try session.bound?.binding.require(isWorker ? .read : .publish, skill: name)
     if isWorker { try session.servedSkills?.require(name) }
     // The owner decides on a lane that has a pool, as it may have calls left after it was closed.
     if let region = name.lane, principal.isOfPeer || shard.regions.pool(of: region) == nil {

@@ -52,7 +52,7 @@ def as_tenant(report: Report, node: SecureNode) -> None:
     shell(f"{trusting} --tenant-key-file acme.key > /dev/full")
     report.check("the key of a lost credential is revoked", [k["state"] for k in keys(node)[before:]] == ["revoked"])
     done = shell(
-        f"{trusting} --tenant-key-file acme.key --publish acme/skills/translate --out narrow.cred\n"
+        f"{trusting} --tenant-key-file acme.key --publish acme/translate --out narrow.cred\n"
         "posthouse credential rotate narrow.cred --root acme.root --tenant-key-file acme.key --out narrow.cred"
     )
     made = [(key["agent"], key["publish"]) for key in keys(node)[before + 1 :]]

@@ -30,7 +30,7 @@ from harness.source_sdk import Agent, CallError, Retry
 
 SKILLS = ["report-444", "report-930"]
 TENANTS = ["customer-535", "customer-694"]
-AT_RISK = [*HIGHEST, *TENANTS, *(f"acme//{skill}" for skill in SKILLS)]
+AT_RISK = [*HIGHEST, *TENANTS, *(f"acme/{skill}" for skill in SKILLS)]
 
 
 class Handler:

@@ -21,6 +21,14 @@ import Testing
     }
   }
 
+  @Test("A refusal names the skill as its users do") func refusal() throws {
+    let binding = try KeyBinding(agent: "w", publish: ["acme/skills/a"])
+    let skill = try #require(QueueName("acme/a"))
+    try binding.require(.publish, skill: skill)
+    let fault = #expect(throws: Fault.self) { try scope(binding: binding).require("acme/a") }
+    #expect(fault?.detail == "the key of agent w may not serve acme/a")
+  }
+
   @Test(
     "A key with patterns sees what it may serve, not what it may call",
     arguments: [
