@@ -144,7 +144,7 @@ package enum Obstacle: String, CaseIterable, Comparable, Sendable {
     case .setAside: "the only free workers are held back, as their latest calls have failed"
     case .warmingUp: "the only free workers have yet to finish their first call"
     case .noControlSlot: "the control slots are in use, or the caller has its share of them"
-    case .noSlot: "no worker has a free slot for it"
+    case .noSlot: "every worker is at its limit of concurrency"
     case .late: "the skill is overloaded, so calls with more time left go first"
     case .isolated:
       "it has lost a worker, and must run apart from other calls that may have caused that"

@@ -42,7 +42,7 @@ export interface AskOptions {
   state?: unknown;
 }
 
-/** A handler throws this to ask its caller. The call then holds no slot, and any worker starts the handler with the answer. */
+/** A handler throws this to ask its caller. The call then uses no concurrency. Any worker starts the handler with the answer. */
 export class Ask extends Error {
   override name = "Ask";
   /** @internal The state and the fields of the command ASK are hidden from logs. */

@@ -77,7 +77,7 @@ groups:
       - alert: PosthouseDamageRepaired
         expr: increase(posthouse_repair_runs_total[1h]) > 0
         annotations:
-          summary: "{{ $labels.instance }} repaired damaged files from copies; check its disk"
+          summary: "{{ $labels.instance }} repaired damaged files from replicas; check its disk"
       - alert: PosthouseDamageNotRepaired
         expr: posthouse_repair_damaged_files > 0
         for: 5m
@@ -86,7 +86,7 @@ groups:
       - alert: PosthouseCopiesDiffer
         expr: posthouse_scrub_different_chains > 0
         annotations:
-          summary: "{{ $labels.instance }} has channels that differ from their copies; run posthouse check"
+          summary: "{{ $labels.instance }} has channels that differ from their replicas; run posthouse check"
       - alert: PosthouseWritesRefused
         expr: increase(posthouse_store_refused_total[5m]) > 0
         annotations:
@@ -189,7 +189,7 @@ groups:
         expr: posthouse_copies_whole < posthouse_copies_wanted
         for: 30m
         annotations:
-          summary: "slots of {{ $labels.instance }} lack copies on other nodes; run posthouse ring show"
+          summary: "slots of {{ $labels.instance }} lack replicas on other nodes; run posthouse ring show"
       - alert: PosthouseStrangersCall
         expr: rate(posthouse_cluster_handshakes_refused_total[10m]) > 0.1
         for: 10m

@@ -22,7 +22,7 @@ _CALL_STATE = _CallState()
 
 
 class Ask(Exception):
-    """A handler raises this to park its call until the caller answers. A parked call holds no slot.
+    """A handler raises this to park its call until the caller answers. A parked call uses no concurrency.
 
     Any worker then starts the handler from its beginning, with ``Call.state`` and ``Call.answer``. The parts that the
     handler has yielded stay. Without ``Call.can_ask``, the call fails with the type ``Unanswerable``.

@@ -132,7 +132,7 @@ public enum AgentCode: String, Sendable, CaseIterable {
     case .workerGone: "The call is addressed to a worker that has stopped, or does not serve the skill."
     case .laneClosed: "The queue of the skill in one region has returned the call, and no worker holds it."
     case .overloaded: "The skill's max_waiting, the caller's rate or the tenant's memory is used up. The call was not stored."
-    case .noFreeSlot: "A handler called its own skill, and every slot is held by a handler that waits."
+    case .noFreeSlot: "A handler called its own skill, and handlers that wait use all of the skill's concurrency."
     case .attemptTimeout: "The handler ran longer than the skill allows for one attempt."
     case .startFailed: "The start hook of a Swift worker has thrown, so its skill is not served."
     case .unverifiedCaller: "The skill accepts only verified callers."

@@ -5,7 +5,7 @@ internal import Json
 enum WorkerView {
   static let columns: [Column] = [
     .left("WORKER"), .left("STATE"), .left("REGION"), .left("VERSION"), .right("RUNNING"),
-    .right("SLOTS"), .right("ANSWERED"), .right("ERRORS"), .right("LOST"), .left("LAST SEEN"),
+    .right("CONCURRENCY"), .right("ANSWERED"), .right("ERRORS"), .right("LOST"), .left("LAST SEEN"),
     .wide("FIRST SEEN"), .wide("LINGERING", right: true), .wide("AGENT"), .wide("ID"),
   ]
 

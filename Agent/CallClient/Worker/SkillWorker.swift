@@ -218,7 +218,9 @@ final class SkillWorker: HubMember, QueueEnd {
       if let error = stream.lastError { return (.disconnected, error.description, nil) }
       if stream.isSilent { return (.disconnected, "the relay does not answer", .silentRelay) }
     }
-    if areHandlersStuck { return (.stalled, "cancelled handlers hold all slots", .stuckHandlers) }
+    if areHandlersStuck {
+      return (.stalled, "cancelled handlers use all its concurrency", .stuckHandlers)
+    }
     return isServing ? (.serving, "", nil) : (.starting, "the worker is connecting", nil)
   }
 

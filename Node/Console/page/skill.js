@@ -66,7 +66,7 @@ function figures({ queue }) {
   const remarks = [queue.oldest_ms && `oldest ${duration(queue.oldest_ms)}`, queue.asking && `${count(queue.asking)} asking`];
   const tiles = [
     ["Waiting", count(queue.waiting), remarks.filter(Boolean).join(", ")],
-    ["Running", count(queue.running), `of ${plural(queue.slots, "slot")}`],
+    ["Running", count(queue.running), `concurrency ${count(queue.slots)}`],
     ["Calls, 5 min", count(recent?.submitted), recent ? `${count(recent.finished)} finished` : ""],
     ["Errors, 5 min", recent ? percent(recent.errors, recent.finished) : UNKNOWN, recent ? plural(recent.errors, "call") : ""],
     ["Mean wait, 5 min", duration(recent?.wait_mean_ms), longest(recent?.wait_max_ms)],
@@ -115,7 +115,7 @@ function plots({ series, time_ms, period_ms: step, queue }) {
 function workers({ workers, time_ms, queue }) {
   const order = Object.keys(WORKER_TONES);
   const sorted = [...workers].sort((a, b) => order.indexOf(a.state) - order.indexOf(b.state));
-  const headings = ["Worker", "State", "Region", "Version", ">Slots in use", ">Answered", ">Errors", ">Lost leases", ">Last seen"];
+  const headings = ["Worker", "State", "Region", "Version", ">Concurrency in use", ">Answered", ">Errors", ">Lost leases", ">Last seen"];
   const list = table(headings, sorted, "No worker is reported.", (worker) => [
     html("strong", { "data-key": worker.id, title: worker.id }, worker.name || worker.agent || worker.id),
     badge(WORKER_TONES[worker.state] ?? "muted", worker.state.replace("_", " ")),

@@ -5,7 +5,7 @@ import ChannelMessages
 /// Finds the nested calls that can never run, because the handlers that wait for them hold all the slots, or their group.
 struct SlotDeadlocks {
   static let reason =
-    "the skill calls itself, and handlers that wait for such calls hold every slot, or the call's group"
+    "the skill calls itself, and handlers that wait for such calls use all its concurrency, or hold the call's group"
 
   private var searchAt = Instant.zero
   /// What the last search has found. A handler may go on without its nested call, so one finding is not enough.
