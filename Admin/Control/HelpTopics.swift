@@ -14,23 +14,31 @@ enum HelpTopics {
     CommandGroup("data", "inspect and back up data", ["channel", "backup", "audit"]),
     CommandGroup("nodes", "run a cluster", ["node", "cluster", "ring", "metadata", "config"]),
     CommandGroup("peers", "connect to other clusters", ["federation", "registry", "gossip"]),
+    // Released commands for which the manual has another way. docs/compatibility describes them.
+    CommandGroup(
+      "manual", "run manual setups",
+      setApart: [
+        "key skills", "federation export", "federation unexport", "tls init", "tls issue",
+        "tls cluster", "cluster init", "backup create",
+      ]),
   ]
 
   /// One for each first word of the operator's commands that has subcommands.
   static let introductions = [
     "admin": "An admin token lets an operator or a monitor use a node from another machine.",
     "audit": "Each node records the changes that it carries out in its audit log.",
-    "backup": "A backup is a copy of one node's database, or of every node's.",
+    "backup": "A backup has the data of every node. `posthouse cluster backup` creates one.",
     "channel": "A channel is an ordered log of messages, named org/namespace/service.",
     "cluster": "A cluster is a set of nodes that share and replicate the tenants' data.",
     "config": "A node's settings come from a TOML file, the environment and flags.",
     "context": "A context is a saved name for a node and the way to reach it.",
     "credential": "A credential is one secret line with all that an agent needs to connect.",
     "errors": "Every error has a code, which stays the same between versions.",
-    "federation": "Peering: agents of other clusters call exported skills here as guests.",
+    "federation":
+      "Peering: agents of other clusters call skills here as guests, if a policy admits them.",
     "gossip": "Registry federation: relays exchange their registries by gossip.",
     "issuer": "An OIDC issuer's tokens sign agents in without an API key.",
-    "key": "An API key signs a tenant's agents in to the relay.",
+    "key": "An API key signs in to the relay. An agent's key is part of its credential.",
     "metadata": "The cluster's metadata is its slot map and its list of nodes.",
     "node": "A node is one running posthoused with its data directory.",
     "queue": "A queue stores the calls of one skill, and is named tenant/skill.",

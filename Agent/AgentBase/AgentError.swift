@@ -88,8 +88,8 @@ public struct AgentError: Error, Sendable, Equatable, CustomStringConvertible,
 
   /// The remedy for `forbidden` on a skill's stream. The relay does not tell a stranger whether the skill exists.
   package static let skillAccessRemedy =
-    "check the skill's name: only its own tenant may serve it, and other tenants must be in its `callers` "
-    + "or its export to call it; if this agent's rights are restricted, they must cover the skill"
+    "check the skill's name: only its own tenant may serve it, and other tenants may call it if its tenant's policy admits "
+    + "them (posthouse policy explain shows why not); if this agent's rights are restricted, they must cover the skill"
 
   /// Whether the same request may succeed in a moment, without anybody's help.
   package var isRetriable: Bool {

@@ -6,11 +6,14 @@ public struct CommandGroup: Sendable, Equatable {
   public var task: String
   /// The first words of its commands.
   public var words: [String]
+  /// The full names of commands that only this group lists, whatever their first word. The overview leaves such a group out.
+  public var setApart: [String]
 
-  public init(_ name: String, _ task: String, _ words: [String]) {
+  public init(_ name: String, _ task: String, _ words: [String] = [], setApart: [String] = []) {
     self.name = name
     self.task = task
     self.words = words
+    self.setApart = setApart
   }
 }
 
@@ -39,8 +42,9 @@ struct CommandHelp {
   // MARK: pages
 
   private var overview: [String] {
-    let width = syntax.groups.map(\.task.count).max() ?? 0
-    let groups = syntax.groups.map {
+    let shown = syntax.groups.filter(\.setApart.isEmpty)
+    let width = shown.map(\.task.count).max() ?? 0
+    let groups = shown.map {
       ($0.name, padded(capitalized($0.task), to: width) + $0.words.joined(separator: ", "))
     }
     let further = [
@@ -71,11 +75,13 @@ struct CommandHelp {
   }
 
   private func page(of members: [CommandForm], under words: [String]) -> [String] {
-    [
+    let listed = members.filter { !isSetApart($0) }
+    let others = syntax.groups.filter { members.map(\.name).contains(where: $0.setApart.contains) }
+    return [
       syntax.introductions[words[0]] ?? "", usage(words + ["COMMAND"]),
-      table("Commands", members.map(row)), list("Examples", members.compactMap(\.examples.first)),
+      table("Commands", listed.map(row)), list("Examples", listed.compactMap(\.examples.first)),
       pointer(words + ["COMMAND"]),
-    ]
+    ] + others.map { "`\(program) help \($0.name)` lists the commands to \($0.task)." }
   }
 
   private func page(of command: CommandForm) -> [String] {
@@ -89,7 +95,13 @@ struct CommandHelp {
   // MARK: blocks
 
   private func members(of group: CommandGroup) -> [CommandForm] {
-    group.words.flatMap { word in syntax.commands.filter { $0.path.first == word } }
+    let listed = syntax.commands.filter { !isSetApart($0) }
+    return group.words.flatMap { word in listed.filter { $0.path.first == word } }
+      + group.setApart.flatMap { name in syntax.commands.filter { $0.name == name } }
+  }
+
+  private func isSetApart(_ command: CommandForm) -> Bool {
+    syntax.groups.contains { $0.setApart.contains(command.name) }
   }
 
   private func usage(_ words: [String]) -> String {

@@ -8,7 +8,7 @@ internal import Settings
 enum BackupCreate: Command {
   static let form = CommandForm(
     "backup create",
-    "Back up a node while it serves. DIR is a new directory on the node's machine.",
+    "Back up one node, also a stopped one. DIR is a new directory on the node's machine. `cluster backup` saves all nodes.",
     arguments: [CommandArgument("DIR")],
     examples: ["posthouse backup create /var/backups/posthouse-1"])
 

@@ -26,7 +26,7 @@ enum BackupRestore: Command {
       CommandOption("--allow-damage", "Skip the verification, to salvage a damaged backup."),
     ],
     examples: [
-      "posthouse backup restore --from /var/backups/posthouse-1 --data /var/lib/posthouse",
+      "posthouse backup restore --from /mnt/backups/2026-01-31 --data /var/lib/posthouse",
       "posthouse backup restore --from /mnt/backup --node n1 --recovery-key-file recovery.key --data /var/lib/posthouse --start",
     ])
 

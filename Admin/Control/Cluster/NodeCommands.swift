@@ -148,7 +148,7 @@ enum NodeJoin: Command {
     guard let known = list.nodes.first(where: { $0.name == name || $0.nodeID == name }) else {
       throw Fault(
         .notFound,
-        "no node \(name): a new node joins by itself, when posthoused starts with --cluster and --seeds"
+        "no node \(name): to add a new node, run posthouse cluster token"
       )
     }
     let link = try call.link()

@@ -5,7 +5,7 @@ internal import Settings
 
 enum KeyCreate: Command {
   static let form = CommandForm(
-    "key create", "Create an API key, which is shown once.",
+    "key create", "Create an API key, which is shown once. For an agent, use `credential create`.",
     arguments: [CommandArgument("TENANT")],
     options: [
       CommandOption("--label", value: "TEXT", "What it is for."),
@@ -22,10 +22,7 @@ enum KeyCreate: Command {
         "With --agent: a skill that it may serve, or channels that it may read and join; may be given again.",
         repeats: true),
     ],
-    examples: [
-      "posthouse key create acme --label ci --ttl 30d",
-      "posthouse key create acme --agent bob --publish 'acme/team/*' --read 'acme/*'",
-    ])
+    examples: ["posthouse key create acme --label ci --ttl 30d"])
 
   static func run(_ call: Call) throws(Fault) {
     let request = AdminCreateKeyRequest(

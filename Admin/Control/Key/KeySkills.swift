@@ -5,7 +5,8 @@ internal import Settings
 
 enum KeySkills: Command {
   static let form = CommandForm(
-    "key skills", "Show or replace the skills that an API key may serve and export.",
+    "key skills",
+    "Show or replace the skills that an API key may serve and export. A credential sets them itself.",
     arguments: [CommandArgument("KEY_ID")],
     options: [
       CommandOption(

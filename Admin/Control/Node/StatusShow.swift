@@ -86,6 +86,7 @@ enum StatusShow: Command {
     [
       Field("Node", s.nodeName), Field("Version", s.build),
       Field("Since", "\(Shown.time(s.startedUnixNs)) (\(uptime(s.startedUnixNs)))"),
+      Field("Agents' URLs", Shown.list(s.edgeUrls), wide: s.edgeUrls.isEmpty),
       Field("gRPC", Shown.orDash(s.grpcAddress)), Field("HTTP", Shown.orDash(s.httpAddress)),
       Field("Auth", s.auth), Field("Streams", "\(s.sessions)"),
       Field("Channels", "\(s.channelsActive) active"), Field("Tenants", "\(s.tenants)"),

@@ -21,8 +21,7 @@ enum PathCheck: Command {
     ],
     examples: [
       "posthouse path https://relay.example.org --credential-file probe.credential",
-      "posthouse path https://relay.example.org:5443 --api https://relay.example.org --key-file agent.key",
-      "posthouse path http://127.0.0.1:5001 --idle 6m -o json",
+      "posthouse path https://n1.example.org:8443 --idle 6m -o json",
     ])
 
   static func run(_ call: Call) throws(Fault) {

@@ -18,7 +18,9 @@ enum TenantCreate: Command {
         "--region", value: "REGION", "Keep its keys and channels in this region from the start."),
       TenantRegion.slotsOption,
     ],
-    examples: ["posthouse tenant create acme", "posthouse tenant create acme -o json"])
+    examples: [
+      "posthouse tenant create acme --root acme.root", "posthouse tenant create acme -o json",
+    ])
 
   static func run(_ call: Call) throws(Fault) {
     let name = call.word(0)
@@ -79,7 +81,9 @@ enum TenantCreate: Command {
             + "Choose another name if it must survive the loss of that region.", .bad))
     }
     if without {
-      notes.append(Note("Next: \(call.again("posthouse key create \(tenant.tenant)"))"))
+      let next: String = call.again(
+        "posthouse credential create AGENT --root \(rootPath ?? "FILE")")
+      notes.append(Note("Next: \(next)"))
     } else {
       members.append(JsonMember("api_key", .string(made.apiKey)))
       members.append(JsonMember("key_id", .string(made.keyID)))

@@ -6,7 +6,7 @@ internal import Settings
 
 enum TlsInit: Command {
   static let form = CommandForm(
-    "tls init", "Create a cluster's CA.",
+    "tls init", "Create your own CA for a cluster. `cluster create` needs none.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption("--name", value: "CLUSTER", "The cluster's name. Default: posthouse."),

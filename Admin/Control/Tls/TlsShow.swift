@@ -10,7 +10,8 @@ enum TlsShow: Command {
     "tls show", "Show a certificate and when it expires.",
     arguments: [CommandArgument("FILE")],
     examples: [
-      "posthouse tls show certs-n1/node.pem", "posthouse tls show certs-n1/ca.pem -o json",
+      "posthouse tls show /var/lib/posthouse/certificates/ca.pem",
+      "posthouse tls show node.pem -o json",
     ])
 
   static func run(_ call: Call) throws(Fault) {

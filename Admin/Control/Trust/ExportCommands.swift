@@ -7,7 +7,8 @@ internal import TrustMessages
 
 enum SkillExport: Command {
   static let form = CommandForm(
-    "federation export", "Let a peer's agents find and call a skill.",
+    "federation export",
+    "Let a peer's agents find and call a skill. With a policy, use `policy admit`.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
     options: [
       CommandOption(

@@ -108,7 +108,8 @@ package struct RingAdmin: Sendable {
   }
 
   package static let noCluster = Fault(
-    .unimplemented, "this node is in no cluster: start it with --cluster and --cert-dir")
+    .unimplemented,
+    "this node is in no cluster: posthouse cluster create makes it the first node of one")
 
   // MARK: at a node with a keeper, on its cluster loop
 

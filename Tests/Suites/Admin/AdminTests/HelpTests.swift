@@ -8,6 +8,7 @@ import Testing
 struct HelpTests {
   private let commands = CommandSet(client: .skill)
   private var syntax: CommandSyntax { commands.syntax(for: [String]()) }
+  private var manual: [String] { syntax.groups.flatMap(\.setApart) }
 
   private func parse(_ line: String) throws -> CommandSyntax.Outcome {
     try commands.parse(CompletionLine(line + " ").words)
@@ -52,9 +53,35 @@ struct HelpTests {
       let rows = try help("help \(group.name)").split(separator: "\n")
       for form in syntax.commands {
         let row = rows.first { $0.hasPrefix("  \(form.name) ") }
-        #expect((row != nil) == group.words.contains(form.path[0]), "\(form.name)")
+        let isOwn = group.words.contains(form.path[0]) && !manual.contains(form.name)
+        #expect((row != nil) == (isOwn || group.setApart.contains(form.name)), "\(form.name)")
         if row != nil { #expect(all.contains("\n  \(form.name) ")) }
       }
+    }
+  }
+
+  @Test("Only `help manual`, `help all` and their own pages show the commands of manual setups")
+  func manualSetups() throws {
+    #expect(Set(manual).isSubset(of: syntax.commands.map(\.name)))
+    #expect(manual.contains("backup create") && manual.contains("cluster init"))
+    let groups = syntax.groups.filter(\.setApart.isEmpty)
+    let commands = syntax.commands.map(\.name).filter { !manual.contains($0) }
+    for topic in [""] + groups.map(\.name) + groups.flatMap(\.words) + commands {
+      let text = try help("help \(topic)")
+      let shown = manual.filter { name in
+        [" ", "`", "\n"].contains { text.contains(name + $0) }
+      }
+      #expect(shown == [], "help \(topic)")
+    }
+    #expect(try help("tls --help").contains("`posthouse help manual`"))
+    #expect(try help("tls init --help").contains("--days"))
+  }
+
+  @Test("The help has one name for a skill")
+  func skillNames() throws {
+    for form in syntax.commands {
+      let text = try help("help \(form.name)").replacing("://", with: "")
+      #expect(!text.contains("//") && !text.contains("/skills/"), "\(form.name)")
     }
   }
 
