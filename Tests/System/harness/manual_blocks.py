@@ -1,4 +1,5 @@
-"""The blocks of commands in docs/operating. A comment on the line before a block says what runs the block:
+"""The blocks of commands in docs/operating and in the pages of manual setups. A comment on the line before a block says
+what runs the block:
 
     <!-- run: NAME on HOSTS -->   procedures.py, on `n1`, `n2,n3`, `each` node in turn, or the `desk`, which is no node
     <!-- run: NAME -->            the test that READERS has for the page
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 MANUAL = TESTS.parents[1] / "docs/operating"
+MANUAL_SETUPS = {name: MANUAL.parent / f"compatibility/{name}.md" for name in ("manual-setups",)}
 BLOCK = re.compile(r"(?:^ *<!-- (?P<mark>[^\n]+) -->\n)?^ *```(?P<language>[^\n]*)\n(?P<text>.*?)^ *```$", re.M | re.S)
 TYPED = re.compile(r"run: (?P<name>[\w-]+) on (?P<hosts>each|desk|n\d(,n\d)*)")
 # A block in any other language, or in none, counts as commands.
@@ -23,6 +25,7 @@ READERS = {
     "cluster": "cluster_join.py",
     "install": "readme_commands.py, packages.py",
     "issuers": "issuer_kubernetes.py",
+    "manual-setups": "peer_clusters.py",
     "peers": "peer_clusters.py",
 }
 
@@ -74,4 +77,4 @@ def parse(page: str, text: str) -> Iterator[Block]:
 
 def all_blocks() -> list[Block]:
     pages = {str(path.relative_to(MANUAL).with_suffix("")): path for path in sorted(MANUAL.rglob("*.md"))}
-    return [block for page, path in pages.items() for block in parse(page, path.read_text())]
+    return [block for page, path in (pages | MANUAL_SETUPS).items() for block in parse(page, path.read_text())]

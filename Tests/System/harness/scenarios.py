@@ -92,7 +92,7 @@ def everyday_commands(c: OperatedCluster) -> None:
 @scenario(
     OWN_CA,
     "access/tokens",
-    "access/keys",
+    "manual-setups/keys",
     "access/contexts",
     "credentials/list",
     "tenants/rotate",
@@ -111,7 +111,7 @@ def tokens_and_keys(c: OperatedCluster) -> None:
     key = c.ask("key create acme")
     c["n1"].run(f"umask 077; echo {key['api_key']} >acme.key")
     c.follow("credentials/list", {"relay.example.org": "relay.example.org:8443"})
-    c.follow("access/keys", {"KEY_ID": key["key_id"]})
+    c.follow("manual-setups/keys", {"KEY_ID": key["key_id"]})
     c["n2"].run(f"umask 077; echo {carol} >eu.token")
     c.follow("access/contexts", {"home/me": "$HOME"})
     c["n2"].run("rm .config/posthouse/contexts.toml")
