@@ -188,6 +188,7 @@ nav:
           - compatibility/older-versions.md
           - compatibility/operating.md
           - compatibility/manual-setups.md
+          - compatibility/own-ca.md
           - compatibility/plain-keys.md
       - Skytale and SLIM:
           - compatibility/skytale.md

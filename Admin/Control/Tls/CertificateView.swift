@@ -49,7 +49,7 @@ enum CertificateView {
   static func warning(_ c: Certificate, at wall: Instant) -> Note? {
     let renewal =
       c.isCA
-      ? "see \"Certificates of a cluster\" in docs/operating/tls.md"
+      ? "see \"Certificates of a cluster\" in docs/compatibility/own-ca.md"
       : "posthouse tls issue --node \(c.subject) --out DIR --yes"
     switch c.age(at: wall) {
     case .valid: return nil

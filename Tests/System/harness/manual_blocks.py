@@ -5,7 +5,7 @@ what runs the block:
     <!-- run: NAME -->            the test that READERS has for the page
     <!-- skip: REASON -->         nothing, or the test that the reason names
 
-A page's blocks with the same name are one procedure, which is called PAGE/NAME, such as `failures/disk`."""
+A page's blocks with the same name are one procedure, which is called PAGE/NAME, such as `failures/down`."""
 
 import pathlib
 import re
@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 MANUAL = TESTS.parents[1] / "docs/operating"
-MANUAL_SETUPS = {name: MANUAL.parent / f"compatibility/{name}.md" for name in ("manual-setups",)}
+MANUAL_SETUPS = {name: MANUAL.parent / f"compatibility/{name}.md" for name in ("manual-setups", "own-ca")}
 BLOCK = re.compile(r"(?:^ *<!-- (?P<mark>[^\n]+) -->\n)?^ *```(?P<language>[^\n]*)\n(?P<text>.*?)^ *```$", re.M | re.S)
 TYPED = re.compile(r"run: (?P<name>[\w-]+) on (?P<hosts>each|desk|n\d(,n\d)*)")
 # A block in any other language, or in none, counts as commands.

@@ -148,7 +148,7 @@ class OperatedCluster:
         for name in THREE:
             self.install(name)
             self.members.append(name)
-        self.follow("cluster/own", RELEASED_WAIT if self.layout.version == "released" else {})
+        self.follow("own-ca/own", RELEASED_WAIT if self.layout.version == "released" else {})
         self.configure(self["n1"])
 
     def form(self) -> None:

@@ -75,7 +75,7 @@ LOOKS = sorted({block.procedure for block in all_blocks() if (block.procedure or
 PLAIN = (*LOOKS, "tenants/limits")
 
 
-@scenario(OWN_CA, *PLAIN, "cluster/own", "tenants/create", "failed-jobs/retry", "slow-calls/find", "audit/verify")
+@scenario(OWN_CA, *PLAIN, "own-ca/own", "tenants/create", "failed-jobs/retry", "slow-calls/find", "audit/verify")
 def everyday_commands(c: OperatedCluster) -> None:
     for procedure in PLAIN:
         c.follow(procedure)
@@ -121,11 +121,11 @@ def tokens_and_keys(c: OperatedCluster) -> None:
     require(poll(30, lambda: not is_valid(carol), 1), "a second rotation revokes the token")
 
 
-@scenario(OWN_CA, "tls/issue", "tls/try-node", "tls/try")
+@scenario(OWN_CA, "own-ca/issue", "tls/try-node", "tls/try")
 def first_certificates(c: OperatedCluster) -> None:
     host = c.site.boot("n5")
     host.run("rm -r /etc/posthouse")
-    c.follow("tls/issue")
+    c.follow("own-ca/issue")
     node = c.begin("tls/try-node")
     ready = poll(60, lambda: re.search(r"READY .* edge-tls=\S+:(\d+)", host.journal()))
     require(ready, "the node starts")
@@ -148,16 +148,16 @@ def follow_with_reloads(c: OperatedCluster, procedure: str, *names: str) -> None
         before = reloads()
 
 
-@scenario(OWN_CA, "tls/replace-own-ca")
+@scenario(OWN_CA, "own-ca/replace-own-ca")
 def replace_an_own_ca(c: OperatedCluster) -> None:
     old = c["n2"].run("cat /etc/posthouse/cluster/ca.pem")
-    follow_with_reloads(c, "tls/replace-own-ca", *THREE)
+    follow_with_reloads(c, "own-ca/replace-own-ca", *THREE)
     require(old not in c["n2"].run("cat /etc/posthouse/cluster/ca.pem"), "the old CA is gone")
 
 
-@scenario(OWN_CA, "tls/renew-own")
+@scenario(OWN_CA, "own-ca/renew-own")
 def renew_a_certificate(c: OperatedCluster) -> None:
-    follow_with_reloads(c, "tls/renew-own", "n1")
+    follow_with_reloads(c, "own-ca/renew-own", "n1")
 
 
 @scenario(OWN_CA, "service/setting")
@@ -190,10 +190,10 @@ def change_a_share(c: OperatedCluster) -> None:
     require(poll(90, lambda: slots(c, "n2") > 1900, 1), "n2 owns about half of the slots")
 
 
-@scenario(OWN_CA, "cluster/add-own")
+@scenario(OWN_CA, "own-ca/add-own")
 def add_a_node(c: OperatedCluster) -> None:
     c.install("n4")
-    c.follow("cluster/add" if c.layout.is_managed else "cluster/add-own")
+    c.follow("cluster/add" if c.layout.is_managed else "own-ca/add-own")
     c.members.append("n4")
     require(slots(c, "n4") > 700, "n4 has its slots")
 
@@ -231,17 +231,17 @@ def node_is_down(c: OperatedCluster) -> None:
     require(slots(c, "n3"), "n3 has its slots back")
 
 
-@scenario(OWN_CA, "failures/disk")
+@scenario(OWN_CA, "own-ca/disk")
 def disk_is_lost(c: OperatedCluster) -> None:
     lose_disk(c, "n2")
-    c.follow("failures/rejoin" if c.layout.is_managed else "failures/disk")
+    c.follow("failures/rejoin" if c.layout.is_managed else "own-ca/disk")
     require(slots(c, "n2"), "n2 has its slots back")
 
 
 @scenario(OWN_CA, "disk/rebuild")
 def rebuild_a_node(c: OperatedCluster) -> None:
     c.follow("disk/rebuild")
-    c.follow("failures/rejoin" if c.layout.is_managed else "failures/disk")
+    c.follow("failures/rejoin" if c.layout.is_managed else "own-ca/disk")
 
 
 @scenario(OWN_CA)
@@ -261,18 +261,18 @@ def restore_one_node(c: OperatedCluster) -> None:
     c["n3"].run(c.text("backup", "after"))
 
 
-@scenario(OWN_CA, "failures/machine")
+@scenario(OWN_CA, "own-ca/machine")
 def machine_is_replaced(c: OperatedCluster) -> None:
     c.site.destroy("n2")
     await_failover(c, "n2")
     c.install("n2", SPARE_ADDRESS)
-    procedure = "failures/rejoin" if c.layout.is_managed else "failures/machine"
+    procedure = "failures/rejoin" if c.layout.is_managed else "own-ca/machine"
     c.desk.run("rm -rf certs-n2")
     c.follow(procedure, {"ID": c.ask("node show n2")["node_id"]})
     require(slots(c, "n2"), "n2 has its slots back")
 
 
-@scenario(OWN_CA, "failures/addresses")
+@scenario(OWN_CA, "own-ca/addresses")
 def all_addresses_change(c: OperatedCluster) -> None:
     for name in c.members:
         c[name].run("systemctl stop posthoused")
@@ -282,7 +282,7 @@ def all_addresses_change(c: OperatedCluster) -> None:
         c[name].address = c[name].address.replace("10.0.", "10.1.")
         c[name].run(f"ip address flush dev eth0; ip address add {c[name].address}/8 dev eth0")
     c.site.publish_names()
-    c.follow("failures/managed-addresses" if c.layout.is_managed else "failures/addresses")
+    c.follow("failures/managed-addresses" if c.layout.is_managed else "own-ca/addresses")
     c.wait()
     listed = json.dumps(c.ask("node ls"))
     require(all(f"{c[name].address}:7000" in listed for name in c.members), "the nodes know the new addresses")
@@ -321,11 +321,11 @@ def move_the_metadata(c: OperatedCluster) -> None:
     require(c.ask("metadata show")["store"] == "etcd", "the metadata is in etcd")
 
 
-@scenario(EMBEDDED, "failures/gone", warnings={"failover"})
+@scenario(EMBEDDED, "own-ca/gone", warnings={"failover"})
 def machine_is_gone(c: OperatedCluster) -> None:
     c.lose("n3")
     await_failover(c, "n3")
-    c.follow("failures/gone")
+    c.follow("own-ca/gone")
 
 
 @scenario(EMBEDDED, "replication/fewer", is_last=True)

@@ -5,7 +5,7 @@ Each ends with a restart of all nodes, a green `check`, no failed call and no lo
 describes the markers in the pages, and harness/scenarios.py has the situation of each procedure.
 
 --layouts A,B  of own-ca, managed, embedded and released
---only A,B     scenarios such as disk-is-lost, or procedures such as failures/disk
+--only A,B     scenarios such as disk-is-lost, or procedures such as own-ca/disk
 --keep         saves the logs of a scenario that fails"""
 
 # /// rows
