@@ -132,8 +132,7 @@ class Disaster:
 
     def restore_one(self) -> None:
         self.c["n2"].wipe()
-        source = ["--from", f"{self.backup}/n2", "--recovery-key-file", "recovery.key"]
-        self.c.tool("backup", "restore", *source, "--data", self.c["n2"].data, "--rejoin")
+        self.type_in(manual()["one"].strip().replace("2026-01-31", "2026-01-31/n2"))
         poll(60, lambda: not self.c["n1"].posthouse("cluster", "token", "--replace", "n2", check=False).returncode, 1)
         self.c.rejoin("n2")
         self.type_in(manual()["whole"].splitlines()[-1])

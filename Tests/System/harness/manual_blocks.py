@@ -25,7 +25,7 @@ READERS = {
     "cluster": "cluster_join.py",
     "install": "readme_commands.py, packages.py",
     "issuers": "issuer_kubernetes.py",
-    "manual-setups": "peer_clusters.py",
+    "manual-setups": "peer_clusters.py, restored.py",
     "peers": "peer_clusters.py",
 }
 

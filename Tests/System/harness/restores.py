@@ -12,8 +12,9 @@ BLOCK = re.compile(r"^<!-- run: (\w+) -->\n```bash\n(.*?)^```$", re.M | re.S)
 
 
 def manual() -> dict[str, str]:
-    """The commands of the manual's page on backups, by what they are for."""
-    return dict(BLOCK.findall((ROOT / "docs/operating/backup.md").read_text()))
+    """The commands of the manual's pages on backups, by what they are for."""
+    pages = ("docs/operating/backup.md", "docs/compatibility/manual-setups.md")
+    return dict(BLOCK.findall("".join((ROOT / page).read_text() for page in pages)))
 
 
 class Restores:

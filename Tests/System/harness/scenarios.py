@@ -247,14 +247,14 @@ def rebuild_a_node(c: OperatedCluster) -> None:
 @scenario(OWN_CA)
 def restore_one_node(c: OperatedCluster) -> None:
     c["n3"].run(c.text("backup", "key"))
-    c["n3"].run(c.text("backup", "backup"))
+    c["n3"].run(c.text("manual-setups", "backup"))
     stored = c.agents("count")
     require(poll(60, lambda: c.agents("count") > stored + 10, 0.5), "jobs that the backup lacks")
     c["n3"].run("systemctl stop posthoused")
     # A real restore outlasts the failover, and the three seconds after which the others drop the node's revocation log.
     await_failover(c, "n3")
     time.sleep(5)
-    c["n3"].run(c.text("backup", "restore"))
+    c["n3"].run(c.text("manual-setups", "restore"))
     if c.layout.is_managed:
         c["n3"].run("cp -a /var/lib/posthouse.old/certificates /var/lib/posthouse")
     c["n3"].run(f"systemctl start posthoused; {WAIT}")

@@ -162,7 +162,7 @@ def test_tls(report: Report, host: Host) -> None:
     host.start(f"{node} -v original:{DATA} posthouse")
     credential = host.enroll("https://localhost:14443", CA)
     host.check_serve_and_call("a call over TLS under another host port", "--key=first", CREDENTIAL=credential)
-    host.podman(f"exec node posthouse backup create {BACKUPS}/first")
+    host.podman(f"exec node posthouse cluster backup {BACKUPS}/first")
     host.stop()
     host.podman("volume rm original")
     host.podman(f"run --rm {common} -v restored:{DATA} posthouse backup restore --from {BACKUPS}/first --data {DATA}")
