@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
-projects to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh, the tests
-in proofs.md exist, excerpts match their files, and each written page is within its budget of words."""
+projects and manual setups to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh,
+the tests in proofs.md exist, excerpts match their files, and each written page is within its budget of words."""
 
 import glob
 import json
@@ -11,6 +11,7 @@ import re
 import subprocess
 import sys
 import textwrap
+from typing import NamedTuple
 
 from docs_budgets import check_budgets, read_budgets, read_pages, word_counts
 
@@ -31,6 +32,33 @@ CODE_BLOCK = re.compile(
 )
 PROOFS = pathlib.Path("docs/contributing/proofs.md")
 TEST_FOLDERS = (".", "Tests/System/*", "Tests/Suites/*", "Tests/Released", "python/tests")
+
+
+class OtherWay(NamedTuple):
+    """A way or a word that the pages for users do not show."""
+
+    pattern: str
+    instead: str
+    # The beginnings of the paths to which the rule applies, and of those that are exempt.
+    pages: tuple[str, ...] = ("",)
+    exempt: tuple[str, ...] = ()
+
+
+OTHER_WAYS = (
+    OtherWay(r"\w//\w|(?<![\w/:.])\w+/skills/\w", "tenant/skill"),
+    OtherWay(r"`callers`|\bcallers=|\bkey\s+skills\b|\bkey\s+create\b.*--agent", "a credential and a policy"),
+    # The table of the commands that end a right is complete.
+    OtherWay(r"\bfederation\s+(un)?export\b", "policy admit and deny", exempt=("docs/operating/access.md",)),
+    OtherWay(r"\bcluster\s+init\b|\bcluster\.expect\b|\b(seeds|expect) = ", "cluster create and join"),
+    # The Helm chart accepts certificates that these commands make.
+    OtherWay(r"\btls\s+(init|issue|cluster)\b", "cluster create and join", exempt=("docs/operating/kubernetes",)),
+    OtherWay(r"^\| [Pp]orts? \|", "a link to the table of ports in docs/operating/service.md"),
+    OtherWay(r":(5000|5443|9443)\b", "the edge listener's port, 8443", pages=GUIDES),
+    OtherWay(r"\b(free|worker's)\s+slots?\b", "concurrency"),
+    OtherWay(r"(?<!control\s)\bslots?\b", "concurrency", pages=("docs/agents/",)),
+    OtherWay(r"\b(\d+|two|three|all|the|its|their|of|from)\s+copies\b", "replicas"),
+    OtherWay(r"\bbackup\s+create(?![\w-])", "cluster backup"),
+)
 
 
 def anchors(text: str) -> set[str]:
@@ -119,10 +147,27 @@ def is_for_users(page: pathlib.Path) -> bool:
     return str(page) in USERS_READMES or (page.parts[0] == "docs" and not str(page).startswith(CONTRIBUTORS_PAGES))
 
 
+def is_main_manual(page: pathlib.Path, text: str) -> bool:
+    """Whether the page is written for users, and is outside docs/compatibility."""
+    return is_for_users(page) and not page.is_relative_to("docs/compatibility") and "Do not edit. -->" not in text
+
+
+def check_one_way(page: pathlib.Path, text: str) -> list[str]:
+    """The manual shows one way to do each thing. The specification describes the wire, which has the others too."""
+    if not is_main_manual(page, text) or page.is_relative_to("docs/specification"):
+        return []
+    found = []
+    for way in OTHER_WAYS:
+        if str(page).startswith(way.pages) and not str(page).startswith(way.exempt):
+            for match in re.finditer(way.pattern, text, re.M):
+                number = text.count("\n", 0, match.start()) + 1
+                found.append(f"{page}:{number}: instead of {match[0]!r} show {way.instead}")
+    return found
+
+
 def check_other_projects(page: pathlib.Path, text: str) -> list[str]:
     """A page for users names another project only in a link to docs/compatibility, or in a released name."""
-    is_generated = "Do not edit. -->" in text
-    if not is_for_users(page) or page.is_relative_to("docs/compatibility") or is_generated:
+    if not is_main_manual(page, text):
         return []
     allowed = r"\[[^\]]*\]\([^)]*compatibility/[^)]*\)|\]\([^)]*\)|<!--.*?-->|\b[A-Z]+(_[A-Z]+)+\b"
     visible = re.sub(allowed, lambda match: "\n" * match[0].count("\n"), text)
@@ -191,6 +236,7 @@ def main() -> int:
     for page in pages:
         text = texts[str(page)]
         found += check_other_projects(page, text) + check_stands_alone(page, text) + check_excerpts(page, text)
+        found += check_one_way(page, text)
     for line in found:
         print(line)
     print(f"{len(pages)} pages, {len(found)} problems")

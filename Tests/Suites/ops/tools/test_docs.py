@@ -12,7 +12,13 @@ ROOT = pathlib.Path(__file__).resolve().parents[4]
 sys.path.insert(0, str(ROOT / "ops/dev"))
 
 from docs_budgets import check_budgets, word_counts  # noqa: E402
-from docs_check import check_excerpts, check_other_projects, check_proofs, check_stands_alone  # noqa: E402
+from docs_check import (  # noqa: E402
+    check_excerpts,
+    check_one_way,
+    check_other_projects,
+    check_proofs,
+    check_stands_alone,
+)
 
 
 class Checkout(unittest.TestCase):
@@ -173,6 +179,26 @@ class Guides(unittest.TestCase):
         ]:
             with self.subTest(page=page, text=text):
                 self.assertEqual(len(check_stands_alone(pathlib.Path(page), text)), problems)
+
+
+class OneWay(unittest.TestCase):
+    def test_other_ways_and_words_stay_in_compatibility(self):
+        for page, text, problems in [
+            ("docs/operating/access.md", "`acme//quote`, `--publish acme/skills/quote`", 2),
+            ("docs/agents/gateway.md", "http://127.0.0.1:8080/skills/dev/shout, `/v1/skills/a/b`, acme/quote", 0),
+            ("docs/agents/workers.md", '`callers`, callers=["globex"], key skills, federation export', 4),
+            ("docs/operating/peers.md", "its callers, `federation exports`", 0),
+            ("docs/tutorials/failover.md", "posthouse tls cluster, cluster init, expect = 3", 3),
+            ("docs/operating/kubernetes.md", "posthouse tls cluster", 0),
+            ("docs/operating/containers.md", "| port | serves |\nhost:5443", 1),
+            ("docs/agents/networks.md", "host:5443, host:8443", 1),
+            ("docs/agents/streams.md", "keeps its slot; control slots, `no_free_slot`", 1),
+            ("README.md", "a free slot, three\ncopies; a slot moves, and it copies the line `copies`", 2),
+            ("docs/operating/backup.md", "`backup create`, backup create-key, cluster backup", 1),
+            ("docs/compatibility/own-ca.md", "tls init, backup create, acme//quote", 0),
+        ]:
+            with self.subTest(page=page, text=text):
+                self.assertEqual(len(check_one_way(pathlib.Path(page), text)), problems)
 
 
 class OtherProjects(unittest.TestCase):
