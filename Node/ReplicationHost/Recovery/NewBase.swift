@@ -5,7 +5,7 @@ import SlotStore
 
 /// The one place that raises the base of slots, so that no sequence means two messages after a loss.
 ///
-/// The rows are written with `finishesWork`: without them, a node with a full disk could neither serve the slots nor hand them on.
+/// The rows are written with `finishesWork`: without them, a node with a full disk could not serve the slots or hand them on.
 struct NewBase: Sendable {
   let slots: [UInt16]
   /// The sequence at which the slots' channels continue; 0 without slots.

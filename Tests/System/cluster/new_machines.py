@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""All three machines of a cluster are replaced one by one, at new addresses, while agents run and others are stopped."""
+"""All three machines of a cluster are replaced one by one, at new addresses, while some agents run and others rest."""
 
 # /// rows
 # [new-machines]
