@@ -155,8 +155,15 @@ package final class NodeContext: @unchecked Sendable {
   /// The replicas that writes of this node wait for; nil: writes wait for none. From any thread.
   package var awaitedQuorum: (any QuorumWaiter)? { quorum?.isAwaited.value == true ? quorum : nil }
 
-  /// Makes a refusal of credentials temporary while the node's clock may be wrong, if the node cannot serve alone anyway.
+  /// False while this node and the peers that it hears are at most half of its cluster.
+  package let hearsQuorum = Guarded(true)
+
+  /// Makes a refusal of credentials temporary if the cause may be this node, so that the client tries another one.
   package func softened(_ refusal: Fault) -> Fault {
+    if refusal == JWT.unknownKey, !hearsQuorum.value {
+      return Fault(.unavailable, "this node is cut off, and lacks the token's signing key")
+    }
+    // A node that can serve alone goes by its own clock.
     guard refusal.code.http == 401, !clock.isTrusted, awaitedQuorum != nil else { return refusal }
     return Fault(.unavailable, "this node has yet to compare its clock with another node's")
   }

@@ -43,6 +43,8 @@ public struct TokenClaims: Equatable, Sendable {
 /// JSON Web Tokens (RFC 7519), HS256 only (RFC 7518 section 3.2). Pure arithmetic: about 2 us each way.
 /// Whether the key behind a token still lives is asked of the engine, not of the token.
 public enum JWT {
+  package static let unknownKey: Fault = refusal("unknown signing key")
+
   static let issuer = "skytale-api"
   /// The issuer of a bound key's tokens, which a node that cannot enforce the binding therefore refuses.
   static let boundIssuer = "posthouse-bound"
@@ -121,7 +123,7 @@ public enum JWT {
         "the token's header is not ours; POST /v1/tokens exchanges an issuer's token, given its `tenant`"
       )
     }
-    guard let secret = keys.secret(kid) else { throw refusal("unknown signing key") }
+    guard let secret = keys.secret(kid) else { throw unknownKey }
     let wanted = signature(of: "\(parts[0]).\(parts[1])", secret: secret)
     guard constantTimeEqual(wanted, given) else { throw refusal("the signature does not match") }
     let claims = try read(payload)

@@ -593,14 +593,14 @@ package final class LinkHost: @unchecked Sendable {
       let heard = link.session?.isUp == true ? link.stream.map(lastWord) : nil
       return heard.map { now - $0 > PeerContact.timeout } ?? true
     }
-    let lost = silent.filter {
-      $0.session?.isUp != true && now - $0.since > PeerContact.lossTimeout
-    }
-    let down = Set(silent.filter { $0.session?.isUp != true }.map(\.peer))
+    let unlinked = silent.filter { $0.session?.isUp != true }
+    let lost = unlinked.filter { now - $0.since > PeerContact.lossTimeout }
+    let down = Set(unlinked.map(\.peer))
     let hasChanged = down != contact.value.down
     contact.value = PeerContact(
       peerCount: peers.count, silent: Set(silent.map(\.peer)), down: down,
       lost: Set(lost.map(\.peer)))
+    node.hearsQuorum.value = 2 * silent.count <= peers.count
     if hasChanged { plane.eachShard { $0.queueForwarder.receiveRouteChange() } }
   }
 }

@@ -26,6 +26,26 @@ import Token
 
 @Suite("Tokens in a cluster", .timeLimit(.minutes(10)), .serialized)
 struct ClusterTokenTests {
+  @Test("A node that is cut off does not blame a token for a signing key that it lacks")
+  func unknownKeyWhileCutOff() throws {
+    let cluster = try TestCluster.withTokens()
+    defer { cluster.end() }
+    let node = cluster.nodes[0].context
+    let token = try cluster.jwt(0, cluster.tenant(0, cluster.org(at: 0, "acme")))
+    let claims = try JWT.verify(token, keys: node.signing.value.set, wall: node.startedWall)
+    let later = JWT.sign(claims, with: SigningKeys(current: .make(now: .zero)).set)
+    func refusal() throws -> GrpcStatus? {
+      let client = try cluster.nodes[0].agent(metadata: [("authorization", "Bearer \(later)")])
+      defer { client.close() }
+      return cluster.end(of: client.bidi(ChannelService.publish.path))
+    }
+    try cluster.until("the node hears its peers") { node.hearsQuorum.value }
+    #expect(try refusal() == .unauthenticated)
+    for place in [1, 2] { cluster.stop(place) }
+    try cluster.until("the node hears nobody") { !node.hearsQuorum.value }
+    #expect(try refusal() == .unavailable)
+  }
+
   @Test("Whichever nodes are asked: an account, its key, a JWT, a stream; lists hold all tenants")
   func anywhere() throws {
     let cluster = try TestCluster.withTokens()
