@@ -33,8 +33,7 @@ enum PolicyRevoke: Command {
         throw Fault(.conflict, "\(leaked) was signed by another root")
       }
     }
-    // A tenant's key may lack the scope for this list, and can still revoke.
-    let keys: [BoundKey] = (try? editor.service.boundKeys()) ?? []
+    let keys = leaked == nil ? try editor.service.boundKeys() : []
     try editor.run { change throws(Fault) in
       if leaked == nil { return change.revoke(try change.agent(call.word(0)), keys: keys) }
       let known = change.known.map(\.certificate).first { $0.fingerprint == fingerprint }

@@ -124,7 +124,15 @@ extension TenantKeys: PolicyService {
   }
 
   func boundKeys() throws(Fault) -> [BoundKey] {
-    (try requestOfNewRoute("GET", "/v1/keys")["keys"]?.items ?? []).compactMap { key in
+    let answer: JsonValue
+    do {
+      answer = try requestOfNewRoute("GET", "/v1/keys")
+    } catch {
+      // A tenant's key may lack the scope for this list, and can still revoke.
+      guard error.code == .forbidden else { throw error }
+      return []
+    }
+    return (answer["keys"]?.items ?? []).compactMap { key in
       guard let agent = key["agent"]?.text, let time = key["created_at"]?.text,
         let created = TimeArgument.unixNanoseconds(time, at: .zero)
       else { return nil }
