@@ -59,7 +59,7 @@ def test_only_named_tenants_and_permitted_keys_may_call(sandbox, skill, new_agen
     codes = [code_of(stranger.call, f"acme/{skill}"), code_of(stranger.call, "acme/none"), code_of(guest.start)]
     assert codes == ["forbidden"] * 3, "no other may, and no guest may serve"
     remedy = raised(stranger.call, f"acme/{skill}").remedy
-    assert ["`callers`" in remedy, "api_key" in remedy] == [True, False], "the remedy names callers, not the key"
+    assert ["policy" in remedy, "api_key" in remedy] == [True, False], "the remedy names the policy, not the key"
     assert stranger.discover(skill) == [], "a stranger finds nothing"
     bound = cli("key", "create", "acme", "--agent", "bob", "--publish", f"acme/skills/{skill}")
     bob, liar = new_agent("bob", api_key=bound["api_key"]), new_agent("alice", api_key=bound["api_key"])

@@ -19,7 +19,7 @@ struct CauseCheckTests {
       node.copiesWhole = 20
       list.nodes.append(node)
       list.metadata?.members.append(AdminMetadataMember(node: name, state: "follower"))
-      var holder = AdminRingNode(nodeID: name, name: name)
+      var holder = AdminRingNode(nodeID: name, name: name, weight: 100, state: "serving")
       holder.copies = 30
       health.ring.nodes.append(holder)
       var report = AdminNodeReport(name: name, nodeID: name)

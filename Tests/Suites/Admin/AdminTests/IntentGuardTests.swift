@@ -32,9 +32,8 @@ struct IntentGuardTests {
   }
 
   private func hasChanged(_ shell: Shell) -> Bool {
-    shell.link.asked.contains {
-      ![AdminService.getRing.path, AdminService.planRing.path].contains($0.path)
-    }
+    let questions = [AdminService.getRing, AdminService.planRing, AdminService.listNodes]
+    return shell.link.asked.contains { !questions.map(\.path).contains($0.path) }
   }
 
   @Test(arguments: [
