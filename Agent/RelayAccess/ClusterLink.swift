@@ -188,6 +188,7 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
   private func remember(_ list: RelayList) {
     do throws(AgentError) {
       try memory.remember(list, from: apis)
+      api.client.forgetRemembered(except: memory.places(beside: apis))
     } catch {
       monitor.warn("cannot store the addresses of the relay's nodes: \(error.text)")
     }

@@ -116,6 +116,18 @@ final class WayFinder {
     scheduleUpgrade()
   }
 
+  func remove(where isGone: (Entrance) -> Bool) {
+    let gone: [Entrance] = entrances.filter(isGone)
+    for old in gone {
+      entrances.removeAll { $0 === old }
+      if old === last { last = nil }
+      if old === preferred { preferred = nil }
+      // A race that runs may include it.
+      if old.has(current) || race != nil { forgetWinner() }
+      retire(old)
+    }
+  }
+
   /// Closes all entrances but that of the winner.
   func keepWinnerOnly() {
     for other in entrances where other !== last { other.close() }

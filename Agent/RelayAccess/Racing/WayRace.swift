@@ -131,6 +131,14 @@ final class WayRace {
     return min(share, AccessLimits.attemptDelay)
   }
 
+  /// Whether the next address is a remembered one, and a named one may still answer.
+  private var hasHeadStart: Bool {
+    let started: [Attempt] = rows.map { $0[0] }.filter { $0.isStarted }
+    return rows.first { !$0[0].isStarted }?[0].way.isRemembered == true
+      && !started.contains { $0.way.isRemembered }
+      && started.contains { $0.verdict == nil }
+  }
+
   private func fallback(of attempt: Attempt) -> Attempt? {
     rows[attempt.row].dropFirst(attempt.column + 1).first
   }
@@ -162,7 +170,7 @@ final class WayRace {
       if isSkipped { next.verdict = verdict } else { start(next) }
     }
     if rows.joined().allSatisfy({ $0.verdict != nil }) { return conclude() }
-    if isFirstVerdict, attempt.column == 0 { startNextAddress() }
+    if isFirstVerdict, attempt.column == 0, !hasHeadStart { startNextAddress() }
     // A node that restarts must not wait for the timeout of a silent one.
     attempt.timer = loop.schedule(after: loop.jittered(attempt.pause)) { [self] in run(attempt) }
     attempt.pause = min(attempt.pause.scaled(by: 1.5), AccessLimits.attemptPauses.upperBound)

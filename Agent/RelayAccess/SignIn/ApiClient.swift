@@ -58,6 +58,13 @@ final class ApiClient {
     finder.replace(by: Self.entrances(to: places, settings.carrier))
   }
 
+  /// Drops the remembered addresses that are none of these. An evicted node must not get the agent's key.
+  func forgetRemembered(except places: [ServicePlace]) {
+    finder.remove { entrance in
+      entrance.ways[0].isRemembered && !places.contains { $0.url == entrance.place.url }
+    }
+  }
+
   /// Prefers the token API of the agent's present node.
   func follow(_ place: ServicePlace) {
     finder.follow(Entrance(place, settings.carrier, ConnectionTimeouts(addresses: 2)))

@@ -38,16 +38,18 @@ struct RememberedNodeTests {
     return host
   }
 
-  private func open(_ host: ScriptedHost, at url: String = "https://n0:1") throws -> ClusterLink {
+  private func open(_ host: ScriptedHost, at urls: [String] = ["https://n0:1"]) throws
+    -> ClusterLink
+  {
     try host.open {
-      $0.apis = [url]
+      $0.apis = urls
       $0.ca = .pem("the credential's CA")
     }.home
   }
 
-  private func runOnce(among members: [Int]) throws {
+  private func runOnce(among members: [Int], at urls: [String] = ["https://n0:1"]) throws {
     let host = cluster(of: members)
-    _ = try host.wait(open(host).reachNode)
+    _ = try host.wait(open(host, at: urls).reachNode)
   }
 
   @Test("A running agent learns of new nodes within ten seconds, and fetches no unchanged list")
@@ -98,6 +100,27 @@ struct RememberedNodeTests {
     #expect(host.connections.allSatisfy { $0.place.endpoint.host == "n0" })
   }
 
+  @Test("A named address that fails does not end the head start of another")
+  func headStart() throws {
+    try runOnce(among: [0, 1, 2], at: ["https://n0:1", "https://n5:1"])
+    let host = cluster(of: [0])
+    host.script = { place, _ in
+      ["n0": .answers(after: 600), "n5": .fails(nil)][place.endpoint.host]
+    }
+    _ = try host.wait(open(host, at: ["https://n0:1", "https://n5:1"]).reachNode)
+    #expect(host.connections.allSatisfy { ["n0", "n5"].contains($0.place.endpoint.host) })
+  }
+
+  @Test("A remembered node that the cluster no longer lists gets no further request")
+  func evicted() throws {
+    try runOnce(among: [0, 1, 2])
+    let host = cluster(of: [0, 1])
+    let link = try open(host)
+    _ = try host.wait(link.reachNode)
+    host.run(1_000)
+    #expect(link.api.client.finder.entrances.map(\.place.endpoint.host) == ["n0", "n1"])
+  }
+
   @Test("Other URLs, plaintext and an order of preference use no remembered node")
   func unused() throws {
     try runOnce(among: [0, 1, 2])
@@ -106,7 +129,9 @@ struct RememberedNodeTests {
       $0.apis = ["https://n0:1"]
       $0.nearest = false
     }
-    for link in try [open(host, at: "https://n7:1"), open(host, at: "http://n0:1"), ordered.home] {
+    for link in try [
+      open(host, at: ["https://n7:1"]), open(host, at: ["http://n0:1"]), ordered.home,
+    ] {
       #expect(throws: AgentError.self) { try host.wait(link.reachNode) }
     }
     #expect(host.connections.allSatisfy { ["n0", "n7"].contains($0.place.endpoint.host) })
