@@ -42,6 +42,11 @@ public struct CredentialReach {
     return !named.contains { !leaves($0) && $0.stays && !["dead", "left"].contains($0.member) }
   }
 
+  /// Whether the cluster knows none of the credential's addresses. It may then be a copy that was restored for a rehearsal.
+  public func isElsewhere(_ group: AdminCredentialGroup) -> Bool {
+    nodes(behind: group)?.isEmpty == true
+  }
+
   /// Returns the credential's URLs of nodes that stay, and then the cluster's others. Returns nil if nothing changes, or if
   /// either side names something other than nodes: a proxy may have a certificate from another CA.
   public func renewedUrl(of group: AdminCredentialGroup, adding present: String) -> String? {

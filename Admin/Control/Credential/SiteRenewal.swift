@@ -25,7 +25,7 @@ enum SiteRenewal {
       let cas: [[UInt8]]? =
         updatesCAs ? EmbeddedCAs.updated(embedded.map(\.der), to: status.edgeCaList) : nil
       let own = AdminCredentialGroup(url: terms.url ?? "", hasClusterCa: hasClusterCA)
-      let url: String? = updatesUrl ? presentUrl(for: own, status, link, timeout) : nil
+      let url: String? = updatesUrl ? presentUrl(for: own, status, link, timeout, call) : nil
       if cas == nil, url == nil { return }
       // The node may belong to another cluster of the same name.
       let isOwn: Bool =
@@ -50,12 +50,19 @@ enum SiteRenewal {
   /// Returns nil if the credential keeps its URL.
   private static func presentUrl(
     for credential: AdminCredentialGroup, _ status: AdminNodeStatus, _ link: any AdminLink,
-    _ timeout: Interval
+    _ timeout: Interval, _ call: Call
   ) -> String? {
     guard let url = RelayUrl.ofCluster(status),
       let members: AdminListNodesResponse = try? link.call(
         AdminService.listNodes, AdminListNodesRequest(), timeout: timeout)
     else { return nil }
-    return CredentialReach(members, status).renewedUrl(of: credential, adding: url)
+    let reach = CredentialReach(members, status)
+    guard reach.isElsewhere(credential) else {
+      return reach.renewedUrl(of: credential, adding: url)
+    }
+    call.renderer.note(
+      "The credential keeps its URL, which names no node of this cluster. To move it here, pass --url \(url)."
+    )
+    return nil
   }
 }

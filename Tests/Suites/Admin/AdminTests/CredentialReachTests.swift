@@ -73,6 +73,14 @@ struct CredentialReachTests {
     #expect(reach.renewedUrl(of: group("n4 n2"), adding: group("n2 n4").url) == nil)
   }
 
+  @Test("A cluster that has never had a credential's addresses may be a restored copy")
+  mutating func rehearsal() {
+    health.members?.nodes[0].forgotten = true
+    #expect(reach.isElsewhere(group("n8 n9")))
+    #expect(!reach.isElsewhere(group("n1 n9")))
+    #expect(!reach.isElsewhere(group("relay.example", hasClusterCA: false)))
+  }
+
   @Test("The check has one line, which names the first credentials and counts the others")
   mutating func line() throws {
     var many: AdminCredentialGroup = group("n1")
