@@ -160,11 +160,12 @@ package final class NodeContext: @unchecked Sendable {
 
   /// Makes a refusal of credentials temporary if the cause may be this node, so that the client tries another one.
   package func softened(_ refusal: Fault) -> Fault {
+    // A node that can serve alone goes by its own keys and clock.
+    guard awaitedQuorum != nil else { return refusal }
     if refusal == JWT.unknownKey, !hearsQuorum.value {
       return Fault(.unavailable, "this node is cut off, and lacks the token's signing key")
     }
-    // A node that can serve alone goes by its own clock.
-    guard refusal.code.http == 401, !clock.isTrusted, awaitedQuorum != nil else { return refusal }
+    guard refusal.code.http == 401, !clock.isTrusted else { return refusal }
     return Fault(.unavailable, "this node has yet to compare its clock with another node's")
   }
 

@@ -26,9 +26,11 @@ import Token
 
 @Suite("Tokens in a cluster", .timeLimit(.minutes(10)), .serialized)
 struct ClusterTokenTests {
-  @Test("A node that is cut off does not blame a token for a signing key that it lacks")
-  func unknownKeyWhileCutOff() throws {
-    let cluster = try TestCluster.withTokens()
+  @Test(
+    "A node that is cut off blames a token for an unknown signing key only if it can serve alone",
+    arguments: [(3, GrpcStatus.unavailable), (2, .unauthenticated)])
+  func unknownKeyWhileCutOff(count: Int, expected: GrpcStatus) throws {
+    let cluster = try TestCluster.withTokens(count)
     defer { cluster.end() }
     let node = cluster.nodes[0].context
     let token = try cluster.jwt(0, cluster.tenant(0, cluster.org(at: 0, "acme")))
@@ -39,11 +41,13 @@ struct ClusterTokenTests {
       defer { client.close() }
       return cluster.end(of: client.bidi(ChannelService.publish.path))
     }
-    try cluster.until("the node hears its peers") { node.hearsQuorum.value }
+    try cluster.until("the node hears its peers, and waits for a quorum if it has one") {
+      node.hearsQuorum.value && (count == 2 || node.awaitedQuorum != nil)
+    }
     #expect(try refusal() == .unauthenticated)
-    for place in [1, 2] { cluster.stop(place) }
+    for place in 1..<count { cluster.stop(place) }
     try cluster.until("the node hears nobody") { !node.hearsQuorum.value }
-    #expect(try refusal() == .unavailable)
+    #expect(try refusal() == expected)
   }
 
   @Test("Whichever nodes are asked: an account, its key, a JWT, a stream; lists hold all tenants")
