@@ -16,8 +16,7 @@ struct BackupEncryption {
     JsonMember("recovery_key", key.map { .string($0.fingerprint) } ?? .null)
   }
 
-  /// Returns the warnings about a new backup. Output for programs has no notes, so there they go to standard error.
-  /// The nodes in `unconfirmed` may have a newer key.
+  /// Returns the warnings about a new backup. The nodes in `unconfirmed` may have a newer key.
   func warn(hasCA: Bool, unconfirmed: [String] = [], _ call: Call) -> [Note] {
     var texts: [String] = []
     if key == nil {
@@ -29,9 +28,7 @@ struct BackupEncryption {
     if !unconfirmed.isEmpty {
       texts.append("Cannot tell whether \(Shown.list(unconfirmed)) has a newer recovery key.")
     }
-    if [.table, .wide].contains(call.renderer.form) { return texts.map { Note($0, .bad) } }
-    for text in texts { call.renderer.note(text) }
-    return []
+    return call.renderer.warnings(texts)
   }
 }
 

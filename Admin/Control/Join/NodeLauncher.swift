@@ -196,7 +196,7 @@ struct NodeLauncher {
   func start(until goal: Goal) throws(Fault) -> Run {
     let timeout: Interval = try call.interval("--timeout") ?? Self.defaultTimeout
     var program: DetachedProgram?
-    var warnings: [Note] = []
+    var warnings: [String] = []
     let wasRunning: Bool = isRunning
     if wasRunning, try settings().cluster != nil, try describeDirectory().nodeID == 0 {
       guard let service else {
@@ -211,7 +211,7 @@ struct NodeLauncher {
     do throws(Fault) {
       try service?.enable()
     } catch {
-      warnings.append(Note("The node will not start at boot: \(error.detail)", .bad))
+      warnings.append("The node will not start at boot: \(error.detail)")
     }
     let deadline: Instant = Timestamp.monotonic() + timeout
     while let obstacle = obstacle(to: goal) {
@@ -228,12 +228,12 @@ struct NodeLauncher {
     }
     call.renderer.clearProgress()
     var run: Run = describeRun(isDetached: program != nil)
-    run.notes += warnings
+    run.notes += call.renderer.warnings(warnings)
     return run
   }
 
   /// Starts the stopped node. Returns its process if no service runs it.
-  private func launch(_ warnings: inout [Note]) throws(Fault) -> DetachedProgram? {
+  private func launch(_ warnings: inout [String]) throws(Fault) -> DetachedProgram? {
     try requireStartable()
     if isShipped {
       try SystemService.shipped.restart()
@@ -243,6 +243,7 @@ struct NodeLauncher {
       let isNew: Bool = !ownUnit.isInstalled
       let variables: [String: String] = try nodeVariables()
       do throws(Fault) {
+        if isNew { try ownUnit.service.keepManager() }
         try ownUnit.install(
           nodeCommand, in: FileManager.default.currentDirectoryPath, variables: variables)
         try ownUnit.service.restart()
@@ -251,7 +252,7 @@ struct NodeLauncher {
         guard isNew else { throw error }
         // For example, /etc is read-only, or SELinux keeps systemd from the program.
         ownUnit.remove()
-        warnings.append(Note("The node cannot run as a service: \(error.detail)", .bad))
+        warnings.append("The node cannot run as a service: \(error.detail)")
       }
     }
     return try DetachedProgram(nodeCommand, logPath: logPath)

@@ -1,4 +1,5 @@
 internal import Base
+internal import Glibc
 internal import Loop
 internal import Pipes
 internal import Report
@@ -34,10 +35,20 @@ struct SystemService {
     try control("restart", unit)
   }
 
-  /// Has systemd start the service at boot. A user's manager runs from the boot on only if that user lingers.
+  /// Has systemd start the service at boot.
   func enable() throws(Fault) {
     try control("enable", unit)
-    if isOfUser { try Self.run(["loginctl", "--no-ask-password", "enable-linger"]) }
+    try keepManager()
+  }
+
+  /// A user's manager starts at boot, and outlives a logout, only if that user lingers.
+  func keepManager() throws(Fault) {
+    guard isOfUser else { return }
+    let question: [String] = [
+      "loginctl", "show-user", "--value", "--property=Linger", "\(getuid())",
+    ]
+    if (try? Self.run(question)) == "yes" { return }
+    try Self.run(["loginctl", "--no-ask-password", "enable-linger"])
   }
 
   func disable() throws(Fault) { try control("disable", "--now", unit) }

@@ -173,6 +173,13 @@ package final class Renderer {
     terminal.write(error: Printable.text(text) + "\n")
   }
 
+  /// Returns warnings as the notes of a record. Output for programs has no notes, so there they go to standard error.
+  func warnings(_ texts: [String]) -> [Note] {
+    if [.table, .wide].contains(form) { return texts.map { Note($0, .bad) } }
+    for text in texts { note(text) }
+    return []
+  }
+
   /// Nodes whose part of a result is missing, on stderr: with -o json or jsonl as an object of one line.
   func showMissing(_ nodes: [(name: String, why: String)], _ lead: String) {
     guard isJson else {

@@ -87,7 +87,10 @@ def main() -> None:
             if "--now" in sys.argv:
                 stop(unit)
         case "enable-linger":
+            STATE.mkdir(exist_ok=True)
             (STATE / "linger").touch()
+        case "show-user":
+            print("yes" if (STATE / "linger").exists() else "no")
         case "boot":
             if not IS_USER or (STATE / "linger").exists():
                 for link in UNITS.glob(f"{TARGET}.wants/posthoused*"):

@@ -106,6 +106,13 @@ def without_a_unit(report: Report, site: Site) -> None:
     host.crash()
     said = host.run(f"echo enable >/run/refused; {create}")
     report.check("a unit that cannot be enabled is reported", "will not start at boot" in said)
+    host.crash()
+    done = host.type(f"echo enable-linger >/run/refused; {AS_USER} {create} -o json")
+    report.check(
+        "a user who may not linger gets a node that outlives the session, and a warning",
+        done.status == 0 and not json.loads(done.output)["service"] and "cannot run as a service" in done.errors,
+        done.errors,
+    )
 
 
 def main() -> int:
