@@ -20,6 +20,8 @@ package struct BackupManifest: Sendable, Equatable {
     package var version: String
     /// The other nodes dial this address.
     package var address: String
+    /// The slots, lanes aside, that a node which is left out still owned. The backup may lack their data.
+    package var lostSlots: UInt32 = 0
 
     package init(name: String, id: NodeID, version: String, address: String = "") {
       self.name = name
@@ -85,10 +87,12 @@ package struct BackupManifest: Sendable, Equatable {
 
   package var encoded: [UInt8] {
     let nodeRows: [JsonValue] = nodes.map {
-      .object([
+      var row: [JsonMember] = [
         ("name", .string($0.name)), ("id", .string($0.id.description)),
         ("version", $0.isIncluded ? .string($0.version) : .null), ("address", .string($0.address)),
-      ])
+      ]
+      if $0.lostSlots > 0 { row.append(("lost_slots", .count($0.lostSlots))) }
+      return .object(row)
     }
     let fileRows: [JsonValue] = files.map {
       .object([
@@ -141,10 +145,11 @@ package struct BackupManifest: Sendable, Equatable {
       guard let name = row["name"]?.text, let id = UInt64(row["id"]?.text ?? "", radix: 16) else {
         throw damage("a node has no name or id")
       }
-      nodes.append(
-        Node(
-          name: name, id: NodeID(id), version: row["version"]?.text ?? "",
-          address: row["address"]?.text ?? ""))
+      var node: Node = Node(
+        name: name, id: NodeID(id), version: row["version"]?.text ?? "",
+        address: row["address"]?.text ?? "")
+      node.lostSlots = UInt32(clamping: row["lost_slots"]?.whole ?? 0)
+      nodes.append(node)
     }
     var seen: Set<String> = []
     for row in json["files"]?.items ?? [] {

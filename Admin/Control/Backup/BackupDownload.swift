@@ -136,11 +136,12 @@ final class BackupDownload {
     parts = []
     omitted = []
     for row in survey.nodes.sorted(by: { $0.name < $1.name }) {
-      let node: BackupManifest.Node = BackupManifest.Node(
+      var node: BackupManifest.Node = BackupManifest.Node(
         name: row.name, id: NodeID(row.id), version: "", address: row.address)
       if !names.contains(row.name) {
         parts.append(Part(node: node))
       } else if row.slots == 0 || call.parsed.has("--allow-loss") {
+        node.lostSlots = UInt32(clamping: row.slots)
         omitted.append(node)
       } else {
         return Obstacle(

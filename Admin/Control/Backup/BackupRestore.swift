@@ -73,8 +73,8 @@ enum BackupRestore: Command {
           + "newer replicas may have it, and posthouse check says when they may not."),
       Note("Once the node runs, upload each tenant's last policy: posthouse policy push"),
     ]
-    notes +=
-      backup.manifest?.nodes.filter { !$0.isIncluded }.map(BackupVerify.note(omitting:)) ?? []
+    let omitted: [BackupManifest.Node] = backup.manifest?.nodes.filter { !$0.isIncluded } ?? []
+    notes += BackupVerify.notes(omitting: omitted, call)
     if identity.hasCertificates {
       notes.append(
         Note(

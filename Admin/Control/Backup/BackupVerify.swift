@@ -37,7 +37,7 @@ enum BackupVerify: Command {
       manifest == nil
       ? "Intact by the database's checksums. Without a manifest, the files of keys cannot be fully checked."
       : "Intact: every file is as it was written."
-    var notes: [Note] = omitted.map(note(omitting:)) + [Note(verdict, .good)]
+    var notes: [Note] = Self.notes(omitting: omitted, call) + [Note(verdict, .good)]
     if encryption.key != nil {
       notes.append(
         given == nil
@@ -62,10 +62,16 @@ enum BackupVerify: Command {
         ]), name: path, notes: notes))
   }
 
-  static func note(omitting node: BackupManifest.Node) -> Note {
-    Note(
-      "The backup leaves out \(node.name), and what no other node had, such as the lanes of a region that was down. "
-        + "After a restore, recover the metadata, and replace or forget that node."
-    )
+  static func notes(omitting nodes: [BackupManifest.Node], _ call: Call) -> [Note] {
+    let losses: [String] = nodes.filter { $0.lostSlots > 0 }.map {
+      "The backup may lack the data of \($0.lostSlots) slots that \($0.name) still owned, such as whole bound tenants. "
+        + "Keep an earlier backup too."
+    }
+    let omissions: [Note] = nodes.map {
+      Note(
+        "The backup leaves out \($0.name), and what no other node had, such as the lanes of a region that was down. "
+          + "After a restore, recover the metadata, and replace or forget that node.")
+    }
+    return omissions + call.renderer.warnings(losses)
   }
 }

@@ -76,7 +76,7 @@ enum ClusterBackup: Command {
     _ download: BackupDownload, in target: String, unaware: [String], _ call: Call
   ) {
     let names: [String] = download.parts.map(\.node.name)
-    var notes: [Note] = download.omitted.map(BackupVerify.note(omitting:))
+    var notes: [Note] = BackupVerify.notes(omitting: download.omitted, call)
     notes += unaware.map { Note("\($0) did not record the backup, so posthouse check may warn.") }
     if !download.cluster.isEmpty, download.parts.allSatisfy(\.roster.isEmpty) {
       notes.append(Note("Your certificates and configuration files are not in the backup."))

@@ -169,6 +169,8 @@ private final class BackupLab {
     #expect(lab.run("cluster backup @/all --without n1 --without n2 --allow-loss") == .conflict)
     #expect(lab.run("cluster backup @/all --without n2 --allow-loss") == .done, "\(lab.error)")
     #expect(try lab.names("/all") == ["manifest.json", "n1"])
+    #expect(lab.run("backup verify @/all -o json") == .done, "\(lab.error)")
+    #expect(lab.error.contains("slots that n2 still owned"))
   }
 
   @Test("One refusal names all nodes that are down")
