@@ -11,7 +11,7 @@ package import Store
 ///     cb   u64, the incarnation with which the last run began; `ci` also rises within a run
 ///     cm   the last map
 ///     ca   its annex; older than the map after a run of version 0.2.0
-///     cs   the nodes and who hosts the metadata, as `ClusterState` without a map
+///     cs   the nodes, the intent and who hosts the metadata, as `ClusterState` without a map
 ///     ce   the etcd that holds the metadata, as `ClusterEtcd`
 ///     cf   empty; there while this node is forgotten, and serves nothing
 ///     cv   u64, the node that this one has voted for to bootstrap the cluster

@@ -69,6 +69,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   func recall(_ state: ClusterState, withOwn: Bool = true) {
     host = NodeID(state.host)
     founding = state.founding
+    if let intent = state.intent { standing.change { $0.intent = RingIntent(intent) } }
     for relay in state.relays where relay.nodeID != 0 && (withOwn || relay.nodeID != own.value) {
       relays[NodeID(relay.nodeID)] = relay
     }
@@ -223,6 +224,13 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     updatePeers()
   }
 
+  /// The intent is stored with the list of nodes, because a backup lacks etcd.
+  func receive(_ intent: RingIntent) {
+    if intent == standing.value.intent { return }
+    standing.change { $0.intent = intent }
+    persistState()
+  }
+
   /// Keeps the list of nodes, for a start without the host of the metadata.
   func persistState() {
     if isSealed { return }
@@ -230,6 +238,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     state.host = metadata.backend.lastingHost(host).value
     state.founding = founding
     state.relays = withoutLoads
+    state.intent = ClusterIntent(standing.value.intent)
     node.store.submit(WriteSet(meta: ClusterRows.stateKey, value: state.encoded()), synced: false) {
       [node] result in
       if case .failure(let fault) = result {

@@ -201,9 +201,7 @@ final class SyncHost: ClusterPart, @unchecked Sendable {
   private func receiveNews(_ state: ClusterState, from sender: NodeID) -> Bool {
     var news = state
     news.host = backend.lastingHost(NodeID(state.host)).value
-    if let intent = state.intent, metadata.keeper == nil {
-      standing.change { $0.intent = RingIntent(intent) }
-    }
+    if let intent = state.intent, metadata.keeper == nil { roster.receive(RingIntent(intent)) }
     defer { maps.adopt(state.etcd) }
     return maps.receive(news, from: sender)
   }

@@ -102,7 +102,7 @@ final class KeeperHost: ClusterPart, @unchecked Sendable {
     guard let keeper, !isSealed else { return }
     // Another node's push may have been faster than the watch.
     if !keeper.isShared || keeper.directory >= roster.directory { takeNodes(of: keeper) }
-    standing.change { $0.intent = keeper.now.intent }
+    roster.receive(keeper.now.intent)
     maps.receive(keeper.now.ledger.current)
     maps.adopt(keeper.now.etcd)
   }

@@ -9,6 +9,7 @@
 # ///
 
 import os
+import shutil
 import subprocess
 import sys
 
@@ -65,6 +66,18 @@ def mistakes(c: Cluster) -> None:
     c.settle()
 
 
+def lose_metadata(c: Cluster) -> None:
+    """Starts all nodes without their etcd, as after a restore."""
+    nodes = [c[name] for name in c.running()]
+    for node in nodes:
+        node.kill9()
+    for node in nodes:
+        shutil.rmtree(f"{node.data}/etcd", ignore_errors=True)
+        node.start()
+    report.check("the metadata is recovered", c.succeeds("eu1", "metadata", "recover", "--yes"))
+    c.settle()
+
+
 def shrinking(c: Cluster) -> None:
     warning = c.run("eu1", "node", "drain", "ap1").stderr
     report.check("a drain warns of its region", "the intended region ap" in warning, warning)
@@ -77,6 +90,8 @@ def shrinking(c: Cluster) -> None:
     c.restart_all()
     c.expect("the replicas are still missed", lambda: everywhere(c, "failover", "warning", "2 of 3 intended"))
     c.expect("and so is the region", lambda: everywhere(c, "regions", "warning", "the intended region ap"))
+    lose_metadata(c)
+    c.expect("also after the metadata is lost", lambda: everywhere(c, "regions", "warning", "the intended region ap"))
     advised = checks(c, "us1")["failover"]["do"].rpartition(": posthouse ")[2].split()
     for _ in range(2):
         report.check("the advised resize succeeds", c.run("us1", *advised).returncode == 0, advised)
