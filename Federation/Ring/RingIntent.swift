@@ -18,16 +18,16 @@ public struct RingIntent: Hashable, Sendable {
 
   /// The intent that asks for no more than the map's nodes can provide.
   public init(accepting map: RingMap) {
-    let count: Int = map.nodes.count { $0.state != .gone }
+    let count: Int = max(1, map.nodes.count { $0.state != .gone && $0.weight > 0 })
     self = RingIntent(acceptedReplicas: count < map.replicas ? count : nil).raised(by: map.nodes)
   }
 
   /// Returns the intent with these nodes. A drained node counts, because it may be away only for maintenance.
   public func raised(by nodes: [RingNode]) -> RingIntent {
-    let members: [RingNode] = nodes.filter { $0.state != .gone }
+    let members: [RingNode] = nodes.filter { $0.state != .gone && $0.weight > 0 }
     var next: RingIntent = self
     if let acceptedReplicas, members.count > acceptedReplicas { next.acceptedReplicas = nil }
-    next.regions.formUnion(members.filter { $0.weight > 0 && !$0.region.isEmpty }.map(\.region))
+    next.regions.formUnion(members.filter { !$0.region.isEmpty }.map(\.region))
     return next
   }
 

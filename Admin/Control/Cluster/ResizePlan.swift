@@ -74,8 +74,9 @@ struct ResizePlan {
     guard let intent = ring.intent, Set(members.map(\.name)) == Set(wanted),
       prefix == nil || intent.regions.count < 2
     else { return false }
-    let regions: Set<String> = Set(members.filter { $0.weight > 0 }.map(\.region))
-    return members.count < intent.replicas || !regions.isSuperset(of: intent.regions)
+    let takers: [AdminRingNode] = members.filter { $0.weight > 0 }
+    return takers.count < intent.replicas
+      || !Set(takers.map(\.region)).isSuperset(of: intent.regions)
   }
 
   /// The reason why the drained nodes are still needed.

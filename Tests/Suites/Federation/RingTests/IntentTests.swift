@@ -39,6 +39,13 @@ struct IntentTests {
     #expect(RingIntent(accepting: three).replicas(of: 5) == 5)
   }
 
+  @Test("A node without a weight raises no accepted size")
+  func tieBreaker() throws {
+    var nodes: [RingNode] = try map("eu", "us", "ap").nodes
+    nodes[2].weight = 0
+    #expect(RingIntent(acceptedReplicas: 2).raised(by: nodes).replicas(of: 3) == 2)
+  }
+
   @Test("The placed replicas leave out the pools of small regions")
   func placed() throws {
     #expect(
