@@ -14,7 +14,7 @@ final class DataDirectory: @unchecked Sendable {
   var syncMark: String { path + "/" + HeadMark.syncFile }
   let device: UInt64
   private let lock: Int32
-  private let isOffline: Bool
+  let isOffline: Bool
 
   /// Makes the directory when asked, and takes the lock. The kernel drops it with the process. `whenHeld` is called before the
   /// first write, which may wait for a disk that is still busy with writes of the process before.

@@ -80,7 +80,10 @@ extension Store {
     let copy = try DataDirectory(target, create: false)
     // Rows wait while the database is copied: by links, which takes moments, also when the copy goes to another disk.
     let staging = copy.device == directory.device ? copy.path : path + "/.copy"
-    defer { if staging != copy.path { removeCopy(staging) } }
+    defer {
+      if staging != copy.path { removeCopy(staging) }
+      if directory.isOffline { RootsFiles.giveToOwner(of: path, linkedFrom: copy.path) }
+    }
     if staging != copy.path {
       removeCopy(staging)
       guard mkdir(staging, 0o700) == 0 else { throw systemFault("create", staging) }

@@ -44,6 +44,7 @@ def beside_commands(report: Report, host: Host) -> None:
     results = [poll(60, lambda: "offline" in host.path(LOCK).read_text()) and starts(host) for _ in range(STARTS)]
     report.check(f"it starts {STARTS} times beside a probe", all(results), "" if all(results) else host.journal())
     host.run("touch over; while [ -e over ]; do sleep 0.1; done; posthouse tenant create acme")
+    host.run("posthouse backup create /var/lib/first-backup")
     report.check("root's commands leave no file of root", not host.run("find /var/lib/posthouse -user root"))
 
 
