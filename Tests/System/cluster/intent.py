@@ -56,7 +56,7 @@ def mistakes(c: Cluster) -> None:
     join = ["cluster", "join", c.token(), "--no-start", *node.options()]
     for options, question in (([], "has no --region"), (["--region", "ue"], "the new region ue")):
         code, screen = at_terminal(c, "no", *join, *options)
-        report.check(f"a terminal is asked: {question}", code == 6 and question in screen, screen)
+        report.check(f"a terminal is asked: {question}", code == 4 and question in screen, screen)
     warning = c.tool(*join).stderr
     report.check(
         "a script joins with the same token, and is warned", "warning: eu2 has no --region" in warning, warning
