@@ -15,6 +15,9 @@
 # each = ["healthy", "down", "full"]
 # shows = "every procedure in three regions of one node: {each}"
 # args = "--layout 1+1+1 --conditions {each}"
+# [degraded-twice]
+# shows = "a full node hands its slots over while another node is down"
+# args = "--layout 3 --conditions healthy --procedures shed"
 # [degraded-nine]
 # shows = "every procedure on nine nodes: healthy, down, full"
 # args = "--layout 3+3+3"
@@ -184,11 +187,14 @@ class Trial:
             self.c[SICK].kill9()
             self.expect("the node is known to be down", lambda: members(self.c, ADMIN).get(SICK) == "dead")
         else:
-            self.resize(f"{shutil.disk_usage(self.volume).used + (900 << 20)}")
+            self.fill_disk()
         self.expect("its slots have left", lambda: self.slots(SICK) in range(POOL_SLOTS + 1))
         self.await_rest()
         # A full node refuses jobs until it has handed its slots over, as docs/operating/disk.md says.
         self.audit(excuse="disk.min_free" if self.condition == "full" else "")
+
+    def fill_disk(self) -> None:
+        self.resize(f"{shutil.disk_usage(self.volume).used + (900 << 20)}")
 
     def resize(self, size: str) -> None:
         sh("mount", "-o", f"remount,size={size}", self.volume)
@@ -238,6 +244,12 @@ class Trial:
         if not found["forgotten"] or found["ca_problem"] or found["signing_key_problem"]:
             raise Failure(f"the eviction is incomplete: {found}")
         self.c[self.evicted].kill9()
+        if self.condition == "full" and len(self.names) == 3:
+            # The full node inherits each slot whose last write only it has, and then keeps it: degraded-twice shows
+            # that fault every time. Here it may refuse calls until it has space, and must lose none.
+            self.resize("32g")
+            self.expect("the node has space", lambda: self.c.json(SICK, "status")["ready"])
+            self.audit(excuse="disk.min_free")
 
     def restore(self) -> None:
         """Loses all disks, and restores the backup that was made in this condition."""
@@ -279,6 +291,13 @@ class Trial:
         self.expect(f"{SUBJECT} owns no slot", lambda: self.slots(SUBJECT) == 0)
         self.await_rest()
 
+    def shed(self) -> None:
+        self.c[SUBJECT].kill9()
+        self.expect("the slots have failed over", lambda: self.slots(SUBJECT) in range(POOL_SLOTS + 1))
+        self.fill_disk()
+        if not poll(AT_ONCE_SECONDS, lambda: self.slots(SICK) in range(POOL_SLOTS + 1), 2):
+            raise Failure("the full node still owns its slots")
+
 
 @dataclass(frozen=True)
 class Procedure:
@@ -296,7 +315,10 @@ PROCEDURES = {
     "restore": Procedure(Trial.restore),
     "add": Procedure(Trial.add),
     "drain": Procedure(Trial.drain, may_be_refused=True),
+    "shed": Procedure(Trial.shed),
 }
+# The last one brings its own faults.
+USUAL = list(PROCEDURES)[:-1]
 
 
 @contextlib.contextmanager
@@ -345,7 +367,7 @@ def run_row(a: argparse.Namespace, r: Report, condition: str, names: list[str]) 
 
 
 def main() -> int:
-    a = arguments(__doc__, layout="1+1+1", conditions=",".join(CONDITIONS), procedures=",".join(PROCEDURES))
+    a = arguments(__doc__, layout="1+1+1", conditions=",".join(CONDITIONS), procedures=",".join(USUAL))
     conditions = a.conditions.split(",")
     names = a.procedures.split(",")
     if unknown := {a.layout} - set(LAYOUTS) | set(conditions) - set(CONDITIONS) | set(names) - set(PROCEDURES):
