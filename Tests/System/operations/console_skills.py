@@ -132,7 +132,7 @@ def catalogue(report: Report, tab: Tab) -> None:
 
 def lookup(report: Report, tab: Tab, call_id: str) -> None:
     for text, wanted in {
-        "%zz": ["32 hexadecimal digits"],
+        "%zz": ["32 or 48 hexadecimal digits"],
         "0" * 32: ["No call with this id"],
         f"the handler has failed (call {call_id})": [
             f"errored acme/{FAILING}",
