@@ -298,10 +298,11 @@ def as_fifty_nodes(real: dict[str, Any]) -> dict[str, Any]:
     use |= {"stored_bytes": now, "stored_quota": 0}
     region = {"nodes": 10, "nodes_up": 9, "slots": 819, "votes": 1, "loss_stops": HOSTILE, "loss_stops_others": False}
     region |= {"round_trips_us": [now % 99_999] * 5, "sent_bytes_per_second": [now % 9_999] * 5}
+    replicas = {"replicas": 3, "replicas_placed": 3, "replicas_intended": 3}
     return real | {
         "regions": [region | {"name": name} for name in (HOSTILE, "", "eu", "us", "ap")],
         "nodes": [member(n) for n in range(50)],
-        "ring": {"version": 50, "slots": 4096, "replicas_placed": 3, "replicas_intended": 3, "moving": moves},
+        "ring": {"version": 50, "slots": 4096, "moving": moves} | replicas,
         "events": [move | {"time_ms": now, "kind": "move"} for move in moves * 2],
         "tenants": [use | {"name": name} for name in ["<script>", *names[:19]]],
         "slow_readers": [{"channel": HOSTILE, "node": "", "reader": "", "behind": 9, "stalled_ms": now % 9999}] * 20,
