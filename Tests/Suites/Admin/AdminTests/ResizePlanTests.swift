@@ -19,7 +19,7 @@ private struct Cluster {
       node.member = "alive"
       node.ring = "serving"
       list.nodes.append(node)
-      ring.nodes.append(AdminRingNode(name: name, owned: 1, copies: 3))
+      ring.nodes.append(AdminRingNode(name: name, weight: 100, owned: 1, copies: 3))
     }
   }
 
