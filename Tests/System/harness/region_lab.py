@@ -331,7 +331,8 @@ class Lab:
         if not self._ca:
             return answer["api_key"]
         first = self.nodes[0]
-        root = Root(first.programs, self.home, first.home / "admin.sock", url(first.region, is_secure=True), name)
+        urls = ",".join(url(region, is_secure=True) for region in self.regions)
+        root = Root(first.programs, self.home, first.home / "admin.sock", urls, name)
         return await asyncio.to_thread(root.create, "*", "--serve", "*", "--ca", self._ca)
 
     async def skill_owned_in(self, region, tenant, prefix):
