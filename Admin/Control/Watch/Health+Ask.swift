@@ -14,6 +14,17 @@ extension Health {
     health.status = try link.call(
       AdminService.getStatus, AdminGetStatusRequest(), timeout: timeout)
     if link.isOffline { return health }
+    // The ring comes first. If a move ended after the reports, neither would show that its new replicas are not in sync.
+    do throws(Fault) {
+      let members: AdminListNodesResponse = try link.call(
+        AdminService.listNodes, AdminListNodesRequest(), timeout: timeout)
+      health.ring = try link.call(
+        AdminService.getRing, AdminGetRingRequest(here: true), timeout: timeout)
+      health.members = members
+    } catch {
+      // A node of its own knows no others.
+      if ![.unimplemented, .notFound, .conflict].contains(error.code) { throw error }
+    }
     do throws(Fault) {
       let answer: AdminGetReportsResponse = try link.call(
         AdminService.getReports, AdminGetReportsRequest(), timeout: timeout)
@@ -27,16 +38,6 @@ extension Health {
       health.reports = [AdminNodeReport(name: health.status.nodeName, status: health.status)]
     }
     health.tenants = health.askForTenants(link, timeout)
-    do throws(Fault) {
-      let members: AdminListNodesResponse = try link.call(
-        AdminService.listNodes, AdminListNodesRequest(), timeout: timeout)
-      health.ring = try link.call(
-        AdminService.getRing, AdminGetRingRequest(here: true), timeout: timeout)
-      health.members = members
-    } catch {
-      // A node of its own knows no others.
-      if ![.unimplemented, .notFound, .conflict].contains(error.code) { throw error }
-    }
     return health
   }
 

@@ -33,12 +33,12 @@ struct ClusterCheck {
     do {
       health.wall = Timestamp.now()
       health.status = try ask(AdminService.getStatus, AdminGetStatusRequest())
-      let all: AdminGetReportsResponse = try ask(AdminService.getReports, AdminGetReportsRequest())
-      health.reports = all.reports
-      health.missing = all.missing
       let members: AdminListNodesResponse = try ask(AdminService.listNodes, AdminListNodesRequest())
       health.members = members
       health.ring = try ask(AdminService.getRing, AdminGetRingRequest(here: true))
+      let all: AdminGetReportsResponse = try ask(AdminService.getReports, AdminGetReportsRequest())
+      health.reports = all.reports
+      health.missing = all.missing
     } catch { return nil }
     if world.plant == .intentFallsWithDrains {
       let serving = health.ring.nodes.count { $0.state == "serving" }
