@@ -24,6 +24,8 @@ final class PolicyOperator {
   private let hasPolicy: Bool
   /// A revoked agent has signed in after a restore, which `posthouse check` must then have warned of.
   private var hasRevokedAgentReturned = false
+  /// A push that unites two histories names each admission that the admin has to repeat.
+  private var pushWarnings: String = ""
 
   /// Only in a cluster at rest. Only a credential proves a caller's name.
   init(_ tenant: String, skill: String, in world: World) {
@@ -69,7 +71,7 @@ final class PolicyOperator {
   private func change(_ words: String) -> Bool {
     let admin: Shell = world.random.pick(admins)
     let result: Shell.Result = admin.ask("policy \(words) --root \(world.root(of: tenant))")
-    if result.code == .conflict, world.random.oneIn(2) { admin.ask(push) }
+    if result.code == .conflict, world.random.oneIn(2) { pushWarnings += admin.ask(push).errors }
     return result.isDone
   }
 
@@ -89,7 +91,9 @@ final class PolicyOperator {
       world.fail("a revoked agent signs in after a restore, and check has not said so")
     }
     // An admin without any change has no copy, and takes the node's policy.
-    if hasPolicy, !world.rollbacks.isEmpty { for admin in admins { admin.require(push) } }
+    if hasPolicy, !world.rollbacks.isEmpty {
+      for admin in admins { pushWarnings += admin.require(push).errors }
+    }
     let clients = NodeClients(in: world)
     world.expect("all nodes enforce the owner's policy") {
       let stored: TrustStoredPolicy? = try? clients.any().unary(
@@ -109,7 +113,7 @@ final class PolicyOperator {
     }
     for (agent, time) in admitted where !shown.includes(agent) {
       let excuse: String = "an admission is lost: a restore, and a second admin's change"
-      if !world.excuses(excuse, if: world.isRolledBack([time])) {
+      if !world.excuses(excuse, if: world.isRolledBack([time]) || pushWarnings.includes(agent)) {
         world.fail("the policy has lost its change for \(agent)")
       }
     }
