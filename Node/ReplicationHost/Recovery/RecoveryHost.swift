@@ -21,8 +21,7 @@ package final class RecoveryHost: @unchecked Sendable {
   private var deciding: Set<UInt16> = []
   /// The slots that wait for `backup resolve`, ascending.
   private(set) var undecided: [UInt16] = []
-  /// The same with those that have waited for it, and whose voters are being asked again, as after a new link.
-  private var disputed: [UInt16] = []
+  private var disputed = DisputedSlots()
   /// The held slots whose accounts may be out of date, as the gate knows them.
   private var doubted: Set<UInt16> = []
   private var isTicking = false
@@ -125,11 +124,10 @@ package final class RecoveryHost: @unchecked Sendable {
     let map = cluster.map.value
     guard host.isFit, map.version > 0 else { return }
     forget(recovery.inherited(in: map))
-    let questions = recovery.questions(in: map, at: now)
+    let open = recovery.questions(in: map, at: now)
     let verdicts = recovery.verdicts(in: map, at: now)
     undecided = verdicts[.needsOperator] ?? []
-    disputed = Set(disputed).intersection(held).subtracting(verdicts.values.joined())
-      .union(undecided).sorted()
+    disputed.receive(verdicts, held: held)
     for (verdict, decided) in verdicts.sorted(by: { $0.value[0] < $1.value[0] }) {
       // A slot that is being opened would not see its new base.
       let isCleanWin = verdict == .serve || verdict == .serveIfMapIsCurrent
@@ -139,10 +137,9 @@ package final class RecoveryHost: @unchecked Sendable {
       if !slots.isEmpty { carry(verdict, slots, by: map) }
     }
     let waiting = held.count - undecided.count
-    report.update(
-      waiting: waiting, for: names(questions.keys), dispute(over: undecided), on: node, at: now)
+    report.update(waiting: waiting, for: names(open.keys), dispute(undecided), on: node, at: now)
     if waiting == 0, undecided.isEmpty { return }
-    for (voter, slots) in questions where !asking.contains(voter) { ask(voter, slots, by: map) }
+    for (voter, slots) in open where !asking.contains(voter) { ask(voter, slots, by: map) }
     if waiting == 0 || exchange(&isTicking, with: true) { return }
     loop.schedule(after: Self.pause) { [self] in
       isTicking = false
@@ -301,9 +298,8 @@ package final class RecoveryHost: @unchecked Sendable {
     Set(nodes).map { cluster.roster.name(of: $0) }.sorted()
   }
 
-  private func dispute(over slots: [UInt16]) -> AdminResolveRestoreResponse {
-    let map = cluster.map.value
-    let elections = slots.compactMap { recovery.election(of: $0, in: map, at: now) }
+  private func dispute(_ slots: [UInt16]) -> AdminResolveRestoreResponse {
+    let elections = slots.compactMap { recovery.election(of: $0, in: cluster.map.value, at: now) }
     return AdminResolveRestoreResponse(
       node: cluster.name, slots: UInt32(slots.count), newer: names(elections.flatMap(\.newer)),
       unheard: names(elections.flatMap(\.unheard)))
@@ -313,7 +309,7 @@ package final class RecoveryHost: @unchecked Sendable {
     -> AdminResolveRestoreResponse
   {
     advance()
-    let answer = dispute(over: disputed)
+    let answer = dispute(disputed.slots)
     guard keep == .backup || keep == .replicas else { return answer }
     if keep == .replicas, let first = answer.unheard.first {
       throw Fault(
@@ -323,9 +319,8 @@ package final class RecoveryHost: @unchecked Sendable {
     }
     node.log.warn(
       "an operator has decided between the backup and newer replicas",
-      ["keep": .of(keep == .backup ? "backup" : "replicas"), "slots": .of(disputed.count)])
-    recovery.receive(keep == .backup ? .rollBack : .allowLoss, for: disputed)
-    disputed = []
+      ["keep": .of(keep == .backup ? "backup" : "replicas"), "slots": .of(disputed.slots.count)])
+    recovery.receive(keep == .backup ? .rollBack : .allowLoss, for: disputed.slots)
     advance()
     return answer
   }

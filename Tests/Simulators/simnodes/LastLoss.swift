@@ -15,7 +15,8 @@ struct LastLoss {
   let episodes: Episodes
   unowned let world: World
 
-  /// A pair is never green, and neither are wild clocks. The moves of a whole ring, or of large slots over slow links, would take too long.
+  /// A pair is never green, and neither are wild clocks. The moves of a whole ring, or of large slots over slow links,
+  /// would take too long.
   private var suitsRun: Bool {
     world.seed % 4 == 1 && world.goal == nil && !world.isPair && world.slotBits < Limits.slotBits
       && world.plan?.hasSlowLinks != true && !world.deployment.hasWildClocks
