@@ -60,4 +60,5 @@ class AccessLog:
                 "milliseconds": round((time.monotonic() - began) * 1000, 1),
             }
             with contextlib.suppress(OSError):
-                print(json.dumps(line), flush=True)
+                # Unbuffered, `print` writes its end apart, and another thread's output could come before it.
+                print(json.dumps(line) + "\n", end="", flush=True)
