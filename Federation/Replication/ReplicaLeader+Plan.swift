@@ -27,6 +27,7 @@ extension ReplicaLeader.Plan {
   ) {
     self.init()
     layout = waitsForQuorum ? map.version : 0
+    placementDigest = map.placementDigest(of: own)
     levelsRanks = waitsForQuorum && Set(map.nodes.map(\.region)).count > 1
     far = Set(map.nodes.filter { $0.region != map.node(own)?.region }.map(\.id))
     for slot in 0..<UInt16(clamping: map.slotCount)

@@ -15,6 +15,8 @@ public struct ReplicaLeader: Sendable {
     public var followerCounts = SlotTable<Int>()
     /// The map's version; 0: this node waits for no quorum.
     public var layout: UInt64 = 0
+    /// `RingMap.placementDigest` of this node; 0: the plan follows no map.
+    public var placementDigest: UInt64 = 0
     /// Slots that commit nothing. No node follows them.
     public var held: Set<UInt16> = []
     /// The ring has several regions, so it matters which of two equal replicas wins a failover.

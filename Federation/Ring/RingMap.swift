@@ -129,6 +129,18 @@ public struct RingMap: Hashable, Sendable {
     return (owned, owned + replicaCount)
   }
 
+  /// A digest of the node's slots, with their epochs and followers. Two maps with the same digest ask the node for the same
+  /// replication. It is never 0, and is compared between versions, so it never changes.
+  public func placementDigest(of node: NodeID) -> UInt64 {
+    var digest: UInt64 = 0
+    for slot in 0..<UInt16(clamping: slotCount) where owner(of: slot) == node {
+      digest = splitMix(digest &+ 1 &+ UInt64(slot))
+      digest = splitMix(digest &+ epoch(of: slot))
+      for follower in followerSlice(of: slot) { digest = splitMix(digest &+ follower.value) }
+    }
+    return digest | 1
+  }
+
   /// The map after `slot` was handed to the target of its move: the new owner's epoch is one higher. Throws `noSuchMove` unless
   /// the map asks for exactly this try: the compare of the compare-and-swap.
   public func finishing(_ slot: UInt16, attempt: UInt64) throws(RingError) -> RingMap {

@@ -78,9 +78,27 @@ extension Check {
     }
     let found =
       unreplicated(nodes, idle, health) + [outOfSync(nodes, idle, health)].compactMap(\.self)
+    if !found.isEmpty { return found }
     let wanted = nodes.reduce(0) { $0 + Int($1.copiesWanted) }
-    return found.isEmpty
-      ? [Finding(check: "copies", grade: .ok, text: "all \(wanted) replicas in sync")] : found
+    return [
+      outdated(health)
+        ?? Finding(check: "copies", grade: .ok, text: "all \(wanted) replicas in sync")
+    ]
+  }
+
+  /// Owners that have measured other replicas than the ring names. An owner gets a map late, and measures only at each tick.
+  private static func outdated(_ health: Health) -> Finding? {
+    let owners: [AdminRingNode] = health.ring.nodes.filter { node in
+      let report = health.reports.first { $0.nodeID == node.nodeID }
+      let measured: UInt64 = report?.replication?.placementDigest ?? 0
+      return measured != 0 && node.placementDigest != 0 && measured != node.placementDigest
+    }
+    if owners.isEmpty { return nil }
+    let names: String = Readable.list(owners.map(\.name))
+    return Finding(
+      check: "copies", grade: .warning,
+      text: "the replicas of \(names) are not measured since the last change of the ring",
+      advice: "check again in a few seconds")
   }
 
   /// Owners that send their slots to no follower.

@@ -14,7 +14,7 @@ final class GrpcLink: AdminLink {
   private let whenClosed: (() -> Void)?
   let isOffline: Bool
 
-  private init(
+  init(
     _ client: GrpcBlockingClient, place: String, isOffline: Bool = false,
     whenClosed: (() -> Void)? = nil
   ) {

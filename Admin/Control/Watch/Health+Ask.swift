@@ -8,13 +8,20 @@ extension Health {
   static func ask(_ call: Call) throws(Fault) -> Health {
     let link = try call.link()
     let timeout = try call.timeout()
+    var health: Health = try askNodes(link, timeout)
+    if !link.isOffline { health.tenants = health.askForTenants(link, timeout) }
+    return health
+  }
+
+  /// Gathers all that the nodes say of themselves and of the ring.
+  static func askNodes(_ link: any AdminLink, _ timeout: Interval) throws(Fault) -> Health {
     var health = Health()
     health.wall = Timestamp.now()
     health.isOffline = link.isOffline
     health.status = try link.call(
       AdminService.getStatus, AdminGetStatusRequest(), timeout: timeout)
     if link.isOffline { return health }
-    // The ring comes first. If a move ended after the reports, neither would show that its new replicas are not in sync.
+    // The ring comes first, so that the nodes have had the most time to measure its replicas.
     do throws(Fault) {
       let members: AdminListNodesResponse = try link.call(
         AdminService.listNodes, AdminListNodesRequest(), timeout: timeout)
@@ -37,7 +44,6 @@ extension Health {
     if health.reports.isEmpty {
       health.reports = [AdminNodeReport(name: health.status.nodeName, status: health.status)]
     }
-    health.tenants = health.askForTenants(link, timeout)
     return health
   }
 

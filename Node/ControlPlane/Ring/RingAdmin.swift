@@ -502,6 +502,7 @@ package struct RingAdmin: Sendable {
       row.incoming = UInt32(targets.count { $0 == node.id })
       row.owned = UInt32(load.owned)
       row.copies = UInt32(load.replicaCount)
+      row.placementDigest = map.placementDigest(of: node.id)
       return row
     }.sorted { $0.name < $1.name }
   }

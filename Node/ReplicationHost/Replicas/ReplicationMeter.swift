@@ -32,6 +32,7 @@ struct ReplicationMeter {
     report.slotsWithoutQuorum = UInt32(counts.blocked)
     report.slotsAlone = UInt32(counts.alone)
     report.slotsHeld = UInt32(leader.plan.held.count)
+    report.placementDigest = leader.plan.placementDigest
     return report
   }
 

@@ -5712,6 +5712,8 @@ public struct AdminRingNode: ProtoMessage {
   public var copiesBehindBytes: UInt64 = 0
   /// `incoming`, field 14. Slots that are to move to it.
   public var incoming: UInt32 = 0
+  /// `placement_digest`, field 15. Of its slots, with their epochs and followers; 0: unknown.
+  public var placementDigest: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.RingNode" }
 
@@ -5730,7 +5732,8 @@ public struct AdminRingNode: ProtoMessage {
     copiesWanted: UInt32 = 0,
     copiesWhole: UInt32 = 0,
     copiesBehindBytes: UInt64 = 0,
-    incoming: UInt32 = 0
+    incoming: UInt32 = 0,
+    placementDigest: UInt64 = 0
   ) {
     self.nodeID = nodeID
     self.name = name
@@ -5746,6 +5749,7 @@ public struct AdminRingNode: ProtoMessage {
     self.copiesWhole = copiesWhole
     self.copiesBehindBytes = copiesBehindBytes
     self.incoming = incoming
+    self.placementDigest = placementDigest
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -5765,6 +5769,7 @@ public struct AdminRingNode: ProtoMessage {
       case 96: copiesWhole = try r.uint32()
       case 104: copiesBehindBytes = try r.uint64()
       case 112: incoming = try r.uint32()
+      case 121: placementDigest = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -5786,6 +5791,7 @@ public struct AdminRingNode: ProtoMessage {
     if copiesWhole != 0 { n &+= 1 &+ WireSize.uint32(copiesWhole) }
     if copiesBehindBytes != 0 { n &+= 1 &+ WireSize.uint64(copiesBehindBytes) }
     if incoming != 0 { n &+= 1 &+ WireSize.uint32(incoming) }
+    if placementDigest != 0 { n &+= 1 &+ WireSize.fixed64(placementDigest) }
     return n
   }
 
@@ -5845,6 +5851,10 @@ public struct AdminRingNode: ProtoMessage {
     if incoming != 0 {
       w.tag(112)
       w.uint32(incoming)
+    }
+    if placementDigest != 0 {
+      w.tag(121)
+      w.fixed64(placementDigest)
     }
   }
 }
@@ -8472,6 +8482,8 @@ public struct AdminReplicationReport: ProtoMessage {
   public var slotsAlone: UInt32 = 0
   /// `slots_held`, field 4. They wait for their election, and are not replicated until then.
   public var slotsHeld: UInt32 = 0
+  /// `placement_digest`, field 5. As in RingNode, by the map that was measured; 0: unknown.
+  public var placementDigest: UInt64 = 0
 
   public static var fullName: String { "posthouse.v1.ReplicationReport" }
 
@@ -8480,12 +8492,14 @@ public struct AdminReplicationReport: ProtoMessage {
     followers: [AdminFollowerReport] = [],
     slotsWithoutQuorum: UInt32 = 0,
     slotsAlone: UInt32 = 0,
-    slotsHeld: UInt32 = 0
+    slotsHeld: UInt32 = 0,
+    placementDigest: UInt64 = 0
   ) {
     self.followers = followers
     self.slotsWithoutQuorum = slotsWithoutQuorum
     self.slotsAlone = slotsAlone
     self.slotsHeld = slotsHeld
+    self.placementDigest = placementDigest
   }
 
   public mutating func merge(from r: inout WireReader) throws(WireError) {
@@ -8498,6 +8512,7 @@ public struct AdminReplicationReport: ProtoMessage {
       case 16: slotsWithoutQuorum = try r.uint32()
       case 24: slotsAlone = try r.uint32()
       case 32: slotsHeld = try r.uint32()
+      case 41: placementDigest = try r.fixed64()
       default: try r.skip(_tag)
       }
     }
@@ -8509,6 +8524,7 @@ public struct AdminReplicationReport: ProtoMessage {
     if slotsWithoutQuorum != 0 { n &+= 1 &+ WireSize.uint32(slotsWithoutQuorum) }
     if slotsAlone != 0 { n &+= 1 &+ WireSize.uint32(slotsAlone) }
     if slotsHeld != 0 { n &+= 1 &+ WireSize.uint32(slotsHeld) }
+    if placementDigest != 0 { n &+= 1 &+ WireSize.fixed64(placementDigest) }
     return n
   }
 
@@ -8528,6 +8544,10 @@ public struct AdminReplicationReport: ProtoMessage {
     if slotsHeld != 0 {
       w.tag(32)
       w.uint32(slotsHeld)
+    }
+    if placementDigest != 0 {
+      w.tag(41)
+      w.fixed64(placementDigest)
     }
   }
 }

@@ -2,12 +2,11 @@ import AdminMessages
 import Base
 import CallSim
 import Checks
-import Codec
-import Grpc
 import Report
 import Ring
 import TestKit
 
+@testable import Control
 @testable import NodeCore
 @testable import Relay
 
@@ -23,23 +22,15 @@ struct ClusterCheck {
   func lines(at node: SimulatedNode? = nil) -> [CheckLine]? {
     if up.isEmpty { return nil }
     let asked = node ?? world.random.pick(up)
-    let client = NodeClients(in: world).client(of: asked)
-    defer { client.close() }
-    func ask<Response: ProtoMessage>(_ method: MethodDescriptor, _ request: some ProtoMessage)
-      throws -> Response
-    { try client.unary(method, request, timeout: .seconds(10)) }
-    var health = Health()
+    let link = GrpcLink(NodeClients(in: world).client(of: asked), place: asked.name)
+    defer { link.close() }
     let processes = up.map(\.starts)
-    do {
-      health.wall = Timestamp.now()
-      health.status = try ask(AdminService.getStatus, AdminGetStatusRequest())
-      let members: AdminListNodesResponse = try ask(AdminService.listNodes, AdminListNodesRequest())
-      health.members = members
-      health.ring = try ask(AdminService.getRing, AdminGetRingRequest(here: true))
-      let all: AdminGetReportsResponse = try ask(AdminService.getReports, AdminGetReportsRequest())
-      health.reports = all.reports
-      health.missing = all.missing
-    } catch { return nil }
+    guard var health = try? Health.askNodes(link, .seconds(10)), health.members != nil,
+      health.fault == nil
+    else { return nil }
+    if world.plant == .checkTrustsOldReports {
+      for at in health.ring.nodes.indices { health.ring.nodes[at].placementDigest = 0 }
+    }
     if world.plant == .intentFallsWithDrains {
       let serving = health.ring.nodes.count { $0.state == "serving" }
       health.ring.intent = AdminRingIntent(replicas: UInt32(min(3, serving)))

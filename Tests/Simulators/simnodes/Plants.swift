@@ -68,6 +68,7 @@ enum Plant: String, CaseIterable {
   case mapWithoutCompare = "map-without-compare"
   case revocationNotTold = "revocation-not-told"
   case intentFallsWithDrains = "intent-falls-with-drains"
+  case checkTrustsOldReports = "check-trusts-old-reports"
   // An invariant of the node itself.
   case engineUsedOffLoop = "engine-used-off-loop"
 

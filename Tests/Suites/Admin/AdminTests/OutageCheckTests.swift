@@ -51,6 +51,17 @@ struct OutageCheckTests {
     #expect(try finding(.replicas).text == "n1 keeps its slots to itself")
   }
 
+  @Test(
+    "Replicas in sync count only if their owner has measured those that the ring names",
+    arguments: [(7, 7, true), (7, 9, false), (0, 9, true), (7, 0, true)])
+  mutating func outdated(ofRing: UInt64, measured: UInt64, isGreen: Bool) throws {
+    ring.nodes = [AdminRingNode(nodeID: "1", name: "n1", placementDigest: ofRing)]
+    replication.placementDigest = measured
+    let warning = "the replicas of n1 are not measured since the last change of the ring"
+    #expect(try finding(.replicas).text == (isGreen ? "all 60 replicas in sync" : warning))
+    #expect(try finding(.replicas).grade == (isGreen ? .ok : .warning))
+  }
+
   @Test("A node on an empty disk needs no upgrade, no other setting and no etcd package")
   mutating func emptyDisk() throws {
     list.nodes[1].copiesWanted = 0

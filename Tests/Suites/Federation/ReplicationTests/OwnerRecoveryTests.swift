@@ -76,6 +76,21 @@ import Testing
     #expect(!sends([b]) && !sends([b, c], quorum: false) && !sends([b, c], mayFailOver: false))
   }
 
+  @Test("Its plan's digest changes with its slots and their followers, and with nothing else")
+  func placementDigest() {
+    func digest(_ map: RingMap) -> UInt64 {
+      ReplicaLeader.Plan(map, own: a, waitsForQuorum: true) { _ in nil }.placementDigest
+    }
+    var map = RingMap.simple(owner: a, followers: [b, c], slots: 2)
+    var seen: Set = [0, digest(map)]
+    map.set(Placement(owner: a, followers: [b]), of: 1)
+    #expect(seen.insert(digest(map)).inserted)
+    map.set(Placement(owner: b, followers: [a, c]), of: 1)
+    #expect(seen.insert(digest(map)).inserted)
+    map.set(Placement(owner: c, followers: [a, b]), of: 1)
+    #expect(seen.contains(digest(map)))
+  }
+
   @Test(
     "It skips no sync where a newer replica would make it report a loss",
     arguments: [(0, false, true), (1, true, false), (2, false, false), (2, true, true)])
