@@ -6,6 +6,7 @@ import sys
 import tempfile
 
 from harness.assistant import Program
+from harness.proxy import nginx_configuration, reserved_address, running
 
 SECRET = "s3cr3t-of-the-service"
 
@@ -18,6 +19,15 @@ def http_worker(case, *words, **variables):
 
 def folder_of(case):
     return pathlib.Path(case.enter_context(tempfile.TemporaryDirectory()))
+
+
+def nginx_before(case, port):
+    """The URL of an nginx that forwards to this port, and answers 502 while the port is closed."""
+    address = case.enter_context(reserved_address())
+    location = f"proxy_pass http://127.0.0.1:{port}; proxy_http_version 1.1; proxy_buffering off;"
+    server = f"server {{ listen {address}; location / {{ {location} }} }}"
+    case.enter_context(running("nginx", nginx_configuration("", server), address))
+    return f"http://{address}"
 
 
 def held_port(case):

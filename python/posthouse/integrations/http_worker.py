@@ -42,7 +42,7 @@ async def _serve(options: Options, cleanup: contextlib.AsyncExitStack) -> None:
     else:
         from ._http_worker import post
 
-        handler = post.PostSkill(service, options).handle
+        handler = (await cleanup.enter_async_context(contextlib.aclosing(post.PostSkill(service, options)))).handle
         arguments["retry"] = post.RETRY_POLICY
     agent.skill(options.name, **arguments)(handler)
     await agent.start()

@@ -15,6 +15,7 @@ from mcp.shared.inbound import NAME_BEARING_METHODS, encode_header_value
 
 from .._bridge.wire import Json
 from .._mcp_bridge import messages
+from .._mcp_bridge.backend import _REPEATABLE
 from .headers import is_safe
 from .reply import EVENT_STREAM, InvalidResponse, Reply, ResponseCut, ServiceDown, ServiceError, parse_json
 from .service import Service
@@ -97,11 +98,15 @@ class HttpSession:
         is_modern = messages.is_request(message) and messages.is_modern(message)
         own = _routing_headers(message) if is_modern else self._headers
         types = {"content-type": "application/json", "accept": f"application/json, {EVENT_STREAM}"}
-        return await self._service.send("POST", headers | own | types, json.dumps(message).encode())
+        # The requests of the worker's probe are among these, so the probe does not wait for itself.
+        is_repeatable = message.get("method") in _REPEATABLE
+        body = json.dumps(message).encode()
+        return await self._service.forward("POST", headers | own | types, body, is_repeatable=is_repeatable)
 
     async def _get(self, position: _Position, headers: Headers) -> Reply:
         place = {"last-event-id": position.event_id} if position.event_id else {}
-        return await self._service.send("GET", headers | self._headers | place | {"accept": EVENT_STREAM})
+        own = self._headers | place | {"accept": EVENT_STREAM}
+        return await self._service.forward("GET", headers | own, is_repeatable=True)
 
     async def _check_session(self, reply: Reply, headers: Headers) -> None:
         """Many servers answer an unknown session with 400. Both statuses have other causes too, so a ping decides."""

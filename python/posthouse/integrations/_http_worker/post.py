@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import time
@@ -11,10 +12,21 @@ from ..._backend.frames import FORM_BYTES, FORM_JSON, FORM_TEXT
 from ..._calls.payload import Value, encode
 from ...call import Call, Retry, RetryPolicy
 from ...question import Ask
+from .breaker import Attempt, Breaker, Hold, Status, Ticket
 from .headers import call_headers
 from .options import Options
-from .reply import EVENT_STREAM, InvalidResponse, Reply, ResponseCut, ServiceBusy, ServiceDown, ServiceError, parse_json
-from .service import RECONNECT_SECONDS, Service
+from .reply import (
+    EVENT_STREAM,
+    OUTAGE_STATUSES,
+    InvalidResponse,
+    Reply,
+    ResponseCut,
+    ServiceBusy,
+    ServiceDown,
+    ServiceError,
+    parse_json,
+)
+from .service import PROBE_SECONDS, RECONNECT_SECONDS, Service
 
 logger = logging.getLogger("posthouse")
 
@@ -23,6 +35,8 @@ ANSWER_TYPE = "application/vnd.posthouse.answer+json"
 RETRY_POLICY = RetryPolicy(on=(ResponseCut, ServiceBusy), initial=1.0)
 # An uncounted retry waits at least so long, as it can repeat until the call's deadline.
 SHORTEST_PAUSE_SECONDS = 1.0
+# Calls wait so long for a probe, which a busy service may answer late. The wait is a part of their attempts.
+PROBE_WAIT_SECONDS = 0.5
 
 _CONTENT_TYPES = {
     FORM_JSON: "application/json",
@@ -31,6 +45,11 @@ _CONTENT_TYPES = {
 }
 _LINE_TYPES = ("application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines")
 _LAST_EVENT = b"[DONE]"
+_STATUS_LINES = {
+    Status.UP: "the worker sends calls to the service again",
+    Status.FAILING: "the service fails all requests, so calls wait until it answers one",
+    Status.DOWN: "the service is down, so calls wait until it is up",
+}
 
 
 def _request(call: Call) -> tuple[dict[str, str], bytes]:
@@ -72,21 +91,33 @@ class PostSkill:
     def __init__(self, service: Service, options: Options) -> None:
         self._service = service
         self._options = options
+        self._breaker = Breaker()
+        self._logged_status = Status.UP
+        self._probing: asyncio.Task[None] | None = None
+        self._probe_awaited_until = 0.0
+
+    async def aclose(self) -> None:
+        if self._probing:
+            self._probing.cancel()
+            await asyncio.wait([self._probing])
 
     # A docstring would become the skill's description.
     async def handle(self, call: Call) -> Value:
+        attempt = Attempt(call.id, call.attempt, call.is_last_attempt)
+        ticket = await self._admit(attempt)
         try:
-            # The short wait holds the slot, so that a backlog does not spin through the relay.
-            reply = await self._service.send("POST", *_request(call), wait_seconds=RECONNECT_SECONDS)
-        except ServiceDown as error:
-            raise Retry(SHORTEST_PAUSE_SECONDS, counts=False) from error
-        if reply.is_success and reply.media_type == EVENT_STREAM:
+            reply = await self._send(call, ticket)
+        finally:
+            self._breaker.release(ticket)
+            self._log_status()
+        if ticket.status is Status.DOWN:
+            # The trial has contradicted the last probe, and no further call may come to start the next one.
+            self._start_probe(attempt)
+        if reply.media_type == EVENT_STREAM:
             return self._events(call, reply)
-        if reply.is_success and reply.media_type in _LINE_TYPES:
+        if reply.media_type in _LINE_TYPES:
             return self._lines(reply)
         async with contextlib.aclosing(reply):
-            if not reply.is_success:
-                raise await self._failure(call, reply)
             body = await reply.read()
         if reply.media_type == QUESTION_TYPE:
             raise _question(call, body)
@@ -99,15 +130,77 @@ class PostSkill:
             self._check_end(reply)
         return result
 
-    async def _failure(self, call: Call, reply: Reply) -> Exception:
+    async def _admit(self, attempt: Attempt) -> Ticket:
+        self._start_probe(attempt)
+        if self._probing and not self._probing.done():
+            await asyncio.wait([self._probing], timeout=self._probe_awaited_until - time.monotonic())
+        decision = self._breaker.admit(attempt, time.monotonic())
+        if isinstance(decision, Hold):
+            raise Retry(decision.seconds, counts=False, pause_skill=decision.pauses_skill)
+        return decision
+
+    def _start_probe(self, attempt: Attempt) -> None:
+        if (self._probing is None or self._probing.done()) and self._breaker.start_probe(attempt, time.monotonic()):
+            self._probing = asyncio.create_task(self._probe())
+            self._probe_awaited_until = time.monotonic() + PROBE_WAIT_SECONDS
+
+    async def _probe(self) -> None:
+        """OPTIONS is a safe method that no cache answers (RFC 9110). A refusal, such as 405, shows the service too."""
+        try:
+            async with asyncio.timeout(PROBE_SECONDS):
+                reply = await self._service.send("OPTIONS", {}, wait_seconds=0)
+            await reply.aclose()
+        except TimeoutError:
+            # The service may only be busy.
+            return
+        except ServiceDown:
+            self._breaker.port_closed()
+        except ResponseCut:
+            self._breaker.probe_failed(time.monotonic())
+        else:
+            if reply.status in OUTAGE_STATUSES:
+                self._breaker.probe_failed(time.monotonic())
+            else:
+                self._breaker.probe_passed()
+        self._log_status()
+
+    def _log_status(self) -> None:
+        if (status := self._breaker.status) is not self._logged_status:
+            logger.log(logging.INFO if status is Status.UP else logging.WARNING, _STATUS_LINES[status])
+            self._logged_status = status
+
+    async def _send(self, call: Call, ticket: Ticket) -> Reply:
+        """Returns a successful response, or raises the exception that ends the attempt."""
+        try:
+            # The short wait holds the slot, so that a backlog does not spin through the relay.
+            reply = await self._service.send("POST", *_request(call), wait_seconds=RECONNECT_SECONDS)
+        except ServiceDown as error:
+            self._breaker.port_closed()
+            raise Retry(SHORTEST_PAUSE_SECONDS, counts=False) from error
+        except ResponseCut as error:
+            if pause := self._breaker.failed(ticket, time.monotonic()):
+                raise Retry(pause, counts=False) from error
+            raise
+        if reply.status in OUTAGE_STATUSES:
+            pause = self._breaker.failed(ticket, time.monotonic(), reply.retry_after, reply.is_deferred)
+        else:
+            self._breaker.answered(ticket, time.monotonic())
+            # The limit behind a 429 may be one caller's, so the skill's other calls go on.
+            pause = max(reply.retry_after or 0, SHORTEST_PAUSE_SECONDS) if reply.is_deferred else None
+        if reply.is_success:
+            return reply
+        async with contextlib.aclosing(reply):
+            raise await self._failure(call, reply, pause)
+
+    async def _failure(self, call: Call, reply: Reply, uncounted_pause: float | None) -> Exception:
         error = await self._service.error_of(reply)
-        if isinstance(error, ServiceBusy):
-            if (pause := reply.retry_after) is None:
-                return error
-            if pause < call.deadline - time.monotonic():
-                # The service's limit may be one caller's, so the skill's other calls go on.
-                return Retry(max(pause, SHORTEST_PAUSE_SECONDS), counts=False)
-            error.data["retry_after"] = pause
+        if isinstance(error, ServiceBusy | ResponseCut):
+            asked = reply.retry_after
+            if asked is None or asked < call.deadline - time.monotonic():
+                if uncounted_pause:
+                    return Retry(uncounted_pause, counts=False)
+                return Retry(asked) if asked and not call.is_last_attempt else error
+            error.data["retry_after"] = asked
         logger.warning("%s (call id: %s)", error, call.id)
         return _explained(str(error), error.data)
 

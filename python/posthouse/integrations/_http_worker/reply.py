@@ -20,6 +20,10 @@ from ..._calls.payload import Value
 from ...call import HandlerError
 
 EVENT_STREAM = "text/event-stream"
+# A proxy has had no response from the service, which may have run the request all the same.
+PROXY_STATUSES = (502, 504)
+BUSY_STATUSES = (429, 503)
+OUTAGE_STATUSES = (502, 503, 504)
 # One step of decompression makes at most so many bytes.
 _BLOCK_BYTES = 64 << 10
 # With this window, zlib accepts the formats of both gzip and deflate.
@@ -43,8 +47,10 @@ class InvalidResponse(ServiceError):
 
 
 class ResponseCut(ServiceError):
-    def __init__(self) -> None:
-        super().__init__("the service's response is missing or cut short")
+    """The request may have run, but the worker or a proxy has got no whole response."""
+
+    def __init__(self, message: str = "the service's response is missing or cut short", data: Value = None) -> None:
+        super().__init__(message, data)
 
 
 class ResponseTooLarge(ServiceError):
@@ -104,6 +110,11 @@ class Reply:
             return float(max(date.replace(tzinfo=date.tzinfo or datetime.UTC).timestamp() - time.time(), 0))
         except (ValueError, OverflowError):
             return None
+
+    @property
+    def is_deferred(self) -> bool:
+        """Whether the service has put the request off unrun. A bare 503 may be a proxy's word for a lost connection."""
+        return self.status in BUSY_STATUSES and self.retry_after is not None
 
     async def _blocks(self) -> AsyncGenerator[bytes, None]:
         if self._encoding not in ("", "gzip", "x-gzip", "deflate"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import re
 import socket
 import ssl
@@ -19,16 +20,26 @@ from ..._calls.payload import Value
 from ..._version import __version__
 from .headers import OperatorHeaders
 from .options import Options
-from .reply import Reply, ResponseCut, ServiceBusy, ServiceDown, ServiceError, parse_json
+from .reply import (
+    BUSY_STATUSES,
+    OUTAGE_STATUSES,
+    PROXY_STATUSES,
+    Reply,
+    ResponseCut,
+    ServiceBusy,
+    ServiceDown,
+    ServiceError,
+    parse_json,
+)
 
 logger = logging.getLogger("posthouse")
 
 Result = TypeVar("Result")
 
 CONNECT_SECONDS = 10.0
-# At the start, the service has so long for one answer.
+# The service has so long to answer a probe.
 PROBE_SECONDS = 30.0
-# A request waits so long for a service that accepts no connection, and tries again at this interval.
+# A request waits so long for a service that is down, and tries again at this interval.
 DOWN_SECONDS = 5.0
 RECONNECT_SECONDS = 0.5
 # A request on a connection that the service is just closing would be lost. Gunicorn closes an idle one after 2 s.
@@ -36,7 +47,6 @@ IDLE_SECONDS = 1.0
 IDLE_CONNECTIONS = 32
 # The body of an error is left out beyond this size.
 ERROR_BYTES = 32 << 10
-BUSY_STATUSES = (429, 503)
 # A shorter text is no secret, and could occur anywhere.
 SECRET_CHARACTERS = 6
 # A URL's path, or a value of its query, can be a secret from this length on.
@@ -57,11 +67,7 @@ _DEFAULT_HEADERS = {
 
 
 def is_temporary(error: ServiceError) -> bool:
-    """A proxy answers with 5xx while the service behind it starts."""
-    return isinstance(error, ServiceDown | ServiceBusy | ResponseCut) or (error.data or {}).get("status", 0) in (
-        502,
-        504,
-    )
+    return isinstance(error, ServiceDown | ServiceBusy | ResponseCut)
 
 
 def hide(value: Value, urls: Iterable[str], secrets: Iterable[str] = ()) -> Value:
@@ -103,15 +109,24 @@ class Service:
         self._headers = OperatorHeaders(options.header_file)
         self._most = options.max_size
         self._is_down = False
+        # The probe that the service has passed at the start, and its latest repetition.
+        self._probe: Callable[[], Awaitable[object]] | None = None
+        self._probing: asyncio.Task[None] | None = None
+        # A request has got the status of an outage, and no probe has passed since.
+        self._is_in_doubt = False
         # The worker's slots bound the connections.
         limits = httpx.Limits(max_keepalive_connections=IDLE_CONNECTIONS, keepalive_expiry=IDLE_SECONDS)
         self._transport = httpx.AsyncHTTPTransport(verify=trust or True, limits=limits, socket_options=_SOCKET_OPTIONS)
 
     async def aclose(self) -> None:
+        if self._probing:
+            self._probing.cancel()
+            await asyncio.wait([self._probing])
         await self._transport.aclose()
 
     async def when_up(self, probe: Callable[[], Awaitable[Result]]) -> Result:
-        """Repeats the probe until the service answers it."""
+        """Repeats the probe until the service answers it. ``forward`` uses the same probe from then on."""
+        self._probe = probe
         logged = ""
         while True:
             try:
@@ -122,11 +137,58 @@ class Service:
             except ServiceError as error:
                 if not is_temporary(error):
                     raise
-                reason = "it accepts no connection" if isinstance(error, ServiceDown) else str(error)
+                reason = "it is down" if isinstance(error, ServiceDown) else str(error)
             if reason != logged:
                 logger.warning("waiting for the service: %s", reason)
             logged = reason
             await asyncio.sleep(RECONNECT_SECONDS)
+
+    async def forward(
+        self,
+        method: str,
+        headers: Mapping[str, str],
+        body: bytes = b"",
+        path: bytes = b"",
+        wait_seconds: float = DOWN_SECONDS,
+        *,
+        is_repeatable: bool,
+    ) -> Reply:
+        """Does the same as ``send``, and also waits for a service that is down behind a proxy.
+
+        A request that is not repeatable must not be the one to find the outage, as its outcome is then unknown. So it
+        follows a probe if the service is in doubt, or if it belongs to a job, which waits without a limit.
+        """
+        deadline = time.monotonic() + wait_seconds
+        while True:
+            if not is_repeatable and (self._is_in_doubt or wait_seconds == math.inf):
+                await self._wait_for_probe(deadline - time.monotonic())
+            reply = await self.send(method, headers, body, path, deadline - time.monotonic())
+            if reply.status in OUTAGE_STATUSES:
+                self._is_in_doubt = True
+            pause = max(reply.retry_after or 0, RECONNECT_SECONDS)
+            may_repeat = reply.is_deferred or (is_repeatable and reply.status in OUTAGE_STATUSES)
+            is_late = time.monotonic() + pause > deadline
+            if not may_repeat or (is_late and reply.status in BUSY_STATUSES):
+                return reply
+            await reply.aclose()
+            if is_late:
+                raise ServiceDown(f"the worker's service is down, and its proxy has answered {reply.status}")
+            await asyncio.sleep(pause)
+
+    async def _wait_for_probe(self, seconds: float) -> None:
+        """All waiting requests share one series of probes."""
+        if self._probing is None or self._probing.done():
+            self._probing = asyncio.create_task(self._probe_again())
+        passed, _ = await asyncio.wait([self._probing], timeout=None if seconds == math.inf else seconds)
+        if not passed:
+            raise ServiceDown("the worker's service is down, so the request has not run")
+
+    async def _probe_again(self) -> None:
+        assert self._probe
+        # Such an error is an answer, and the waiting requests will get their own.
+        with contextlib.suppress(ServiceError, ValueError):
+            await self.when_up(self._probe)
+        self._is_in_doubt = False
 
     async def send(
         self,
@@ -184,6 +246,8 @@ class Service:
                 data = await reply.read(ERROR_BYTES)
                 body = parse_json(data) if reply.is_json else data.decode(errors="replace").strip()
         problem = self.problem(body) | {"status": reply.status}
+        if reply.status in PROXY_STATUSES:
+            return ResponseCut(text, problem)
         return (ServiceBusy if reply.status in BUSY_STATUSES else ServiceError)(text, problem)
 
     def problem(self, body: Value) -> dict[str, Value]:
