@@ -16,7 +16,7 @@ import uuid
 
 from harness.assistant import KIT, START, Program
 from harness.gateway import Gateway
-from harness.http_worker import folder_of, held_port, http_worker
+from harness.http_worker import folder_of, held_port, http_worker, nginx_before
 from harness.mcp_sdk import use_sdk
 from harness.node import poll
 from harness.package import run_cases, use_package
@@ -222,6 +222,40 @@ async def a2a_agent(case, stage, ann, bob):
 
 
 @with_callers
+async def mcp_behind_nginx(case, stage, ann, _):
+    service = stage.service()
+    worker = http_worker(case, "--mcp", f"{nginx_before(case, stage.port)}/mcp", "--grace", 1).serving()
+    # A session's own stream would find the outage first.
+    async with Customer(mcp_skill.connect(ann, case.name), "auto") as customer:
+        service.kill()
+        case.same("nginx's 502 leaves the outcome unknown", await customer.call("pay", item="desk"), "unknown")
+        told = str(await customer.call("pay", item="sofa"))
+        case.check("the next request is not sent into the outage", "has not run" in told, told)
+        stage.service()
+        case.same("the client outlasts the restart", await customer.call("ship", region="x"), "x")
+    case.same("no request is sent again", [stage.count(item) for item in ("desk", "sofa")], [0, 0])
+    stage.stop(worker)
+
+
+@with_callers
+async def a2a_behind_nginx(case, stage, ann, _):
+    service = stage.service()
+    worker = http_worker(case, "--a2a", nginx_before(case, stage.port), "--grace", 1).serving()
+    service.kill()
+    words = [f"job{number}" for number in range(40)]
+    jobs = [await ann.submit(case.name, word) for word in words]
+    own = a2a_skill.SkillTransport(ann, case.name)
+    reading = asyncio.create_task(outcome(own.get_task(types.GetTaskRequest(id="none"))))
+    case.check("the worker finds the outage", await soon(lambda: "502" in worker.log(), START), worker.log())
+    case.check("a read gives up", "502" in str(await reading), await reading)
+    stage.service()
+    results = [await outcome(job.result()) for job in jobs]
+    case.same("a backlog outlasts the restart", results, [word.upper() for word in words])
+    case.same("each message is sent once", {stage.count(f"message {word}") for word in words}, {1})
+    stage.stop(worker)
+
+
+@with_callers
 async def users(case, stage, *_):
     def start():
         return http_worker(case, "--mcp", f"{stage.url}/mcp", "--grace", 1, HTTP_ID_SECRET="k" * 32).serving()
@@ -255,4 +289,5 @@ async def users(case, stage, *_):
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("http-worker-bridges", ARGUMENTS, [announced_tasks, quoted_urls, mcp_server, a2a_agent, users]))
+    cases = [announced_tasks, quoted_urls, mcp_server, a2a_agent, mcp_behind_nginx, a2a_behind_nginx, users]
+    sys.exit(run_cases("http-worker-bridges", ARGUMENTS, cases))

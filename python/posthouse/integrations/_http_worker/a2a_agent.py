@@ -39,16 +39,21 @@ _PASSED_HEADERS = ("accept", "content-type", "a2a-extensions", "x-a2a-extensions
 class _Exchange(httpx.AsyncBaseTransport):
     """Sends one request of the SDK through the ``Service``, with its limits."""
 
-    def __init__(self, service: Service, path: bytes, headers: dict[str, str], wait_seconds: float) -> None:
+    def __init__(
+        self, service: Service, path: bytes, headers: dict[str, str], wait_seconds: float, is_repeatable: bool
+    ) -> None:
         self._service = service
         self._path = path
         self._headers = headers
         self._wait_seconds = wait_seconds
+        self._is_repeatable = is_repeatable
         self.reply: Reply | None = None
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         headers = self._headers | {name: request.headers[name] for name in _PASSED_HEADERS if name in request.headers}
-        reply = self.reply = await self._service.send("POST", headers, request.content, self._path, self._wait_seconds)
+        reply = self.reply = await self._service.forward(
+            "POST", headers, request.content, self._path, self._wait_seconds, is_repeatable=self._is_repeatable
+        )
         if not reply.is_success:
             error = await self._service.error_of(reply)
             if not {"jsonrpc", "error"} <= error.data.keys():
@@ -137,8 +142,9 @@ class RemoteAgent(UniformHandler):
             # The bridge then polls the task, and has its id if the call is cancelled.
             params.configuration.return_immediately = True
         params.tenant = self._interface.tenant
+        is_read = method.startswith(("get_", "list_", "subscribe"))
         # An ordinary call may be a job, whose caller is not there to try again.
-        exchange = _Exchange(self._service, self._path, headers, math.inf if is_plain else DOWN_SECONDS)
+        exchange = _Exchange(self._service, self._path, headers, math.inf if is_plain else DOWN_SECONDS, is_read)
         is_complete = method not in wire.STREAMS
         async with httpx.AsyncClient(transport=exchange, trust_env=False) as client:
             kind = CompatJsonRpcTransport if self._is_older else JsonRpcTransport
