@@ -35,7 +35,7 @@ class ServiceError(HandlerError):
 
 
 class ServiceDown(ServiceError):
-    """No connection was made, so the service has not seen the request."""
+    """The service is down. It has not seen the request, or the request is safe to repeat."""
 
 
 class ServiceBusy(ServiceError):
@@ -154,8 +154,9 @@ class Reply:
         return bytes(body)
 
     async def lines(self) -> AsyncGenerator[bytes, None]:
-        """A line ends with CR, LF or both. The last one needs no end."""
+        """A line ends with CR, LF or both. The last one needs no end, and only the first may have a BOM."""
         line = bytearray()
+        mark = codecs.BOM_UTF8
         follows_return = False
         async with contextlib.aclosing(self._blocks()) as blocks:
             async for block in blocks:
@@ -164,20 +165,21 @@ class Reply:
                     if len(line) > self._most:
                         raise ResponseTooLarge(self._most)
                     if piece.endswith((b"\r", b"\n")):
-                        yield bytes(line)
+                        yield bytes(line).removeprefix(mark)
                         line.clear()
+                        mark = b""
                 follows_return = block.endswith(b"\r")
         if line:
-            yield bytes(line)
+            yield bytes(line).removeprefix(mark)
 
     async def events(self) -> AsyncGenerator[Event, None]:
-        """A stream that ends within an event is cut short."""
+        """Unlike in the HTML standard, a stream that ends within an event is cut short, and an error needs no data."""
         name = ""
         data = bytearray()
         event_id = ""
         async with contextlib.aclosing(self.lines()) as lines:
             async for line in lines:
-                field, _, value = line.removeprefix(codecs.BOM_UTF8).partition(b":")
+                field, _, value = line.partition(b":")
                 value = value.removeprefix(b" ")
                 if not line:
                     self.last_event_id = event_id
@@ -191,7 +193,7 @@ class Reply:
                     data += value + b"\n"
                 elif field == b"event":
                     name = value.decode(errors="replace")
-                elif field == b"id":
+                elif field == b"id" and b"\0" not in value:
                     event_id = value.decode(errors="replace")
                 elif field == b"retry" and value.isdigit():
                     self.reconnect_seconds = float(value) / 1000
