@@ -7,8 +7,6 @@ import dataclasses
 import secrets
 from collections.abc import AsyncGenerator
 
-from a2a import types
-from a2a.client.errors import A2AClientTimeoutError
 from a2a.utils import errors
 
 from ...._calls.calls import CallOptions
@@ -80,29 +78,20 @@ class AgentClient(SkillClient):
 class JobClient(PlainSkillClient):
     """Reaches an ordinary skill."""
 
-    def __init__(self, agent: UserAgent, skill: str, options: Options, readers: Readers) -> None:
-        super().__init__(agent, skill, options.wait_seconds)
+    def __init__(self, agent: UserAgent, skill: str, timeout: float, options: Options, readers: Readers) -> None:
+        super().__init__(agent, skill, timeout)
         self._user = agent
         self._job_seconds = options.timeout_seconds
         self._result_bytes = options.max_result_bytes
         self._readers = readers
 
     async def stream(self, method: str, request: Message, context: Message) -> AsyncGenerator[Message, None]:
-        """A message that has waited too long gets its running task, before a proxy gives up on the request."""
         if method == "list_tasks":
             yield await self._list(request)
             return
-        try:
-            async with contextlib.aclosing(super().stream(method, request, context)) as responses:
-                async for response in responses:
-                    yield response
-        except A2AClientTimeoutError as late:
-            if method != "send_message":
-                raise
-            try:
-                yield await self.ask("get_task", types.GetTaskRequest(id=late.data["taskId"]), context)
-            except errors.TaskNotFoundError:
-                raise late from late.__cause__
+        async with contextlib.aclosing(super().stream(method, request, context)) as responses:
+            async for response in responses:
+                yield response
 
     async def _list(self, query: Message) -> Message:
         try:

@@ -53,11 +53,13 @@ class Visit(contextlib.AsyncExitStack):
 
     def _client(self, method: str) -> AgentClient | JobClient:
         options = self._options
-        if not self._is_bridged:
-            return JobClient(self._agent, self._skill.name, options, self._readers)
-        # Only the agent's reply names the task of a blocking message, so the gateway cannot answer sooner.
-        timeout = options.timeout_seconds if method == "send_message" else options.wait_seconds
-        return AgentClient(self._agent, self._skill.name, timeout, self._readers, self._homes)
+        # A blocking message waits until its task ends or asks (A2A 1.0, section 3.2.2), and its clients do not poll.
+        task_seconds = options.timeout_seconds if method == "send_message" else 0
+        if self._is_bridged:
+            timeout = task_seconds or options.wait_seconds
+            return AgentClient(self._agent, self._skill.name, timeout, self._readers, self._homes)
+        # The request outlasts the job's deadline, so that its client gets the failed task.
+        return JobClient(self._agent, self._skill.name, task_seconds + options.wait_seconds, options, self._readers)
 
     async def card(self, version: str) -> Message:
         """The public card. Raises ``Problem``."""
