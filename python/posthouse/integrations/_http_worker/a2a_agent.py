@@ -65,11 +65,21 @@ class _Exchange(httpx.AsyncBaseTransport):
 
     async def _events(self, reply: Reply) -> AsyncIterator[bytes]:
         async for name, data in reply.events():
-            yield b"event: %s\ndata: %s\n\n" % (name.encode(), data.replace(b"\n", b" "))
+            if name in ("message", "error") or _is_response(data):
+                yield b"event: %s\ndata: %s\n\n" % (name.encode(), data.replace(b"\n", b" "))
 
     async def aclose(self) -> None:
         if self.reply:
             await self.reply.aclose()
+
+
+def _is_response(data: bytes) -> bool:
+    """Tells a foreign event, such as a ``ping``, from one of an agent that names each event after its content."""
+    try:
+        fields = parse_json(data)
+    except InvalidResponse:
+        return False
+    return isinstance(fields, dict) and "jsonrpc" in fields and ("result" in fields or "error" in fields)
 
 
 def _choose_interface(card: Message, path: str) -> Message:
