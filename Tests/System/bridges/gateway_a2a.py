@@ -6,7 +6,7 @@
 # pages = true
 # [gateway-a2a]
 # shows = "a2a-sdk at two gateways; users stay apart"
-# args = "--only two_replicas"
+# args = "--only blocking_messages,two_replicas"
 # seconds = 300
 # [gateway-versions]
 # shows = "no front reaches a bridge of 0.3.0"
@@ -108,13 +108,14 @@ class Stage(contextlib.AsyncExitStack):
             for size in call.input.split():
                 yield "x" * int(size)
 
+        self.worker.skill("echo")(lambda call: call.input)
         self.bridge("desk", INSIDE, push_origins=[HOOKS])
         self.bridge("careless", INSIDE, {"owner_resolver": lambda _: "all"}, push_origins=[HOOKS])
         self.bridge("signed", f"{self.replicas.url}/a2a/acme/signed", push_origins=[HOOKS])
         self.bridge("default", INSIDE)
         self.worker.skill("tools", tags={"protocol": "mcp"})(print)
         await self.worker.start()
-        for name in ("refund", "write", "desk", "careless", "signed", "default"):
+        for name in ("refund", "write", "echo", "desk", "careless", "signed", "default"):
             async with asyncio.timeout(120):
                 while (await self.http["alice"].get(f"/a2a/acme/{name}{CARD}")).status_code == 404:
                     await asyncio.sleep(0.1)
@@ -309,9 +310,44 @@ def post(stage, path, body):
     return stage.http["alice"].post(f"/a2a/acme/{path}", content=body, headers=headers)
 
 
+async def streams(case, stage):
+    client = await stage.client("write", streaming=True)
+    events = await events_of(client.send_message(message("1 2")))
+    found = [([part.text for part in one.artifact.parts], one.append, one.last_chunk) for one in events[1:-1]]
+    wanted = [(["x"], False, False), (["xx"], True, False), (["x", "xx"], False, True)]
+    case.same("the last chunk has the whole artifact", found, wanted)
+    events = await events_of((await stage.client("echo", streaming=True)).send_message(message("one")))
+    case.same("a single result comes once", [one.last_chunk for one in events[1:-1]], [True])
+    refund = await stage.client("refund", streaming=True)
+    task = (await send(refund, "order")).task_id
+    for asked, ends in (
+        ("Refund?", STATE.TASK_STATE_INPUT_REQUIRED),
+        ("Close the account?", STATE.TASK_STATE_COMPLETED),
+    ):
+        events = refund.subscribe(types.SubscribeToTaskRequest(id=task))
+        case.same("a subscription begins with the open question", said((await anext(events)).task), asked)
+        answered = await send(refund, "true", task_id=task)
+        last = (await events_of(events))[-1]
+        case.same("and outlasts it", (last.status.state, last.status), (ends, answered.status))
+    text = "a\x85b\u2028c\u2029d\x0be\x1cf\\\u2028"
+    current = {"messageId": "lines", "role": "ROLE_USER", "parts": [{"text": text}]}
+    older = {"messageId": "lines", "role": "user", "parts": [{"kind": "text", "text": text}]}
+    rpc = {"jsonrpc": "2.0", "id": 1}
+    for path, version, body in (
+        ("", "1.0", {**rpc, "method": "SendStreamingMessage", "params": {"message": current}}),
+        ("", "0.3", {**rpc, "method": "message/stream", "params": {"message": older}}),
+        ("/rest/message:stream", "1.0", {"message": current}),
+    ):
+        response = await stage.http["alice"].post(f"/a2a/acme/echo{path}", json=body, headers={"A2A-Version": version})
+        events = [json.loads(one[5:]) for one in response.text.splitlines() if one.startswith("data:")]
+        case.check(f"no character cuts an event of {version}{path}", json.dumps(text) in json.dumps(events), events)
+
+
 async def lost_replicas(case, stage):
-    task = await send(await stage.client("write"), "hold")
-    case.same("after --wait, the reply is the running task", task.status.state, STATE.TASK_STATE_WORKING)
+    request = message("hold")
+    request.configuration.return_immediately = True
+    (task,) = await events_of((await stage.client("write")).send_message(request))
+    case.check("a message that does not block gets its running task", task.status.state in wire.RUNNING_STATES, task)
     talk = await send(await stage.client("desk"), "before")
     first, second = stage.replicas.gateways
     url = f"{first.url}/a2a/acme/write/rest/tasks/{task.id}:subscribe"
@@ -331,7 +367,7 @@ async def lost_replicas(case, stage):
 async def run_steps(case, replicas):
     async with Stage(case, replicas) as stage:
         await asyncio.wait_for(stage.start(), 60)
-        for step in (cards, bindings, repeated_messages, users, passed_fields, limits, lost_replicas):
+        for step in (cards, bindings, repeated_messages, users, passed_fields, limits, streams, lost_replicas):
             error = await failure(asyncio.wait_for(step(case, stage), 150))
             case.check(step.__name__, error is None, "".join(traceback.format_exception(error, limit=5, chain=False)))
 
@@ -376,6 +412,29 @@ def older_bridges(case):
     check_refusal("unless it has no worker", "mail", {"method": "list_tasks"})
 
 
+def blocking_messages(case):
+    async def nap(call):
+        await asyncio.sleep(int(call.input))
+        return "rested"
+
+    async def send_all(gateway):
+        async with httpx.AsyncClient(**gateway.client_options()) as http:
+            factory = ClientFactory(ClientConfig(httpx_client=http, streaming=False))
+            client = await factory.create_from_url(f"{gateway.url}/a2a/acme/nap")
+            return await asyncio.gather(send(client, "3"), send(client, "60"))
+
+    options = ("--skill", "*", "--wait", "2", "--timeout", "7")
+    gateway = case.enter_context(Gateway(case.relay.credential("gateway"), *options))
+    worker = case.enter_context(BlockingAgent(credential=case.relay.credential("sleeper", "nap")))
+    worker.skill("nap")(nap)
+    worker.start()
+    poll(30, lambda: gateway.client().get(f"/a2a/acme/nap{CARD}").is_success)
+    done, late = asyncio.run(send_all(gateway))
+    found = (done.status.state, [one.parts[0].text for one in done.artifacts])
+    case.same("a blocking message outlasts --wait", found, (STATE.TASK_STATE_COMPLETED, ["rested"]))
+    case.same("and gets the failed task after --timeout", late.status.state, STATE.TASK_STATE_FAILED)
+
+
 def two_replicas(case):
     options = ("--skill", "*", "--protocols", "a2a", "--max-result-mib", "1", "--wait", "15")
     with Replicas(case.relay.credential("gateway"), *options) as replicas:
@@ -387,4 +446,4 @@ if __name__ == "__main__":
     if not shutil.which("nginx"):
         sys.exit(Report("gateway-a2a").absent("nginx"))
     logging.getLogger().addHandler(logging.NullHandler())
-    sys.exit(run_cases("gateway-a2a", ARGUMENTS, [older_bridges, two_replicas]))
+    sys.exit(run_cases("gateway-a2a", ARGUMENTS, [older_bridges, blocking_messages, two_replicas]))

@@ -16,6 +16,8 @@ from .wire import Message
 # These keys in the metadata of a question's message have the schema of the answer, and the question's id.
 SCHEMA = "posthouse.schema"
 QUESTION = "posthouse.question"
+# Google's ADK sets this key in the metadata of the parts that its user has written.
+_USERS_OWN = "is_user_input"
 # A data part has only doubles, which hold every integer up to this one.
 _EXACT = 2**53
 
@@ -73,6 +75,12 @@ def _value_of(part: Message) -> Value:
     if part.HasField("url"):
         return {"url": part.url, "name": part.filename, "media_type": part.media_type}
     return json_of(part.data)
+
+
+def answer_in(message: Message) -> Value:
+    """Google's ADK adds a transcript of its own agents to the user's words, and that is no part of an answer."""
+    own = [part for part in message.parts if json_of(part.metadata).get(_USERS_OWN) is True]
+    return one_value(values_of(own or message.parts))
 
 
 def one_value(values: list[Value]) -> Value:

@@ -28,6 +28,7 @@ from ...question import Part, Question
 from .._bridge.link import Sender
 from .._bridge.tables import Recent
 from . import parts, wire
+from .chunks import Chunks
 from .wire import Message
 
 # A task's id is the job's key, of at most 1 KiB. The id ends in that of the context, so any client can tell both.
@@ -87,11 +88,18 @@ def context_of(task_id: str) -> str:
     raise errors.TaskNotFoundError
 
 
+def _artifact_of(part: Part[Value]) -> Message:
+    return types.Artifact(artifact_id=_ARTIFACT, parts=parts.to_parts(part.value))
+
+
 def _fitting_answer(question: Question, value: Value) -> Value:
     """Many clients send only text, so text that does not fit the schema is also tried as JSON."""
     readings = [value]
     with contextlib.suppress(RecursionError, TypeError, ValueError):
         readings.append(json.loads(value, parse_constant=str))
+    if value in ("True", "False"):
+        # Google's ADK writes a Boolean answer as Python does.
+        readings.append(value == "True")
     for reading in readings:
         try:
             write_answer(question, reading)
@@ -177,10 +185,12 @@ class PlainSkillClient:
             is_running = job.task.status.state in wire.RUNNING_STATES
             is_read = method == "send_message" and not (request.configuration.return_immediately and is_running)
         else:
-            await job.refresh()
+            question = await job.refresh()
             has_ended = job.task.status.state in wire.TERMINAL_STATES
             if method == "subscribe" and has_ended:
                 raise errors.UnsupportedOperationError("the task has ended")
+            if method == "subscribe" and question:
+                job.outlast(question)
             if method == "cancel_task":
                 await job.handle.cancel()
                 await job.refresh()
@@ -194,8 +204,8 @@ class PlainSkillClient:
     async def _send(self, message: Message, job: _Job) -> None:
         if not all(part.WhichOneof("content") for part in message.parts):
             raise errors.InvalidParamsError("each part requires one of text, raw, url and data")
-        value = parts.one_value(parts.values_of(message.parts))
         if not message.task_id:
+            value = parts.one_value(parts.values_of(message.parts))
             try:
                 # The key of a cancelled or expired job would start a new one.
                 await job.refresh()
@@ -210,7 +220,7 @@ class PlainSkillClient:
         digest = _digest(message)
         # The question is read first, so of two equal messages at once neither can answer the next one.
         if question and (meant == question.id if meant else not await self.is_spent(digest, question)):
-            answer = _fitting_answer(question, value)
+            answer = _fitting_answer(question, parts.answer_in(message))
             if not meant:
                 await self.spend(digest, question)
             if await job.answer(question, answer):
@@ -226,7 +236,8 @@ class _Job:
         self._client = client
         # The task gathers the result. A stream only passes it on.
         self._collects = collects
-        self._has_parts = False
+        # The id of the question at which `follow` does not stop, or empty.
+        self._outlasted = ""
         self.task = types.Task(id=task_id, context_id=context_id, status={"state": _STATE.TASK_STATE_SUBMITTED})
         self._ids = {"task_id": task_id, "context_id": context_id}
 
@@ -243,6 +254,11 @@ class _Job:
         if isinstance(question.value, dict):
             self.task.status.message.parts.insert(0, types.Part(text=question.text))
 
+    def outlast(self, question: Question) -> None:
+        """A subscription that begins at an open question shows what follows its answer."""
+        self.show_question(question)
+        self._outlasted = question.id
+
     async def answer(self, question: Question, value: Value) -> bool:
         """Returns False if another answer has come first."""
         try:
@@ -256,25 +272,36 @@ class _Job:
 
     async def follow(self) -> AsyncGenerator[Message, None]:
         """Reads the result from its start, up to a question or the end, which then is the status of ``task``."""
-        self.task.status.state = _STATE.TASK_STATE_COMPLETED
+        chunks = Chunks(self._ids)
         try:
             async with self.handle._following(frames.MODE_EVENTS, None) as exchange:
                 reader = self._client.reader(exchange)
                 while (event := await reader.next()) is not END:
                     if isinstance(event, Question):
                         self.show_question(event)
-                        break
-                    if isinstance(event, Part):
-                        yield self._add(event.value, reader)
-                    else:
+                        if event.id != self._outlasted:
+                            break
+                        yield self._status_update()
+                    elif not isinstance(event, Part):
                         del self.task.artifacts[:]
-                        self._has_parts = False
+                        chunks = Chunks(self._ids)
+                    elif self._collects:
+                        self._collect(_artifact_of(event), reader)
+                    else:
+                        yield chunks.add(_artifact_of(event), is_last=reader._has_all)
+            if event is END:
+                self.task.status.CopyFrom(types.TaskStatus(state=_STATE.TASK_STATE_COMPLETED))
+            if closing := chunks.closing_update():
+                yield closing
         except PosthouseError as error:
             await self.refresh()
             if self.task.status.state not in (_STATE.TASK_STATE_FAILED, _STATE.TASK_STATE_CANCELED):
                 raise
             self._say(self._client.explain(error), {"code": error.code, "callId": error.call_id})
-        yield types.StreamResponse(status_update={**self._ids, "status": self.task.status})
+        yield self._status_update()
+
+    def _status_update(self) -> Message:
+        return types.StreamResponse(status_update={**self._ids, "status": self.task.status})
 
     async def next_update(self, updates: AsyncGenerator[Message, None], seconds: float | None) -> Message:
         """Returns None at the end. Raises ``TimeoutError`` if the job waits for a worker after so long a silence."""
@@ -289,15 +316,9 @@ class _Job:
             if reading.cancel():
                 await asyncio.gather(reading, return_exceptions=True)
 
-    def _add(self, value: Value, reader: Reader) -> Message:
-        """The first part does not append, so it replaces those of an earlier attempt or stream at the client."""
-        artifact = types.Artifact(artifact_id=_ARTIFACT, parts=parts.to_parts(value))
-        appends = self._has_parts
-        self._has_parts = True
-        if self._collects:
-            reader.held += artifact.ByteSize() + _PART_BYTES
-            (self.task.artifacts[0] if appends else self.task.artifacts.add()).MergeFrom(artifact)
-        return types.StreamResponse(artifact_update={**self._ids, "artifact": artifact, "append": appends})
+    def _collect(self, artifact: Message, reader: Reader) -> None:
+        reader.held += artifact.ByteSize() + _PART_BYTES
+        (self.task.artifacts[0] if self.task.artifacts else self.task.artifacts.add()).MergeFrom(artifact)
 
     def _say(self, value: Value, metadata: dict[str, Value]) -> None:
         # A client that polls must see one message, and not a new one each time.
