@@ -3,12 +3,14 @@
 
 The way leads through nginx with TLS, two replicas of posthouse-gateway and two workers. In the case `bridged` the
 workers run the agent. In `behind_http_workers` they are posthouse-http-worker, in front of the server.
+In `ordinary_skill` they run a plain handler, so the gateway itself is the A2A server. A skill sees no message's id,
+in which the TCK says what it expects. So a second run passes a proxy that copies the id into the message's text.
 
 --tck DIR  a checkout of the TCK for A2A 1.0, with its dependencies in DIR/.venv; default: A2A_TCK"""
 
 # /// rows
 # [a2a-tck]
-# shows = "the official A2A TCK, directly and through nginx, two gateways and two workers"
+# shows = "the official A2A TCK, directly, bridged, and against an ordinary skill"
 # tier = "proof"
 # needs = ["network"]
 # pages = true
@@ -18,6 +20,7 @@ workers run the agent. In `behind_http_workers` they are posthouse-http-worker, 
 import asyncio
 import collections
 import contextlib
+import json
 import logging
 import os
 import pathlib
@@ -26,6 +29,7 @@ import socket
 import subprocess
 import sys
 import urllib.parse
+import uuid
 import xml.etree.ElementTree
 
 import httpx
@@ -36,15 +40,17 @@ from a2a.server import routes, tasks
 from a2a.server.request_handlers import DefaultRequestHandler
 from google.protobuf.json_format import ParseDict
 from harness.assistant import Program
-from harness.gateway import Replicas, gateway_python
+from harness.gateway import Gateway, Replicas, bearer, gateway_python
 from harness.network import enter_own_network
 from harness.node import Report, poll
 from harness.package import run_cases, use_package
 from starlette.applications import Starlette
+from starlette.responses import StreamingResponse
+from starlette.routing import Route
 
 ARGUMENTS = use_package(__doc__, tck=os.environ.get("A2A_TCK", ""))
 
-from posthouse import Agent  # noqa: E402
+from posthouse import Agent, Ask, File  # noqa: E402
 from posthouse.integrations import a2a_skill  # noqa: E402
 
 FILE = {"filename": "output.txt", "mediaType": "text/plain"}
@@ -60,7 +66,11 @@ ARTIFACTS = {
 WORKING_SECONDS = 4
 # The TCK only stores configurations with the second origin. The agent's sender delivers to loopback alone.
 PUSH_ORIGINS = ["http://127.0.0.1:*", "https://example.com"]
-# The outcomes without Posthouse, which both cases compare theirs with.
+# Words in the names of the tests that require an answer which no skill gives: a part with a URL, or no task.
+BEYOND_A_SKILL = ("file_url", "MessageResponse")
+# These also require an artifact that only the message's id asks for.
+DECIDED_BY_THE_ANSWER = (*BEYOND_A_SKILL, "test_artifacts")
+# The outcomes without Posthouse, which the cases compare theirs with.
 DIRECT = {}
 
 
@@ -129,19 +139,63 @@ async def http_agent():
     url = f"http://127.0.0.1:{listener.getsockname()[1]}"
     (handler,) = make_handlers([Executor()], make_card(url))
     served = routes.create_agent_card_routes(make_card(url)) + routes.create_jsonrpc_routes(handler, "/")
-    app = Starlette(routes=served + routes.create_rest_routes(handler, path_prefix="/rest"))
-    serving = asyncio.create_task(uvicorn.Server(uvicorn.Config(app, log_level="critical")).serve([listener]))
-    try:
+    with serving_on(listener, served + routes.create_rest_routes(handler, path_prefix="/rest")):
         yield url
+
+
+@contextlib.contextmanager
+def serving_on(listener, served):
+    server = uvicorn.Server(uvicorn.Config(Starlette(routes=served), log_level="critical"))
+    serving = asyncio.create_task(server.serve([listener]))
+    try:
+        yield
     finally:
         # An orderly exit would make sse-starlette end the streams of the next server, too.
         serving.cancel()
+
+
+async def handler(call):
+    """The executor's counterpart as an ordinary skill. The text says what the TCK expects."""
+    wish = str(call.input if call.answer is None else call.answer)
+    if "test-resubscribe" in wish:
+        await asyncio.sleep(WORKING_SECONDS)
+    if "input-required" in wish:
+        raise Ask("What else?")
+    part = next((part for word, part in ARTIFACTS.items() if word in wish), {"text": "Hello from TCK"})
+    return part.get("text") or part.get("data") or File(b"tck", FILE["filename"], FILE["mediaType"])
+
+
+def with_wish_in_text(body):
+    """The message also gets a new id, because the TCK reuses its ids and the gateway takes that for a repetition."""
+    try:
+        fields = json.loads(body)
+        message = fields.get("params", fields)["message"]
+        message["parts"][0]["text"] += " " + message["messageId"]
+    except (AttributeError, LookupError, TypeError, ValueError):
+        return body
+    message["messageId"] = uuid.uuid4().hex
+    return json.dumps(fields).encode()
+
+
+def wish_proxy(http):
+    """The route that passes each request to the gateway of this client."""
+
+    async def forward(request):
+        headers = {name: value for name, value in request.headers.items() if name != "content-length"}
+        body = with_wish_in_text(await request.body())
+        target = httpx.URL(path=request.url.path, query=request.url.query.encode() or None)
+        sent = http.build_request(request.method, target, headers=headers | bearer(), content=body)
+        response = await http.send(sent, stream=True)
+        return StreamingResponse(response.aiter_raw(), response.status_code, response.headers)
+
+    return Route("/{path:path}", forward, methods=["GET", "POST", "PUT", "PATCH", "DELETE"])
 
 
 async def run_tck(case, title, url, **variables):
     """The outcome of each test, by its name."""
     report = pathlib.Path(case.relay.directory, f"{title}.xml")
     line = [".venv/bin/python", "-m", "pytest", "tests/compatibility", f"--junitxml={report}", "--tb=line"]
+    line += ["--override-ini=asyncio_default_fixture_loop_scope=function"]
     line += [f"--sut-host={url}", "--transport=jsonrpc,http_json", "--webhook-host=127.0.0.1"]
     options = {"cwd": ARGUMENTS.tck, "env": os.environ | variables, "stdout": subprocess.DEVNULL, "timeout": 400}
     await asyncio.to_thread(subprocess.run, line, **options)
@@ -153,6 +207,9 @@ async def run_tck(case, title, url, **variables):
     for name, outcome in outcomes.items():
         if has_failed(outcome):
             print(f"       {name.rpartition('.')[2]}: {outcome!r:.150}")
+    skips = collections.Counter(one[:100] for one in outcomes.values() if one.startswith("skipped"))
+    for reason, count in skips.most_common():
+        print(f"       {count} {reason}")
     return outcomes
 
 
@@ -162,14 +219,18 @@ def start_gateways(case):
     return case.enter_context(Replicas(case.relay.credential("gateway"), *options, as_user="alice"))
 
 
-async def compare(case, replicas):
+async def run_through(case, replicas):
     if not DIRECT:
         async with http_agent() as url:
             DIRECT.update(await run_tck(case, "direct", url))
     url = f"{replicas.url}/a2a/acme/{case.name}"
     client = replicas.client()
     await asyncio.to_thread(poll, 30, lambda: client.get(url + "/.well-known/agent-card.json").is_success)
-    through = await run_tck(case, case.name, url, SSL_CERT_FILE=replicas.authority)
+    return await run_tck(case, case.name, url, SSL_CERT_FILE=replicas.authority)
+
+
+async def compare(case, replicas):
+    through = await run_through(case, replicas)
     for name, outcome in DIRECT.items():
         if outcome == "passed" != through[name] or (has_failed(through[name]) and not has_failed(outcome)):
             case.check(name, False, through[name])
@@ -210,6 +271,36 @@ def behind_http_workers(case):
     asyncio.run(run(start_gateways(case)))
 
 
+def ordinary_skill(case):
+    def check(title, outcomes, excused):
+        failed = [name for name, outcome in outcomes.items() if has_failed(outcome) and not has_failed(DIRECT[name])]
+        unexcused = {name: outcomes[name] for name in failed if not any(word in name for word in excused)}
+        case.check(
+            f"{title}: only the skill's answer fails a test that the SDK's server passes", not unexcused, unexcused
+        )
+        lists = [outcome for name, outcome in outcomes.items() if "CORE-LIST" in name and "grpc" not in name]
+        case.same(f"{title}: the tests of ListTasks", lists, ["passed"] * 10)
+        case.check(f"{title}: over 100 tests pass", list(outcomes.values()).count("passed") > 100)
+
+    async def run(replicas, gateway):
+        async with Agent(credential=case.relay.credential("worker", case.name)) as agent:
+            agent.skill(case.name)(handler)
+            await agent.start()
+            check("as they are", await run_through(case, replicas), DECIDED_BY_THE_ANSWER)
+            async with httpx.AsyncClient(base_url=f"http://{gateway.address}", timeout=60, trust_env=False) as http:
+                with serving_on(listener, [wish_proxy(http)]):
+                    outcomes = await run_tck(case, "with-wishes", f"{url}/a2a/acme/{case.name}")
+        check("with wishes in the texts", outcomes, BEYOND_A_SKILL)
+        case.check("the logs have no traceback", "Traceback" not in replicas.log() + gateway.log())
+
+    listener = socket.create_server(("127.0.0.1", 0))
+    url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+    gateway = Gateway(
+        case.relay.credential("gateway"), "--skill", case.name, "--public-url", url, "--user-rate", "1000"
+    )
+    asyncio.run(run(start_gateways(case), case.enter_context(gateway)))
+
+
 if __name__ == "__main__":
     if ARGUMENTS.tck:
         # The gateway's environment cannot be installed without a network.
@@ -221,4 +312,4 @@ if __name__ == "__main__":
     if not shutil.which("nginx"):
         sys.exit(Report("a2a-tck").absent("nginx"))
     logging.getLogger().addHandler(logging.NullHandler())
-    sys.exit(run_cases("a2a-tck", ARGUMENTS, [bridged, behind_http_workers]))
+    sys.exit(run_cases("a2a-tck", ARGUMENTS, [bridged, behind_http_workers, ordinary_skill]))
