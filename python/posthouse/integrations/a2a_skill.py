@@ -72,7 +72,8 @@ async def fetch_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
         timeout: The call's deadline, in seconds.
 
     Returns:
-        The ``AgentCard``. Unless it is signed, its first interfaces lead to ``skill``.
+        The ``AgentCard``. A signed card arrives unchanged. Any other has ``skill`` in its first interfaces, and
+        advertises push notifications and an extended card only if the request handler supports them.
 
     Raises:
         A2AError: The call has failed, or the worker has no card.

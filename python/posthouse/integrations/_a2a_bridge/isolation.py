@@ -143,7 +143,9 @@ class IsolatingHandler(UniformHandler):
         return page
 
     async def _shows_tasks_to_strangers(self, context: Message) -> bool:
-        """The totals and page tokens of such a store tell of other users' tasks, even beside a page of one's own."""
+        """Lists the tasks of a user with a random name.
+
+        The totals and page tokens of such a store tell of other users' tasks, even beside a page of one's own."""
         caller = context.state["caller"].with_user(uuid.uuid4().hex)
         changes = {"user": owners.user_of(caller), "state": {**context.state, "caller": caller}}
         query = types.ListTasksRequest(tenant=self._tenant, page_size=1, history_length=0)

@@ -92,7 +92,8 @@ class PlainTurn:
         task = await self._handler.on_get_task(types.GetTaskRequest(id=self._call.state["task"]), self._context)
         is_same = task is not None and _status_identity(task) == self._call.state.get("status")
         if not is_same or self._tasks.is_receiving(task.id, self._context):
-            raise OutcomeUnknown("the task no longer waits for this answer")
+            causes = "as after a restore or a message from an A2A client"
+            raise OutcomeUnknown(f"the task no longer waits for this answer, {causes}, so the answer is not delivered")
 
     async def _send(self) -> Message:
         # The executor's later turns inherit this context, and their calls must not end with this lease.
