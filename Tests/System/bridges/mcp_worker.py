@@ -3,10 +3,11 @@
 
 # /// rows
 # [mcp-worker]
-# shows = "mcp-server-git as skills; a server that exits, hangs or changes"
-# seconds = 400
+# shows = "mcp-server-git as skills; a server that exits, hangs or changes; a server for each user"
+# seconds = 500
 # ///
 
+import concurrent.futures
 import json
 import os
 import pathlib
@@ -14,6 +15,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import uuid
 
 from harness.assistant import KIT, START, python_with, tool_worker
 from harness.credentials import Root
@@ -39,12 +41,23 @@ class Stage:
     def worker(self, *options, **others):
         return tool_worker(self.case, self.variables, self.case.name, *options, "--", *self.command, **others).serving()
 
-    def call(self, tool, **arguments):
-        return self.caller.call(f"{self.case.name}-{tool}", arguments or None)
+    def call(self, tool, user=None, **arguments):
+        return self.caller.call(f"{self.case.name}-{tool}", arguments or None, user=user)
 
-    def hold(self, tool, label):
+    def server_of(self, user, caller=None):
+        """The id of the process that runs this user's call."""
+        label = uuid.uuid4().hex
+        (caller or self.caller).call(f"acme/{self.case.name}-book", {"label": label}, user=user)
+        return self.runs(label)[0][0]
+
+    def admitted(self, user):
+        """The user's server, once an idle one has made way for it."""
+        assert poll(SOON, lambda: raised(self.server_of, user) is None, 0.25), f"{user} is not admitted"
+        return self.server_of(user)
+
+    def hold(self, tool, label, user=None):
         """Returns a job that runs until the file `label` exists."""
-        job = self.caller.submit(f"{self.case.name}-{tool}", {"do": "hold", "label": label})
+        job = self.caller.submit(f"{self.case.name}-{tool}", {"do": "hold", "label": label}, user=user)
         assert poll(START, lambda: self.runs(label)), "the tool has not begun"
         return job
 
@@ -177,6 +190,107 @@ def replicas(case):
     case.same("the thawed replica serves", stage.call("book"), "book")
 
 
+def users(case):
+    stage = Stage(case)
+    tenant, _ = case.new_tenant("initech")
+    root = Root(ARGUMENTS.bin, case.relay.directory, f"{case.relay.directory}/admin.sock", case.relay.api_url, tenant)
+    stage.variables = {
+        "CREDENTIAL": case.relay.credential("users", "users-*", ["--trust", f"{tenant}={root.fingerprint}"])
+    }
+    worker = stage.worker("--caller", tenant)
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        first = set(pool.map(stage.server_of, ["ann"] * 4))
+    case.same("a user's parallel first calls start one server", len(first), 1)
+    credentials = [case.relay.credential("other"), root.create("caller"), case.relay.credential("caller")]
+    other, partner, replica = (case.enter_context(BlockingAgent(credential=one)) for one in credentials)
+    servers = [*first, *map(stage.server_of, ("bob", None)), *(stage.server_of("ann", one) for one in (other, partner))]
+    case.same("users are apart, also namesakes behind another caller or tenant", len(set(servers)), 5)
+    case.same("a caller's replica reaches the same server", stage.server_of("ann", replica), servers[0])
+    case.same("calls without a user share one", stage.server_of(None, other), servers[2])
+    stage.call("read", "bob", do="change")
+    job = stage.hold("book", "a", "ann")
+    case.same("a busy user delays no other", stage.call("book", "bob"), "book")
+    case.check("a user's server changes no skill", not poll(2, lambda: "fresh" in stage.listed()), stage.listed())
+    worker.process.terminate()
+    poll(SOON, lambda: "stopping" in worker.log())
+    (stage.folder / "a").touch()
+    case.same("SIGTERM drains a user's call", (job.result(SOON), worker.process.wait(SOON)), ("book", 0))
+    case.check("and stops each server", all(map(is_gone, servers)) and "Traceback" not in worker.log(), worker.log())
+
+
+def consent(case):
+    stage = Stage(case)
+    for option in ("--share-server", "--stateless"):
+        worker = stage.worker(option, "--max-users", "1")
+        case.same(f"with {option}, users share a server", len(set(map(stage.server_of, ("ann", "bob", None)))), 1)
+        worker.process.terminate()
+        worker.process.wait(SOON)
+
+
+def user_limit(case):
+    stage = Stage(case)
+    worker = stage.worker("--max-users", "2", "--user-idle", "6")
+    job = stage.hold("book", "a", "ann")
+    bob = stage.server_of("bob")
+    error = raised(stage.call, "book", "cy", label="refused")
+    case.same("a user beyond the limit is refused", (error.type, stage.runs("refused")), ("TooManyUsers", []))
+    case.check("the log names the option", "--max-users" in worker.log(), worker.log())
+    case.same("a call without a user is not", stage.call("book"), "book")
+    cy = stage.admitted("cy")
+    case.check("a new user replaces an idle server", cy != bob and is_gone(bob))
+    (stage.folder / "a").touch()
+    case.same("and not a busy one", (job.result(SOON), stage.server_of("ann")), ("book", stage.runs("a")[0][0]))
+    error = raised(stage.call, "read", "bob", label="late")
+    case.same("the replaced user hears of the loss", (error.type, stage.runs("late")), ("StateLost", []))
+    case.check("and then gets a new server", stage.admitted("bob") not in (bob, cy))
+
+
+def user_questions(case):
+    stage = Stage(case)
+    stage.command = [python_with("mcp-2"), "-P", str(KIT / "asking_mcp_server.py"), str(stage.folder / "deleted")]
+    stage.worker("--max-users", "2", "--user-idle", "1")
+    job = stage.caller.submit("user-questions-delete", {"name": "a"}, user="ann")
+    question = job.question(START)
+    bob = int(stage.call("pid", "bob"))
+    # Both servers are idle after this time.
+    poll(1.5, lambda: is_gone(bob))
+    stage.call("pid", "cy")
+    case.check("a server that waits for an answer is replaced last", is_gone(bob))
+    job.answer(question, {"why": "old"})
+    case.same("the answer reaches the user's server", job.result(SOON), "a: old")
+
+
+def user_losses(case):
+    stage = Stage(case)
+    stage.command.append("stateless")
+    worker = stage.worker("--grace", "1")
+    ann, bob = map(stage.server_of, ("ann", "bob"))
+    form = {"method": "elicitation/create", "params": {"message": "Sure?", "requestedSchema": {"type": "object"}}}
+    asking = {"result": {"resultType": "input_required", "inputRequests": {"a": form}, "requestState": "s"}}
+    parked = stage.caller.submit("user-losses-book", {"answer": asking}, user="ann")
+    question = parked.question(SOON)
+    error = raised(stage.call, "read", "ann", do="exit", label="a")
+    case.same("a read is not repeated without the user's state", (error.type, len(stage.runs("a"))), ("StateLost", 1))
+    case.check("the user's next call has a new server", stage.server_of("ann") != ann)
+    parked.answer(question, {})
+    case.same("which gets no answer of the old one", raised(parked.result, SOON).type, "StateLost")
+    case.same("another user's server stays", stage.server_of("bob"), bob)
+    (stage.folder / "broken").touch()
+    error = raised(stage.call, "book", "cy")
+    case.check("a server that cannot start fails the call", "ServerNotStarted" in str(error), error)
+    (stage.folder / "broken").unlink()
+    case.same("and the next call tries again", stage.call("book", "cy"), "book")
+    job = stage.hold("book", "b", "bob")
+    raised(stage.call, "book", do="exit", label="shared")
+    case.same("the shared server restarts beside a user's call", stage.call("book"), "book")
+    poll(2, lambda: job.status().state != "running")
+    (stage.folder / "b").touch()
+    case.same("that call and its server go on", (job.result(SOON), stage.server_of("bob")), ("book", bob))
+    case.check("the worker logs no exception", "Traceback" not in worker.log(), worker.log())
+    worker.kill()
+    case.check("a killed worker leaves no user's server", poll(SOON, lambda: is_gone(bob)))
+
+
 def revoked(case):
     stage = Stage(case)
     keys = [f"{ARGUMENTS.bin}/posthouse", "--admin-socket", f"{case.relay.directory}/admin.sock", "key"]
@@ -195,6 +309,7 @@ def mistakes(case):
     for words, status, text in [
         (["mistakes", *stage.command], 2, "after --"),
         (["a/b", "--", *stage.command], 2, "NAME must"),
+        (["mistakes", "--max-users", "0", "--", *stage.command], 2, "not a whole number"),
         (["mistakes", "--", "mcp-server-gti"], 1, "cannot start 'mcp-server-gti'"),
         (["mistakes", "--", "false"], 1, "exited with status 1"),
         (["mistakes", "--start-timeout", "1", "--", "sleep", "100"], 1, "is it a stdio MCP server"),
@@ -210,4 +325,5 @@ def mistakes(case):
 
 if __name__ == "__main__":
     CASES = [busy, exits, hangs, replicas, git, answers, stateless, changes, revoked, mistakes]
+    CASES += [users, consent, user_limit, user_questions, user_losses]
     sys.exit(run_cases("mcp-worker", ARGUMENTS, CASES, lanes=4))

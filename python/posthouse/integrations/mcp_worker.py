@@ -15,50 +15,90 @@ from typing import Any
 from ..agent import Agent
 from ._commands import agent_name
 from ._mcp_worker.options import Options, parse
-from ._mcp_worker.process import ServerLost
+from ._mcp_worker.process import Json, ServerLost
 from ._mcp_worker.skills import ServedSkills, check_choice, choose
 from ._mcp_worker.supervisor import Supervisor
 from ._mcp_worker.tool import effect_of
+from ._mcp_worker.users import UserServers
 from ._toolkit.channel_tools import one_line
 from ._worker_command import run
 
 logger = logging.getLogger("posthouse")
 
+# The pauses before the attempts to restart the shared server. After the last failure the worker exits.
+RESTART_SECONDS = (0.25, 1, 2, 4, 8)
+
+
+class _Worker:
+    """Serves the tools, and restarts the shared server. The users' own servers outlive such a restart."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._shared = Supervisor(options)
+        self._users = UserServers(options)
+        # The last is the present one. The others finish the calls that run in users' servers.
+        self._skills: list[ServedSkills] = []
+
+    async def serve(self) -> None:
+        options = self._options
+        agent = None if options.only_lists else Agent(agent_name(options.name))
+        tools = await self._shared.start()
+        check_choice(tools, options)
+        if agent is None:
+            for name, tool in choose(tools, options).items():
+                summary = str(tool.get("description") or "").strip().partition("\n")[0]
+                print(name, effect_of(tool), one_line(summary), sep="\t")
+            return
+        # Each process of the shared server gets its own agent, whose new address ends the sessions of the last process.
+        names: list[str] = []
+        while True:
+            skills = ServedSkills(await agent.open(), self._shared, self._users, options, names)
+            self._skills = [*(one for one in self._skills if not one.is_closed), skills]
+            logger.info("serving %s", ", ".join(await skills.start(tools)))
+            cause = await self._until_lost(skills)
+            skills.close(options.attempt_seconds)
+            names = skills.names
+            tools = await self._restart(cause)
+            agent = Agent(agent_name(options.name))
+
+    async def _until_lost(self, skills: ServedSkills) -> ServerLost:
+        watching = asyncio.create_task(self._shared.watch(skills.publish))
+        either: list[asyncio.Future[Any]] = [watching, skills.failure]
+        try:
+            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+            if skills.failure.done():
+                raise skills.failure.result()
+            watching.result()
+        except ServerLost as cause:
+            return cause
+        finally:
+            watching.cancel()
+
+    async def _restart(self, cause: ServerLost) -> list[Json]:
+        """Returns the new server's tools. Raises ``ServerLost`` if the server cannot be restarted."""
+        for pause in RESTART_SECONDS:
+            logger.warning("%s; restarting it", cause)
+            await self._shared.stop()
+            await asyncio.sleep(pause)
+            self._shared = Supervisor(self._options)
+            try:
+                return await self._shared.start()
+            except ServerLost as error:
+                cause = error
+        raise ServerLost(f"{len(RESTART_SECONDS)} restarts in a row have failed: {cause}")
+
+    async def stop(self) -> None:
+        """Drains the skills, and only then stops the servers."""
+        try:
+            await asyncio.gather(*(one.close(self._options.grace_seconds) for one in self._skills))
+        finally:
+            await asyncio.gather(self._shared.stop(), self._users.stop())
+
 
 async def _serve(options: Options, cleanup: contextlib.AsyncExitStack) -> None:
-    agent = None if options.only_lists else Agent(agent_name(options.name))
-    server = Supervisor(options)
-    cleanup.push_async_callback(server.stop)
-    tools = await server.start()
-    check_choice(tools, options)
-    if agent is None:
-        for name, tool in choose(tools, options).items():
-            summary = str(tool.get("description") or "").strip().partition("\n")[0]
-            print(name, effect_of(tool), one_line(summary), sep="\t")
-        return
-    # Each process of the server gets an agent of its own, whose new address ends the sessions of the last process.
-    of_process = await cleanup.enter_async_context(contextlib.AsyncExitStack())
-    names: list[str] = []
-    while True:
-        await of_process.enter_async_context(agent)
-        skills = ServedSkills(agent._calls, server, options, names)
-        of_process.push_async_callback(skills.stop)
-        logger.info("serving %s", ", ".join(await skills.start(tools)))
-        cause = await _until_lost(server, skills, of_process)
-        await of_process.aclose()
-        names = skills.names
-        tools = await server.restart(cause)
-        agent = Agent(agent_name(options.name))
-
-
-async def _until_lost(server: Supervisor, skills: ServedSkills, cleanup: contextlib.AsyncExitStack) -> ServerLost:
-    supervising = asyncio.create_task(server.run(skills.publish))
-    cleanup.callback(supervising.cancel)
-    either: list[asyncio.Future[Any]] = [supervising, skills.failure]
-    await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-    if skills.failure.done():
-        raise skills.failure.result()
-    return supervising.result()
+    worker = _Worker(options)
+    cleanup.push_async_callback(worker.stop)
+    await worker.serve()
 
 
 def main() -> None:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from .._commands import word
+from .._commands import between, word
 from .._worker_command import WorkerOptions, add_arguments, seconds
 
 
@@ -21,6 +21,9 @@ class Options(WorkerOptions):
     excluded: Sequence[str]
     is_read_only: bool
     is_stateless: bool
+    shares_server: bool
+    max_users: int
+    user_idle_seconds: int
     hides_elicitation: bool
     only_lists: bool
     attempt_seconds: int
@@ -44,16 +47,20 @@ def _parser() -> argparse.ArgumentParser:
     ]:
         add(flag, dest=field, type=word, action="append", default=[], metavar=value, help=f"{text}; can be repeated")
     for flag, field, text in [
-        ("--read-only", "is_read_only", "serve only the tools that the server marks as read-only"),
+        ("--read-only", "is_read_only", "serve only the tools that the server marks with readOnlyHint"),
         ("--stateless", "is_stateless", "the server keeps nothing between calls, so any worker may take each call"),
+        ("--share-server", "shares_server", "let all end users share one server, and see each other's state"),
         ("--no-elicitation", "hides_elicitation", "tell the server that it cannot ask questions"),
-        ("--list", "only_lists", "print the skills that would be served, and exit"),
+        ("--list", "only_lists", "print the skills that would be served and exit, without contacting a relay"),
     ]:
         add(flag, dest=field, action="store_true", help=text)
+    text = "the end users who can have a server of their own at a time (default: 32)"
+    add("--max-users", type=between(1, 10_000), default=32, metavar="N", help=text)
     add_arguments(parser, "each tool", concurrency=4, most_concurrency=128)
     for flag, field, default, text in [
         ("--attempt-timeout", "attempt_seconds", 300, "the time for one run of a tool"),
         ("--start-timeout", "start_seconds", 60, "the time for the server to start and list its tools"),
+        ("--user-idle", "user_idle_seconds", 600, "at --max-users, a new user replaces a server that is idle so long"),
     ]:
         add(flag, dest=field, type=seconds(), default=default, metavar="SECONDS", help=f"{text} (default: {default})")
     return parser

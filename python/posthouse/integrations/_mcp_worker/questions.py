@@ -1,7 +1,7 @@
 """Runs one call of a tool up to its result or its next question, and goes on with it after the answer.
 
-A parked call's state has the worker and the attempt that have asked. It also has the token of the ``run`` that this
-worker holds, or else the server's ``inputRequests`` and ``requestState``, and the ``replies`` so far."""
+A parked call's state has the worker, the session and the attempt that have asked. It also has the token of the ``run``
+that this worker holds, or else the server's ``inputRequests`` and ``requestState``, and the ``replies`` so far."""
 
 from __future__ import annotations
 
@@ -24,6 +24,10 @@ MOST_RETURNS = 100
 RETURN_SECONDS = 0.3
 # The pause before a request that the server has asked to have repeated.
 REPEAT_SECONDS = 0.25
+ASKER_GONE = (
+    "the MCP server that asked the question is gone or no longer waits, so the call's state is lost. "
+    "The tool was not run again, and may have done a part of its work"
+)
 
 
 class ToolError(HandlerError):
@@ -31,13 +35,10 @@ class ToolError(HandlerError):
 
 
 class StateLost(HandlerError):
-    """The answer cannot reach the process that has asked."""
+    """The process that has asked the call's question, or that has the state of the call's user, is gone."""
 
-    def __init__(self) -> None:
-        super().__init__(
-            "the MCP server that asked the question is gone or no longer waits, so the call's state is lost. "
-            "The tool was not run again, and may have done a part of its work"
-        )
+    def __init__(self, message: str = ASKER_GONE) -> None:
+        super().__init__(message)
 
 
 def check_worker(call: Call[Value], is_stateless: bool) -> None:
@@ -51,6 +52,12 @@ def check_worker(call: Call[Value], is_stateless: bool) -> None:
     raise Retry(random.uniform(0.001, RETURN_SECONDS), counts=False)
 
 
+def check_session(call: Call[Value], session: Session, is_stateless: bool) -> None:
+    """Raises if the user's server was replaced since the question. A state of 0.4.0 names no session."""
+    if call.state and not is_stateless and call.state.get("session", session.id) != session.id:
+        raise StateLost
+
+
 async def run_tool(session: Session, call: Call[Value], tool: str, timeout: float) -> Json:
     """Returns the tool's result, or raises ``Ask``."""
     params = {"name": tool, "arguments": call.input}
@@ -62,11 +69,11 @@ async def run_tool(session: Session, call: Call[Value], tool: str, timeout: floa
             session.runs.reply(run.asked, {"result": _reply(call.answer)})
         elif state:
             replies = state["replies"] | {state["asked"]: _reply(call.answer)}
-            run = session.start_tool(params | _round(call, state, replies), call.can_ask)
+            run = session.start_tool(params | _round(session, call, state, replies), call.can_ask)
         else:
             run = session.start_tool(params, call.can_ask)
         while (result := await _result(session, run, call)).get("resultType") == "input_required":
-            repetition = _round(call, result, {})
+            repetition = _round(session, call, result, {})
             await asyncio.sleep(REPEAT_SECONDS)
             run = session.start_tool(params | repetition, call.can_ask)
         return result
@@ -85,10 +92,10 @@ async def _result(session: Session, run: Run, call: Call[Value]) -> Json:
         run.request.cancel()
         raise
     assert run.asked
-    raise _ask(call, run.asked.params, {"run": session.runs.hold(run, call.deadline)})
+    raise _ask(session, call, run.asked.params, {"run": session.runs.hold(run, call.deadline)})
 
 
-def _round(call: Call[Value], result: Json, replies: Json) -> Json:
+def _round(session: Session, call: Call[Value], result: Json, replies: Json) -> Json:
     """The parameters with which the request is repeated. Raises ``Ask`` for an input request without a reply."""
     requests = result.get("inputRequests") or {}
     if not isinstance(requests, dict) or not all(call.can_ask and _is_elicitation(one) for one in requests.values()):
@@ -96,7 +103,8 @@ def _round(call: Call[Value], result: Json, replies: Json) -> Json:
     own = {} if result.get("requestState") is None else {"requestState": result["requestState"]}
     for key, request in requests.items():
         if key not in replies:
-            raise _ask(call, request["params"], {"inputRequests": requests, "replies": replies, "asked": key, **own})
+            state = {"inputRequests": requests, "replies": replies, "asked": key, **own}
+            raise _ask(session, call, request["params"], state)
     return own | ({"inputResponses": replies} if replies else {})
 
 
@@ -106,7 +114,7 @@ def _is_elicitation(request: object) -> bool:
     )
 
 
-def _ask(call: Call[Value], form: Json, state: Json) -> Ask:
+def _ask(session: Session, call: Call[Value], form: Json, state: Json) -> Ask:
     requested = {name: one for name, one in form["requestedSchema"].items() if name != "$schema"} | {"type": "object"}
     definitions = {name: requested.pop(name) for name in ("$defs", "definitions") if name in requested}
     schema = {"anyOf": [requested, REFUSALS], **definitions}
@@ -115,7 +123,9 @@ def _ask(call: Call[Value], form: Json, state: Json) -> Ask:
     except ValueError:
         # The server checks the answer itself.
         schema = {"anyOf": [{"type": "object", "description": json.dumps(requested)}, REFUSALS]}
-    return Ask(form["message"], schema, state=state | {"worker": call.worker, "attempt": call.attempt})
+    return Ask(
+        form["message"], schema, state=state | {"worker": call.worker, "session": session.id, "attempt": call.attempt}
+    )
 
 
 def _reply(answer: Value) -> Json:

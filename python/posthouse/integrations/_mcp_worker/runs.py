@@ -62,6 +62,10 @@ class Runs:
         process.on_elicitation = self._receive
         process.on_withdrawal = self._withdraw
 
+    @property
+    def is_holding(self) -> bool:
+        return bool(self._held)
+
     @contextlib.asynccontextmanager
     async def turn(self, tool: str) -> AsyncIterator[None]:
         """Tools that have asked before run one at a time, so that their questions can be told apart."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 
@@ -27,6 +28,7 @@ LIST_PAGES = 1_000
 
 class Session:
     def __init__(self, on_tools_changed: Callable[[], None], has_elicitation: bool) -> None:
+        self.id = secrets.token_hex(8)
         self.process = ServerProcess(on_tools_changed)
         self.runs = Runs(self.process)
         self._capabilities: Json = {"elicitation": {"form": {}}} if has_elicitation else {}

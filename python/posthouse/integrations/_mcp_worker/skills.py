@@ -10,13 +10,14 @@ import re
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
-from ..._calls.calls import Calls
 from ..._calls.worker import Worker
+from ...agent import Agent
 from ...errors import PosthouseError
 from .options import Options
 from .process import Json
 from .supervisor import Supervisor
 from .tool import ToolSkill, effect_of
+from .users import UserServers
 
 logger = logging.getLogger("posthouse")
 
@@ -60,10 +61,15 @@ def check_choice(tools: list[Json], options: Options) -> None:
 
 
 class ServedSkills:
-    def __init__(self, calls: Calls, server: Supervisor, options: Options, earlier: Sequence[str]) -> None:
+    """The skills of one process of the shared server. They have an open agent of their own, which ``close`` closes."""
+
+    def __init__(
+        self, agent: Agent, shared: Supervisor, users: UserServers, options: Options, earlier: Sequence[str]
+    ) -> None:
         """``earlier`` are the skills of the server's last process. Those that this one lacks are unlisted."""
-        self._calls = calls
-        self._server = server
+        self._agent = agent
+        self._shared = shared
+        self._users = users
         self._options = options
         # By the skill's name: its newest worker, and the definition that this serves.
         self._newest: dict[str, Worker] = {}
@@ -71,12 +77,17 @@ class ServedSkills:
         # These include replaced workers that are finishing their calls.
         self._running: set[Worker] = set()
         self._has_started = False
+        self._closing: asyncio.Task[None] | None = None
         # Gets the error of a skill that has served and has stopped for good, as after a revocation.
         self.failure: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
 
     @property
     def names(self) -> list[str]:
         return list(self._definitions)
+
+    @property
+    def is_closed(self) -> bool:
+        return self._closing is not None and self._closing.done()
 
     async def start(self, tools: list[Json]) -> list[str]:
         """Returns the skills' full names once calls can come. Raises if a skill is refused at the first start."""
@@ -105,8 +116,8 @@ class ServedSkills:
                 logger.info("the tool of the skill %s is %s", name, "new or changed" if definition else "gone")
             if earlier := self._newest.get(name):
                 earlier.drain(self._options.attempt_seconds)
-            skill = ToolSkill(name, definition, self._server, self._options)
-            worker = self._newest[name] = await self._calls.serve(name, skill.handle, skill.skill_options())
+            skill = ToolSkill(name, definition, self._shared, self._users, self._options)
+            worker = self._newest[name] = await self._agent._calls.serve(name, skill.handle, skill.skill_options())
             self._definitions[name] = definition
             self._running.add(worker)
             worker.ended.add_done_callback(functools.partial(self._note_end, worker))
@@ -120,5 +131,13 @@ class ServedSkills:
         elif self._has_started:
             logger.error("cannot serve %s: %s", worker.skill, error)
 
-    async def stop(self) -> None:
-        await asyncio.gather(*(worker.stop(self._options.grace_seconds) for worker in self._running))
+    def close(self, grace: float) -> asyncio.Task[None]:
+        """Accepts no more calls, and gives the running ones so many seconds. A second call can shorten that time."""
+        for worker in self._running:
+            worker.drain(grace)
+        self._closing = self._closing or asyncio.create_task(self._close_after_calls())
+        return self._closing
+
+    async def _close_after_calls(self) -> None:
+        await asyncio.gather(*(worker.wait_until_stopped() for worker in self._running))
+        await self._agent.close()

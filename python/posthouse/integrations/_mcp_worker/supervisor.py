@@ -1,4 +1,4 @@
-"""Keeps one MCP server running: it restarts a server that exits or hangs, and follows its list of tools."""
+"""Watches one process of an MCP server: whether it has exited or hangs, and its list of tools."""
 
 from __future__ import annotations
 
@@ -20,8 +20,6 @@ CHECK_SECONDS = 10.0
 SHORTEST_CHECK_SECONDS = 0.25
 # Seconds between two listings, for servers that announce no changes.
 LIST_SECONDS = 60.0
-# The pauses before the attempts to restart. After the last failure the worker exits.
-RESTART_SECONDS = (0.25, 1, 2, 4, 8)
 # Seconds that a call waits for the server, before it goes back to the queue.
 READY_SECONDS = 2.0
 
@@ -29,11 +27,16 @@ READY_SECONDS = 2.0
 class Supervisor:
     def __init__(self, options: Options) -> None:
         self._options = options
-        self._session: Session | None = None
-        # Clear during a restart and during a check, so that a server that hangs gets no further calls.
+        self._session = Session(self._note_change, not options.hides_elicitation)
+        self._session.process.ended.add_done_callback(lambda _: self._wake.set())
+        # Clear before the start and during a check, so that a server that hangs gets no further calls.
         self._is_ready = asyncio.Event()
         self._wake = asyncio.Event()
         self._next_listing = 0.0
+
+    @property
+    def awaits_answer(self) -> bool:
+        return self._session.runs.is_holding
 
     def _note_change(self) -> None:
         self._next_listing = 0.0
@@ -41,14 +44,12 @@ class Supervisor:
 
     async def start(self) -> list[Json]:
         """Returns the server's tools."""
-        session = self._session = Session(self._note_change, not self._options.hides_elicitation)
-        session.process.ended.add_done_callback(lambda _: self._wake.set())
         self._next_listing = time.monotonic() + LIST_SECONDS
         seconds = self._options.start_seconds
         try:
             async with asyncio.timeout(seconds):
-                await session.open(self._options.command)
-                return await session.list_tools()
+                await self._session.open(self._options.command)
+                return await self._session.list_tools()
         except TimeoutError:
             text = f"the command has listed no tools within {seconds} s (--start-timeout): is it a stdio MCP server?"
             raise ServerLost(text) from None
@@ -58,26 +59,18 @@ class Supervisor:
     async def ready_session(self, is_awaited: bool) -> Session | None:
         """A server that awaits an answer gets it also during a check, as it may do nothing else until then."""
         if is_awaited:
-            return self._session if self._session and self._session.process.is_running else None
+            return self._session if self._session.process.is_running else None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(READY_SECONDS):
                 while not self._is_ready.is_set():
                     await self._is_ready.wait()
-            if self._session and self._session.process.is_running:
+            if self._session.process.is_running:
                 return self._session
         return None
 
-    async def run(self, publish: Callable[[list[Json]], Awaitable[None]]) -> ServerLost:
-        """Returns the cause once the server is lost and stopped."""
-        assert self._session
-        try:
-            await self._watch(self._session, publish)
-        except ServerLost as error:
-            self._is_ready.clear()
-            await self.stop()
-            return error
-
-    async def _watch(self, session: Session, publish: Callable[[list[Json]], Awaitable[None]]) -> NoReturn:
+    async def watch(self, publish: Callable[[list[Json]], Awaitable[None]]) -> NoReturn:
+        """Raises ``ServerLost`` once the server has exited or hangs."""
+        session = self._session
         while True:
             self._is_ready.set()
             if time.monotonic() >= self._next_listing:
@@ -103,18 +96,5 @@ class Supervisor:
         self._is_ready.clear()
         self._wake.set()
 
-    async def restart(self, cause: ServerLost) -> list[Json]:
-        """Returns the new server's tools. Raises ``ServerLost`` if the server cannot be restarted."""
-        for pause in RESTART_SECONDS:
-            logger.warning("%s; restarting it", cause)
-            await self.stop()
-            await asyncio.sleep(pause)
-            try:
-                return await self.start()
-            except ServerLost as error:
-                cause = error
-        raise ServerLost(f"{len(RESTART_SECONDS)} restarts in a row have failed: {cause}")
-
     async def stop(self) -> None:
-        if self._session:
-            await self._session.process.stop()
+        await self._session.process.stop()

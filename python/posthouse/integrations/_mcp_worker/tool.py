@@ -13,8 +13,9 @@ from ...call import Call, HandlerError, Retry, RetryPolicy
 from .._commands import BLOCKS_BAGGAGE, SESSION_TAG, TOOL_TAG
 from .options import Options
 from .process import Json, RequestRefused, ServerLost
-from .questions import StateLost, ToolError, check_worker, run_tool
+from .questions import StateLost, ToolError, check_session, check_worker, run_tool
 from .supervisor import Supervisor
+from .users import UserServers
 
 logger = logging.getLogger("posthouse")
 
@@ -64,10 +65,13 @@ def _result_value(result: Json, accepts_blocks: bool = False) -> Value:
 class ToolSkill:
     """Without a definition it stands for a tool that is gone: it unlists the skill, and fails its calls."""
 
-    def __init__(self, name: str, definition: Json | None, server: Supervisor, options: Options) -> None:
+    def __init__(
+        self, name: str, definition: Json | None, shared: Supervisor, users: UserServers, options: Options
+    ) -> None:
         self.definition = definition
         self._name = name
-        self._server = server
+        self._shared = shared
+        self._users = users
         self._options = options
         self._is_repeatable = effect_of(definition or {}) != "any"
         self._input_schema = self._usable_schema("inputSchema") or '{"type":"object"}'
@@ -115,16 +119,23 @@ class ToolSkill:
         if self.definition is None:
             raise ToolError("the MCP server no longer offers this tool")
         check_worker(call, self._options.is_stateless)
+        if call.caller.user is None or self._options.is_stateless or self._options.shares_server:
+            return await self._run(call, self.definition["name"], self._shared)
+        async with self._users.server_for(call) as own:
+            return await self._run(call, self.definition["name"], own)
+
+    async def _run(self, call: Call[Value], tool: str, server: Supervisor) -> Value:
         is_awaited = "run" in (call.state or {})
-        if (session := await self._server.ready_session(is_awaited)) is None:
+        if (session := await server.ready_session(is_awaited)) is None:
             raise StateLost if is_awaited else Retry(REQUEUE_SECONDS, counts=False)
+        check_session(call, session, self._options.is_stateless)
         try:
-            result = await run_tool(session, call, self.definition["name"], self._options.attempt_seconds)
+            result = await run_tool(session, call, tool, self._options.attempt_seconds)
             return _result_value(result, BLOCKS_BAGGAGE in map(str.strip, call.baggage.split(",")))
         except RequestRefused as refusal:
             raise ToolError(str(refusal), refusal.error) from None
         except ServerLost as error:
-            self._server.suspect()
+            server.suspect()
             if self._is_repeatable and not is_awaited:
                 raise
             raise OutcomeUnknown(f"{error}. The outcome is unknown: the tool may have done its work") from None
