@@ -99,6 +99,29 @@ def test_any_schema_becomes_a_form(schema, revision, content, answer):
     assert form.answer({"action": "accept", "content": content}) == answer
 
 
+TITLED = [{"const": "a", "title": "First"}, {"const": "b", "title": "Second"}]
+NAMED = {"type": "string", "enum": ["a", "b"], "enumNames": ["First", "Second"]}
+
+
+@pytest.mark.parametrize(
+    ("schema", "revision", "field"),
+    [
+        ({"oneOf": TITLED}, "2025-06-18", NAMED),
+        ({"oneOf": TITLED}, "2025-11-25", {"type": "string", "oneOf": TITLED}),
+        (NAMED, "2025-11-25", NAMED),
+        (NAMED | {"enumNames": ["First"]}, "2025-11-25", {"type": "string", "enum": ["a", "b"]}),
+        (
+            {"type": "array", "items": {"anyOf": TITLED}, "default": ["b"]},
+            "2025-11-25",
+            {"type": "array", "items": {"anyOf": TITLED}, "default": ["b"]},
+        ),
+    ],
+)
+def test_a_form_has_the_titles_of_its_choices(schema, revision, field):
+    form = Form(Question("1", "Which?", schema, ""), revision)
+    assert form.request("a/b", "")["requestedSchema"]["properties"] == {"answer": field}
+
+
 class Server:
     """Stands for a process that runs the tools `a` and `b`, one of which has asked."""
 

@@ -15,7 +15,7 @@ from .definitions import DESCRIPTION_CHARACTERS, SCHEMA_BYTES, Json, is_small, s
 
 # The one field of a form for an answer that is no flat object.
 FIELD = "answer"
-# The first revision in which a field can have several choices.
+# The first revision in which a field can have several choices, and each choice a schema with a title.
 LISTS_REVISION = "2025-11-25"
 FORMATS = ("date", "date-time", "email", "uri")
 REFERENCE_DEPTH = 8
@@ -136,7 +136,11 @@ class Form:
         if field["type"] == "array":
             if not (self._has_lists and (choices := _choices(self._resolve(schema.get("items"))))):
                 return None
-            field["items"] = {"type": "string", "enum": choices["enum"]}
+            field["items"] = {"anyOf": _titled(choices)} if "enumNames" in choices else choices
+            if _are_texts(schema.get("default")):
+                field["default"] = schema["default"]
+        elif self._has_lists and "enumNames" in field and "enumNames" not in schema:
+            field = {"type": "string", "oneOf": _titled(field)}
         if field["type"] == "string" and schema.get("format") in FORMATS:
             field["format"] = schema["format"]
         for name in ("title", "description"):
@@ -189,7 +193,13 @@ def _choices(schema: Json) -> Json | None:
         titles = [one.get("title") for one in options]
     if not _are_texts(values):
         return None
-    return {"type": "string", "enum": values} | ({"enumNames": titles} if _are_texts(titles) else {})
+    has_titles = isinstance(titles, list) and _are_texts(titles) and len(titles) == len(values)
+    return {"type": "string", "enum": values} | ({"enumNames": titles} if has_titles else {})
+
+
+def _titled(choices: Json) -> list[Json]:
+    pairs = zip(choices["enum"], choices["enumNames"], strict=True)
+    return [{"const": value, "title": title} for value, title in pairs]
 
 
 def _are_texts(values: Value) -> bool:
