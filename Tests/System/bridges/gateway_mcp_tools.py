@@ -30,6 +30,7 @@ CLIENTS = [("mcp-1", one) for one in ("2024-11-05", "2025-03-26", "2025-06-18", 
 CLIENTS += [("mcp-2", "legacy"), ("mcp-2", "auto")]
 GOOD, BAD = {"answer": "red"}, {"answer": "7"}
 SESSION = "posthouse_session"
+ACCEPT = "application/json, text/event-stream"
 
 
 class Stage:
@@ -114,7 +115,7 @@ class Wire:
 
     def __init__(self, stage):
         self.clients = [one.client() for one in stage.gateways]
-        self.headers = {"accept": "application/json, text/event-stream", "mcp-protocol-version": "2025-11-25"}
+        self.headers = {"accept": ACCEPT, "mcp-protocol-version": "2025-11-25"}
         hello = {"protocolVersion": "2025-11-25", "capabilities": {"elicitation": {}}}
         hello["clientInfo"] = {"name": "wire", "version": "1"}
         self.headers["mcp-session-id"] = self.post(id=0, method="initialize", params=hello).headers["mcp-session-id"]
@@ -299,6 +300,72 @@ def sessions(case):
     case.same("a new session begins", len(reached()), 1)
 
 
+def modern_post(stage, method, params, meta=None, **headers):
+    """Opens a request of revision 2026-07-28 from a client with tasks. An underscore in a header is a hyphen."""
+    reserved = "io.modelcontextprotocol/"
+    capabilities = {"extensions": {f"{reserved}tasks": {}}} if method.startswith("tasks/") else {}
+    meta = {f"{reserved}protocolVersion": "2026-07-28", f"{reserved}clientCapabilities": capabilities, **(meta or {})}
+    request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params | {"_meta": meta}}
+    headers = {name.replace("_", "-"): text for name, text in headers.items()}
+    headers |= {"accept": ACCEPT, "mcp-protocol-version": "2026-07-28", "mcp-method": method}
+    return stage.gateways[0].client().stream("POST", "/mcp", json=request, headers=headers)
+
+
+def progress(case):
+    stage = Stage(case)
+    wire = Wire(stage)
+    meta = {"progressToken": "mine"}
+    reports = [
+        ({"progress": 0, "total": 9, "message": None}, {"progress": 0, "total": 9}),
+        (5, {"progress": 5}),
+        ("Reading", {"progress": 6, "message": "Reading"}),
+        ({"frames": 3}, {"progress": 7, "message": '{"frames": 3}'}),
+        ({"progress": 8, "message": "Done"}, {"progress": 8, "message": "Done"}),
+    ]
+    for name in ("in a session", "without a session"):
+        params = {"name": stage.tool("slow"), "arguments": {"input": name}}
+        request = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params | {"_meta": meta}}
+        opening = wire.clients[0].stream("POST", "/mcp", json=request, headers=wire.headers)
+        if name == "without a session":
+            opening = modern_post(stage, "tools/call", params, meta, mcp_name=params["name"])
+        # Without a session, the response begins with the first report.
+        opened = stage.pool.submit(case.enter_context, opening)
+        (call,) = poll(SOON, lambda name=name: stage.calls[name])
+        call.report_progress(reports[0][0])
+        messages = (json.loads(line[6:]) for line in opened.result().iter_lines() if line.startswith("data: {"))
+        for report, fields in reports:
+            call.report_progress(report)
+            case.same(f"{name}, the report {report!r}", next(messages).get("params"), meta | fields)
+        call.report_progress(1)
+        # The gateway reads the report in this time.
+        poll(1.5, lambda call=call: call.is_cancelled)
+        stage.released.add(name)
+        case.same("a lower number is left out, and the result follows", value(next(messages).get("result", {})), name)
+
+
+def headers(case):
+    stage = Stage(case)
+    worker = stage.worker()
+    schema = {"type": "object", "properties": {"region": {"type": "string", "x-mcp-header": "Region"}}}
+    worker.skill("my-route", input_schema=schema)(lambda call: stage.calls["route"].append(call.input))
+    worker.start()
+    route = {"name": stage.tool("route"), "arguments": {"region": "eu"}}
+
+    def outcome(method, params, **given):
+        with modern_post(stage, method, params, **given) as response:
+            return response.status_code, json.loads(response.read()).get("error", {}).get("code")
+
+    def routed(**given):
+        return outcome("tools/call", route, mcp_name=route["name"], **given)
+
+    assert poll(SOON, lambda: routed(mcp_param_region="eu") and stage.calls["route"])
+    refusals = [routed(mcp_param_region="us"), routed()]
+    case.same("a header that differs from its argument, or is missing", refusals, [(400, -32020)] * 2)
+    case.same("starts no call", len(stage.calls["route"]), 1)
+    found = [outcome("tasks/get", {"taskId": "a"}, **given)[1] for given in ({"mcp_name": "b"}, {"mcp_name": "a"}, {})]
+    case.same("only a header that names another task is a mismatch", found, [-32020, -32602, -32602])
+
+
 def many_skills(case):
     stage = Stage(case)
     one = stage.assistant()
@@ -319,4 +386,5 @@ def many_skills(case):
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases("gateway-mcp-tools", ARGUMENTS, [revisions, users, tasks, losses, sessions, many_skills]))
+    CASES = [revisions, users, tasks, losses, sessions, progress, headers, many_skills]
+    sys.exit(run_cases("gateway-mcp-tools", ARGUMENTS, CASES))

@@ -10,7 +10,8 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from mcp.server.connection import Connection
-from mcp_types import CLIENT_CAPABILITIES_META_KEY
+from mcp.shared import inbound
+from mcp_types import CLIENT_CAPABILITIES_META_KEY, HEADER_MISMATCH
 from starlette.requests import Request
 from starlette.routing import BaseRoute, Route
 from starlette.types import Receive, Scope, Send
@@ -29,6 +30,7 @@ from ..user_agent import UserAgent
 from .catalogue import OfferedCatalogue
 from .ids import FormId, Position, SessionId
 from .jobs import RequestJobs
+from .progress import send_progress
 from .server import ToolServer
 from .stream import Stream
 
@@ -67,6 +69,11 @@ class _ToolExchange(Exchange):
         return SessionId.parse(self.session_id) if self.session_id else None
 
     def ask(self, request: Json) -> Events:
+        # The SDK compares this header only with the names of tools, prompts and resources. Its client may omit it here.
+        name = self.headers.get(inbound.MCP_NAME_HEADER)
+        is_about_task = self.is_modern and request["method"].startswith("tasks/")
+        if is_about_task and name and inbound.decode_header_value(name) != member(request, "params").get("taskId"):
+            raise Refusal(400, "the header Mcp-Name does not match the body's taskId", HEADER_MISMATCH)
         if session := self._session():
             self._jobs.key = session.key_of(request["id"])
         return self._answer(request, None)
@@ -87,19 +94,32 @@ class _ToolExchange(Exchange):
         capabilities = member(request, "params", "_meta", CLIENT_CAPABILITIES_META_KEY) if self.is_modern else {}
         return Connection.from_envelope(self.revision or DEFAULT_REVISION, None, capabilities)
 
+    async def _respond_to(self, request: Json, stream: Stream) -> Json:
+        server = ToolServer(self._catalogue, stream, self._gateway.options.wait_seconds, self.headers)
+        connection = self._connection(request)
+        with contextlib.ExitStack() as stack:
+            if isinstance(token := member(request, "params", "_meta").get("progressToken"), int | str):
+                stack.callback(asyncio.create_task(send_progress(stream, token)).cancel)
+            response = await server.respond(request, connection)
+        if request["method"] == "initialize" and "result" in response:
+            has_forms = declares_forms(connection.client_capabilities)
+            self.session_id = str(SessionId.new(connection.protocol_version, has_forms))
+        return response
+
     async def _answer(self, request: Json, form: FormId | None) -> Events:
         stream = Stream(self._gateway, self._jobs, request, form)
-        server = ToolServer(self._catalogue, stream, self._gateway.options.wait_seconds)
-        connection = self._connection(request)
-        if not self.session_id:
-            response = await server.respond(request, connection)
-            if request["method"] == "initialize" and "result" in response:
-                has_forms = declares_forms(connection.client_capabilities)
-                self.session_id = str(SessionId.new(connection.protocol_version, has_forms))
-            yield Event(response)
-            return
-        work = asyncio.create_task(server.respond(request, connection))
+        work = asyncio.create_task(self._respond_to(request, stream))
         work.add_done_callback(lambda _: stream.outgoing.put_nowait(None))
+        if not self.session_id:
+            try:
+                while event := await stream.outgoing.get():
+                    # Only a session's stream can be resumed, so these events have no id.
+                    yield Event(event.message)
+                yield Event(work.result())
+            finally:
+                work.cancel()
+                await asyncio.wait([work])
+            return
         either: list[asyncio.Future[Any]] = [work, self._jobs.awaited]
         self._presence.streams.add(stream)
         try:

@@ -151,6 +151,13 @@ class RequestJobs(Jobs):
             sessions.add_address(outcome.result, worker)
         return outcome
 
+    async def progress(self, job: Job) -> Value:
+        """The job's newest report. None if it has none, or if the relay does not answer."""
+        try:
+            return (await self._agent.handle(job.skill, job.key).status(RELAY_SECONDS)).progress
+        except PosthouseError:
+            return None
+
     async def still_asks(self, job: Job, question: Question) -> bool:
         """Only the relay knows of a reply that another replica has received."""
         try:

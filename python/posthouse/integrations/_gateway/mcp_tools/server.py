@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 
 from mcp import MCPError, types
 from mcp.server import Server
@@ -10,6 +11,7 @@ from mcp.server.connection import Connection
 from mcp.server.context import HandlerResult, ServerRequestContext
 from mcp.server.extension import compose_tool_call_handler
 from mcp.server.runner import modern_error_data, serve_one
+from mcp.shared.inbound import validate_mcp_param_headers
 
 from ...._version import __version__
 from ..._assistant.definitions import Json
@@ -48,10 +50,13 @@ class _Tasks(TaskExtension):
 class ToolServer(SkillTools):
     """Tools that are not listed can still be called, because the offer can grow or shrink after a client's listing."""
 
-    def __init__(self, catalogue: OfferedCatalogue, stream: Stream, wait_seconds: int) -> None:
+    def __init__(
+        self, catalogue: OfferedCatalogue, stream: Stream, wait_seconds: int, headers: Mapping[str, str]
+    ) -> None:
         super().__init__(catalogue, stream.jobs, Options(wait_seconds=wait_seconds))
         self._offered = catalogue
         self._stream = stream
+        self._headers = headers
 
     def client(self, context: object) -> Client:
         return StreamClient(self._stream, context)
@@ -69,9 +74,18 @@ class ToolServer(SkillTools):
     async def start(
         self, name: str, arguments: Json, client: Client, longest_wait: float = LONGEST_WAIT_SECONDS
     ) -> Outcome:
+        if client.has_round_trips and not self.is_fixed(name):
+            await self._check_headers(name, arguments)
         arguments = dict(arguments)
         self._stream.jobs.worker = str(arguments.pop(sessions.ARGUMENT, None) or "").strip()
         return await super().start(name, arguments, client, longest_wait)
+
+    async def _check_headers(self, name: str, arguments: Json) -> None:
+        """A proxy may route or authorize by the headers that repeat the arguments with ``x-mcp-header``."""
+        tool = await self._offered.chosen_tool(name)
+        schema = tool.definition()["inputSchema"] if tool else {}
+        if rejection := validate_mcp_param_headers(schema, arguments, self._headers):
+            raise MCPError(rejection.code, rejection.message)
 
     async def respond(self, request: Json, connection: Connection) -> Json:
         tasks = _Tasks(self, self._starts_job)
