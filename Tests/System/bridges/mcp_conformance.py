@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """The official MCP conformance suite fails no check through Posthouse that it passes directly.
 
-The requests pass nginx with TLS, two replicas of posthouse-gateway in turn, and two workers.
+The requests pass nginx with TLS, two replicas of posthouse-gateway in turn, and two workers. The suite sends no
+token, so nginx adds one.
 
 --suite COMMAND   the program of the npm package @modelcontextprotocol/conformance; default: $MCP_CONFORMANCE
 --server FILE     the Python SDK's server for that suite; default: from the SDK's source package on PyPI
@@ -24,12 +25,8 @@ import contextlib
 import functools
 import importlib.metadata
 import importlib.util
-import json
 import logging
-import os
 import pathlib
-import re
-import shlex
 import socket
 import subprocess
 import sys
@@ -40,17 +37,16 @@ import warnings
 from harness.assistant import Program
 from harness.gateway import Replicas
 from harness.mcp_sdk import use_sdk
+from harness.mcp_suite import MISSING, OPTIONS, REVISIONS, count, run_suite
 from harness.node import Report
 from harness.package import use_package
 from harness.proxy import nginx_configuration, reserved_address, running
 
 TITLE = "mcp-conformance"
-REVISIONS = ("2025-11-25", "2026-07-28")
 MODES = ("handler", "service")
 WORKERS = ("first", "second")
 # The gateway cannot resume the stream of a POST, which is optional. These checks need not pass, but must not fail.
 RESUMPTION = ("server-sse-priming-event", "server-sse-retry-field", "server-sse-disconnect-resume")
-PACKAGE = "@modelcontextprotocol/conformance@0.2.0-alpha.11"
 
 
 def download_server() -> pathlib.Path:
@@ -113,26 +109,6 @@ def tls_tunnel(replicas):
             yield f"http://{address}"
 
 
-async def run_suite(a, url, revision):
-    """The checks, each with its scenario."""
-    with tempfile.TemporaryDirectory() as folder:
-        chosen = ["--scenario", a.scenario, "--spec-version"] if a.scenario else ["--requirements"]
-        line = [*shlex.split(a.suite), "server", "--url", url, *chosen, revision, "--output-dir", folder]
-        done = await asyncio.to_thread(subprocess.run, line, capture_output=True, text=True, timeout=600)
-        checks = [
-            check | {"scenario": re.sub(r"-\d{4}-\d\d-\d\dT.*", "", file.parent.name)}
-            for file in pathlib.Path(folder).rglob("checks.json")
-            for check in json.loads(file.read_text())
-        ]
-    if not checks:
-        raise RuntimeError(f"the suite has run no check: {done.stderr[-1000:]}")
-    return checks
-
-
-def count(checks, *statuses):
-    return collections.Counter((one["scenario"], one["id"]) for one in checks if one["status"] in statuses)
-
-
 def report_totals(report, title, checks):
     failed = count(checks, "FAILURE")
     report.number(f"{title} {count(checks, 'SUCCESS').total()} pass, {failed.total()} fail")
@@ -185,7 +161,7 @@ async def run(a, report, relay, file):
     requests = collections.Counter()
     async with contextlib.AsyncExitStack() as stack:
         service = await stack.enter_async_context(http_service(file, requests))
-        direct = {revision: await run_suite(a, service, revision) for revision in a.revisions.split(",")}
+        direct = {one: await asyncio.to_thread(run_suite, a, service, one) for one in a.revisions.split(",")}
         for revision, checks in direct.items():
             report_totals(report, f"{revision} directly", checks)
             report.check(f"{revision}: the suite works directly", a.scenario or count(checks, "SUCCESS").total() >= 50)
@@ -200,7 +176,8 @@ async def run(a, report, relay, file):
             path = f"/mcp/acme/{mode}"
             requests.clear()
             for revision, checks in direct.items():
-                compare(report, f"{revision} {mode}", checks, await run_suite(a, url + path, revision))
+                bridged = await asyncio.to_thread(run_suite, a, url + path, revision)
+                compare(report, f"{revision} {mode}", checks, bridged)
             # Only sessions spread over the workers. Without a session, one user's requests prefer one worker.
             if REVISIONS[0] in direct and not a.scenario:
                 report.check(f"{mode}: both workers have served", set(requests) == set(WORKERS), dict(requests))
@@ -213,11 +190,10 @@ async def run(a, report, relay, file):
 
 
 def main() -> int:
-    suite = os.environ.get("MCP_CONFORMANCE", "")
-    a = use_package(__doc__, sdk="gateway", suite=suite, server="", revisions=",".join(REVISIONS), scenario="")
+    a = use_package(__doc__, sdk="gateway", server="", **OPTIONS)
     report = Report(TITLE)
     if not a.suite:
-        return report.skip(f"the suite comes from npm: set MCP_CONFORMANCE='npx --yes {PACKAGE}'")
+        return report.skip(MISSING)
     use_sdk(a.sdk, TITLE)
     from posthouse.testing import Relay
 
