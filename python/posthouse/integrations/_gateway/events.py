@@ -14,7 +14,14 @@ MEDIA_TYPE = "text/event-stream"
 KEEP_ALIVE_SECONDS = 15.0
 CHUNK_BYTES = 256 << 10
 
-_HEADERS = {"Content-Type": MEDIA_TYPE, "Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
+_HEADERS = {
+    # Without the charset, `requests` reads ISO-8859-1, in which a byte of many letters ends a line.
+    "Content-Type": f"{MEDIA_TYPE}; charset=utf-8",
+    "Cache-Control": "no-store, no-transform",
+    "X-Accel-Buffering": "no",
+}
+# `str.splitlines` ends a line at these characters too, and so does httpx.
+_LINE_END_ESCAPES = {one.encode(): b"\\u%04x" % ord(one) for one in "\v\f\x1c\x1d\x1e\x85\u2028\u2029"}
 
 
 def event(data: bytes | str, name: str = "", id: str = "") -> bytes:
@@ -24,6 +31,13 @@ def event(data: bytes | str, name: str = "", id: str = "") -> bytes:
     # The id comes last, so a script that resumes at the last id of a cut stream has that event's data.
     tail = f"id: {id}\n\n" if id else "\n"
     return b"".join([head.encode(), b"data: ", b"\ndata: ".join(lines), b"\n", tail.encode()])
+
+
+def _escape_line_ends(events: bytes) -> bytes:
+    """The data of every event is JSON, which can have these characters only in its strings."""
+    for character, escape in _LINE_END_ESCAPES.items():
+        events = events.replace(character, escape)
+    return events
 
 
 async def disconnection(receive: Receive) -> None:
@@ -77,7 +91,7 @@ class EventStream:
         async with contextlib.aclosing(self._events) as events:
             async for data in events:
                 async with self._writing:
-                    await send_body(send, data, is_last=False)
+                    await send_body(send, _escape_line_ends(data), is_last=False)
                 # An idle stream must not hold its last event in memory.
                 del data
 
