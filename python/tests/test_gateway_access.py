@@ -18,6 +18,7 @@ from posthouse.integrations._gateway.access import guard, issuer_keys, tokens_fi
 from posthouse.integrations._gateway.access.budgets import Budgets
 from posthouse.integrations._gateway.access.options import AccessOptions
 from posthouse.integrations._gateway.context import USER
+from posthouse.integrations._gateway.events import EventStream
 from posthouse.integrations._gateway.problems import Problem
 from starlette.requests import Request
 from starlette.responses import JSONResponse, StreamingResponse
@@ -25,6 +26,7 @@ from starlette.responses import JSONResponse, StreamingResponse
 ALICE, SPARE, BOB = "a" * 32, "s" * 32, "b" * 32
 URL = "https://gateway.example"
 MOST_BYTES = 200_000
+TIMEOUT_SECONDS = 3_600
 
 
 @pytest.fixture(autouse=True)
@@ -53,7 +55,8 @@ def parsed(flags, host="127.0.0.1"):
     AccessOptions.add_arguments(parser)
     given = parser.parse_args(shlex.split(flags), argparse.Namespace(listen=(host, 0)))
     access = AccessOptions.from_arguments(parser, given)
-    return SimpleNamespace(access=access, host=host, public_url=given.public_url, max_request_bytes=MOST_BYTES)
+    limits = {"max_request_bytes": MOST_BYTES, "timeout_seconds": TIMEOUT_SECONDS}
+    return SimpleNamespace(access=access, host=host, public_url=given.public_url, **limits)
 
 
 def trusting(issuer, claims="--oidc-claim team=red"):
@@ -78,7 +81,7 @@ class Client(httpx.AsyncClient):
                 await asyncio.sleep(0.01)
 
     async def hold(self, token, path="/stream", content=b""):
-        """The task of a request that has reached the application, and that only the guard ends."""
+        """The task of a request that has reached the application, and lasts until `released` is set."""
         task = asyncio.create_task(self.post(path, headers=bearer(token), content=content))
         await asyncio.wait_for(self.held.acquire(), 30)
         return task
@@ -86,27 +89,31 @@ class Client(httpx.AsyncClient):
 
 @contextlib.asynccontextmanager
 async def guarded(flags=""):
-    async def forever():
+    async def until_released():
         client.held.release()
-        await asyncio.Event().wait()
+        await client.released.wait()
 
     async def events():
         yield b"data: 1\n\n"
-        await forever()
+        await until_released()
+        yield b"data: 2\n\n"
 
     async def app(scope, receive, send):
         request = Request(scope, receive)
         response = JSONResponse({"user": scope[USER], "bytes": len(await request.body()), **request.headers})
         if scope["path"] == "/stream":
             response = StreamingResponse(events(), media_type="text/event-stream")
+        elif scope["path"] == "/listen":
+            response = EventStream(events(), ends_at=asyncio.Event())
         elif scope["path"] == "/stubborn":
             with contextlib.suppress(asyncio.CancelledError):
-                await forever()
+                await until_released()
         await response(scope, receive, send)
 
     async with guard.guard(app, SimpleNamespace(options=parsed(flags))) as application:
         async with Client(transport=httpx.ASGITransport(application), base_url="http://127.0.0.1:8000") as client:
             client.held = asyncio.Semaphore(0)
+            client.released = asyncio.Event()
             yield client
 
 
@@ -291,14 +298,38 @@ async def test_few_unverified_tokens_wait_for_keys(issuer):
     assert later.cancel()
 
 
-async def test_a_stream_ends_when_its_token_expires(issuer, monkeypatch):
+@contextlib.asynccontextmanager
+async def expired_requests(issuer, monkeypatch):
+    """Yields a client, and its stream and its call, whose token has expired since the guard admitted them."""
     async with guarded(trusting(issuer)) as client:
         token = issuer.token(aud=URL)
-        stream = await client.hold(token)
+        stream, call, listener = [await client.hold(token, path) for path in ("/stream", "/stubborn", "/listen")]
         later = time.time() + 600
         monkeypatch.setattr(time, "time", lambda: later)
-        await asyncio.wait_for(stream, 30)
+        assert (await asyncio.wait_for(listener, 30)).text == "data: 1\n\n"
         assert await client.status(token) == 401
+        assert not (stream.done() or call.done())
+        yield client, stream, call
+
+
+async def test_work_finishes_after_its_token_has_expired_but_listening_stops(issuer, monkeypatch):
+    async with expired_requests(issuer, monkeypatch) as (client, stream, call):
+        client.released.set()
+        assert ((await stream).text, (await call).status_code) == ("data: 1\n\ndata: 2\n\n", 200)
+
+
+@pytest.mark.parametrize("cause", ["withdrawn key", "timeout"])
+async def test_an_expired_token_does_not_keep_its_requests_for_ever(issuer, monkeypatch, cause):
+    async with expired_requests(issuer, monkeypatch) as (client, stream, call):
+        if cause == "timeout":
+            later = time.time() + TIMEOUT_SECONDS
+            monkeypatch.setattr(time, "time", lambda: later)
+        else:
+            issuer.keys.clear()
+            issuer.rotate("EdDSA")
+            await client.until(issuer.token(aud=URL), 200)
+        assert (await asyncio.wait_for(stream, 30)).text == "data: 1\n\n"
+        assert (await call).status_code == 504
 
 
 async def test_an_issuer_that_is_down_leaves_its_keys_valid_for_a_time(issuer, file, monkeypatch):

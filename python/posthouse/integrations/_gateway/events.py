@@ -13,6 +13,8 @@ MEDIA_TYPE = "text/event-stream"
 # Proxies close a response that is silent for a minute, and some do so sooner.
 KEEP_ALIVE_SECONDS = 15.0
 CHUNK_BYTES = 256 << 10
+# A request's scope has True under this key if its response only listens. The guard closes it when its token expires.
+ONLY_LISTENS = "posthouse.only_listens"
 
 _HEADERS = {
     # Without the charset, `requests` reads ISO-8859-1, in which a byte of many letters ends a line.
@@ -54,21 +56,26 @@ async def send_body(send: Send, body: bytes, *, is_last: bool) -> None:
 
 
 class EventStream:
-    """A response that ends with its events, when its client leaves, or between two events once ``ends_at`` is set."""
+    """A response that ends with its events, when its client leaves, or between two events once ``ends_at`` is set.
+
+    A client can resume a stream that has ``ends_at``. Such a stream only listens, unless its request ``starts_work``."""
 
     def __init__(
         self,
         events: AsyncGenerator[bytes, None],
         ends_at: asyncio.Event | None = None,
         headers: Mapping[str, str] | None = None,
+        starts_work: bool = False,
     ) -> None:
         self._events = events
+        self._only_listens = ends_at is not None and not starts_work
         self._ends_at = ends_at or asyncio.Event()
         self._headers = Headers({**_HEADERS, **(headers or {})})
         # The lock is held while an event is half written.
         self._writing = asyncio.Lock()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        scope[ONLY_LISTENS] = self._only_listens
         await send({"type": "http.response.start", "status": 200, "headers": self._headers.raw})
         if scope["method"] != "HEAD":
             await self._stream(receive, send)

@@ -34,7 +34,7 @@ class Exchange:
             self.headers[name] = self.headers[name] + b", " + value if name in self.headers else value
         scope["headers"] = [header for header in scope["headers"] if header[0] not in _CREDENTIALS]
         self.reserved_bytes = 0
-        # The grant has become invalid, and the front's further output is dropped.
+        # The guard has cancelled the request, and the front's further output is dropped.
         self.is_revoked = False
         self._body: bytes | None = None
         self._has_unread_body = (

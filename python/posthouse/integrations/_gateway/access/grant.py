@@ -6,6 +6,7 @@ gateway without authentication has a ``:`` but no ``#``.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import NamedTuple
 
@@ -14,8 +15,10 @@ USER_BYTES = 512
 
 class Grant(NamedTuple):
     user: str
-    # The guard asks this again while a request is open.
+    # False means that the token is revoked. The guard asks this again while a request is open.
     is_valid: Callable[[], bool]
+    # From this Unix time on, the token admits no request.
+    expiry: float = math.inf
 
 
 ANONYMOUS = Grant("local:anonymous", lambda: True)

@@ -13,6 +13,7 @@ from starlette.responses import JSONResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from ..context import USER, Gateway
+from ..events import ONLY_LISTENS
 from ..options import Options
 from ..problems import Problem
 from .authenticator import Authenticator
@@ -31,6 +32,7 @@ class _Guard:
         self._app = app
         self._access = options.access
         self._max_request_bytes = options.max_request_bytes
+        self._work_seconds = options.timeout_seconds
         self._sources = Sources(options.access, options.public_url)
         self._tokens = Authenticator(options.access, options.public_url)
         self._budgets = Budgets(options.access, options.max_request_bytes)
@@ -97,9 +99,14 @@ class _Guard:
             await asyncio.sleep(SWEEP_SECONDS)
             self._budgets.forget_idle(time.monotonic())
             for exchange, (grant, deadline) in self._open.items():
-                if not exchange.is_revoked and not grant.is_valid():
+                if not exchange.is_revoked and not self._may_continue(exchange, grant):
                     exchange.is_revoked = True
                     deadline.reschedule(0)
+
+    def _may_continue(self, exchange: Exchange, grant: Grant) -> bool:
+        """Admitted work outlasts its token's expiry, but only by the longest life of a call."""
+        extra_seconds = 0 if exchange.scope.get(ONLY_LISTENS) else self._work_seconds
+        return grant.is_valid() and time.time() < grant.expiry + extra_seconds
 
 
 @contextlib.asynccontextmanager

@@ -90,7 +90,7 @@ class ResourceServer:
 
     async def grant(self, token: bytes, digest: bytes, path: str) -> Grant:
         verified = self._verified.get(digest)
-        if verified is None or not verified.grant.is_valid():
+        if verified is None or time.time() >= verified.grant.expiry or not verified.grant.is_valid():
             verified = await self._verify(token)
             if len(self._verified) >= CACHED_TOKENS:
                 del self._verified[next(iter(self._verified))]
@@ -120,7 +120,7 @@ class ResourceServer:
             raise InsufficientScope(f"the token requires the scopes {' '.join(self._options.scopes)}")
         if not _admits(self._options.claims, claims):
             raise Problem(403, "forbidden", "the token lacks a claim that the gateway's --oidc-claim requires")
-        return _Verified(Grant(user, lambda: time.time() < expiry and self.keys.has(signer)), paths)
+        return _Verified(Grant(user, lambda: self.keys.has(signer), expiry), paths)
 
     def _read(self, token: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
         """The header and claims, not yet verified. A token that fails here causes no fetch of keys."""

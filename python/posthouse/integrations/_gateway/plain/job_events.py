@@ -70,7 +70,8 @@ class JobEvents:
             if exchange.error and exchange.error.code == "bad_request":
                 raise bad_request("Last-Event-ID is not the id of an event of this job")
             headers = {"Location": self._job.url, CALL_ID: status.id}
-            stream = EventStream(self._events(exchange, status), visit.gateway.draining, headers)
+            starts_work = visit.request.method == "POST"
+            stream = EventStream(self._events(exchange, status), visit.gateway.draining, headers, starts_work)
             await stream(visit.request.scope, visit.request.receive, visit.send)
 
     async def _follow(self) -> Exchange:
