@@ -332,6 +332,28 @@ async def test_an_expired_token_does_not_keep_its_requests_for_ever(issuer, monk
         assert (await call).status_code == 504
 
 
+@pytest.mark.parametrize(
+    ("scope", "claims", "status"),
+    [
+        (f"{URL}/mcp/call", {"scp": "profile call"}, 200),
+        (f"{URL}/mcp/call", {"scope": f"{URL}/mcp/call"}, 200),
+        ("api://gateway/call", {"scp": "call"}, 200),
+        ("6e74172b/call", {"scp": "call"}, 200),
+        ("api://gateway/call", {"scp": "gateway/call recall"}, 403),
+        (f"{URL}/admin/call", {"scope": "call"}, 403),
+        (f"{URL}/admin/call", {"scp": ["call"]}, 403),
+        ("https://other.example/call", {"scp": "call"}, 403),
+        ("admin/call", {"scp": "call"}, 403),
+        ("api://call", {"scp": "call"}, 403),
+        (f"{URL}/", {"scp": ""}, 403),
+    ],
+)
+async def test_entra_id_grants_a_full_scope_by_its_short_name(issuer, scope, claims, status):
+    async with guarded(trusting(issuer) + f"--oidc-audience 6e74172b --oidc-scope {scope}") as client:
+        assert f'scope="{scope}"' in (await client.get("/mcp")).headers["www-authenticate"]
+        assert await client.status(issuer.token(aud="6e74172b", **claims)) == status
+
+
 async def test_an_issuer_that_is_down_leaves_its_keys_valid_for_a_time(issuer, file, monkeypatch):
     issuer.is_down = True
     async with guarded(trusting(issuer) + f"--tokens-file {file}") as client:

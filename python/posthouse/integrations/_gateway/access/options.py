@@ -73,7 +73,7 @@ class AccessOptions:
         add("--oidc-claim", type=_claim, action="append", default=[], metavar="NAME=VALUE", help=text)
         text = "accept this audience besides the public URL; can be repeated"
         add("--oidc-audience", type=word, action="append", default=[], metavar="AUDIENCE", help=text)
-        text = "require this scope; can be repeated"
+        text = "advertise and require this scope, such as call, or RESOURCE/call for Entra ID; can be repeated"
         add("--oidc-scope", type=_scopes, action="extend", default=[], metavar="SCOPE", help=text)
         add("--oidc-ca-file", type=word, metavar="FILE", help="the CA of the issuer's certificate, in PEM")
         text = "let web pages of this origin send requests (CORS); can be repeated"

@@ -116,11 +116,21 @@ class ResourceServer:
         user = f"{self._issuer}#{claims['sub']}"
         if not (isinstance(claims["sub"], str) and claims["sub"] and is_user_name(user)):
             raise InvalidToken(f"the token's issuer and subject must be printable text of at most {USER_BYTES} bytes")
-        if not {*_values(claims, "scope"), *_values(claims, "scp")}.issuperset(self._options.scopes):
+        if not all(self._has_scope(claims, scope) for scope in self._options.scopes):
             raise InsufficientScope(f"the token requires the scopes {' '.join(self._options.scopes)}")
         if not _admits(self._options.claims, claims):
             raise Problem(403, "forbidden", "the token lacks a claim that the gateway's --oidc-claim requires")
         return _Verified(Grant(user, lambda: self.keys.has(signer), expiry), paths)
+
+    def _has_scope(self, claims: dict[str, Any], scope: str) -> bool:
+        """Entra ID grants a scope that is requested as RESOURCE/NAME, and writes only NAME into the text ``scp``.
+
+        That name is relative to the token's audience, so it counts only for a resource that can be this gateway."""
+        if scope in _values(claims, "scope") + _values(claims, "scp"):
+            return True
+        resource, _, name = scope.rpartition("/")
+        is_own_resource = resource.startswith("api://") or self._path_of(resource) is not None
+        return is_own_resource and isinstance(claims.get("scp"), str) and name in claims["scp"].split()
 
     def _read(self, token: bytes) -> tuple[dict[str, Any], dict[str, Any]]:
         """The header and claims, not yet verified. A token that fails here causes no fetch of keys."""
