@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import collections
+from collections.abc import Mapping, Sequence
 
 from ...._calls.payload import Value
 from ...._version import __version__
 from ....catalogue import FoundSkill
 from ....job import PAGE_JOBS
 from ..._assistant.definitions import Json
-from ..._toolkit.skill_tools import tool_name
+from ..._toolkit.skill_tools import hashed_name, tool_name
 from .. import events, problems
 from ..options import Options
 from .call_request import BYTES, JSON, KEY_CHARACTERS, TEXT
-from .components import PREFIX, as_components
+from .components import PREFIX, as_components, folded
 from .job_lists import MOST_JOBS
 from .jobs import JOB_ID, LINKS, STATES
 from .visit import skill_path
@@ -21,7 +22,6 @@ from .visit import skill_path
 _STRING = {"type": "string"}
 _INTEGER = {"type": "integer"}
 _KEY = {"type": "string", "minLength": 1, "maxLength": KEY_CHARACTERS}
-_STATE = {"type": "string", "enum": list(STATES)}
 _RAW = {TEXT: {"schema": _STRING}, BYTES: {"schema": {"type": "string", "format": "binary"}}}
 _EVENTS: Json = {events.MEDIA_TYPE: {}}
 # The verbs in the ids of the operations on a job.
@@ -54,10 +54,11 @@ _SCHEMAS: Json = {
     "Skills": _object({"skills": {"type": "array", "items": _schema("Skill")}}),
     "Question": _object({"id": _STRING, "text": _STRING, "value": {}, "schema": {"type": ["object", "null"]}}),
     "Answer": _object({"question": {"type": "string", "description": "The question's id."}, "value": {}}),
+    "JobState": {"type": "string", "enum": list(STATES)},
     "Job": _object(
         {
             **dict.fromkeys(("id", "call_id", "url", *(f"{name}_url" for name in LINKS)), _STRING),
-            "state": _STATE,
+            "state": _schema("JobState"),
             "attempt": _INTEGER,
             "progress": {},
             "question": {"anyOf": [_schema("Question"), {"type": "null"}]},
@@ -85,6 +86,7 @@ def _parameters(longest: int) -> Json:
     seconds = {"type": "integer", "maximum": longest}
     prefer = _STRING | {"examples": ["respond-async", "respond-async, wait=5"]}
     limit = {"type": "integer", "minimum": 1, "maximum": MOST_JOBS, "default": PAGE_JOBS}
+    states = {"type": "array", "items": _schema("JobState")}
     rows: list[tuple[str, str, Json, str]] = [
         ("job", "path", _STRING | {"pattern": f"^{JOB_ID}$"}, "The job's id."),
         ("Idempotency-Key", "header", _KEY, "Requests with one key are one job."),
@@ -94,7 +96,7 @@ def _parameters(longest: int) -> Json:
         ("delay", "query", seconds | {"minimum": 0}, "Seconds before a job may run."),
         ("group", "query", _KEY, "Calls of one group run one at a time, in order. A group is also a conversation."),
         ("affinity", "query", _KEY, "Calls with one affinity key go to the same worker. It excludes `group`."),
-        ("state", "query", {"type": "array", "items": _STATE}, "Only jobs in these states. `asking` has a question."),
+        ("state", "query", states, "Only jobs in these states. `asking` has a question."),
         ("limit", "query", limit, "The largest number of jobs. A page that is not the last can have fewer, or none."),
         ("page_token", "query", _STRING, "The `next_page_token` of the previous page."),
     ]
@@ -114,12 +116,13 @@ def _operation(identifier: str, summary: str, responses: Json, parameters: Seque
     }
 
 
-def _paths(skill: FoundSkill, name: str) -> Json:
+def _paths(skill: FoundSkill, name: str, components: Mapping[str, str]) -> Json:
     def operation(verb: str, summary: str, responses: Json, *parameters: str, **more: Value) -> Json:
         return _operation(f"{verb}_{name}", summary, responses, parameters, tags=[skill.name], **more)
 
-    accepted = {JSON: {"schema": _schema(f"{name}.input")}, **(_RAW if skill.input_schema is None else {})}
-    results = {JSON: {"schema": _schema(f"{name}.output")}, **(_RAW if skill.output_schema is None else {})}
+    # A skill without a schema also accepts text and bytes, but generated clients cannot choose among such bodies.
+    accepted = {JSON: {"schema": _schema(components[f"{name}.input"])}}
+    results = {JSON: {"schema": _schema(components[f"{name}.output"])}, **(_RAW if skill.output_schema is None else {})}
     links = {
         verb: {"operationId": f"{verb}_{name}", "parameters": {"job": "$response.body#/id"}} for verb in _JOB_VERBS
     }
@@ -161,15 +164,25 @@ def _paths(skill: FoundSkill, name: str) -> Json:
     }
 
 
+def _by_name(skills: Sequence[FoundSkill]) -> dict[str, FoundSkill]:
+    """The skills by the name in their operations' ids. A generator would take ``a-b`` and ``a_b`` for one name."""
+    names = [tool_name(skill.name) for skill in skills]
+    counts = collections.Counter(map(folded, names))
+    return {
+        name if counts[folded(name)] == 1 else hashed_name(skill.name): skill
+        for name, skill in zip(names, skills, strict=True)
+    }
+
+
 def document(skills: Sequence[FoundSkill], options: Options, base_url: str) -> Json:
     listing = _operation("list_skills", "List the skills", {"200": _json("The offered skills.", "Skills")})
     paths: Json = {"/skills": {"get": listing}}
-    schemas = dict(_SCHEMAS)
-    for skill in skills:
-        name = tool_name(skill.name)
-        paths |= _paths(skill, name)
-        schemas |= as_components(skill.input_schema, f"{name}.input")
-        schemas |= as_components(skill.output_schema, f"{name}.output")
+    named = _by_name(skills)
+    inputs = {f"{name}.input": skill.input_schema for name, skill in named.items()}
+    outputs = {f"{name}.output": skill.output_schema for name, skill in named.items()}
+    schemas, components = as_components(inputs, outputs, _SCHEMAS)
+    for name, skill in named.items():
+        paths |= _paths(skill, name, components)
     return {
         "openapi": "3.1.0",
         "info": {"title": "Posthouse gateway", "version": __version__},
