@@ -10,11 +10,13 @@
 # ///
 
 import asyncio
+import concurrent.futures
 import contextlib
 import http.client
 import json
 import logging
 import sys
+import threading
 import urllib.parse
 import uuid
 from unittest import mock
@@ -40,7 +42,7 @@ from mcp.server import MCPServer  # noqa: E402
 from posthouse import Ask, BlockingAgent, Call  # noqa: E402
 from posthouse.integrations import a2a_skill, mcp_skill  # noqa: E402
 
-OFFERED = ("who", "ask", "hold", "desk", "tools")
+OFFERED = ("who", "ask", "hold", "slow", "desk", "tools")
 COOKIE = "session=chocolate-chip"
 USUAL = {"Cookie": COOKIE, "A2A-Version": "1.0"}
 ASYNC = {"Prefer": "respond-async"}
@@ -78,17 +80,36 @@ async def hold(call):
     await asyncio.Event().wait()
 
 
-def serve(case):
+class Slow:
+    """A skill whose calls last until `may_end` is set."""
+
+    def __init__(self):
+        self.started = []
+        self.may_end = threading.Event()
+
+    async def run(self, call):
+        self.started.append(call.id)
+        await asyncio.to_thread(self.may_end.wait, 12 * SOON)
+        return "credited"
+
+
+def serve(case, slow):
+    async def transfer() -> str:
+        return await slow.run(mcp_skill.current_call())
+
     agent = case.enter_context(BlockingAgent(credential=case.relay.credential("worker", "*")))
     card = types.AgentCard(name="Desk", description="Asks back.", version="1", capabilities={"streaming": True})
     for prefix in ("", "hidden-"):
         # This store knows no owners.
         store = InMemoryTaskStore(owner_resolver=lambda _: "")
         agent.skill(f"{prefix}desk")(a2a_skill.handler(DefaultRequestHandler(Desk(), store, card), card))
-        agent.skill(f"{prefix}tools")(mcp_skill.handler(MCPServer("tools", log_level="ERROR")))
+        tools = MCPServer("tools", log_level="ERROR")
+        tools.add_tool(transfer)
+        agent.skill(f"{prefix}tools")(mcp_skill.handler(tools))
         agent.skill(f"{prefix}who")(who)
     agent.skill("ask")(ask)
     agent.skill("hold")(hold)
+    agent.skill("slow", concurrency=8)(slow.run)
     agent.start()
     assert poll(6 * SOON, lambda: len(agent.search()) == len(OFFERED) + 3), "the skills are not listed"
 
@@ -133,14 +154,14 @@ def a2a(web, skill, method, **params):
         return json.loads(next(line for line in response.iter_lines() if "{" in line).removeprefix("data:"))
 
 
-def modern(web, method, **params):
-    capabilities = {"elicitation": {}, "extensions": {"io.modelcontextprotocol/tasks": {}}}
+def modern(web, method, path="/mcp", has_tasks=True, **params):
+    capabilities = {"elicitation": {}, "extensions": {"io.modelcontextprotocol/tasks": {}} if has_tasks else {}}
     about = {"protocolVersion": "2026-07-28", "clientCapabilities": capabilities}
     meta = {f"io.modelcontextprotocol/{name}": value for name, value in about.items()}
     headers = EITHER | {"Mcp-Protocol-Version": "2026-07-28", "Mcp-Method": method}
     if name := params.get("name") or params.get("taskId"):
         headers["Mcp-Name"] = name
-    return last_message(web.post("/mcp", json=envelope(method, _meta=meta, **params), headers=headers))
+    return last_message(web.post(path, json=envelope(method, _meta=meta, **params), headers=headers))
 
 
 def tool(web, name, **arguments):
@@ -165,7 +186,8 @@ class Checks:
         self.check = case.check
         # Each Call has all that the worker gets, also for a bridge.
         self.calls = case.enter_context(mock.patch.object(Call, "__init__", autospec=True, side_effect=Call.__init__))
-        serve(case)
+        self.slow = Slow()
+        serve(case, self.slow)
         self.issuer = case.enter_context(Issuer())
         self.issuer.RequestHandlerClass = TokenEndpoint
         self.gateway = Gateway(case.relay.credential("gateway"), *(f"--skill={name}" for name in OFFERED))
@@ -304,6 +326,59 @@ class Checks:
                 response = connection.getresponse()
                 self.same(f"{what}: status and closing", (response.status, response.will_close), wanted)
 
+    def expiry(self):
+        web = self.gateway.client(None)
+
+        def sign_in(seconds):
+            token = self.issuer.token("ada", seconds, aud=self.gateway.url, scope="call")
+            web.headers.update(USUAL | {"Authorization": f"Bearer {token}"})
+
+        sign_in(600)
+        job = web.post("/skills/acme/hold", json=1, headers=ASYNC).json()
+        task = a2a(web, "hold", "SendMessage", message=message("one"), configuration={"returnImmediately": True})
+        task_id = task["result"]["task"]["id"]
+        server = "/mcp/acme/tools"
+        session, server_session = new_session(web, "/mcp"), new_session(web, server)
+        call = envelope("tools/call", name="acme__slow", arguments={"input": 1})
+
+        def post(path, body, headers=None):
+            return lambda: web.post(path, json=body, headers=headers).text
+
+        work = {
+            "a call": post("/skills/acme/slow", 1),
+            "a streamed job": post("/skills/acme/slow", 1, STREAM),
+            "a tool": lambda: modern(web, "tools/call", has_tasks=False, **call["params"]),
+            "a tool in a session": post("/mcp", call, session),
+            "a server's tool": lambda: modern(web, "tools/call", server, has_tasks=False, name="transfer"),
+            "a server's tool in a session": post(server, envelope("tools/call", name="transfer"), server_session),
+            "a message": post("/a2a/acme/slow", envelope("SendMessage", message=message("one"))),
+            "a streamed message": post("/a2a/acme/slow", envelope("SendStreamingMessage", message=message("two"))),
+        }
+        sign_in(8)
+        with concurrent.futures.ThreadPoolExecutor(len(work)) as pool:
+            results = {what: pool.submit(request) for what, request in work.items()}
+            requests = [
+                web.build_request("GET", job["events_url"]),
+                web.build_request("GET", server, headers=server_session),
+                web.build_request("POST", "/a2a/acme/hold", json=envelope("SubscribeToTask", id=task_id)),
+            ]
+            self.streams_end("an expired", [web.send(request, stream=True) for request in requests])
+            self.same("an expired token admits nothing", web.get("/skills").status_code, 401)
+            self.same("all work is under way", len(self.slow.started), len(work))
+            self.slow.may_end.set()
+        for what, result in results.items():
+            self.check(f"{what} finishes after the token's expiry", "credited" in str(result.result()), result.result())
+        sign_in(600)
+        web.post("/skills/acme/hold/cancel")
+
+    def streams_end(self, kind, streams):
+        for stream in streams:
+            # A stream that stays open has a comment every 15 s.
+            comments = (line for line in stream.iter_lines() if line.startswith(":"))
+            has_ended = [next(comments, None) for _ in range(3)][-1] is None
+            is_stream = stream.headers["content-type"].startswith("text/event-stream")
+            self.check(f"{kind} token's stream ends: {stream.url.path[:22]}", is_stream and has_ended)
+
     def revocation(self):
         web = self.alice
         job = web.post("/skills/acme/hold", json=1, headers=ASYNC).json()
@@ -319,12 +394,7 @@ class Checks:
         ]
         streams = [web.send(request, stream=True) for request in requests]
         token_options(self.gateway.token_file, ["bob"])
-        for stream in streams:
-            # A stream that stays open has a comment every 15 s.
-            comments = (line for line in stream.iter_lines() if line.startswith(":"))
-            has_ended = [next(comments, None) for _ in range(3)][-1] is None
-            is_stream = stream.headers["content-type"].startswith("text/event-stream")
-            self.check(f"a deleted token's stream ends: {stream.url.path[:22]}", is_stream and has_ended)
+        self.streams_end("a deleted", streams)
         self.same(
             "only that token is refused",
             [one.get("/skills").status_code for one in (web, *self.others)],
@@ -367,6 +437,7 @@ def access(case):
     checks.tasks("desk")
     checks.sessions()
     checks.bodies()
+    checks.expiry()
     checks.revocation()
     checks.logged_calls()
     checks.secrets()
