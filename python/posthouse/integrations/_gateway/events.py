@@ -58,7 +58,7 @@ async def send_body(send: Send, body: bytes, *, is_last: bool) -> None:
 class EventStream:
     """A response that ends with its events, when its client leaves, or between two events once ``ends_at`` is set.
 
-    A client can resume a stream that has ``ends_at``. Such a stream only listens, unless its request ``starts_work``."""
+    A client can resume a stream that has ``ends_at``. It only listens, unless its request ``starts_work``."""
 
     def __init__(
         self,

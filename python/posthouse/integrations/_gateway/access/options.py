@@ -67,16 +67,17 @@ class AccessOptions:
         add = parser.add_argument_group("authentication (required beyond loopback)").add_argument
         text = "accept the bearer tokens in this file, whose lines are USER TOKEN; changes apply without a restart"
         add("--tokens-file", type=word, metavar="FILE", help=text)
-        text = "accept this issuer's JWT access tokens; requires --public-url and --oidc-claim"
+        text = "accept the JWT access tokens whose iss is exactly this URL; requires --public-url and --oidc-claim"
         add("--oidc-issuer", type=_issuer, metavar="URL", help=text)
         text = "admit only tokens with this claim, such as groups=staff; each name must have one of its values"
         add("--oidc-claim", type=_claim, action="append", default=[], metavar="NAME=VALUE", help=text)
-        text = "accept this audience besides the public URL; can be repeated"
+        text = "accept this audience for the whole gateway, besides the public URL; can be repeated"
         add("--oidc-audience", type=word, action="append", default=[], metavar="AUDIENCE", help=text)
         text = "advertise and require this scope, such as call, or RESOURCE/call for Entra ID; can be repeated"
         add("--oidc-scope", type=_scopes, action="extend", default=[], metavar="SCOPE", help=text)
-        add("--oidc-ca-file", type=word, metavar="FILE", help="the CA of the issuer's certificate, in PEM")
-        text = "let web pages of this origin send requests (CORS); can be repeated"
+        text = "trust only these CAs, in PEM, for the issuer's certificate"
+        add("--oidc-ca-file", type=word, metavar="FILE", help=text)
+        text = "let web pages of this origin send requests (CORS); '*' requires authentication; can be repeated"
         add("--allow-origin", type=_origin, action="append", default=[], metavar="ORIGIN", help=text)
 
         add = parser.add_argument_group("limits of requests, in each replica").add_argument
