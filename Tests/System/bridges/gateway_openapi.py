@@ -140,14 +140,15 @@ def generated_api(case):
 
 
 def generated_client(case):
-    skills = case.enter_context(Skills().served(case.relay))
+    skills = Skills()
     shop = case.enter_context(BlockingAgent(credential=case.relay.credential("shop", "*")))
     handlers = {"checkout": checkout, "amend": amend, "hire": hire, "adopt": adopt, "a-b": amend, "a_b": adopt}
+    handlers |= {"weigh": skills.weigh, "spell": skills.spell, "echo": skills.echo}
     for name, handler in handlers.items():
         shop.skill(name)(handler)
     shop.skill("chat", input_schema=CHAT_SCHEMA)(skills.echo)
     shop.start()
-    offered = [*handlers, "chat", "weigh", "spell", "echo"]
+    offered = [*handlers, "chat"]
     assert poll(3 * SOON, lambda: {one.skill for one in shop.search()} >= set(offered)), "the skills are not listed"
     options = ["--protocols=http", *(f"--skill={name}" for name in offered)]
     gateway = case.enter_context(Gateway(case.relay.credential("gateway"), *options))
