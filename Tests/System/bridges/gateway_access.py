@@ -154,14 +154,18 @@ def a2a(web, skill, method, **params):
         return json.loads(next(line for line in response.iter_lines() if "{" in line).removeprefix("data:"))
 
 
-def modern(web, method, path="/mcp", has_tasks=True, **params):
+def modern_request(web, method, path="/mcp", has_tasks=True, **params):
     capabilities = {"elicitation": {}, "extensions": {"io.modelcontextprotocol/tasks": {}} if has_tasks else {}}
     about = {"protocolVersion": "2026-07-28", "clientCapabilities": capabilities}
     meta = {f"io.modelcontextprotocol/{name}": value for name, value in about.items()}
     headers = EITHER | {"Mcp-Protocol-Version": "2026-07-28", "Mcp-Method": method}
     if name := params.get("name") or params.get("taskId"):
         headers["Mcp-Name"] = name
-    return last_message(web.post(path, json=envelope(method, _meta=meta, **params), headers=headers))
+    return web.build_request("POST", path, json=envelope(method, _meta=meta, **params), headers=headers)
+
+
+def modern(web, *words, **params):
+    return last_message(web.send(modern_request(web, *words, **params)))
 
 
 def tool(web, name, **arguments):
@@ -360,6 +364,7 @@ class Checks:
             requests = [
                 web.build_request("GET", job["events_url"]),
                 web.build_request("GET", server, headers=server_session),
+                modern_request(web, "subscriptions/listen", server, notifications={"toolsListChanged": True}),
                 web.build_request("POST", "/a2a/acme/hold", json=envelope("SubscribeToTask", id=task_id)),
             ]
             self.streams_end("an expired", [web.send(request, stream=True) for request in requests])
