@@ -81,16 +81,16 @@ class Checks:
     def replays(self, what, key, wanted, runs=1):
         got = [outcome(self.post(key, replica=replica, timeout=2)) for replica in (0, 1)]
         self.same(f"both replicas replay {what}", got, [wanted] * 2)
-        events = list(read_events(self.post(key, headers=STREAM).text.splitlines()))
+        events = list(read_events(self.post(key, headers=STREAM, timeout=2).text.splitlines()))
         self.same("also in a stream", events[-1].data["code"], wanted[1])
-        job = self.post(key, headers=ASYNC).json()
+        job = self.post(key, headers=ASYNC, timeout=2).json()
         self.same("and for a job", outcome(self.web.get(job["result_url"])), wanted)
         self.same("without another run", self.runs[key], runs)
 
     def outcomes(self):
         first = self.post("hold late", timeout=2)
         self.replays("a timeout", "hold late", TIMEOUT)
-        again = self.post("hold late", replica=1)
+        again = self.post("hold late", replica=1, timeout=2)
         self.same("with the same problem", again.json(), first.json())
         self.web.post(self.start("hold one")["cancel_url"])
         self.replays("a cancellation", "hold one", CANCELLED)
