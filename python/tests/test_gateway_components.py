@@ -74,8 +74,12 @@ def test_references_move_and_data_stays():
     assert [fits(value, components, "Home") for value in ({"pet": {}}, {"none": 1})] == [True, False]
 
 
-@pytest.mark.parametrize(
-    "schema", [None, ref("missing"), {"$ref": "other.json"}, {"not": {"$ref": 5}}, {"$anchor": "a"}]
-)
-def test_a_schema_that_cannot_be_moved_admits_anything(schema):
-    assert as_components({"a": schema}, {}, {}) == ({"a": {}}, {"a": "a"})
+def test_references_follow_their_targets():
+    schema = {"items": ref("Leaf"), "$defs": {"Leaf": {"not": {"$ref": "#"}}}}
+    wanted = {"s": {"items": {"$ref": f"{PREFIX}Leaf"}}, "Leaf": {"not": {"$ref": f"{PREFIX}s"}}}
+    assert as_components({"s": schema}, {}, {}) == (wanted, {"s": "s"})
+
+
+@pytest.mark.parametrize("reference", ["other.json", "#/$defs/missing", "#/$defs", "#anchor", 7])
+def test_a_bad_reference_stays_out_of_the_document(reference):
+    assert as_components({"s": {"$ref": reference, "$defs": {}}}, {}, {}) == ({"s": {}}, {"s": "s"})

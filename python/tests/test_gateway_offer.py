@@ -10,7 +10,6 @@ from posthouse import PosthouseError, TransportError
 from posthouse._calls.calls import Calls
 from posthouse.integrations._gateway import offer
 from posthouse.integrations._gateway.patterns import SkillPattern
-from posthouse.integrations._gateway.plain.components import PREFIX, as_components
 from posthouse.integrations._gateway.user_agent import UserAgent, UserCalls, group_of_user
 
 NAMES = ["acme/pdf", "acme/pdf@peer", "globex/pdf", "globex/pdf@peer", "pdf", "acme/*", "acme/pdf\n", "acme/pdf/x"]
@@ -60,14 +59,3 @@ async def test_a_record_outlasts_an_outage_and_not_its_deletion(monkeypatch):
     monkeypatch.setattr(offer, "MISSING_SECONDS", 0)
     with pytest.raises(PosthouseError, match="no such skill"):
         await cached.get()
-
-
-def test_references_follow_their_targets():
-    schema = {"items": {"$ref": "#/$defs/Leaf"}, "$defs": {"Leaf": {"not": {"$ref": "#"}}}}
-    wanted = {"s": {"items": {"$ref": f"{PREFIX}s.Leaf"}}, "s.Leaf": {"not": {"$ref": f"{PREFIX}s"}}}
-    assert as_components(schema, "s") == wanted
-
-
-@pytest.mark.parametrize("reference", ["other.json", "#/$defs/missing", "#/$defs", "#anchor", 7])
-def test_a_bad_reference_stays_out_of_the_document(reference):
-    assert as_components({"$ref": reference, "$defs": {}}, "s") == {"s": {}}
