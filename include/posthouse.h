@@ -243,6 +243,8 @@ enum posthouse_command {
   ///                                  Since version 9.
   ///   22 is_child           flag     The call is a child of `parent`. The key, the user and is_per_user are those of the event
   ///                                  CHILD. Since version 9.
+  ///   23 replays            flag     The key replays any outcome of a call that may have started, or was cancelled. Nodes
+  ///                                  before 0.5.0 ignore it. Since version 9.
   POSTHOUSE_COMMAND_CALL = 1,
   /// Asks about a queue. QUEUE answers.
   ///    0 queue              text     The skill.

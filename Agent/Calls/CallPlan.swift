@@ -18,6 +18,8 @@ package struct CallPlan {
   package var isGrouped = false
   /// A stored call with the same idempotency key and another request is an error.
   package var isStrict = false
+  /// The key replays any outcome of a call that may have started, or was cancelled.
+  package var replays: Bool = false
   /// The lease in the same queue whose handler waits for this call; 0: none.
   package var parent: UInt64 = 0
   /// The caller's own limit of attempts; nil: the skill's.
@@ -61,6 +63,7 @@ package struct CallPlan {
     var request = QueueRequest(
       kind: .submit, id: id, tag: tag, keyID: keyID, keyed: isKeyed, affinity: affinity,
       grouped: isGrouped, strict: isStrict, parent: parent, formerLane: formerLane ?? "")
+    request.replays = replays
     request.address = address
     request.control = isControl
     request.user = user

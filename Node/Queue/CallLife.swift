@@ -97,6 +97,13 @@ extension QueueCall {
   var keepsInput: Bool { state.isOpen || state == .dead || retainsRequest }
   var isDeleted: Bool { erased || expired }
 
+  /// The call has ended after a handler may have started, or was cancelled once its request was complete. A submission that
+  /// `replays` gets this outcome, as HTTP's `Idempotency-Key` requires.
+  var hasBindingOutcome: Bool {
+    if isDeleted || state.isOpen { return false }
+    return mayHaveEffects || state.isAborted && (starts > 0 || code == "cancelled" && digest != 0)
+  }
+
   /// Whether the row is a route, or the outcome of events. Any other row in a page or a checkpoint is damage.
   var isPossible: Bool {
     if id.count == MemoryLayout<UInt64>.size { return state == .route }

@@ -29,7 +29,8 @@ extension QueueEngine {
       sendEnded(request.tag, "cancelled", reason, to: id, frees: request.piece.cost)
       return false
     }
-    let isFree: Bool = known.row.isDeleted || known.row.isRefusedUnseen
+    let isReplayed: Bool = request.replays && known.row.hasBindingOutcome
+    let isFree: Bool = !isReplayed && (known.row.isDeleted || known.row.isRefusedUnseen)
     if request.isStrict, request.piece.last, !isFree, known.row.digest != 0,
       known.row.digest != request.digest
     {
@@ -38,7 +39,7 @@ extension QueueEngine {
       return false
     }
     // The idempotency key names an earlier submission. One that has failed, was refused or is incomplete is replaced.
-    if isFree || known.row.state == .uploading || known.row.state.isAborted {
+    if isFree || known.row.state == .uploading || known.row.state.isAborted && !isReplayed {
       return try addCall(request, replacing: known, from: id, caller, at: now)
     }
     join(known, by: request, from: id, at: now)

@@ -110,6 +110,8 @@ package struct Submission {
   package let keyID: UInt64
   package let isKeyed: Bool
   package let isStrict: Bool
+  /// A stored call keeps its key if its outcome is binding.
+  package let replays: Bool
   package let digest: UInt64
   package let timeoutMilliseconds: Int64
   package let delayMilliseconds: Int64

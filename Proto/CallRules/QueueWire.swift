@@ -122,6 +122,7 @@ extension Submission {
     keyID = request.keyID
     isKeyed = request.keyed
     isStrict = request.strict
+    replays = request.replays
     digest = request.digest
     timeoutMilliseconds = bounded(milliseconds: request.milliseconds)
     delayMilliseconds = bounded(milliseconds: request.delayMs)

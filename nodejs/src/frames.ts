@@ -213,6 +213,8 @@ export interface CallCommand {
   hasUsersGroup?: boolean;
   /** The call is a child of `parent`. The key, the user and is_per_user are those of the event CHILD. */
   isChild?: boolean;
+  /** The key replays any outcome of a call that may have started, or was cancelled. Nodes before 0.5.0 ignore it. */
+  replays?: boolean;
 }
 
 export function encodeCall(command: CallCommand): string {
@@ -240,6 +242,7 @@ export function encodeCall(command: CallCommand): string {
     command.isPerUser ? 1 : 0,
     command.hasUsersGroup ? 1 : 0,
     command.isChild ? 1 : 0,
+    command.replays ? 1 : 0,
   ].join("\0");
 }
 

@@ -111,6 +111,7 @@ final class OutgoingCall {
     plan.isStrict = options.strictKey
     plan.attempts = options.attempts.map { UInt32(clamping: $0) }
     plan.reportsLoss = order.reportsLoss
+    plan.replays = order.replays
     plan.address = options.address?.number ?? 0
     plan.isControl = options.isControl
     if options.delay > .zero { plan.notBefore = begunAt + options.delay.boundedInterval }

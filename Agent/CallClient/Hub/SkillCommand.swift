@@ -37,6 +37,8 @@ package struct CallOrder: Sendable {
   package var isChild: Bool = false
   /// As in `CallPlan`.
   package var reportsLoss = false
+  /// As in `CallPlan`.
+  package var replays: Bool = false
   /// The handler may ask. Otherwise its question fails the call.
   package var answersQuestions: Bool = false
   /// The event `worker` precedes each attempt's pieces.

@@ -155,6 +155,7 @@ package enum CommandReader {
     order.isChild = call.isChild
     order.parent = call.parent
     order.reportsLoss = call.reportsLoss
+    order.replays = call.replays
     order.answersQuestions = call.answersQuestions
     order.reportsWorker = call.reportsWorker
     return .call(call.queue, order)

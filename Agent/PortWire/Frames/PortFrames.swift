@@ -168,6 +168,8 @@ struct CallCommand {
   let hasUsersGroup: Bool
   /// The call is a child of `parent`. The key, the user and is_per_user are those of the event CHILD.
   let isChild: Bool
+  /// The key replays any outcome of a call that may have started, or was cancelled. Nodes before 0.5.0 ignore it.
+  let replays: Bool
 
   init(_ fields: PortFields) throws(MalformedFrame) {
     queue = fields.text(at: 0)
@@ -193,6 +195,7 @@ struct CallCommand {
     isPerUser = fields.flag(at: 20)
     hasUsersGroup = fields.flag(at: 21)
     isChild = fields.flag(at: 22)
+    replays = fields.flag(at: 23)
   }
 }
 

@@ -2227,6 +2227,15 @@ public struct QueueRequest: ProtoMessage {
       yield &_storage.cursor
     }
   }
+  /// `replays`, field 68. SUBMIT: it never replaces a call that a handler may have started, or that
+  /// was cancelled.
+  @inlinable public var replays: Bool {
+    get { _storage.replays }
+    _modify {
+      _unshare()
+      yield &_storage.replays
+    }
+  }
 
   public init() { self.init(kind: QueueRequestKind()) }
   public init(
@@ -2294,7 +2303,8 @@ public struct QueueRequest: ProtoMessage {
     sponsor: UInt64 = 0,
     stages: UInt32 = 0,
     limit: UInt32 = 0,
-    cursor: [UInt8] = []
+    cursor: [UInt8] = [],
+    replays: Bool = false
   ) {
     _storage = Storage(
       kind: kind,
@@ -2361,7 +2371,8 @@ public struct QueueRequest: ProtoMessage {
       sponsor: sponsor,
       stages: stages,
       limit: limit,
-      cursor: cursor
+      cursor: cursor,
+      replays: replays
     )
   }
 
@@ -2443,6 +2454,7 @@ public struct QueueRequest: ProtoMessage {
     @usableFromInline var stages: UInt32
     @usableFromInline var limit: UInt32
     @usableFromInline var cursor: [UInt8]
+    @usableFromInline var replays: Bool
 
     @inline(__always) init(
       kind: QueueRequestKind,
@@ -2509,7 +2521,8 @@ public struct QueueRequest: ProtoMessage {
       sponsor: UInt64,
       stages: UInt32,
       limit: UInt32,
-      cursor: [UInt8]
+      cursor: [UInt8],
+      replays: Bool
     ) {
       self.kind = kind
       self.queue = queue
@@ -2576,6 +2589,7 @@ public struct QueueRequest: ProtoMessage {
       self.stages = stages
       self.limit = limit
       self.cursor = cursor
+      self.replays = replays
     }
 
     @inline(never) func copy() -> Storage {
@@ -2644,7 +2658,8 @@ public struct QueueRequest: ProtoMessage {
         sponsor: sponsor,
         stages: stages,
         limit: limit,
-        cursor: cursor
+        cursor: cursor,
+        replays: replays
       )
     }
 
@@ -2714,6 +2729,7 @@ public struct QueueRequest: ProtoMessage {
       if a.stages != b.stages { return false }
       if a.limit != b.limit { return false }
       if a.cursor != b.cursor { return false }
+      if a.replays != b.replays { return false }
       return true
     }
 
@@ -2808,6 +2824,7 @@ public struct QueueRequest: ProtoMessage {
         case 520: stages = try r.uint32()
         case 528: limit = try r.uint32()
         case 538: cursor = try r.bytes()
+        case 544: replays = try r.bool()
         default: try r.skip(_tag)
         }
       }
@@ -2884,6 +2901,7 @@ public struct QueueRequest: ProtoMessage {
       if stages != 0 { n &+= 2 &+ WireSize.uint32(stages) }
       if limit != 0 { n &+= 2 &+ WireSize.uint32(limit) }
       if !cursor.isEmpty { n &+= 2 &+ WireSize.bytes(cursor) }
+      if replays { n &+= 2 &+ WireSize.bool(replays) }
       return n
     }
 
@@ -3149,6 +3167,10 @@ public struct QueueRequest: ProtoMessage {
       if !cursor.isEmpty {
         w.tag(538)
         w.bytes(cursor)
+      }
+      if replays {
+        w.tag(544)
+        w.bool(replays)
       }
     }
   }

@@ -177,6 +177,8 @@ def encode_call(
     has_users_group: bool = False,
     # The call is a child of `parent`. The key, the user and is_per_user are those of the event CHILD.
     is_child: bool = False,
+    # The key replays any outcome of a call that may have started, or was cancelled. Nodes before 0.5.0 ignore it.
+    replays: bool = False,
 ) -> bytes:
     """Returns the fields of COMMAND_CALL."""
     encoded = (
@@ -203,8 +205,9 @@ def encode_call(
         f"\0{'1' if is_per_user else '0'}"
         f"\0{'1' if has_users_group else '0'}"
         f"\0{'1' if is_child else '0'}"
+        f"\0{'1' if replays else '0'}"
     ).encode()
-    if encoded.count(0) != 22:
+    if encoded.count(0) != 23:
         raise ValueError("a name or a key has a NUL character in it")
     return encoded
 

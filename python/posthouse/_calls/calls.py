@@ -56,6 +56,8 @@ class CallOptions:
     attempts: int | None = None
     # If the main queue loses the call, as in a restore, it fails with `call_lost` and is not submitted again.
     reports_loss: bool = False
+    # The key replays any outcome of a call that may have started, or was cancelled.
+    replays: bool = False
     # The handler may ask, also without `on_question`.
     answers_questions: bool = False
     on_question: QuestionHandler | None = None
@@ -138,6 +140,7 @@ class CallOptions:
             is_per_user=self.is_per_user,
             has_users_group=self.has_users_group,
             is_child=bool(self.parent),
+            replays=self.replays,
         )
 
 

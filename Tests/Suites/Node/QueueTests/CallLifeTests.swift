@@ -131,6 +131,43 @@ struct CallLifeTests {
     #expect(rig.endings(1).contains("key_reused") == (isStrict && !isFree))
   }
 
+  @Test(
+    "is replayed on request once a handler may have started, or after a cancellation",
+    arguments: [
+      ("timeout", "deadline_exceeded"), ("dead letter", "dead_letter"), ("cancelled", "cancelled"),
+      ("cancelled early", "cancelled"), ("timeout in the backlog", ""),
+    ], [false, true])
+  func replayedOutcome(first: (String, String), replays: Bool) throws {
+    let (end, firstCode) = first
+    var rig = Rig(attempts: 1)
+    func submit(tag: UInt64, digest: UInt64 = 8, delayMs: UInt64 = 0) {
+      rig.submit(1, seconds: tag == 1 ? 1 : 60) {
+        $0.tag = tag
+        $0.digest = digest
+        $0.delayMs = delayMs
+        $0.keyed = true
+        $0.strict = true
+        $0.replays = replays
+      }
+    }
+    if end == "timeout in the backlog" { rig.submit(2) }
+    submit(tag: 1, delayMs: end == "cancelled early" ? 500 : 0)
+    switch end {
+    case "timeout": rig.answer(.begin)
+    case "dead letter": rig.answer(.retry)
+    case "timeout in the backlog": break
+    default: rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(1)))
+    }
+    rig.pass(milliseconds: 1_200)
+    try rig.failOver()
+    submit(tag: 2, digest: 9)
+    #expect(rig.endings(1).last == "key_reused")
+    submit(tag: 3)
+    let code = replays ? firstCode : ""
+    #expect(rig.status(1).code == code)
+    #expect(rig.endings(1).last == (code.isEmpty ? "key_reused" : code))
+  }
+
   @Test("ends with its caller's lease, unless it has a key or its caller holds no lease")
   func callerLease() throws {
     var rig = Rig()
