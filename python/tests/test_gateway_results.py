@@ -65,7 +65,7 @@ async def test_no_response_invites_the_repetition_of_a_stored_job(code, monkeypa
     job = mock.AsyncMock(url="/job")
     job.status.side_effect = PosthouseError("", code)
     with pytest.raises(Problem) as raised:
-        await front._run_job(job, CallOptions(1), Preferences(True, 0), False, False)
+        await front._run_job(job, CallOptions(1), Preferences(True, 0), False)
     assert (raised.value.status, raised.value.headers) == (504, {"Location": "/job"})
 
 

@@ -12,8 +12,6 @@ import collections
 import concurrent.futures
 import hashlib
 import sys
-import types
-from unittest import mock
 
 from harness.gateway import Gateway
 from harness.node import poll
@@ -22,9 +20,7 @@ from harness.package import SOON, run_cases, use_package
 ARGUMENTS = use_package(__doc__)
 
 from harness.gateway_skills import read_events  # noqa: E402
-from posthouse import Agent, BlockingAgent, Call, Retry  # noqa: E402
-from posthouse._calls.calls import CallOptions  # noqa: E402
-from posthouse.integrations._gateway.plain import idempotency  # noqa: E402
+from posthouse import BlockingAgent, Call, Retry  # noqa: E402
 
 ASYNC = {"Prefer": "respond-async"}
 STREAM = {"Accept": "text/event-stream"}
@@ -110,9 +106,7 @@ class Checks:
         self.same("and joins its own", self.post("hold other", headers=ASYNC, replica=1).json()["state"], "running")
         self.same("so does a failed handler's", outcome(self.post("fail", "other")), REUSED)
         self.web.post(job["cancel_url"])
-        self.same(
-            "a cancelled job refuses another body as key_reused", outcome(self.post("hold other", "other")), REUSED
-        )
+        self.same("a cancelled job refuses another body", outcome(self.post("hold other", "other")), REUSED)
         self.same("no other body runs", self.runs["other"], 0)
 
     def refusals(self):
@@ -146,25 +140,6 @@ class Checks:
             got = set(pool.map(repeat, (0, 1, 0, 1)))
         self.same("repetitions around the deadline start nothing", (got, self.runs["hold crowd"]), ({TIMEOUT}, 1))
 
-    async def end_after_the_status(self):
-        """The job ends between the gateway's look at its status and the submission."""
-        job = self.start("hold race")
-
-        async def outdated(request):
-            status = await request
-            self.web.post(job["cancel_url"])
-            return status
-
-        async with Agent(credential=self.credential) as agent:
-            key = stored_key("hold race")
-            same_job = types.SimpleNamespace(id=key, visit=types.SimpleNamespace(agent=agent, skill="charge"))
-            with mock.patch.object(idempotency, "from_relay", outdated):
-                await idempotency.submit_once(same_job, "hold race", CallOptions(60, key=key, strict_key=True))
-        got = [outcome(self.post("hold race", replica=replica)) for replica in (0, 1)]
-        self.same("a job that ends during a repetition runs once", self.runs["hold race"], 1)
-        self.same("and has a final error", got in ([TIMEOUT] * 2, [CANCELLED] * 2), True)
-        self.same("a job that is cancelled during a repetition stays cancelled", got[0], CANCELLED)
-
 
 def keys(case):
     checks = Checks(case)
@@ -173,7 +148,6 @@ def keys(case):
     checks.refusals()
     checks.stored_keys()
     checks.crowd()
-    asyncio.run(checks.end_after_the_status())
     log = "".join(one.log() for one in checks.gateways)
     case.check("the gateways have logged no exception", "Traceback" not in log, log)
 

@@ -22,7 +22,6 @@ from ..problems import Problem
 from ..raw_requests import refuse_raw_request
 from . import call_request, job_lists, openapi
 from .call_request import JSON, Preferences, Query
-from .idempotency import submit_once
 from .job_events import JobEvents, Position
 from .jobs import Job
 from .results import dump
@@ -87,7 +86,7 @@ async def _call(visit: Visit) -> None:
     options.trace = call_request.trace_headers(request)
     if job_id or preferences.is_async or is_streamed:
         job = Job(visit, job_id or secrets.token_hex(16))
-        return await _run_job(job, options, preferences, is_streamed, is_keyed=job_id is not None)
+        return await _run_job(job, options, preferences, is_streamed)
     if query.delay:
         raise call_request.bad_request("only a job can have a delay: send the header Prefer: respond-async")
     options.timeout = query.timeout or min(timeout, preferences.wait)
@@ -111,18 +110,14 @@ async def _payload(visit: Visit) -> Encoded:
     return payload
 
 
-async def _run_job(job: Job, options: CallOptions, preferences: Preferences, is_streamed: bool, is_keyed: bool) -> None:
+async def _run_job(job: Job, options: CallOptions, preferences: Preferences, is_streamed: bool) -> None:
     visit = job.visit
     options.key = job.id
     options.wait = RELAY_SECONDS
-    options.strict_key = options.answers_questions = True
+    options.strict_key = options.replays = options.answers_questions = True
     is_stored = False
     try:
-        payload = await _payload(visit)
-        if is_keyed:
-            await submit_once(job, payload, options)
-        else:
-            await visit.agent._calls.submit(visit.skill, payload, options)
+        await visit.agent._calls.submit(visit.skill, await _payload(visit), options)
         is_stored = True
         if is_streamed:
             await JobEvents(job).respond()

@@ -19,7 +19,7 @@ from .. import unread
 from ..events import EventStream, event
 from ..problems import Problem
 from .call_request import bad_request
-from .jobs import FAILED_STATES, JOB_ID, Job, outcome_of, question_json
+from .jobs import FAILED_STATES, JOB_ID, Job, question_json
 from .results import ResultReader, dump, part_json
 from .visit import CALL_ID
 
@@ -116,7 +116,7 @@ class JobEvents:
         if error.code in ("stream_diverged", "bad_request") and self._position.cursor:
             # The relay no longer has the parts before the cursor, as after a restore.
             return self._event("restart", b"{}")
-        problem = Problem.of(outcome_of(error))
+        problem = Problem.of(error)
         try:
             if error.code == "damaged" or (await self._job.status()).state in FAILED_STATES:
                 return self._failure(problem)

@@ -38,13 +38,6 @@ def _no_job() -> Problem:
     return Problem(404, "not_found", "you have no job with this id: it is mistyped, erased or expired")
 
 
-def outcome_of(error: PosthouseError) -> PosthouseError:
-    """The error of a job's result. A job without its worker may be a stand-in for one that has run (idempotency.py)."""
-    if error.code == "worker_gone":
-        return PosthouseError(str(error), "timeout")._of_call(error.call_id)
-    return error
-
-
 def question_json(question: Question) -> dict[str, Value]:
     return {"id": question.id, "text": question.text, "value": question.value, "schema": question.schema}
 
@@ -117,7 +110,7 @@ class Job:
         except PosthouseError as error:
             # Only the status tells the end of this wait from the job's deadline.
             if has_ended or error.code not in ("timeout", "not_found"):
-                raise outcome_of(error) from None
+                raise
             return False
         return True
 
