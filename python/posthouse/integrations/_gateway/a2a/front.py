@@ -101,7 +101,7 @@ class _Endpoint:
         async with Visit(self._gateway, scope, skill, self._homes) as visit:
             response = await self._while_connected(Request({**scope, _VISIT: visit}, receive))
             if isinstance(response, EventSourceResponse):
-                events = (_escape_line_ends(ensure_bytes(one, "\n")) async for one in response.body_iterator)
+                events = (ensure_bytes(one, "\n") async for one in response.body_iterator)
                 # A message's stream has the drain's grace period, because few clients resume one.
                 ends_at = self._gateway.draining if visit.method == "subscribe" else None
                 await EventStream(events, ends_at)(scope, receive, send)
@@ -128,13 +128,6 @@ class _Endpoint:
             answering.cancel()
             leaving.cancel()
             await asyncio.wait([answering, leaving])
-
-
-def _escape_line_ends(event: bytes) -> bytes:
-    """Clients that split lines as Python does would cut an event at these characters. JSON escapes all others."""
-    for character in "\x85\u2028\u2029":
-        event = event.replace(character.encode(), b"\\u%04x" % ord(character))
-    return event
 
 
 def _with_true_status(response: Response, visit: Visit) -> Response:
