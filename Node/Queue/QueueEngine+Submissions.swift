@@ -201,7 +201,8 @@ extension QueueEngine {
     var row = row
     row.inputs += 1
     row.state = piece.last ? .waiting : .uploading
-    row.digest = request.digest
+    // A caller may send the digest early, but it marks a complete request.
+    row.digest = piece.last ? request.digest : 0
     return write(row, input: piece, at: now)
   }
 }

@@ -168,6 +168,22 @@ struct CallLifeTests {
     #expect(rig.endings(1).last == (code.isEmpty ? "key_reused" : code))
   }
 
+  @Test("is not replayed if its upload was interrupted")
+  func interruptedUpload() {
+    var rig = Rig()
+    for (tag, isLast) in [(UInt64(1), false), (2, true)] {
+      rig.submit(1) {
+        $0.tag = tag
+        $0.piece?.last = isLast
+        $0.digest = 8
+        $0.keyed = true
+        $0.replays = true
+      }
+      rig.send(1, QueueRequest(kind: .leave, id: Rig.id(1), tag: tag))
+    }
+    #expect(rig.order == [1])
+  }
+
   @Test("ends with its caller's lease, unless it has a key or its caller holds no lease")
   func callerLease() throws {
     var rig = Rig()
