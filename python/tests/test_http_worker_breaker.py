@@ -217,3 +217,13 @@ def test_a_closed_port_does_not_pause_the_other_workers():
 def test_poison_requests_that_come_one_after_the_other_are_no_outage():
     bad = [Job(str(number), is_poison=True, ready_at=20 * number) for number in range(5)]
     assert World(bad).run() == {"failed": 5}
+
+
+def test_a_lone_job_is_retried_although_the_probe_always_fails():
+    assert World(jobs(1), (0, 0.5), probe="down").run(40) == {"done": 1}
+
+
+def test_poison_requests_that_look_like_an_outage_are_repeated_ever_more_rarely():
+    bad = jobs(3, is_poison=True)
+    World(bad).run(3600)
+    assert max(job.requests for job in bad) < 130

@@ -24,7 +24,7 @@ from .._bridge.tables import Recent
 WITNESSES = 3
 # The time between two probes or two trials, and the shortest wait of a call.
 STEP_SECONDS = 1.0
-# While the probe fails, a trial that can be the end of its call waits at least so long.
+# While the probe fails, a trial that can be the end of its call, or of the service, waits at least so long.
 COSTLY_TRIAL_SECONDS = 30.0
 # The calls that have failed return at about this rate in an outage, but none waits longer than the bound.
 REPEATS_PER_SECOND = 4
@@ -64,6 +64,7 @@ class _History:
 
     # The call has had an attempt to spare, so it permits a second request. With `--attempts 1`, no call does.
     may_repeat: bool
+    first_failed_at: float
     lost_attempts: int = 0
 
 
@@ -96,6 +97,8 @@ class Breaker:
         self._answered_at = -math.inf
         # The latest request of a call that had not failed before.
         self._tried_at = -math.inf
+        # The latest trial of a call that had failed before.
+        self._retried_at = -math.inf
         self._quiet_until = -math.inf
 
     @property
@@ -138,7 +141,7 @@ class Breaker:
         ticket = Ticket(attempt, now, self.status, may_repeat)
         if history:
             return self._admit_again(ticket, history)
-        if self.status is not Status.UP and now < self._next_trial_at(may_repeat):
+        if self.status is not Status.UP and now < self._next_trial_at(self._tried_at, is_costly=not may_repeat):
             # A call that is given back prefers another worker, whose own service may be up. Only if the call meets
             # an outage there too, or has nowhere else to go, do all workers pause.
             return Hold(STEP_SECONDS, pauses_skill=attempt.number > 1)
@@ -148,19 +151,22 @@ class Breaker:
     def _admit_again(self, ticket: Ticket, history: _History) -> Ticket | Hold:
         """Such a call never pauses the skill. It is the oldest, so after each pause it would be first again."""
         if self.status is Status.DOWN:
-            return Hold(self._wait_seconds())
-        if self.status is Status.FAILING or history.lost_attempts >= APART_AFTER_ATTEMPTS:
+            # The call may be the one that has crashed the service, so its trial is costly.
+            if ticket.sent_at < self._next_trial_at(self._retried_at, is_costly=True):
+                return Hold(self._wait_seconds())
+            self._retried_at = ticket.sent_at
+        elif self.status is Status.FAILING or history.lost_attempts >= APART_AFTER_ATTEMPTS:
             if self._apart:
                 return Hold(self._wait_seconds())
             self._apart = ticket
         return ticket
 
-    def _next_trial_at(self, may_repeat: bool) -> float:
+    def _next_trial_at(self, last_trial_at: float, *, is_costly: bool) -> float:
         """While the probe fails, trials only guard against a probe that misleads, so their distance doubles."""
         if self._down_since is None:
-            return max(self._tried_at + STEP_SECONDS, self._quiet_until)
-        last = max(self._tried_at, self._down_since)
-        distance = max(last - self._down_since, STEP_SECONDS if may_repeat else COSTLY_TRIAL_SECONDS)
+            return max(last_trial_at + STEP_SECONDS, self._quiet_until)
+        last = max(last_trial_at, self._down_since)
+        distance = max(last - self._down_since, COSTLY_TRIAL_SECONDS if is_costly else STEP_SECONDS)
         return max(last + distance, self._quiet_until)
 
     def _wait_seconds(self) -> float:
@@ -188,13 +194,15 @@ class Breaker:
         """
         self._requires_probe = True
         if (history := self._failed.get(ticket.attempt.call_id)) is None:
-            history = _History(ticket.may_repeat)
+            history = _History(ticket.may_repeat, now)
             self._failed.put(ticket.attempt.call_id, history)
             if ticket.sent_at >= self._answered_at:
                 self._witnesses += 1
                 self._quiet_until = now + min(retry_after or 0, LONGEST_QUIET_SECONDS)
         if is_deferred or (ticket.status is not Status.UP and ticket.may_repeat):
-            return max(retry_after or 0, self._wait_seconds())
+            # While the probe passes, the calls may be bad requests, so the distance of their repetitions doubles.
+            backoff = now - history.first_failed_at if ticket.status is Status.FAILING and not is_deferred else 0
+            return max(retry_after or 0, self._wait_seconds(), min(backoff, LONGEST_WAIT_SECONDS))
         history.lost_attempts += 1
         if ticket.attempt.is_last and history.may_repeat and self.status is Status.UP:
             # The call has failed in every attempt without an outage, so it was a bad request.
