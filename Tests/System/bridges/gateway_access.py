@@ -45,6 +45,7 @@ from posthouse.integrations import a2a_skill, mcp_skill  # noqa: E402
 OFFERED = ("who", "ask", "hold", "slow", "desk", "tools")
 COOKIE = "session=chocolate-chip"
 USUAL = {"Cookie": COOKIE, "A2A-Version": "1.0"}
+OLDER_A2A = {"A2A-Version": "0.3"}
 ASYNC = {"Prefer": "respond-async"}
 STREAM = {"Accept": "text/event-stream"}
 EITHER = {"Accept": "application/json, text/event-stream"}
@@ -366,6 +367,9 @@ class Checks:
                 web.build_request("GET", server, headers=server_session),
                 modern_request(web, "subscriptions/listen", server, notifications={"toolsListChanged": True}),
                 web.build_request("POST", "/a2a/acme/hold", json=envelope("SubscribeToTask", id=task_id)),
+                web.build_request(
+                    "POST", "/a2a/acme/hold", json=envelope("tasks/resubscribe", id=task_id), headers=OLDER_A2A
+                ),
             ]
             self.streams_end("an expired", [web.send(request, stream=True) for request in requests])
             self.same("an expired token admits nothing", web.get("/skills").status_code, 401)

@@ -23,6 +23,7 @@ from ..._bridge.link import Replica
 from ..._bridge.tables import Recent
 from ..._commands import PROTOCOL_TAG
 from ..context import Gateway
+from ..events import ONLY_LISTENS
 from ..problems import Problem
 from . import cards
 from .clients import AgentClient, JobClient, Readers
@@ -42,6 +43,7 @@ class Visit(contextlib.AsyncExitStack):
         super().__init__()
         self.method = ""
         self.problem: Problem | None = None
+        self._scope = scope
         self._options = gateway.options
         self._agent = gateway.agent_for(scope)
         self._url = f"{gateway.base_url(scope)}/a2a/{urllib.parse.quote(skill.name, safe='/@')}"
@@ -77,6 +79,8 @@ class Visit(contextlib.AsyncExitStack):
 
     def events(self, method: str, params: Message, context: Message) -> AsyncGenerator[Message, None]:
         self.method = method
+        # In A2A 0.3, the SDK comes here only after the response has begun.
+        self._scope[ONLY_LISTENS] = method == "subscribe"
         events = self._events(method, params, context)
         self.push_async_callback(events.aclose)
         return events
