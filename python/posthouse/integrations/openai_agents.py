@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Unpack, overload
 
 import agents
@@ -28,6 +28,7 @@ from ._toolkit.agent_skill import (
     derive_schema,
 )
 from ._toolkit.chat import CHAT_SCHEMA, messages_of
+from ._toolkit.saved_context import SavedContext
 from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolOptions, make_tools
 from ._toolkit.tool_jobs import ToolJobs
 from ._toolkit.tool_schemas import Schema
@@ -71,8 +72,8 @@ def add_skill(
         raise TypeError("history must be a function that returns a session, such as lambda id: SQLiteSession(id, path)")
 
     async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
-        arguments = dict(options_for(jobs.run.call))
-        settings = _settings(arguments)
+        context = SavedContext(jobs.run, options_for, _context_of)
+        settings = _settings(context.arguments)
         session = history(jobs.run.conversation) if history and jobs.run.conversation else None
         messages = messages_of(jobs.run, session is not None)
         items = [as_item(one) for one in messages]
@@ -81,7 +82,7 @@ def add_skill(
             # A pause would close the run's sandbox.
             is_gated = jobs.run.can_save and not settings.get("sandbox")
             advance = functools.partial(_advance, emit, inner_text)
-            return await SdkRun(jobs, served, arguments, is_gated).finish(request, advance)
+            return await SdkRun(jobs, served, context, is_gated).finish(request, advance)
 
         if session is None:
             is_prompt = len(messages) == 1 and not messages[0].has_files
@@ -101,6 +102,11 @@ def add_skill(
         "output_schema": _output_schema(name, served),
     }
     add_runs(agent, name, run, derived | options, framework="openai_agents", stream=stream, resumable=resumable)
+
+
+def _context_of(arguments: Mapping[str, Any]) -> Value:
+    context = arguments.get("context")
+    return context.context if isinstance(context, agents.RunContextWrapper) else context
 
 
 def _settings(arguments: dict[str, Any]) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import UnionType
 from typing import Any, Union, Unpack, get_args, get_origin, overload
 
-from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, Tool, ToolFailed, messages
+from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, Tool, ToolFailed, UserError, messages
 from pydantic_ai.agent import AbstractAgent, WrapperAgent
 from pydantic_ai.capabilities import ReinjectSystemPrompt
 from pydantic_ai.conversation_store import ConversationStore
@@ -28,6 +28,7 @@ from ._toolkit.agent_skill import (
     derive_schema,
 )
 from ._toolkit.chat import CHAT_SCHEMA, Message, messages_of
+from ._toolkit.saved_context import SavedContext
 from ._toolkit.tool_calls import PendingTools, ToolCaller, ToolOptions, make_tools
 from ._toolkit.tool_jobs import ToolCallError, ToolJobs
 from ._toolkit.tool_schemas import Schema
@@ -47,7 +48,12 @@ def add_skill(
 ) -> None:
     """Serves an agent as a skill, whose request is a prompt or a list of messages.
 
-    The result is the run's output. Approvals of tools become questions for the caller.
+    The result is the run's output. Approvals of tools become questions for the caller. An approved tool gets the
+    arguments that the caller has seen, also those from a ``default_factory``. If they cannot be restored, the tool does
+    not run and the model is told.
+
+    If the caller cannot be asked, the call fails with ``RunInterrupted``, or with Pydantic AI's ``UserError`` if the
+    agent's output types lack ``DeferredToolRequests``.
 
     Args:
         agent: The Posthouse agent that serves the skill.
@@ -70,7 +76,7 @@ def add_skill(
     if history is not None and not isinstance(history, ConversationStore):
         raise TypeError(f"history must be a ConversationStore of Pydantic AI, not {type(history)}")
 
-    async def finish(arguments: dict[str, Any], emit: Emit | None) -> AgentRunResult[Any]:
+    async def advance(arguments: dict[str, Any], emit: Emit | None) -> AgentRunResult[Any]:
         if emit is None:
             return await served.run(**arguments)
         shows_text = inner_text or _is_text_final(served, arguments.get("output_type") or served.output_type)
@@ -81,15 +87,33 @@ def add_skill(
         # The last event carries the result.
         return event.result
 
+    async def finish(
+        jobs: ToolJobs, request: list[Message], own: dict[str, Any], emit: Emit | None
+    ) -> AgentRunResult[Any]:
+        """Raises ``RunPaused`` if the run has questions."""
+        progress = Progress(jobs) if jobs.run.can_save else None
+        try:
+            result = await advance(_run_arguments(progress, request, own), emit)
+        except UserError as error:
+            # So ends a paused run whose output types lack `DeferredToolRequests`.
+            if progress and progress.unresolved and DeferredToolRequests.__name__ in str(error):
+                progress.pause(*progress.unresolved)
+            raise
+        if progress and isinstance(result.output, DeferredToolRequests):
+            progress.pause(result.output, result.all_messages())
+        return result
+
     async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
-        own = {"infer_name": False, **options_for(jobs.run.call)}
+        context = SavedContext(jobs.run, options_for, lambda arguments: arguments.get("deps"))
+        jobs.run.before_saving.append(context.capture)
+        own = {"infer_name": False, **context.arguments}
         if history is None or not (conversation := jobs.run.conversation):
-            return _output(await finish(_run_arguments(jobs, messages_of(jobs.run), own), emit))
+            return _output(await finish(jobs, messages_of(jobs.run), own, emit))
         stored = StoredHistory(history, conversation, jobs.run.call.caller.id)
 
         async def turn() -> tuple[Value, Value]:
             earlier = {"message_history": (await stored.load()).messages, "conversation_id": conversation}
-            result = await finish(_run_arguments(jobs, messages_of(jobs.run, True), own | earlier), emit)
+            result = await finish(jobs, messages_of(jobs.run, True), own | earlier, emit)
             return _output(result), dump_messages(result.all_messages())
 
         return await jobs.run.take_turn(stored, turn)
@@ -102,7 +126,7 @@ def add_skill(
     add_runs(agent, name, run, derived | options, framework="pydantic_ai", stream=stream, resumable=resumable)
 
 
-def _run_arguments(jobs: ToolJobs, request: list[Message], own: dict[str, Any]) -> dict[str, Any]:
+def _run_arguments(progress: Progress | None, request: list[Message], own: dict[str, Any]) -> dict[str, Any]:
     *earlier, last = request
     capabilities = list(own.get("capabilities") or ())
     arguments = {**own, "user_prompt": as_prompt(last), "capabilities": capabilities}
@@ -110,12 +134,11 @@ def _run_arguments(jobs: ToolJobs, request: list[Message], own: dict[str, Any]) 
         arguments["message_history"] = [*(own.get("message_history") or ()), *map(as_message, earlier)]
         # Pydantic AI leaves out the system prompt if there is any history, so a caller could remove it.
         capabilities.append(ReinjectSystemPrompt(id=None))
-    if jobs.run.can_save:
-        progress = Progress(jobs)
+    if progress:
         capabilities += [ApprovedArguments(progress), Resumption(progress)]
         if progress.messages:
-            arguments |= dict.fromkeys(("user_prompt", "conversation", "deferred_tool_results", "run_id"))
-            arguments |= {"message_history": progress.messages, "usage": own.get("usage") or progress.usage}
+            arguments |= dict.fromkeys(("user_prompt", "conversation", "run_id"))
+            arguments |= progress.resumption() | {"usage": own.get("usage") or progress.usage}
     return arguments
 
 

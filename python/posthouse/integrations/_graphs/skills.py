@@ -15,6 +15,7 @@ from ..._typing.shape_builder import ShapeBuilder
 from ...agent_base import AgentBase
 from .._toolkit.agent_skill import Emit, RunIncomplete, RunOptions, add_runs, checked, derive_schema
 from .._toolkit.chat import CHAT_SCHEMA, messages_of
+from .._toolkit.saved_context import SavedContext
 from .._toolkit.tool_jobs import ToolJobs
 from .._toolkit.tool_schemas import Schema
 from .._toolkit.versions import require_for_skills
@@ -79,13 +80,19 @@ def add_skill(
 
         graph = with_tool_tasks(served)
 
-    async def invoke(jobs: ToolJobs, request: Value, config: RunnableConfig, arguments: dict[str, Any]) -> Value:
+    def open_context(jobs: ToolJobs) -> SavedContext:
+        context = SavedContext(jobs.run, options_for, lambda arguments: arguments.get("context"))
+        jobs.run.before_saving.append(context.capture)
+        return context
+
+    async def invoke(jobs: ToolJobs, request: Value, config: RunnableConfig, context: SavedContext) -> Value:
+        arguments = context.arguments
         prompt = request["messages"][-1] if is_chat else None
         if not is_graph(served) or "stream_mode" in arguments:
             return result_of(await run_chain(served, request, config, arguments), prompt)
         if not (has_thread and (jobs.run.can_save or unbound(served).checkpointer)):
             return result_of(await run_graph(served, request, config, arguments), prompt)
-        thread = ThreadRun(jobs, graph, config, arguments)
+        thread = ThreadRun(jobs, graph, config, context)
         try:
             return result_of(await thread.finish(request, is_chat), prompt)
         except RunIncomplete as error:
@@ -93,7 +100,9 @@ def add_skill(
             if not (thread.was_finished and _is_retried(error, options.get("retry"))):
                 raise
         await thread.discard()
-        return result_of(await ThreadRun(jobs, graph, config, arguments).finish(request, is_chat), prompt)
+        context = open_context(jobs)
+        context.arguments.pop("config", None)
+        return result_of(await ThreadRun(jobs, graph, config, context).finish(request, is_chat), prompt)
 
     async def run(jobs: ToolJobs, emit: Emit | None) -> Value:
         run_id = jobs.run.record.id
@@ -101,15 +110,15 @@ def add_skill(
         given = messages_of(jobs.run, bool(conversation)) if is_chat else []
         messages = [as_message(one, f"{run_id}-{index}") for index, one in enumerate(given)]
         request = {"messages": list(messages)} if is_chat else jobs.run.call.input
-        arguments = dict(options_for(jobs.run.call))
-        config = dict(arguments.pop("config", None) or {})
+        context = open_context(jobs)
+        config = dict(context.arguments.pop("config", None) or {})
         config["configurable"] = {"thread_id": conversation or run_id, **config.get("configurable", {})}
         result = None
 
         # A graph's own stream of events ends with another value than `ainvoke` returns, and hides interrupts.
         async def skill(given: Value, config: RunnableConfig) -> None:
             nonlocal result
-            result = await invoke(jobs, given, config, arguments)
+            result = await invoke(jobs, given, config, context)
 
         if emit is None:
             await skill(request, config)

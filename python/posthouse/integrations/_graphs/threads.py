@@ -12,9 +12,11 @@ from langchain_core.runnables import Runnable, RunnableConfig
 from langgraph.types import Command, StateSnapshot
 
 from ..._calls.payload import Value
+from .._toolkit.saved_context import SavedContext
 from .._toolkit.served_run import OpenQuestion, RunInterrupted, RunLost, digest
 from .._toolkit.tool_jobs import ToolJobs
 from .call_saver import CallSaver
+from .context_saver import ContextSaver, saving
 from .interrupts import breakpoint_question, breakpoints, read_interrupt, resume_value
 from .releases import pending_steps, steps_of
 from .results import GraphPass, run_graph, unbound
@@ -48,20 +50,22 @@ class ThreadRun:
     """
 
     def __init__(
-        self, jobs: ToolJobs, graph: Runnable[Any, Any], config: RunnableConfig, arguments: dict[str, Any]
+        self, jobs: ToolJobs, graph: Runnable[Any, Any], config: RunnableConfig, context: SavedContext
     ) -> None:
         self._jobs = jobs
         self._run = jobs.run
         self._graph = graph
         self._saved = self._run.record.checkpoint
-        self._arguments = {"durability": "sync", **arguments}
+        self._arguments = {"durability": "sync", **context.arguments}
         thread = self._saved.setdefault("thread", str(config["configurable"]["thread_id"]))
         # LangGraph copies the run's id into the metadata of each checkpoint.
         self._settings = {**config["configurable"], "thread_id": thread, RUN_ID: self._run.record.id}
+        self._context_saver = None
         if not unbound(graph).checkpointer or "spaces" in self._saved:
             self._settings[CHECKPOINTER] = CallSaver(self._run)
         else:
             jobs.must_save_sessions = True
+            self._context_saver = ContextSaver(self._run, context) if context.can_change else None
         self._fork = self._saved.get("fork", self._settings.pop("checkpoint_id", None))
         # Whether an earlier attempt has brought the graph to its end.
         self.was_finished = False
@@ -113,8 +117,9 @@ class ThreadRun:
         name = uuid.uuid4().hex
         checkpoint = {"thread": thread, "fork": fork} if is_shared else {"thread": name}
         self._run.before_saving.clear()
+        self._run.before_asking.clear()
         self._run.record = dataclasses.replace(
-            self._run.record, id=name, checkpoint=checkpoint, answers={}, outcomes={}, has_text=False
+            self._run.record, id=name, checkpoint=checkpoint, answers={}, outcomes={}, has_text=False, context=[]
         )
 
     async def _state(self, checkpoint: str | None = None) -> StateSnapshot:
@@ -125,7 +130,7 @@ class ThreadRun:
         self._jobs.repetitions.clear()
         settings = self._settings | ({"checkpoint_id": checkpoint} if checkpoint else {})
         watch = TaskWatch()
-        with watch.watching():
+        with watch.watching(), saving(self._context_saver):
             outcome = await run_graph(self._graph, request, {**self._config, "configurable": settings}, self._arguments)
         is_caught = self._run.record.questions and not (outcome.is_paused and watch.interrupted)
         if problem := _CAUGHT if is_caught else watch.problem():

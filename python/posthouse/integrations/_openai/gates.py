@@ -52,8 +52,10 @@ def arguments_of(item: agents.ToolApprovalItem) -> Value:
 class Gates:
     """Copies of one run's agents, whose function tools all need approval."""
 
-    def __init__(self, place_of: Callable[[str], Place]) -> None:
+    def __init__(self, place_of: Callable[[str], Place], verdicts: dict[str, bool]) -> None:
         self._place_of = place_of
+        # By the id of each call of the present response: what its tool's function `needs_approval` has returned.
+        self._verdicts = verdicts
         # By the id of each agent its copy, and by the id of each copied agent or tool its original.
         self._gated: dict[int, agents.Agent[Any]] = {}
         self._originals: dict[int, Value] = {}
@@ -96,10 +98,20 @@ class Gates:
     def _tool(self, tool: agents.FunctionTool) -> agents.FunctionTool:
         gated = copy.copy(tool)
         self._originals[id(gated)] = tool
-        gated.needs_approval = True
+        rule = tool.needs_approval
+        gated.needs_approval = functools.partial(self._record_verdict, rule) if callable(rule) else True
         if _is_skill(tool):
             gated.on_invoke_tool = SkillInvoker(tool.on_invoke_tool.caller, self._place_of)
         return gated
+
+    async def _record_verdict(
+        self, rule: Callable[..., Value], context: agents.RunContextWrapper[Any], arguments: Value, call_id: str
+    ) -> bool:
+        """The SDK asks again whenever it resumes with this call undecided. Only the first verdict counts."""
+        if call_id not in self._verdicts:
+            verdict = rule(context, arguments, call_id)
+            self._verdicts[call_id] = bool(await verdict if inspect.isawaitable(verdict) else verdict)
+        return True
 
     def _handoff(self, handoff: Value) -> Value:
         if isinstance(handoff, agents.Agent):
@@ -131,13 +143,12 @@ class Gates:
     def is_skill(self, item: agents.ToolApprovalItem) -> bool:
         return any(map(_is_skill, self._tools_of(item)))
 
-    async def needs_person(self, item: agents.ToolApprovalItem, context: agents.RunContextWrapper[Any]) -> bool:
+    def needs_person(self, item: agents.ToolApprovalItem) -> bool:
         """Whether the run would have paused for this item without the gates."""
         tools = self._tools_of(item)
-        if len(tools) == 1 and _is_skill(tools[0]) and callable(rule := tools[0].needs_approval):
-            arguments = arguments_of(item)
-            verdict = rule(context, arguments, item.call_id) if isinstance(arguments, dict) else True
-            return bool(await verdict if inspect.isawaitable(verdict) else verdict)
+        if len(tools) == 1 and callable(tools[0].needs_approval):
+            # The SDK does not call the function for arguments that it cannot inspect.
+            return self._verdicts.get(item.call_id, True)
         return not tools or any(one.needs_approval is not False for one in tools)
 
 
@@ -148,4 +159,4 @@ def _is_skill(tool: agents.FunctionTool) -> bool:
 def _is_gated(tool: agents.Tool) -> bool:
     if not isinstance(tool, agents.FunctionTool) or getattr(tool, "_mcp_tool_binding", None):
         return False
-    return _is_skill(tool) or (tool.needs_approval is False and getattr(tool, "_emit_tool_origin", True))
+    return _is_skill(tool) or (tool.needs_approval is not True and getattr(tool, "_emit_tool_origin", True))

@@ -86,6 +86,8 @@ class RunRecord:
     outcomes: dict[str, Value] = dataclasses.field(default_factory=dict)
     sessions: dict[str, str] = dataclasses.field(default_factory=dict)
     has_text: bool = False
+    # The run's changes to its context, in the order in which a `SavedContext` applies them.
+    context: list[dict[str, Value]] = dataclasses.field(default_factory=list)
     # The result, the turn for the history, and the history's revision before that turn. Empty: too large to save.
     ending: dict[str, Value] | None = None
 
@@ -103,6 +105,8 @@ class ServedRun:
         self.flush: Callable[[], Awaitable[None]] | None = None
         # These functions bring the record up to date before it is stored.
         self.before_saving: list[Callable[[], None]] = []
+        # These functions raise `RunLost` if the run could not be resumed from the record.
+        self.before_asking: list[Callable[[], None]] = []
         self._saving = asyncio.Lock()
         self._requested_saves = 0
         self._finished_saves = 0
@@ -149,10 +153,12 @@ class ServedRun:
             raise RunInterrupted from None
         first = self.record.questions[0]
         try:
-            state = self._state()
+            self._update_record()
         except (TypeError, ValueError) as error:
             raise RunLost(f"its state cannot be saved for a question: {error}") from error
-        raise Ask(first["value"], first["schema"], state) from None
+        for check in self.before_asking:
+            check()
+        raise Ask(first["value"], first["schema"], dict(vars(self.record))) from None
 
     async def save(self) -> bool:
         """Returns whether the record is stored. A run whose state is too large, or has no stored form, goes on."""
@@ -172,7 +178,8 @@ class ServedRun:
         if self.flush:
             await self.flush()
         try:
-            await self.call.save(self._state() | {"questions": []})
+            self._update_record()
+            await self.call.save(vars(self.record) | {"questions": []})
         except (TypeError, ValueError, PosthouseError) as error:
             if isinstance(error, PosthouseError) and error.code != "too_large":
                 raise
@@ -183,10 +190,9 @@ class ServedRun:
         else:
             self._is_saved = True
 
-    def _state(self) -> dict[str, Value]:
+    def _update_record(self) -> None:
         for update in self.before_saving:
             update()
-        return dict(vars(self.record))
 
     async def take_turn(self, history: History, work: Callable[[], Awaitable[tuple[Value, Value]]]) -> Value:
         """Stores a turn once, also if the worker dies meanwhile. ``work`` returns the result and the turn."""
@@ -194,6 +200,7 @@ class ServedRun:
             result, turn = await work()
             self.before_saving.clear()
             self.record.checkpoint = {}
+            self.record.context = []
             self.record.ending = {"result": result, "turn": turn, "revision": await history.revision()}
             if not await self.save() and self.can_save:
                 await self._save_ending_alone()
