@@ -3,7 +3,9 @@
 docs/agents/frameworks.md as they are printed.
 
 --framework NAME  langchain, openai_agents, pydantic_ai or crewai
---python FILE     a Python that has the framework; without it, ops/dev/mcp_venv installs one"""
+--python FILE     a Python that has the framework; without it, ops/dev/mcp_venv installs one
+--scenarios N     runs the differential test instead: N drawn scenarios, each in the framework alone and served
+--seed N          the seed of its first scenario"""
 
 # /// rows
 # [defaults]
@@ -21,6 +23,21 @@ docs/agents/frameworks.md as they are printed.
 # [crewai]
 # shows = "CrewAI's agents as skills, and skills as their tools"
 # args = "--framework crewai"
+# [langchain-served]
+# shows = "500 drawn scenarios have the same effects and answers served as in LangGraph alone"
+# args = "--framework langchain --scenarios 500"
+# seconds = 1800
+# cores = 1
+# [openai-agents-served]
+# shows = "500 drawn scenarios have the same effects and answers served as in the OpenAI SDK alone"
+# args = "--framework openai_agents --scenarios 500"
+# seconds = 1800
+# cores = 1
+# [pydantic-ai-served]
+# shows = "500 drawn scenarios have the same effects and answers served as in Pydantic AI alone"
+# args = "--framework pydantic_ai --scenarios 500"
+# seconds = 1800
+# cores = 1
 # ///
 
 import ast
@@ -46,7 +63,7 @@ from harness.node import ROOT, Report, poll
 from harness.package import SOON, raised, run_cases, use_package
 from harness.scripted_model import ScriptedModel
 
-ARGUMENTS = use_package(__doc__, framework="langchain", python="")
+ARGUMENTS = use_package(__doc__, framework="langchain", python="", scenarios=0, seed=1)
 RELEASE = "d2d7aae"
 NAME = ARGUMENTS.framework
 MODEL = ScriptedModel()
@@ -63,6 +80,8 @@ NO_TELEMETRY = {
 }
 
 from harness.framework_conversations import SCENES, Stage  # noqa: E402
+from harness.framework_differences import DifferentialTest  # noqa: E402
+from harness.framework_natives import NATIVES  # noqa: E402
 from harness.framework_outcomes import INNER, SAMPLES  # noqa: E402
 from harness.framework_resumptions import RESUMPTIONS  # noqa: E402
 from posthouse import Agent, BlockingAgent, Call, CallError, HandlerError  # noqa: E402
@@ -411,6 +430,11 @@ def released_extras(case):
     case.same("the released extras require what they did", {name: new.get(name) for name in old}, old)
 
 
+def differences(case):
+    test = DifferentialTest(case, FRAMEWORKS[NAME](MODEL.url), adapter(), MODEL, NATIVES[NAME])
+    asyncio.run(test.run(range(ARGUMENTS.seed, ARGUMENTS.seed + ARGUMENTS.scenarios)))
+
+
 def main():
     title = NAME.replace("_", "-")
     if not (python := ARGUMENTS.python):
@@ -428,6 +452,8 @@ def main():
     }.get(NAME, [approvals, run_options])
     with tempfile.TemporaryDirectory() as home:
         os.environ.update(NO_TELEMETRY, HOME=home, XDG_DATA_HOME=home, XDG_STATE_HOME=home)
+        if ARGUMENTS.scenarios:
+            return run_cases(f"{title}-served", ARGUMENTS, [differences])
         shared = [manual, results, outcomes, tool_errors, unusual_schemas, concurrency, cancellation, blocking]
         return run_cases(title, ARGUMENTS, [*shared, *own, *map(staged, SCENES[NAME] + RESUMPTIONS.get(NAME, []))])
 

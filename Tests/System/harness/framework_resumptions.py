@@ -1,11 +1,35 @@
 """The cases of frameworks.py about what a resumed run may repeat, and what an answer may settle."""
 
+import collections
+import dataclasses
+import datetime
+import decimal
+import functools
 import itertools
+import json
+import pathlib
+import sqlite3
+import threading
 import uuid
 from unittest import mock
 
 import posthouse
 import pydantic
+from harness.framework_natives import NATIVES
+from harness.framework_scenarios import Basket, BasketModel, Item, Scenario, World
+
+# By framework: the question and the state with which the adapter of 8b9f678 has parked `PARKED_SCENARIO`.
+PARKED = pathlib.Path(__file__).with_name("framework_parked_8b9f678.json")
+PARKED_SCENARIO = Scenario(
+    seed=0,
+    shape="an agent",
+    context="a dict",
+    stream=False,
+    responses=[[(name, {"number": number, "euros": 80}) for number, name in enumerate(("look", "spend", "pay"))]],
+    declined={1},
+    allowances=[10, 100, 100],
+    stop_at=None,
+)
 
 
 def _graph(*nodes, saver=None):
@@ -308,8 +332,140 @@ async def traced_approvals(s):
     s.case.same("a question that climbs is no error in a span", found, ["Done", 1, True, []])
 
 
+def _native(s, world):
+    return NATIVES[s.adapter.__name__.rpartition(".")[2]](s.framework, world, s.model)
+
+
+class _Desk:
+    """A context with handles of several kinds."""
+
+    def __init__(self, call):
+        self.call = call
+        self.database = sqlite3.connect(":memory:")
+        self.answers = call.state is not None
+        self.note = None
+
+    @functools.cached_property
+    def lock(self):
+        return threading.Lock()
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class _Frozen:
+    seen: set
+
+
+class _ContextWorld(World):
+    """The tool `choose` changes the context, and `pay`, which needs approval, reads it."""
+
+    def __init__(self, shape, change, read):
+        super().__init__(dataclasses.replace(PARKED_SCENARIO, shape=shape))
+        self.actions = {"choose": change, "pay": lambda context: self.effects.append(read(context))}
+
+    def act(self, tool, context, number, euros):
+        self.actions[tool](context)
+        return "done"
+
+
+async def contexts(s):
+    kind = type(_native(s, World(PARKED_SCENARIO)))
+
+    async def play(build, change, read=lambda context: context, tools=("choose", "pay"), answer=lambda _: True):
+        """The request is a list of messages, so that a context can hold it."""
+        world = _ContextWorld(next(iter(kind.SHAPES)), change, read)
+        await s.deploy(lambda _: _native(s, world).build([]), run_options=lambda call: {kind.OPTION: build(call)})
+        calls = [(one, {"number": 0, "euros": 5}) for one in tools]
+        request = [{"role": "user", "content": s.model.script(calls=calls, answer="Done").prompt}]
+        return [await s.talk(request, answer), world.effects]
+
+    values = {
+        "times": (datetime.datetime(2027, 1, 8, tzinfo=datetime.UTC), datetime.timedelta(1)),
+        7: [uuid.uuid4(), b"\xff", 0.1, float("inf"), frozenset({1}), None, True],
+        "objects": [Item(1, decimal.Decimal("0.10")), BasketModel(account="business")],
+    }
+    found = await play(lambda _: {"old": 1}, lambda context: (context.clear(), context.update(values)))
+    s.case.same("values keep their types, and a deleted field stays deleted", found, ["Done", [values]])
+    found = await play(lambda _: _Frozen(set()), lambda context: context.seen.add(1))
+    s.case.same("a set in a frozen context", found, ["Done", [_Frozen({1})]])
+    found = await play(lambda _: collections.deque("z", 1), lambda context: context.extend("ab"), repr)
+    s.case.same("a context that is a collection", found, ["Done", ["deque(['b'], maxlen=1)"]])
+    found = await play(
+        lambda _: Basket(items=[Item(1, decimal.Decimal(1))]),
+        lambda context: setattr(context.items[0], "number", context.items[0].number + 1),
+        lambda context: context.items[0].number,
+        tools=("choose", "pay") * 3,
+    )
+    s.case.same("changes add up over several questions", found, ["Done", [2, 3, 4]])
+    defaults = itertools.chain(["private"], itertools.repeat("business", 2), itertools.repeat("savings"))
+    found = await play(
+        lambda _: {"account": next(defaults)},
+        lambda context: context.update(account="business"),
+        tools=("choose", "pay", "pay"),
+    )
+    s.case.same("a change outlasts a new default", found, ["Done", [{"account": "business"}] * 2])
+
+    found = await play(
+        lambda call: call.input[0], lambda message: message.update(content="Pay"), lambda message: message["content"]
+    )
+    s.case.same("a part of the request is the run's own", found, ["Done", ["Pay"]])
+
+    def use_handles(desk):
+        with desk.lock:
+            desk.database.execute("create table orders (id)")
+        desk.note = "checked"
+
+    found = await play(_Desk, use_handles, lambda desk: [desk.note, desk.answers, desk.call.is_cancelled])
+    s.case.same("handles and unchanged fields are built again", found, ["Done", [["checked", True, False]]])
+
+    for title, size in {"a shared object": 0, "a large shared object": 20_000}.items():
+        bank = {"allowance": 10, "rows": list(range(size))}
+        found = await play(
+            lambda _, bank=bank: {"bank": bank},
+            lambda context: context["bank"].update(allowance=0, lock=threading.Lock()),
+            lambda context: context["bank"]["allowance"],
+            answer=lambda _, bank=bank: bank.update(allowance=100) or True,
+        )
+        s.case.same(f"{title} is not set back", found, ["Done", [100]])
+    found = await play(lambda _: {"bank": bank}, lambda context: context.update(bank={"allowance": 5}))
+    s.case.same("its replacement is saved", found, ["Done", [{"bank": {"allowance": 5}}]])
+
+    for title, value in {"a handle": threading.Lock(), "a secret": pydantic.SecretStr("7")}.items():
+
+        def store(context, value=value):
+            context["account"] = value
+
+        found = [*await play(lambda _: {"account": 1}, store), s.asked]
+        s.case.same(f"a change to {title} fails the call before anybody is asked", found, ["RunLost", [], []])
+    found = await play(lambda _: {"account": 1}, store, tools=["choose"])
+    s.case.same("but not a run that never pauses", found, ["Done", []])
+    layouts = itertools.chain([{"basket": {}}], iter(dict, None))
+    found = await play(lambda _: next(layouts), lambda context: context["basket"].update(account="business"))
+    s.case.same("a change that does not fit the new context fails the call", found, ["RunLost", []])
+
+
+async def released_jobs(s):
+    world = World(PARKED_SCENARIO)
+    native = _native(s, world)
+    parked = json.loads(PARKED.read_text())[type(native).__name__]
+    s.model.script(parked["prompt"], calls=PARKED_SCENARIO.responses, answer="Done")
+    s.worker = await posthouse.Agent(credential=s.credential).open()
+
+    @s.worker.skill(s.skill)
+    async def park(call):
+        first = parked["state"]["questions"][0]
+        raise posthouse.Ask(first["value"], first["schema"], parked["state"])
+
+    await s.worker.start()
+    s.release = lambda _: native.build([]), {"run_options": lambda _: {native.OPTION: world.new_context()}}
+    result = await s.talk(parked["prompt"], lambda one: world.answer(one["tool"], one["arguments"]))
+    found = [result, len(s.asked), [*parked["effects"], *(tool for _, tool, *_ in world.effects)]]
+    wanted = ["look", "quote", "pay"] if "quote" in parked["effects"] else ["look", "pay"]
+    s.case.same("a job that 8b9f678 has parked runs only what is approved", found, ["Done", 2, wanted])
+
+
 RESUMPTIONS = {
     "langchain": [
+        contexts,
         tool_nodes,
         caught_interrupts,
         own_questions,
@@ -318,5 +474,6 @@ RESUMPTIONS = {
         releases,
         traced_approvals,
     ],
-    "pydantic_ai": [approved_arguments],
+    "openai_agents": [contexts, released_jobs],
+    "pydantic_ai": [contexts, released_jobs, approved_arguments],
 }

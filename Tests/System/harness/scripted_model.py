@@ -24,6 +24,8 @@ class Script:
     # None repeats the last tool's result.
     answer: str | None = None
     finish_reason: str = "stop"
+    # The ids of the tool calls begin with this. An inner agent's must differ from the outer one's.
+    id_prefix: str = "call"
     # Runs before an answer, or after the first word of a streamed one.
     pause: Callable[[], object] = lambda: None
     requests: list[dict[str, Any]] = dataclasses.field(default_factory=list)
@@ -51,7 +53,7 @@ class Script:
             return {"content": self.answer or self.results[-1]}
         return {
             "tool_calls": [
-                {"index": index, "id": f"call_{turn}_{index}", "type": "function", "function": one}
+                {"index": index, "id": f"{self.id_prefix}_{turn}_{index}", "type": "function", "function": one}
                 for index, one in enumerate(functions)
             ]
         }
