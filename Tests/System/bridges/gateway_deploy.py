@@ -3,6 +3,7 @@
 
 slow_clients  the limits on time and on connections, with short timeouts in this process
 odd_requests  large heads, Java's offer of h2c, pipelining and trailers, in this process
+reuse         several requests on one connection, in this process
 tls           a renewed certificate, IPv6, port 0, the access log and the limit of open files
 burst         the memory after a burst of TLS connections
 drain         a full gateway, and then SIGTERM
@@ -21,6 +22,7 @@ import asyncio
 import collections
 import concurrent.futures
 import contextlib
+import contextvars
 import http.client
 import json
 import os
@@ -45,6 +47,7 @@ from harness.proxy import is_open, reserved_address
 
 OFFER = ("--skill", "*", "--protocols", "http")
 LARGE_BYTES = 32 << 20
+EARLIER_PATH = contextvars.ContextVar("earlier_path", default=None)
 
 
 def new_certificates(case):
@@ -52,13 +55,17 @@ def new_certificates(case):
 
 
 class Server:
-    """The server in a thread. Its application echoes, but /large is large and /hold waits for the disconnect."""
+    """The server in a thread. Its application echoes, but /large is large and /hold waits for the disconnect.
+
+    /early answers without reading the body, and /fail does not answer."""
 
     def __init__(self, case, has_tls=False, limit=100):
         self.case = case
         self.files = new_certificates(case) if has_tls else None
         self.begun = []
         self.ended = []
+        self.errors = []
+        case.callback(lambda: case.same("no callback of the server has raised", self.errors, []))
         started = threading.Event()
         stop = threading.Event()
         thread = threading.Thread(target=asyncio.run, args=[self._serve(limit, started, stop)])
@@ -70,6 +77,7 @@ class Server:
     async def _serve(self, limit, started, stop):
         from posthouse.integrations._gateway.server import certificate, http_server, sockets
 
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: self.errors.append(context))
         self.listener = sockets.listen("127.0.0.1", 0)
         identity = self.files and certificate.Certificate(*self.files[1:])
         server = http_server.HttpServer(self._answer, self.listener, identity, limit)
@@ -83,9 +91,12 @@ class Server:
         from starlette.requests import ClientDisconnect, Request
         from starlette.responses import Response
 
-        self.begun.append(scope)
+        self.begun.append(scope | {"earlier_path": EARLIER_PATH.get()})
+        EARLIER_PATH.set(scope["path"])
+        if scope["path"] == "/fail":
+            return
         with contextlib.suppress(ClientDisconnect):
-            body = await Request(scope, receive).body()
+            body = b"" if scope["path"] == "/early" else await Request(scope, receive).body()
             if scope["path"] == "/hold":
                 await receive()
             await Response(bytes(LARGE_BYTES) if scope["path"] == "/large" else body)(scope, receive, send)
@@ -120,6 +131,11 @@ def response(client):
         return answer.status, answer.read()
 
 
+def problem(client):
+    status, body = response(client)
+    return status, json.loads(body)["code"]
+
+
 def is_closed(client):
     try:
         return client.recv(1) == b""
@@ -145,6 +161,9 @@ def slow_clients(case):
         case.same(f"{kind}: a running request outlasts these timeouts", server.ended, ["/large", "/large"])
     with server.hurried("handshake_seconds"):
         case.check("a silent handshake is cut off", is_closed(server.dial()))
+    plain = server.dial()
+    plain.sendall(head("/"))
+    case.check("a request without TLS gets no response", raised(response, plain))
 
     server = Server(case, has_tls=True, limit=3)
     server.send(head("/hold"))
@@ -160,16 +179,21 @@ def odd_requests(case):
 
     server = Server(case)
     chunked = head("/", "Transfer-Encoding: chunked")
+    case.same("a head of 30 KB is accepted", response(server.send(head("/", "A: " + "a" * 30_000)))[0], 200)
+    codes = {400: "bad_request", 431: "headers_too_large"}
     for what, data, status in (
-        ("a head of 30 KB", head("/", "A: " + "a" * 30_000), 200),
         ("a head of 40 KB", head("/", "A: " + "a" * 40_000), 431),
         ("a header without an end", b"GET / HTTP/1.1\r\nA: " + b"a" * 40_000, 431),
         ("300 headers", head("/", *["A: a"] * 300), 431),
         ("a broken chunk", chunked + b"zz\r\n", 400),
+        ("a body of an unknown length", head("/", "Transfer-Encoding: gzip"), 400),
+        ("two lengths", head("/", "Transfer-Encoding: chunked", "Content-Length: 1"), 400),
+        ("a URL without a path", head("http://localhost"), 400),
+        ("a path that is not ASCII", head("/é"), 400),
         ("a TLS record", b"\x16\x03\x01\x02\x00", 400),
         ("CONNECT", b"CONNECT localhost:1 HTTP/1.1\r\n\r\n", 400),
     ):
-        case.same(f"{what} gets {status}", response(server.send(data))[0], status)
+        case.same(f"{what} gets {status}", problem(server.send(data)), (status, codes[status]))
 
     client = server.dial()
     for body in (b"first", b"again" * 100_000):
@@ -177,10 +201,23 @@ def odd_requests(case):
         case.check(f"an offer of h2c keeps its body of {len(body)} bytes", response(client) == (200, body))
     response(server.send(chunked + b"1\r\na\r\n0\r\nAuthorization: late\r\n\r\n"))
     case.check("a trailer is no header", b"authorization" not in dict(server.begun[-1]["headers"]))
+    client = server.send(head("/trailer", "Transfer-Encoding: chunked") + b"0\r\nA: ")
+    poll(SOON, lambda: server.begun[-1]["path"] == "/trailer")
+    client.sendall(b"a" * 40_000)
+    case.same("a trailer without an end gets 431", response(client)[0], 431)
     client = server.send(head("/") * 100)
     case.check("pipelining ends the connection after one response", response(client)[0] == 200 and is_closed(client))
     server.send(head("/hold") * 2).close()
     case.check("a pipelined request hides no disconnect", poll(SOON, lambda: "/hold" in server.ended))
+
+    client = server.send(head("/large"))
+    client.recv(1, socket.MSG_PEEK)
+    client.sendall(head("/"))
+    case.check("so does a request that comes during a response", response(client)[0] == 200 and is_closed(client))
+    client = server.send(head("/", "Connection: close") + b"more")
+    case.same("bytes after the last request are ignored", response(client)[0], 200)
+    client = server.send(head("/fail"))
+    case.check("a failed application ends the connection", response(client)[0] == 500 and is_closed(client))
 
     early = server.dial()
     defer_new_connections(server.listener)
@@ -188,6 +225,31 @@ def odd_requests(case):
     case.check("a listener that is about to close lets no client in", isinstance(error, TimeoutError), error)
     early.sendall(head("/"))
     case.same("an earlier client is served", response(early)[0], 200)
+
+
+def reuse(case):
+    server = Server(case)
+    client = server.dial()
+    body = bytes(range(256)) * 4000
+    chunks = b"1;name=value\r\na\r\n%x\r\n%s\r\n0\r\n\r\n" % (len(body), body)
+    for headers, data, wanted in (
+        (["Transfer-Encoding: chunked"], chunks, b"a" + body),
+        ([f"Content-Length: {len(body)}"], body, body),
+        (["Transfer-Encoding: chunked", "Connection: Upgrade", "Upgrade: h2c"], chunks, b"a" + body),
+        (["Transfer-Encoding: chunked"], b"0\r\n\r\n", b""),
+    ):
+        client.sendall(head("/", *headers) + data)
+        case.check(f"{len(wanted)} bytes arrive with {headers}", response(client) == (200, wanted))
+        client.sendall(head("/early", *headers))
+        case.same("a response may come before the body", response(client)[0], 200)
+        client.sendall(data)
+    client.sendall(head("/", "Expect: 100-continue", "Content-Length: 1"))
+    case.same("a client is asked for its body", client.recv(100), b"HTTP/1.1 100 Continue\r\n\r\n")
+    client.sendall(b"a")
+    with http.client.HTTPResponse(client) as answer:
+        answer.begin()
+        case.same("a response has one date, and names no server", sorted(answer.headers), ["content-length", "date"])
+    case.same("no request inherits the context of another", {scope["earlier_path"] for scope in server.begun}, {None})
 
 
 class Worker:
@@ -381,7 +443,7 @@ def rolling(case):
 def main():
     a = use_package(__doc__, sdk="gateway")
     use_sdk(a.sdk, "gateway-deploy")
-    cases = [slow_clients, odd_requests, tls, burst, drain, refusals, relay_down, rolling]
+    cases = [slow_clients, odd_requests, reuse, tls, burst, drain, refusals, relay_down, rolling]
     return run_cases("gateway-deploy", a, cases)
 
 

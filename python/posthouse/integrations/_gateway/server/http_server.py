@@ -10,9 +10,8 @@ import socket
 import time
 from typing import NoReturn
 
+import uvicorn
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-from uvicorn import Config
-from uvicorn.server import ServerState
 
 from . import heap, sockets
 from .certificate import Certificate
@@ -28,6 +27,7 @@ CANCEL_SECONDS = 2
 # A large body is written in parts, so that a slow reader can be told from a stalled one.
 PART_BYTES = 64 << 10
 
+_CLOSE = (b"connection", b"close")
 _log = logging.getLogger("posthouse.gateway")
 
 
@@ -41,21 +41,24 @@ class HttpServer:
         self._listener = listener
         self._certificate = certificate
         self._max_connections = max_connections
-        self._config = Config(
+        self._config = uvicorn.Config(
             self._respond,
             interface="asgi3",
             http="httptools",
             ws="none",
             lifespan="off",
             log_config=None,
-            log_level="warning",
+            log_level="error",
             access_log=False,
             proxy_headers=False,
-            # A request must not inherit the context of another user's request on a proxy's connection.
-            reset_contextvars=True,
+            # The connection's own timeouts come first.
+            timeout_keep_alive=3600,
         )
         self._config.load()
-        self._state = ServerState()
+        self._uvicorn = uvicorn.Server(self._config)
+        self._is_draining = False
+        self._connections: set[Connection] = set()
+        self._requests: set[asyncio.Task[object]] = set()
         self._waiting: dict[Connection, None] = {}
         self._tasks: set[asyncio.Task[None]] = {asyncio.create_task(self._tick())}
         self._tasks.add(asyncio.create_task(heap.keep_trimmed()))
@@ -63,8 +66,24 @@ class HttpServer:
         if certificate:
             self._tasks.add(asyncio.create_task(certificate.follow()))
 
+    def _start_protocol(self, connection: Connection) -> asyncio.Protocol:
+        """Calls the protocol's class as uvicorn does. Each request gets ``app_state`` as its scope's ``state``."""
+        protocol: asyncio.Protocol = self._config.http_protocol_class(
+            config=self._config, server_state=self._uvicorn.server_state, app_state={"connection": connection}
+        )
+        return protocol
+
     async def _respond(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_in_parts(message: Message) -> None:
+        connection: Connection = scope["state"].pop("connection")
+
+        async def send_head(message: Message) -> None:
+            headers = [*message.get("headers", ()), (b"date", email.utils.formatdate(usegmt=True).encode())]
+            if (self._is_draining or connection.is_ignoring_input) and _CLOSE not in headers:
+                headers.append(_CLOSE)
+            connection.has_response_started = True
+            await send({**message, "headers": headers})
+
+        async def send_body(message: Message) -> None:
             body = message.get("body", b"")
             start = 0
             while len(body) - start > PART_BYTES:
@@ -73,18 +92,22 @@ class HttpServer:
                 # The transport reports a lost connection only in the loop's next turn.
                 await asyncio.sleep(0)
             await send({**message, "body": body[start:]} if start else message)
+            if not message.get("more_body"):
+                connection.end_response()
 
-        await self._app(scope, receive, send_in_parts)
+        if task := asyncio.current_task():
+            self._requests.add(task)
+            task.add_done_callback(self._requests.discard)
+        await self._app(scope, receive, lambda sent: send_head(sent) if "status" in sent else send_body(sent))
 
     async def _tick(self) -> NoReturn:
         while True:
-            self._state.default_headers = [(b"date", email.utils.formatdate(usegmt=True).encode())]
             self._enforce_timeouts()
             await asyncio.sleep(TICK_SECONDS)
 
     def _enforce_timeouts(self) -> None:
         now = time.monotonic()
-        for connection in list(self._state.connections):
+        for connection in list(self._connections):
             connection.enforce(self.timeouts, now)
 
     async def _accept(self) -> NoReturn:
@@ -102,12 +125,13 @@ class HttpServer:
             await asyncio.sleep(0)
 
     def _admit(self, accepted: socket.socket) -> None:
-        if len(self._state.connections) >= self._max_connections:
+        if len(self._connections) >= self._max_connections:
             if not self._waiting:
                 accepted.close()
                 return
             next(iter(self._waiting)).abort()
-        task = asyncio.create_task(self._open(Connection(self._config, self._state, accepted, self._waiting), accepted))
+        connection = Connection(accepted, self._start_protocol, self._connections, self._waiting)
+        task = asyncio.create_task(self._open(connection, accepted))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -125,9 +149,7 @@ class HttpServer:
 
     async def stop_listening(self, delay_seconds: float) -> None:
         """Serves for the delay, with ``Connection: close`` in each response, and then closes the listener."""
-        self._state.lame_duck = True
-        for connection in self._state.connections:
-            connection.retire(delay_seconds)
+        self._is_draining = True
         if delay_seconds:
             await asyncio.sleep(delay_seconds)
             sockets.defer_new_connections(self._listener)
@@ -145,18 +167,18 @@ class HttpServer:
 
     async def finish_requests(self, grace_seconds: float) -> None:
         deadline = time.monotonic() + grace_seconds
-        while (self._state.connections or self._state.tasks) and time.monotonic() < deadline:
+        while (self._connections or self._requests) and time.monotonic() < deadline:
             await asyncio.sleep(0.05)
             self._enforce_timeouts()
 
     async def close(self) -> None:
         await self._close_listener()
-        if requests := list(self._state.tasks):
+        if requests := list(self._requests):
             _log.warning("cancelling the requests that have not finished in time: %d", len(requests))
             for task in requests:
                 task.cancel()
             await asyncio.wait(requests, timeout=CANCEL_SECONDS)
-        for connection in list(self._state.connections):
+        for connection in list(self._connections):
             connection.abort()
         for task in self._tasks:
             task.cancel()
