@@ -22,6 +22,9 @@ USERS = ("alice", "bob")
 
 @functools.cache
 def gateway_python() -> str:
+    """GATEWAY_PYTHON names an environment with other versions than the pinned ones."""
+    if python := os.environ.get("GATEWAY_PYTHON"):
+        return python
     return subprocess.check_output([ROOT / "ops/dev/mcp_venv", "gateway"], text=True).strip()
 
 
