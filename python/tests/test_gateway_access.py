@@ -250,6 +250,7 @@ async def test_a_token_is_valid_only_for_its_audience(issuer):
 async def test_invalid_tokens_get_401(issuer):
     issuer.others = [{"kty": "oct", "kid": "shared", "k": jwt.utils.base64url_encode(BOB.encode()).decode()}, 5, {}]
     claims = issuer.claims(aud=URL)
+    algorithm, key = issuer.keys[issuer.kid]
     changes = [{"seconds": -1}, {"exp": None}, {"exp": float("inf")}, {"nbf": time.time() + 500}, {"iss": URL}]
     changes += [{"typ": "logout+jwt"}, *({"sub": sub} for sub in (None, "", 5, "a\nb", "\ud800", "\ufffd", "é" * 256))]
     async with guarded(trusting(issuer)) as client:
@@ -258,6 +259,7 @@ async def test_invalid_tokens_get_401(issuer):
             jwt.encode(claims, None, "none"),
             jwt.encode(claims, BOB, "HS256", {"kid": "shared"}),
             jwt.encode(claims, NEW_KEY["EdDSA"](), "EdDSA", {"kid": issuer.kid}),
+            jwt.encode(claims, key, algorithm, {"kid": issuer.kid, "crit": ["unknown"], "unknown": 1}),
             "a.b.c",
         ]:
             assert await client.status(token) == 401, token
