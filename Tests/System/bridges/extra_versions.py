@@ -50,10 +50,10 @@ TESTS = {
     "openai-agents": [f"{FRAMEWORK} openai_agents"],
     "pydantic-ai": [f"{FRAMEWORK} pydantic_ai"],
 }
-# What those tests require besides the extra. LangGraph 1.0 cannot import the last langgraph-prebuilt that it allows.
+# What those tests require besides the extra.
 TEST_PACKAGES = {
     "gateway": ["pytest", "pytest-asyncio", "pytest-timeout", "pytest-xdist"],
-    "langchain": ["langchain-openai", "langgraph-prebuilt==1.0.8"],
+    "langchain": ["langchain-openai"],
     "pydantic-ai": ["pydantic-ai-slim[openai]"],
 }
 
