@@ -4,6 +4,7 @@
 # /// rows
 # [http-worker-outages]
 # shows = "a backlog outlasts its service's restart behind nginx"
+# pages = true
 # seconds = 600
 # ///
 
