@@ -409,7 +409,38 @@ async def contexts(s):
     )
     s.case.same("a part of the request is the run's own", found, ["Done", ["Pay"]])
 
+    def two_accounts(_):
+        accounts = {"private": {"euros": 0}, "business": {"euros": 0}}
+        return {"chosen": accounts["private"], "accounts": accounts}
+
+    def switch(context):
+        context["chosen"]["euros"] += 5
+        context["chosen"] = context["accounts"]["business"]
+
+    def balances(context):
+        context["chosen"]["euros"] += 1
+        return [one["euros"] for one in context["accounts"].values()]
+
+    found = await play(two_accounts, switch, balances, tools=("choose", "pay") * 2)
+    s.case.same("a field that refers to another part stays a reference", found, ["Done", [[5, 1], [5, 7]]])
+    accounts = two_accounts(None)["accounts"]
+    found = await play(
+        lambda _: {"chosen": {"euros": 0}, "accounts": accounts},
+        lambda context: context.update(chosen=accounts["private" if accounts["business"]["euros"] else "business"]),
+        balances,
+        tools=("choose", "pay") * 2,
+    )
+    s.case.same("also to a part of a shared object", found, ["Done", [[0, 1], [1, 1]]])
+    found = await play(
+        lambda _: collections.UserDict(raw=bytearray()),
+        lambda context: (context["raw"].extend(b"a"), context.update(last=collections.deque("ab", 2))),
+        repr,
+    )
+    wanted = "{'raw': bytearray(b'a'), 'last': deque(['a', 'b'], maxlen=2)}"
+    s.case.same("the other containers of the standard library", found, ["Done", [wanted]])
+
     def use_handles(desk):
+        desk._opened_late = threading.Lock()
         with desk.lock:
             desk.database.execute("create table orders (id)")
         desk.note = "checked"

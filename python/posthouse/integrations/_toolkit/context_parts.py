@@ -22,13 +22,21 @@ Path = tuple[Any, ...]
 # Stands for a field that does not exist.
 ABSENT: Any = object()
 # These are saved whole, as a position may mean another item in the next attempt's context.
-Collection = list | set | collections.deque  # type: ignore[type-arg]
+Collection = list | set | bytearray | collections.deque  # type: ignore[type-arg]
 
 _SCALARS = str | bytes | int | float | enum.Enum | type | None
+# The public attributes of these classes of libraries are data.
+_OPEN_OBJECTS = (
+    pydantic.BaseModel,
+    types.SimpleNamespace,
+    collections.ChainMap,
+    collections.UserDict,
+    collections.UserList,
+)
 _LIBRARY_FOLDERS = (sysconfig.get_path("stdlib"), site.getusersitepackages(), *site.getsitepackages())
 
 
-@dataclasses.dataclass
+@dataclasses.dataclass(eq=False)
 class Part:
     """An object in the context, with a shallow copy of its fields at the start of the attempt."""
 
@@ -37,6 +45,13 @@ class Part:
     fields: dict[Any, Value]
     # The outermost collection that has this part, or the part itself if it is one.
     collection: Part | None
+
+
+def _part(path: Path, value: Value, fields: dict[Any, Value], outer_collection: Part | None) -> Part:
+    part = Part(path, value, fields, outer_collection)
+    if outer_collection is None and isinstance(value, Collection):
+        part.collection = part
+    return part
 
 
 class Inspector:
@@ -60,9 +75,7 @@ class Inspector:
             if id(value) in seen or self.is_shared(value, other) or (fields := self.fields(value)) is None:
                 continue
             seen.add(id(value))
-            part = Part(path, value, fields, collection)
-            if collection is None and isinstance(value, Collection):
-                part.collection = part
+            part = _part(path, value, fields, collection)
             yield part
             others = self.fields(other) or {}
             for key, one in fields.items():
@@ -85,12 +98,12 @@ class Inspector:
             return dict(value)
         if isinstance(value, set):
             return dict.fromkeys(value)
-        if isinstance(value, list | tuple | collections.deque):
+        if isinstance(value, list | tuple | bytearray | collections.deque):
             return dict(enumerate(tuple(value)))
         module = type(value).__module__
         if module.partition(".")[0] == self._package or not _is_library(module):
             return _attributes(value)
-        if dataclasses.is_dataclass(value) or isinstance(value, pydantic.BaseModel | types.SimpleNamespace):
+        if dataclasses.is_dataclass(value) or isinstance(value, _OPEN_OBJECTS):
             return {name: one for name, one in _attributes(value).items() if not name.startswith("_")}
         return None
 
@@ -99,6 +112,18 @@ class Inspector:
         present = self.fields(part.value) or {}
         changed = {key: one for key, one in present.items() if not _is_same(part.fields.get(key, ABSENT), one)}
         return changed | {key: ABSENT for key in part.fields if key not in present}
+
+    def in_place(self, parts: list[Part]) -> Iterator[tuple[Part, dict[Any, Value]]]:
+        """The parts to which unchanged fields still lead from the first one, with such a path, and their changes."""
+        unseen = {id(one.value): one for one in parts[1:]}
+        waiting = collections.deque(parts[:1])
+        while waiting:
+            part = waiting.popleft()
+            changed = self.changes(part)
+            yield part, changed
+            for key, one in part.fields.items():
+                if key not in changed and (inner := unseen.pop(id(one), None)):
+                    waiting.append(_part((*part.path, key), one, inner.fields, part.collection))
 
     def follow(self, context: Value, path: Path) -> list[Value]:
         """The objects from the context to the end of the path."""

@@ -21,6 +21,8 @@ def dump(value: Value) -> Value:
         return value
     if kind is dict:
         return {"type": "dict", "items": [[dump(key), dump(one)] for key, one in value.items()]}
+    if kind is collections.deque and value.maxlen is not None:
+        return {"type": "deque", "items": [dump(one) for one in value], "maxlen": value.maxlen}
     if kind in _COLLECTIONS.values():
         return {"type": kind.__name__, "items": [dump(one) for one in value]}
     text = _adapter(kind).dump_json(value, by_alias=True, round_trip=True, warnings="error").decode()
@@ -37,11 +39,13 @@ def load(stored: Value) -> Value:
     if "json" in stored:
         # A stored name imports nothing, and never names a function, which pydantic would call.
         kind = functools.reduce(getattr, stored["type"].split("."), sys.modules[stored["module"]])
-        if not isinstance(kind, type):
-            raise TypeError(f"{stored['type']} is not a class")
+        if not isinstance(kind, type) or kind is pydantic.ImportString:
+            raise TypeError(f"{stored['type']} is not a class of data")
         return _adapter(kind).validate_json(stored["json"])
     if stored["type"] == "dict":
         return {load(key): load(one) for key, one in stored["items"]}
+    if "maxlen" in stored:
+        return collections.deque(map(load, stored["items"]), stored["maxlen"])
     return _COLLECTIONS[stored["type"]](map(load, stored["items"]))
 
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import functools
 import itertools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from ..._calls.payload import Value
 from ...call import Call
-from .context_parts import ABSENT, Collection, Inspector, Path
+from .context_parts import ABSENT, Collection, Inspector, Part, Path
 from .context_values import dump, load
 from .served_run import RunLost, ServedRun
 
@@ -24,7 +24,8 @@ _LARGE_FIELDS = 10_000
 class SavedContext:
     """Each entry of ``RunRecord.context`` has the ``path`` of an object, and describes one change of it:
 
-    - ``key`` and ``value``: a field was set. Without ``value`` it was deleted.
+    - ``key`` and ``value``: a field was set. Without a value it was deleted.
+    - ``key`` and ``reference`` or ``shared``: it was set to the object at this path, of the context or of a new one.
     - ``items``: the new content of a list, a set or a deque.
     - ``problem``: the reason why the change has no stored form.
     """
@@ -73,51 +74,72 @@ class SavedContext:
             if self._is_shared(path):
                 return False
             if "problem" not in change:
-                _apply(change, self._inspector.follow(self._context, path)[-1])
+                _apply(change, self._inspector.follow(self._context, path)[-1], self._value_of(change))
                 return True
         except Exception as error:
             raise RunLost(f"a saved change of its context does not fit this worker's context: {error!r}") from error
         raise RunLost(change["problem"])
 
+    def _value_of(self, change: dict[str, Value]) -> Value:
+        for name, context in (("reference", self._context), ("shared", self._twin)):
+            if name in change:
+                if (found := self._inspector.follow(context, load(change[name]))[-1]) is ABSENT:
+                    raise LookupError("the object that a field refers to is missing")
+                return found
+        return load(change["value"]) if "value" in change else ABSENT
+
     def capture(self) -> None:
         """Brings the run's record up to date."""
         changes = self._changes()
-        earlier = [one for one in self._earlier if not any(_replaces(later, one) for later in changes)]
+        earlier = self._earlier
+        # A reference may lead through an earlier change that a later one replaces.
+        if not any("reference" in one for one in earlier):
+            earlier = [one for one in earlier if not any(_replaces(later, one) for later in changes)]
         self._run.record.context = earlier + changes
 
     def _changes(self) -> list[dict[str, Value]]:
-        found = []
-        # The paths of the fields and collections that are saved whole. Outer parts come first.
-        saved: set[Path] = set()
-        for part in self._parts:
-            changed = self._inspector.changes(part)
-            if not changed or not saved.isdisjoint(_prefixes(part.path)):
-                continue
-            if whole := part.collection:
-                saved.add(whole.path)
-                found.append(_describe(whole.path, items=list(whole.value)))
-                continue
-            for key, value in changed.items():
-                saved.add((*part.path, key))
-                change = _describe(part.path, key=key, value=value)
-                is_cache = isinstance(getattr(type(part.value), str(key), None), functools.cached_property)
-                if not ("problem" in change and is_cache):
+        parts = list(self._inspector.in_place(self._parts))
+        places = {id(part.value): part.path for part, _ in parts if part.collection in (None, part)}
+        filled = {id(part.collection): part.collection for part, changed in parts if changed and part.collection}
+        found = [_describe(whole.path, items=list(whole.value)) for whole in filled.values()]
+        for part, changed in parts:
+            for key, value in () if part.collection else changed.items():
+                change = self._assignment(part.path, key, value, places)
+                if not ("problem" in change and _is_cache(part, key)):
                     found.append(change)
         return found
+
+    def _assignment(self, path: Path, key: Value, value: Value, places: dict[int, Path]) -> dict[str, Value]:
+        """A value that is elsewhere in the context must not become a copy, whose changes the original would miss."""
+        if id(value) in places:
+            return _describe(path, key=key, reference=places[id(value)])
+        if self._inspector.fields(value) is not None and (part := self._parts_of_twin.get(id(value))):
+            return _describe(path, key=key, shared=part.path)
+        return _describe(path, key=key, value=value)
+
+    @functools.cached_property
+    def _parts_of_twin(self) -> dict[int, Part]:
+        """Without a twin, the shared objects are among the context's own parts."""
+        parts = () if self._twin is ABSENT else self._inspector.parts(self._twin)
+        return {id(one.value): one for one in parts if one.collection in (None, one)}
 
     def _check(self) -> None:
         """Nobody is asked if the run could not go on with the answer."""
         if self._twin is ABSENT and any("problem" in one for one in self._run.record.context):
             self._twin = self._context_of(self._run_options(self._run.call))
             self._parts = [one for one in self._parts if not self._is_shared(one.path)]
+            vars(self).pop("_parts_of_twin", None)
             self.capture()
         for change in self._run.record.context:
             if "problem" in change:
                 raise RunLost(change["problem"])
 
 
-def _prefixes(path: Path) -> Iterator[Path]:
-    return (path[:length] for length in range(len(path) + 1))
+def _is_cache(part: Part, key: Value) -> bool:
+    """Whether the object fills this attribute at its first use, as with a connection, and so can do that again."""
+    if isinstance(getattr(type(part.value), str(key), None), functools.cached_property):
+        return True
+    return not isinstance(part.value, dict) and key.startswith("_") and part.fields.get(key) is None
 
 
 def _describe(path: Path, **fields: Value) -> dict[str, Value]:
@@ -143,7 +165,7 @@ def _replaces(later: dict[str, Value], earlier: dict[str, Value]) -> bool:
     return bool(earlier["path"]["items"][: len(field)] == field)
 
 
-def _apply(change: dict[str, Value], target: Value) -> None:
+def _apply(change: dict[str, Value], target: Value, value: Value) -> None:
     if "items" in change:
         if not isinstance(target, Collection):
             raise TypeError("a list or a set is missing")
@@ -152,12 +174,12 @@ def _apply(change: dict[str, Value], target: Value) -> None:
         return
     key = load(change["key"])
     if isinstance(target, dict):
-        if "value" in change:
-            target[key] = load(change["value"])
+        if value is not ABSENT:
+            target[key] = value
         else:
             target.pop(key, None)
-    elif "value" in change:
+    elif value is not ABSENT:
         # The class's own `__setattr__` has already seen this value.
-        object.__setattr__(target, key, load(change["value"]))
+        object.__setattr__(target, key, value)
     elif hasattr(target, key):
         object.__delattr__(target, key)
