@@ -3,6 +3,7 @@ import Base
 import Control
 import Grpc
 import NodeCore
+import Operations
 import Rights
 import TestKit
 import TrustMessages
@@ -26,6 +27,8 @@ final class PolicyOperator {
   private var hasRevokedAgentReturned = false
   /// A push that unites two histories names each admission that the admin has to repeat.
   private var pushWarnings: String = ""
+  /// A cut-off owner may have stored such a change, whose serial the other admin then signs again.
+  private var hasUnansweredChange: Bool = false
 
   /// Only in a cluster at rest. Only a credential proves a caller's name.
   init(_ tenant: String, skill: String, in world: World) {
@@ -72,7 +75,18 @@ final class PolicyOperator {
     let admin: Shell = world.random.pick(admins)
     let result: Shell.Result = admin.ask("policy \(words) --root \(world.root(of: tenant))")
     if result.code == .conflict, world.random.oneIn(2) { pushWarnings += admin.ask(push).errors }
+    if [.unreachable, .timedOut].contains(result.code) { hasUnansweredChange = true }
     return result.isDone
+  }
+
+  /// The admins do what `posthouse check` says about a fork that has a cause.
+  private var mustPush: Bool {
+    if !world.rollbacks.isEmpty { return true }
+    let isForked: Bool = world.nodes.contains {
+      $0.host?.problems.all.contains { $0.check == "fork" } == true
+    }
+    let excuse: String = "a policy forks: a change without an answer, and a second admin's"
+    return isForked && world.excuses(excuse, if: hasUnansweredChange)
   }
 
   private var push: String { "policy push --yes --root \(world.root(of: tenant))" }
@@ -91,7 +105,7 @@ final class PolicyOperator {
       world.fail("a revoked agent signs in after a restore, and check has not said so")
     }
     // An admin without any change has no copy, and takes the node's policy.
-    if hasPolicy, !world.rollbacks.isEmpty {
+    if hasPolicy, mustPush {
       for admin in admins { pushWarnings += admin.require(push).errors }
     }
     let clients = NodeClients(in: world)
