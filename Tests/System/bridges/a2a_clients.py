@@ -5,10 +5,12 @@
 # [a2a-clients]
 # shows = "ADK and Agent Framework get a skill's whole answer"
 # args = "--only ordinary_skills,foreign_events"
+# pages = true
 # seconds = 300
 # [a2a-adk-peers]
 # shows = "an ADK agent calls a peer's graph, approves, and is a skill itself"
 # args = "--only across_clusters"
+# pages = true
 # seconds = 600
 # ///
 

@@ -4,6 +4,7 @@
 # /// rows
 # [gateway-keys]
 # shows = "an Idempotency-Key runs a skill once, also after a timeout"
+# pages = true
 # seconds = 300
 # ///
 

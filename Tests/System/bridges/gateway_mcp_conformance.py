@@ -12,6 +12,7 @@ A proxy adds a user's token, maps the names of the tools and of one input reques
 # shows = "the official MCP suite at /mcp, with ordinary skills as tools (npm)"
 # tier = "proof"
 # needs = ["network"]
+# pages = true
 # seconds = 600
 # ///
 

@@ -5,6 +5,7 @@
 # [http-worker]
 # shows = "a plain HTTP service as a skill: cut responses, outages, TLS"
 # tier = "ci"
+# pages = true
 # seconds = 400
 # ///
 
