@@ -45,6 +45,7 @@ package enum SimOption: String, CaseIterable, Sendable {
     "trace": "every call carries its number in it",
     "hasUsersGroup": "it only leaves out a hash of the group's name",
     "erase": "the core treats it as a cancellation, and ErasedCallTests has the queue's side",
+    "replays": "the core only passes it on, and CallLifeTests has the queue's side",
     "wantsSecret": "all simulated workers have the skill's secret",
     "requiresVerified": "it leads to a refusal, which inputSchema draws",
     "allowsUnverified": "it avoids a refusal, which inputSchema draws",
