@@ -227,3 +227,8 @@ def test_poison_requests_that_look_like_an_outage_are_repeated_ever_more_rarely(
     bad = jobs(3, is_poison=True)
     World(bad).run(3600)
     assert max(job.requests for job in bad) < 130
+
+
+@pytest.mark.slow
+def test_three_poison_requests_end_after_their_attempts():
+    assert World(jobs(3, is_poison=True)).run(3600) == {"failed": 3}

@@ -11,6 +11,7 @@ import pathlib
 import sqlite3
 import threading
 import uuid
+import zoneinfo
 from unittest import mock
 
 import posthouse
@@ -367,17 +368,49 @@ class _ContextWorld(World):
         return "done"
 
 
-async def contexts(s):
+async def _play(s, build, change, read=lambda context: context, tools=("choose", "pay"), answer=lambda _: True):
+    """The request is a list of messages, so that a context can hold it."""
     kind = type(_native(s, World(PARKED_SCENARIO)))
+    world = _ContextWorld(next(iter(kind.SHAPES)), change, read)
+    await s.deploy(lambda _: _native(s, world).build([]), run_options=lambda call: {kind.OPTION: build(call)})
+    calls = [(one, {"number": 0, "euros": 5}) for one in tools]
+    request = [{"role": "user", "content": s.model.script(calls=calls, answer="Done").prompt}]
+    return [await s.talk(request, answer), world.effects]
 
-    async def play(build, change, read=lambda context: context, tools=("choose", "pay"), answer=lambda _: True):
-        """The request is a list of messages, so that a context can hold it."""
-        world = _ContextWorld(next(iter(kind.SHAPES)), change, read)
-        await s.deploy(lambda _: _native(s, world).build([]), run_options=lambda call: {kind.OPTION: build(call)})
-        calls = [(one, {"number": 0, "euros": 5}) for one in tools]
-        request = [{"role": "user", "content": s.model.script(calls=calls, answer="Done").prompt}]
-        return [await s.talk(request, answer), world.effects]
 
+class _Notes(dict):
+    owner = None
+
+
+async def context_details(s):
+    """All adapters save a context with the same code. Each detail must be restored, or else fail the call."""
+
+    async def keeps(what, build, change, read):
+        alone = build(None)
+        change(alone)
+        found = await _play(s, build, change, read)
+        s.case.check(f"a resumed context keeps {what}", found in (["Done", [read(alone)]], ["RunLost", []]), found)
+
+    noon = datetime.datetime(2027, 1, 8, 12, tzinfo=zoneinfo.ZoneInfo("Europe/Berlin"))
+    await keeps("a time zone", lambda _: {}, lambda one: one.update(at=noon), lambda one: str(one["at"].tzinfo))
+    await keeps(
+        "a model's unset fields",
+        lambda _: {},
+        lambda one: one.update(patch=BasketModel(account="business")),
+        lambda one: one["patch"].model_fields_set,
+    )
+    await keeps("a dict's attribute", lambda _: _Notes(), lambda one: setattr(one, "owner", 1), lambda one: one.owner)
+    await keeps("the order of keys", lambda _: collections.OrderedDict(a=1, b=2), lambda o: o.move_to_end("a"), list)
+    await keeps(
+        "a reference to a list's item",
+        lambda _: {"items": [{}]},
+        lambda one: one.update(chosen=one["items"][0]),
+        lambda one: one["chosen"] is one["items"][0],
+    )
+
+
+async def contexts(s):
+    play = functools.partial(_play, s)
     values = {
         "times": (datetime.datetime(2027, 1, 8, tzinfo=datetime.UTC), datetime.timedelta(1)),
         7: [uuid.uuid4(), b"\xff", 0.1, float("inf"), frozenset({1}), None, True],
@@ -497,6 +530,7 @@ async def released_jobs(s):
 RESUMPTIONS = {
     "langchain": [
         contexts,
+        context_details,
         tool_nodes,
         caught_interrupts,
         own_questions,
