@@ -270,7 +270,7 @@ public struct RevocationLogs: Sendable {
   /// The nodes whose books yield to all others until they answer again.
   private var superseded: Set<NodeID> = []
   /// The grants that one node has withdrawn while another still gave them.
-  private var contested: Set<RevocationEntry.Subject> = []
+  public private(set) var contested: Set<RevocationEntry.Subject> = []
 
   /// `epoch`: random.
   public init(epoch: UInt64) { own = RevocationLog(epoch: epoch) }
@@ -327,6 +327,18 @@ public struct RevocationLogs: Sendable {
     return alone.filter { reading.known[$0.key] == nil }.map {
       RevocationLine($0.value, stands: false)
     }
+  }
+
+  /// Drops a contested grant from the logs of silent nodes. Returns it if it no longer stands.
+  public mutating func drop(_ grant: RevocationEntry.Subject, from nodes: [NodeID])
+    -> [RevocationLine]
+  {
+    let dropped: [RevocationEntry] = nodes.compactMap {
+      readings[$0]?.known.removeValue(forKey: grant)
+    }
+    guard let entry = dropped.first, !stands(grant) else { return [] }
+    contested.remove(grant)
+    return [RevocationLine(entry, stands: false)]
   }
 
   /// Applies a new line to the other books. Returns the grants that it takes from the superseded ones.

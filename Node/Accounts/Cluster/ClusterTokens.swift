@@ -164,6 +164,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   private func tick() {
     if plane.isSealed { return }
     revocations.openLogIfDue()
+    revocations.reviewContests()
     for peer in others { revocations.pollLog(of: peer) }
     grantRows.retryWrites()
     grantRows.compareGrants()

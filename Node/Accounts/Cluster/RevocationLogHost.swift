@@ -33,8 +33,10 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
   private(set) var fenced: Set<NodeID> = []
   /// The time at which each node last gave a page of its log.
   private var logReadAt: [NodeID: Instant] = [:]
-  /// Until then a failover waits to see which nodes give pages, so no poll is skipped.
+  /// Until then a failover or a contest waits to see which nodes give pages, so no poll is skipped.
   private var partingEnd = Instant.zero
+  /// The contested grants at the last review.
+  private var contests: Set<RevocationEntry.Subject> = []
   /// Replies that wait until the other nodes have read the log.
   private var unacknowledged: [Unacknowledged] = []
   /// Tenants of other nodes that are over their quota.
@@ -42,6 +44,7 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   /// The time for which a node still gives its notices of tenants that left.
   private static let parting = LocalAdmission.arrival
+  private static let readTimeout: Interval = .seconds(2)
   /// The time for which the log lists a removal that has no row, such as an invite's. The histories keep it longer.
   private static let rowlessLife = Interval.seconds(86_400)
 
@@ -252,7 +255,8 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
 
   private func ask(_ peer: NodeID, for query: RevocationQuery) {
     let asked = loop.now.monotonic
-    call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: .seconds(2)) { [self] bytes, wire in
+    call(peer, { ($0.readMethod, $0.encode(query)) }, timeout: Self.readTimeout) {
+      [self] bytes, wire in
       asking.remove(peer)
       let poll = polls.removeValue(forKey: peer)
       guard let bytes else { return }
@@ -416,10 +420,22 @@ final class RevocationLogHost: AccountsPart, @unchecked Sendable {
     for node in others where !map.slots(takenFrom: node, since: before).isEmpty {
       if map.load(of: node).owned == 0 { fenced.insert(node) }
       let since = loop.now.monotonic
-      partingEnd = since + Self.parting
+      partingEnd = max(partingEnd, since + Self.parting)
       loop.schedule(after: Self.parting) { [self] in
         // A node that answers has taken its old notices back by itself.
         if logReadAt[node] ?? .zero <= since + .seconds(1) { dropEntries(ofSilent: node) }
+      }
+    }
+  }
+
+  /// After a hand-over, the old owner lists a grant for a while. It must not keep a withdrawn one alive by falling silent then.
+  func reviewContests() {
+    let due: Instant = loop.now.monotonic + Self.parting
+    for grant in board.contested.subtracting(exchange(&contests, with: board.contested)) {
+      partingEnd = due + Self.readTimeout
+      loop.schedule(after: partingEnd - loop.now.monotonic) { [self] in
+        guard board.contested.contains(grant) else { return }
+        carry(out: board.drop(grant, from: others.filter { logReadAt[$0] ?? .zero < due }))
       }
     }
   }

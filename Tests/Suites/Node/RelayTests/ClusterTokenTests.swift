@@ -154,6 +154,25 @@ struct ClusterTokenTests {
     #expect(!stands(at: 1) && !stands(at: 2))
   }
 
+  @Test("A withdrawn grant ends although its slot's former owner has fallen silent with it")
+  func silentFormerOwner() throws {
+    let cluster = try TestCluster.withTokens()
+    defer { cluster.end() }
+    let channel = ChannelID(family: .skytale, name: "acme/team/general")
+    let grant = RevocationEntry.granted(channel, TenantID(org: "guest"), org: "guest")
+    func stands(at place: Int) -> Bool {
+      cluster.on(place) { $0.revocations.board.stands(grant.subject) }
+    }
+    cluster.on(0) { $0.revocations.append(grant) }
+    try cluster.until("the grant is read") { stands(at: 1) && stands(at: 2) }
+    cluster.stop(0)
+    cluster.on(1) {
+      $0.revocations.append(grant)
+      $0.revocations.append(.granted(channel, TenantID(org: "guest"), org: ""), stands: false)
+    }
+    try cluster.until("the grant has ended") { !stands(at: 1) && !stands(at: 2) }
+  }
+
   @Test("Invites and joins of tenants on different nodes; a grant that is taken back ends streams")
   func joins() throws {
     let cluster = try TestCluster.withTokens()
