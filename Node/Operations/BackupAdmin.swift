@@ -105,6 +105,7 @@ struct BackupAdmin: Sendable {
       out.nodes = [AdminBackupNode(name: name, slots: 1)]
       return out
     }
+    cluster.standing.change { $0.quietUntil = Timestamp.monotonic() + .minutes(1) }
     let map: RingMap = cluster.map.value
     let relays: [NodeID: ClusterRelay] = cluster.standing.value.nodes.filter { !$0.value.forgotten }
     out.cluster = cluster.clusterName

@@ -200,12 +200,10 @@ public final class NodeHost: OperatedNode, @unchecked Sendable {
       // The registry's loops have the indexes before this one.
       let host = try ClusterHost(
         plane: plane, settings: settings, index: shardCount + 2, tap: seams.tap)
-      slots = try SlotHost(cluster: host, recovering: recovery, index: shardCount + 3)
-      do {
-        try host.roster.prepareDetours(index: shardCount + 7)
-      } catch {
-        throw Fault(.unavailable, "\(error)")
-      }
+      let slots = try SlotHost(cluster: host, recovering: recovery, index: shardCount + 3)
+      self.slots = slots
+      DemandHost(host: slots, period: seams.demandPeriod).start()
+      try host.roster.prepareDetours(index: shardCount + 7)
       registryHost?.enter(host)
       catalogue?.enter(host)
       repair = RepairHost(cluster: host)

@@ -1,6 +1,7 @@
 import Engine
 import FoundationEssentials
 import NodeCore
+import Ownership
 import PeerRpc
 
 /// The parts of a node that the simulator and tests set from outside. A node in service has the defaults.
@@ -9,6 +10,7 @@ struct NodeSeams: Sendable {
   var slotBits = Limits.slotBits
   var logSegmentBytes = Limits.logSegmentBytes
   var blockCacheBytes = Limits.blockCacheBytes
+  var demandPeriod: Interval = Limits.demandPeriod
   /// Names the kernel's boot.
   var bootID = kernelBootID
   var endProcess: @Sendable (String) -> Void = StoreOptions.endProcess

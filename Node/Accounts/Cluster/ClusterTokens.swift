@@ -4,6 +4,7 @@ import ControlPlane
 import DataPlane
 import Digest
 package import NodeCore
+import Ownership
 import PeerRpc
 package import Token
 import TrustMessages
@@ -66,7 +67,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
     rights.serve()
     relocations.serve()
     substitutes.serve()
-    serve(.token) { $0.serveToken($2, $3) }
+    serve(.token) { $0.serveToken($2, from: $1, $3) }
     for wire in RevocationWire.allCases {
       serve(wire.readMethod) { $0.revocations.serveLog($2, wire, from: $1, $3) }
       serve(wire.pushMethod) { $0.revocations.receivePush($2, wire, from: $1, $3) }
@@ -276,7 +277,7 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   ) {
     let to: NodeID
     switch route(tenant) {
-    case .here: return decide(request, reply)
+    case .here: return decide(request, of: tenant, entry: host.own, reply)
     case .held:
       if let withheld { return reply(.failure(withheld)) }
       return holds.hold(tenant, { reply(.failure($0)) }) { [self] in
@@ -434,7 +435,9 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
 
   // MARK: what other nodes ask
 
-  private func serveToken(_ bytes: [UInt8], _ reply: @escaping ClusterCalls.Reply) {
+  private func serveToken(
+    _ bytes: [UInt8], from peer: NodeID, _ reply: @escaping ClusterCalls.Reply
+  ) {
     guard let forward = try? TokenForward(decoding: bytes) else {
       return reply(.failure(Fault(.badRequest, "a request that cannot be read")))
     }
@@ -454,13 +457,26 @@ package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
       decide(request) { [self] in answer($0.map(ownOnly)) }
     case .tenant(let tenant):
       switch route(tenant) {
-      case .here: decide(request, answer)
+      case .here: decide(request, of: tenant, entry: peer, answer)
       case .held:
-        holds.hold(tenant, { answer(.failure($0)) }) { [self] in serveToken(bytes, reply) }
+        holds.hold(tenant, { answer(.failure($0)) }) { [self] in
+          serveToken(bytes, from: peer, reply)
+        }
       case .node, .nobody:
         reply(.success(TokenAnswer.notOwner(revision: map.revision).encoded))
       }
     case .local: answer(.failure(Fault(.unauthorized)))
+    }
+  }
+
+  /// Counts a sign-in as demand for its tenant's slot. A refused one attracts no owner.
+  private func decide(
+    _ request: TokenRequest, of tenant: TenantID, entry: NodeID, _ reply: @escaping Reply
+  ) {
+    guard request.action.isSignIn else { return decide(request, reply) }
+    decide(request) { [self] result in
+      if result.fault == nil { links.home.requests.add(to: slot(of: tenant), from: entry) }
+      reply(result)
     }
   }
 
@@ -488,6 +504,13 @@ extension TokenAction {
       .revokeAgent, .refuseJoin, .revokeInvite, .endAgent:
       true
     case .trust(let request): request.isChange
+    default: false
+    }
+  }
+
+  fileprivate var isSignIn: Bool {
+    switch self {
+    case .issueToken, .trust(.signIn), .trust(.exchange): true
     default: false
     }
   }

@@ -21,6 +21,8 @@ package struct ClusterStanding: Sendable {
   package var detours = 0
   var mapPushes = 0
   package var syncFailures = 0
+  /// A backup requires one map at all nodes, so no exchange of slots begins before this monotonic time.
+  package var quietUntil: Instant = .zero
   /// The largest certain difference between another node's clock and this one's.
   package var clockDifference = Interval(nanoseconds: 0)
 }

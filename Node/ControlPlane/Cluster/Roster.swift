@@ -131,7 +131,7 @@ package final class Roster: ClusterPart, @unchecked Sendable {
   }
 
   /// Before the node listens for others. `index`: of the detours' loop.
-  package func prepareDetours(index: Int) throws(SocketError) {
+  package func prepareDetours(index: Int) throws(Fault) {
     calls.serve(ClusterService.ping) { _, _, reply in reply(.success(ClusterEmpty())) }
     calls.serve(ClusterService.news) { [news = local.news, run = Random.uint64()] _, _, reply in
       reply(.success(ClusterNewsResponse(run: run, changes: news.counters)))
@@ -139,9 +139,13 @@ package final class Roster: ClusterPart, @unchecked Sendable {
     guard settings.detours else { return }
     let timeout = Interval.milliseconds(
       settings.profile == .wan ? Limits.detourWanMilliseconds : Limits.detourMilliseconds)
-    detours = try Detours(tls: local.tls, news: local.news, probeTimeout: timeout, index: index) {
-      [unowned self] change in
-      loop.post { [self] in apply(change) }
+    do {
+      detours = try Detours(tls: local.tls, news: local.news, probeTimeout: timeout, index: index) {
+        [unowned self] change in
+        loop.post { [self] in apply(change) }
+      }
+    } catch {
+      throw Fault(.unavailable, "\(error)")
     }
   }
 

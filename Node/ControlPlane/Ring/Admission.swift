@@ -178,7 +178,7 @@ package final class Admission: ClusterPart, @unchecked Sendable {
     local.serve(ClusterService.move) { [unowned self] in serveMove($0, from: $1, $2) }
   }
 
-  /// A slot's owner, and nobody else, lends the slot or says how its hand-over went.
+  /// A slot's owner, and nobody else, lends or offers the slot, or says how its hand-over went.
   private func serveMove(
     _ request: ClusterMoveRequest, from: NodeID,
     _ reply: @escaping ClusterCalls.Answer<ClusterMoveResponse>
@@ -200,6 +200,10 @@ package final class Admission: ClusterPart, @unchecked Sendable {
       if step == .reclaim { return draft.ledger.reclaim(for: from) }
       if step == .lend {
         return draft.ledger.lend(tries.map(\.slot), of: from, to: NodeID(request.borrower))
+      }
+      if step == .exchange {
+        return draft.ledger.exchange(
+          tries.map(\.slot), between: from, and: NodeID(request.borrower))
       }
       var map = draft.ledger.current
       for (slot, attempt) in tries {

@@ -1,6 +1,7 @@
 import Engine
 import LinkMail
 import NodeCore
+import Ownership
 
 // The owner's side: sessions of other nodes that use channels of this one.
 extension LinkHost {
@@ -24,6 +25,7 @@ extension LinkHost {
       if route == .held { return keep(mail, ref, on: link) }
       // The end of a subscription goes on whoever owns the channel by now: the cursor is still here.
       if let token, route != .here { return refuse(id, number, token, on: link) }
+      if case .publish = request { home.requests.add(to: ref.id.slot, from: link.peer) }
       put(
         .request(proxy, origin.principal, origin.kind, ref, request), for: proxy, of: ref, on: link)
     case .credit(let id, let bytes): credit(id, Int(clamping: bytes), on: link)

@@ -2,6 +2,7 @@ package import Engine
 import Link
 import LinkMail
 package import NodeCore
+package import Ownership
 
 /// A mail from a shard to a node that owns channels.
 struct FarMail: Sendable {
@@ -57,6 +58,8 @@ package final class ShardFar: @unchecked Sendable {
   /// The time for which the next tick is set.
   private var tickAt = Instant.distantFuture
   private(set) var stray = 0
+  /// Agents' requests for this node's slots. Like the shard's counters, they have no check of the loop.
+  package var requests: RequestCounts = RequestCounts()
   /// The lease that outlasts a region's failover, by the newest map; 0: workers' own defaults hold.
   package private(set) var defaultLeaseMilliseconds: UInt32 = 0
   /// Every node of the cluster can take over a queue with these features.

@@ -154,7 +154,7 @@ final class QueueAttachment: TrunkUser {
 
   /// False: as for `take`.
   private func open(_ request: UnsafeRawBufferPointer) throws(Fault) -> Bool {
-    let (name, open) = try unsafe QueueStreams.opening(request)
+    let (name, open) = try unsafe QueueRequest.opening(request)
     let principal: Principal = session.principal
     isWorker = open.worker != 0
     tenant = name.tenant

@@ -152,8 +152,8 @@ final class QueuePeerStream: GrpcHandler, QueueReceiver, PayloadStream {
   func receiveMessage(_ bytes: UnsafeRawBufferPointer, on call: GrpcCall) {
     do throws(Fault) {
       if let id { return try unsafe streams.pass(bytes, from: id) }
-      let (name, open) = try unsafe QueueStreams.opening(bytes, mayFollow: isFollower)
-      id = streams.attach(self, to: name, as: client, open)
+      let (name, open) = try unsafe QueueRequest.opening(bytes, mayFollow: isFollower)
+      id = streams.attach(self, to: name, as: client, open, entry: call.peerNode?.node)
     } catch {
       receiveQueueEnd(error)
     }

@@ -3,6 +3,7 @@ import ChannelMessages
 import Engine
 import Grpc
 import NodeCore
+import Ownership
 import Queue
 
 /// The end of a client's stream that gets its queue's responses.
@@ -19,6 +20,9 @@ package final class QueueStreams {
     let owner: Int
     /// The session of a worker; 0: the client needs no heartbeats.
     let session: UInt64
+    let slot: UInt16
+    /// The node that the client is connected to; nil: this one.
+    let entry: NodeID?
   }
 
   /// The shard holds it.
@@ -46,25 +50,37 @@ package final class QueueStreams {
 
   /// Returns the client's number. The receiver hears nothing before this returns.
   func attach(
-    _ receiver: any QueueReceiver, to name: QueueName, as client: QueueClient, _ open: QueueRequest
+    _ receiver: any QueueReceiver, to name: QueueName, as client: QueueClient, _ open: QueueRequest,
+    entry: NodeID? = nil
   ) -> UInt64 {
     let id: UInt64 = nextNumber()
-    let owner = shard.owner(of: shard.channel(ChannelName(logOf: name)).id)
+    let log: ChannelID = shard.channel(ChannelName(logOf: name)).id
+    let owner = shard.owner(of: log)
     let added = Client(
-      receiver: receiver, owner: owner, session: open.worker == 0 ? 0 : client.session)
+      receiver: receiver, owner: owner, session: open.worker == 0 ? 0 : client.session,
+      slot: log.slot, entry: entry)
     attached[id] = added
     count(added, by: 1)
+    // Workers and lanes attach too, but only a caller waits for that.
+    if open.worker == 0, open.follower.isEmpty { countDemand(of: added) }
     send(.attach(id, name, client, open), to: owner)
     return id
   }
 
   /// Throws `bad_request`.
   func pass(_ bytes: UnsafeRawBufferPointer, from id: UInt64) throws(Fault) {
-    pass(try unsafe Self.request(bytes), from: id)
+    pass(try unsafe QueueRequest.received(bytes), from: id)
   }
 
   func pass(_ request: QueueRequest, from id: UInt64) {
-    if let owner = attached[id]?.owner { send(.request(id, request), to: owner) }
+    guard let client = attached[id] else { return }
+    if request.kind == .submit || request.kind == .output { countDemand(of: client) }
+    send(.request(id, request), to: client.owner)
+  }
+
+  private func countDemand(of client: Client) {
+    guard let far = shard.far else { return }
+    far.requests.add(to: client.slot, from: client.entry ?? far.own)
   }
 
   func detach(_ id: UInt64) {
@@ -103,29 +119,6 @@ package final class QueueStreams {
     case .end(let id, let fault): remove(id)?.receiver.receiveQueueEnd(fault)
     case .attach, .request, .detach, .heartbeat: shard.queues.receive(mail)
     }
-  }
-
-  /// Throws `bad_request`.
-  static func request(_ bytes: UnsafeRawBufferPointer) throws(Fault) -> QueueRequest {
-    guard let request = try? unsafe QueueRequest(decoding: bytes) else {
-      throw Fault(.badRequest, "not a QueueRequest")
-    }
-    return request
-  }
-
-  /// Reads a stream's first message. Throws `bad_request`.
-  static func opening(_ bytes: UnsafeRawBufferPointer, mayFollow: Bool = false) throws(Fault) -> (
-    QueueName, QueueRequest
-  ) {
-    let open = try unsafe request(bytes)
-    guard open.kind == .open else { throw Fault(.badRequest, "the first request must be OPEN") }
-    guard mayFollow || open.follower.isEmpty else {
-      throw Fault(.badRequest, "only a node may follow a queue")
-    }
-    guard let name = QueueName(queueOrLane: open.queue),
-      name.lane == nil || QueueFeatures(of: open).hasLanes
-    else { throw QueueName.fault(open.queue) }
-    return (name, open)
   }
 
   /// A client that gives credit and does not read is cut off beyond this many bytes.

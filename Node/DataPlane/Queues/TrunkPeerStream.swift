@@ -77,10 +77,11 @@ final class TrunkPeerStream: GrpcHandler, PayloadStream {
         return try unsafe shard.queueStreams.pass(request, from: id)
       }
       guard server.admit(number, beside: clients.count) else { return }
-      let (name, open) = try unsafe QueueStreams.opening(request)
+      let (name, open) = try unsafe QueueRequest.opening(request)
       let attachment = Attachment(number: number, isWorker: open.worker != 0, of: self)
       client.roundTrip = shard.roundTrip(to: peer)
-      let id: UInt64 = shard.queueStreams.attach(attachment, to: name, as: client, open)
+      let id: UInt64 = shard.queueStreams.attach(
+        attachment, to: name, as: client, open, entry: peer)
       clients[number] = (id, name.tenant)
     } catch {
       end(number, error)

@@ -1,6 +1,7 @@
 import Digest
 package import Engine
 package import NodeCore
+import Ownership
 package import Token
 
 /// One loop, one engine: turns what arrives on this loop into engine inputs and the engine's effects
@@ -238,6 +239,7 @@ package final class Shard: @unchecked Sendable {
         return far.hold(.publish(publication), of: session, channel)
       }
       if let node = route.elsewhere { return far.publish(session, channel, publication, to: node) }
+      far.requests.add(1 + publication.more.count, to: channel.id.slot, from: far.own)
     }
     let to = owner(of: channel.id)
     session.knownTo(to)

@@ -1989,6 +1989,9 @@ public struct ClusterMoveRequestStep: ProtoEnum {
   @inlinable public static var lend: Self { Self(rawValue: 4) }
   /// `STEP_RECLAIM`. Begins the moves of the caller's lent slots back to the caller.
   @inlinable public static var reclaim: Self { Self(rawValue: 5) }
+  /// `STEP_EXCHANGE`. Begins moves of these slots between the caller and `borrower`; `attempt` is
+  /// unused.
+  @inlinable public static var exchange: Self { Self(rawValue: 6) }
   public var name: String? {
     switch rawValue {
     case 0: "STEP_UNSPECIFIED"
@@ -1997,6 +2000,7 @@ public struct ClusterMoveRequestStep: ProtoEnum {
     case 3: "STEP_CANCEL"
     case 4: "STEP_LEND"
     case 5: "STEP_RECLAIM"
+    case 6: "STEP_EXCHANGE"
     default: nil
     }
   }
@@ -2092,6 +2096,93 @@ public struct ClusterMoveResponse: ProtoMessage {
     if !annex.isEmpty {
       w.tag(18)
       w.bytes(annex)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.ExchangeRequest`.
+public struct ClusterExchangeRequest: ProtoMessage {
+  /// `offers`, field 1.
+  public var offers: [ClusterSlotOffer] = []
+
+  public static var fullName: String { "posthouse.cluster.v1.ExchangeRequest" }
+
+  public init() {}
+  public init(
+    offers: [ClusterSlotOffer] = []
+  ) {
+    self.offers = offers
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 10:
+        var value = ClusterSlotOffer()
+        try r.merge(into: &value)
+        offers.append(value)
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    for value in offers { n &+= 1 &+ WireSize.message(value) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    for value in offers {
+      w.tag(10)
+      w.message(value)
+    }
+  }
+}
+
+/// `posthouse.cluster.v1.SlotOffer`.
+public struct ClusterSlotOffer: ProtoMessage {
+  /// `slot`, field 1.
+  public var slot: UInt32 = 0
+  /// `load`, field 2. Its estimated share of a loop's time, in thousandths.
+  public var load: UInt32 = 0
+
+  public static var fullName: String { "posthouse.cluster.v1.SlotOffer" }
+
+  public init() {}
+  public init(
+    slot: UInt32 = 0,
+    load: UInt32 = 0
+  ) {
+    self.slot = slot
+    self.load = load
+  }
+
+  public mutating func merge(from r: inout WireReader) throws(WireError) {
+    while case let _tag = try r.nextTag(), _tag != 0 {
+      switch _tag {
+      case 8: slot = try r.uint32()
+      case 16: load = try r.uint32()
+      default: try r.skip(_tag)
+      }
+    }
+  }
+
+  public var encodedSize: Int {
+    var n = 0
+    if slot != 0 { n &+= 1 &+ WireSize.uint32(slot) }
+    if load != 0 { n &+= 1 &+ WireSize.uint32(load) }
+    return n
+  }
+
+  public func encode(into w: inout WireWriter) {
+    if slot != 0 {
+      w.tag(8)
+      w.uint32(slot)
+    }
+    if load != 0 {
+      w.tag(16)
+      w.uint32(load)
     }
   }
 }
@@ -5665,6 +5756,9 @@ public enum ClusterService {
   /// `ClusterMoveRequest -> ClusterMoveResponse`. An owner to the metadata's host: finishes,
   /// retries or cancels hand-overs.
   public static let move = Method<ClusterMoveRequest, ClusterMoveResponse>("Move")
+  /// `ClusterExchangeRequest -> ClusterEmpty`. An owner to a follower in the region of its slots'
+  /// users, which may take them in exchange for others.
+  public static let exchange = Method<ClusterExchangeRequest, ClusterEmpty>("Exchange")
   /// `ClusterCopyRequest -> ClusterCopyResponse`. An owner to a follower without `CopyStream`: what
   /// its replicas lack, then every change.
   public static let copy = Method<ClusterCopyRequest, ClusterCopyResponse>("Copy")

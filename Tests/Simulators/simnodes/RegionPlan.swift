@@ -6,13 +6,13 @@ import machine
 /// The layout, the links, the processors and the episode that a seed gives a run with `--regions`.
 struct RegionPlan {
   enum Episode {
-    case loss, bulk, restart, starvation, slowFollower, binding, idleQueue
+    case loss, bulk, restart, starvation, slowFollower, binding, idleQueue, demand
   }
 
-  /// The seeds take these in turn, so the first seven have each episode. An odd length pairs them with a seed's other traits.
+  /// The seeds take these in turn, so the first eight have each episode. An odd length pairs them with a seed's other traits.
   private static let episodes: [Episode] = [
-    .loss, .bulk, .restart, .starvation, .slowFollower, .binding, .idleQueue, .bulk, .loss,
-    .slowFollower, .loss, .binding, .restart,
+    .loss, .bulk, .restart, .starvation, .slowFollower, .binding, .idleQueue, .demand, .loss,
+    .slowFollower, .bulk, .binding, .restart,
   ]
 
   let episode: Episode
@@ -95,6 +95,7 @@ struct RegionPlan {
     case .bulk: BulkTransfer(regions: regions, episodes: episodes, world: world).run()
     case .slowFollower: SlowFollower(regions: layout, episodes: episodes, world: world).run()
     case .binding: TenantBinding(regions: regions, episodes: episodes, world: world).run()
+    case .demand: MovingDemand(regions: regions, episodes: episodes, world: world).run()
     case .restart: RollingRestart(regions: regions, episodes: episodes, world: world).run()
     case .starvation: Starvation(plan: self, episodes: episodes, world: world).run()
     }

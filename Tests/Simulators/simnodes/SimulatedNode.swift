@@ -174,6 +174,7 @@ final class SimulatedNode: @unchecked Sendable {
       }
       var seams = NodeSeams(slotBits: world.slotBits, logSegmentBytes: 128 << 10)
       seams.bootID = "\(powerCuts)"
+      if world.plan?.episode == .demand { seams.demandPeriod = MovingDemand.period }
       seams.endProcess = { [self] in exit(saying: $0) }
       if world.goal != nil { seams.tap = Mark.tap(of: self, in: world) }
       if !isPeer { world.plant?.apply(to: &seams, of: self, in: world) }

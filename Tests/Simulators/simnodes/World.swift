@@ -27,8 +27,15 @@ import machine
 final class World: @unchecked Sendable {
   /// Names hash into the slots below this number.
   static let hashSlotCount: UInt16 = 16
-  /// The ring has only those slots, and then the pools of regions. A binding requires the whole ring.
-  var slotBits: Int { plan?.episode == .binding ? Limits.slotBits : 4 }
+  /// The ring has only those slots, and then the pools of regions. A binding requires the whole ring, and an exchange of slots
+  /// requires unused ones.
+  var slotBits: Int {
+    switch plan?.episode {
+    case .binding: Limits.slotBits
+    case .demand: 7
+    default: 4
+    }
+  }
   let seed: UInt64
   let home: String
   var folder: String { "\(home)/\(seed)" }

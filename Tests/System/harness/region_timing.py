@@ -50,6 +50,24 @@ async def time_first_part(site, key, skill):
     return min([now() - began async for _ in agent.stream(skill, 0)])
 
 
+async def time_start(site, key, skill):
+    began = now()
+    async with site.agent("newcomer", key) as agent:
+        await agent.call(skill, 0)
+        return now() - began
+
+
+async def time_delivery(site, key, room, tenants):
+    name = f"{tenants[key]}/lab/{room}"
+    if name not in site.kept:
+        sender, reader = [await agent_of(site, role, key) for role in ("caller", "member")]
+        own = await sender.create_channel(name)
+        site.kept[name] = own, await reader.join_channel(name, await own.invite_verified())
+    (own, joined), began = site.kept[name], now()
+    await asyncio.gather(own.send(b"hello"), joined.receive(20))
+    return now() - began
+
+
 async def time_sign_in(site, key, timeout=30):
     def request():
         connection, began = http.client.HTTPConnection(host(site.region, 1), PORTS["http"], timeout=timeout), now()
@@ -71,6 +89,24 @@ async def milliseconds_by_name(site, step, keys, names, *more, tries=4):
         return [1000 * min([await step(site, key, name, *more) for _ in range(tries)]) for name in names]
 
     return [figure for figures in await asyncio.gather(*map(of_tenant, keys)) for figure in figures]
+
+
+async def use_steadily(site, keys, steps, seconds):
+    """Takes each step for each tenant and name every two seconds. A step is its function, its kind of name, and its arguments.
+
+    Returns the number of steps taken, and raises the first failure."""
+    end = now() + seconds
+
+    async def repeat(key, step, kind, *more):
+        count = 0
+        while now() < end:
+            for name in names(kind):
+                await step(site, key, name, *more)
+                count += 1
+            await asyncio.sleep(2)
+        return count
+
+    return sum(await asyncio.gather(*(repeat(key, *step) for key in keys for step in steps)))
 
 
 def names(*kinds):

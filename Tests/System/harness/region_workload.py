@@ -65,6 +65,8 @@ class Workload:
             ("long", "", functools.partial(call, "long", seconds=8)),
             ("far", "", functools.partial(call, f"{next_region(region)}0")),
             ("keyed", "", functools.partial(call, f"{region}1", is_keyed=True)),
+            # All regions use this queue alike, so its owner stays where the ring has put it, and fails over.
+            ("keyed", "any", functools.partial(call, "any", is_keyed=True)),
             ("send", "", lambda text: own.send(text.encode(), 150)),
             ("sign-in", "", lambda _: time_sign_in(self.site, key, 12)),
         ]
