@@ -8,7 +8,7 @@ struct RegionsBench {
     let name: String
     let median: Double
     let worst: Double
-    /// The delay of the network between the two agents; nil: the figure is not a time.
+    /// The network's delay between the two agents, or to the quorums that they wait for; nil: the figure is not a time.
     let distance: Double?
   }
 

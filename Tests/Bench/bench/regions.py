@@ -13,23 +13,11 @@ from harness import region_timing as timing
 from harness.node import arguments
 from harness.region_timing import names, now
 
-
-async def time_start(site, key, skill):
-    began = now()
-    async with site.agent("newcomer", key) as agent:
-        await agent.call(skill, 0)
-        return now() - began
-
-
-async def time_delivery(site, key, room, tenants):
-    name = f"{tenants[key]}/lab/{room}"
-    if name not in site.kept:
-        sender, reader = [await timing.agent_of(site, role, key) for role in ("caller", "member")]
-        own = await sender.create_channel(name)
-        site.kept[name] = own, await reader.join_channel(name, await own.invite_verified())
-    (own, joined), began = site.kept[name], now()
-    await asyncio.gather(own.send(b"hello"), joined.receive(20))
-    return now() - began
+STEADY_SECONDS = 120
+# The operations whose time depends on the owner of a slot, with their floors: one quorum for each stored step.
+QUORUM_MS = wan.round_trip_ms("eu", "us")
+JOB, START, MESSAGE = "call with an idempotency key", "agent's start to first result", "message in a channel"
+FLOORS = {JOB: 2 * QUORUM_MS, START: 0, MESSAGE: QUORUM_MS}
 
 
 def row(name, figures, distance=None):
@@ -53,20 +41,25 @@ async def tenant_rows(lab, region):
     keys = list(tenants)
     for place, skills in (("eu", names("eu", "stream")), ("ap", names("ap"))):
         await asyncio.gather(*(lab.site[place].run(timing.serve, key, skills) for key in keys))
-    rows = []
-    for what, source, target, step, prefix, *more in (
-        ("call", "eu", "eu", timing.time_call, "eu"),
-        ("call", "ap", "ap", timing.time_call, "ap"),
-        ("call", "us", "eu", timing.time_call, "eu"),
-        ("call", "ap", "eu", timing.time_call, "eu"),
-        ("first part of a stream", "eu", "eu", timing.time_first_part, "stream"),
-        ("call with an idempotency key", "eu", "eu", timing.time_call, "eu", True),
-        ("agent's start to first result", "eu", "eu", time_start, "eu"),
-        ("message in a channel", "eu", "eu", time_delivery, "room", tenants),
-    ):
+
+    async def measured(title, source, distance, step, prefix, *more):
         figures = await lab.site[source].run(timing.milliseconds_by_name, step, keys, names(prefix), *more)
-        rows.append(row(f"{kind}: {what}, {source} to {target}, ms", figures, wan.round_trip_ms(source, target)))
-    return rows
+        return row(f"{title}, ms", figures, distance)
+
+    owned = {
+        JOB: (timing.time_call, "eu", True),
+        START: (timing.time_start, "eu"),
+        MESSAGE: (timing.time_delivery, "room", tenants),
+    }
+    rows = [await measured(f"{kind}: {what}, eu to eu", "eu", 0, *step) for what, step in owned.items()]
+    if not region:
+        await lab.site["eu"].run(timing.use_steadily, keys, list(owned.values()), STEADY_SECONDS)
+        for what, step in owned.items():
+            rows.append(await measured(f"{kind}, after two minutes: {what}, eu to eu", "eu", FLOORS[what], *step))
+    for source, target in (("eu", "eu"), ("ap", "ap"), ("us", "eu"), ("ap", "eu")):
+        distance = wan.round_trip_ms(source, target)
+        rows.append(await measured(f"{kind}: call, {source} to {target}", source, distance, timing.time_call, target))
+    return [*rows, await measured(f"{kind}: first part of a stream, eu to eu", "eu", 0, timing.time_first_part, "stream")]
 
 
 async def slow_link_rows(lab, mib=region_transfer.MIB):
