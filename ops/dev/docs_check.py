@@ -2,7 +2,8 @@
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
 projects and manual setups to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh,
-the tests in proofs.md exist, excerpts match their files, and each written page is within its budget of words."""
+the tests in proofs.md exist, excerpts match their files, the benchmarks' figures match their file of results, and each
+written page is within its budget of words."""
 
 import glob
 import json
@@ -14,6 +15,7 @@ import textwrap
 from typing import NamedTuple
 
 from docs_budgets import check_budgets, read_budgets, read_pages, word_counts
+from docs_figures import check_figures, read_results
 
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
 CARD_LINES = 40
@@ -233,6 +235,7 @@ def main() -> int:
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
     found += check_proofs(PROOFS.read_text()) + check_budgets(word_counts(texts), read_budgets())
+    found += check_figures(texts, read_results())
     for page in pages:
         text = texts[str(page)]
         found += check_other_projects(page, text) + check_stands_alone(page, text) + check_excerpts(page, text)

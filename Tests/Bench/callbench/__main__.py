@@ -1,8 +1,9 @@
-"""Calls from Python to Python, beside JetStream, Celery and Taskiq. See docs/contributing/benchmarking.md."""
+"""Calls from Python to Python, beside JetStream and task queues. See docs/contributing/benchmarking.md."""
 
 import argparse
 import collections
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -13,14 +14,17 @@ import time
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "System"))
 
+import results
+from goals import print_goals
 from harness.comparison import OURS, isolate, print_table, programs, summarize, usable_nats
 from harness.node import ROOT
-from rows import ROWS, applies, idle, jobs, repeat
-from systems import JetStream, Posthouse, TaskQueue
+from rows import ROWS, repeat
+from systems import HERE, JetStream, Posthouse, TaskQueue, Temporal
 
 # Seconds for new servers to come to rest before the row `idle`.
 REST_SECONDS = 8
 WARM_UP_SECONDS = 0.5
+FAILURES = (RuntimeError, OSError, subprocess.SubprocessError)
 TASK_QUEUES = {"Celery": "celery_client", "Taskiq": "taskiq_client"}
 
 
@@ -28,7 +32,7 @@ def row_list(text):
     names = text.split(",")
     if not set(names) <= ROWS.keys():
         raise argparse.ArgumentTypeError(f"the rows are {','.join(ROWS)}")
-    return [row for name, row in ROWS.items() if name in names]
+    return [name for name in ROWS if name in names]
 
 
 def parse_options():
@@ -36,19 +40,21 @@ def parse_options():
     add = parser.add_argument
     usual = ",".join(name for name in ROWS if name != "backlog")
     add("--rows", type=row_list, default=usual, help=f"some of {','.join(ROWS)} (all but backlog)")
-    add("--nodes", type=int, choices=(1, 3), help="only one node, or only three (both)")
+    add("--nodes", type=int, choices=(1, 3), help="run every row on so many nodes (as each row chooses)")
     add("--quick", action="store_true", help="three rounds of one second, and a smaller backlog")
     add("--secs", type=float, help="seconds of each measurement (3)")
     add("--rounds", type=int, help="rounds behind each median (7)")
     add(
         "--bin", type=programs, default=str(ROOT / ".build/release"), metavar="DIR", help="the programs and the library"
     )
-    add("--baseline", type=programs, metavar="DIR", help="also run this build; DIR/python may hold its Python package")
+    add("--baseline", type=programs, metavar="DIR", help="also run this build, with its own Python package")
     add("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
     add("--baseline-set", action="append", default=[], metavar="KEY=VALUE", help="a setting of the baseline's nodes")
     add("--plain", action="store_true", help="agents use an API key and no TLS")
     add("--nats", default=shutil.which("nats-server"), metavar="PATH", help="nats-server (on the PATH), or `off`")
     add("--redis", default=shutil.which("redis-server"), metavar="PATH", help="redis-server (on the PATH), or `off`")
+    add("--temporal", default=shutil.which("temporal"), metavar="PATH", help="temporal (on the PATH), or `off`")
+    add("--save", action="store_true", help=f"store each row in {results.FILE}, and update the pages")
     add("--data", type=os.path.abspath, metavar="DIR", help="where data directories are made (the temporary directory)")
     add("-o", "--output", choices=("table", "markdown", "json"), default="table")
     options = parser.parse_args()
@@ -61,13 +67,23 @@ def parse_options():
     options.nats = usable_nats(parser, options.nats)
     if options.nats and options.nodes != 1 and nats_version(options.nats) < (2, 11):
         parser.error("--nats: placing the leaders on three nodes requires nats-server 2.11 or newer")
-    if options.redis == "off" or options.nodes == 3 or jobs not in options.rows:
-        options.redis = None
-    elif not options.redis:
-        print("NOT RUN: Celery and Taskiq require redis-server", file=sys.stderr)
-    elif not shutil.which(options.redis):
-        parser.error(f"--redis: {options.redis} is not a program")
+    has_task_queues = options.nodes != 3 and "jobs" in options.rows
+    options.redis = has_task_queues and usable(parser, options.redis, "Celery and Taskiq require redis-server")
+    options.temporal = has_task_queues and usable(parser, options.temporal, "Temporal requires its program `temporal`")
+    if options.save and (options.plain or options.baseline_set or not options.nats):
+        parser.error("--save requires JetStream, and accepts neither --plain nor --baseline-set")
     return options
+
+
+def usable(parser, program, requirement):
+    """Checks an option that names a peer's program. None: the run leaves that peer out."""
+    if program == "off":
+        return None
+    if not program:
+        print(f"NOT RUN: {requirement}", file=sys.stderr)
+    elif not shutil.which(program):
+        parser.error(f"{program} is not a program")
+    return program
 
 
 def nats_version(program):
@@ -75,71 +91,107 @@ def nats_version(program):
     return tuple(int(number) for number in version.split(".")[:2] if number)
 
 
-def start_servers(stack, options, nodes):
-    systems = {OURS: Posthouse(stack, options, nodes, options.bin, options.set)}
-    if options.baseline or options.baseline_set:
+def start_servers(stack, options, nodes, syncs):
+    systems = {OURS: Posthouse(stack, options, nodes, options.bin, options.set, syncs)}
+    # A further idle cluster would disturb the others, so a baseline has three nodes only on request.
+    if (options.baseline or options.baseline_set) and (nodes == 1 or options.nodes):
         settings = options.set + options.baseline_set
-        systems["baseline"] = Posthouse(stack, options, nodes, options.baseline or options.bin, settings)
+        systems["baseline"] = Posthouse(stack, options, nodes, options.baseline or options.bin, settings, syncs)
     if options.nats:
-        systems["JetStream"] = JetStream(stack, options, nodes)
-    if options.redis and nodes == 1:
+        systems["JetStream"] = JetStream(stack, options, nodes, syncs)
+    if syncs and nodes == 1 and options.redis:
         systems |= {name: TaskQueue(stack, options, client) for name, client in TASK_QUEUES.items()}
+    if syncs and nodes == 1 and options.temporal:
+        systems["Temporal"] = Temporal(stack, options)
     return systems
 
 
-def start_agents(systems):
+def start_agents(systems, names):
+    """Starts the callers and the workers for the rows with these names."""
     for system in systems.values():
         system.start_worker()
-    if "JetStream" in systems:
+    if "JetStream" in systems and {"latency", "rate"} & set(names):
         systems["JetStream, unstored"] = systems["JetStream"].with_unstored_results()
     for name, system in systems.items():
         system.start_caller()
         repeat(system, system.first_request, 4, WARM_UP_SECONDS)
-        print(f"{name}: caller {system.caller.pid}, worker {system.worker.pid}, servers {system.pids}", file=sys.stderr)
+        progress(f"{name}: caller {system.caller.pid}, worker {system.worker.pid}, servers {system.pids}")
 
 
-def measure(options, nodes):
-    """Returns the value of each round, by figure and system."""
+def progress(text):
+    print(f"{time.strftime('%T')} {text}", file=sys.stderr)
+
+
+def measure(row, systems, options):
+    """Returns the summary of each figure."""
     figures = collections.defaultdict(lambda: collections.defaultdict(list))
+    order = collections.deque(name for name, system in systems.items() if row.applies_to(system))
+    for _ in range(options.rounds):
+        for name in order:
+            for figure, value in row.measure(systems[name], options).items():
+                figures[figure][name].append(value)
+        order.rotate()
+    return [summarize(figure, rounds) for figure, rounds in figures.items()]
+
+
+def run_on_new_servers(options, nodes, pending):
+    """Takes rows from `pending`, and yields the result of each. A row that fails is no longer pending."""
+    names = list(pending)
+    pending.clear()
+    syncs = ROWS[names[0]].syncs
+    conditions = results.conditions(options, nodes, syncs)
     with contextlib.ExitStack() as stack:
-        systems = start_servers(stack, options, nodes)
-        for row in options.rows:
-            if row is idle:
+        systems = start_servers(stack, options, nodes, syncs)
+        conditions["versions"] = {name: system.version for name, system in systems.items()}
+        conditions["tls"] = {name: system.tls_group() for name, system in systems.items()}
+        progress("key exchange: " + ", ".join(f"{name} {group}" for name, group in conditions["tls"].items()))
+        pending.extend(names)
+        while pending:
+            name = pending.popleft()
+            if name == "idle":
                 time.sleep(REST_SECONDS)
             elif not systems[OURS].caller:
-                start_agents(systems)
-            print(f"nodes {nodes}, row {row.__name__}, load average {os.getloadavg()[0]:.1f}", file=sys.stderr)
-            order = collections.deque(name for name, system in systems.items() if applies(row, system))
-            for _ in range(options.rounds):
-                for name in order:
-                    for figure, value in row(systems[name], options).items():
-                        figures[figure][name].append(value)
-                order.rotate()
-    return figures
+                start_agents(systems, names)
+            progress(f"nodes {nodes}, row {name}, load average {os.getloadavg()[0]:.1f}")
+            yield {"row": name} | conditions | {"figures": measure(ROWS[name], systems, options)}
 
 
-def print_tables(title, results, form):
-    """The task queues get a table of their own, because they share no row with JetStream."""
-    of_task_queues = [result for result in results if result["medians"].keys() & TASK_QUEUES]
-    for table in filter(None, ([result for result in results if result not in of_task_queues], of_task_queues)):
-        print_table(title, table, form)
+def plan(options):
+    """Yields a cluster's size, and the names of rows that share its servers."""
+    for nodes in [options.nodes] if options.nodes else [1, 3]:
+        for _, names in itertools.groupby(options.rows, lambda name: ROWS[name].servers):
+            yield nodes, [name for name in names if options.nodes or nodes in ROWS[name].nodes]
 
 
 def main():
     options = parse_options()
     isolate()
+    os.environ["OPENSSL_CONF"] = str(HERE / "openssl.cnf")
     report = []
-    for nodes in [options.nodes] if options.nodes else [1, 3]:
-        results = [summarize(figure, rounds) for figure, rounds in measure(options, nodes).items()]
-        report += [{"nodes": nodes} | result for result in results]
-        if options.output != "json":
-            print_tables("one node" if nodes == 1 else "three nodes", results, options.output)
+    has_failed = False
+    for nodes, names in plan(options):
+        pending = collections.deque(names)
+        while pending:
+            try:
+                for result in run_on_new_servers(options, nodes, pending):
+                    report.append(result)
+                    if options.output != "json":
+                        print_table(f"{result['row']}, nodes: {nodes}", result["figures"], options.output)
+                    if options.save:
+                        results.save(result)
+            except FAILURES as error:
+                progress(f"FAILED: {error}")
+                has_failed = True
     if options.output == "json":
-        print(json.dumps({"seconds": options.secs, "calls": report}))
+        print(json.dumps({"rows": report}))
+    else:
+        print_goals(report, options.output)
+    if has_failed:
+        sys.exit("bench calls: some rows have failed")
 
 
 if __name__ == "__main__":
     try:
         main()
-    except (RuntimeError, OSError, subprocess.SubprocessError) as error:
+    except FAILURES as error:
         sys.exit(f"bench calls: {error}")

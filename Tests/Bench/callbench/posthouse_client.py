@@ -4,22 +4,16 @@ import contextlib
 import uuid
 
 from posthouse import Agent
-from workload import ECHO, JOB, PARTS
+from workload import CONCURRENCY, ECHO, JOB, PROMPT, answer
 
 
-async def stream(parts):
-    for part in parts:
-        yield part
-
-
-async def answer(call):
-    parts = PARTS.get(call.input)
-    return stream(parts) if parts else call.input
+async def handle(call):
+    return answer(call.input)
 
 
 async def serve(settings, on_ready):
     async with Agent(**settings["agent"]) as agent:
-        agent.skill(settings["skill"], concurrency=128)(answer)
+        agent.skill(settings["skill"], concurrency=CONCURRENCY)(handle)
         await agent.start()
         on_ready()
         await agent.serve()
@@ -32,11 +26,14 @@ class Caller:
 
     async def call(self, request):
         """Returns the parts of the result."""
-        if request is ECHO:
+        if request is ECHO or request is PROMPT:
             return [await self.agent.call(self.skill, request, timeout=900)]
         if request is JOB:
             return [await self.agent.call(self.skill, request, key=uuid.uuid4().hex)]
-        return [part async for part in self.agent.stream(self.skill, request)]
+        return [part async for part in self.stream(request)]
+
+    def stream(self, request):
+        return self.agent.stream(self.skill, request)
 
     async def flush(self):
         """Returns once the relay has stored all earlier requests."""

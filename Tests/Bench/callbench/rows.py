@@ -2,12 +2,19 @@
 
 import contextlib
 import pathlib
+import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Callable
+from typing import NamedTuple
 
-from systems import START_SECONDS, Posthouse, TaskQueue
-from workload import LARGE, PARTS, TOKENS
+from harness.usage import Usage, cpu_seconds
+from systems import START_SECONDS, Posthouse, System
+from workload import LARGE, TOKENS, TOKENS_A_SECOND, parts_of
+
+# About a second's messages. The sender and the reader have to agree on a count.
+MESSAGES_A_SECOND = 3_000
 
 
 def thread_files(pids, name):
@@ -19,7 +26,33 @@ def thread_files(pids, name):
 
 
 def cpu_us(pids):
-    return sum(int(words[0]) for words in thread_files(pids, "schedstat")) / 1000
+    return sum(map(cpu_seconds, pids)) * 1e6
+
+
+class Meter:
+    """The CPU time of the servers and the given agents, and the servers' writes to disk, since it was made."""
+
+    def __init__(self, system, **agents):
+        self.servers = system.pids
+        self.groups = {"servers'": system.pids} | {f"{role}'s": [agent.pid] for role, agent in agents.items()}
+        self.cpu_before = {name: cpu_us(pids) for name, pids in self.groups.items()}
+        self.written_before = Usage.of(self.servers).written
+
+    def cpu(self, count, unit):
+        used = {name: cpu_us(pids) - self.cpu_before[name] for name, pids in self.groups.items()}
+        used["all"] = sum(used.values())
+        return {f"{name} CPU, us/{unit}": value / count for name, value in used.items()}
+
+    def written(self):
+        return Usage.of(self.servers).written - self.written_before
+
+
+def meter_calls(system):
+    return Meter(system, caller=system.caller, worker=system.worker)
+
+
+def titled(title, figures):
+    return {f"{title}: {name}": value for name, value in figures.items()}
 
 
 def repeat(system, request, in_flight, seconds):
@@ -54,44 +87,90 @@ def latency(system, options):
 
 
 def rate(system, options):
-    groups = {"caller's": [system.caller.pid], "servers'": system.pids, "worker's": [system.worker.pid]}
-    before = {name: cpu_us(pids) for name, pids in groups.items()}
+    meter = meter_calls(system)
     result = repeat(system, "echo", 64, options.secs)
-    figures = {"64 in flight: calls/s": result["rate"], "64 in flight: p99, us": result["p99"] * 1e6}
-    for name, pids in groups.items():
-        figures[f"64 in flight: {name} CPU, us/call"] = (cpu_us(pids) - before[name]) / result["calls"]
-    return figures
+    figures = {"calls/s": result["rate"], "p99, us": result["p99"] * 1e6}
+    return titled("64 in flight", figures | meter.cpu(result["calls"], "call"))
 
 
 def jobs(system, options):
     alone = repeat(system, "job", 1, options.secs / 3)
-    pids = [system.caller.pid, system.worker.pid, *system.pids]
-    before = cpu_us(pids)
-    result = repeat(system, "job", 64, options.secs)
-    return {
-        "1 job in flight: p50, us": alone["p50"] * 1e6,
-        "64 jobs in flight: jobs/s": result["rate"],
-        "64 jobs in flight: all CPU, us/job": (cpu_us(pids) - before) / result["calls"],
-    }
+    meter = meter_calls(system)
+    result = repeat(system, "job", system.jobs_in_flight, options.secs)
+    figures = {"jobs/s": result["rate"]} | meter.cpu(result["calls"], "job")
+    return {"1 job in flight: p50, us": alone["p50"] * 1e6} | titled("64 jobs in flight", figures)
+
+
+def visits(system, options):
+    meter = Meter(system, caller=system.caller)
+    settings = system.settings["newcomer"] | {"first_request": system.first_request}
+    result = system.caller.ask(["visit", settings, options.secs], options.secs + START_SECONDS)
+    return titled("visit", {"p50, ms": result["p50"] * 1e3} | meter.cpu(result["visits"], "visit"))
+
+
+def prompt(system, options):
+    alone = repeat(system, "prompt", 1, options.secs / 3)
+    meter = meter_calls(system)
+    result = repeat(system, "prompt", 16, options.secs)
+    figures = {"calls/s": result["rate"]} | meter.cpu(result["calls"], "call")
+    figures["disk, kB/call"] = meter.written() / result["calls"] / 1e3
+    return {"1 prompt: p50, us": alone["p50"] * 1e6} | titled("16 prompts", figures)
 
 
 def tokens(system, options):
-    return {"32 streams: tokens/s": repeat(system, "tokens", 32, options.secs)["rate"] * len(PARTS[TOKENS])}
+    return {"32 bursts: tokens/s": repeat(system, "tokens", 32, options.secs)["rate"] * len(parts_of(TOKENS))}
+
+
+def paced_streams(system, streams, seconds):
+    each = max(1, round(seconds * TOKENS_A_SECOND))
+    meter = meter_calls(system)
+    result = system.caller.ask(["read_paced", streams, each], 10 * seconds + START_SECONDS)
+    figures = {f"delay {name}, ms": result[name] * 1e3 for name in ("p50", "p99")}
+    figures |= meter.cpu(streams * each, "token")
+    figures["disk, B/token"] = meter.written() / (streams * each)
+    return titled(f"{streams:,} streams", figures)
+
+
+def paced(system, options):
+    return paced_streams(system, 100, 2 * options.secs)
+
+
+def crowd(system, options):
+    return paced_streams(system, 1_000, 2 * options.secs)
+
+
+def channel(system, options):
+    figures = {}
+    count = max(1, round(options.secs * MESSAGES_A_SECOND))
+    # `post` has a window of 256 messages.
+    for title, interface, window in (("send", "Sending", 32), ("post", "Posting", 256)):
+        sender, reader = system.open_channel(interface, window)
+        meter = Meter(system, sender=sender, reader=reader)
+        began = time.monotonic()
+        sender.tell(["send", count])
+        reader.ask(["read", count], 10 * options.secs + START_SECONDS)
+        sender.read_line()
+        figures |= titled(title, {"messages/s": count / (time.monotonic() - began)} | meter.cpu(count, "message"))
+    return figures
 
 
 def large(system, _):
-    mebibytes = sum(map(len, PARTS[LARGE])) >> 20
+    mebibytes = sum(map(len, parts_of(LARGE))) >> 20
     return {f"result of {mebibytes} MiB: MiB/s": mebibytes / repeat(system, "large", 1, 0)["p50"]}
 
 
 def start(system, _):
-    began = time.perf_counter()
-    newcomer, since_import = system.start_agent("caller", system.settings["newcomer"])
-    since_start = time.perf_counter() - began
-    newcomer.stop()
+    since_start = []
+    since_import = []
+    for _ in range(3):
+        began = time.monotonic()
+        newcomer, seconds = system.start_agent("caller", system.settings["newcomer"])
+        since_start.append(time.monotonic() - began)
+        since_import.append(seconds)
+        newcomer.stop()
     return {
-        "first result: ms from process start": since_start * 1e3,
-        "first result: ms after imports": since_import * 1e3,
+        "first result: ms from process start": statistics.median(since_start) * 1e3,
+        "first result: ms after imports": statistics.median(since_import) * 1e3,
     }
 
 
@@ -107,13 +186,34 @@ def backlog(system, options):
     return figures
 
 
-def applies(row, system):
-    if isinstance(system, TaskQueue):
-        return row is jobs
-    if row in (jobs, backlog):
-        return isinstance(system, Posthouse)
-    return system.stores_results or row in (latency, rate)
+class Row(NamedTuple):
+    measure: Callable
+    # Rows with the same word here share their servers. A row that counts disk bytes, or leaves many, has its own.
+    servers: str
+    # The sizes of the clusters on which the row runs by default.
+    nodes: tuple[int, ...] = (1, 3)
+    syncs: bool = False
+    has_peers: bool = True
+
+    def applies_to(self, system: System) -> bool:
+        if not self.has_peers:
+            return isinstance(system, Posthouse)
+        return system.stores_results or self.measure in (latency, rate)
 
 
-# In the order of a run: those that leave much for the disk to write come last.
-ROWS = {row.__name__: row for row in (idle, start, latency, rate, tokens, jobs, large, backlog)}
+# In the order of a run. `idle` requires servers that have had no agent yet.
+ROWS = {
+    "idle": Row(idle, "shared"),
+    "start": Row(start, "shared", nodes=(1,)),
+    "latency": Row(latency, "shared"),
+    "rate": Row(rate, "shared"),
+    "visits": Row(visits, "shared", nodes=(1,)),
+    "tokens": Row(tokens, "shared", nodes=(1,)),
+    "large": Row(large, "shared", nodes=(1,)),
+    "jobs": Row(jobs, "jobs", syncs=True),
+    "paced": Row(paced, "paced", nodes=(1,)),
+    "crowd": Row(crowd, "crowd", nodes=(1,)),
+    "channel": Row(channel, "channel", nodes=(1,)),
+    "prompt": Row(prompt, "prompt", nodes=(1,)),
+    "backlog": Row(backlog, "backlog", has_peers=False),
+}

@@ -16,7 +16,9 @@ from runner.rows import Row
 TESTS = ("Tests/", "python/tests/")
 HARNESS = ("Tests/System/harness/", "Tests/System/specclient/")
 # The pages, and the tools that only make or check them.
-PAGES = re.compile(r".*\.md|docs/images/.*|llms\.txt|mkdocs\.yml|ops/dev/(docs|words|gen_\w+_docs|generated_pages).*")
+PAGES = re.compile(
+    r".*\.md|docs/(images/.*|benchmarks\.json)|llms\.txt|mkdocs\.yml|ops/dev/(docs|words|gen_\w+_docs|generated_pages).*"
+)
 # A target of Package.swift, with its folder and the targets that it imports.
 TARGET = re.compile(r'"(\w+)",\s*(?:dependencies: \[[^\]]*\], path: )?"(Tests/[^"]+)"(?:,\s*\[([^\]]*)\])?')
 # These variables say where a build is or how it is made. All other variables of the project can change a result.

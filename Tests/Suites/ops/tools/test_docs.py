@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -19,6 +20,38 @@ from docs_check import (  # noqa: E402
     check_proofs,
     check_stands_alone,
 )
+from docs_figures import PAGES, check_figures, read_results, with_fresh_figures  # noqa: E402
+
+
+class Figures(unittest.TestCase):
+    def setUp(self):
+        self.results = read_results()
+        self.texts = {page: with_fresh_figures((ROOT / page).read_text(), self.results) for page in PAGES}
+
+    def test_a_new_result_makes_both_pages_stale(self):
+        self.assertEqual(check_figures(self.texts, self.results), [])
+        self.results["rate/1"]["figures"][0]["ratios"]["JetStream"] += 1
+        self.assertEqual(len(check_figures(self.texts, self.results)), 2)
+
+    def test_an_edited_figure_and_a_removed_block_are_found(self):
+        for old, new in (("times JetStream's", "times Celery's"), ("<!-- figures: headlines -->", "")):
+            texts = self.texts | {"README.md": self.texts["README.md"].replace(old, new)}
+            self.assertEqual(len(check_figures(texts, self.results)), 1)
+
+    def test_both_pages_say_whether_the_machine_was_loaded(self):
+        for row in self.results.values():
+            row["busy_cores"] = 0
+        for busy_cores in (0, 1):
+            self.results["rate/1"]["busy_cores"] = busy_cores
+            for text in self.texts.values():
+                self.assertEqual("loaded by other work" in with_fresh_figures(text, self.results), busy_cores > 0)
+
+    def test_the_readme_names_the_faster_side_of_a_rate_and_of_a_delay(self):
+        for row in self.results.values():
+            for figure in row["figures"]:
+                figure["ratios"]["JetStream"] = 2
+        text = with_fresh_figures(self.texts["README.md"], self.results)
+        self.assertEqual(re.findall(r"2.0 times JetStream's \| (\w+)", text), ["Posthouse", "Posthouse", "JetStream"])
 
 
 class Checkout(unittest.TestCase):
