@@ -22,7 +22,7 @@ from posthouse_system import Posthouse
 from rows import ROWS, Row
 from system import System
 
-Starter = Callable[[contextlib.ExitStack, int], System]
+Starter = Callable[[contextlib.ExitStack], System]
 
 
 def row_names(text: str) -> list[str]:
@@ -66,7 +66,7 @@ def measure(options: argparse.Namespace, row: Row, size: int) -> list[dict[str, 
         for name, start in order:
             print(f"{name}: {row.measure.__name__}, load average {os.getloadavg()[0]:.1f}", file=sys.stderr)
             with contextlib.ExitStack() as stack:
-                for figure, value in row.measure(start(stack, row.nodes), size).items():
+                for figure, value in row.measure(start(stack), size).items():
                     figures[figure][name].append(value)
         order.rotate()
     return [summarize(figure, rounds) for figure, rounds in figures.items()]

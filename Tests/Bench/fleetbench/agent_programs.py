@@ -22,11 +22,6 @@ class Plan(NamedTuple):
     skills: list[str]
 
 
-class Readings(NamedTuple):
-    delays: list[float]
-    failures: int
-
-
 def order(tokens: int = 1, pause: float = 0, prompt: bytes = b"") -> bytes:
     return ORDER.pack(tokens, pause) + prompt
 
@@ -55,7 +50,7 @@ async def workers(plans: list[Plan]) -> AsyncIterator[None]:
     clients = []
 
     async def start(number: int) -> None:
-        client = await plans[number].account.connect(number + 1)
+        client = await plans[number].account.connect()
         clients.append(client)
         await client.serve(plans[number].skills, model)
 
@@ -82,19 +77,17 @@ async def prober(plans: list[Plan]) -> AsyncIterator[None]:
         yield
 
 
-async def readers(account: Account, count: int, request: bytes) -> AsyncIterator[Readings]:
-    """The first step connects, and the second starts the calls. Each returns the tokens' delays since the last."""
+async def readers(account: Account, count: int, request: bytes) -> AsyncIterator[int]:
+    """The first step connects, and the second starts the calls. Each returns the number of failed calls."""
     client = await account.connect()
     await expect_tokens(client.call(SKILL, order()))
-    yield Readings([], 0)
-    delays: list[float] = []
+    yield 0
     calls: list[asyncio.Task[None]] = []
 
     async def read(has_begun: asyncio.Event) -> None:
         try:
-            async for token in client.call(SKILL, request):
+            async for _ in client.call(SKILL, request):
                 has_begun.set()
-                delays.append(now() - TOKEN.unpack(token)[0])
         finally:
             has_begun.set()
 
@@ -108,9 +101,7 @@ async def readers(account: Account, count: int, request: bytes) -> AsyncIterator
     await in_parallel(100, start, range(count))
     await asyncio.sleep(1)
     while True:
-        readings = Readings(sorted(delays), sum(call.done() and bool(call.exception()) for call in calls))
-        delays.clear()
-        yield readings
+        yield sum(call.done() and bool(call.exception()) for call in calls)
 
 
 async def submitter(account: Account, count: int, request: bytes) -> AsyncIterator[None]:
@@ -131,17 +122,3 @@ async def fetcher(account: Account, count: int, tokens: int, pause: float) -> As
         for key in keys:
             await expect_tokens(client.fetch(SKILL, key), tokens)
         yield
-
-
-async def visitors(account: Account, count: int) -> AsyncIterator[None]:
-    """Each visitor connects, calls and leaves. The first step has one visitor, and the second has `count`."""
-
-    async def visit(_: int) -> None:
-        client = await account.connect()
-        await expect_tokens(client.call(SKILL, order()))
-        await client.close()
-
-    await visit(0)
-    yield
-    await in_parallel(4, visit, range(count))
-    yield

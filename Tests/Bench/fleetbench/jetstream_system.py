@@ -95,13 +95,11 @@ class JetStreamClient:
 @dataclasses.dataclass
 class JetStreamAccount:
     name: str
-    urls: list[str]
+    url: str
 
-    async def connect(self, node: int = 0) -> Client:
-        first = node % len(self.urls)
+    async def connect(self) -> Client:
         link = await nats.connect(
-            self.urls[first:] + self.urls[:first],
-            dont_randomize=True,
+            self.url,
             pending_size=256 << 20,
             reconnect_time_wait=0.5,
             max_reconnect_attempts=-1,
@@ -112,22 +110,20 @@ class JetStreamAccount:
         return client
 
     async def create_streams(self) -> bool:
-        """Returns False while the cluster has no leader."""
+        """Returns False until JetStream is ready."""
         results = f"result.{self.name}.>"
-        async with await nats.connect(self.urls) as link:
+        async with await nats.connect(self.url) as link:
             streams = link.jetstream(timeout=2)
             try:
                 await streams.add_stream(
                     name=self.name,
                     subjects=[f"call.{self.name}.>"],
                     retention="workqueue",
-                    num_replicas=len(self.urls),
                     duplicate_window=DUPLICATE_SECONDS,
                 )
                 await streams.add_stream(
                     name=f"{self.name}-results",
                     subjects=[results],
-                    num_replicas=len(self.urls),
                     republish={"src": results, "dest": "stored.>"},
                 )
             except nats.errors.Error:
@@ -156,27 +152,21 @@ class Server:
 
 
 class JetStream(System):
-    def __init__(self, program: str, stack: contextlib.ExitStack, count: int) -> None:
+    def __init__(self, program: str, stack: contextlib.ExitStack) -> None:
         super().__init__(stack)
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="ph-fleet-"))
-        routes = [f"nats://127.0.0.1:{free_port()}" for _ in range(count)]
-        self._servers: list[Server] = []
-        for number, route in enumerate(routes):
-            command = [program, "-n", f"n{number}", "-sd", f"{folder}/{number}"]
-            if count > 1:
-                command += ["--cluster_name", "fleet", "--cluster", route, "--routes", ",".join(routes)]
-            self._servers.append(Server(command))
-            stack.callback(self._servers[-1].kill)
+        self._server = Server([program, "-sd", folder])
+        stack.callback(self._server.kill)
 
     def create_account(self, name: str) -> Account:
-        account = JetStreamAccount(name, [f"nats://127.0.0.1:{server.port}" for server in self._servers])
+        account = JetStreamAccount(name, f"nats://127.0.0.1:{self._server.port}")
         if not poll(START_SECONDS, lambda: asyncio.run(account.create_streams()), 0.5):
-            raise TimeoutError("JetStream has no leader")
+            raise TimeoutError("JetStream is not ready")
         return account
 
     def restart(self) -> None:
-        self._servers[0].kill()
-        self._servers[0].start()
+        self._server.kill()
+        self._server.start()
 
     def usage(self) -> Usage:
-        return Usage.of([server.process.pid for server in self._servers])
+        return Usage.of([self._server.process.pid])

@@ -1,4 +1,4 @@
-"""Posthouse's side: nodes with two loops, and agents with a credential."""
+"""Posthouse's side: a node with two loops, and agents with a credential."""
 
 import contextlib
 import dataclasses
@@ -44,14 +44,14 @@ class PosthouseClient:
 class PosthouseAccount:
     tenant: Tenant
 
-    async def connect(self, node: int = 0) -> Client:
-        return PosthouseClient(await self.tenant.agent("bench", node).open())
+    async def connect(self) -> Client:
+        return PosthouseClient(await self.tenant.agent("bench", 0).open())
 
 
 class Posthouse(System):
-    def __init__(self, programs: pathlib.Path, settings: list[str], stack: contextlib.ExitStack, count: int) -> None:
+    def __init__(self, programs: pathlib.Path, settings: list[str], stack: contextlib.ExitStack) -> None:
         super().__init__(stack)
-        self._relay = Relay(stack, str(programs), count, settings=["loops=2", *settings])
+        self._relay = Relay(stack, str(programs), 1, settings=["loops=2", *settings])
 
     def create_account(self, name: str) -> Account:
         return PosthouseAccount(self._relay.create_tenant(name))

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from agent_programs import ORDER, SKILL, Plan, fetcher, order, prober, readers, submitter, visitors, workers
+from agent_programs import ORDER, SKILL, Plan, fetcher, order, prober, readers, submitter, workers
 from harness.program import Program
 from harness.usage import Metered, Usage, watch
 from system import Account, System
@@ -14,7 +14,6 @@ Figures = dict[str, float]
 
 PROMPT = os.urandom(100_000)
 JOB_BYTES = 100
-TOKENS_A_SECOND = 40
 STORED_TOKENS = 1_000
 SKILLS_OF_AGENT = 100
 SKILLS_OF_TENANT = 500
@@ -91,28 +90,6 @@ def idle_agents(system: System, count: int) -> Figures:
     }
 
 
-def token_streams(system: System, count: int) -> Figures:
-    account, worker = one_worker(system)
-    caller = system.run(readers, account, count, order(60 * TOKENS_A_SECOND, 1 / TOKENS_A_SECOND, PROMPT))
-    caller.step()
-    caller.step()
-    servers, working, calling = watch(6, system, worker, caller)
-    delays, failures = caller.step()
-    tokens = len(delays)
-    if not tokens:
-        raise RuntimeError(f"no token has arrived, and {failures} streams have failed")
-    return {
-        "servers' CPU, us/token": servers.cpu / tokens * 1e6,
-        "worker's CPU, us/token": working.cpu / tokens * 1e6,
-        "caller's CPU, us/token": calling.cpu / tokens * 1e6,
-        "network, B/token": servers.network / tokens,
-        "disk, B/token": servers.written / tokens,
-        "delay: p50, ms": delays[tokens // 2] * 1e3,
-        "delay: p99, ms": delays[tokens * 99 // 100] * 1e3,
-        "failed streams": failures,
-    }
-
-
 def slow_calls(system: System, count: int) -> Figures:
     account, worker = one_worker(system)
     caller = system.run(readers, account, count, order(2, 180, PROMPT))
@@ -125,7 +102,7 @@ def slow_calls(system: System, count: int) -> Figures:
     for name, waiting in zip(owners, watch(3, *owners.values()), strict=True):
         figures[f"waiting: {name}'s CPU, % of a core"] = waiting.percent
         figures[f"waiting: {name}'s memory, kB/call"] = (owners[name].usage() - before[name]).resident / count / 1e3
-    return figures | {"failed calls": caller.step().failures}
+    return figures | {"failed calls": caller.step()}
 
 
 def stored_jobs(system: System, count: int) -> Figures:
@@ -158,35 +135,15 @@ def stored_streams(system: System, count: int) -> Figures:
     return figures
 
 
-def short_lived_callers(system: System, count: int) -> Figures:
-    account, _ = one_worker(system)
-    caller = system.run(visitors, account, count)
-    caller.step()
-    servers_before = system.usage()
-    caller_before = caller.usage()
-    caller.step()
-    servers = system.usage() - servers_before
-    return {
-        "server's CPU, ms/visit": servers.cpu / count * 1e3,
-        "caller's CPU, ms/visit": (caller.usage() - caller_before).cpu / count * 1e3,
-        "network, kB/visit": servers.network / count / 1e3,
-        "all visits, s": servers.seconds,
-    }
-
-
 class Row(NamedTuple):
     measure: Callable[[System, int], Figures]
     size: int
-    nodes: int = 1
 
 
 ROWS = {
     "skills": Row(idle_skills, 2_000),
     "agents": Row(idle_agents, 200),
-    "tokens": Row(token_streams, 100),
-    "tokens-r3": Row(token_streams, 100, nodes=3),
     "slow": Row(slow_calls, 1_000),
     "jobs": Row(stored_jobs, 50_000),
     "fetch": Row(stored_streams, 50),
-    "visits": Row(short_lived_callers, 200),
 }

@@ -30,7 +30,7 @@ class Client(Protocol):
 class Account(Protocol):
     """A tenant's access to the servers. It is pickled for the agents' processes."""
 
-    async def connect(self, node: int = 0) -> Client: ...
+    async def connect(self) -> Client: ...
 
 
 class System(abc.ABC):
@@ -47,7 +47,7 @@ class System(abc.ABC):
 
     @abc.abstractmethod
     def restart(self) -> None:
-        """Kills the first server, and starts it again."""
+        """Kills the server, and starts it again."""
 
     @abc.abstractmethod
     def usage(self) -> Usage: ...
