@@ -172,16 +172,17 @@ def python_command(command: Member) -> Iterator[str]:
 
 def python_event(event: Member) -> Iterator[str]:
     yield f'\n\nclass {pascal(event.name)}Event:\n    """The fields of EVENT_{event.name.upper()}."""\n'
-    yield "    __slots__ = ("
-    yield from (f'        "{field.name_with_unit}",' for field in event.fields)
-    yield "    )\n\n    def __init__(self, encoded: bytes) -> None:"
-    yield '        fields = encoded.decode("utf-8", "replace").split("\\0")'
-    if appended := sum(1 for field in event.fields if field.since):
-        yield f'        fields += ("",) * {appended}'
+    yield '    __slots__ = ("_fields",)\n\n    def __init__(self, encoded: bytes) -> None:'
+    appended = sum(1 for field in event.fields if field.since)
+    padded = f'(encoded + b"\\0" * {appended})' if appended else "encoded"
+    yield f'        self._fields = {padded}.decode("utf-8", "replace").split("\\0")'
+    # Properties convert only the fields that a program reads, which are few of a lease's.
     for at, field in enumerate(event.fields):
-        read = {"text": "{}", "flag": '{} == "1"'}.get(field.type, "int({})")
-        yield from wrap("        # ", field.doc)
-        yield f"        self.{field.name_with_unit} = {read.format(f'fields[{at}]')}"
+        kind, read = {"text": ("str", "{}"), "flag": ("bool", '{} == "1"')}.get(field.type, ("int", "int({})"))
+        yield ""
+        yield from wrap("    # ", field.doc)
+        yield f"    @property\n    def {field.name_with_unit}(self) -> {kind}:"
+        yield f"        return {read.format(f'self._fields[{at}]')}"
 
 
 def python(table: Table) -> Iterator[str]:

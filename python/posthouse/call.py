@@ -7,7 +7,7 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Self, TypeVar, overload
 from urllib.parse import quote
 
 from . import _arguments
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from .catalogue import FoundSkill
     from .child import ChildHandle
     from .question import QuestionHandler
+
+T = TypeVar("T")
 
 PROGRESS_BYTES = 4 << 10
 # A call's input until the request has been read.
@@ -113,6 +115,34 @@ class _UserCaller(Caller):
     __replace__ = _replace
 
 
+def _read_caller(lease: LeaseEvent) -> Caller:
+    caller = Caller(lease.caller_name, lease.caller_tenant, lease.caller_fingerprint, lease.is_verified)
+    return caller.with_user(lease.user) if lease.user else caller
+
+
+class _Lazy(Generic[T]):
+    """An attribute of a call that is computed at its first use. ``cached_property`` takes a lock in Python 3.11."""
+
+    def __init__(self, compute: Callable[[Call[Any]], T]) -> None:
+        self._compute = compute
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    @overload
+    def __get__(self, call: None, owner: type) -> Self: ...
+
+    @overload
+    def __get__(self, call: Call[Any], owner: type) -> T: ...
+
+    def __get__(self, call: Call[Any] | None, owner: type) -> T | Self:
+        if call is None:
+            return self
+        value = self._compute(call)
+        setattr(call, self._name, value)
+        return value
+
+
 class Call(Generic[Input]):
     """A call at its handler. With the annotation ``Call[Order]``, the request is checked and arrives as an ``Order``.
 
@@ -140,6 +170,33 @@ class Call(Generic[Input]):
         is_control: Whether the call has one of the skill's ``control_slots``.
     """
 
+    _fields: LeaseEvent
+    _arrival: float
+
+    id = _Lazy(lambda call: call._fields.id)
+    caller = _Lazy(lambda call: _read_caller(call._fields))
+    attempt = _Lazy(lambda call: call._fields.attempt)
+    is_last_attempt = _Lazy(lambda call: call._fields.is_last_attempt)
+    deadline = _Lazy(lambda call: call._arrival + call._fields.timeout_ms / 1000)
+    affinity = _Lazy(lambda call: call._fields.affinity or None)
+    group = _Lazy(lambda call: call._fields.group or None)
+    traceparent = _Lazy(lambda call: call._fields.traceparent)
+    tracestate = _Lazy(lambda call: call._fields.tracestate)
+    baggage = _Lazy(lambda call: call._fields.baggage)
+    state_version = _Lazy(lambda call: call._fields.state_version)
+    answered_by = _Lazy(lambda call: call._fields.answered_by or None)
+    abort_code = _Lazy(lambda call: call._fields.abort_code or None)
+    can_ask = _Lazy(lambda call: call._fields.can_ask)
+    can_save = _Lazy(lambda call: call._fields.can_save)
+    worker = _Lazy(lambda call: call._fields.worker)
+    is_control = _Lazy(lambda call: call._fields.is_control)
+
+    input: Input = _UNREAD
+    is_cancelled = False
+    state: Value = None
+    answer: Value = None
+    _service: Service | None = None
+
     def __init__(
         self,
         skill: str,
@@ -148,34 +205,12 @@ class Call(Generic[Input]):
         check: RequestCheck | None = None,
         children: Children | None = None,
     ) -> None:
-        self.input: Input = _UNREAD
         self.skill = skill
-        self.id = fields.id
-        self.caller = Caller(fields.caller_name, fields.caller_tenant, fields.caller_fingerprint, fields.is_verified)
-        if fields.user:
-            self.caller = self.caller.with_user(fields.user)
-        self.attempt = fields.attempt
-        self.is_last_attempt = fields.is_last_attempt
-        self.deadline = time.monotonic() + fields.timeout_ms / 1000
-        self.affinity = fields.affinity or None
-        self.group = fields.group or None
-        self.is_cancelled = False
-        self.traceparent = fields.traceparent
-        self.tracestate = fields.tracestate
-        self.baggage = fields.baggage
-        self.state: Value = None
-        self.state_version = fields.state_version
-        self.answer: Value = None
-        self.answered_by = fields.answered_by or None
-        self.abort_code = fields.abort_code or None
-        self.can_ask = fields.can_ask
-        self.can_save = fields.can_save
-        self.worker = fields.worker
-        self.is_control = fields.is_control
+        self._fields = fields
+        self._arrival = time.monotonic()
         self._reader = reader
         self._check = check
         self._children = children
-        self._service: Service | None = None
 
     async def parts(self) -> AsyncIterator[Input]:
         """Reads the request of a skill with ``stream_input``.

@@ -143,7 +143,7 @@ class CallHandle:
 
     async def _collect(self, wait: float | None, on_question: QuestionHandler | None) -> Delivery:
         async with self._following(frames.MODE_COLLECT, wait, on_question) as exchange:
-            return Delivery(await Reader(exchange).whole(), exchange)
+            return await Delivery.read(exchange)
 
     @contextlib.asynccontextmanager
     async def _following(

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import struct
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from ..errors import PosthouseError, make_error
 from .frames import FailedEvent
@@ -12,8 +13,7 @@ from .frames import FailedEvent
 HEAD = struct.Struct("<qIIBB?")
 
 
-@dataclass(slots=True)
-class Event:
+class Event(NamedTuple):
     handle: int
     code: int
     form: int
@@ -21,6 +21,10 @@ class Event:
     # The classes of `frames` parse these.
     fields: bytes
     data: bytes
+
+
+# Makes an event of a tuple, in half the time of its constructor.
+new_event = functools.partial(tuple.__new__, Event)
 
 
 def parse(frames: bytes) -> list[Event]:
@@ -31,7 +35,7 @@ def parse(frames: bytes) -> list[Event]:
         fields = end + HEAD.size
         data = fields + field_bytes
         end = data + data_bytes
-        events.append(Event(handle, code, form, is_last, frames[fields:data], frames[data:end]))
+        events.append(new_event((handle, code, form, is_last, frames[fields:data], frames[data:end])))
     return events
 
 

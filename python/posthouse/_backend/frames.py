@@ -726,339 +726,447 @@ def encode_acknowledge(
 class PieceEvent:
     """The fields of EVENT_PIECE."""
 
-    __slots__ = (
-        "call_id",
-        "cursor",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 2
-        # The call's id with the first piece of its result, otherwise empty.
-        self.call_id = fields[0]
-        # In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise empty.
-        self.cursor = fields[1]
+        self._fields = (encoded + b"\0" * 2).decode("utf-8", "replace").split("\0")
+
+    # The call's id with the first piece of its result, otherwise empty.
+    @property
+    def call_id(self) -> str:
+        return self._fields[0]
+
+    # In the mode EVENTS: the place after this piece, unless its payload goes on. Otherwise empty.
+    @property
+    def cursor(self) -> str:
+        return self._fields[1]
 
 
 class StoredEvent:
     """The fields of EVENT_STORED."""
 
-    __slots__ = (
-        "pieces",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The number of pieces.
-        self.pieces = int(fields[0])
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The number of pieces.
+    @property
+    def pieces(self) -> int:
+        return int(self._fields[0])
 
 
 class AcceptedEvent:
     """The fields of EVENT_ACCEPTED."""
 
-    __slots__ = (
-        "call_id",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 1
-        # The call's id.
-        self.call_id = fields[0]
+        self._fields = (encoded + b"\0" * 1).decode("utf-8", "replace").split("\0")
+
+    # The call's id.
+    @property
+    def call_id(self) -> str:
+        return self._fields[0]
 
 
 class FailedEvent:
     """The fields of EVENT_FAILED."""
 
-    __slots__ = (
-        "kind",
-        "code",
-        "remedy",
-        "error_type",
-        "error_data",
-        "call_id",
-        "reason",
-        "retry_after_ms",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 5
-        # The error's class, such as auth or transport.
-        self.kind = fields[0]
-        # The code for `posthouse errors lookup`.
-        self.code = fields[1]
-        # What the user can do.
-        self.remedy = fields[2]
-        # The type of a handler's error, or empty.
-        self.error_type = fields[3]
-        # The JSON data of a handler's error, or empty.
-        self.error_data = fields[4]
-        # The id for `posthouse queue call`, or empty if the error concerns no call.
-        self.call_id = fields[5]
-        # Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
-        # call_unsent: no queue has got the call. call_unstarted: the call's worker is gone, and no handler has seen the
-        # call.
-        self.reason = fields[6]
-        # With overloaded: the time after which to call again. Otherwise 0.
-        self.retry_after_ms = int(fields[7])
+        self._fields = (encoded + b"\0" * 5).decode("utf-8", "replace").split("\0")
+
+    # The error's class, such as auth or transport.
+    @property
+    def kind(self) -> str:
+        return self._fields[0]
+
+    # The code for `posthouse errors lookup`.
+    @property
+    def code(self) -> str:
+        return self._fields[1]
+
+    # What the user can do.
+    @property
+    def remedy(self) -> str:
+        return self._fields[2]
+
+    # The type of a handler's error, or empty.
+    @property
+    def error_type(self) -> str:
+        return self._fields[3]
+
+    # The JSON data of a handler's error, or empty.
+    @property
+    def error_data(self) -> str:
+        return self._fields[4]
+
+    # The id for `posthouse queue call`, or empty if the error concerns no call.
+    @property
+    def call_id(self) -> str:
+        return self._fields[5]
+
+    # Tells the cases of one code apart, or empty. caller_lapsed: the relay has ended the call of a silent caller.
+    # call_unsent: no queue has got the call. call_unstarted: the call's worker is gone, and no handler has seen the
+    # call.
+    @property
+    def reason(self) -> str:
+        return self._fields[6]
+
+    # With overloaded: the time after which to call again. Otherwise 0.
+    @property
+    def retry_after_ms(self) -> int:
+        return int(self._fields[7])
 
 
 class QueueEvent:
     """The fields of EVENT_QUEUE."""
 
-    __slots__ = (
-        "exists",
-        "workers",
-        "addresses",
-        "unaddressed",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 2
-        # A worker has served the skill.
-        self.exists = fields[0] == "1"
-        # The number of its workers.
-        self.workers = int(fields[1])
-        # The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring workers are included.
-        self.addresses = fields[2]
-        # The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0.
-        self.unaddressed = int(fields[3])
+        self._fields = (encoded + b"\0" * 2).decode("utf-8", "replace").split("\0")
+
+    # A worker has served the skill.
+    @property
+    def exists(self) -> bool:
+        return self._fields[0] == "1"
+
+    # The number of its workers.
+    @property
+    def workers(self) -> int:
+        return int(self._fields[1])
+
+    # The addresses of at most 1,024 workers, with spaces between them. Stalled and retiring workers are included.
+    @property
+    def addresses(self) -> str:
+        return self._fields[2]
+
+    # The number of workers that cannot be addressed, as they or the queue's node are of 0.3.0.
+    @property
+    def unaddressed(self) -> int:
+        return int(self._fields[3])
 
 
 class ServingEvent:
     """The fields of EVENT_SERVING."""
 
-    __slots__ = (
-        "fingerprint",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The skill's fingerprint.
-        self.fingerprint = fields[0]
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The skill's fingerprint.
+    @property
+    def fingerprint(self) -> str:
+        return self._fields[0]
 
 
 class LeaseEvent:
     """The fields of EVENT_LEASE."""
 
-    __slots__ = (
-        "handle",
-        "id",
-        "caller_name",
-        "caller_tenant",
-        "caller_fingerprint",
-        "is_verified",
-        "attempt",
-        "timeout_ms",
-        "traceparent",
-        "tracestate",
-        "is_last_attempt",
-        "affinity",
-        "group",
-        "baggage",
-        "can_ask",
-        "can_save",
-        "answer",
-        "answer_schema",
-        "worker",
-        "is_control",
-        "user",
-        "state_version",
-        "answered_by",
-        "abort_code",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 14
-        # The lease's handle.
-        self.handle = int(fields[0])
-        # The call's id, in hex.
-        self.id = fields[1]
-        # The name that the caller has signed.
-        self.caller_name = fields[2]
-        # The caller's tenant.
-        self.caller_tenant = fields[3]
-        # The fingerprint of the caller's key.
-        self.caller_fingerprint = fields[4]
-        # A trusted root or the method `trust` verifies the caller.
-        self.is_verified = fields[5] == "1"
-        # The number of this attempt, from 1. A question does not end an attempt.
-        self.attempt = int(fields[6])
-        # The time until the call's deadline.
-        self.timeout_ms = int(fields[7])
-        # W3C Trace Context.
-        self.traceparent = fields[8]
-        # W3C Trace Context.
-        self.tracestate = fields[9]
-        # A counted retry would make the call a dead letter.
-        self.is_last_attempt = fields[10] == "1"
-        # The call's affinity key, or empty.
-        self.affinity = fields[11]
-        # The call's group, or empty.
-        self.group = fields[12]
-        # W3C Baggage.
-        self.baggage = fields[13]
-        # The caller answers questions, and the relay stores them.
-        self.can_ask = fields[14] == "1"
-        # The relay stores states.
-        self.can_save = fields[15] == "1"
-        # The JSON value that has answered the call's last question, or empty.
-        self.answer = fields[16]
-        # The schema against which the program checks the answer before it starts the handler, or empty.
-        self.answer_schema = fields[17]
-        # The address of this worker, which all skills of the port share.
-        self.worker = fields[18]
-        # The call takes a control slot.
-        self.is_control = fields[19] == "1"
-        # The user for whom the caller says that it acts, or empty.
-        self.user = fields[20]
-        # The version of the skill that has written the state.
-        self.state_version = fields[21]
-        # The user who has given the answer, or empty.
-        self.answered_by = fields[22]
-        # Empty for an attempt. Otherwise the call has ended with this code, and the lease is for the abort hook: its
-        # request is empty, and each failure is retried.
-        self.abort_code = fields[23]
+        self._fields = (encoded + b"\0" * 14).decode("utf-8", "replace").split("\0")
+
+    # The lease's handle.
+    @property
+    def handle(self) -> int:
+        return int(self._fields[0])
+
+    # The call's id, in hex.
+    @property
+    def id(self) -> str:
+        return self._fields[1]
+
+    # The name that the caller has signed.
+    @property
+    def caller_name(self) -> str:
+        return self._fields[2]
+
+    # The caller's tenant.
+    @property
+    def caller_tenant(self) -> str:
+        return self._fields[3]
+
+    # The fingerprint of the caller's key.
+    @property
+    def caller_fingerprint(self) -> str:
+        return self._fields[4]
+
+    # A trusted root or the method `trust` verifies the caller.
+    @property
+    def is_verified(self) -> bool:
+        return self._fields[5] == "1"
+
+    # The number of this attempt, from 1. A question does not end an attempt.
+    @property
+    def attempt(self) -> int:
+        return int(self._fields[6])
+
+    # The time until the call's deadline.
+    @property
+    def timeout_ms(self) -> int:
+        return int(self._fields[7])
+
+    # W3C Trace Context.
+    @property
+    def traceparent(self) -> str:
+        return self._fields[8]
+
+    # W3C Trace Context.
+    @property
+    def tracestate(self) -> str:
+        return self._fields[9]
+
+    # A counted retry would make the call a dead letter.
+    @property
+    def is_last_attempt(self) -> bool:
+        return self._fields[10] == "1"
+
+    # The call's affinity key, or empty.
+    @property
+    def affinity(self) -> str:
+        return self._fields[11]
+
+    # The call's group, or empty.
+    @property
+    def group(self) -> str:
+        return self._fields[12]
+
+    # W3C Baggage.
+    @property
+    def baggage(self) -> str:
+        return self._fields[13]
+
+    # The caller answers questions, and the relay stores them.
+    @property
+    def can_ask(self) -> bool:
+        return self._fields[14] == "1"
+
+    # The relay stores states.
+    @property
+    def can_save(self) -> bool:
+        return self._fields[15] == "1"
+
+    # The JSON value that has answered the call's last question, or empty.
+    @property
+    def answer(self) -> str:
+        return self._fields[16]
+
+    # The schema against which the program checks the answer before it starts the handler, or empty.
+    @property
+    def answer_schema(self) -> str:
+        return self._fields[17]
+
+    # The address of this worker, which all skills of the port share.
+    @property
+    def worker(self) -> str:
+        return self._fields[18]
+
+    # The call takes a control slot.
+    @property
+    def is_control(self) -> bool:
+        return self._fields[19] == "1"
+
+    # The user for whom the caller says that it acts, or empty.
+    @property
+    def user(self) -> str:
+        return self._fields[20]
+
+    # The version of the skill that has written the state.
+    @property
+    def state_version(self) -> str:
+        return self._fields[21]
+
+    # The user who has given the answer, or empty.
+    @property
+    def answered_by(self) -> str:
+        return self._fields[22]
+
+    # Empty for an attempt. Otherwise the call has ended with this code, and the lease is for the abort hook: its
+    # request is empty, and each failure is retried.
+    @property
+    def abort_code(self) -> str:
+        return self._fields[23]
 
 
 class StatusEvent:
     """The fields of EVENT_STATUS."""
 
-    __slots__ = (
-        "state",
-        "attempt",
-        "code",
-        "detail",
-        "call_id",
-        "question_id",
-        "question",
-        "schema",
-        "last_turn",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        fields += ("",) * 5
-        # unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
-        self.state = fields[0]
-        # The number of attempts so far.
-        self.attempt = int(fields[1])
-        # The error code of a call that has failed, or empty.
-        self.code = fields[2]
-        # The state in words.
-        self.detail = fields[3]
-        # The call's id.
-        self.call_id = fields[4]
-        # With the state asking: as in QUESTION. Otherwise empty.
-        self.question_id = fields[5]
-        # As in QUESTION.
-        self.question = fields[6]
-        # As in QUESTION.
-        self.schema = fields[7]
-        # pending, done or failed, or empty if the call has had no last turn.
-        self.last_turn = fields[8]
+        self._fields = (encoded + b"\0" * 5).decode("utf-8", "replace").split("\0")
+
+    # unknown, waiting, delayed, running, asking, succeeded, failed, cancelled or dead_letter.
+    @property
+    def state(self) -> str:
+        return self._fields[0]
+
+    # The number of attempts so far.
+    @property
+    def attempt(self) -> int:
+        return int(self._fields[1])
+
+    # The error code of a call that has failed, or empty.
+    @property
+    def code(self) -> str:
+        return self._fields[2]
+
+    # The state in words.
+    @property
+    def detail(self) -> str:
+        return self._fields[3]
+
+    # The call's id.
+    @property
+    def call_id(self) -> str:
+        return self._fields[4]
+
+    # With the state asking: as in QUESTION. Otherwise empty.
+    @property
+    def question_id(self) -> str:
+        return self._fields[5]
+
+    # As in QUESTION.
+    @property
+    def question(self) -> str:
+        return self._fields[6]
+
+    # As in QUESTION.
+    @property
+    def schema(self) -> str:
+        return self._fields[7]
+
+    # pending, done or failed, or empty if the call has had no last turn.
+    @property
+    def last_turn(self) -> str:
+        return self._fields[8]
 
 
 class CancelledEvent:
     """The fields of EVENT_CANCELLED."""
 
-    __slots__ = (
-        "was_found",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The relay had the call.
-        self.was_found = fields[0] == "1"
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The relay had the call.
+    @property
+    def was_found(self) -> bool:
+        return self._fields[0] == "1"
 
 
 class HealthEvent:
     """The fields of EVENT_HEALTH."""
 
-    __slots__ = (
-        "queue",
-        "state",
-        "reason",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The skill.
-        self.queue = fields[0]
-        # serving, starting, disconnected, refused, stalled or draining.
-        self.state = fields[1]
-        # Why the worker is not serving, or empty.
-        self.reason = fields[2]
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The skill.
+    @property
+    def queue(self) -> str:
+        return self._fields[0]
+
+    # serving, starting, disconnected, refused, stalled or draining.
+    @property
+    def state(self) -> str:
+        return self._fields[1]
+
+    # Why the worker is not serving, or empty.
+    @property
+    def reason(self) -> str:
+        return self._fields[2]
 
 
 class QuestionEvent:
     """The fields of EVENT_QUESTION."""
 
-    __slots__ = (
-        "id",
-        "question",
-        "schema",
-        "call_id",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The id for ANSWER.
-        self.id = fields[0]
-        # A JSON value.
-        self.question = fields[1]
-        # The JSON Schema of the answer, or empty.
-        self.schema = fields[2]
-        # The call's id.
-        self.call_id = fields[3]
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The id for ANSWER.
+    @property
+    def id(self) -> str:
+        return self._fields[0]
+
+    # A JSON value.
+    @property
+    def question(self) -> str:
+        return self._fields[1]
+
+    # The JSON Schema of the answer, or empty.
+    @property
+    def schema(self) -> str:
+        return self._fields[2]
+
+    # The call's id.
+    @property
+    def call_id(self) -> str:
+        return self._fields[3]
 
 
 class WorkerEvent:
     """The fields of EVENT_WORKER."""
 
-    __slots__ = (
-        "address",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The worker's address: 16 hexadecimal digits.
-        self.address = fields[0]
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The worker's address: 16 hexadecimal digits.
+    @property
+    def address(self) -> str:
+        return self._fields[0]
 
 
 class ChildEvent:
     """The fields of EVENT_CHILD."""
 
-    __slots__ = (
-        "key",
-        "user",
-        "is_per_user",
-        "is_stored",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # The child's idempotency key.
-        self.key = fields[0]
-        # The child's user, or empty.
-        self.user = fields[1]
-        # The key is that user's own.
-        self.is_per_user = fields[2] == "1"
-        # An earlier attempt has submitted the job.
-        self.is_stored = fields[3] == "1"
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # The child's idempotency key.
+    @property
+    def key(self) -> str:
+        return self._fields[0]
+
+    # The child's user, or empty.
+    @property
+    def user(self) -> str:
+        return self._fields[1]
+
+    # The key is that user's own.
+    @property
+    def is_per_user(self) -> bool:
+        return self._fields[2] == "1"
+
+    # An earlier attempt has submitted the job.
+    @property
+    def is_stored(self) -> bool:
+        return self._fields[3] == "1"
 
 
 class JobsEvent:
     """The fields of EVENT_JOBS."""
 
-    __slots__ = (
-        "next_page_token",
-    )
+    __slots__ = ("_fields",)
 
     def __init__(self, encoded: bytes) -> None:
-        fields = encoded.decode("utf-8", "replace").split("\0")
-        # Empty if no page follows.
-        self.next_page_token = fields[0]
+        self._fields = encoded.decode("utf-8", "replace").split("\0")
+
+    # Empty if no page follows.
+    @property
+    def next_page_token(self) -> str:
+        return self._fields[0]

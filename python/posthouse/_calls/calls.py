@@ -10,7 +10,7 @@ import math
 import time
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from .. import _arguments
@@ -26,7 +26,19 @@ from ..catalogue import FoundSkill
 from ..errors import PosthouseError
 from ..question import Question, QuestionHandler
 from . import trace as _trace
-from .payload import END, PENDING, PLAIN_TYPES, Encoded, Reader, Value, encode, peek_whole, send_parts
+from .payload import (
+    END,
+    PENDING,
+    PLAIN_TYPES,
+    Encoded,
+    Reader,
+    Value,
+    decode,
+    decoding_problem,
+    encode,
+    invalid_result,
+    send_parts,
+)
 from .pin import Job, WorkerPin
 from .port import PIECE_BYTES, Exchange, Port
 from .questions import write_answer
@@ -40,7 +52,6 @@ if TYPE_CHECKING:
 _Payload = tuple[int, bytes, AsyncIterator[Value] | Iterator[Value] | None]
 # A worker ends a call with these errors. They are sealed, so the call's status does not tell them apart.
 _WORKER_ERRORS = ("call_failed", "invalid_request", "too_large", "unverified_caller")
-_NUMBERS = (int, float)
 
 
 @dataclass(slots=True)
@@ -80,6 +91,8 @@ class CallOptions:
     has_users_group: bool = False
     # The lease whose child the call is, or 0.
     parent: int = 0
+    # Only the timeout is set. `replace` does not copy this field.
+    is_plain: bool = field(default=False, init=False)
 
     def act_for(self, user: str | None) -> None:
         self.user = user_name(user)
@@ -109,11 +122,7 @@ class CallOptions:
         return replace(self, timeout=_less(self.timeout, spent), wait=_less(self.wait, spent))
 
     def fields(self, skill: str, mode: int, carrier: dict[str, str] | None) -> bytes:
-        is_plain = self.key is None and self.wait is None and self.affinity is None and self.group is None
-        is_plain = is_plain and self.attempts is None and self.worker is None and self.on_question is None
-        has_extras = self.delay or self.strict_key or self.reports_loss or self.baggage or carrier or self.trace
-        has_extras = has_extras or self.answers_questions or self.is_control or self.reports_worker or self.user
-        if is_plain and not has_extras and type(self.timeout) in _NUMBERS:
+        if self.is_plain and not carrier:
             return _plain_fields(skill, mode, self.timeout, current_lease.get())
         _check_callback(self.on_question)
         carrier = carrier or self.trace or {}
@@ -145,6 +154,14 @@ class CallOptions:
         )
 
 
+@functools.lru_cache(256)
+def plain_options(timeout: float) -> CallOptions:
+    """The options of calls that have only this timeout. They are shared, so they must not be changed."""
+    options = CallOptions(timeout)
+    options.is_plain = True
+    return options
+
+
 def user_name(user: str | None) -> str:
     """An empty name must not pass for no user, whose jobs are those of the whole agent."""
     return "" if user is None else _arguments.key(user, "user")
@@ -168,19 +185,25 @@ def _plain_fields(skill: str, mode: int, timeout: float, parent: int) -> bytes:
     return frames.encode_call(queue=skill, mode=mode, timeout_ms=call_milliseconds(timeout), parent=parent)
 
 
-@dataclass(slots=True)
 class Delivery:
-    """A result, or a part of one, and the call that has brought it."""
+    """A call's result, and the fields of its first piece."""
 
-    value: Value
-    exchange: Exchange
+    __slots__ = ("_piece_fields", "value")
+
+    def __init__(self, value: Value, piece_fields: bytes) -> None:
+        self.value = value
+        self._piece_fields = piece_fields
+
+    @classmethod
+    async def read(cls, exchange: Exchange) -> Delivery:
+        return cls(await Reader(exchange).whole(), exchange.piece_fields)
 
     def load(self, convert: Callable[[Value], Result]) -> Result:
         """Converts the value, in any thread. An error gets the call's id."""
         try:
             return convert(self.value)
         except PosthouseError as error:
-            error._of_call(self.exchange.call_id)
+            error._of_call(frames.PieceEvent(self._piece_fields).call_id)
             raise
 
 
@@ -218,7 +241,9 @@ class Calls:
         name = (skill if isinstance(skill, str) else name_to_call(skill)).strip()
         if "/" in name:
             return name
-        return None if self._tenant is None or self._waiting_lookups else _in_tenant(self._tenant, name)
+        if self._tenant is None or self._waiting_lookups:
+            return None
+        return f"{self._tenant}/{name}" if self._tenant else name
 
     def lookup_problem(self) -> str:
         """Why the lookup of the tenant's name still waits, or empty. Any thread may ask."""
@@ -238,11 +263,10 @@ class Calls:
 
     @contextlib.asynccontextmanager
     async def _begin(
-        self, mode: int, skill: str | FoundSkill, request: Value, options: CallOptions
+        self, mode: int, skill: str | FoundSkill, payload: _Payload, options: CallOptions
     ) -> AsyncIterator[Exchange]:
         name, spent = await self._resolve(skill, options.lookup_limit())
         options = options.after(spent) if spent else options
-        payload = _prepare(request)
         if pin := options.pin:
             options = await self._address(pin, name, options)
         with (
@@ -256,7 +280,7 @@ class Calls:
     def _open_call(self, mode: int, name: str, options: CallOptions, span: _trace.ClientSpan | None) -> Exchange:
         exchange = self.port.begin(frames.COMMAND_CALL, options.fields(name, mode, span.carrier if span else None))
         if span:
-            span.exchange = exchange
+            span.call = exchange
         if options.on_question is not None:
             exchange.on_question = functools.partial(self._answer_by, options.on_question, name)
         return exchange
@@ -308,45 +332,38 @@ class Calls:
         self, skill: str | FoundSkill, request: Value, options: CallOptions
     ) -> contextlib.AbstractAsyncContextManager[Exchange]:
         """Makes a call whose result the caller reads itself."""
-        return self._begin(frames.MODE_COLLECT, skill, request, options)
+        return self._begin(frames.MODE_COLLECT, skill, _prepare(request), options)
 
     def streaming(
         self, skill: str | FoundSkill, request: Value, options: CallOptions
     ) -> contextlib.AbstractAsyncContextManager[Exchange]:
         """Makes a call whose parts the caller reads itself."""
-        return self._begin(frames.MODE_STREAM, skill, request, options)
+        return self._begin(frames.MODE_STREAM, skill, _prepare(request), options)
 
     async def call(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Value:
         return (await self.deliver(skill, request, options)).value
 
-    async def call_plain(
-        self, skill: str | FoundSkill, request: Value, timeout: float | None, load: Callable[[Value], Result]
-    ) -> Result:
-        """Makes a call whose only option is its timeout, in about half the steps of ``deliver``."""
-        name = self._known_name(skill)
-        if name is None or type(request) not in PLAIN_TYPES or type(timeout) not in _NUMBERS or _trace.may_be_on():
-            return (await self.deliver(skill, request, CallOptions(timeout))).load(load)
-        form, data = encode(request, REQUEST)
-        fields = _plain_fields(name, frames.MODE_COLLECT, timeout, current_lease.get())
-        with self.port.begin(frames.COMMAND_CALL, fields) as exchange:
-            if exchange.try_send(form, data, True):
-                await exchange.change()
-            else:
-                await exchange.send(form, data, True)
-            value = peek_whole(exchange)
-            return load(await Reader(exchange).whole() if value is PENDING else value)
-
     async def deliver(self, skill: str | FoundSkill, request: Value, options: CallOptions) -> Delivery:
-        if options.pin:
-            async with self.collecting(skill, request, options) as exchange:
-                return Delivery(await Reader(exchange).whole(), exchange)
-        # These are the steps of `_begin`, whose asynchronous generator is a large share of a plain call's cost.
-        name, spent = await self._resolve(skill, options.lookup_limit())
-        options = options.after(spent) if spent else options
+        """Makes a call, and collects its result. A small call has no exchange, unless its reply requires one."""
+        name = self._known_name(skill)
         payload = _prepare(request)
-        with _trace.calling(name) as span, self._open_call(frames.MODE_COLLECT, name, options, span) as exchange:
-            await _send_request(exchange, payload)
-            return Delivery(await Reader(exchange).whole(), exchange)
+        is_small = payload[2] is None and len(payload[1]) <= PIECE_BYTES
+        if not is_small or name is None or options.pin or options.on_question is not None:
+            async with self._begin(frames.MODE_COLLECT, skill, payload, options) as exchange:
+                return await Delivery.read(exchange)
+        with _trace.calling(name) as span:
+            fields = options.fields(name, frames.MODE_COLLECT, span.carrier if span else None)
+            reply = await self.port.call(fields, payload[0], payload[1])
+            if span:
+                span.call = reply
+            if isinstance(reply, Exchange):
+                with reply:
+                    return await Delivery.read(reply)
+            try:
+                return Delivery(decode(reply.form, reply.data), reply.fields)
+            except (RecursionError, ValueError) as error:
+                call_id = frames.PieceEvent(reply.fields).call_id
+                raise invalid_result(decoding_problem(reply.form, error), call_id) from None
 
     async def stream(
         self, skill: str | FoundSkill, request: Value, options: CallOptions, load: Callable[[Value], Result]
@@ -369,7 +386,7 @@ class Calls:
         if options.key is None:
             options.key = uuid.uuid4().hex
         try:
-            async with self._begin(frames.MODE_SUBMIT, skill, request, options) as exchange:
+            async with self._begin(frames.MODE_SUBMIT, skill, _prepare(request), options) as exchange:
                 await exchange.next()
         except PosthouseError as error:
             error.key = options.key
@@ -455,11 +472,13 @@ class Calls:
 
 
 def _prepare(request: Value) -> _Payload:
-    if type(request) is Encoded:
-        return request.kind, request.data, None
-    parts = None if type(request) in PLAIN_TYPES else _as_parts(request)
-    form, data = encode(request, REQUEST) if parts is None else (0, b"")
-    return form, data, parts
+    if type(request) not in PLAIN_TYPES:
+        if type(request) is Encoded:
+            return request.kind, request.data, None
+        if (parts := _as_parts(request)) is not None:
+            return 0, b"", parts
+    form, data = encode(request, REQUEST)
+    return form, data, None
 
 
 async def _send_request(exchange: Exchange, payload: _Payload) -> None:

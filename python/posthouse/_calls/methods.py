@@ -10,13 +10,14 @@ from .._typing.type_variables import UNTYPED, Result, TypeForm
 from ..catalogue import FoundSkill
 from ..handle import BlockingCallHandle, CallHandle
 from ..question import QuestionHandler
-from .calls import CallOptions, Calls
+from .calls import CallOptions, Calls, plain_options
 from .payload import Value
 from .pin import WorkerPin
 from .threads import iterate_blocking, run_blocking
 
 CALL_SECONDS = 60.0
 SUBMIT_SECONDS = 3_600.0
+_NUMBERS = (int, float)
 
 
 class _HasCalls:
@@ -26,6 +27,33 @@ class _HasCalls:
     @property
     def _calls(self) -> Calls:
         raise NotImplementedError
+
+    def _options(
+        self,
+        timeout: float | None,
+        key: str | None,
+        wait: float | None,
+        affinity: str | None,
+        group: str | None,
+        strict_key: bool,
+        attempts: int | None,
+        on_question: QuestionHandler | None,
+        worker: str | None,
+        control: bool,
+        user: str | None,
+    ) -> CallOptions:
+        if (
+            (key is None and wait is None and affinity is None and group is None and attempts is None)
+            and (on_question is None and worker is None and user is None and self._pin is None)
+            and not (strict_key or control)
+            and type(timeout) in _NUMBERS
+        ):
+            return plain_options(timeout)
+        options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
+        options.on_question = on_question
+        options.route(worker, control, self._pin)
+        options.act_for(user)
+        return options
 
 
 async def _submit(calls: Calls, skill: str | FoundSkill, request: Value, options: CallOptions) -> CallHandle:
@@ -81,14 +109,9 @@ class CallMethods(_HasCalls):
             AuthError: This agent may not call the skill.
         """
         load = results.loader(result_type)
-        is_plain = key is None and wait is None and affinity is None and group is None and attempts is None
-        is_plain = is_plain and on_question is None and worker is None and self._pin is None
-        if is_plain and not strict_key and not control and user is None:
-            return await self._calls.call_plain(skill, request, timeout, load)
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
-        options.on_question = on_question
-        options.route(worker, control, self._pin)
-        options.act_for(user)
+        options = self._options(
+            timeout, key, wait, affinity, group, strict_key, attempts, on_question, worker, control, user
+        )
         return (await self._calls.deliver(skill, request, options)).load(load)
 
     def stream(
@@ -136,10 +159,9 @@ class CallMethods(_HasCalls):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
-        options.on_question = on_question
-        options.route(worker, control, self._pin)
-        options.act_for(user)
+        options = self._options(
+            timeout, key, wait, affinity, group, strict_key, attempts, on_question, worker, control, user
+        )
         return self._calls.stream(skill, request, options, results.loader(result_type))
 
     async def submit(
@@ -241,10 +263,9 @@ class BlockingCallMethods(_HasCalls):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
-        options.on_question = on_question
-        options.route(worker, control, self._pin)
-        options.act_for(user)
+        options = self._options(
+            timeout, key, wait, affinity, group, strict_key, attempts, on_question, worker, control, user
+        )
         load = results.loader(result_type)
         return run_blocking(self._calls.deliver(skill, request, options)).load(load)
 
@@ -293,10 +314,9 @@ class BlockingCallMethods(_HasCalls):
             TransportError: The deadline or the wait has passed (``timeout``).
             AuthError: This agent may not call the skill.
         """
-        options = CallOptions(timeout, key, wait, affinity, group, strict_key, 0.0, attempts)
-        options.on_question = on_question
-        options.route(worker, control, self._pin)
-        options.act_for(user)
+        options = self._options(
+            timeout, key, wait, affinity, group, strict_key, attempts, on_question, worker, control, user
+        )
         yield from iterate_blocking(self._calls.stream(skill, request, options, results.loader(result_type)))
 
     def submit(

@@ -45,6 +45,8 @@ PLAIN_TYPES = frozenset({bytes, str, dict, list, int, float, bool, type(None)})
 # A producer that has made so many small parts in a row, each within this time, keeps the loop for that time.
 _BURST_PARTS = 8
 _TURN_SECONDS = 0.0002
+# What a gathered part counts besides its data.
+_PART_COST = 64
 _MALFORMED_REMEDY = "report this to the owner of the skill"
 
 
@@ -76,6 +78,20 @@ def decode(kind: int, data: bytes) -> Value:
     return data.decode() if kind == FORM_TEXT else loads(data) if kind == FORM_JSON else data
 
 
+def decoding_problem(kind: int, error: RecursionError | ValueError) -> str:
+    """Explains an error of ``decode``."""
+    if isinstance(error, RecursionError):
+        return "its JSON is nested too deeply"
+    return f"its {'text' if kind == FORM_TEXT else 'JSON'} does not decode: {error}"
+
+
+def invalid_result(problem: str, call_id: str) -> PosthouseError:
+    text = f"runtime error: the skill has run, but its result is malformed: {problem} ({_MALFORMED_REMEDY})"
+    error = CallError(text, "invalid_result", _MALFORMED_REMEDY)
+    error.data = {"path": "", "result": None}
+    return error._of_call(call_id)
+
+
 @functools.lru_cache(256)
 def _form_problem(previous: int | None, form: int, is_last: bool) -> str:
     """Why a piece of this form cannot follow one of the previous form, or empty."""
@@ -92,39 +108,32 @@ def _form_problem(previous: int | None, form: int, is_last: bool) -> str:
     return ""
 
 
-def peek_whole(exchange: Exchange) -> Value:
-    """The result if it has come as one well-formed piece. Otherwise ``PENDING``, and a ``Reader`` has to go on."""
-    event = exchange.peek()
-    if not (event and event.code == EVENT_PIECE and event.is_last and FORM_BYTES <= event.form <= FORM_JSON):
-        return PENDING
-    try:
-        return decode(event.form, event.data)
-    except (RecursionError, ValueError):
-        return PENDING
-
-
 class Reader:
     """Joins the pieces of a request or a result to its parts. Raises ``too_large`` beyond ``most`` bytes in memory.
 
     With ``has_events``, each part comes whole in a ``Part``, and a ``Restart`` or a ``Question`` comes like a part."""
 
+    # Each lease has a reader, and a small request changes few attributes. So the class has their first values.
+    # Bytes that `gather` has read.
+    held = 0
+    # The next wait answers this question.
+    _question: Question | None = None
+    # `poll` leaves a piece unread with which the reader would hold more bytes. 0 is no limit.
+    _pause_bytes = 0
+    _has_all = False
+    # The form of the last piece.
+    _form: int | None = None
+    # The bytes of `_pieces`.
+    _size = 0
+
     def __init__(self, exchange: Exchange, most: float = float("inf"), has_events: bool = False) -> None:
         self.exchange = exchange
         self._has_events = has_events
-        # The next wait answers this question.
-        self._question: Question | None = None
         self._most = most
-        # `poll` leaves a piece unread with which the reader would hold more bytes. 0 is no limit.
-        self._pause_bytes = 0
-        self._has_all = False
-        # Bytes that `gather` has read, and the kind and data of each part.
-        self.held = 0
+        # The kind and data of each part that `gather` has read.
         self._parts: list[tuple[int, bytes]] = []
-        # The form of the last piece.
-        self._form: int | None = None
-        # The beginning of the next part, and its bytes.
+        # The beginning of the next part.
         self._pieces: list[bytes] = []
-        self._size = 0
 
     def poll(self, gathers: bool = False) -> Value:
         """The next part, ``END`` or ``PENDING``. More than 4 MiB of bytes come as several parts.
@@ -167,7 +176,7 @@ class Reader:
             if not gathers:
                 part = self._decode(kind, data)
                 return Part(part, PieceEvent(event.fields).cursor) if self._has_events else part
-            self.held += size + 64
+            self.held += size + _PART_COST
             self._parts.append((kind, data))
         return END
 
@@ -221,6 +230,14 @@ class Reader:
                 raise
         return None
 
+    def gather_whole(self) -> bool:
+        """Does the work of ``gather`` in fewer steps, if a request has come as one piece. No read may precede it."""
+        if piece := self.exchange.poll_whole(self._most):
+            self._parts = [(piece.form, piece.data)]
+            self.held = len(piece.data) + _PART_COST
+            self._has_all = True
+        return self._has_all
+
     async def gather(self) -> None:
         """Waits for all parts, and decodes none."""
         while self.poll(gathers=True) is PENDING:
@@ -253,18 +270,11 @@ class Reader:
     def _decode(self, kind: int, data: bytes) -> Value:
         try:
             return decode(kind, data)
-        except RecursionError:
-            raise self._malformed("its JSON is nested too deeply") from None
-        except ValueError as error:
-            raise self._malformed(f"its {'text' if kind == FORM_TEXT else 'JSON'} does not decode: {error}") from None
+        except (RecursionError, ValueError) as error:
+            raise self._malformed(decoding_problem(kind, error)) from None
 
     def _malformed(self, problem: str) -> PosthouseError:
-        if not self._is_result:
-            return InvalidRequest(problem)
-        text = f"runtime error: the skill has run, but its result is malformed: {problem} ({_MALFORMED_REMEDY})"
-        error = CallError(text, "invalid_result", _MALFORMED_REMEDY)
-        error.data = {"path": "", "result": None}
-        return error._of_call(self.exchange.call_id)
+        return invalid_result(problem, self.exchange.call_id) if self._is_result else InvalidRequest(problem)
 
 
 async def send_parts(

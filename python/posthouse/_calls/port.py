@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from .._agent.requests import AgentRequests
 from .._backend import frames as _frames
 from .._backend import library
-from .._backend.events import HEAD, Event, parse, read_failure
+from .._backend.events import HEAD, Event, new_event, parse, read_failure
 from ..errors import CallError, PosthouseError, closed_error
 
 if TYPE_CHECKING:
@@ -29,6 +29,8 @@ _LAST_EVENTS = {
     _frames.EVENT_STATUS,
     _frames.EVENT_STOPPED,
 }
+# A first piece that is also the last, and has one of these forms, is the whole request or result.
+_WHOLE_FORMS = {_frames.FORM_BYTES, _frames.FORM_TEXT, _frames.FORM_JSON}
 _NO_GRACE = _frames.encode_end()
 _AS_ERROR = _frames.encode_add(is_error=True)
 _DEAD_LETTER_REMEDY = "find the cause with `posthouse queue call ID` and in the worker's log"
@@ -42,10 +44,11 @@ PIECE_COST = 256
 EARLY_FLUSHES = 256
 # A reader with further pieces at hand reports those that it has taken after so many bytes.
 _UNREPORTED_BYTES = 16 << 10
-# Without a limit all open calls travel as one batch, so caller, relay and worker would only take turns.
-_BATCH_PAYLOADS = 24
 # A batch leaves with so much data, so that one of many large calls fits the WebAssembly module's memory.
 _BATCH_BYTES = 4 << 20
+# The end of a request or a result counts as so many bytes of a batch. Without that, all open calls would travel as one
+# batch, so caller, relay and worker would only take turns.
+_PAYLOAD_COST = _BATCH_BYTES // 24 + 1
 # A lease and its request are two events.
 _EVENTS_OF_ONE_CALL = 2
 
@@ -71,59 +74,41 @@ def _loop_closed_error() -> PosthouseError:
 
 
 class Exchange:
-    """One call, lease or worker. One task at a time waits on it."""
+    """One call, lease or worker. One task at a time waits on it.
 
-    __slots__ = (
-        "__weakref__",
-        "_call_id",
-        "_costs",
-        "_events",
-        "_piece_fields",
-        "_port",
-        "_saves",
-        "_taken",
-        "_taken_bytes",
-        "_unstored",
-        "_waiter",
-        "error",
-        "handle",
-        "is_error",
-        "is_over",
-        "on_failure",
-        "on_lease",
-        "on_question",
-        "on_worker",
-        "worker",
-    )
+    Each lease has an exchange, and a short one changes few attributes. So the class has their first values."""
+
+    # No further event comes.
+    is_over = False
+    error: PosthouseError | None = None
+    # The relay is to count this lease's result as a failure.
+    is_error = False
+    # The address of the worker whose pieces came last, or empty.
+    worker = ""
+    on_failure: Callable[[], None] | None = None
+    # It gets the lease, its fields, and the form and data of the saved state.
+    on_lease: Callable[[Exchange, _frames.LeaseEvent, int, bytes], object] | None = None
+    # The call's reader runs this function, which answers the question.
+    on_question: Callable[[Exchange, Question], Coroutine[Any, Any, None]] | None = None
+    on_worker: Callable[[], None] | None = None
+    # Those of a result's first piece. They are parsed only for an error.
+    piece_fields = b""
+    _call_id = ""
+    _waiter: asyncio.Future[None] | None = None
+    # The sum of `_costs`.
+    _unstored = 0
+    # The pieces that were taken since the last TAKE, and their cost.
+    _taken = 0
+    _taken_bytes = 0
+    # Each future learns whether its state is stored, in the order of the SAVE commands.
+    _saves: deque[asyncio.Future[bool]] | None = None
 
     def __init__(self, port: Port, handle: int) -> None:
         self._port = port
         self.handle = handle
         self._events: deque[Event] = deque()
-        self._waiter: asyncio.Future[None] | None = None
         # Of the pieces that the relay has not stored.
         self._costs: list[int] = []
-        self._unstored = 0
-        # The pieces that were taken since the last TAKE, and their cost.
-        self._taken = 0
-        self._taken_bytes = 0
-        # Those of a result's first piece. They are parsed only for an error.
-        self._piece_fields = b""
-        # The relay is to count this lease's result as a failure.
-        self.is_error = False
-        # No further event comes.
-        self.is_over = False
-        self.error: PosthouseError | None = None
-        self.on_failure: Callable[[], None] | None = None
-        self.on_lease: Callable[[Exchange, _frames.LeaseEvent, Event], None] | None = None
-        # The call's reader runs this function, which answers the question.
-        self.on_question: Callable[[Exchange, Question], Coroutine[Any, Any, None]] | None = None
-        # The address of the worker whose pieces came last, or empty.
-        self.worker = ""
-        self.on_worker: Callable[[], None] | None = None
-        self._call_id = ""
-        # Each future learns whether its state is stored, in the order of the SAVE commands.
-        self._saves: deque[asyncio.Future[bool]] | None = None
 
     def __enter__(self) -> Exchange:
         return self
@@ -138,12 +123,12 @@ class Exchange:
     @property
     def call_id(self) -> str:
         """The call's id, or empty before the first reply."""
-        return self._call_id or _frames.PieceEvent(self._piece_fields).call_id
+        return self._call_id or _frames.PieceEvent(self.piece_fields).call_id
 
     @property
     def has_result(self) -> bool:
         """Whether a piece of the call's result has come."""
-        return bool(self._piece_fields)
+        return bool(self.piece_fields)
 
     @property
     def has_news(self) -> bool:
@@ -167,10 +152,11 @@ class Exchange:
     def receive(self, event: Event) -> None:
         if event.code == _frames.EVENT_PIECE:
             self._events.append(event)
-            if not self._piece_fields:
-                self._piece_fields = event.fields
-            if event.is_last and self.handle > 0:
-                self._forget()
+            # The handles of leases are negative.
+            if self.handle > 0:
+                self.piece_fields = self.piece_fields or event.fields
+                if event.is_last:
+                    self._forget()
         elif event.code == _frames.EVENT_STORED:
             was_full = self._unstored > WINDOW_BYTES
             pieces = _frames.StoredEvent(event.fields).pieces
@@ -241,8 +227,13 @@ class Exchange:
         self._waiter = waiter = self._port.loop.create_future()
         return waiter
 
-    def peek(self) -> Event | None:
-        return self._events[0] if self._events else None
+    def poll_whole(self, most: float) -> Event | None:
+        """A lease's first piece, if it has arrived, and is the whole request of at most so many bytes."""
+        if self._events:
+            piece = self._events[0]
+            if piece.is_last and piece.form in _WHOLE_FORMS and len(piece.data) <= most:
+                return self._events.popleft()
+        return None
 
     def poll(self) -> Event | None:
         """The next event, if it has arrived."""
@@ -303,10 +294,8 @@ class Exchange:
             cost = len(data) + PIECE_COST
             self._costs.append(cost)
             self._unstored += cost
-            return True
-        if self.handle < 0:
+        elif self.handle < 0:
             self._forget()
-        self._port.end_payload()
         return True
 
     async def send(self, form: int, data: bytes, is_last: bool) -> None:
@@ -326,13 +315,15 @@ class Port:
     def __init__(self, opened: dict[str, Any]) -> None:
         self.loop = asyncio.get_running_loop()
         self.exchanges: dict[int, Exchange] = {}
+        # The small calls that have had no reply yet. None of them has an exchange.
+        self._replies: dict[int, asyncio.Future[Event | Exchange]] = {}
         self.is_closed = False
-        # Whole requests or results after which the commands leave, without waiting for the end of the turn.
-        self._payloads_left = 1
         self._closed_error: Callable[[], PosthouseError] = closed_error
         self._handles = itertools.count(1)
         self._output: list[bytes] = []
-        self._data_bytes = 0
+        # After so many further bytes the commands leave, without waiting for the end of the turn.
+        self._batch_space = _PAYLOAD_COST
+        self._is_flush_scheduled = False
         self._early_flushes_left = 0
         self._next_refill = 0.0
         self.link = library.loaded().link_port(opened, self)
@@ -357,36 +348,58 @@ class Port:
 
     def begin(self, code: int, fields: bytes, form: int = 0, data: bytes = b"") -> Exchange:
         self.check_usable()
-        exchange = Exchange(self, next(self._handles))
-        self.send(exchange.handle, code, fields, form, data)
-        self.exchanges[exchange.handle] = exchange
+        handle = next(self._handles)
+        self.send(handle, code, fields, form, data)
+        exchange = self.exchanges[handle] = Exchange(self, handle)
+        return exchange
+
+    async def call(self, fields: bytes, form: int, data: bytes) -> Event | Exchange:
+        """Makes a call whose request is one piece, and waits for its first reply.
+
+        Returns the result's piece if that is whole. Otherwise returns an exchange, which the caller ends."""
+        self.check_usable()
+        handle = next(self._handles)
+        reply: asyncio.Future[Event | Exchange] = self.loop.create_future()
+        self._replies[handle] = reply
+        try:
+            self._output += (HEAD.pack(handle, len(fields), 0, _frames.COMMAND_CALL, 0, False), fields)
+            self.send(handle, _frames.COMMAND_ADD, b"", form, data, True)
+            return await reply
+        except BaseException:
+            if self._replies.pop(handle, None) or self.exchanges.pop(handle, None):
+                self.send(handle, _frames.COMMAND_END, _NO_GRACE)
+            raise
+
+    def _continue_call(self, first: Event) -> Exchange:
+        exchange = self.exchanges[first.handle] = Exchange(self, first.handle)
+        exchange.receive(first)
         return exchange
 
     def send(
         self, handle: int, code: int, fields: bytes, form: int = 0, data: bytes = b"", is_last: bool = False
     ) -> None:
-        if not self._output:
-            self.loop.call_soon(self.flush)
-        self._output += (HEAD.pack(handle, len(fields), len(data), code, form, is_last), fields, data)
-        self._data_bytes += len(data)
-        if self._data_bytes >= _BATCH_BYTES:
+        size = len(data)
+        self._output += (HEAD.pack(handle, len(fields), size, code, form, is_last), fields, data)
+        self._batch_space -= size + _PAYLOAD_COST if is_last else size
+        if self._batch_space <= 0:
             self.flush()
+        elif not self._is_flush_scheduled:
+            self.loop.call_soon(self._end_turn)
+            self._is_flush_scheduled = True
 
     def repeat(self, handle: int, code: int, count: int) -> None:
         """Sends a command without fields one or more times."""
-        self.send(handle, code, b"")
         self._output.append(HEAD.pack(handle, 0, 0, code, 0, False) * (count - 1))
+        self.send(handle, code, b"")
 
-    def end_payload(self) -> None:
-        self._payloads_left -= 1
-        if not self._payloads_left:
-            self.flush()
+    def _end_turn(self) -> None:
+        self._is_flush_scheduled = False
+        self.flush()
 
     def flush(self) -> None:
         if frames := self._output:
             self._output = []
-            self._data_bytes = 0
-            self._payloads_left = _BATCH_PAYLOADS
+            self._batch_space = _BATCH_BYTES
             self.link.send(b"".join(frames))
 
     def flush_early(self) -> None:
@@ -406,26 +419,37 @@ class Port:
         return {event.handle: _frames.HealthEvent(event.fields) for event in parse(self.link.health())}
 
     def receive(self, frames: bytes) -> None:
-        events = parse(frames)
-        if len(events) <= _EVENTS_OF_ONE_CALL:
-            # No batch is likely to form.
-            self._payloads_left = 1
-        for event in events:
-            exchange = self.exchanges.get(event.handle)
-            if event.code == _frames.EVENT_LEASE:
-                self._lease(exchange, event)
-            elif exchange:
-                exchange.receive(event)
-            elif event.handle == 0 and event.code == _frames.EVENT_STOPPED:
+        """Hands out each event as it is parsed."""
+        size = len(frames)
+        count = end = 0
+        while end < size:
+            handle, field_bytes, data_bytes, code, form, is_last = HEAD.unpack_from(frames, end)
+            start = end + HEAD.size
+            middle = start + field_bytes
+            end = middle + data_bytes
+            count += 1
+            if code == _frames.EVENT_LEASE:
+                fields = _frames.LeaseEvent(frames[start:middle])
+                lease = Exchange(self, fields.handle)
+                self.exchanges[lease.handle] = lease
+                if (worker := self.exchanges.get(handle)) and worker.on_lease:
+                    worker.on_lease(lease, fields, form, frames[middle:end])
+                else:
+                    lease.end()
+                continue
+            event = new_event((handle, code, form, is_last, frames[start:middle], frames[middle:end]))
+            if handle in self.exchanges:
+                self.exchanges[handle].receive(event)
+            elif code != _frames.EVENT_STORED and (reply := self._replies.pop(handle, None)):
+                is_whole = is_last and code == _frames.EVENT_PIECE and form in _WHOLE_FORMS
+                outcome = event if is_whole else self._continue_call(event)
+                if not reply.done():
+                    reply.set_result(outcome)
+            elif handle == 0 and code == _frames.EVENT_STOPPED:
                 self.close()
-
-    def _lease(self, worker: Exchange | None, event: Event) -> None:
-        fields = _frames.LeaseEvent(event.fields)
-        lease = self.exchanges[fields.handle] = Exchange(self, fields.handle)
-        if worker and worker.on_lease:
-            worker.on_lease(lease, fields, event)
-        else:
-            lease.end()
+        if count <= _EVENTS_OF_ONE_CALL:
+            # No batch is likely to form.
+            self._batch_space = min(self._batch_space, _PAYLOAD_COST)
 
     def close(self, error: Callable[[], PosthouseError] = closed_error) -> None:
         if self.is_closed:
@@ -437,5 +461,11 @@ class Port:
         self.link.close()
         if self.loop.is_closed():
             self.exchanges.clear()
+            self._replies.clear()
+        while self._replies:
+            handle, reply = self._replies.popitem()
+            self.exchanges[handle] = Exchange(self, handle)
+            if not reply.done():
+                reply.set_result(self.exchanges[handle])
         for exchange in list(self.exchanges.values()):
             exchange.fail(error())

@@ -6,9 +6,10 @@ import contextlib
 import importlib
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Any
 
+from .._backend.events import Event
+from .._backend.frames import PieceEvent
 from .._optional import imported
 from ..call import Call
 from .handler_errors import is_question
@@ -16,17 +17,14 @@ from .port import Exchange
 
 CALL_ID = "posthouse.call_id"
 
+_MODULE = "opentelemetry.trace"
 _NO_SPAN = contextlib.nullcontext()
 
 
 def _library() -> Any:  # noqa: ANN401 - an optional module
     """``opentelemetry.trace``; None if the program has not imported it."""
-    trace = imported("opentelemetry.trace")
+    trace = imported(_MODULE)
     return trace if trace and hasattr(trace, "get_current_span") else None
-
-
-def may_be_on() -> bool:
-    return "opentelemetry.trace" in sys.modules
 
 
 def _propagator() -> Any:  # noqa: ANN401
@@ -45,22 +43,28 @@ def _baggage_propagator() -> Any:  # noqa: ANN401
     return importlib.import_module("opentelemetry.baggage.propagation").W3CBaggagePropagator()
 
 
-@dataclass(slots=True)
 class ClientSpan:
-    # The W3C headers for the call.
-    carrier: dict[str, str]
-    # The span gets this call's id when it ends.
-    exchange: Exchange | None = None
+    def __init__(self) -> None:
+        # The W3C headers for the call.
+        self.carrier: dict[str, str] = {}
+        # The call's exchange, or the piece that is its whole result. The span gets the call's id when it ends.
+        self.call: Exchange | Event | None = None
+
+    @property
+    def call_id(self) -> str:
+        if isinstance(self.call, Event):
+            return PieceEvent(self.call.fields).call_id
+        return self.call.call_id if self.call else ""
 
 
 def calling(skill: str) -> contextlib.AbstractContextManager[ClientSpan | None]:
     """A caller's span. It is not the current span: a stream's consumer runs meanwhile."""
-    return _client_span(trace, skill) if (trace := _library()) else _NO_SPAN
+    return _client_span(trace, skill) if _MODULE in sys.modules and (trace := _library()) else _NO_SPAN
 
 
 @contextlib.contextmanager
 def _client_span(trace: Any, skill: str) -> Iterator[ClientSpan]:  # noqa: ANN401
-    client = ClientSpan({})
+    client = ClientSpan()
     span = _start(trace, skill, "CLIENT")
     _propagator().inject(client.carrier, trace.set_span_in_context(span))
     if (baggage := imported("opentelemetry.baggage")) and baggage.get_all() and (propagator := _baggage_propagator()):
@@ -72,14 +76,14 @@ def _client_span(trace: Any, skill: str) -> Iterator[ClientSpan]:  # noqa: ANN40
             span.set_status(trace.StatusCode.ERROR, str(getattr(error, "code", type(error).__name__)))
         raise
     finally:
-        if span.is_recording() and client.exchange and (call_id := client.exchange.call_id):
+        if span.is_recording() and (call_id := client.call_id):
             span.set_attribute(CALL_ID, call_id)
         span.end()
 
 
 def answering(call: Call) -> contextlib.AbstractContextManager[None]:
     """A handler's span. It is the current one while the handler runs, and so is the caller's baggage."""
-    return _server_span(trace, call) if (trace := _library()) else _NO_SPAN
+    return _server_span(trace, call) if _MODULE in sys.modules and (trace := _library()) else _NO_SPAN
 
 
 @contextlib.contextmanager

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any
 from .. import _arguments
 from .._arguments import milliseconds
 from .._backend import frames
-from .._backend.events import Event
 from ..call import Call, Handler, RetryPolicy, running_call
 from ..call import current_lease as current_lease
 from ..errors import PosthouseError
@@ -136,7 +135,7 @@ class Worker:
         self.options = options
         self.is_async = inspect.iscoroutinefunction(handler) or inspect.isasyncgenfunction(handler)
         # The library bounds these by the skill's concurrency.
-        self._attempts: set[Attempt] = set()
+        self.attempts: set[Attempt] = set()
         # Made for a stop, as an event takes a kilobyte of each idle skill.
         self._became_idle: asyncio.Event | None = None
         self._wind_downs: list[asyncio.Task[None]] = []
@@ -145,7 +144,7 @@ class Worker:
         self.exchange.command(frames.COMMAND_LIMIT, options.limit_fields())
         if options.list_fields:
             self.exchange.command(frames.COMMAND_LIST, options.list_fields)
-        self.exchange.on_lease = self._add
+        self.exchange.on_lease = functools.partial(Attempt, self)
         self.serving: asyncio.Future[str] = port.loop.create_future()
         self.ended = port.loop.create_task(self._watch())
         if options.service:
@@ -199,68 +198,67 @@ class Worker:
                 await asyncio.shield(self.ended)
         try:
             async with asyncio.timeout(CLEANUP_SECONDS):
-                while self._attempts:
+                while self.attempts:
                     self._became_idle = self._became_idle or asyncio.Event()
                     self._became_idle.clear()
                     await self._became_idle.wait()
         except TimeoutError:
             text = "%d handlers of %s still run %g s after they were cancelled"
-            logger.warning(text, len(self._attempts), self.skill, CLEANUP_SECONDS)
+            logger.warning(text, len(self.attempts), self.skill, CLEANUP_SECONDS)
 
     async def stop(self, grace: float) -> None:
         self.drain(grace)
         await self.wait_until_stopped()
 
-    def _add(self, lease: Exchange, fields: frames.LeaseEvent, state: Event) -> None:
-        self._attempts.add(Attempt(self, lease, fields, state))
-
     def remove(self, attempt: Attempt) -> None:
-        self._attempts.discard(attempt)
-        if self._became_idle and not self._attempts:
+        self.attempts.discard(attempt)
+        if self._became_idle and not self.attempts:
             self._became_idle.set()
 
 
 class Attempt:
     """One run of a handler. It holds its slot until its task and its thread have both ended."""
 
-    __slots__ = ("_call", "_has_task", "_has_thread", "_lease", "_task", "_worker")
+    _has_task = True
+    _has_thread = False
 
-    def __init__(self, worker: Worker, lease: Exchange, fields: frames.LeaseEvent, state: Event) -> None:
+    def __init__(
+        self, worker: Worker, lease: Exchange, fields: frames.LeaseEvent, state_form: int, state: bytes
+    ) -> None:
         self._worker = worker
         self._lease = lease
-        self._call = Call(
-            worker.skill, fields, Reader(lease, worker.options.max_input), worker.options.check, worker.children
-        )
-        self._has_thread = False
-        self._has_task = True
-        self._task = worker.port.loop.create_task(self._answer(fields, state))
+        reader = Reader(lease, worker.options.max_input)
+        self._call: Call[Any] = Call(worker.skill, fields, reader, worker.options.check, worker.children)
+        self._task = worker.port.loop.create_task(self._answer(fields, state_form, state))
         self._task.add_done_callback(self._end_task)
         lease.on_failure = self._cancel
+        worker.attempts.add(self)
 
     def _cancel(self) -> None:
         self._call.is_cancelled = True
         self._task.cancel()
 
-    async def _answer(self, fields: frames.LeaseEvent, state: Event) -> None:
+    async def _answer(self, fields: frames.LeaseEvent, state_form: int, state: bytes) -> None:
         call = self._call
         options = self._worker.options
         is_loaded = False
         try:
             # A call whose download is cut short uses up no attempt. Decoding and checking it belong to the attempt.
-            if not options.stream_input:
+            if not options.stream_input and not call._reader.gather_whole():
                 await call._reader.gather()
             if not self._lease.claim():
                 return
             claimed_at = time.monotonic()
-            if not options.stream_input and not call.abort_code:
+            abort_code = fields.abort_code
+            if not options.stream_input and not abort_code:
                 call.input = call._reader.value(joins=True)
                 if options.service and call.caller.user:
                     call.input = options.service.unwrap(call.input)
                 if options.check:
                     call.input = options.check.load(call.input)
             is_loaded = True
-            if state.form:
-                call.state = decode(state.form & frames.FORM_KIND, state.data)
+            if state_form:
+                call.state = decode(state_form & frames.FORM_KIND, state)
             if fields.answer:
                 call.answer = questions.read_answer(fields.answer, fields.answer_schema)
             if time.monotonic() - claimed_at > SLOW_LOAD_SECONDS:
@@ -270,7 +268,7 @@ class Attempt:
             running_call.set(weakref.ref(call))
             call._service = options.service
             with trace.answering(call):
-                await (self._run_abort_hook() if call.abort_code else self._run())
+                await (self._run_abort_hook() if abort_code else self._run())
             # As a callback this would cost another turn of the loop.
             self._task.remove_done_callback(self._end_task)
             self._end_task()
@@ -292,16 +290,15 @@ class Attempt:
             return await end_parts(self._lease)
         if type(result) is CoroutineType or inspect.isawaitable(result):
             result = await result
-        service = self._call._service
-        if service and isinstance(result, AsyncIterator) and service.has_one_result(self._call.input):
+        if type(result) not in PLAIN_TYPES and isinstance(result, AsyncIterator | Iterator):
+            service = self._call._service
+            if not (service and isinstance(result, AsyncIterator) and service.has_one_result(self._call.input)):
+                return await send_parts(self._lease, result, self._in_thread)
             parts = [part async for part in result]
             result = parts[0] if len(parts) == 1 else parts
-        if type(result) not in PLAIN_TYPES and isinstance(result, AsyncIterator | Iterator):
-            await send_parts(self._lease, result, self._in_thread)
-        else:
-            form, data = encode(result)
-            if not self._lease.try_send(form, data, True):
-                await self._lease.send(form, data, True)
+        form, data = encode(result)
+        if not self._lease.try_send(form, data, True):
+            await self._lease.send(form, data, True)
 
     async def _run_abort_hook(self) -> None:
         hook = self._worker.options.on_abort
