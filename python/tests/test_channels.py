@@ -1,8 +1,12 @@
 """The channels of `Agent` and `BlockingAgent`."""
 
+import asyncio
+from unittest import mock
+
 import pytest
 from harness.package import SOON, Sandbox, code_of
 from posthouse import Agent, BlockingAgent
+from posthouse._backend.events import parse
 
 
 @pytest.mark.quick
@@ -41,3 +45,20 @@ async def test_an_async_agent_adds_members_and_replaces_channels(sandbox):
         assert (await bob.connection_state()).state == "connected", "and is connected"
         replaced = await carol.create_channel(sandbox.room, SOON, replace=True)
         assert await replaced.send(b"new", SOON), "a channel is replaced"
+
+
+async def test_receipts_that_come_together_wake_the_event_loop_once(sandbox, settings):
+    async with Agent(**settings("alice")) as alice:
+        room = await alice.create_channel(sandbox.room, SOON)
+        port = room._requests.port
+        receipts = []
+        with mock.patch.object(port, "receive", receipts.append):
+            sending = asyncio.gather(*(room.send(b"hello", SOON) for _ in range(8)))
+            async with asyncio.timeout(SOON):
+                while len(parse(b"".join(receipts))) < 8:
+                    await asyncio.sleep(0.01)
+        loop = asyncio.get_running_loop()
+        with mock.patch.object(loop, "call_soon_threadsafe", wraps=loop.call_soon_threadsafe) as wake:
+            port.receive(b"".join(receipts))
+        assert wake.call_count == 1
+        assert len(set(await sending)) == 8

@@ -42,9 +42,9 @@ class LongPoll:
         """Makes all waiting callers look again. Requires the lock."""
         if self._sleepers:
             self._changed.notify_all()
-        for bell in self._bells:
-            async_wait.ring(bell)
-        self._bells.clear()
+        if self._bells:
+            async_wait.ring(self._bells)
+            self._bells.clear()
 
     def close(self) -> None:
         with self.lock:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 import threading
+from collections.abc import Iterable
 
 from .base import Call
 from .bell import Bell, ring
@@ -28,15 +28,19 @@ class LatchedCall(Call):
         except RuntimeError:
             return
 
-    def _wake(self) -> None:
-        """Wakes all who wait, once ``has_ended`` is true. A repetition does no harm."""
-        self._open_latch()
-        for bell in self._bells.copy():
-            ring(bell)
+    @staticmethod
+    def wake(calls: Iterable[LatchedCall]) -> None:
+        """Wakes all who wait for these calls, whose ``has_ended`` is true. A repetition does no harm."""
+        bells = []
+        for call in calls:
+            call._open_latch()
+            bells += call._bells
+        if bells:
+            ring(bells)
 
     def listen(self, bell: Bell) -> None:
         self._bells.append(bell)
 
     def forget(self, bell: Bell) -> None:
-        with contextlib.suppress(ValueError):
+        if bell in self._bells:
             self._bells.remove(bell)

@@ -81,8 +81,7 @@ class _Watcher:
             for ticket in call.answer().fields["tickets"] if call.wait(_WATCH_SECONDS) else ():
                 with self._lock:
                     bells = self._waiting.pop(int(ticket), ())
-                for bell in bells:
-                    ring(bell)
+                ring(bells)
 
 
 _watcher = _Watcher()

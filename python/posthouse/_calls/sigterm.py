@@ -63,7 +63,7 @@ class SigtermListener:
             return
         self._has_signal = True
         if self._waiter:
-            async_wait.ring(self._waiter)
+            async_wait.ring([self._waiter])
         threading.Thread(target=self._ensure_exit, name="posthouse sigterm", daemon=True).start()
 
     def _ensure_exit(self) -> None:

@@ -5,10 +5,11 @@ A signal handler may raise between any two calls in the main thread. So a comman
 
 from __future__ import annotations
 
+import functools
 import itertools
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from .._backend import events, frames, library
 from .._backend.base import Answer, Call
@@ -24,6 +25,20 @@ _opening = threading.RLock()
 _by_agent: dict[int, ChannelPort] = {}
 
 
+def _frame(handle: int, code: int, fields: bytes, data: bytes = b"") -> bytes:
+    return HEAD.pack(handle, len(fields), len(data), code, 0, False) + fields + data
+
+
+@functools.lru_cache(1024)
+def _post_fields(channel: int, is_synced: bool) -> bytes:
+    return frames.encode_post(channel=channel, is_synced=is_synced)
+
+
+@functools.lru_cache(1024)
+def _acknowledgement(channel: int, count: int) -> bytes:
+    return _frame(0, frames.COMMAND_ACKNOWLEDGE, frames.encode_acknowledge(channel=channel, count=count))
+
+
 class FrameCall(LatchedCall):
     """A POST or a RECEIVE. The answer has the ``sequence``, the messages as its data, or ``end``."""
 
@@ -34,12 +49,6 @@ class FrameCall(LatchedCall):
         self._port = port
         self.handle = handle
         self.outcome: Event | PosthouseError | None = None
-
-    def end(self, outcome: Event | PosthouseError) -> None:
-        if self.outcome is None:
-            self.outcome = outcome
-        self._wake()
-        self._port.calls.pop(self.handle, None)
 
     @property
     def has_ended(self) -> bool:
@@ -96,36 +105,43 @@ class ChannelPort:
                     _by_agent.pop(agent, None)
             return port
 
-    def _prepare(self, handle: int, code: int, fields: bytes, data: bytes = b"") -> Callable[[], object]:
-        if self._closed_error:
-            return object
-        return self.link.prepare(HEAD.pack(handle, len(fields), len(data), code, 0, False) + fields + data)
+    def _prepare(self, frame: bytes) -> Callable[[], object]:
+        return object if self._closed_error else self.link.prepare(frame)
 
     def _new_call(self) -> FrameCall:
         call = FrameCall(self, next(self._handles))
         self.calls[call.handle] = call
         if self._closed_error:
-            call.end(self._closed_error())
+            self._end({call: self._closed_error()})
         return call
 
+    def _end(self, outcomes: Mapping[FrameCall, Event | PosthouseError]) -> None:
+        """The calls leave the table last, so that a repetition completes what a signal has interrupted."""
+        for call, outcome in outcomes.items():
+            if call.outcome is None:
+                call.outcome = outcome
+        FrameCall.wake(outcomes)
+        for call in outcomes:
+            self.calls.pop(call.handle, None)
+
     def send(self, handle: int, code: int, fields: bytes, data: bytes = b"") -> None:
-        self._prepare(handle, code, fields, data)()
+        self._prepare(_frame(handle, code, fields, data))()
         self.link.wake()
 
     def post(self, channel: int, payload: bytes, is_synced: bool) -> FrameCall:
         """Sends a message behind those before it."""
         library.check_fork()
         call = self._new_call()
-        self.send(call.handle, frames.COMMAND_POST, frames.encode_post(channel=channel, is_synced=is_synced), payload)
+        self.send(call.handle, frames.COMMAND_POST, _post_fields(channel, is_synced), payload)
         return call
 
     def prepare_receive(self, channel: int, most: int) -> tuple[FrameCall, Callable[[], object]]:
         call = self._new_call()
         fields = frames.encode_receive(channel=channel, most=most)
-        return call, self._prepare(call.handle, frames.COMMAND_RECEIVE, fields)
+        return call, self._prepare(_frame(call.handle, frames.COMMAND_RECEIVE, fields))
 
     def prepare_acknowledge(self, channel: int, count: int) -> Callable[[], object]:
-        return self._prepare(0, frames.COMMAND_ACKNOWLEDGE, frames.encode_acknowledge(channel=channel, count=count))
+        return self._prepare(_acknowledgement(channel, count))
 
     def flush(self) -> None:
         """Waits until the core has applied the commands so far, and hands out the events that it had at once."""
@@ -133,16 +149,20 @@ class ChannelPort:
         self.link.poll()
 
     def receive(self, data: bytes) -> None:
+        outcomes: dict[FrameCall, Event] = {}
+        is_stopped = False
         for event in events.parse(data):
             if call := self.calls.get(event.handle):
-                call.end(event)
+                outcomes[call] = event
             elif event.handle == 0 and event.code == frames.EVENT_STOPPED:
-                self.close(closed_error)
+                is_stopped = True
+        self._end(outcomes)
+        if is_stopped:
+            self.close(closed_error)
 
     def close(self, error: Callable[[], PosthouseError]) -> None:
         self._closed_error = error
-        for call in self.calls.copy().values():
-            call.end(error())
+        self._end({call: error() for call in self.calls.copy().values()})
         _by_agent.pop(self._agent, None)
         if self._closing.acquire(blocking=False):
             self.link.close()

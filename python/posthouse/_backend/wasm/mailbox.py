@@ -104,7 +104,7 @@ class ModuleCall(LatchedCall):
         if self._mailbox.calls.pop(self.ticket, None):
             self._error = error
             self.raw = raw
-            self._wake()
+            self.wake([self])
 
     def fail(self, error: PosthouseError) -> None:
         """The instance has ended. That has closed its agents and channels, and a watcher asks the next instance."""
