@@ -13,6 +13,7 @@ package final class AgentLoop: HostLoop, @unchecked Sendable {
   /// The key in `running`, until the agent has left. Touched under that lock only.
   private var addresses: String?
   // These are touched on the loop only.
+  private let pool: RandomPool
   private var isClosed = false
   private var timers: [UInt64: TimerID] = [:]
   private var closers: [UInt64: () -> Void] = [:]
@@ -32,10 +33,14 @@ package final class AgentLoop: HostLoop, @unchecked Sendable {
       }
     }
     events = try found.mapError { AgentError(.runtime, "internal", $0.description) }.get()
+    pool = RandomPool { [events] in events.now }
   }
 
   /// On a loop of somebody else's, which goes on.
-  package init(_ loop: EventLoop) { events = loop }
+  package init(_ loop: EventLoop) {
+    events = loop
+    pool = RandomPool { loop.now }
+  }
 
   deinit { leave() }
 
@@ -48,7 +53,8 @@ package final class AgentLoop: HostLoop, @unchecked Sendable {
 
   package var now: Now { events.now }
   package func readClock() -> Instant { Timestamp.monotonic() }
-  package func random() -> UInt64 { .random(in: 0 ... .max) }
+  package func random() -> UInt64 { events.isCurrent ? pool.number() : .random(in: 0 ... .max) }
+  package func randomPool() -> RandomPool { pool }
 
   package func post(_ work: @escaping @Sendable () -> Void) {
     events.post { [self] in if !isClosed { work() } }

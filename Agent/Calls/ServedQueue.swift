@@ -31,6 +31,9 @@ package final class ServedQueue {
 
   var needsTicks: Bool { engine.needsTicks || unlistedSince != nil || !account.isAtRest }
 
+  /// A call of `engine.holds` from another module would copy the whole engine.
+  package func holds(_ tag: UInt64) -> Bool { engine.holds(tag) }
+
   func isReachable(at now: Instant) -> Bool {
     engine.channel.isOpen && engine.silence(at: now) < WorkerLimits.unreachable
   }

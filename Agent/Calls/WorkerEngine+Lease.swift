@@ -65,7 +65,8 @@ extension WorkerEngine {
       at now: Instant
     ) {
       self.grant = grant
-      self.grant?.budget = budget.message
+      // A change copies the grant, and the queue usually states this budget.
+      if grant.budget != budget.message { self.grant?.budget = budget.message }
       self.budget = budget
       self.duration = duration
       until = start + duration

@@ -522,7 +522,8 @@ package struct WorkerEngine {
     guard waited < grant.milliseconds, lease.controlUser != nil || limits.admitStart(at: now) else {
       return giveBack(tag, .unbegun)
     }
-    grant.milliseconds -= waited
+    // A change copies the grant, and most have not waited.
+    if waited > 0 { grant.milliseconds -= waited }
     lease.phase = .running
     events.append(.lease(grant))
     for piece in exchange(&lease.pieces, with: []) { events.append(.piece(tag, piece)) }

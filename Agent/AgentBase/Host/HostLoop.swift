@@ -12,6 +12,8 @@ package protocol HostLoop: AnyObject, Sendable {
   func schedule(after pause: Interval, _ work: @escaping () -> Void) -> Cancellation
   /// Returns an unpredictable number, for ids and jitter. Keys come from the cryptographic primitives.
   func random() -> UInt64
+  /// Returns the pool for the keys and nonces of calls. A host that draws `random` from a pool gives that one.
+  func randomPool() -> RandomPool
   /// Asks a host that lets its program claim leases without the core. Returns false if the program has claimed this lease, and
   /// otherwise keeps the program from doing so.
   func withdraw(lease: Int64) -> Bool
@@ -19,6 +21,8 @@ package protocol HostLoop: AnyObject, Sendable {
 
 extension HostLoop {
   package func withdraw(lease: Int64) -> Bool { true }
+
+  package func randomPool() -> RandomPool { RandomPool { self.now } }
 
   /// Runs the work at the first multiple of `grid` after `time`. The agents of a process then wake its threads together.
   package func schedule(after time: Instant, onGridOf grid: Interval, _ work: @escaping () -> Void)

@@ -3,6 +3,7 @@ import Base
 import CallCrypto
 import Calls
 import ChannelMessages
+import Codec
 import MLSCrypto
 
 /// One call of a `SkillCaller`: its keys, and the sealing of its request for one queue at a time.
@@ -43,7 +44,7 @@ final class OutgoingCall {
     self.handle = handle
     self.order = order
     self.random = random
-    let number: UInt64 = UInt64(bigEndianBytes: random.bytes(8))
+    let number: UInt64 = random.number()
     submission = ReplayGuard.submissions(beside: number | 1 << 63).lowerBound
     begunAt = now
     // A handler that is cancelled already passes nothing on, so its cleanup can make calls.
@@ -151,12 +152,13 @@ final class OutgoingCall {
     guard let session = request?.session else { return nil }
     hasher?.add(piece)
     if piece.isLast { digest = hasher?.value ?? 0 }
-    let head = request?.chain.count == 0 ? head(in: session, replayWindow, at: now) : nil
+    let head = request?.chain.count == 0 ? encodeHead(in: session, replayWindow, at: now) : nil
     let prefix = head == nil ? [] : session.encapsulated
     return try? request?.chain.seal(piece, head: head, after: prefix, random: random)
   }
 
-  private func head(in session: CallSession, _ replayWindow: Duration, at now: Now) -> CallHead {
+  private func encodeHead(in session: CallSession, _ replayWindow: Duration, at now: Now) -> [UInt8]
+  {
     let options = order.options
     var head = session.head
     head.resultKey = keys?.resultKeys[0] ?? []
@@ -181,6 +183,6 @@ final class OutgoingCall {
     head.submittedUnix = now.wallSeconds
     head.deadlineUnix = head.submittedUnix + (deadline - now.monotonic).wholeSeconds + 1
     head.replayLimitUnix = head.deadlineUnix + replayWindow.boundedInterval.wholeSeconds
-    return head
+    return head.encoded()
   }
 }

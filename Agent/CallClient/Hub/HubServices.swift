@@ -22,7 +22,7 @@ final class HubServices {
     turns = HubTurns(on: context.loop, endBatch: endBatch)
     handles = HandleTable(turns, sink: sink)
     address = WorkerAddress(random: context.loop.random())
-    random = RandomPool(on: context.loop)
+    random = context.loop.randomPool()
     log = SkillLog(context)
   }
 

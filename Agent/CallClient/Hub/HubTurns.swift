@@ -1,5 +1,6 @@
 import AgentBase
 import Base
+import MLSCrypto
 
 /// A caller or a worker, as its hub sees it.
 protocol HubMember: AnyObject {
@@ -84,10 +85,12 @@ final class HubTurns: @unchecked Sendable {
   /// Runs the work, and then flushes the members that it has marked.
   func batch(_ work: () -> Void) {
     willFlush = true
-    work()
-    while let member = marked.pop() {
-      member.seat.isMarked = false
-      member.flush()
+    CipherSuite.sharingOneContext {
+      work()
+      while let member = marked.pop() {
+        member.seat.isMarked = false
+        member.flush()
+      }
     }
     willFlush = false
     endBatch()

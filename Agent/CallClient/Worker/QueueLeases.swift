@@ -421,7 +421,7 @@ final class QueueLeases {
   /// Follows the engine's `receive`.
   func note(_ response: QueueResponse) {
     if response.keyed { leases[response.tag]?.bundler.noteReaders(in: response) }
-    if response.kind == .stored || response.kind == .ended, !queue.engine.holds(response.tag) {
+    if response.kind == .stored || response.kind == .ended, !queue.holds(response.tag) {
       let unanswered: ReplayGuard.Ending = response.code == "cancelled" ? .cancelled : .returned
       admission.replays?.endLease(
         response.tag, in: lane, response.kind == .stored ? .answered : unanswered)
@@ -524,10 +524,9 @@ final class QueueLeases {
     if let reason = admission.missingPolicy(for: grant) { return postpone(grant, because: reason) }
     let request = try opener.open(grant, with: admission.keyring, at: hub.now.wallSeconds)
     if let reason = admission.objection(to: request) { return postpone(grant, because: reason) }
-    let head = request.head
-    guard head.control || !grant.control else { throw .notAuthentic }
+    guard request.head.control || !grant.control else { throw .notAuthentic }
     var result: ResultWriter = ResultWriter(
-      PieceChain(key: Secret(head.resultKey), id: grant.id), request.stateKey)
+      PieceChain(key: Secret(request.head.resultKey), id: grant.id), request.stateKey)
     var resumption: Resumption = Resumption()
     if let saved {
       guard
@@ -553,7 +552,7 @@ final class QueueLeases {
     }
     var attempt = grant.attempt
     let verdict = admission.replays?.begin(
-      head, lease: grant.tag, in: lane, attempt: attempt, answers: result.questions,
+      request.head, lease: grant.tag, in: lane, attempt: attempt, answers: result.questions,
       at: hub.now.wallSeconds)
     switch verdict {
     case .refused(let reason):
@@ -567,34 +566,36 @@ final class QueueLeases {
 
   /// Gives a lease to the program. A last turn has no request.
   private func handOver(
-    _ grant: QueueResponse, _ request: RequestOpener.Request, _ result: ResultWriter,
+    _ grant: QueueResponse, _ request: RequestOpener.Request, _ result: consuming ResultWriter,
     _ origin: LeaseOrigin, _ resumption: Resumption, attempt: UInt32, abortCode: String? = nil,
     to worker: SkillWorker
   ) {
-    let head: CallHead = request.head
     let milliseconds = Int64(min(grant.milliseconds, 1 << 40))
     let claim = LeaseClaim(
-      grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds), depth: head.depth,
+      grant.tag, in: queue.name, deadline: now + .milliseconds(milliseconds),
+      depth: request.head.depth,
       on: hub.context.loop)
     if !options.isSupervised { _ = claim.begin() }
     let lease = WorkerLease(grant, request, result, origin, claim)
     leases[grant.tag] = lease
     hub.handles.add(lease.handle, .lease(lease), of: worker)
-    let affinity = head.affinity.isEmpty ? nil : head.affinity
+    let affinity = request.head.affinity.isEmpty ? nil : request.head.affinity
+    let isGrouped: Bool = request.head.grouped
     let call = CallFacts(
       id: lease.callID, caller: request.caller,
-      attempt: max(Int(clamping: attempt) - Int(clamping: result.questions), 1),
+      attempt: max(Int(clamping: attempt) - Int(clamping: lease.result.questions), 1),
       timeout: .milliseconds(milliseconds),
       trace: TraceContext(
-        traceparent: head.traceparent, tracestate: head.tracestate, baggage: head.baggage),
-      isLastAttempt: lease.isLastAttempt, affinity: head.grouped ? nil : affinity,
-      group: head.grouped ? affinity : nil, resumption: resumption, canAsk: lease.saves.canAsk,
+        traceparent: request.head.traceparent, tracestate: request.head.tracestate,
+        baggage: request.head.baggage),
+      isLastAttempt: lease.isLastAttempt, affinity: isGrouped ? nil : affinity,
+      group: isGrouped ? affinity : nil, resumption: resumption, canAsk: lease.saves.canAsk,
       canSave: lease.saves.canSave, worker: hub.address.text, isControl: grant.control,
       abortCode: abortCode)
     hub.handles.emit(worker.handle, .call(lease.handle, call))
     let first: Piece = origin.isLastTurn ? Piece(form: 0, data: [], isLast: true) : request.first
     hub.handles.emit(lease.handle, .piece(first))
-    guard !result.saved.children.isEmpty else { return }
+    guard !lease.result.saved.children.isEmpty else { return }
     adoptChildren(of: lease).forwardAnswers(over: childLine, wait: .milliseconds(milliseconds))
   }
 }

@@ -35,7 +35,7 @@ final class WorkerLease {
   var hasOpenChildren: Bool { children?.records.all.contains { $0.isOpen } == true }
 
   init(
-    _ grant: QueueResponse, _ opened: RequestOpener.Request, _ result: ResultWriter,
+    _ grant: QueueResponse, _ opened: RequestOpener.Request, _ result: consuming ResultWriter,
     _ origin: LeaseOrigin, _ claim: LeaseClaim
   ) {
     self.claim = claim

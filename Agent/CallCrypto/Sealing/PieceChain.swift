@@ -1,7 +1,7 @@
 package import AgentBase
 import Base
 package import BaseCrypto
-package import ChannelMessages
+import ChannelMessages
 import Codec
 import Digest
 package import MLSCrypto
@@ -15,12 +15,17 @@ private let suite = CipherSuite.calls
 /// forge a piece, and a worker of 0.2.0 still opens it.
 package struct PieceChain {
   static let tagBytes = 16
+  /// Enough for the associated data of a call's piece, and for what its MAC adds.
+  private static let associatedBytes = 64
   private let key: Secret
   let id: [UInt8]
   private var authentication: Secret?
   package private(set) var count: UInt32 = 0
+  /// The tag of the last piece, in a value that requires no allocation; nil before the first.
+  private var lastTag: InlineArray<16, UInt8>?
+
   /// The tag of the last piece; empty before the first.
-  private(set) var previous: [UInt8] = []
+  var previous: [UInt8] { lastTag.map { tag in tag.indices.map { tag[$0] } } ?? [] }
 
   package init(key: Secret, id: [UInt8], authentication: Secret? = nil) {
     self.authentication = authentication
@@ -33,7 +38,7 @@ package struct PieceChain {
   /// Goes on after so many pieces, the last of which has this tag.
   mutating func resume(after pieces: UInt32, tag: [UInt8]) {
     count = pieces
-    previous = tag
+    lastTag = Self.tag(of: tag[...])
   }
 
   /// Returns a key for one purpose beside the chain, such as one question's answer.
@@ -41,32 +46,33 @@ package struct PieceChain {
     suite.expand(key, label: label, context: id + name, count: suite.keyBytes)
   }
 
-  /// The overload of `suffix` that returns an array would walk over every byte of the piece.
-  private static func tag(of sealed: ArraySlice<UInt8>) -> [UInt8] {
-    Array(sealed[(sealed.endIndex - tagBytes)...])
+  private static func tag(of sealed: ArraySlice<UInt8>) -> InlineArray<16, UInt8>? {
+    guard sealed.count >= tagBytes else { return nil }
+    return InlineArray<16, UInt8> { sealed[sealed.endIndex - tagBytes + $0] }
   }
 
   private func associated(_ isLast: Bool) -> [UInt8] {
     var bytes: [UInt8] = []
+    bytes.reserveCapacity(Self.associatedBytes)
     appendAssociated(isLast, to: &bytes)
     return bytes
   }
 
   private func appendAssociated(_ isLast: Bool, to bytes: inout [UInt8]) {
-    bytes.reserveCapacity(64)
     bytes += id
-    bytes += bigEndianBytes(count)
+    bytes.append(bigEndian: count)
     bytes.append(isLast ? 1 : 0)
-    bytes += previous
+    guard let lastTag else { return }
+    for index in lastTag.indices { bytes.append(lastTag[index]) }
   }
 
-  /// Returns `prefix`, the nonce and the ciphertext, for which the data is copied once. `head`: of a request's first piece.
+  /// Returns `prefix`, the nonce and the ciphertext, for which the data is copied once. `head`: the encoded `CallHead` of a
+  /// request's first piece.
   package mutating func seal(
-    _ piece: Piece, head: CallHead? = nil, after prefix: [UInt8] = [], random: RandomPool? = nil
+    _ piece: Piece, head: [UInt8]? = nil, after prefix: [UInt8] = [], random: RandomPool? = nil
   )
     throws(CryptoFault) -> [UInt8]
   {
-    let head = head?.encoded()
     let start = prefix.count + suite.nonceBytes
     var bytes: [UInt8] = []
     bytes.reserveCapacity(start + 5 + (head?.count ?? 0) + piece.data.count + Self.tagBytes)
@@ -74,7 +80,7 @@ package struct PieceChain {
     bytes += repeatElement(0, count: suite.nonceBytes)
     bytes.append(piece.form)
     if let head {
-      bytes += bigEndianBytes(UInt32(head.count))
+      bytes.append(bigEndian: UInt32(head.count))
       bytes += head
     }
     bytes += piece.data
@@ -84,7 +90,7 @@ package struct PieceChain {
     bytes.replaceSubrange(prefix.count..<start, with: nonce)
     try suite.seal(key, nonce: nonce, associated: associated(piece.isLast), &bytes, from: start)
     count += 1
-    previous = Self.tag(of: bytes[...])
+    lastTag = Self.tag(of: bytes[...])
     return bytes
   }
 
@@ -98,7 +104,7 @@ package struct PieceChain {
     let piece = Piece(form: form, data: plain, isLast: isLast)
     try authenticate(piece, sealed: bytes)
     count += 1
-    previous = Self.tag(of: bytes)
+    lastTag = Self.tag(of: bytes)
     return piece
   }
 
@@ -123,10 +129,14 @@ package struct PieceChain {
 
   private func authenticator(of form: UInt8, _ data: ArraySlice<UInt8>, isLast: Bool) -> [UInt8]? {
     guard let authentication else { return nil }
-    var head = bigEndianBytes(UInt64(id.count))
+    var head: [UInt8] = []
+    head.reserveCapacity(Self.associatedBytes)
+    head.append(bigEndian: UInt64(id.count))
     appendAssociated(isLast, to: &head)
     head.append(form)
-    return Array(suite.mac(authentication, after: head, data).prefix(suite.nonceBytes))
+    var mac: [UInt8] = suite.mac(authentication, after: head, data)
+    mac.removeLast(mac.count - suite.nonceBytes)
+    return mac
   }
 
   /// A report of progress stands outside the chain. Its associated data has a length that no piece's has.
@@ -176,6 +186,15 @@ package struct RequestDigest {
   }
 
   private mutating func endBlock() { block = suite.hash(block + [kind]) }
+}
+
+extension [UInt8] {
+  /// Unlike `bigEndianBytes`, this makes no array.
+  fileprivate mutating func append<Number: FixedWidthInteger>(bigEndian number: Number) {
+    for shift in stride(from: Number.bitWidth - 8, through: 0, by: -8) {
+      append(UInt8(truncatingIfNeeded: number >> shift))
+    }
+  }
 }
 
 extension UInt64 {

@@ -7,7 +7,8 @@ package import MLSCrypto
 
 /// The sessions of a worker's callers in one queue or lane: opens the first piece of a request, and proves who has sent it.
 package struct RequestOpener {
-  package struct Request {
+  /// A class, because each copy of a struct would retain some thirty strings and arrays.
+  package final class Request {
     package let head: CallHead
     package let caller: Caller
     /// Why the caller is not verified; nil: it is.
@@ -17,6 +18,19 @@ package struct RequestOpener {
     /// Opens the further pieces.
     package let chain: PieceChain
     package let stateKey: StateKey
+
+    init(
+      head: consuming CallHead, caller: consuming Caller, doubt: String?, access: CallerAccess,
+      first: Piece, chain: PieceChain, stateKey: StateKey
+    ) {
+      self.head = head
+      self.caller = caller
+      self.doubt = doubt
+      self.access = access
+      self.first = first
+      self.chain = chain
+      self.stateKey = stateKey
+    }
   }
   private final class Known {
     let session: CallSession
@@ -124,9 +138,9 @@ package struct RequestOpener {
   private func doubt(about head: CallHead, in session: CallSession, at now: Int64)
     -> String?
   {
-    guard let certificate = session.certificate else { return nil }
+    guard let expiresUnix = session.certificate?.expiresUnix else { return nil }
     let submitted = max(head.submittedUnix, now - AgentLimits.replayLimitSeconds)
-    if submitted > certificate.expiresUnix + CredentialLimits.clockSkewSeconds {
+    if submitted > expiresUnix + CredentialLimits.clockSkewSeconds {
       return "its credential has expired"
     }
     if requiresAuthentication, session.authentication == nil {

@@ -127,7 +127,7 @@ package struct ResultReader {
       if !restarts { known = Int(cursor.taken) }
     }
     if restarts { beginTranscript() }
-    let previous: [UInt8] = sealed.index == 0 ? [] : chain.previous
+    let previous: [UInt8] = givesCursors && sealed.index > 0 ? chain.previous : []
     let carrier: Piece = try decrypt(sealed)
     var opened: Opened = Opened(restarts: restarts && mayRestart)
     if carrier.form == Piece.address, !carrier.isLast {

@@ -167,10 +167,9 @@ package final class SkillSecrets: Sendable {
     throws(AgentError) -> CallKeys
   {
     guard let key else {
-      let bytes = random?.bytes(32) ?? Random.bytes(32)
-      return CallKeys(
-        id: Array(bytes[..<16]), resultKeys: [Array(bytes[16...])], digestKey: [],
-        hasGenerations: false)
+      let id: [UInt8] = random?.bytes(16) ?? Random.bytes(16)
+      let resultKey: [UInt8] = random?.bytes(16) ?? Random.bytes(16)
+      return CallKeys(id: id, resultKeys: [resultKey], digestKey: [], hasGenerations: false)
     }
     return try keys("call", key, for: skill)
   }

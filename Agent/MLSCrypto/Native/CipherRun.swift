@@ -1,18 +1,18 @@
+internal import Base
 internal import BaseCrypto
 internal import CLibcrypto
+internal import Glibc
 
 extension CipherSuite {
   func encrypt(
     _ key: Secret, _ nonce: [UInt8], _ associated: [UInt8], _ plaintext: UnsafeRawBufferPointer,
     into out: UnsafeMutableRawBufferPointer
   ) -> Bool {
-    let cipher = CipherRun()
-    let isDone =
+    CipherRun.perform { cipher in
       cipher.begin(parts, key, nonce, associated, encrypts: true)
-      && cipher.update(plaintext, into: out.octets) && cipher.finish()
-      && cipher.control(EVP_CTRL_AEAD_GET_TAG, Self.tagBytes, out.baseAddress! + plaintext.count)
-    if !isDone { ERR_clear_error() }
-    return isDone
+        && cipher.update(plaintext, into: out.octets) && cipher.finish()
+        && cipher.control(EVP_CTRL_AEAD_GET_TAG, Self.tagBytes, out.baseAddress! + plaintext.count)
+    }
   }
 
   func decrypt(
@@ -21,31 +21,69 @@ extension CipherSuite {
   ) -> Bool {
     let count = sealed.count - Self.tagBytes
     let tag = UnsafeMutableRawPointer(mutating: sealed.baseAddress! + count)
-    let cipher = CipherRun()
-    let isDone =
+    return CipherRun.perform { cipher in
       cipher.begin(parts, key, nonce, associated, encrypts: false)
-      && cipher.update(UnsafeRawBufferPointer(rebasing: sealed[..<count]), into: out.octets)
-      && cipher.control(EVP_CTRL_AEAD_SET_TAG, Self.tagBytes, tag) && cipher.finish()
-    if !isDone { ERR_clear_error() }
-    return isDone
+        && cipher.update(UnsafeRawBufferPointer(rebasing: sealed[..<count]), into: out.octets)
+        && cipher.control(EVP_CTRL_AEAD_SET_TAG, Self.tagBytes, tag) && cipher.finish()
+    }
+  }
+
+  /// Lets this thread use one cipher context for all that `work` seals and opens. Its last key is wiped when `work` returns.
+  package static func sharingOneContext(_ work: () -> Void) {
+    let outer: UnsafeMutableRawPointer? = pthread_getspecific(CipherRun.shared)
+    var cipher = CipherRun()
+    withUnsafeMutablePointer(to: &cipher) { place in
+      pthread_setspecific(CipherRun.shared, place)
+      work()
+      pthread_setspecific(CipherRun.shared, outer)
+    }
   }
 }
 
-/// One encryption or decryption in libcrypto. Each step returns whether it has succeeded.
+/// Encryptions and decryptions in libcrypto, one after the other. Each step returns whether it has succeeded.
 private struct CipherRun: ~Copyable {
-  private let context = EVP_CIPHER_CTX_new()
+  /// Names each thread's pointer to the value of `sharingOneContext`.
+  static let shared: pthread_key_t = {
+    var key = pthread_key_t()
+    invariant(pthread_key_create(&key, nil) == 0, "cannot create a key for thread-local data")
+    return key
+  }()
+
+  /// Made at the first use. Freeing it wipes its key.
+  private var context: OpaquePointer?
+  /// The algorithm that `context` is ready for.
+  private var algorithm: OpaquePointer?
 
   deinit { EVP_CIPHER_CTX_free(context) }
 
-  func begin(
+  /// Runs one encryption or decryption, in the thread's shared context if it has one.
+  static func perform(_ steps: (inout CipherRun) -> Bool) -> Bool {
+    var own = CipherRun()
+    let isDone: Bool =
+      if let place = pthread_getspecific(shared) {
+        steps(&place.assumingMemoryBound(to: CipherRun.self).pointee)
+      } else {
+        steps(&own)
+      }
+    if !isDone { ERR_clear_error() }
+    return isDone
+  }
+
+  /// Sets the key and the nonce anew, so nothing of an earlier run has an effect.
+  mutating func begin(
     _ parts: SuiteParts, _ key: Secret, _ nonce: [UInt8], _ associated: [UInt8], encrypts: Bool
   ) -> Bool {
+    context = context ?? EVP_CIPHER_CTX_new()
     guard let context else { return false }
+    let wanted: OpaquePointer = Algorithms.shared.cipher(parts.cipher)
+    // Naming an algorithm makes libcrypto allocate its state again.
+    let change: OpaquePointer? = wanted == algorithm ? nil : wanted
     let status = key.withUnsafeBytes { key in
       EVP_CipherInit_ex2(
-        context, Algorithms.shared.cipher(parts.cipher),
-        key.baseAddress?.assumingMemoryBound(to: UInt8.self), nonce, encrypts ? 1 : 0, nil)
+        context, change, key.baseAddress?.assumingMemoryBound(to: UInt8.self), nonce,
+        encrypts ? 1 : 0, nil)
     }
+    algorithm = status == 1 ? wanted : nil
     return status == 1 && associated.withUnsafeBytes { update($0, into: nil) }
   }
 

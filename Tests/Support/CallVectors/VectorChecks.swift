@@ -229,7 +229,7 @@ package struct VectorChecks {
       let piece = Piece(form: UInt8(plain.number("form")), data: plain["data"], isLast: sealed.last)
       let head = sealed.index == 0 ? try unwrap(try? CallHead(decoding: vector["head"])) : nil
       let prefix = sealed.index == 0 ? session.member("export")["encapsulated"] : []
-      let made = try unwrap(try? chain.seal(piece, head: head, after: prefix))
+      let made = try unwrap(try? chain.seal(piece, head: head?.encoded(), after: prefix))
       try expect(made == sealed.data)
     }
   }

@@ -5,6 +5,9 @@ internal import ModuleHost
 
 // The module's AEAD is AES-GCM. No suite of `forGroups` has ChaCha20-Poly1305.
 extension CipherSuite {
+  /// The module's cipher allocates no context, so it has none to share.
+  package static func sharingOneContext(_ work: () -> Void) { work() }
+
   func encrypt(
     _ key: Secret, _ nonce: [UInt8], _ associated: [UInt8], _ plaintext: UnsafeRawBufferPointer,
     into out: UnsafeMutableRawBufferPointer

@@ -2,6 +2,7 @@ import AgentStore
 import Base
 import BaseCrypto
 import ChannelMessages
+import Codec
 import FoundationEssentials
 import MLSCrypto
 
@@ -99,7 +100,7 @@ final class CallParty {
     head.user = user
     var chain = PieceChain(
       key: session.key, id: id, authentication: isForged ? nil : session.authentication)
-    let sealed = try chain.seal(Piece(form: 1, data: [42], isLast: true), head: head)
+    let sealed = try chain.seal(Piece(form: 1, data: [42], isLast: true), head: head.encoded())
     let piece = QueuePiece(data: session.encapsulated + sealed, last: true)
     let queue = Self.skill.queue.inLane(lane) ?? Self.skill.queue
     var opener =
