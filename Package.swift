@@ -446,8 +446,8 @@ let package = Package(
     adapter(
       "AgentHost", "Agent/AgentHost",
       [
-        "AgentBase", "Base", "Grpc", "Http", "Http3", "Loop", "RelayAccess", "Report", "Tls",
-        "WebSocket",
+        "AgentBase", "AgentProcess", "Base", "Grpc", "Http", "Http3", "Loop", "RelayAccess",
+        "Report", "Tls", "WebSocket",
       ]),
     adapter(
       "AgentChannels", "Agent/AgentChannels",

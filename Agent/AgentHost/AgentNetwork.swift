@@ -15,7 +15,8 @@ package final class AgentNetwork: HostNetwork {
 
   /// The contexts that have loaded one set of CAs.
   private struct Trust {
-    var tls = TlsTrust()
+    /// In DER; empty: the system's CAs.
+    let certificates: [[UInt8]]
     var overTcp: [Carrier: TlsClientContext] = [:]
     /// By server name.
     var overQuic: [String?: Http3Dialer] = [:]
@@ -24,6 +25,7 @@ package final class AgentNetwork: HostNetwork {
   private let loop: EventLoop
   private let rules: ProxyRules
   private let store = TrustStore.current
+  private let signIn = SignInConnection()
   private let proxies = Lock<[ForwardProxy: HttpProxy]>([:])
   private let trusts = Lock<[PinnedCAs?: Trust]>([:])
 
@@ -65,17 +67,16 @@ package final class AgentNetwork: HostNetwork {
         dial.tls = try context(place.ca, for: carrier)
       }
     } catch {
-      return NetworkConnection(dial, on: loop, failure: error.text)
+      return NetworkConnection(dial, signIn, on: loop, failure: error.text)
     }
-    return NetworkConnection(dial, on: loop)
+    return NetworkConnection(dial, signIn, on: loop)
   }
 
   // MARK: TLS
 
   private func trust(in ca: PinnedCAs?) throws(AgentError) -> Trust {
     if let known = trusts.withLock({ $0[ca] }) { return known }
-    var trust = Trust()
-    trust.tls.caCertificates = try ca?.certificates() ?? []
+    let trust = Trust(certificates: try ca?.certificates() ?? [])
     trusts.withLock { trusts in
       if trusts.count >= Self.mostTrusts { trusts = [:] }
       trusts[ca] = trust
@@ -89,7 +90,7 @@ package final class AgentNetwork: HostNetwork {
     let trust = try trust(in: ca)
     if let known = trust.overTcp[carrier] { return known }
     do throws(TlsError) {
-      let made = try TlsClientContext(trust.tls, protocols: [carrier == .http2 ? .h2 : .http11])
+      let made = try SharedTls.context(trusting: trust.certificates, for: carrier)
       trusts.withLock { $0[ca]?.overTcp[carrier] = made }
       return made
     } catch {
@@ -105,7 +106,7 @@ package final class AgentNetwork: HostNetwork {
       let made =
         place.ca == nil
         ? try Http3Dialer(serverName: name, store: store)
-        : try Http3Dialer(caCertificates: trust.tls.caCertificates, serverName: name)
+        : try Http3Dialer(caCertificates: trust.certificates, serverName: name)
       trusts.withLock { $0[place.ca]?.overQuic[name] = made }
       return made
     } catch {

@@ -37,12 +37,27 @@ struct DialSettings: Sendable {
     place.isSecure ? tls?.makeWire(serverName: place.host) ?? Wire() : nil
   }
 
-  func makeGrpcClient(on loop: EventLoop) -> GrpcClient {
+  func connectHttp2(on loop: EventLoop, owner: HttpOwner) throws(SocketError) -> Http2Session {
+    let session = Http2Session(isServer: false, owner: owner, settings: http)
+    _ = try Connection.dial(
+      endpoint, on: loop, wire: makeWire(), driver: session.makeDriver(), through: proxy)
+    return session
+  }
+
+  /// Whether both make the same connection: to one server, by one route, with the same checks of its certificate and its silence.
+  func connects(like other: DialSettings) -> Bool {
+    place.address == other.place.address && place.host == other.place.host
+      && place.ca == other.place.ca && place.proxy == other.place.proxy
+      && timeouts.silence == other.timeouts.silence
+  }
+
+  /// `http2`: the dialer for that carrier, if the client is not to dial by itself.
+  func makeGrpcClient(on loop: EventLoop, http2: (any HttpDialer)?) -> GrpcClient {
     let secure: @Sendable (String) -> Wire? = { _ in makeWire() }
     let tls = place.isSecure ? secure : nil
     let dialer: (any HttpDialer)? =
       switch carrier {
-      case .http2: nil
+      case .http2: http2
       case .http3: quic
       case .websocket: WebSocketDialer(tls: tls, proxy: proxy, pathPrefix: place.prefix)
       }

@@ -9,25 +9,39 @@ internal import RelayAccess
 final class Http2Requests: HttpOwner, RequestClient, @unchecked Sendable {
   /// A node allows 128 streams on each and HAProxy 100, so these have free streams beside all parked calls.
   private static let mostConnections = AccessLimits.parkedCalls / 64
+  /// A connection is handed over only so soon after an answer, which shows that it works. For as long afterwards it still carries
+  /// the reads of an agent's start: those of the policy and of the list of nodes.
+  private static let handOverTime: Interval = .seconds(2)
+  /// The most requests on a connection that is handed over. They must not use up the streams of its calls.
+  private static let mostSharedStreams: Int = 8
 
   private let dial: DialSettings
   private let loop: EventLoop
+  private let onAnswer: (Http2Requests) -> Void
   /// Open connections, the oldest first.
   private var sessions: [Http2Session] = []
+  /// The connection of the latest answer, and the time of that answer.
+  private var answered: (session: HttpSession, at: Instant)?
+  /// The connection that now belongs to a client of gRPC, until it closes.
+  private var handed: (session: HttpSession, owner: HttpOwner, at: Instant)?
+  /// Later dials follow a failure, so each makes a connection of its own.
+  private var hasHandedOver: Bool = false
 
-  init(_ dial: DialSettings, on loop: EventLoop) {
+  init(_ dial: DialSettings, on loop: EventLoop, onAnswer: @escaping (Http2Requests) -> Void) {
     self.dial = dial
+    self.onAnswer = onAnswer
     self.loop = loop
   }
 
   func send(_ request: ApiRequest, _ done: @escaping Done) -> Cancellation {
-    let exchange = HttpExchange(done)
+    let exchange = HttpExchange(isRead: request.method == "GET", done)
     let fields = [
       (":method", request.method), (":scheme", dial.place.isSecure ? "https" : "http"),
       (":path", request.path), (":authority", dial.place.authority),
     ]
     do throws(SocketError) {
-      let session = try connected()
+      let session: HttpSession = try request.isParked ? connected() : carrier(of: exchange)
+      exchange.onAnswer = { [self] in noteAnswer(on: session) }
       guard session.open(exchange, HeaderBlock(fields + request.headers), end: request.body.isEmpty)
       else { throw SocketError("the connection accepts no more calls") }
     } catch {
@@ -48,39 +62,87 @@ final class Http2Requests: HttpOwner, RequestClient, @unchecked Sendable {
     {
       return emptiest
     }
-    let next = Http2Session(isServer: false, owner: self, settings: dial.http)
-    _ = try Connection.dial(
-      dial.endpoint, on: loop, wire: dial.makeWire(), driver: next.makeDriver(), through: dial.proxy
-    )
+    let next: Http2Session = try dial.connectHttp2(on: loop, owner: self)
     sessions.append(next)
     return next
   }
 
   var pendingStep: String? { sessions.first?.connection?.timeoutReason }
 
-  func close() { for session in sessions { session.close("closed here") } }
+  func close() {
+    for session in sessions { session.close("closed here") }
+    handed?.session.forEachStream { ($0 as? HttpExchange)?.fail("closed here") }
+  }
 
   /// Only the first connection stays without calls.
   override func idleTimeout(of session: HttpSession) -> Interval? {
-    session === sessions.first ? nil : dial.timeouts.silence
+    if let handed, handed.session === session { return handed.owner.idleTimeout(of: session) }
+    return session === sessions.first ? nil : dial.timeouts.silence
   }
 
   override func receiveClosed(_ closed: HttpSession, reason: String) {
     sessions.removeAll { $0 === closed }
+    if answered?.session === closed { answered = nil }
+    if handed?.session === closed { handed.take()?.owner.receiveClosed(closed, reason: reason) }
+  }
+
+  // MARK: handing a connection over
+
+  private func noteAnswer(on session: HttpSession) {
+    answered = (session, loop.now.monotonic)
+    onAnswer(self)
+  }
+
+  /// Gives up the connection of the latest answer, if `wanted` would make the same one. Its new owner may close it at any
+  /// time, so only requests that can be repeated may be on it.
+  func handOver(to owner: HttpOwner, dialling wanted: DialSettings) -> HttpSession? {
+    guard !hasHandedOver, dial.connects(like: wanted), let (session, time) = answered,
+      isShareable(session, since: time)
+    else { return nil }
+    var hasWrite: Bool = false
+    session.forEachStream { if ($0 as? HttpExchange)?.isOpenWrite == true { hasWrite = true } }
+    if hasWrite { return nil }
+    hasHandedOver = true
+    sessions.removeAll { $0 === session }
+    handed = (session, owner, loop.now.monotonic)
+    return session
+  }
+
+  private func carrier(of exchange: HttpExchange) throws(SocketError) -> HttpSession {
+    guard exchange.isRead, let handed, isShareable(handed.session, since: handed.at) else {
+      return try connected()
+    }
+    return handed.session
+  }
+
+  private func isShareable(_ session: HttpSession, since time: Instant) -> Bool {
+    session.isUsable && session.streamCount < Self.mostSharedStreams
+      && loop.now.monotonic - time < Self.handOverTime
   }
 }
 
 /// One request and its answer.
 private final class HttpExchange: HttpStream, @unchecked Sendable {
+  let isRead: Bool
+  var onAnswer: (() -> Void)?
   private var done: RequestClient.Done?
   private var answer = HttpAnswer(status: 0)
 
-  init(_ done: @escaping RequestClient.Done) {
+  init(isRead: Bool, _ done: @escaping RequestClient.Done) {
+    self.isRead = isRead
     self.done = done
     super.init()
   }
 
+  var isOpenWrite: Bool { !isRead && done != nil }
+
   func cancel() { if done.take() != nil, isOpen { reset(.cancel) } }
+
+  func fail(_ why: String) {
+    let waiter: RequestClient.Done? = done
+    cancel()
+    waiter?(.failure(HttpFailure(why, wasSent: true)))
+  }
 
   override func receiveHeaders(_ fields: HeaderFields) {
     answer.status = fields[":status"].flatMap { Int($0) } ?? 0
@@ -93,7 +155,10 @@ private final class HttpExchange: HttpStream, @unchecked Sendable {
     consumeSoon(unconsumed)
   }
 
-  override func receiveEnd() { done.take()?(.success(answer)) }
+  override func receiveEnd() {
+    onAnswer.take()?()
+    done.take()?(.success(answer))
+  }
 
   override func receiveClosed(_ error: StreamError, transportLost: Bool) {
     let why = transportLost ? session.closeReason : "the token API ended the call"

@@ -18,6 +18,7 @@ protocol RequestClient: AnyObject {
 /// The clients of one place and one carrier. Belongs to its loop.
 final class NetworkConnection: HostConnection {
   private let dial: DialSettings
+  private let signIn: SignInConnection
   private let loop: EventLoop
   /// Why every call fails.
   private var failure: String?
@@ -25,8 +26,10 @@ final class NetworkConnection: HostConnection {
   private var requests: (any RequestClient)?
   private weak var lastCall: GrpcClientCall?
 
-  init(_ dial: DialSettings, on loop: EventLoop, failure: String? = nil) {
+  init(_ dial: DialSettings, _ signIn: SignInConnection, on loop: EventLoop, failure: String? = nil)
+  {
     self.dial = dial
+    self.signIn = signIn
     self.loop = loop
     self.failure = failure
   }
@@ -39,16 +42,19 @@ final class NetworkConnection: HostConnection {
       _ = loop.soon { stream.end(RpcEnd(.unavailable, failure)) }
       return stream
     }
-    grpc = grpc ?? dial.makeGrpcClient(on: loop)
-    stream.call = grpc?.call(path, metadata: metadata, stream)
+    stream.call = grpcClient().call(path, metadata: metadata, stream)
     lastCall = stream.call
     return stream
   }
 
   func connectAhead() {
-    guard failure == nil else { return }
-    grpc = grpc ?? dial.makeGrpcClient(on: loop)
-    grpc?.connectAhead()
+    if failure == nil { grpcClient().connectAhead() }
+  }
+
+  private func grpcClient() -> GrpcClient {
+    let client: GrpcClient = grpc ?? dial.makeGrpcClient(on: loop, http2: signIn.dialer(for: dial))
+    grpc = client
+    return client
   }
 
   func send(_ request: ApiRequest, _ done: @escaping RequestClient.Done) -> Cancellation {
@@ -61,7 +67,8 @@ final class NetworkConnection: HostConnection {
   }
 
   private func makeRequestClient() -> any RequestClient {
-    dial.carrier == .websocket ? Http1Requests(dial, on: loop) : Http2Requests(dial, on: loop)
+    if dial.carrier == .websocket { return Http1Requests(dial, on: loop) }
+    return signIn.makeRequestClient(for: dial, on: loop)
   }
 
   var pendingStep: String? {

@@ -309,6 +309,9 @@ package final class ClusterLink: ClusterAccess, @unchecked Sendable {
       network.offers(.http2, to: place)
     else { return }
     let timeouts: ConnectionTimeouts = ConnectionTimeouts(addresses: Set(relays).count)
+    // The host carries the first calls on the connection of the sign-in, if both have the same timeouts.
+    let isAlike: Bool = timeouts.silence == ConnectionTimeouts(addresses: apis.count).silence
+    if place.isSecure, place.address == api.address, isAlike { return }
     earlyDial = EarlyDial(to: Way(place, .http2, timeouts), on: loop)
   }
 

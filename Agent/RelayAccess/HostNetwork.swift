@@ -74,6 +74,8 @@ package struct ApiRequest: Sendable {
   package var body: [UInt8] = []
   /// The host need not wait for the body of an answer with this status.
   package var finalStatus: Int?
+  /// The server may hold the request until something happens.
+  package var isParked: Bool = false
 }
 
 /// An answer of the token API.

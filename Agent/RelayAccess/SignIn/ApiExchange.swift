@@ -68,6 +68,7 @@ final class ApiExchange<Answer> {
       timeout = .seconds(timeout.wholeSeconds + AccessLimits.waitSeconds)
     }
     var request = call.request(at: way.place, bearing: bearer, isParked: isParked)
+    request.isParked = isParked
     request.body = call.body(provedBy: keeper.prover, bearing: bearer, at: loop.now.wallSeconds)
     let sent = way.connection().send(request) { [self] in receive($0, on: way, bearer) }
     let timer = loop.schedule(after: timeout) { [self] in

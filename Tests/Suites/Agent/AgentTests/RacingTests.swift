@@ -66,6 +66,19 @@ struct RacingTests {
     #expect(early.isClosed == (delay != 100))
   }
 
+  @Test("A relay at the token API's address, with TLS, is not dialled during the sign-in")
+  func noEarlyDial() throws {
+    let host = ScriptedHost(nodes: 1)
+    host.script = { _, _ in .answers(after: 100) }
+    let link = try host.open {
+      $0.apis = ["https://n0:1"]
+      $0.relays = $0.apis
+    }.home
+    _ = link.reachNode { _ in }
+    host.run(50)
+    #expect(host.connections.count == 1)
+  }
+
   @Test("In an order of preference a slow first address takes over, and a failed one is left")
   func preference() throws {
     let host = ScriptedHost(nodes: 3)

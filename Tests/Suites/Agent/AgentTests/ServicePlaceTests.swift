@@ -81,7 +81,7 @@ struct ServicePlaceTests {
     defer { loop.stop() }
     let server = HttpServer(loops: [loop]) { _ in Barrier(301) }
     let address = "http://\(try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)"
-    let client = Http2Requests(try dial(address), on: loop)
+    let client = Http2Requests(try dial(address), on: loop) { _ in }
     let statuses = Handoff<Int>()
     loop.post {
       loop.schedule(after: .seconds(20), client.close)
@@ -105,7 +105,7 @@ struct ServicePlaceTests {
       reply(.success([UInt8](repeating: 0, count: 2 * Limits.streamWindowBytes)))
     }
     let address = "http://\(try server.listen(.tcp(host: "127.0.0.1", port: 0)).endpoint)"
-    let client = try dial(address).makeGrpcClient(on: loop)
+    let client = try dial(address).makeGrpcClient(on: loop, http2: nil)
     let ends = Handoff<GrpcStatus>()
     loop.post {
       for _ in 0..<8 { client.ask("/t.T/Large", framed([1]), Reader(ends)).pauseReading() }
