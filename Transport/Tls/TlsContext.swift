@@ -88,6 +88,8 @@ public final class TlsServerContext: Sendable {
     let handle = ContextHandle(raw)
     _ = posthouse_ssl_min_version(raw, TLS1_2_VERSION)
     _ = posthouse_ssl_modes(raw)
+    // The default is two session tickets. Each costs some 3 % of a short visit, and one lets a client resume.
+    SSL_CTX_set_num_tickets(raw, 1)
     var inUse = [try handle.show(certificate: files.certificate, key: files.key)]
     if let caFile = files.clientCAFile {
       inUse.append(try handle.believe(caFile, namingIt: true))
