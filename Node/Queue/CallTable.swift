@@ -326,7 +326,7 @@ final class CallTable {
     guard state == .leased else { return }
     let worker = call.row.worker
     leases[worker, default: [:]][call.row.lease] = sign > 0 ? call : nil
-    if leases[worker]!.isEmpty { leases[worker] = nil }
+    if sign < 0, leases[worker]!.isEmpty { leases[worker] = nil }
     if call.row.hasControlSlot {
       controlUse[worker, default: ControlUse()].add(call.row.controlUser, sign)
       if controlUse[worker]?.slots == 0 { controlUse[worker] = nil }

@@ -79,7 +79,7 @@ struct CallerLeases {
       lease(of: call.row.caller).calls.insert(call)
     } else if let lease = leases[call.row.caller] {
       lease.calls.remove(call)
-      lease.parked.remove(call)
+      if !lease.parked.isEmpty { lease.parked.remove(call) }
     }
   }
 

@@ -124,9 +124,10 @@ extension QueueEngine {
   }
 
   func addCredit(_ bytes: Int, of id: UInt64) {
-    clients[id]!.credit = min(clients[id]!.credit + bytes, Limits.queueStreamWindow)
+    let client: Client = clients[id]!
+    client.credit = min(client.credit + bytes, Limits.queueStreamWindow)
     heldRequests.unblock(id)
-    for call in exchange(&clients[id]!.starved, with: []).sorted() { markDirty(call) }
+    for call in exchange(&client.starved, with: []).sorted() { markDirty(call) }
   }
 
   /// Bounds the answers that pile up while nothing is committed.
@@ -238,8 +239,9 @@ extension QueueEngine {
     if gone.isEmpty { return }
     call.cursors.removeAll(where: isGone)
     for cursor in gone where !call.cursors.contains(where: { $0.client == cursor.client }) {
-      clients[cursor.client]?.calls.remove(call)
-      clients[cursor.client]?.starved.remove(call)
+      guard let client = clients[cursor.client] else { continue }
+      client.calls.remove(call)
+      if !client.starved.isEmpty { client.starved.remove(call) }
     }
     lines.update(call)
   }

@@ -236,7 +236,7 @@ public final class QueueEngine {
     _ row: QueueCall, input: QueuePiece? = nil, output: QueuePiece? = nil, holding: Instant? = nil,
     at now: Now
   ) -> Call {
-    let call = write(QueueEntry(call: row, input: input, output: output), at: now)!
+    let call = write(QueueEntry(row, input: input, output: output), at: now)!
     // Encoding a larger request again would cost more than a second entry.
     if input?.isSmallPayload == true {
       call.submissionEntry = (table.log.next - 1, effects.count - 1)
@@ -257,7 +257,7 @@ public final class QueueEngine {
       write(row, holding: holding, at: now)
       return
     }
-    let entry = QueueEntry(call: row, input: request)
+    let entry = QueueEntry(row, input: request, output: nil)
     let encoded: EncodedEntry = EncodedEntry(entry, isExpendable: isExpendable(entry))
     effects[effect] = .append(encoded)
     table.amend(call, to: row, bytes: encoded.count)
@@ -391,5 +391,15 @@ public final class QueueEngine {
 
   func markDirty(_ call: Call) {
     if !call.cursors.isEmpty, !exchange(&call.isDirty, with: true) { dirty.append(call) }
+  }
+}
+
+extension QueueEntry {
+  /// The generated initializer copies the whole entry, with the space of its rare configuration.
+  fileprivate init(_ row: QueueCall, input: QueuePiece?, output: QueuePiece?) {
+    self.init()
+    call = row
+    self.input = input
+    self.output = output
   }
 }

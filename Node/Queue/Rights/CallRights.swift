@@ -44,7 +44,7 @@ final class Withdrawal {
 }
 
 /// Gathers the facts of one queue for `RightsTable.decide`, and remembers its answer for each call in memory.
-struct CallRights {
+final class CallRights {
   /// Further changes replace the last one that waits.
   private static let mostWithdrawals: Int = 16
 
@@ -66,7 +66,7 @@ struct CallRights {
 
   /// Returns whether the workers' `callers` have changed.
   @discardableResult
-  mutating func configure(_ config: QueueConfig) -> Bool {
+  func configure(_ config: QueueConfig) -> Bool {
     if exchange(&grants.workerCallers, with: config.callers) == config.callers { return false }
     grantChanges += 1
     return true
@@ -121,7 +121,7 @@ struct CallRights {
   }
 
   /// Returns the withdrawal that needs a walk; nil: a walk that has not begun does its work.
-  mutating func beginWithdrawal(lastArrival: Int64) -> Withdrawal? {
+  func beginWithdrawal(lastArrival: Int64) -> Withdrawal? {
     if withdrawals.count >= Self.mostWithdrawals, let last = withdrawals.last {
       last.table = known.table
       last.lastArrival = lastArrival
@@ -131,7 +131,7 @@ struct CallRights {
     return withdrawals.last
   }
 
-  mutating func endWithdrawal() { withdrawals.removeFirst() }
+  func endWithdrawal() { withdrawals.removeFirst() }
 }
 
 extension RightsTable {

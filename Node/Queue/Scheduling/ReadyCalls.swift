@@ -53,7 +53,7 @@ struct Track: Hashable, Comparable {
 /// round of their own, so that a caller's turns at other workers cannot starve its calls there. Operations
 /// take logarithmic time, amortised.
 struct ReadyCalls {
-  struct Ticket {
+  final class Ticket {
     /// Tells the call's entries from those that its earlier tickets have left behind.
     fileprivate let number: Int
     fileprivate let seat: Seat
@@ -62,6 +62,17 @@ struct ReadyCalls {
     /// Orders the calls of one caller in the track.
     fileprivate let order: Instant
     let track: Track
+
+    fileprivate init(
+      number: Int, seat: Seat, seatAtWorker: Seat?, since: Instant, order: Instant, track: Track
+    ) {
+      self.number = number
+      self.seat = seat
+      self.seatAtWorker = seatAtWorker
+      self.since = since
+      self.order = order
+      self.track = track
+    }
 
     var tenantTurn: Turn.Name { seat.tenant.name }
     var callerTurn: Turn.Name { seat.caller.name }
@@ -187,7 +198,7 @@ struct ReadyCalls {
   private mutating func enter(_ call: Call) {
     guard let ticket = call.ticket else { invariantFailure("a call joins a line without a ticket") }
     let order = byTrack[ticket.track] ?? TurnOrder()
-    byTrack[ticket.track] = order
+    if order.isEmpty { byTrack[ticket.track] = order }
     let seat = ticket.seatAtWorker ?? ticket.seat
     let callers = order.value(of: seat.tenant, orMake: TurnOrder.init)
     let users = callers.value(of: seat.caller, orMake: TurnOrder.init)

@@ -42,9 +42,11 @@ struct RunTimes {
       earlier = exchange(&recent, with: [:])
       periodEndsAt = now + max(.seconds(30), Interval(nanoseconds: ofSkill?.long ?? 0))
     }
-    if recent[caller]?.add(time) != nil || recent.count >= Self.mostCallers { return }
-    recent[caller] = earlier[caller] ?? Estimate(time)
-    recent[caller]?.add(time)
+    let known: Estimate? = recent[caller]
+    guard known != nil || recent.count < Self.mostCallers else { return }
+    var estimate: Estimate = known ?? earlier[caller] ?? Estimate(time)
+    estimate.add(time)
+    recent[caller] = estimate
   }
 
   /// Takes a run that its deadline has ended. That run says nothing unless it was longer than usual.

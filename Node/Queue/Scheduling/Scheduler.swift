@@ -16,7 +16,7 @@ final class Scheduler {
   var routes = AffinityRoutes()
   var addresses: Addresses = Addresses()
   var limits = SkillLimits()
-  var rights: CallRights
+  let rights: CallRights
   private(set) var dormant: DormantCalls
   private(set) var runTimes = RunTimes()
   private var outliers = Outliers()

@@ -31,18 +31,17 @@ CALLS = IN_FLIGHT * ROUNDS
 # Timers and split batches only add work, so the least of several samples is the steadiest figure.
 SAMPLES = 5
 
-# Each budget is about a tenth above its count. Between a starved machine and processes that preempt each other, the
-# counts differ by 3 %, and the node's allocations by 20 %: some are for each batch, and a node that runs at once has
-# small batches.
+# Each budget is a tenth or more above its count. Between a starved machine and processes that preempt each other,
+# the counts differ by 3 %, and the node's allocations by 20 %: some are for each batch, and a node that runs at once
+# has small batches.
 BUDGETS = {
-    # The count is just under the goal of 30,000, which leaves no margin.
-    "node: bytes copied": 33_000,
+    "node: bytes copied": 30_000,
     # One copy of a large struct, such as a queue's engine, for each call would exceed this.
     "node: copies of 2 KiB or more": 1,
-    # The goal was 850. No function has over 5 % of these. A generated message releases each field, also an empty one.
-    "node: retains and releases": 2_150,
+    # The goal was 850. No function has many of these. A generated message releases each field, also an empty one.
+    "node: retains and releases": 2_000,
     # The goal was 50. Clients choose the keys of calls, workers and accounts, so those tables require SipHash.
-    "node: hashes": 122,
+    "node: hashes": 118,
     # The goal was 30. The seven messages of a call, their frames and their log entries alone make about 25.
     "node: allocations": 55,
     # The goals were 1,000 and 75. The rest is spread over the fields of generated messages, and over ids and nonces,
