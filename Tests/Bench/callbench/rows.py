@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+from counts import counts
 from harness.usage import Usage, cpu_seconds
 from systems import START_SECONDS, Posthouse, System
 from workload import LARGE, TOKENS, TOKENS_A_SECOND, parts_of
@@ -207,6 +208,7 @@ ROWS = {
     "start": Row(start, "shared", nodes=(1,)),
     "latency": Row(latency, "shared"),
     "rate": Row(rate, "shared"),
+    "counts": Row(counts, "shared", nodes=(1,), has_peers=False),
     "visits": Row(visits, "shared", nodes=(1,)),
     "tokens": Row(tokens, "shared", nodes=(1,)),
     "large": Row(large, "shared", nodes=(1,)),
