@@ -168,11 +168,13 @@ class Posthouse(System):
         self.admin = f"{self.folder}/admin.sock"
         command = [self.programs / "posthoused", "--data", f"{self.folder}/data", "--admin-socket", self.admin]
         command += ["--cert", self.certificate, "--key", self.key, *flags]
-        for listener in ("grpc", "http", "registry", "grpc-tls", "http-tls"):
+        for listener in ("grpc", "http", "registry", "edge-tls"):
             command += [f"--{listener}", "127.0.0.1:0"]
         node = Child(self.stack, "posthoused", command, stderr=self.log)
         self.pids = [node.pid]
-        return [dict(re.findall(r"(\S+)=(\S+)", node.read_line()))]
+        addresses = dict(re.findall(r"(\S+)=(\S+)", node.read_line()))
+        # As the manual has it, agents use the edge listener for everything.
+        return [addresses | dict.fromkeys(("grpc-tls", "http-tls"), addresses["edge-tls"])]
 
     def start_cluster(self, count, settings):
         a = argparse.Namespace(bin=str(self.programs), keep=False)
