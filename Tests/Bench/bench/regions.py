@@ -59,7 +59,8 @@ async def tenant_rows(lab, region):
     for source, target in (("eu", "eu"), ("ap", "ap"), ("us", "eu"), ("ap", "eu")):
         distance = wan.round_trip_ms(source, target)
         rows.append(await measured(f"{kind}: call, {source} to {target}", source, distance, timing.time_call, target))
-    return [*rows, await measured(f"{kind}: first part of a stream, eu to eu", "eu", 0, timing.time_first_part, "stream")]
+    rows.append(await measured(f"{kind}: first part of a stream, eu to eu", "eu", 0, timing.time_first_part, "stream"))
+    return rows
 
 
 async def slow_link_rows(lab, mib=region_transfer.MIB):

@@ -92,9 +92,9 @@ async def milliseconds_by_name(site, step, keys, names, *more, tries=4):
 
 
 async def use_steadily(site, keys, steps, seconds):
-    """Takes each step for each tenant and name every two seconds. A step is its function, its kind of name, and its arguments.
+    """Takes each step for each tenant and name, with pauses of two seconds. Returns the number of steps taken.
 
-    Returns the number of steps taken, and raises the first failure."""
+    A step is its function, its kind of name, and its further arguments. The first failure is raised."""
     end = now() + seconds
 
     async def repeat(key, step, kind, *more):

@@ -24,7 +24,7 @@ DEADLINE_SECONDS = 300
 
 async def owners_of(lab, tenant):
     """Returns the region that owns each of the tenant's slots in use."""
-    used = [tenant, *(f"{tenant}//{skill}" for skill in names("eu")), *(f"{tenant}/lab/{room}" for room in names("room"))]
+    used = [tenant, *names(f"{tenant}//eu", f"{tenant}/lab/room")]
     places = {name: await lab.nodes[0].ask("ring", "owner", name) for name in used}
     return {name: lab.node[place["owner"]].region for name, place in places.items()}
 
