@@ -9,12 +9,17 @@ import PeerRpc
 ///
 /// This type only changes the map. `SlotMoves` hands the slots over.
 package final class DemandHost: @unchecked Sendable {
+  /// Over a saturated link with less than this rate, a hand-over would hold the slot's requests for seconds.
+  private static let slowBytesPerSecond: Int = 5_000_000
+
   private unowned let host: SlotHost
   private unowned let cluster: ClusterHost
   private let period: Interval
   private var demand: SlotDemand
   /// The start of this period, and the nanoseconds that each shard's loop had worked by then.
   private var sample: (time: Instant, worked: [Int64])?
+  /// The nodes to which such a link has led in the last minute or two. Loop 0 sets them.
+  private let slowPeers: Guarded<[NodeID]> = Guarded([])
 
   package init(host: SlotHost, period: Interval) {
     self.host = host
@@ -50,6 +55,11 @@ package final class DemandHost: @unchecked Sendable {
     if cluster.isSealed { return }
     cluster.loop.schedule(after: period) { [self] in tick() }
     guard Set(cluster.map.value.nodes.map(\.region)).count > 1 else { return }
+    cluster.node.loops[0].post { [slowPeers, links = cluster.links] in
+      slowPeers.value = links.facts.filter {
+        (1..<Self.slowBytesPerSecond).contains($0.flow.limitedBytesPerSecond)
+      }.map(\.node)
+    }
     gather(cluster.plane.shards) { [loop = cluster.loop] shard, end in
       shard.loop.post {
         guard let far = shard.far else { return }
@@ -76,7 +86,8 @@ package final class DemandHost: @unchecked Sendable {
   private func sendOffers() {
     let offers: [NodeID: [SlotDemand.Offer]] = demand.offers(
       in: cluster.map.value, isHealthy: isHealthy)
-    for (follower, offered) in offers.sorted(by: { $0.key < $1.key }) {
+    for (follower, offered) in offers.sorted(by: { $0.key < $1.key })
+    where !slowPeers.value.contains(follower) {
       let request: ClusterExchangeRequest = ClusterExchangeRequest(
         offers: offered.map { ClusterSlotOffer(slot: UInt32($0.slot), load: UInt32($0.load)) })
       cluster.calls.ask(
@@ -87,7 +98,7 @@ package final class DemandHost: @unchecked Sendable {
   }
 
   private func receiveOffers(_ request: ClusterExchangeRequest, from owner: NodeID) {
-    guard takesSlots else { return }
+    guard takesSlots, !slowPeers.value.contains(owner) else { return }
     let offers: [SlotDemand.Offer] = request.offers.map {
       SlotDemand.Offer(slot: UInt16(clamping: $0.slot), load: Int($0.load))
     }
