@@ -38,7 +38,7 @@ public struct SlotDemand: Sendable {
   /// Older requests count less by this factor for each period, so a burst outweighs a trickle for some minutes.
   private static let decay: Double = 0.75
   /// Between this share and its complement, neither of two regions attracts the slot.
-  private static let majority: Double = 2.0 / 3
+  private static let leadingShare: Double = 2.0 / 3
   /// The streaks that a slot needs after it has left this node so many times. So alternating demand soon stops moving it.
   private static let streaks: [Int] = [6, 24, 96, 384]
   /// A departure counts for six hours, so that owners can follow the working day around the world.
@@ -106,7 +106,7 @@ public struct SlotDemand: Sendable {
     next.weights.merge(requests.mapValues(Double.init), uniquingKeysWith: +)
     // The sum is sorted, so that its rounding does not depend on the dictionary's order.
     let total: Double = next.weights.values.sorted().reduce(0, +)
-    let leader: String? = next.weights.first { $0.value >= Self.majority * total }?.key
+    let leader: String? = next.weights.first { $0.value >= Self.leadingShare * total }?.key
     next.streak = leader == next.leader ? next.streak + 1 : 1
     next.leader = leader
     next.lastPeriod = period

@@ -38,7 +38,7 @@ package final class DemandHost: @unchecked Sendable {
   }
 
   /// Both nodes of an exchange get slots.
-  private var takesSlots: Bool {
+  private var acceptsSlots: Bool {
     host.isFit && cluster.settings.replicates && cluster.metadata.outage == nil
       && !host.switchover.declinesSlots && !host.switchover.lacksSpace
       && cluster.node.memory.pressure == .none
@@ -69,7 +69,7 @@ package final class DemandHost: @unchecked Sendable {
     } then: { [self] (counts: [RequestCounts]) in
       if cluster.isSealed { return }
       demand.endPeriod(counts: counts, load: measureLoad(), in: cluster.map.value)
-      if takesSlots { sendOffers() }
+      if acceptsSlots { sendOffers() }
     }
   }
 
@@ -98,7 +98,7 @@ package final class DemandHost: @unchecked Sendable {
   }
 
   private func receiveOffers(_ request: ClusterExchangeRequest, from owner: NodeID) {
-    guard takesSlots, !slowPeers.value.contains(owner) else { return }
+    guard acceptsSlots, !slowPeers.value.contains(owner) else { return }
     let offers: [SlotDemand.Offer] = request.offers.map {
       SlotDemand.Offer(slot: UInt16(clamping: $0.slot), load: Int($0.load))
     }
