@@ -18,7 +18,7 @@ public struct SlotDemand: Sendable {
     }
   }
 
-  /// What is known of a slot since this node has become its owner.
+  /// The requests of a slot since this node has become its owner.
   private struct Usage {
     let epoch: UInt64
     let firstPeriod: Int

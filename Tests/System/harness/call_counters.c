@@ -1,6 +1,6 @@
 // A library for LD_PRELOAD that counts a process's calls of the Swift runtime, malloc and memcpy. The counts are in the file
 // $CALL_COUNTERS/PID, which call_counters.py reads. Calls within one library are not seen, so they are lower bounds.
-// It requires clang, for Swift's calling convention.
+// The library requires clang, for Swift's calling convention.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
