@@ -10,7 +10,7 @@ struct RosterAdmin: Sendable {
   private static let notManaged: Fault = Fault(
     .conflict,
     "this node is not in a cluster that `posthouse cluster create` has made, so it does not manage its certificates: "
-      + "see \"Replace the CA\" in docs/compatibility/own-ca.md")
+      + "see \"Replace the CA\" in docs/compatibility/manual-setups.md")
 
   unowned let node: any OperatedNode
 

@@ -49,7 +49,7 @@ enum CertificateView {
   static func warning(_ c: Certificate, at wall: Instant) -> Note? {
     let renewal =
       c.isCA
-      ? "see \"Certificates of a cluster\" in docs/compatibility/own-ca.md"
+      ? "see \"Replace the CA\" in docs/compatibility/manual-setups.md"
       : "posthouse tls issue --node \(c.subject) --out DIR --yes"
     switch c.age(at: wall) {
     case .valid: return nil

@@ -15,7 +15,10 @@ from dataclasses import dataclass
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 MANUAL = TESTS.parents[1] / "docs/operating"
-MANUAL_SETUPS = {name: MANUAL.parent / f"compatibility/{name}.md" for name in ("manual-setups", "own-ca")}
+MANUAL_SETUPS = {
+    "manual-setups": MANUAL.parent / "compatibility/manual-setups.md",
+    "own-ca": TESTS.parents[1] / "examples/compatibility/own-ca/README.md",
+}
 BLOCK = re.compile(r"(?:^ *<!-- (?P<mark>[^\n]+) -->\n)?^ *```(?P<language>[^\n]*)\n(?P<text>.*?)^ *```$", re.M | re.S)
 TYPED = re.compile(r"run: (?P<name>[\w-]+) on (?P<hosts>each|desk|n\d(,n\d)*)")
 # A block in any other language, or in none, counts as commands.
@@ -25,7 +28,7 @@ READERS = {
     "cluster": "cluster_join.py",
     "install": "readme_commands.py, packages.py",
     "issuers": "issuer_kubernetes.py",
-    "manual-setups": "peer_clusters.py, restored.py",
+    "manual-setups": "credential_commands.py, peer_clusters.py, restored.py",
     "peers": "peer_clusters.py",
 }
 

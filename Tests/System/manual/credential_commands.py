@@ -27,7 +27,7 @@ def keys(node: SecureNode, tenant: str = "acme") -> list[dict]:
 
 def manual(report: Report, node: SecureNode) -> None:
     page = "".join(
-        (ROOT / "docs" / name).read_text() for name in ("agents/credentials.md", "compatibility/plain-keys.md")
+        (ROOT / "docs" / name).read_text() for name in ("agents/credentials.md", "compatibility/manual-setups.md")
     )
     for block in re.findall(r"<!-- run: credentials -->\n```bash\n(.*?)^```$", page, re.M | re.S):
         done = shell(block)

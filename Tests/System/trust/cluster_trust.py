@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """A change of trust closes the open links of a node that has lost it, and fails no call otherwise: with an own CA, as
-own-ca.md says, and in a managed cluster, whose credentials and cards get the new CA."""
+examples/compatibility/own-ca says, and in a managed cluster, whose credentials and cards get the new CA."""
 
 # /// rows
 # [cluster-trust]
@@ -53,7 +53,7 @@ class OwnCluster(Cluster):
 
     def follow(self, procedure, names, after_step=lambda: None):
         """Runs the manual's blocks, with cp for scp, and waits for these nodes after each."""
-        page = (ROOT / "docs/compatibility/own-ca.md").read_text()
+        page = (ROOT / "examples/compatibility/own-ca/README.md").read_text()
         blocks = re.findall(rf"<!-- run: {procedure} on desk -->\n```bash\n(.*?)```", page, re.DOTALL)
         assert blocks, procedure
         for block in blocks:

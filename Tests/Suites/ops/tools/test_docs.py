@@ -207,7 +207,7 @@ class Guides(unittest.TestCase):
         for page, text, problems in [
             ("docs/agents/calls.md", "Lanes, the *terms*, a plain API\nkey, [rules](../internals/queues.md)", 4),
             ("docs/tutorials/regions.md", "the main queue, `POSTHOUSE_API_KEY`", 2),
-            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/plain-keys.md)", 0),
+            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/manual-setups.md)", 0),
             ("docs/operating/regions.md", "a lane", 0),
         ]:
             with self.subTest(page=page, text=text):
@@ -228,7 +228,7 @@ class OneWay(unittest.TestCase):
             ("docs/agents/streams.md", "keeps its slot; control slots, `no_free_slot`", 1),
             ("README.md", "a free slot, three\ncopies; a slot moves, and it copies the line `copies`", 2),
             ("docs/operating/backup.md", "`backup create`, backup create-key, cluster backup", 1),
-            ("docs/compatibility/own-ca.md", "tls init, backup create, acme//quote", 0),
+            ("docs/compatibility/manual-setups.md", "tls init, backup create, acme//quote", 0),
         ]:
             with self.subTest(page=page, text=text):
                 self.assertEqual(len(check_one_way(pathlib.Path(page), text)), problems)
