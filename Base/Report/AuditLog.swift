@@ -25,7 +25,7 @@ public struct AuditEntry: Sendable, Equatable {
 }
 
 /// An append-only file of JSON lines (mode 0600), one entry a line, each synced to disk before it counts as written, each holding
-/// the hash of the line before. The chain continues when the file is rotated: docs/operating/audit.md.
+/// the hash of the line before. The chain continues when the file is rotated: docs/operating/access.md.
 ///
 /// Writing happens on a thread of its own. Entries that the disk does not take wait there, in order, and are tried again every
 /// second. The chain proves order and completeness to whoever keeps a recent hash elsewhere; a program that can write the file

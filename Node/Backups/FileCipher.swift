@@ -2,8 +2,12 @@ internal import Base
 internal import BaseCrypto
 internal import Digest
 
-/// The cipher of one file of a backup (docs/operating/recovery-key.md). As in age, an ephemeral X25519 key and HKDF-SHA-256
-/// give the file a key of its own, and ChaCha20-Poly1305 encrypts numbered chunks.
+/// The cipher of one file of a backup. Every file but `BACKUP` and `manifest.json` is encrypted before it reaches the backup's
+/// disk. The manifest has `format` 2, the public key as `recovery_key`, and the digests of the ciphertext.
+///
+/// A file's header is the line `posthouse encrypted 1`, the recovery key's public half, and an ephemeral X25519 key. As in age,
+/// HKDF-SHA-256 derives the file's own key from their shared secret, with the header as salt and the path in the node's folder as
+/// info. ChaCha20-Poly1305 encrypts chunks of 1 MiB. A nonce is four zero bytes and the chunk's little-endian number.
 ///
 /// Only the last chunk is shorter than `chunkBytes`, and it may be empty. So a file that is cut anywhere fails to decrypt.
 struct FileCipher {

@@ -1,5 +1,5 @@
 /// The list has every line of `posthouse check`. Each is a series of `posthouse_check_status`, on which the supplied rules alert,
-/// and has a runbook in docs/operating/monitoring.md. Tests/System/operations/check_list.py keeps them in step.
+/// and has a runbook in docs/operating/runbooks/README.md. Tests/System/operations/check_list.py keeps them in step.
 public enum CheckName: String, CaseIterable, Sendable {
   case node, restart, reload, disk, shares, memory, auth, redacted, files, certificates, ca
   case backups, restore, data, repaired, damage, database, chains

@@ -40,7 +40,7 @@ struct RegionOutage {
     return Finding(
       check: "regions", grade: isConfirmed ? .bad : .warning, text: parts.joined(separator: "; "),
       advice: remedy + ". They may still be serving, so remove none until you know that "
-        + "they have stopped for good (docs/operating/failures.md)")
+        + "they have stopped for good (docs/operating/runbooks/failures.md)")
   }
 
   /// Replaces advice that would split the cluster if the two sides of a cut followed it. Nodes send advice of their own as

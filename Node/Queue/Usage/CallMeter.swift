@@ -2,7 +2,7 @@ public import Base
 import ChannelMessages
 import Digest
 
-/// Decides which account pays for a queue's calls, and collects the calls that have ended (docs/operating/usage.md).
+/// Decides which account pays for a queue's calls, and collects the calls that have ended (docs/operating/tenants.md).
 public struct CallMeter {
   public struct Charge: Equatable, Sendable {
     public let account: TenantID

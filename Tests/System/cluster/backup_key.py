@@ -41,7 +41,7 @@ def run(programs: object, *words: object) -> subprocess.CompletedProcess[str]:
 
 
 def decrypt(folder: pathlib.Path, name: str, key_file: pathlib.Path) -> bytes:
-    """Reads a file as docs/operating/recovery-key.md describes it, with another library than the product's code."""
+    """Reads a file as the comment of FileCipher.swift describes it, with another library than the product's code."""
     text = key_file.read_text().strip().removeprefix("phrecovery1_").upper()
     key = X25519PrivateKey.from_private_bytes(base64.b32decode(text + "=" * (-len(text) % 8))[:32])
     data = (folder / name).read_bytes()

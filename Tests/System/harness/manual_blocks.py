@@ -5,7 +5,7 @@ what runs the block:
     <!-- run: NAME -->            the test that READERS has for the page
     <!-- skip: REASON -->         nothing, or the test that the reason names
 
-A page's blocks with the same name are one procedure, which is called PAGE/NAME, such as `failures/down`."""
+A page's blocks with the same name are one procedure, which is called PAGE/NAME, such as `tenants/create`."""
 
 import pathlib
 import re
@@ -26,10 +26,10 @@ NOT_COMMANDS = {"text", "toml", "yaml", "json", "ini", "python", "promql", "ngin
 READERS = {
     "backup": "restored.py, cluster_backup.py",
     "cluster": "cluster_join.py",
+    "federation": "peer_clusters.py",
     "install": "readme_commands.py, packages.py",
     "issuers": "issuer_kubernetes.py",
     "manual-setups": "credential_commands.py, peer_clusters.py, restored.py",
-    "peers": "peer_clusters.py",
 }
 
 

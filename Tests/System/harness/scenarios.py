@@ -75,18 +75,20 @@ LOOKS = sorted({block.procedure for block in all_blocks() if (block.procedure or
 PLAIN = (*LOOKS, "tenants/limits")
 
 
-@scenario(OWN_CA, *PLAIN, "own-ca/own", "tenants/create", "failed-jobs/retry", "slow-calls/find", "audit/verify")
+@scenario(
+    OWN_CA, *PLAIN, "own-ca/own", "tenants/create", "runbooks/calls/retry", "runbooks/calls/find", "access/verify"
+)
 def everyday_commands(c: OperatedCluster) -> None:
     for procedure in PLAIN:
         c.follow(procedure)
-    c.follow("failed-jobs/retry")
+    c.follow("runbooks/calls/retry")
     call = c["n1"].run("posthouse queue calls acme/backlog-0 -o name").split()[0]
-    c.follow("slow-calls/find", {"ID": call})
+    c.follow("runbooks/calls/find", {"ID": call})
     c["n1"].environment["last_week"] = c["n1"].run("posthouse audit verify --data /var/lib/posthouse -o name").strip()
     c["n1"].run(
         "split -n l/3 /var/lib/posthouse/audit.log; gzip <xaa >audit.log.2.gz; mv xab audit.log.1; mv xac audit.log"
     )
-    c.follow("audit/verify")
+    c.follow("access/verify")
 
 
 @scenario(
@@ -94,9 +96,9 @@ def everyday_commands(c: OperatedCluster) -> None:
     "access/tokens",
     "manual-setups/keys",
     "access/contexts",
-    "credentials/list",
-    "tenants/rotate",
-    "runbooks/connections/refused",
+    "access/list",
+    "access/rotate",
+    "runbooks/calls/refused",
 )
 def tokens_and_keys(c: OperatedCluster) -> None:
     def is_valid(token: str) -> bool:
@@ -107,17 +109,17 @@ def tokens_and_keys(c: OperatedCluster) -> None:
     require(is_valid(carol) and not is_valid(alice), "another node refuses only the revoked token")
     c["n1"].type("curl -X POST -H 'Authorization: Bearer sk_live_mistyped' http://127.0.0.1:8080/v1/tokens")
     require(poll(30, lambda: "refused" in c["n1"].journal()), "the log names the refusal")
-    c.follow("runbooks/connections/refused")
+    c.follow("runbooks/calls/refused")
     key = c.ask("key create acme")
     c["n1"].run(f"umask 077; echo {key['api_key']} >acme.key")
-    c.follow("credentials/list", {"relay.example.org": "relay.example.org:8443"})
+    c.follow("access/list", {"relay.example.org": "relay.example.org:8443"})
     c.follow("manual-setups/keys", {"KEY_ID": key["key_id"]})
     c["n2"].run(f"umask 077; echo {carol} >eu.token")
     c.follow("access/contexts", {"home/me": "$HOME"})
     c["n2"].run("rm .config/posthouse/contexts.toml")
-    c.follow("tenants/rotate")
+    c.follow("access/rotate")
     require(is_valid(carol), "a token survives one rotation")
-    c.follow("tenants/rotate", {"rotate": "rotate --yes"})
+    c.follow("access/rotate", {"rotate": "rotate --yes"})
     require(poll(30, lambda: not is_valid(carol), 1), "a second rotation revokes the token")
 
 
@@ -223,25 +225,25 @@ def resize(c: OperatedCluster) -> None:
     c.lose("n4", "n5")
 
 
-@scenario(OWN_CA, "failures/down")
+@scenario(OWN_CA, "runbooks/failures/down")
 def node_is_down(c: OperatedCluster) -> None:
     c["n3"].crash()
     await_failover(c, "n3")
-    c.follow("failures/down")
+    c.follow("runbooks/failures/down")
     require(slots(c, "n3"), "n3 has its slots back")
 
 
 @scenario(OWN_CA, "own-ca/disk")
 def disk_is_lost(c: OperatedCluster) -> None:
     lose_disk(c, "n2")
-    c.follow("failures/rejoin" if c.layout.is_managed else "own-ca/disk")
+    c.follow("runbooks/failures/rejoin" if c.layout.is_managed else "own-ca/disk")
     require(slots(c, "n2"), "n2 has its slots back")
 
 
-@scenario(OWN_CA, "disk/rebuild")
+@scenario(OWN_CA, "runbooks/disk/rebuild")
 def rebuild_a_node(c: OperatedCluster) -> None:
-    c.follow("disk/rebuild")
-    c.follow("failures/rejoin" if c.layout.is_managed else "own-ca/disk")
+    c.follow("runbooks/disk/rebuild")
+    c.follow("runbooks/failures/rejoin" if c.layout.is_managed else "own-ca/disk")
 
 
 @scenario(OWN_CA)
@@ -266,7 +268,7 @@ def machine_is_replaced(c: OperatedCluster) -> None:
     c.site.destroy("n2")
     await_failover(c, "n2")
     c.install("n2", SPARE_ADDRESS)
-    procedure = "failures/rejoin" if c.layout.is_managed else "own-ca/machine"
+    procedure = "runbooks/failures/rejoin" if c.layout.is_managed else "own-ca/machine"
     c.desk.run("rm -rf certs-n2")
     c.follow(procedure, {"ID": c.ask("node show n2")["node_id"]})
     require(slots(c, "n2"), "n2 has its slots back")
@@ -282,13 +284,13 @@ def all_addresses_change(c: OperatedCluster) -> None:
         c[name].address = c[name].address.replace("10.0.", "10.1.")
         c[name].run(f"ip address flush dev eth0; ip address add {c[name].address}/8 dev eth0")
     c.site.publish_names()
-    c.follow("failures/managed-addresses" if c.layout.is_managed else "own-ca/addresses")
+    c.follow("runbooks/failures/managed-addresses" if c.layout.is_managed else "own-ca/addresses")
     c.wait()
     listed = json.dumps(c.ask("node ls"))
     require(all(f"{c[name].address}:7000" in listed for name in c.members), "the nodes know the new addresses")
 
 
-@scenario(OWN_CA, "metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)
+@scenario(OWN_CA, "runbooks/metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)
 def etcd_is_lost(c: OperatedCluster) -> None:
     # Only the jobs that have reached n3 can survive.
     replicated = c.agents("count")
@@ -296,28 +298,28 @@ def etcd_is_lost(c: OperatedCluster) -> None:
     c.lose("n1", "n2")
     require(poll(90, lambda: "metadata recover" in c["n3"].type("posthouse check").output, 1), "check names the fix")
     c.agents("forgive", replicated)
-    c.follow("metadata/recover")
+    c.follow("runbooks/metadata/recover")
 
 
-@scenario(EMBEDDED, "failures/accept", warnings={"failover", "restore"})
+@scenario(EMBEDDED, "runbooks/failures/accept", warnings={"failover", "restore"})
 def disk_is_lost_without_failover(c: OperatedCluster) -> None:
     for name in THREE:
         c[name].run(f"sed -i '/^seeds/afailover_after = \"0s\"' {CONFIGURATION}; systemctl restart posthoused; {WAIT}")
     lose_disk(c, "n2")
     c["n2"].run("systemctl start posthoused")
     require(poll(90, lambda: "node replace" in c["n3"].type("posthouse check").output, 1), "check names the fix")
-    c.follow("failures/accept")
+    c.follow("runbooks/failures/accept")
     for name in THREE:
         c[name].run(f"sed -i /^failover_after/d {CONFIGURATION}")
 
 
-@scenario(EMBEDDED, "metadata/move")
+@scenario(EMBEDDED, "runbooks/metadata/move")
 def move_the_metadata(c: OperatedCluster) -> None:
     for name in THREE:
         c[name].run(f"sed -i '/^metadata/s/embedded/auto/' {CONFIGURATION}")
         c.start(name)
         require(not c.problems({"metadata", "failover"}), f"{name} is back")
-    c.follow("metadata/move")
+    c.follow("runbooks/metadata/move")
     require(c.ask("metadata show")["store"] == "etcd", "the metadata is in etcd")
 
 
@@ -334,16 +336,16 @@ def fewer_replicas(c: OperatedCluster) -> None:
     require(c.ask("ring show")["replicas"] == 1, "each slot has one replica")
 
 
-@scenario(RELEASED, "upgrades/upgrade", "metadata/upgrade")
+@scenario(RELEASED, "upgrades/upgrade", "runbooks/metadata/upgrade")
 def rolling_upgrade(c: OperatedCluster) -> None:
     c.follow("upgrades/upgrade")
-    c.follow("metadata/upgrade")
+    c.follow("runbooks/metadata/upgrade")
 
 
-scenario(MANAGED, "failures/managed-addresses")(all_addresses_change)
-scenario(MANAGED, "failures/rejoin")(disk_is_lost)
-scenario(MANAGED, "failures/rejoin")(machine_is_replaced)
-scenario(MANAGED, "disk/rebuild")(rebuild_a_node)
+scenario(MANAGED, "runbooks/failures/managed-addresses")(all_addresses_change)
+scenario(MANAGED, "runbooks/failures/rejoin")(disk_is_lost)
+scenario(MANAGED, "runbooks/failures/rejoin")(machine_is_replaced)
+scenario(MANAGED, "runbooks/disk/rebuild")(rebuild_a_node)
 scenario(MANAGED, "cluster/add")(add_a_node)
 scenario(MANAGED, "cluster/remove")(remove_a_node)
 scenario(MANAGED, "cluster/readmit")(readmit_a_node)
@@ -384,4 +386,6 @@ def restore_the_cluster(c: OperatedCluster) -> None:
     c["n1"].run("posthouse admin confirm")
 
 
-scenario(MANAGED, "metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)(etcd_is_lost)
+scenario(MANAGED, "runbooks/metadata/recover", warnings={"failover", "restore"}, is_last=True, is_disaster=True)(
+    etcd_is_lost
+)

@@ -36,8 +36,9 @@ def main():
 
     named = {name for file in (ROOT / "Node").rglob("*.swift") for name in re.findall(NAMING, file.read_text())}
     same("the list has the lines that the sources make", named | cases("Node/Monitoring/WorkProblem.swift"))
-    manual = (ROOT / "docs/operating/monitoring.md").read_text()
-    same("each line links to a runbook", re.findall(r"^\| \[`([a-z -]+)`\]\(", manual, re.M))
+    manual = (ROOT / "docs/operating/runbooks/README.md").read_text()
+    linked = re.findall(r"^\| \[[^]]+\]\([^)]+\) \|([^|]*)\|", manual, re.M)
+    same("each line links to a runbook", re.findall(r"`([a-z -]+)`", "".join(linked)))
     with Node(a.bin) as node:
         pattern = r'^posthouse_check_status\{check="(.+)"\}'
         same("each line is a series", poll(30, lambda: re.findall(pattern, node.metrics(), re.M)))

@@ -3,7 +3,7 @@
 also a frozen node, a move, a failover and slow gossip. On one node with many channels, shown as 50 nodes:
 hostile names, speed. On three regions: their figures, and the loss of one.
 
---screenshots DIR  with --counts proof, writes the pictures of docs/operating/console.md"""
+--screenshots DIR  with --counts proof, writes the pictures of docs/operating/monitoring.md"""
 
 # /// rows
 # [console]

@@ -2,7 +2,7 @@
 """The console's views of skills and calls in Chromium: five causes, timelines, hostile texts, a phone's width.
 
 --skills 10000     instead, the catalogue with that many skills
---screenshots DIR  also writes console-skill.png for docs/operating/console.md, after five minutes of calls"""
+--screenshots DIR  also writes console-skill.png for docs/operating/monitoring.md, after five minutes of calls"""
 
 # /// rows
 # [defaults]

@@ -190,7 +190,7 @@ class Trial:
             self.fill_disk()
         self.expect("its slots have left", lambda: self.slots(SICK) in range(POOL_SLOTS + 1))
         self.await_rest()
-        # A full node refuses jobs until it has handed its slots over, as docs/operating/disk.md says.
+        # A full node refuses jobs until it has handed its slots over, as docs/operating/runbooks/disk.md says.
         self.audit(excuse="disk.min_free" if self.condition == "full" else "")
 
     def fill_disk(self) -> None:

@@ -186,7 +186,7 @@ def scenario(hub):
     host, guest, third = (site.open_agent(hub) for site in (acme, globex, initech))
     host.skill("translate")(lambda call: f"{call.input} for {call.caller.tenant}")
     host.start()
-    blocks = dict(manual("peers.md") + manual("../compatibility/manual-setups.md"))
+    blocks = dict(manual("federation.md") + manual("../compatibility/manual-setups.md"))
     sides = [(globex.nodes[-1], blocks["globex"]), (acme.nodes[-1], blocks["acme"] + blocks["export"])]
     for status, said in swap_cards(sides, hub.folder):
         report.check("the manual's commands of one side", status == 0, said if status else "")

@@ -220,7 +220,7 @@ class OneWay(unittest.TestCase):
             ("docs/operating/access.md", "`acme//quote`, `--publish acme/skills/quote`", 2),
             ("docs/agents/gateway.md", "http://127.0.0.1:8080/skills/dev/shout, `/v1/skills/a/b`, acme/quote", 0),
             ("docs/agents/workers.md", '`callers`, callers=["globex"], key skills, federation export', 4),
-            ("docs/operating/peers.md", "its callers, `federation exports`", 0),
+            ("docs/operating/federation.md", "its callers, `federation exports`", 0),
             ("docs/tutorials/failover.md", "posthouse tls cluster, cluster init, expect = 3", 3),
             ("docs/operating/kubernetes.md", "posthouse tls cluster", 0),
             ("docs/operating/containers.md", "| port | serves |\nhost:5443", 1),
