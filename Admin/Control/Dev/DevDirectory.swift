@@ -3,7 +3,8 @@ internal import BaseCrypto
 internal import DiskFiles
 internal import Glibc
 
-/// The files of `posthouse dev`. The SDKs know the path of `credential`.
+/// The files of `posthouse dev`, which persist between runs. The SDKs know the path of `credential`, and use it if they are given
+/// no other address, key or credential. It is valid for any agent and any skill of the tenant `dev`.
 package struct DevDirectory {
   let path: String
   /// An admin socket elsewhere: a folder that a container shares with its host may not support sockets.

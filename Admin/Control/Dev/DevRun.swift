@@ -7,6 +7,9 @@ internal import Report
 internal import Settings
 
 /// `posthouse dev`: runs a node in the foreground, with a credential that the SDKs find by themselves.
+///
+/// The node ignores configuration files and `POSTHOUSE_*` variables, and its console and `/metrics` require an admin token. A
+/// stop removes the credential's file. So does `kill -9`, if util-linux's `setpriv` is installed.
 enum DevRun: Command {
   static let form = CommandForm(
     "dev",

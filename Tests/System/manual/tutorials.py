@@ -13,7 +13,7 @@ checks the output that they show. harness/transcript.py describes the blocks.
 # seconds = 300
 # [tutorials-later]
 # shows = "the other three tutorials, as shown"
-# args = "--only private-channel,failover,regions"
+# args = "--only partner,private-channel,failover"
 # alone = true
 # seconds = 900
 # ///
