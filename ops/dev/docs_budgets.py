@@ -2,7 +2,8 @@
 """Checks that each written page is within its budget of words in docs_budgets.toml. docs_check.py runs this check too.
 
 A written page is any Markdown file except the generated pages and the specification. Each release in the changelog
-counts as a page of its own. Words are counted as by `wc -w`."""
+counts as a page of its own. Words are counted as by `wc -w`. The budgets themselves must fit the manual's totals, so a
+page can grow only by the words that another gives up."""
 
 import argparse
 import os
@@ -12,12 +13,49 @@ import subprocess
 import sys
 import tomllib
 from collections.abc import Mapping
+from typing import NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUDGETS = pathlib.Path("ops/dev/docs_budgets.toml")
 GENERATED = re.compile(r"^<!-- .*Do not edit\. -->$", re.M)
 SPECIFICATION = "docs/specification/"
 CHANGELOG = "CHANGELOG.md"
+MOST_WORDS_OF_PAGE = 1_500
+MOST_WORDS_OF_RELEASE = 1_000
+
+
+class Total(NamedTuple):
+    """The most words that some pages may have together."""
+
+    name: str
+    words: int
+    # The beginnings of the pages' paths below docs/.
+    pages: tuple[str, ...]
+
+
+TOTALS = (
+    Total("the manual", 90_000, ("",)),
+    Total(
+        "the pages for users",
+        60_000,
+        ("README", "concepts", "tutorials/", "agents/", "operating/", "explanation/", "benchmarks", "reference/"),
+    ),
+    Total("the pages on compatibility", 6_000, ("compatibility/",)),
+    Total("the pages for contributors", 24_000, ("internals/", "decisions/", "contributing/")),
+    Total(
+        "the path to a worker in production",
+        6_000,
+        (
+            "tutorials/first-call.md",
+            *(f"agents/{name}.md" for name in ("calls", "retries", "credentials", "workers", "policy")),
+        ),
+    ),
+    Total(
+        "the path to a cluster",
+        6_000,
+        tuple(f"operating/{name}.md" for name in ("install", "cluster", "tenants", "monitoring", "backup")),
+    ),
+)
 
 
 def read_pages() -> dict[str, str]:
@@ -55,6 +93,20 @@ def check_budgets(counts: Mapping[str, int], budgets: Mapping[str, int]) -> list
     return found + [f"{name}: is no written page, remove its entry from {BUDGETS}" for name in stale]
 
 
+def check_totals(budgets: Mapping[str, int]) -> list[str]:
+    found = []
+    for name, words in budgets.items():
+        most = MOST_WORDS_OF_RELEASE if name.startswith(CHANGELOG) else MOST_WORDS_OF_PAGE
+        if words > most:
+            found.append(f"{name}: has a budget of {words} words, but may have at most {most}")
+    for total in TOTALS:
+        paths = tuple(f"docs/{page}" for page in total.pages)
+        words = sum(budget for name, budget in budgets.items() if name.startswith(paths))
+        if words > total.words:
+            found.append(f"{total.name}: the budgets add up to {words} words, but may have at most {total.words}")
+    return found
+
+
 def lower_budgets(counts: Mapping[str, int]) -> None:
     comments = [line for line in BUDGETS.read_text().splitlines() if line.startswith("#")]
     budgets = sorted(read_budgets().items())
@@ -72,7 +124,7 @@ def main() -> int:
     counts = word_counts(read_pages())
     if lowers:
         lower_budgets(counts)
-    found = check_budgets(counts, read_budgets())
+    found = check_budgets(counts, read_budgets()) + check_totals(read_budgets())
     for line in found:
         print(line)
     return 1 if found else 0

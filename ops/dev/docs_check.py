@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
-projects and manual setups to docs/compatibility, the guides stand alone, the pages of errors and settings are fresh,
-the tests in proofs.md exist, excerpts match their files, the benchmarks' figures match their file of results, and each
-written page is within its budget of words."""
+projects and manual setups to docs/compatibility, the guides stand alone, terms are defined, the pages of errors and
+settings are fresh, the tests in proofs.md exist, excerpts match their files, the benchmarks' figures match their file
+of results, and each written page is within its budget of words."""
 
 import glob
 import json
@@ -14,7 +14,7 @@ import sys
 import textwrap
 from typing import NamedTuple
 
-from docs_budgets import check_budgets, read_budgets, read_pages, word_counts
+from docs_budgets import check_budgets, check_totals, read_budgets, read_pages, word_counts
 from docs_figures import check_figures, read_results
 
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
@@ -26,9 +26,11 @@ CONTRIBUTORS_PAGES = ("docs/contributing/", "docs/internals/", "docs/decisions/"
 USERS_READMES = ("README.md", "python/README.md", "nodejs/README.md")
 GUIDES = ("docs/agents/", "docs/tutorials/")
 NOT_FOR_GUIDES = re.compile(
-    r"\b(lanes?|main\s+queues?|terms|plain\s+(API\s+)?keys?|POSTHOUSE_API_KEY|skill\s+secrets?)\b|\.\./internals/",
-    re.I,
+    r"\b(lanes?|main\s+queues?|terms|plain\s+(API\s+)?keys?|POSTHOUSE_API_KEY|skill\s+secrets?)\b", re.I
 )
+CONCEPTS = pathlib.Path("docs/concepts.md")
+MOST_CONCEPTS = 40
+ITALICS = re.compile(r"(?<![*\w])\*(\w[^*]*)\*(?![*\w])")
 CODE_BLOCK = re.compile(
     r"(?:^<!-- excerpt: (?P<source>\S+) -->\n)?^```(?P<language>\w*)\n(?P<code>.*?)^```$", re.M | re.S
 )
@@ -46,6 +48,7 @@ class OtherWay(NamedTuple):
     exempt: tuple[str, ...] = ()
 
 
+UPGRADES = ("docs/operating/upgrades.md",)
 OTHER_WAYS = (
     OtherWay(r"\w//\w|(?<![\w/:.])\w+/skills/\w", "tenant/skill"),
     OtherWay(r"`callers`|\bcallers=|\bkey\s+skills\b|\bkey\s+create\b.*--agent", "a credential and a policy"),
@@ -59,6 +62,8 @@ OTHER_WAYS = (
     OtherWay(r"\b(free|worker's)\s+slots?\b", "concurrency"),
     OtherWay(r"(?<!control\s)\bslots?\b", "concurrency", pages=("docs/agents/",)),
     OtherWay(r"\b(\d+|two|three|all|the|its|their|of|from)\s+copies\b", "replicas"),
+    OtherWay(r"\]\([^)]*\b(internals|decisions)/", "the fact itself, or no link", pages=("docs/",)),
+    OtherWay(r"(?<![\d.])0\.[1-4]\.0\b(?!\.\d)", "a link to docs/compatibility/older-versions.md", exempt=UPGRADES),
     OtherWay(r"\bbackup\s+create(?![\w-])", "cluster backup"),
 )
 
@@ -191,6 +196,24 @@ def check_stands_alone(page: pathlib.Path, text: str) -> list[str]:
     return found
 
 
+def plain_term(term: str) -> str:
+    return " ".join(term.lower().split()).removesuffix("s")
+
+
+def check_terms(page: pathlib.Path, text: str, concepts: str) -> list[str]:
+    """Italics mark a term, and the page of concepts defines each term in bold."""
+    terms = [plain_term(term) for term in re.findall(r"\*\*([^*]+)\*\*", concepts)]
+    if page == CONCEPTS and len(terms) > MOST_CONCEPTS:
+        return [f"{page}: defines {len(terms)} terms, but may define at most {MOST_CONCEPTS}"]
+    if not is_main_manual(page, text) or page.is_relative_to("docs/specification"):
+        return []
+    return [
+        f"{page}: *{term}* is in italics, but is no term of {CONCEPTS}"
+        for term in ITALICS.findall(without_code(text))
+        if plain_term(term) not in terms
+    ]
+
+
 def is_excerpt(code: str, source: str) -> bool:
     """Whether `source` has each paragraph of `code`, in the same order and at any depth of indentation."""
     lines = source.splitlines()
@@ -235,11 +258,11 @@ def main() -> int:
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
     found += check_proofs(PROOFS.read_text()) + check_budgets(word_counts(texts), read_budgets())
-    found += check_figures(texts, read_results())
+    found += check_totals(read_budgets()) + check_figures(texts, read_results())
     for page in pages:
         text = texts[str(page)]
         found += check_other_projects(page, text) + check_stands_alone(page, text) + check_excerpts(page, text)
-        found += check_one_way(page, text)
+        found += check_one_way(page, text) + check_terms(page, text, texts[str(CONCEPTS)])
     for line in found:
         print(line)
     print(f"{len(pages)} pages, {len(found)} problems")

@@ -12,13 +12,14 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 sys.path.insert(0, str(ROOT / "ops/dev"))
 
-from docs_budgets import check_budgets, word_counts  # noqa: E402
+from docs_budgets import check_budgets, check_totals, word_counts  # noqa: E402
 from docs_check import (  # noqa: E402
     check_excerpts,
     check_one_way,
     check_other_projects,
     check_proofs,
     check_stands_alone,
+    check_terms,
 )
 from docs_figures import PAGES, check_figures, read_results, with_fresh_figures  # noqa: E402
 
@@ -155,6 +156,19 @@ class Budgets(Checkout):
             [line.split(":")[0] for line in check_budgets(counts, budgets)], ["long.md", "new.md", "gone.md"]
         )
 
+    def test_budgets_must_fit_the_totals(self):
+        def failed(budgets):
+            return [line.split(":")[0] for line in check_totals(budgets)]
+
+        self.assertEqual(failed({"docs/a.md": 1500, "CHANGELOG.md#0.1.0": 1000}), [])
+        self.assertEqual(failed({"docs/a.md": 1501, "CHANGELOG.md#0.1.0": 1001}), ["docs/a.md", "CHANGELOG.md#0.1.0"])
+        users = {f"docs/agents/{number}.md": 1500 for number in range(40)}
+        self.assertEqual(failed(users), [])
+        self.assertEqual(failed(users | {"docs/concepts.md": 1}), ["the pages for users"])
+        self.assertEqual(failed({f"docs/{number}.md": 1500 for number in range(61)}), ["the manual"])
+        path = {f"docs/operating/{name}.md": 1201 for name in ("install", "cluster", "tenants", "monitoring", "backup")}
+        self.assertEqual(failed(path), ["the path to a cluster"])
+
     def test_lowering_neither_raises_nor_adds_a_budget(self):
         file = self.root / "ops/dev/docs_budgets.toml"
         file.write_text('# Words.\n"gone.md" = 5\n"long.md" = 1\n"short.md" = 5\n')
@@ -205,13 +219,27 @@ class Proofs(unittest.TestCase):
 class Guides(unittest.TestCase):
     def test_they_need_neither_internals_nor_plain_keys(self):
         for page, text, problems in [
-            ("docs/agents/calls.md", "Lanes, the *terms*, a plain API\nkey, [rules](../internals/queues.md)", 4),
-            ("docs/tutorials/regions.md", "the main queue, `POSTHOUSE_API_KEY`", 2),
-            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/manual-setups.md)", 0),
+            ("docs/agents/calls.md", "Lanes, the *terms*, a plain API\nkey", 3),
+            ("docs/tutorials/failover.md", "the main queue, `POSTHOUSE_API_KEY`", 2),
+            ("docs/agents/calls.md", "planes, SIGTERM, `wrong_skill_secret`, [pin](../compatibility/README.md)", 0),
             ("docs/operating/regions.md", "a lane", 0),
         ]:
             with self.subTest(page=page, text=text):
                 self.assertEqual(len(check_stands_alone(pathlib.Path(page), text)), problems)
+
+
+class Terms(unittest.TestCase):
+    def test_a_term_in_italics_is_a_concept(self):
+        concepts = "A **dead\nletter** is a **call**."
+        text = "*Calls*, a *dead letter*, a *lane*, **bold**, `a/*` and `b/*`"
+        (problem,) = check_terms(pathlib.Path("docs/agents/jobs.md"), text, concepts)
+        self.assertIn("*lane*", problem)
+        self.assertEqual(check_terms(pathlib.Path("docs/internals/regions.md"), text, concepts), [])
+
+    def test_the_concepts_are_few(self):
+        for count, problems in [(40, 0), (41, 1)]:
+            concepts = " ".join(f"**term{number}**" for number in range(count))
+            self.assertEqual(len(check_terms(pathlib.Path("docs/concepts.md"), concepts, concepts)), problems)
 
 
 class OneWay(unittest.TestCase):
@@ -228,6 +256,9 @@ class OneWay(unittest.TestCase):
             ("docs/agents/streams.md", "keeps its slot; control slots, `no_free_slot`", 1),
             ("README.md", "a free slot, three\ncopies; a slot moves, and it copies the line `copies`", 2),
             ("docs/operating/backup.md", "`backup create`, backup create-key, cluster backup", 1),
+            ("docs/operating/backup.md", "[how](../internals/storage.md), [why](../decisions/README.md)", 2),
+            ("docs/agents/jobs.md", "a node of 0.4.0, at 10.1.0.1 or 0.0.0.0", 1),
+            ("docs/operating/upgrades.md", "a node of 0.4.0", 0),
             ("docs/compatibility/manual-setups.md", "tls init, backup create, acme//quote", 0),
         ]:
             with self.subTest(page=page, text=text):
