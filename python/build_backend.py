@@ -2,7 +2,9 @@
 
 The agent library in it is built from Swift source, or taken from the folder in `--config-settings library=FOLDER`
 (as `ops/dev/library FOLDER` fills it). A build from source uses the TLS libraries of its machine. A folder with
-posthouse.wasm in place of the library gives the wheel for any platform."""
+posthouse.wasm in place of the library gives the wheel for any platform.
+
+``pip install ./python`` and ``pip install git+URL`` build from source. They require Linux and Swift, and take minutes."""
 
 from __future__ import annotations
 

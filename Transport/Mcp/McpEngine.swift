@@ -4,7 +4,11 @@ public import Json
 /// An MCP server that offers tools: a message in, a decision out. A value without input or output, clock or randomness.
 ///
 /// It speaks the revisions that begin with a handshake, 2024-11-05 to 2025-11-25, and 2026-07-28, in which every request tells
-/// its revision and nothing is remembered. A client chooses with each message.
+/// its revision and nothing is remembered. A client chooses with each message. Batches, which only 2025-03-26 has, are
+/// not supported. The engine validates a tool's arguments before it asks for the call.
+///
+/// There are no sessions. MCP makes them optional, and its published clients fail when a restarted server does not know their
+/// session. Without sessions, a client survives a restart, and each request may reach a different loop or node.
 public struct McpEngine: Sendable {
   public let name: String
   public let version: String

@@ -6,7 +6,11 @@ public typealias McpWork = (
   _ tool: String, _ arguments: McpArguments, _ done: @escaping (McpResult) -> Void
 ) -> Void
 
-/// Serves an engine's tools over Streamable HTTP, on one loop.
+/// Serves an engine's tools over Streamable HTTP, on one loop. `McpLines` serves the same tools over a pipe.
+///
+///     let server = HttpServer(loops: [loop], bodyBytes: McpHttp.bodyBytes) { _ in
+///       McpHttp(engine) { tool, arguments, done in done(.text("rain in \(arguments.text("town")!)")) }
+///     }
 public final class McpHttp: HttpHandler {
   private let engine: McpEngine
   private let work: McpWork

@@ -6,6 +6,15 @@ workers run the agent. In `behind_http_workers` they are posthouse-http-worker, 
 In `ordinary_skill` they run a plain handler, so the gateway itself is the A2A server. A skill sees no message's id,
 in which the TCK says what it expects. So a second run passes a proxy that copies the id into the message's text.
 
+These are the results of commit 5e6f37c2 of https://github.com/a2aproject/a2a-tck, with a2a-sdk 1.4.1. Each failure at
+the gateway either occurs directly too, or is decided by the skill's own answer. The skipped tests include gRPC.
+
+                                             passed   failed   skipped
+    directly                                 168      5        90
+    bridged, also by posthouse-http-worker   170      3        90
+    an ordinary skill                        117      12       134
+    one that sees each message's id          142      6        115
+
 --tck DIR  a checkout of the TCK for A2A 1.0, with its dependencies in DIR/.venv; default: A2A_TCK"""
 
 # /// rows

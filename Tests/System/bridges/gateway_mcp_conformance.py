@@ -5,6 +5,9 @@ A proxy adds a user's token, maps the names of the tools and of one input reques
 By the suite's own rule, a server conforms to a revision if no scenario that this revision scores has a failed check.
 The suite scores resources and prompts even at a server that advertises none.
 
+With the suite's version 0.2.0, 63 checks of 2025-11-25 pass, 16 fail and 4 are skipped. For 2026-07-28, the numbers are
+155, 27 and 7. The scored failures require resources, prompts, completions, logging, sampling or roots.
+
 --suite COMMAND   the program of the npm package @modelcontextprotocol/conformance; default: $MCP_CONFORMANCE
 --revisions LIST  the revisions of MCP; default: both
 --scenario NAME   one scenario in place of all that a revision requires"""

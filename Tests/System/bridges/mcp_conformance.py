@@ -4,6 +4,18 @@
 The requests pass nginx with TLS, two replicas of posthouse-gateway in turn, and two workers. The suite sends no
 token, so nginx adds one.
 
+The suite's version 0.2.0 requires Node.js 22. With the test server of `mcp` 2.3.0, so many checks pass and fail:
+
+                              2025-11-25   2026-07-28
+    directly                  84, 0        169, 25
+    `mcp_skill.handler`       81, 0        169, 25
+    posthouse-http-worker     81, 0        170, 24
+
+The three missing checks are about resuming a POST's stream, which is optional. The test server fails only for its lack
+of tasks, and posthouse-http-worker refuses an unknown task itself.
+
+    MCP_CONFORMANCE='npx --yes @modelcontextprotocol/conformance@0.2.0' ops/dev/test '*mcp-conformance'
+
 --suite COMMAND   the program of the npm package @modelcontextprotocol/conformance; default: $MCP_CONFORMANCE
 --server FILE     the Python SDK's server for that suite; default: from the SDK's source package on PyPI
 --only MODE       `handler`: each worker contains the server; `service`: posthouse-http-worker reaches it over HTTP

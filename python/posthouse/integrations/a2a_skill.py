@@ -1,6 +1,6 @@
 """A2A over a skill, for ``a2a-sdk`` 1: a transport for its clients, and a handler for its request handlers.
 
-docs/reference/a2a-binding.md describes the binding."""
+docs/specification/a2a-binding.md describes the binding."""
 
 from __future__ import annotations
 
@@ -97,6 +97,17 @@ async def fetch_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
 async def skill_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> Message:
     """Makes a card for an ordinary skill, so that an A2A client can call it and answer its questions.
 
+    Each task is a job of up to seven days. A first message that is sent again, with the same ``messageId`` and
+    content, returns the same task. There is no history and no push notification, and only the gateway has
+    ``ListTasks``. A subscription ends at the next new question.
+
+    A question's message has ``posthouse.schema`` and ``posthouse.question`` in its metadata. Copy the latter into
+    the answer's metadata to make sure that it answers no later question. Text that does not fit the schema is read
+    as JSON, so ``true`` approves.
+
+    A message's stream fails if it has been silent for the client's ``timeout`` and the job is waiting to run. The
+    job stays queued, so follow or cancel the task in the error's ``data["taskId"]``.
+
     Args:
         agent: The open agent that reads the catalogue.
         skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
@@ -116,6 +127,18 @@ async def skill_card(agent: Agent, skill: str, timeout: float | None = 30.0) -> 
 
 def register(factory: Any, agent: Agent, timeout: float | None = 300.0) -> None:  # noqa: ANN401 - a ClientFactory
     """Lets a factory whose config has ``BINDINGS`` among its bindings make clients that call by this agent.
+
+    A subscription that has started has no deadline. A message's stream can last seven days, but fails if its worker
+    is silent for ``timeout`` or 90 s, whichever is longer.
+
+    If a worker is lost, a read, a cancellation or a deletion runs again. A message, or a push configuration without
+    an id, fails with an ``A2AClientError`` whose ``data`` has the ``outcome`` ``"unknown"``, the ``callId``, and the
+    ``taskId`` if that is known. A restore of the relay can repeat a message at another worker.
+
+    A client that does not know a context's worker asks all workers. Unless one of them has the context, the message
+    waits for a stalled worker until that is gone or ``timeout`` has passed. When a worker stops, its subscriptions
+    fail. Get the task or subscribe again: another worker answers from a shared store, after about 15 s if the first
+    has crashed.
 
     Args:
         factory: A ``ClientFactory`` of ``a2a-sdk``.
@@ -190,6 +213,39 @@ def handler(
     isolates_callers: bool = False,
 ) -> Handler:
     """``agent.skill("planner")(handler(request_handler))``. The context's ``state["caller"]`` is the ``Caller``.
+
+    ``state["headers"]`` holds the service parameters, with lower-case names. The caller can set any of them.
+    ``user.user_name`` is the owner of a task: ``Caller.id`` for a verified caller or a gateway's user, and otherwise
+    its tenant and key. So an unverified caller needs a ``data_dir`` to keep its tasks, and the worker must verify a
+    gateway's credential, or each of its replicas has tasks of its own.
+
+    The skill has the tag ``protocol`` with the value ``a2a``. Its record has the card's name, description, skills
+    and examples, with the description cut to 8 KiB. With a ``description`` of your own, even an empty one, no word
+    of the card is published. A function that wraps the handler needs ``functools.wraps``.
+
+    Only messages and ``ListTasks`` count for ``concurrency``, ``rate`` and ``max_running``, until they are answered.
+    A worker remembers 100,000 contexts and 10,000 open tasks, and its running tasks have the grace period to finish.
+    Without a shared store, a new process cannot tell a lost context from a new one. The relay's statistics count a
+    call as failed if its task fails before the answer ends, or if the server has an internal error.
+
+    For an ordinary caller, text is a ``text`` part, a ``File`` or bytes a ``raw`` part, and other JSON a ``data``
+    part, in which an integer beyond 2^53 becomes text. Several parts arrive as a list, and a ``url`` part as an
+    object with ``url``, ``name`` and ``media_type``, which is never fetched. A task that fails, is rejected or
+    requires authentication raises a ``CallError`` with ``data["state"]``. To have an answer checked, put a JSON
+    Schema under ``posthouse.schema`` in the metadata of the ``input-required`` message. With an
+    ``InMemoryTaskStore``, a task of up to 8 MiB travels with the call, so any worker can resume it. If the executor
+    itself remembers the task, call the skill in a session. A call that ends while it waits for an answer leaves its
+    task in ``input-required``.
+
+    These rules apply to a gateway's users:
+
+    - The worker gives each message a ``contextId``, which the agent must keep. A reply in a context that is not the
+      user's becomes an ``InvalidAgentResponseError``.
+    - If the client chooses the ``contextId``, the agent sees another id, which includes a hash of the user. That id
+      fits the 36 characters of the SDK's SQL stores if the client's is a lower-case UUID or has at most 22.
+    - Other users' tasks and unknown ones are removed from ``referenceTaskIds``, which can have 100 entries.
+    - With a store that ignores owners, ``ListTasks`` searches only the newest 10,000 matching tasks of all users.
+    - The worker sends push notifications directly, outside Posthouse. Do not let the sender follow redirects.
 
     Args:
         request_handler: A ``RequestHandler`` of ``a2a-sdk``.

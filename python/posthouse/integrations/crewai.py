@@ -54,6 +54,12 @@ def tools(
 ) -> list[BaseTool] | PendingTools[BaseTool]:
     """Makes a tool of each selected skill: ``await tools(agent, "acme/*")``.
 
+    The skill ``acme/translate`` becomes ``acme_translate``, with a hash unless both words consist of lower-case
+    letters and digits. CrewAI tells the model that every field of a schema is required, and that no object allows
+    further fields. The model gets only notes about binary files. A skill's question fails the tool, unless
+    ``on_question`` is given. If the crew is cancelled, a tool's call goes on, unless the crew is itself served as a
+    skill.
+
     Args:
         manager: The open agent that makes the calls. A channel manager gets three tools for its channels instead.
         *patterns: Names of skills, in which ``*`` is any text. Without any, all names match.

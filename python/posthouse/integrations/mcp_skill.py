@@ -29,6 +29,30 @@ from ._mcp_bridge.messages import METHOD_NOT_FOUND as METHOD_NOT_FOUND
 async def connect(agent: Agent, skill: str, timeout: float | None = 300.0) -> AsyncIterator[tuple[Any, Any]]:
     """``async with mcp.Client(connect(agent, "acme/tools")) as client``.
 
+    The server's own errors reach the client unchanged. If the call itself fails, the client gets the JSON-RPC code
+    -32603. Its ``data.posthouse`` has the ``code`` and ``remedy`` of the ``PosthouseError``, the ``call_id``, and
+    the ``type`` and ``data`` of an exception in a function that wraps the handler. ``outcome`` is ``"unknown"`` if
+    the request may have run.
+
+    After a lost attempt, these requests run again as new calls, up to three times in all: lists, reads, prompts,
+    completions, polling or cancelling a task, and tools with ``readOnlyHint`` or ``idempotentHint``. With the
+    skill's ``attempts=1`` none does, unless the relay has dropped the call, as after a restore or after 15 s without
+    the client. A restore can also repeat any other tool.
+
+    A client stays with one worker. In revision 2026-07-28, a new connection also finds the worker that has a task,
+    and a client without subscriptions uses further workers while it fills the first. Unless the skill has the tag
+    ``session``, a client moves in these cases:
+
+    - The worker drains. Open questions and tasks can finish within its grace period.
+    - The worker dies, freezes or is disconnected. Requests of the first 5 s can count as lost attempts. Sessions and
+      subscriptions move after 15 s, or after the ``lease`` if that is longer. Open questions and tasks are lost,
+      unless the servers share their state.
+    - The worker blocks its event loop, and the client has no session or subscription. A request about an open
+      question or task waits until its deadline.
+
+    A session that moves is initialized again, with its log level and resource subscriptions. The client gets a
+    change notification for everything that it listens to, and a subscription to tasks ends with an error.
+
     Args:
         agent: The open agent that makes the calls.
         skill: The skill's name: ``tenant/skill``, or ``skill`` in the agent's own tenant.
@@ -69,6 +93,28 @@ async def connect(agent: Agent, skill: str, timeout: float | None = 300.0) -> As
 
 def handler(server: Any) -> Handler:  # noqa: ANN401 - an MCPServer, a FastMCP or a low-level Server
     """``agent.skill("tools")(handler(server))``. The server's lifespan starts and ends with the worker.
+
+    If the lifespan fails while the worker starts, ``start`` raises its error. If it fails later, it starts again for
+    the next request.
+
+    The skill has the tag ``protocol`` with the value ``mcp``. Its description has the server's name, its
+    instructions and up to 256 tools, cut to 8 KiB. The worker asks for them once at its start, for at most 5 s, and
+    ``current_call()`` is None in those requests. With a ``description`` of your own, even an empty one, or with
+    ``listed=False``, the server is not asked.
+
+    A session, a task and a question belong to the ``Caller.id`` that began them, and their worker refuses other
+    callers. Other workers do not know the owner, so servers that share a task store or a key for ``requestState``
+    must check the caller themselves. A subscription hears only of its own worker's changes, unless the servers share
+    a subscription bus.
+
+    ``concurrency``, ``rate`` and ``max_running`` count tools, reads and lists. They do not count sessions,
+    subscriptions, pings, cancellations, answers, requests about tasks, background tasks, or a tool that waits for an
+    elicitation. The relay's statistics count a call as failed if its result has ``isError``, or its error has the
+    code -32603 or one that the server defines.
+
+    In a wrapper without ``functools.wraps``, the skill has neither the tag nor the description, and the lifespan
+    starts only with the first request. Clients have no sessions, subscriptions count against ``concurrency``, and a
+    gateway's requests are refused.
 
     Args:
         server: An ``MCPServer``, a ``FastMCP`` or a low-level ``Server``.

@@ -50,6 +50,19 @@ def add_skill(
 
     The result is the run's final output. Approvals of tools become questions for the caller.
 
+    The SDK discards the finish reason of the Chat Completions API. So set ``max_tokens`` in the model's settings: an
+    answer whose usage equals that limit fails with ``RunIncomplete``. A picture from ``ImageGenerationTool`` gives
+    the result ``{"content": [...]}``, and a ``ToolOutputImage`` or ``ToolOutputFileContent`` with its data becomes a
+    ``File``.
+
+    A stream has the text of the agent and of those that it hands off to, but not of agents that are tools. It has no
+    text under an output guardrail or a parallel input guardrail.
+
+    The adapter runs shallow copies of the agents, which pause before each function tool so that the run can be
+    saved. If the caller answers questions, a response's skills start after its other tools have finished. MCP tools,
+    hosted tools, and all tools of an agent with a computer or a sandbox are saved only at the next pause. The skills
+    of such an agent cannot ask its caller.
+
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.

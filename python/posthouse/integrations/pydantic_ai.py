@@ -55,6 +55,13 @@ def add_skill(
     If the caller cannot be asked, the call fails with ``RunInterrupted``, or with Pydantic AI's ``UserError`` if the
     agent's output types lack ``DeferredToolRequests``.
 
+    The agent's own handler of deferred calls decides first. ``CallDeferred(kind="question")`` asks the caller with
+    ``{"kind": "question", "tool": ..., "arguments": ...}``, and the answer is the tool's result. An output of
+    ``BinaryContent`` becomes a ``File``.
+
+    A stream has the agent's own text, if its output can be a plain ``str`` and it has no output validator. Do not
+    stream if a capability must check the answer first.
+
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.

@@ -1,4 +1,4 @@
-"""The methods and errors of the A2A binding. docs/reference/a2a-binding.md specifies it."""
+"""The methods and errors of the A2A binding. docs/specification/a2a-binding.md specifies it."""
 
 from __future__ import annotations
 

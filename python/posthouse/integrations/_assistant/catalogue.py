@@ -1,4 +1,8 @@
-"""The part of the catalogue that an assistant may see, within bounds."""
+"""The part of the catalogue that an assistant may see, within bounds.
+
+The skills of ``--skill`` are looked up whenever the assistant lists its tools. The first listing fails if the relay
+is down, or if more than 128 skills match. A search returns 8 results by default and at most 50, with 240 characters
+of each description."""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""A skill's definition and results as the JSON of MCP. One tenant's record must not break a client's tool list."""
+"""A skill's definition and results as the JSON of MCP. One tenant's record must not break a client's tool list.
+
+A tool's name has at most 48 characters, which leaves space for a client's prefix. A longer name is shortened and
+ends in a hash. A description is truncated after 2,000 characters, and invisible characters are escaped. A schema
+above 16 KiB or 48 levels is left out, and the tool then accepts the request as the argument ``input``. No tool is
+marked as read-only, so an assistant that asks for permission before using tools with effects asks for every skill.
+
+A tool returns its result both as text and as the structured content ``{"result": ...}``. If the result is too long
+or does not fit the skill's output schema, the structured content is ``{"text": ...}``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Puts a skill's questions to the user of an MCP client. No argument of a tool leads to an answer."""
+"""Puts a skill's questions to the user of an MCP client. No argument of a tool leads to an answer.
+
+Up to revision 2025-11-25, the tool's request stays open while the user answers, so the client's timeout for tools
+applies. In revision 2026-07-28, the tool returns an input request, which the client can answer even after the server
+has restarted. The call's deadline keeps running. A question that comes after the tool has returned a handle appears
+when the model calls ``posthouse_result``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""A skill's question as the form of an MCP elicitation, which can only have a flat list of simple fields."""
+"""A skill's question as the form of an MCP elicitation, which can only have a flat list of simple fields.
+
+If the answer's schema is an object of texts, numbers, Booleans and choices, the form has one field for each
+property. Otherwise it has the one field ``answer``, in which the user writes JSON unless the answer is one such
+value. Without a schema the answer is text, but ``true``, ``false``, and an object or array in JSON are decoded.
+
+Declining a Boolean question answers ``false``, and the tool of an MCP server learns that its form was declined or
+dismissed. In all other cases, declining or dismissing the form cancels the call. An answer that does not fit brings
+the form back with the reason, and the third such answer cancels the call.
+
+If an approval is too long for a form, each long text in it is cut and marked. If the form still cannot show every
+argument, the user can only decline."""
 
 from __future__ import annotations
 

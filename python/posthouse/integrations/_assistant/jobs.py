@@ -1,4 +1,12 @@
-"""An assistant's calls. The relay stores them and a handle names one in full, so a call outlives this process."""
+"""An assistant's calls. The relay stores them and a handle names one in full, so a call outlives this process.
+
+A handle lasts as long as the job's result. If the assistant withdraws a request before it has the handle, the call
+is cancelled. If the server gets SIGTERM or is killed during that time, the call continues and its handle is lost.
+With ``--wait 0``, the tool returns the handle as soon as the relay has stored the call.
+
+The calls of skills with the tag ``session`` go to one worker, which the first call chooses. Until that call has a
+result or a question, a further call waits for 10 s and then fails without having started. All clients of a server
+share its sessions, and a restart begins new ones."""
 
 from __future__ import annotations
 

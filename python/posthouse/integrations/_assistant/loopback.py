@@ -1,4 +1,15 @@
-"""Streamable HTTP on loopback. A token shuts out other local users, and the checks of Host and Origin web pages."""
+"""Streamable HTTP on loopback. A token shuts out other local users, and the checks of Host and Origin web pages.
+
+With ``--http``, the server listens only on 127.0.0.1. Other users of the machine can reach that address too, so each
+request must have the header ``Authorization: Bearer TOKEN``, with the content of ``--token-file``. The server
+creates a missing file with mode 600, and refuses one that other users can read. On Windows, the file must be under
+``%USERPROFILE%``, and the server does not check its access list.
+
+A request without the token gets 401, one with the ``Origin`` of a web page 403, and one with another ``Host`` than
+``127.0.0.1`` or ``localhost`` 421.
+
+Prefer stdio on a shared machine. While the server is down, another user could listen on its port, and receive the
+token and the assistant's requests."""
 
 from __future__ import annotations
 

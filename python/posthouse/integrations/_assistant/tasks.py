@@ -1,4 +1,12 @@
-"""Jobs as MCP tasks, whose ids are the handles. This module requires version 2 of ``mcp``."""
+"""Jobs as MCP tasks, whose ids are the handles. This module requires version 2 of ``mcp``.
+
+MCP tasks require version 2 of the package ``mcp``. A task's id is the handle. In revision 2026-07-28, a call becomes
+a task after 2 s if the client declares the extension ``io.modelcontextprotocol/tasks``, and ``tasks/update`` answers
+a question. In revision 2025-11-25, a call becomes a task at once if the client asks for one, and a form comes during
+``tasks/result``.
+
+Clients must poll. The server sends no notifications about tasks, and cannot list tasks or handles. While the relay
+is down, a task's status is ``working``."""
 
 from __future__ import annotations
 

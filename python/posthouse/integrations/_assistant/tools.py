@@ -1,4 +1,12 @@
-"""The tools for skills: the chosen ones, three for the catalogue, and two for handles."""
+"""The tools for skills: the chosen ones, three for the catalogue, and two for handles.
+
+``--tools catalogue`` offers ``posthouse_search``, ``posthouse_describe`` and ``posthouse_start``. That option and
+``--skill`` also add ``posthouse_result`` and ``posthouse_cancel``, which accept a handle. ``--tools calls`` offers
+``posthouse_call``, which sends a text to any skill, even an unlisted one or a stranger's, and fails at a question.
+It also offers ``posthouse_wait`` and ``posthouse_answer``, with which the assistant serves a skill.
+
+Several servers can run with one configuration. Only the first holds the agent's channels, and each later one logs a
+warning and omits the group ``channels``."""
 
 from __future__ import annotations
 

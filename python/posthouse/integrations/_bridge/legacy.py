@@ -1,4 +1,10 @@
-"""Stands in for addressed calls and control calls while a client, a worker or the relay runs 0.3.0 or earlier."""
+"""Stands in for addressed calls and control calls while a client, a worker or the relay runs 0.3.0 or earlier.
+
+A search replaces the address: the envelope names the worker, any other one answers ``elsewhere``, and the client
+tries a new affinity key. New keys prefer the caller's region, so a search can miss a worker in another one.
+
+A backlog at the worker replaces control slots. The relay counts the work in it as running, so that work is lost in a
+crash. Such a worker drains without retiring."""
 
 from __future__ import annotations
 

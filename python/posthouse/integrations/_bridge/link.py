@@ -1,4 +1,6 @@
-"""A client's view of a skill's replicas, and the lookup of the one that has a task or a conversation."""
+"""A client's view of a skill's replicas, and the lookup of the one that has a task or a conversation.
+
+In the seconds after a failover, a lookup misses the workers that have yet to reconnect."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the two ends of a bridge add to a protocol's messages. docs/internals/bridges.md describes the exchange."""
+"""What the two ends of a bridge add to a protocol's messages. docs/specification/a2a-binding.md specifies it."""
 
 from __future__ import annotations
 

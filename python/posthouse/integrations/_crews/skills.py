@@ -46,6 +46,19 @@ def add_skill(
     A crew's request is an object with a text for each ``{placeholder}``, and an agent's is a prompt or a list of
     messages. The result is the last task's output, which is structured with ``output_pydantic`` or ``output_json``.
 
+    The call fails with ``RunIncomplete`` if the last task lacks its structured output. At ``max_iter``, the model's
+    best answer is the result. If the crew skips a last ``ConditionalTask``, the result is the output of the task
+    before it.
+
+    A stream has the text of the last task's agent, without coworkers, tools and the ReAct format. It has no text if
+    that task has a guardrail or planning, or if the crew has an ``after_kickoff`` callback.
+
+    Messages can have text and text files, and the earlier ones are quoted in the task. ``human_input`` does not
+    reach the caller. CrewAI trusts its inputs: with its extra ``spreadsheets``, it downloads URLs that a caller has
+    put into the request.
+
+    CrewAI waits in threads, so a cancelled crew stops only after its current step.
+
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.

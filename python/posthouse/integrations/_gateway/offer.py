@@ -1,4 +1,8 @@
-"""The skills that the gateway offers: those that match a ``--skill`` and have a record in the catalogue."""
+"""The skills that the gateway offers: those that match a ``--skill`` and have a record in the catalogue.
+
+A skill with ``listed=False`` has no record, and so is never offered. A new skill is offered within seconds, without
+a restart. A skill that loses its record stays offered for 30 seconds, and the last records stay in use while the
+relay is down. The gateway lists 5,000 skills at most."""
 
 from __future__ import annotations
 

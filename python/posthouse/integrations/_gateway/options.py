@@ -64,11 +64,11 @@ def parse(arguments: Sequence[str]) -> Options:
         allow_abbrev=False,
     )
     add = parser.add_argument
-    text = "offer the matching skills, such as translate, 'pdf-*' or 'globex/*@peer'; can be repeated"
+    text = "offer these skills, such as translate, 'pdf-*' or 'globex/*@peer', but no * in a tenant; can be repeated"
     add("--skill", type=SkillPattern.parse, action="append", required=True, metavar="PATTERN", help=text)
-    text = "the address to listen on (default: %(default)s)"
+    text = "the address to listen on; [::] accepts IPv4 too (default: %(default)s)"
     add("--listen", type=_address, default="127.0.0.1:8080", metavar="HOST:PORT", help=text)
-    text = "the URL at which clients reach the gateway, if a proxy is in front of it"
+    text = "the URL at which clients reach the gateway, if a proxy is in front of it; the proxy removes its path"
     add("--public-url", type=_public_url, metavar="URL", help=text)
     text = "the protocols to serve (default: %(default)s)"
     add("--protocols", type=_protocols, default=",".join(PROTOCOLS), metavar="NAMES", help=text)

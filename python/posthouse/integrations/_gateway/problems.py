@@ -1,4 +1,23 @@
-"""Errors as the problem details of RFC 9457."""
+"""Errors as the problem details of RFC 9457.
+
+An error is a JSON object (RFC 9457) with one of these values in ``code``:
+
+- ``bad_request`` (400, 415): The body, a header or the query is malformed.
+- ``not_found`` (404): The skill is not offered, or this user has no such job.
+- ``job_running``, ``job_asking`` (409): The job goes on, and ``job`` has its status. With ``respond-async``, the
+  status is 202.
+- ``cancelled``, ``question_closed`` (409): The job was cancelled, or the question has an answer.
+- ``too_large`` (413): The request exceeds a limit.
+- ``invalid_request`` (422): The request or the answer does not fit its schema. ``data.path`` names the field.
+- ``key_reused`` (422): The key belongs to a request with another body.
+- ``call_failed``, ``dead_letter`` (424): The handler has failed. ``error_type`` and ``data`` are those of its error.
+  The status is below 500, because clients and proxies would otherwise repeat the call.
+- ``overloaded``, ``rate_limited``, ``unavailable`` and others (429, 503): Repeat the request after ``Retry-After``.
+- ``invalid_result``, ``result_too_large``, ``result_unread`` (502): The skill has run, but its result cannot be
+  passed on.
+- Any other code with 502: The gateway cannot call the skill, as with an expired credential. Its log has the cause.
+- ``timeout`` (504): The deadline has passed, and the skill may have run.
+- ``unconfirmed`` (504): The relay does not answer, and may have stored the job at ``Location``."""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Keeps the input of an ordinary call from passing as a request of a bridge's protocol.
 
-A bridge of 0.3.0 has no tag, so it looks like an ordinary skill, and it takes all users for one caller."""
+A bridge of 0.3.0 has no tag, so it looks like an ordinary skill, and it takes all users for one caller.
+
+So such an input, like ``{"method": "get_task"}``, is refused unless the skill has workers, and they and the queue's
+node all run 0.4.0 or later."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Bounds the pieces that have arrived for one user's slow clients. The library sends each call a window of 4 MiB."""
+"""Bounds the pieces that have arrived for one user's slow clients. The library sends each call a window of 4 MiB.
+
+At most 128 MiB of one user's results wait for clients to read them. Beyond that, the largest get 502
+``result_unread``, or their streams end. A job can be read again."""
 
 from __future__ import annotations
 

@@ -46,6 +46,40 @@ def add_skill(
     ``structured_response`` or else the last message that the run has added. Otherwise the request is its input, and the
     result is its output. A graph's interrupts become questions for the caller.
 
+    A last message with pictures, sounds or files becomes ``{"content": [...]}``. If a graph with ``messages`` writes
+    its answer to another field, name that field in the graph's own output schema and leave ``messages`` out. The
+    result is then an object with the fields of that schema.
+
+    The call fails with ``RunIncomplete`` if the graph has written no answer, ends with a tool that has failed or has
+    not run, or ends with LangChain's standard message about a limit or a failed model. A node that copies a model's
+    text into another field must check the finish reason itself. If the skill's ``retry`` policy covers
+    ``RunIncomplete``, the graph starts again, with all its tools and approvals.
+
+    A stream has the text of the models in a node that can end the graph. In a chain, it has that of a model which is
+    the last step, or is followed only by ``StrOutputParser``. The adapter cannot tell apart two models that one node
+    calls, which includes one in your own ``wrap_model_call`` middleware. Hide such a model with
+    ``model.with_config(tags=["nostream"])``, and do not stream if that middleware must check the answer first.
+
+    These pauses become questions:
+
+    - ``HumanInTheLoopMiddleware`` asks for an approval of each tool call. If a tool does not allow both ``approve``
+      and ``reject``, the question and the answer are the middleware's own.
+    - ``interrupt(value, response_schema=...)`` asks with that value and schema, and returns the answer.
+    - ``interrupt_before`` and ``interrupt_after`` ask for an approval of each tool call of the last message, or else
+      with ``{"kind": "breakpoint", "message": ..., "next": [...]}``. ``False`` fails the call with ``RunDeclined``.
+      After a crash, ``interrupt_after`` may ask once more. A crash can pass a breakpoint in a graph that a tool
+      invokes, so use ``interrupt`` there.
+
+    After an answer, LangGraph runs the asking node or task again. Each tool call has a task of its own in
+    ``create_agent``, and in a ``ToolNode`` that is a node of the graph or of a subgraph added with ``add_node``. The
+    question of a skill passes the ``with_fallbacks`` and ``with_retry`` of such a node. The call fails with
+    ``RunLost`` if that skill shares its task with a model or another tool, or if other code catches its
+    ``GraphInterrupt``. A graph inside a chain cannot ask.
+
+    A graph's own checkpointer is written with ``durability="sync"``, and its threads are never deleted. With
+    ``history``, a turn that fails keeps its finished steps, and the next turn closes its open tool calls with an
+    error.
+
     Args:
         agent: The Posthouse agent that serves the skill.
         name: The skill's name.

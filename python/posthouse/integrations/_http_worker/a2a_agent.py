@@ -1,4 +1,11 @@
-"""Puts an A2A agent behind the A2A bridge. Only JSON-RPC is used, as HTTP+JSON has a caller's ids in its paths."""
+"""Puts an A2A agent behind the A2A bridge. Only JSON-RPC is used, as HTTP+JSON has a caller's ids in its paths.
+
+The agent can speak A2A 1.0 or 0.3, as the server of Google ADK's ``to_a2a`` does. The worker reads
+``.well-known/agent-card.json`` below the URL, or else at the origin, and never uses a host that the card names.
+Callers get the card without the service's addresses, security schemes and signatures. The URIs of extensions stay.
+A2A's ``tenant`` is always the card's.
+
+The worker gives each message a ``contextId`` that proves its caller, and checks each task against it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,16 @@
-"""The headers of a request to the service: the operator's, and those that describe a call."""
+"""The headers of a request to the service: the operator's, and those that describe a call.
+
+- ``Idempotency-Key`` is the call's id. Only ``--post`` sends it. A caller chooses its calls' ids, so store the key
+  together with ``Posthouse-Caller-Id``.
+- ``Posthouse-Call-Id`` is the call's id, and ``Posthouse-Attempt`` counts from 1.
+- ``Posthouse-Deadline`` is the call's deadline, such as ``2027-01-02T09:30:00.000Z``.
+- ``Posthouse-Caller`` and ``Posthouse-Caller-Tenant`` are the caller's name and tenant.
+  ``Posthouse-Caller-Verified`` is ``true`` if a trusted root proves both.
+- ``Posthouse-Caller-User`` is the user for whom the caller, such as a gateway, says that it acts.
+- ``Posthouse-Caller-Id`` is a key for the caller's data, which differs for each user.
+- ``traceparent``, ``tracestate`` and ``baggage`` are the caller's trace context, if it is printable ASCII.
+
+The headers about the caller are percent-encoded UTF-8."""
 
 from __future__ import annotations
 

@@ -1,4 +1,11 @@
-"""Puts a Streamable HTTP server behind the MCP bridge. Each of the bridge's connections is a client of its own."""
+"""Puts a Streamable HTTP server behind the MCP bridge. Each of the bridge's connections is a client of its own.
+
+The server's tools do not become skills of their own, and the older HTTP+SSE transport is not supported. If the
+server restarts, ``mcp_skill.connect`` opens a new session, and a gateway's client gets 404, which tells it to do so.
+
+The worker signs each task id and request state for its caller, so no other caller can use it. Without
+``--id-secret-file``, a signature is valid only at the process that made it. ``tasks/list`` shows only the tasks that
+the session has begun or named."""
 
 from __future__ import annotations
 

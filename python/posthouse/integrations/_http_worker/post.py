@@ -1,4 +1,34 @@
-"""Makes one POST for each call."""
+"""Makes one POST for each call.
+
+A request of JSON, also with files, is ``application/json``. Text is ``text/plain; charset=utf-8``, and bytes are
+``application/octet-stream``. A response of ``application/json`` or ``+json`` is JSON, one of ``text/*`` is text, and
+any other is bytes. Status 204 gives ``null``.
+
+A response of ``text/event-stream``, ``application/x-ndjson`` or ``application/jsonl`` is a stream, whose lines or
+events reach the caller as they arrive. An event's data is JSON if it is an object or an array, and otherwise text.
+The data ``[DONE]`` ends a stream, and an event named ``error`` fails the call. The worker closes the connection when
+a call is cancelled or reaches its deadline.
+
+A response of ``application/vnd.posthouse.question+json``, or an event named ``posthouse.question``, asks the caller.
+It has ``question``, and optionally ``schema`` and ``state``. The answer is a POST of
+``application/vnd.posthouse.answer+json`` with ``state`` and ``answer``. Its ``Idempotency-Key`` ends in ``-1``,
+``-2`` and so on.
+
+- If the service accepts no connection, or has an untrusted certificate, the call waits until its deadline and uses
+  up no attempt.
+- After 429 or 503 with ``Retry-After``, the call waits that long and uses up no attempt. If that is past its
+  deadline, it fails at once.
+- After another 429, 502, 503 or 504, a connection that closes early, or ``--attempt-timeout``, the call is retried
+  with backoff.
+- Any other status outside 2xx fails the call. The error's ``data`` is the response's JSON object with ``status``
+  added, and plain text becomes ``detail``. HTML, a body beyond 32 KiB and the body of a 401 are left out.
+
+After 502, 503, 504 or no response, the worker probes the URL with ``OPTIONS``. If that fails too, or three calls
+fail in a row, the skill pauses until the service answers. So three requests that always get 502 look like an outage,
+for ten minutes.
+
+A response with neither ``Content-Length`` nor chunks fails the call, unless its body is compressed, is a JSON object
+or array, or ends with the event ``[DONE]``."""
 
 from __future__ import annotations
 

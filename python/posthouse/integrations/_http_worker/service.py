@@ -1,4 +1,13 @@
-"""The only way to the service. A bare transport follows no redirect, stores no cookie and uses no proxy."""
+"""The only way to the service. A bare transport follows no redirect, stores no cookie and uses no proxy.
+
+The worker follows no redirect, stores no cookie, and uses no proxy for the service. Its own errors name neither the
+secret nor the URL. Where an error of the service quotes one literally, the caller sees ``[hidden]``. Results are not
+filtered, including those of a failed MCP tool or A2A task.
+
+With ``--mcp`` or ``--a2a``, the worker waits until the service answers, and then publishes the words of its tools or
+its card. Restart the worker to publish a change. During an outage, a request waits 5 s and then fails, but an
+ordinary call of an A2A agent waits until its deadline. A message or tool call that gets 502, 504 or half a response
+fails with an unknown outcome, and is not sent again."""
 
 from __future__ import annotations
 

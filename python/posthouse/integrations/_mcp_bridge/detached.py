@@ -1,4 +1,9 @@
-"""The sessions of HTTP clients. No call holds such a session open, so it outlives the gateway that has begun it."""
+"""The sessions of HTTP clients. No call holds such a session open, so it outlives the gateway that has begun it.
+
+A worker has at most 2,048 sessions, of which one gateway's users get 1,536, and one user 1,024. Beyond that, the
+tenant's user with the most sessions loses the one that has been idle longest. If none can go, the status is 429. A
+session ends after 30 minutes without a request or a stream. It stores the newest 64 KiB of messages for a closed GET
+stream. An ``initialize`` request has at most 256 KiB."""
 
 from __future__ import annotations
 

@@ -36,7 +36,8 @@ def _parser() -> argparse.ArgumentParser:
         usage="%(prog)s NAME [OPTION ...] -- COMMAND [ARGUMENT ...]",
         description="Runs a stdio MCP server, and serves each of its tools as the skill NAME-TOOL.",
         epilog="It acts as the agent of POSTHOUSE_CREDENTIAL_FILE, of POSTHOUSE_URL with POSTHOUSE_API_KEY, "
-        "or of `posthouse dev`. The relay can read the tools' descriptions and schemas.",
+        "or of `posthouse dev`. A time can have a unit, as in 2m. The relay can read the tools' descriptions and "
+        "schemas.",
         allow_abbrev=False,
     )
     add = parser.add_argument

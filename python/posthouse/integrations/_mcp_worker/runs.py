@@ -1,7 +1,22 @@
 """The open ``tools/call`` requests of one server process, and which of them an elicitation belongs to.
 
-Over stdio an elicitation does not name its call. One caller must not get another's question, so an elicitation waits
-until only one of the calls that could have sent it is left."""
+The answer to a form is an object with its fields, or ``"decline"`` or ``"cancel"``. If the caller cannot answer, the
+server's request gets an error at once. The wait uses no concurrency and does not count towards
+``--attempt-timeout``, but the server may have a timeout of its own.
+
+The answer goes to the process that asked. Outside a session, other workers return the call to the queue, and each
+return counts towards ``--rate``. If that process is gone, the tool does not run again: a session's call fails with
+``worker_gone``, and another call fails after about 15 s with the type ``StateLost``. A server of only revision
+2026-07-28 holds no request while it waits, so with ``--stateless`` any worker continues its call.
+
+In earlier revisions, an elicitation does not name its call. One caller must not get another's question, so a
+question waits until only one of the calls that could have sent it is left. A call that waits for an answer is
+assumed not to ask again meanwhile. The server's request gets an error if two calls ask at once, if one of the other
+calls fails, or if a call was cancelled in the last 5 s. To make that rare, tools that have asked before run one at a
+time.
+
+A worker holds at most 1,000 tools that wait for answers, and then cancels the oldest. If a call is cancelled while
+it waits for an answer, the server learns that only at the call's deadline."""
 
 from __future__ import annotations
 

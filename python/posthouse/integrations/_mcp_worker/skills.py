@@ -1,4 +1,13 @@
-"""Keeps the served skills equal to the chosen tools of the server."""
+"""Keeps the served skills equal to the chosen tools of the server.
+
+A pattern that matches no tool is an error. If a tool's name has characters that a skill's name cannot have, they
+become ``_``, and a hash is appended. The tag ``mcp.server`` is the prefix, ``mcp.tool`` is the tool's name, and
+``mcp.effect`` is ``read-only``, ``idempotent`` or ``any``. Without ``--stateless``, the tag ``session`` is the
+prefix too.
+
+The skills follow the server's tools at once if it announces a change, and otherwise within about a minute. A removed
+tool is no longer listed, and its calls fail. A worker has at most 5,000 skills, including those of removed tools. It
+does not serve resources, prompts, sampling, elicitation by URL, or tools that require MCP tasks."""
 
 from __future__ import annotations
 

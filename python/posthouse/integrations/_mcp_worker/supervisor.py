@@ -1,4 +1,18 @@
-"""Watches one process of an MCP server: whether it has exited or hangs, and its list of tools."""
+"""Watches one process of an MCP server: whether it has exited or hangs, and its list of tools.
+
+If the shared server does not start, the worker publishes nothing and exits with status 1. If the server exits later,
+the worker restarts it, and exits with status 1 after five failed restarts in a row. A session's next call then fails
+with ``worker_gone``, but the users' own servers outlive the restart.
+
+The worker pings the server every 10 s. A server that does not answer gets no new calls, and is restarted 10 s after
+its unanswered calls have timed out.
+
+After SIGTERM, SIGHUP, Ctrl-C or Ctrl-Break, running calls get ``--grace`` to finish, and then all servers stop. If
+the worker is killed, the server's process group is killed too. Under systemd, set ``KillMode=mixed``. On Windows,
+the worker finds ``npx.cmd`` for ``npx``, but refuses to pass a line break or a ``%VARIABLE%`` to a batch file. There
+it stops a server by closing its input, and kills its processes 2 s later.
+
+The server's environment lacks the worker's own secrets. A message from the server has at most 64 MiB."""
 
 from __future__ import annotations
 

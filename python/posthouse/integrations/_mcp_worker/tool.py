@@ -1,4 +1,22 @@
-"""One tool of an MCP server as a skill: its record, and its handler."""
+"""One tool of an MCP server as a skill: its record, and its handler.
+
+A request has up to 16 MiB, and is checked against the tool's schema. A schema that cannot be enforced is left out,
+with a warning. The server does not learn who calls.
+
+The result is the tool's structured content, or else its text. Other content arrives as ``{"content": [...]}`` with
+MCP's blocks. A caller with the baggage ``posthouse.mcp=content``, as assistants and frameworks' tools are, gets such
+blocks also beside structured content. Progress notifications become the job's progress. The data of a ``ToolError``
+is the structured content or the JSON-RPC error.
+
+A tool with ``readOnlyHint`` or ``idempotentHint`` has three attempts. If any other tool is interrupted, its call
+fails:
+
+- The type is ``OutcomeUnknown`` if the server exits, ``--attempt-timeout`` passes, or the server's answer is no
+  result.
+- The code is ``dead_letter`` if the worker is killed, frozen or disconnected, or its grace period ends. Check what
+  the tool did before you run it again with ``posthouse queue retry``.
+- The code is ``call_lost`` if the relay is restored from a backup that lacks the call. A call that was still waiting
+  in that backup runs again, whatever hints its tool has."""
 
 from __future__ import annotations
 

@@ -1,8 +1,13 @@
 """Runs one process of the MCP server for each end user, so that users do not see each other's state.
 
-A user is a ``Caller.id``, so equal names behind different callers or tenants are different users. A user whose server
-is gone hears of that from the next call, before a new server starts. A call does not name its session, so the user's
-other sessions go on with the new server and hear nothing."""
+A user is a ``Caller.id``, so equal names behind different callers or tenants are different users. At
+``--max-users``, a further user replaces the server that has been idle longest, if that is at least ``--user-idle``.
+Otherwise the call fails with the type ``TooManyUsers``. If a user's server cannot start, for example because its
+port is in use, the type is ``ServerNotStarted``.
+
+If a user's server was replaced, has exited or hangs, that user's next call fails with the type ``StateLost``, and
+the following call starts a new server. A call does not name its session, so the user's other sessions go on with the
+new server and hear nothing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""Serves the runs of a framework's agent as a skill."""
+"""Serves the runs of a framework's agent as a skill.
+
+With ``stream=True``, only the last part, ``{"result": ...}``, is the result. A model can write text before it calls
+a tool, and a run can fail after its first words. If nothing was streamed and the result is text, that text is one
+part before the last. Reasoning that a provider returns apart from the text is never streamed. Text that was streamed
+after the last save is replaced by the next attempt's. A run that starts again usually gives ``stream_diverged`` to a
+caller that has read a part of it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Files as a tool's arguments. A model can write the text of a file, but hardly its base64."""
+"""Files as a tool's arguments. A model can write the text of a file, but hardly its base64.
+
+For a parameter that is a file, the model writes ``{"type": "posthouse.file", "name": "a.csv", "text": "x,y"}``, or
+gives base64 as ``data``. No path or URL is ever read, so a model cannot pass on a picture that it has only seen."""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Rewrites valid JSON Schema that a model's provider refuses. One such tool fails each request that lists it."""
+"""Rewrites valid JSON Schema that a model's provider refuses. One such tool fails each request that lists it.
+
+A model's provider refuses a whole request if it refuses one tool's schema. So the server, like the adapters for
+frameworks, rewrites some forms. The worker still checks requests against the skill's own schema.
+
+- A request that is no object, is a union, or has a name such as ``filter[id]`` becomes the one argument ``input``.
+- An array or a tuple without ``items`` gets them, and the forms of older drafts become those of 2020-12.
+- A required property that is not defined admits any value, and ``enum``, ``const`` and ``properties`` get their
+  ``type``.
+
+Keywords that only one provider lacks, such as ``$ref``, are left for that provider's client to convert."""
 
 from __future__ import annotations
 

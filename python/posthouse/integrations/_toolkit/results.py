@@ -1,4 +1,9 @@
-"""Splits any result into what a model can read: a bounded text, and files."""
+"""Splits any result into what a model can read: a bounded text, and files.
+
+A result is truncated after 65,536 characters, and one above 16 MiB is an error. UTF-8 text files are a part of the
+text. A note stands for each other file, and at most 20 are attached. An assistant gets PNG, JPEG, GIF and WebP as
+images, sound as audio, and other files as embedded resources. For plain bytes that are no text, picture or PDF, the
+model sees only the size."""
 
 from __future__ import annotations
 

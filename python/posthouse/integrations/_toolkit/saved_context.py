@@ -35,7 +35,9 @@ class SavedContext:
     - ``problem``: the reason why the change has no stored form.
 
     A last entry may have only ``objects``: the table of the ``Writer`` that has stored the values.
-    """
+
+    ``run_options`` runs for each attempt and each answer, sometimes twice. The inner state of a library's objects is
+    never restored."""
 
     def __init__(
         self,

@@ -1,4 +1,15 @@
-"""One run of a served agent, over all the attempts and questions of its call. It imports no framework."""
+"""One run of a served agent, over all the attempts and questions of its call. It imports no framework.
+
+An approval is ``{"kind": "approval", "message": ..., "tool": ..., "arguments": ...}``. Several questions are asked
+one after the other, and a tool never finds their answers in ``current_call().answer``.
+
+Each save sends the whole run. A run above 16 MiB, or with a value that its framework cannot serialise, goes on with
+a warning but cannot ask. With ``resumable=False`` nothing is saved, tools make plain calls, and every attempt starts
+again.
+
+A history gets each turn once, unless ``resumable`` is False, and leaves out a turn that fails or is cancelled. If a
+finished turn is too large to save and its worker dies, the call fails with ``RunLost``. A skill with a history
+refuses messages with the role ``assistant``."""
 
 from __future__ import annotations
 
@@ -23,7 +34,10 @@ YES_OR_NO: Schema = {"type": "boolean"}
 
 
 class RunInterrupted(Exception):
-    """A run has paused for a person, who cannot be asked. Its output so far must not pass for the result."""
+    """A run has paused for a person, who cannot be asked. Its output so far must not pass for the result.
+
+    The caller may answer no questions. Or the pause is no question, as with an external tool or a provider's
+    checkpoint."""
 
     def __init__(self) -> None:
         super().__init__("the run has stopped for an approval or for more input, which a call cannot give")

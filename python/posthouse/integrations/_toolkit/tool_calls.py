@@ -48,6 +48,28 @@ _BLOCKED = "the agent's event loop is blocked: use the framework's async methods
 class ToolOptions(TypedDict, total=False):
     """The keyword arguments of each adapter's ``tools``.
 
+    The list of tools is a snapshot, and includes skills that have no worker at the moment. The tools work for as
+    long as their agent is open. A skill with the tag ``session`` is called in a session, which all runs of that
+    agent share.
+
+    A name with special characters, or with more than 64 characters, is shortened and ends in a hash. A tool has the
+    skill's input schema if that describes an object, and otherwise the one argument ``input``. The same applies,
+    with a warning, to a schema that expands to more than 50,000 values or 96 levels, or whose ``$ref`` points to an
+    anchor or into a definition. Up to 8 KiB of such a schema appear in the tool's description.
+
+    The model gets text as it is, and other values as JSON, truncated after 65,536 characters. A streamed result is
+    the list of its parts. With the tag ``stream=text``, it is the value of a last part ``{"result": ...}``, or else
+    the joined text. After a failure, the model reads the code, the cause, the data of a ``HandlerError``, and
+    whether the outcome is unknown.
+
+    OpenAI's Chat Completions API defines only text for a tool's result. Pydantic AI moves files into a user's
+    message, the OpenAI Agents SDK drops them, and LangChain sends them as they are. If your provider refuses them,
+    use the Responses API or set ``attaches_files`` to False.
+
+    A skill's question cannot reach a served agent's caller from a chain, or from an inner agent that runs inside a
+    tool, except for a subgraph of LangGraph. Tools of another agent object than the serving one make no children.
+    Their jobs stay until the deadline if the call is cancelled while it waits for an answer or has no worker.
+
     Attributes:
         search: Words to search the catalogue for.
         tags: Tags that a skill must have.

@@ -1,4 +1,16 @@
-"""Rewrites an agent's card for the gateway's clients."""
+"""Rewrites an agent's card for the gateway's clients.
+
+The card is at ``/a2a/{tenant}/{skill}/.well-known/agent-card.json``, and that for 0.3 below
+``/a2a/{tenant}/{skill}/v0.3``. It has an ``ETag``, and a client may cache it for 60 s. An ordinary skill's card
+comes from the catalogue, and a bridged agent's from a running worker.
+
+The gateway puts its own interfaces and security schemes in place of the agent's. It drops the documentation's URL,
+the icon and the provider if they name a private address or the agent's own host. Descriptions and the parameters of
+extensions pass unchanged.
+
+These changes would void a signature, so the gateway drops it. To serve a signed card, write the gateway's URLs and
+security scheme into it before you sign it. Such a card passes unchanged, unless it promises push notifications that
+its worker refuses."""
 
 from __future__ import annotations
 

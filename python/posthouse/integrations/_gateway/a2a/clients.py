@@ -115,7 +115,10 @@ class JobClient(PlainSkillClient):
     async def spend(self, digest: str, question: Question) -> None:
         """Replicas share only the relay, so the message leaves a receipt there: a cancelled job with its key.
 
-        The receipt is addressed to no worker, so it cannot run even if the gateway is killed before it cancels."""
+        The receipt is addressed to no worker, so it cannot run even if the gateway is killed before it cancels.
+
+        If the gateway dies between the receipt and the answer, the question stays open and requires a new
+        ``messageId``."""
         receipt = self._receipt(digest)
         options = CallOptions(RECEIPT_SECONDS, key=receipt.key, worker=secrets.token_hex(_ADDRESS_BYTES))
         with subject.noting_in(None):

@@ -1,4 +1,28 @@
-"""The A2A routes of all skills. The SDK's routes read and write both bindings, in the versions 1.0 and 0.3."""
+"""The A2A routes of all skills. The SDK's routes read and write both bindings, in the versions 1.0 and 0.3.
+
+``/a2a/{tenant}/{skill}`` serves JSON-RPC, where a request without ``A2A-Version`` is one of 0.3. Below it, ``/rest``
+serves HTTP+JSON of 1.0, and ``/rest/v1`` that of 0.3. There is no gRPC, and a request's ``tenant`` is ignored. A
+bridged MCP server has no A2A endpoint.
+
+For an ordinary skill, each task is a job that lives for ``--timeout``. Send JSON as a ``data`` part. A blocking
+message waits until its task ends or asks, even past ``--wait``. For the skill's ``keep`` time, a repeated first
+message gives the same task at any replica, and a repeated answer gives ``UnsupportedOperationError``. An answer
+without ``posthouse.question`` in its metadata counts as one further, cancelled call in statistics and usage.
+``ListTasks`` sorts by creation and lacks ``statusTimestampAfter``, and its ``totalSize`` covers the newest 2,000
+jobs. There is no history, extended card or push notification.
+
+A bridged agent has its own card, tasks and extensions. It gets the client's ``A2A-Extensions``, the version 1.0, and
+no other header. A blocking message waits up to ``--timeout``, and a repeated message reaches the agent again.
+``--max-result-mib`` limits each reply or event.
+
+A failure of the gateway or the relay is an ``InternalError`` with the problem's ``code`` in its metadata. In
+HTTP+JSON it has the problem's status and ``Retry-After``. An unknown skill or a refused token gets problem details.
+A drain closes subscriptions at once, so subscribe again. Messages, and ``tasks/resubscribe`` of 0.3, have the grace
+period.
+
+Give Google ADK's ``RemoteA2aAgent`` the URL of a card, and Agent Framework's ``A2AAgent`` the endpoint. ADK stores
+only a stream's last chunk, so that chunk repeats the whole artifact, up to 1 MiB. If a skill yields more, turn off
+streaming in ADK's ``a2a_client_factory``."""
 
 from __future__ import annotations
 

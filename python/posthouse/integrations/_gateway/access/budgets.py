@@ -1,4 +1,13 @@
-"""Each user's rate, open requests and memory for bodies. The caller supplies the time."""
+"""Each user's rate, open requests and memory for bodies. The caller supplies the time.
+
+Each replica counts for itself. A user beyond ``--user-rate``, ``--user-requests`` or a quarter of
+``--body-memory-mib`` gets 429, although one body of the largest size always fits. A request gets 503 if that memory
+is full, or if 100,000 other users have come in the last 10 seconds. A body that is too large gets 413, a late one
+408, and one with ``Content-Encoding`` 415. Bodies count by their size on the wire, beyond the first 8 KiB of each.
+Parsed JSON can take many times as much memory.
+
+All users are one caller to the relay, and take turns within its fair share. One user can still fill a skill's
+backlog, so lower ``--user-rate`` and ``--user-requests`` for users whom you trust less."""
 
 from __future__ import annotations
 

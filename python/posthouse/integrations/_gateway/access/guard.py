@@ -1,4 +1,12 @@
-"""The ASGI application around all fronts. It checks a request's source, token and limits, in this order."""
+"""The ASGI application around all fronts. It checks a request's source, token and limits, in this order.
+
+Only the probes, the OAuth metadata and CORS preflights require no token. A missing or invalid token gets 401
+``unauthorized``. A missing scope or claim, or an unlisted ``Origin``, gets 403 ``forbidden``. No skill gets the
+token or a cookie.
+
+When a token is revoked, its streams end and its open requests get 401, or 504 for a POST, whose skill may have run.
+An expired token's requests have ``--timeout`` more to finish, but its subscriptions and other streams that only
+listen end at once."""
 
 from __future__ import annotations
 

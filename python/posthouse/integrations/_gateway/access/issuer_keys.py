@@ -1,4 +1,11 @@
-"""An issuer's public keys. One task fetches them, so requests cannot make the gateway flood the issuer."""
+"""An issuer's public keys. One task fetches them, so requests cannot make the gateway flood the issuer.
+
+The gateway finds the issuer's keys by OpenID Connect discovery or RFC 8414, and follows no redirects. It fetches
+them every five minutes, and at most every two seconds for a token that no key verifies. While 64 requests wait for
+that, further ones get 503. A withdrawn key's tokens are revoked.
+
+If the issuer is down, the gateway starts and logs the cause. Keys that it has fetched stay valid for 24 hours, and a
+token that they do not verify gets 503."""
 
 from __future__ import annotations
 

@@ -1,4 +1,20 @@
-"""The gateway as an OAuth resource server, by MCP's authorization specification."""
+"""The gateway as an OAuth resource server, by MCP's authorization specification.
+
+A token is a JWT with ``sub`` and ``exp``, signed with RS, PS or ES 256 to 512, or Ed25519. The user is
+``ISSUER#SUBJECT``, which must be printable and have 512 bytes at most. The gateway has no introspection, so it
+refuses opaque tokens and does not notice a sign-out before ``exp``. It ignores the claim ``cnf``.
+
+- The audience is the public URL. With a path, it is valid for that path and those below, except that ``/mcp`` does
+  not include the bridged servers. Do not give ``--oidc-audience`` the id of a client that signs users in, as its ID
+  tokens would pass.
+- Each ``--oidc-scope`` must be in ``scope`` or ``scp``. Entra ID requires a full scope, such as
+  ``https://skills.example.com/mcp/call``. For ``RESOURCE/NAME``, its ``scp`` with ``NAME`` suffices, if ``RESOURCE``
+  is an accepted audience or begins with ``api://``.
+- A value of ``--oidc-claim`` matches the claim or one item of a list, and a final ``*`` matches any suffix. The name
+  can be a JSON pointer, such as ``/realm_access/roles``. ``email`` counts only with ``email_verified``. ``'sub=*'``
+  admits every user of the issuer.
+- ``WWW-Authenticate`` names ``PUBLIC-URL/.well-known/oauth-protected-resource/PATH``, the RFC 9728 document for the
+  request's path."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Where a request may come from. These checks shut out web pages (CSRF, DNS rebinding) and tunnels."""
+"""Where a request may come from. These checks shut out web pages (CSRF, DNS rebinding) and tunnels.
+
+Without authentication, the user is ``local:anonymous``. A ``Host`` other than ``localhost`` or a loopback address
+gets 421. A request gets 403 if a browser marks it as another site's, or if ``Forwarded``, ``X-Forwarded-For`` or a
+similar header names an address beyond loopback. The gateway cannot notice a proxy or tunnel that adds no such
+header."""
 
 from __future__ import annotations
 

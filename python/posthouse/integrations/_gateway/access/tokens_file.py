@@ -1,4 +1,17 @@
-"""The file of ``--tokens-file``. No message quotes a line, as even its first word may be a token."""
+"""The file of ``--tokens-file``. No message quotes a line, as even its first word may be a token.
+
+Each line is ``USER TOKEN``, and a word that begins with ``#`` starts a comment. A user can have several lines. A
+name has letters, digits and ``. _ - + @``, in 512 bytes at most. A token has at least 16 letters, digits and
+``. _ ~ + / = -``. Make it random, because guesses have no rate limit. To keep it out of the file, write
+``USER sha256:HEX``, with the hash from ``printf %s "$TOKEN" | sha256sum``.
+
+The file has up to 4 MiB of UTF-8 or UTF-16. Its mode is not checked, so it can be a Kubernetes secret. Mount that
+without ``subPath``, which gets no updates. An invalid line prevents the start. Later, such a line is logged and the
+other lines apply. A file that is empty, or has become unreadable, admits nobody.
+
+About three seconds after you delete a line, its token is refused and its streams have ended. The user's jobs go on.
+To stop them, open an agent with the gateway's credential and name. For each skill, call ``job.handle.cancel()`` on
+the jobs of ``agent.jobs(SKILL, user=USER, state=["waiting", "delayed", "running", "asking"])`` until none is left."""
 
 from __future__ import annotations
 

@@ -1,4 +1,26 @@
-"""``/mcp/{tenant}/{skill}``: a bridged MCP server, whole. docs/internals/gateway.md explains where its state is."""
+"""``/mcp/{tenant}/{skill}``: a bridged MCP server, whole. docs/internals/bridges.md explains where its state is.
+
+``/mcp/{tenant}/{skill}`` serves Streamable HTTP, without batches, for a skill of ``mcp_skill.handler`` or
+``posthouse-http-worker --mcp``. Of the client's headers, only ``Mcp-Param-*`` go to the worker. A tool reads the
+user from ``mcp_skill.current_call().caller.user``. A running request is no job: it fails if its gateway is killed,
+and its response cannot be resumed.
+
+Up to revision 2025-11-25, a session lives at its worker and survives the loss of a gateway. If the worker drains or
+is gone, the client gets 404 and must initialize a new session, which may not find its earlier tasks. A request that
+``notifications/cancelled`` has cancelled ends with the code -32800. A GET stream resumes by ``Last-Event-ID``, and a
+new one closes the last.
+
+In revision 2026-07-28, a user's requests go to one worker, or to any while they fill that one. Closing the response
+cancels a request. If the worker drains or is gone, requests and subscriptions move, even with the tag ``session``.
+
+Another user's session gives 404, and another user's task gives the server's error for an unknown task. A user
+reaches a task only at the worker that has begun it, even if the servers share a store. That worker remembers the
+owners of 50,000 tasks and questions, and at most 5,000 of one user. The server's cursor of ``tasks/list`` passes
+unchanged, and can show the id of another user's task.
+
+``initialize``, ``server/discover``, notifications and responses have the deadline ``--wait``, and other requests
+``--timeout``. A failed call gives the errors of ``mcp_skill.connect``. If a request may have run before its session
+was lost, it gets the outcome ``unknown``, and not 404."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The gateway's offer as an assistant's catalogue. All users have the same one, and it holds nothing of theirs."""
+"""The gateway's offer as an assistant's catalogue. All users have the same one, and it holds nothing of theirs.
+
+Each skill is a tool, beside ``posthouse_result`` and ``posthouse_cancel``. Beyond 126 skills, ``posthouse_search``,
+``posthouse_describe`` and ``posthouse_start`` replace the skills' tools, and reach only offered skills. Changes of
+the list are not announced. A bridged MCP server is no tool. A bridged A2A agent is a tool, which refuses an object
+with the member ``method``."""
 
 from __future__ import annotations
 

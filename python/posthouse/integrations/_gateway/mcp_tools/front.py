@@ -1,4 +1,26 @@
-"""The route ``/mcp``, at which each offered skill is a tool."""
+"""The route ``/mcp``, at which each offered skill is a tool.
+
+``/mcp`` speaks the revisions 2024-11-05 to 2026-07-28 over Streamable HTTP, without batches. Names, schemas, files,
+forms, handles and tasks are those of ``posthouse-mcp``. It has no resources, prompts, sampling or roots. Keep
+``--wait`` below the client's timeout for tools. A request with a ``progressToken`` gets the skill's progress twice a
+second.
+
+Up to revision 2025-11-25, a call goes on if its connection drops or its replica is killed, and a GET with
+``Last-Event-ID`` resumes at any replica. ``notifications/cancelled`` cancels the call, but with more than 126 skills
+only at the replica that has the request. A request that reuses an id within its session starts a new call, and the
+notification names the first one.
+
+In revision 2026-07-28, a dropped connection cancels the call unless the client has its handle, and
+``notifications/cancelled`` has no effect. If the replica is killed, the call goes on, and a handle that was not
+returned yet is lost.
+
+In every revision, ``posthouse_cancel`` and ``tasks/cancel`` work at any replica. During a drain, a tool returns its
+handle after 2 s.
+
+For OpenAI's Responses API, add
+``{"type": "mcp", "server_label": "posthouse", "server_url": URL, "authorization": TOKEN}`` to ``tools``. In a chat
+product, enter the URL as a custom connector. If the product signs its users in with OAuth, register it as a client
+at the issuer of ``--oidc-issuer``."""
 
 from __future__ import annotations
 

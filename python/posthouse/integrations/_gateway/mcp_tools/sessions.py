@@ -1,4 +1,9 @@
-"""Skills with the tag ``session``. No replica remembers a session's worker, so the model carries its address."""
+"""Skills with the tag ``session``. No replica remembers a session's worker, so the model carries its address.
+
+The result of a skill with the tag ``session`` has the value ``posthouse_session``, and its tool has an optional
+argument of that name. With the argument, a call reaches the same worker, or tells the model that the state is lost.
+Without it, a user's calls reach one worker until a worker joins or leaves, and can then move without notice. Users
+share a worker, so a handler must store its state under ``Caller.id``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,10 @@
-"""The response stream of a request before revision 2026-07-28, with the forms that it carries."""
+"""The response stream of a request before revision 2026-07-28, with the forms that it carries.
+
+Up to revision 2025-11-25, a tool waits ``--wait`` seconds for the user's answer to a form, and then returns the
+handle. A later answer still counts. If an answer does not fit and reaches another replica, the tool waits out that
+time, and ``posthouse_result`` shows the form again without the reason. ``tasks/result`` renews its form every 5
+minutes. In revision 2026-07-28, ``tasks/update`` refuses such an answer with an error. If the relay stays down for
+20 s after an answer, the user may be asked again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,20 @@
-"""Reads a request's body, headers and query. Every refusal is a ``Problem``, and comes before a call begins."""
+"""Reads a request's body, headers and query. Every refusal is a ``Problem``, and comes before a call begins.
+
+The ``Content-Type`` decides what the handler gets. ``application/json`` gives the value, with files in their JSON
+form, and ``null`` for an empty body. ``text/*`` gives text, and any other type gives bytes. A form, or a body
+without a type, is refused with 415. JSON is checked but not encoded again, so its numbers keep all digits.
+
+- ``Idempotency-Key`` has up to 255 characters, and is valid for one user and one skill. A repeated key gets its
+  job's outcome, even a timeout, for the skill's ``keep`` time. A refusal, or a timeout before any handler has
+  started, leaves the key free.
+- ``Prefer: wait=N`` waits N seconds, up to 600. With ``respond-async``, the status is 202 only if the result comes
+  later.
+- ``traceparent`` and ``tracestate`` reach the handler. No other header does.
+- ``?timeout=N`` is the call's deadline in seconds. The default is ``--timeout`` for a job, and the wait for another
+  call.
+- ``?delay=N`` is the number of seconds before a job may run, up to ``--timeout``.
+- ``?group=KEY`` or ``?affinity=KEY`` is the call's group or affinity key. The handler sees a hash of the user and
+  the key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The routes of plain HTTP."""
+"""The routes of plain HTTP.
+
+The name of a peer's skill ends in ``@CLUSTER``. A bridged MCP server or A2A agent is not called by plain HTTP: its
+``url`` leads to its own protocol."""
 
 from __future__ import annotations
 
@@ -49,17 +52,21 @@ def _summary(visit: Visit, skill: FoundSkill) -> dict[str, Value]:
 
 
 async def _list_skills(visit: Visit) -> None:
+    """``GET /skills``: The offered skills, each with its ``protocol`` and ``url``."""
     served = [one for one in await visit.gateway.offer.skills() if _protocol(one) in visit.options.protocols]
     await visit.respond_json({"skills": [_summary(visit, one) for one in served]})
 
 
 async def _describe(visit: Visit) -> None:
+    """``GET /skills/{tenant}/{skill}``: The skill's record with its schemas."""
     skill = await visit.gateway.offer.find(visit.skill)
     schemas = {"input_schema": skill.input_schema, "output_schema": skill.output_schema}
     await visit.respond_json(_summary(visit, skill) | schemas)
 
 
 async def _openapi(visit: Visit) -> None:
+    """``GET /openapi.json``: The OpenAPI 3.1 document. Types are named by their titles, and by their skill if titles
+    clash."""
     skills = [one for one in await visit.gateway.offer.skills() if _protocol(one) == "http"]
     base_url = visit.base_url
     # The document for thousands of skills would hold up all calls.
@@ -69,7 +76,10 @@ async def _openapi(visit: Visit) -> None:
 
 
 async def _call(visit: Visit) -> None:
-    """A request is a job if its client can come back for it. Any other call ends with its connection."""
+    """``POST /skills/{tenant}/{skill}``: Calls the skill. The response is the result, its events, or 202 with the
+    job's status.
+
+    A request is a job if its client can come back for it. Any other call ends with its connection."""
     request = visit.request
     job_id = call_request.keyed_job_id(request)
     if position := Position.read(request):
@@ -114,6 +124,7 @@ async def _run_job(job: Job, options: CallOptions, preferences: Preferences, is_
     visit = job.visit
     options.key = job.id
     options.wait = RELAY_SECONDS
+    # A node before 0.5.0 ignores `replays`, and frees the key after any timeout, cancellation or dead letter.
     options.strict_key = options.replays = options.answers_questions = True
     is_stored = False
     try:

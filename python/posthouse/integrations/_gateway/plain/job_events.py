@@ -1,4 +1,13 @@
-"""A job as server-sent events. An event's id says all that any replica requires to go on after that event."""
+"""A job as server-sent events. An event's id says all that any replica requires to go on after that event.
+
+- ``job`` comes first, and has the job's status.
+- ``part`` has one part as JSON, in which bytes are a file.
+- ``question`` has ``id``, ``text``, ``value`` and ``schema``.
+- ``restart`` says that another attempt has replaced the parts so far.
+- ``done`` ends the stream. So does ``failed``, which has the problem.
+
+A stream has a comment every 15 seconds. Any replica resumes a stream, and no event is lost or repeated. Send an
+``Idempotency-Key`` too, so that the request can be repeated if the connection breaks before the first event."""
 
 from __future__ import annotations
 
@@ -60,6 +69,8 @@ class JobEvents:
         self._position = given or Position(job.id)
 
     async def respond(self) -> None:
+        """``GET /skills/{tenant}/{skill}/jobs/{job}/events``: The events, from the beginning or after
+        ``Last-Event-ID``. After the last event, the status is 204."""
         visit = self._visit
         if self._position.mark == _ENDED:
             await self._job.status()

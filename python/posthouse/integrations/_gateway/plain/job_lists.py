@@ -40,7 +40,11 @@ def _entry(visit: Visit, job: ListedJob[CallHandle]) -> dict[str, Value]:
 
 
 async def show_page(visit: Visit) -> None:
-    """A job whose key has another form, such as an A2A task, has no URL here and is left out."""
+    """``GET /skills/{tenant}/{skill}/jobs``: The user's ``jobs``, the newest first, and a ``next_page_token``. The
+    query can have ``state`` (repeatable), ``limit`` (up to 100) and ``page_token``. A2A tasks are left out, so a
+    page can be empty.
+
+    A job whose key has another form has no URL here. The relay does not list the jobs that 0.4.0 has stored."""
     skill = await visit.gateway.offer.find(visit.skill)
     states, limit, token = _read_query(visit)
     async with visit.agent.lists:
@@ -53,7 +57,9 @@ async def show_page(visit: Visit) -> None:
 
 
 async def cancel_all(visit: Visit) -> None:
-    """Cancels the jobs of every front. The newest go first, so that no cancellation lets a group's next job start."""
+    """``POST /skills/{tenant}/{skill}/cancel``: Cancels the user's open jobs of every protocol, and answers 204.
+
+    The newest go first, so that no cancellation lets a group's next job start."""
     skill = await visit.gateway.offer.find(visit.skill)
     if visit.request.scope["query_string"]:
         raise bad_request("this request cancels all of your open jobs of the skill, and accepts no query")

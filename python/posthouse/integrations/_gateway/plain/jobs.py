@@ -72,6 +72,8 @@ class Job:
         }
 
     async def show(self) -> None:
+        """``GET /skills/{tenant}/{skill}/jobs/{job}``: The status: ``state``, ``attempt``, ``progress``,
+        ``question``, ``last_turn``, the error's ``code``, and the job's URLs."""
         status = await self.status()
         await self.visit.respond_json(self.document(status), headers=_POLL_AGAIN if status.state in OPEN_STATES else {})
 
@@ -80,7 +82,9 @@ class Job:
         await self.visit.respond_json(self.document(status), 202, headers)
 
     async def result(self) -> None:
-        """A client gets 202 only if it has asked for that, as it would otherwise mistake the job for the result."""
+        """``GET /skills/{tenant}/{skill}/jobs/{job}/result``: Waits as a POST does, for the result or the job's error.
+
+        A client gets 202 only if it has asked for that, as it would otherwise mistake the job for the result."""
         preferences = Preferences.read(self.visit.request, self.visit.options.wait_seconds)
         if preferences.wait and await self._try_result(preferences.wait):
             return
@@ -115,6 +119,8 @@ class Job:
         return True
 
     async def answer(self) -> None:
+        """``POST /skills/{tenant}/{skill}/jobs/{job}/answer``: Accepts ``{"question": ID, "value": ANSWER}``, and
+        answers 204 once the relay has stored the answer."""
         text, _ = json_text(await self.visit.request.body())
         try:
             match json.loads(text):
@@ -127,10 +133,13 @@ class Job:
         await self.visit.respond(204)
 
     async def cancel(self) -> None:
+        """``POST /skills/{tenant}/{skill}/jobs/{job}/cancel``: Cancels the job unless it has ended, and answers with
+        its status."""
         await from_relay(self._handle.cancel(RELAY_SECONDS))
         await self.show()
 
     async def erase(self) -> None:
+        """``DELETE /skills/{tenant}/{skill}/jobs/{job}``: Erases the job, which frees its key, and answers 204."""
         # Only a status gives the access log the call's id.
         await self.status()
         if not await from_relay(self._handle.erase(RELAY_SECONDS)):

@@ -1,4 +1,10 @@
-"""Reads a call's result within the gateway's memory, and writes values as bodies."""
+"""Reads a call's result within the gateway's memory, and writes values as bodies.
+
+A result is JSON, and that of a handler that yields is the array of its parts. Bytes come as
+``application/octet-stream``. With ``Accept: text/plain``, text comes without quotes, and parts of text are joined.
+The header ``Posthouse-Call-Id`` has the id for ``posthouse queue call``.
+
+A replica reads four results of over 256 KiB at a time for one user, and further ones wait."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""A line of JSON for each request. JSON in ASCII keeps a client's text from forging lines or driving a terminal."""
+"""A line of JSON for each request. JSON in ASCII keeps a client's text from forging lines or driving a terminal.
+
+A line of ``--access-log`` has ``time``, ``client``, ``user``, ``method``, ``path``, ``skill``, ``call_id``,
+``status``, ``bytes`` and ``milliseconds``. It has no query, header or body. A call without a reply has no
+``call_id``. Behind a proxy, ``client`` is the proxy's address. Probes and malformed requests are not logged. The
+gateway stalls if nothing reads the pipe of its output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The TLS certificate, which follows its files."""
+"""The TLS certificate, which follows its files.
+
+``--cert`` serves TLS 1.2 and 1.3. Its files are read every 2 s. While they are unusable, the previous certificate
+stays in use."""
 
 from __future__ import annotations
 

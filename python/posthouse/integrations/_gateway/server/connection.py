@@ -1,4 +1,9 @@
-"""One client's connection, with the limits on time and size that uvicorn lacks."""
+"""One client's connection, with the limits on time and size that uvicorn lacks.
+
+The server speaks HTTP/1.1, ignores ``Upgrade``, and answers only the first of pipelined requests. A request's URL
+and headers must arrive within 10 s, or it gets 408 ``request_timeout``. Beyond 32 KiB or 200 headers, it gets 431
+``headers_too_large``. A connection is closed after 10 s in a TLS handshake, after 75 s without a request, or after
+30 s with a full send buffer."""
 
 from __future__ import annotations
 

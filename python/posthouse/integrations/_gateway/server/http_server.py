@@ -148,7 +148,10 @@ class HttpServer:
             connection.abort()
 
     async def stop_listening(self, delay_seconds: float) -> None:
-        """Serves for the delay, with ``Connection: close`` in each response, and then closes the listener."""
+        """Serves for the delay, with ``Connection: close`` in each response, and then closes the listener.
+
+        A proxy cannot repeat a POST that it has sent. So an idle connection is closed only after the whole delay,
+        which is longer than the shipped nginx configuration keeps one."""
         self._is_draining = True
         if delay_seconds:
             await asyncio.sleep(delay_seconds)

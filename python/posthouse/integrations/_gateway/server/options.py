@@ -22,7 +22,7 @@ class ServerOptions:
     def add_arguments(cls, parser: argparse.ArgumentParser) -> None:
         add = parser.add_argument_group("server").add_argument
         add("--cert", type=word, metavar="FILE", help="serve TLS with this PEM chain, which is reloaded on a change")
-        add("--key", type=word, metavar="FILE", help="the private key of --cert")
+        add("--key", type=word, metavar="FILE", help="the unencrypted private key of --cert")
         for flag, default, text in (
             ("--drain-delay", cls.drain_delay_seconds, "the time after SIGTERM in which new requests are still served"),
             ("--grace", cls.grace_seconds, "the time for running requests after that delay"),

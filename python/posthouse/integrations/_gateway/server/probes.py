@@ -1,4 +1,7 @@
-"""``/livez`` and ``/readyz``. Anyone may ask, so only the log says why the relay does not answer."""
+"""``/livez`` and ``/readyz``. Anyone may ask, so only the log says why the relay does not answer.
+
+``/livez`` answers 200 while the process serves. ``/readyz`` answers 503 ``not_ready`` while the relay is unreachable
+or the gateway drains. It asks the relay at most once a second, and waits 2 s for the answer."""
 
 from __future__ import annotations
 

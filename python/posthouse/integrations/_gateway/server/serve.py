@@ -1,4 +1,21 @@
-"""Serves the gateway's application until a signal comes, and then drains."""
+"""Serves the gateway's application until a signal comes, and then drains.
+
+The gateway prints ``posthouse-gateway: listening on URL`` to standard error, with the chosen port if ``--listen``
+has port 0. It also starts while the relay is down.
+
+A request beyond ``--max-connections`` gets 503 ``overloaded``. With 64 more connections, the one that has been
+without a request for longest is closed. The gateway raises its soft limit of open files as required. If the hard
+limit is too low, it warns and allows fewer connections. With ``--cert``, each connection needs about 300 KiB of
+memory. There is no limit for each client address, so use a proxy against floods of connections.
+
+SIGTERM or SIGHUP drains the gateway in three steps. Ctrl-C skips the first, and a second Ctrl-C skips the grace
+period.
+
+- For ``--drain-delay``, ``/readyz`` fails while requests are still served. Your load balancer must notice in this
+  time.
+- The listener closes. Streams that can resume end, and their clients continue at another replica.
+- Other requests get ``--grace`` to finish, and then 504 ``draining``. Jobs go on, and the gateway exits with 0. If
+  you raise ``--grace``, also raise the time after which your platform kills the process."""
 
 from __future__ import annotations
 
