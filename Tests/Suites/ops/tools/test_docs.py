@@ -124,13 +124,16 @@ class References(Checkout):
         ]:
             with open(self.root / name, "a") as file:
                 file.write(text)
+        front = self.root / "python/posthouse/integrations/_gateway/plain/front.py"
+        front.write_text(front.read_text().replace('"/openapi.json":', '"/planted":'))
         done = self.docs("--check")
         self.assertEqual(done.returncode, 1)
-        for page in ("python-integrations", "nodejs", "c"):
+        for page in ("python-integrations", "nodejs", "c", "gateway"):
             self.assertIn(f"docs/reference/{page}.md: not fresh", done.stderr)
         self.assertIn("planted has no docstring", done.stderr)
         self.assertIn("BlockingAgent.start differs from Agent.start", done.stderr)
         self.assertIn("planted is not documented", done.stderr)
+        self.assertIn("GET /planted has no docstring", done.stderr)
 
 
 class Budgets(Checkout):
