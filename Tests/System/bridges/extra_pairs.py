@@ -20,7 +20,7 @@ from harness.node import ROOT, Report, arguments
 
 # The projects that the extras integrate. Every other requirement, and every upper bound, is our own choice.
 INTEGRATED = {"a2a-sdk", "crewai", "langchain", "langchain-core", "mcp", "openai-agents", "pydantic-ai-slim"}
-PAGE = ROOT / "docs/agents/libraries.md"
+PAGE = ROOT / "docs/agents/frameworks.md"
 
 
 def whose_conflict(wanted):
