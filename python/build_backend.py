@@ -4,7 +4,8 @@ The agent library in it is built from Swift source, or taken from the folder in 
 (as `ops/dev/library FOLDER` fills it). A build from source uses the TLS libraries of its machine. A folder with
 posthouse.wasm in place of the library gives the wheel for any platform.
 
-``pip install ./python`` and ``pip install git+URL`` build from source. They require Linux and Swift, and take minutes."""
+``pip install ./python`` and ``pip install git+URL`` build from source. They require Linux and Swift, and take several
+minutes."""
 
 from __future__ import annotations
 

@@ -83,7 +83,8 @@ PAGES = [
         "python-integrations.md",
         "Python: integrations and tests",
         "These modules connect an [`Agent`](python.md#agent) to [agent frameworks](../agents/frameworks.md), "
-        "[MCP](../agents/mcp.md) and [A2A](../agents/a2a.md), and start a node for [tests](../agents/testing.md).",
+        "[MCP](../agents/mcp-servers.md) and [A2A](../agents/a2a.md), and start a node for "
+        "[tests](../agents/testing.md).",
         "testing integrations.langgraph integrations.openai_agents integrations.pydantic_ai integrations.crewai "
         "integrations._toolkit.tool_calls.ToolOptions integrations.mcp_skill integrations.a2a_skill",
     ),
